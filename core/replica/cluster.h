@@ -39,6 +39,9 @@ struct cluster_settings {
     /* [any-thread] call cluster_turn() soon, on the cluster's thread: there is something to send,
      * or to do. */
     void (*wake)(void *arg);
+    /* Run the program anew: its empty folder has been adapted to the cluster that it joins.
+     * Returns only if that cannot be done.  May be NULL. */
+    void (*restart)(void);
     void *arg;
 };
 

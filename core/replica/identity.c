@@ -71,11 +71,11 @@ static int parse(struct replica *r, const char *path, char *text, struct error *
                          "%s: the data lie in %u groups, so storage.partitions must be at least "
                          "that; it is %u",
                          path, groups, store_n_partitions(r->store));
-    if (groups != r->n_groups)
-        LOG_WARN("replica",
-                 "the folder %s has %u groups (cluster.groups says %u): they are fixed "
-                 "by the first start",
-                 r->dir, groups, r->n_groups);
+    if (groups != r->n_groups) /* one is the default: then nobody has asked for anything */
+        LOG_AT(r->n_groups == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
+               "the folder %s has %u groups (cluster.groups says %u): they are fixed "
+               "by the first start",
+               r->dir, groups, r->n_groups);
     if (strcmp(name, r->node_id) != 0)
         LOG_WARN("replica", "the folder %s was written by the node '%s'; this one is '%s'", r->dir,
                  name, r->node_id);

@@ -50,11 +50,15 @@ static void regroup(struct cluster *c, const struct peer *peer)
                   peer->name, peer->n_groups, store_n_partitions(r->store));
         return;
     }
-    if (identity_regroup(r, peer->n_groups, &error) == 0)
+    if (identity_regroup(r, peer->n_groups, &error) == 0) {
+        LOG_INFO("cluster", "the cluster has %u groups: this empty node starts anew with as many",
+                 peer->n_groups);
+        if (c->settings.restart != NULL) c->settings.restart();
         error_set(&error, LOOM_E_CONFIG,
                   "the cluster has %u groups, and this node's empty folder was made for %u: it has "
                   "been adapted; start the node again",
                   peer->n_groups, n_mine);
+    }
     replica_broken(r, &error);
 }
 

@@ -33,7 +33,7 @@ struct replica_settings {
     uint64_t snapshot_memory_bytes; /* of pre-images */
     uint64_t snapshot_rate_bytes;   /* a second; 0: no limit */
     /* Of a group's log, at hand before its snapshot for members of a cluster that are a little
-     * behind: entries, and how far back in the log; 0: 16384 and 64 MiB. */
+     * behind: entries, and how far back in the log; 0: as taking.c has them. */
     uint64_t trailing_entries, trailing_bytes;
     bool inline_log,
         inline_snapshots; /* no threads for them: replica_snapshot_step().  For tests */

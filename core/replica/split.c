@@ -62,6 +62,13 @@ static bool leads(const struct replica *r, uint32_t i)
     return member != NULL && __atomic_load_n(&member->leads, __ATOMIC_RELAXED);
 }
 
+static bool leads_any(const struct replica *r)
+{
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        if (leads(r, i)) return true;
+    return false;
+}
+
 /* ---- looking --------------------------------------------------------------------------------- */
 
 /* What its keys say. */
@@ -356,20 +363,13 @@ static enum execute_way same_to_all(struct lane *lane, struct call *call, const 
     return send(lane, call, split, plan, ret);
 }
 
-/* nothing_here - a strict client asks a node that leads nothing, or nothing more. */
-static enum execute_way nothing_here(struct lane *lane, struct call *call, const struct way *way,
-                                     struct task **ret)
+/* end_scan - a strict client has been through all that this node leads. */
+static enum execute_way end_scan(struct lane *lane, struct call *call, struct task **ret)
 {
-    const struct merge merge = {.kind = way->merge};
-
     reply_begin(&lane->reply, call->session->proto, 0);
-    if (way->by != BY_CURSOR) {
-        merge_replies(&merge, &lane->reply);
-    } else {
-        reply_array(&lane->reply, 2);
-        reply_bulk(&lane->reply, "0", 1);
-        reply_array(&lane->reply, 0);
-    }
+    reply_array(&lane->reply, 2);
+    reply_bulk(&lane->reply, "0", 1);
+    reply_array(&lane->reply, 0);
     *ret = task_said(lane, &lane->reply, call->silent);
     if (*ret == NULL) call_failed(call, LOOM_E_NOMEM);
     return EXECUTE_TAKEN;
@@ -392,7 +392,7 @@ static enum execute_way by_cursor(struct lane *lane, struct call *call, const st
     place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
     group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)));
     for (; strict && group < r->n_groups && !leads(r, group); group++) cursor = 0;
-    if (group >= r->n_groups) return nothing_here(lane, call, way, ret);
+    if (group >= r->n_groups) return end_scan(lane, call, ret);
     plan.groups[0] = (uint16_t)group;
     argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
     if (argv == NULL) return no_memory(lane, call, ret);
@@ -413,9 +413,10 @@ enum execute_way split_propose(struct lane *lane, struct call *call, bool strict
     *ret = NULL;
     LOOM_ASSERT(way != NULL);
     if (way->by == BY_KEYS) return by_keys(lane, call, way, ret);
-    if (way->by == BY_CURSOR) return by_cursor(lane, call, way, strict, ret);
+    if (way->by == BY_CURSOR)
+        return by_cursor(lane, call, way, strict && leads_any(lane->replica), ret);
     plan_groups(lane->replica, strict, &plan);
-    if (plan.n_parts == 0) return nothing_here(lane, call, way, ret);
+    if (plan.n_parts == 0) plan_groups(lane->replica, false, &plan);
     return same_to_all(lane, call, way, &plan, ret);
 }
 

@@ -15,7 +15,8 @@
  * it.
  *
  * Clients that know which node has what (strict) ask each node for its own: their keys have one
- * slot, and what has no keys is about the groups that this node leads.
+ * slot, and what has no keys is about the groups that this node leads.  A node that leads none is a
+ * replica to them, and answers for the whole cluster.
  */
 #ifndef CORE_REPLICA_SPLIT_H
 #define CORE_REPLICA_SPLIT_H

@@ -11,7 +11,8 @@
 /* Entries before a snapshot that are kept for members that are a little behind, so that they need
  * not be sent all of it: as many as lie in so much of the log, and at most so many. */
 #define TRAILING_BYTES   (64ull << 20)
-#define TRAILING_ENTRIES 16384u
+#define TRAILING_ENTRIES 262144u    /* shared by the groups */
+#define TRAILING_SHARES  16u        /* at most: with more groups no share is smaller */
 #define KEPT_MAX         (1u << 20) /* for somebody who is sent a snapshot; 40 MiB of places */
 /* A group in which nothing happens keeps the log from being released, for it takes a new entry to
  * make a snapshot of it news to the engine.  Its leader adds one when the log has grown by that
@@ -25,7 +26,8 @@ static uint64_t trailing_bytes(const struct replica *r)
 
 static uint64_t trailing_entries(const struct replica *r)
 {
-    return r->settings.trailing_entries != 0 ? r->settings.trailing_entries : TRAILING_ENTRIES;
+    if (r->settings.trailing_entries != 0) return r->settings.trailing_entries;
+    return TRAILING_ENTRIES / (r->n_groups < TRAILING_SHARES ? r->n_groups : TRAILING_SHARES);
 }
 
 static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }

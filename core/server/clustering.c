@@ -9,6 +9,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/replica/vetted.h"
+#include "core/server/process.h"
 
 #define SILENT_ELECTIONS 5u    /* election timeouts; in them others have long been elected */
 #define SILENT_MIN_MS    1000u /* a busy machine may be silent for so long */
@@ -89,6 +90,7 @@ int clustering_join(struct server *server, struct error *error)
         .transfer_rate_bytes = config->cluster.transfer_rate_bytes,
         .lease = config->cluster.lease,
         .redirect = config->cluster.routing == CONFIG_ROUTING_REDIRECT,
+        .restart = process_restart,
         .secret = *config->cluster.secret != '\0' ? config->cluster.secret : NULL,
         .wake = mesh_wake,
         .arg = server->mesh};

@@ -307,8 +307,8 @@ static void run_doctor(struct call *call)
         find(&f, "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
                  "lost while they were under way", t->view.uncertain);
     if (f.n == 0)
-        find(&f, "ok %zu nodes, %u groups, each with a leader; nothing is wrong", t->n_nodes,
-             t->n_groups);
+        find(&f, "ok %zu nodes, %u %s with a leader; nothing is wrong", t->n_nodes, t->n_groups,
+             t->n_groups == 1 ? "group" : "groups, each");
     reply_array_at(call->reply, place, f.n);
     topology_free(t);
 }

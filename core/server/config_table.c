@@ -255,7 +255,7 @@ static const struct config_row rows[CONFIG_KEYS] = {
         "Whether this node is one of several; needs [server] persistence_enabled."),
     [CONFIG_CLUSTER_EXPECT] = U32("cluster", "expect", cluster.expect, "3", 1, 64, 0, NULL,
         "Nodes that must have found each other before a new cluster begins."),
-    [CONFIG_CLUSTER_GROUPS] = ROW("cluster", LOOM_OPT_U32, "groups", cluster.groups, "16", 1, 256,
+    [CONFIG_CLUSTER_GROUPS] = ROW("cluster", LOOM_OPT_U32, "groups", cluster.groups, "1", 1, 256,
         0, NULL, NULL, verify_partitions,
         "Raft groups that share the partitions; a power of two, fixed by the first start."),
     [CONFIG_CLUSTER_REPLICAS] = U32("cluster", "replicas", cluster.replicas, "3", 1, 7, 0, NULL,

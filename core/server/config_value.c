@@ -126,8 +126,7 @@ static int verify_persistence(const struct config *config, struct error *error)
             config_show(config, CONFIG_PERSISTENCE_RETAIN_SIZE, size, sizeof size),
             config_show(config, CONFIG_PERSISTENCE_SEGMENT_SIZE, segment, sizeof segment),
             config_show(config, CONFIG_PERSISTENCE_RETAIN, retain, sizeof retain));
-    if (config->plan->origins[CONFIG_CLUSTER_GROUPS] != CONFIG_FROM_DEFAULT &&
-        config->cluster.groups > config->storage.partitions)
+    if (config->cluster.groups > config->storage.partitions)
         return error_set(error, LOOM_E_CONFIG,
                          "[cluster] groups = %u is more than [storage] partitions = %u: a group "
                          "is one or more whole partitions",

@@ -136,8 +136,9 @@ static void say_recovered(const struct durability *d)
     replica_status(server->replica, &status);
     store_stats(server->store, &stats);
     LOG_INFO("persistence",
-             "the data are there: %" PRIu64 " items in %u groups, persistence.dir = %s",
-             stats.n_items, status.n_groups, server->config->persistence.dir);
+             "the data are there: %" PRIu64 " items in %u group%s, persistence.dir = %s",
+             stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
+             server->config->persistence.dir);
 }
 
 /* ---- the recovery thread --------------------------------------------------------------------- */

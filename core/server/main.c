@@ -8,6 +8,7 @@
 #include "core/server/config.h"
 #include "core/server/healthcheck.h"
 #include "core/server/metrics.h"
+#include "core/server/process.h"
 #include "core/server/run.h"
 
 #define EXIT_CONFIG 2 /* the configuration is not acceptable */
@@ -70,6 +71,7 @@ int main(int argc, char **argv)
     size_t n_metrics;
     const struct describe_metric *metrics;
 
+    process_keep_arguments(argv);
     if (config_args_parse(argc, argv, &args, &error) != 0) {
         fprintf(stderr, "loomcache: %s\n", error.text);
         return EXIT_CONFIG;

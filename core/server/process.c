@@ -2,6 +2,8 @@
 #include "core/server/process.h"
 
 #include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -36,4 +38,21 @@ uint64_t process_max_fds(void)
     struct rlimit limit;
 
     return getrlimit(RLIMIT_NOFILE, &limit) == 0 ? (uint64_t)limit.rlim_cur : 0;
+}
+
+static char **kept_argv;
+
+void process_keep_arguments(char **argv) { kept_argv = argv; }
+
+void process_restart(void)
+{
+    char path[PATH_MAX]; /* by the link's own name the process would be called "exe" */
+    ssize_t n = readlink("/proc/self/exe", path, sizeof path - 1);
+    sigset_t none;
+
+    if (kept_argv == NULL || n <= 0) return;
+    path[n] = '\0';
+    sigemptyset(&none); /* the program inherits the mask of the thread that calls */
+    pthread_sigmask(SIG_SETMASK, &none, NULL);
+    execv(path, kept_argv);
 }

@@ -1,4 +1,4 @@
-/* process.h - what the kernel says about this process.  [any-thread]; a few system calls each. */
+/* process.h - this process, as the kernel knows it.  [any-thread]; a few system calls each. */
 #ifndef CORE_SERVER_PROCESS_H
 #define CORE_SERVER_PROCESS_H
 
@@ -10,5 +10,11 @@ uint64_t process_rss_bytes(void);
 double process_cpu_seconds(void);
 /* process_max_fds - the limit on open files. */
 uint64_t process_max_fds(void);
+
+/* process_keep_arguments - those of main(), for process_restart().  [init] */
+void process_keep_arguments(char **argv);
+/* process_restart - run the program anew in this process; nothing is flushed.  Returns only if
+ * that cannot be done. */
+void process_restart(void);
 
 #endif

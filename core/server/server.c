@@ -96,7 +96,8 @@ static void copy_limits(struct server *server)
  * run out of them for a crowd's sake.  Raises the limit as far as that goes. */
 static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64_t *ret_files)
 {
-    rlim_t own = FILES_OWN + 2 * server->config->cluster.groups, files = wanted + own;
+    /* Its folder may have more groups than cluster.groups says, but not more than partitions. */
+    rlim_t own = FILES_OWN + 2 * server->config->storage.partitions, files = wanted + own;
     struct rlimit limit;
 
     *ret_files = 0;

@@ -298,7 +298,7 @@ static void work_stop_replication(struct shutdown *s)
 
     replica_status(s->server->replica, &status);
     replica_stop(s->server->replica);
-    outcome(s, "%u groups", status.n_groups);
+    outcome(s, "%u group%s", status.n_groups, status.n_groups == 1 ? "" : "s");
 }
 
 static void end_replication(struct shutdown *s, bool late)

@@ -168,7 +168,9 @@ tests:
   - name: elections without end
     interval: 1m
     input_series:
-      - {series: 'loomcache_raft_elections_total{job="loomcache", instance="a"}', values: '0+16x40'}
+      - {series: 'loomcache_raft_elections_total{job="loomcache", instance="a"}', values: '0+2x40'}
+      - {series: 'loomcache_raft_leader{job="loomcache", instance="a", group="0"}', values: '1x40'}
+      - {series: 'loomcache_raft_leader{job="quiet", instance="a", group="0"}', values: '1x40'}
       - {series: 'loomcache_raft_elections_total{job="loomcache", instance="b"}', values: '16x40'}
       - {series: 'loomcache_raft_elections_total{job="quiet", instance="a"}', values: '16x40'}
     promql_expr_test:

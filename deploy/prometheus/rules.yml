@@ -170,11 +170,13 @@ groups:
           description: Its heartbeats are late beyond what their past makes likely (phi over 8).
 
       - alert: LoomcacheLeadersUnstable
-        expr: sum by (job) (increase(loomcache_raft_elections_total[15m])) > 160
+        expr: >-
+          sum by (job) (increase(loomcache_raft_elections_total[15m]))
+          > 10 * (1 + count by (job) (count by (job, group) (loomcache_raft_leader)))
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} elections in {{ $labels.job }} within 15 minutes"
           description: >-
-            More than ten for each of 16 groups: heartbeats come late. A loaded machine, a slow disk, or a
+            More than ten for each group: heartbeats come late. A loaded machine, a slow disk, or a
             cluster.election_timeout that is too short for the network.

@@ -1,7 +1,7 @@
 """cluster: what it costs that a majority has every write, and how long nobody serves when a node is lost.
 
-All nodes run on this machine, on one disk; fsync is on everywhere.  Plain clients talk to one node, and
-two thirds of what they ask is forwarded.
+All nodes run on this machine, on one disk; fsync is on everywhere.  Plain clients talk to one node, which
+forwards: with one group (set) all of it, with 16 two thirds.
 set        SETs acknowledged, beside a valkey primary with two replicas (one replica has it: WAIT 1;
            has it on disk: WAITAOF 1 1) and three nodes of etcd (its JSON gateway)
 get        server CPU per GET, all nodes together, as a ratio to a node of its own: reads that ask a
@@ -184,7 +184,8 @@ def etcd_leader(members):
 
 def replicated_set(bench):
     o, rows, details = bench.options, [], ""
-    ours = loomcache(bench)
+    ours = loomcache(bench, n_groups=1)
+    ours.port = next(m.port for m in ours.members if m.port != ours.port)
     ways, groups = {"loomcache": (ours, None)}, [ours]
     if servers.find("valkey-1t"):
         groups.append(valkey(bench))

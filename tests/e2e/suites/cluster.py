@@ -14,7 +14,7 @@ ENOUGH = 150  # operations between one event and the next
 
 def test_any_node_serves_every_key(scene):
     # A busy machine must not make elections of what is to be looked at here.
-    cluster = Cluster(scene, cluster__election_timeout="2s").start_all()
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=16).start_all()
     wires = [node.wire(limit_s=30) for node in cluster.nodes]
     for i in range(60):
         assert wires[i % 3].ask("SET", f"key{i}", f"value{i}") == "OK"
@@ -36,6 +36,21 @@ def test_any_node_serves_every_key(scene):
         assert isinstance(wire.ask("MSETNX", "a", "1", "b", "2"), Refused)
     assert wires[0].ask("GET", "{t}n") == b"3"
     assert b"cluster_state:ok" in wires[2].ask("CLUSTER", "INFO")
+    cluster.stop_all()
+
+
+def test_the_groups_of_the_first_start_stay(scene):
+    """Without the setting: a node that has its folder, and an empty one that joins."""
+    cluster = Cluster(scene, 2, cluster__expect=1)
+    cluster.start(0, cluster__groups=16, discovery_DOT_static__nodes=f"node-1=localhost:{cluster.ports[0]}")
+    with cluster.ready().nodes[0].wire(limit_s=30) as wire:
+        assert wire.ask("SET", "key", "value") == "OK"
+    cluster.stop(0)
+    cluster.start_all()
+    for i, node in enumerate(cluster.nodes):
+        assert len(cluster.status(i)["leaders"]) == 16
+        with node.wire(limit_s=30) as wire:
+            until(lambda wire=wire: wire.ask("GET", "key") == b"value", "the key to be served", 30)
     cluster.stop_all()
 
 
@@ -107,7 +122,7 @@ def spoil_before_snapshot(folder):
 
 def test_a_member_with_damage_before_its_snapshot(scene):
     """It starts, and whoever lacks what the damaged part of its log said gets that all the same."""
-    cluster = Cluster(scene, snapshot__entries=0).start_all()
+    cluster = Cluster(scene, snapshot__entries=0, cluster__groups=16).start_all()
     expected = {}
 
     def fill(name):

@@ -192,7 +192,7 @@ def tour(scene, routing):
     node = packages()
     names = ["redis-5", "ioredis-5"] + (["redis", "ioredis"] if node_major(node) >= 20 else [])
     # A busy machine must not make elections of what is to be looked at here.
-    cluster = Cluster(scene, cluster__routing=routing, cluster__election_timeout="1s")
+    cluster = Cluster(scene, cluster__routing=routing, cluster__election_timeout="1s", cluster__groups=16)
     cluster.start_all().calm()
     programs = [Program(scene, node, name, routing, cluster.ports) for name in names]
     python = Python(cluster.nodes[0].port)

@@ -19,7 +19,7 @@ def picture(node):
 
 
 def test_loomctl_cluster(scene):
-    cluster = Cluster(scene, 4, cluster__election_timeout="1s")
+    cluster = Cluster(scene, 4, cluster__election_timeout="1s", cluster__groups=16)
     for i in range(3):
         cluster.start(i)
     cluster.ready().calm()
@@ -165,7 +165,7 @@ def lines_of(wire, *words):
 
 
 def test_metrics_of_a_cluster(scene):
-    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="10s").start_all().calm()
+    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="10s", cluster__groups=16).start_all().calm()
     wires = [node.wire(limit_s=30) for node in cluster.nodes]
     agree(cluster, wires)
     forwards_are_counted(cluster, wires[0])

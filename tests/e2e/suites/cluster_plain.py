@@ -10,7 +10,7 @@ N_KEYS = 120
 
 
 def test_any_node_answers_for_all_groups(scene):
-    cluster = Cluster(scene, 5, cluster__expect=5, cluster__election_timeout="1s")
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__election_timeout="1s", cluster__groups=16)
     cluster.start_all().calm()
     wires = [node.wire() for node in cluster.nodes]
     placed_alike(cluster, wires)
@@ -112,7 +112,7 @@ def test_followers_answer_readonly_clients(scene):
     """With what they have, and only while it is fresh: with the others stopped nobody else can."""
     stale_s = 2
     cluster = Cluster(scene, cluster__max_staleness=f"{stale_s}s", cluster__wait="1s",
-                      cluster__election_timeout="1s")
+                      cluster__election_timeout="1s", cluster__groups=16)
     cluster.start_all().calm()
     wire, other = cluster.nodes[0].wire(), cluster.nodes[1].wire()
     key = led_by(wire, "node-2")

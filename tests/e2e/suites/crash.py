@@ -37,7 +37,7 @@ class Crashes:
         self.writers = [Writer(n, seed, depth=(1, 8, 1, 16)[n % 4], tally=self.tallies[n % 3][1])
                         for n in range(N_WRITERS)]
         self.saver = Saver()
-        self.durable = Durable(scene, snapshot__entries=400, **options)
+        self.durable = Durable(scene, snapshot__entries=400, cluster__groups=16, **options)
 
     def n_acknowledged(self):
         return sum(writer.n_acknowledged for writer in self.writers)

@@ -234,7 +234,7 @@ def test_wal_verify_repair(scene):
 
 
 def test_wal_show(scene):
-    node = keeper(scene, snapshot__entries=0)
+    node = keeper(scene, cluster__groups=16, snapshot__entries=0)
     wire = node.wire()
     for i in range(300):
         wire.ask("SET", f"secret-key-{i}", "secret-value")

@@ -49,7 +49,7 @@ def members(node):
 def settled(node, n=3):
     """All n are there, and each has every group: data groups and the registry's."""
     now = members(node)
-    return len(now) == n and all(state in ("up", "this node") and groups == 17 for _, state, groups in now)
+    return len(now) == n and all(state in ("up", "this node") and groups == 2 for _, state, groups in now)
 
 
 def check_whole(cluster, n=KEYS):
@@ -163,7 +163,7 @@ def test_a_single_node_grows_into_a_cluster(scene):
 
 
 def test_a_backup_is_of_the_whole_cluster(scene):
-    cluster = Cluster(scene, cluster__replicas=1).start_all()
+    cluster = Cluster(scene, cluster__replicas=1, cluster__groups=16).start_all()
     fill(cluster.nodes[0], n=50)
     said = tool("backup", scene.folder / "a.loom", port=cluster.ports[0], code=1)
     assert "of the cluster's 16 groups; no node holds all" in said, said
@@ -182,7 +182,7 @@ def backup_said(wire):
 @lasting(120)
 def test_no_backup_without_the_groups_that_have_moved_away(scene):
     """It held all when the backup began, and does not when the snapshot is taken."""
-    cluster = Cluster(scene, 5)
+    cluster = Cluster(scene, 5, cluster__groups=16)
     for i in range(3):
         cluster.start(i)
     cluster.ready().calm()

@@ -207,7 +207,7 @@ def forward_in_vain(cluster):
 
 @lasting(180)
 def test_a_cluster_answers_the_rest(scene):
-    cluster = Cluster(scene, cluster__election_timeout="2s").start_all()
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=16).start_all()
     prometheus = Prometheus(scene, *map(at, cluster.nodes))
     until(lambda: prometheus.query("count(loomcache_cluster_quorum == 1) == 3"),
           "three nodes to see every leader", 90)

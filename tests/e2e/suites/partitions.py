@@ -16,7 +16,7 @@ LEADERLESS_S = 4  # a dozen election timeouts: no group is without a leader for 
 
 def start(scene, **options):
     network = Network(scene, 3)
-    return network, Cluster(scene, network=network, **options).start_all()
+    return network, Cluster(scene, network=network, cluster__groups=GROUPS, **options).start_all()
 
 
 def key_of_each_group(wire):

@@ -111,7 +111,7 @@ def test_save_keeps_the_order(scene):
 
 
 def test_info_and_metrics(scene):
-    node = durable(scene)
+    node = durable(scene, cluster__groups=16)
     with node.wire() as wire:
         fill_noise(wire, 1)
         fields = info(wire)
@@ -177,7 +177,7 @@ def test_data_come_back(scene):
         assert wire.is_closed()
     assert node.ended() == 0
     lines = check_phases(node)
-    assert lines[3][3] == "everything is on disk" and lines[5][3] == "16 groups", lines
+    assert lines[3][3] == "everything is on disk" and lines[5][3] == "1 group", lines
     node = durable(scene)
     with node.wire() as wire:
         assert wire.ask("DBSIZE") == 1001 and wire.ask("GET", "late") == b"v"

@@ -127,7 +127,7 @@ def test_stop_while_loading(scene):
 
 def test_damage_in_the_middle(scene):
     """A flipped byte in a sealed segment: no start, but file and offset; the data is not touched."""
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
     with durable.start().wire() as wire:
         expected = fill(wire, 8000)
     durable.kill()
@@ -227,7 +227,7 @@ def test_repair(scene):
 
 def torn(scene, tear):
     """100 single writes, then MSET as the last frame; tear() damages the log's end."""
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
     with durable.start().wire() as wire:
         for i in range(100):
             assert wire.ask("SET", "k", i) == "OK"

@@ -75,7 +75,7 @@ def resized(cluster, n, clients):
 
 @lasting(120)
 def test_three_five_three(scene):
-    cluster = Cluster(scene, 5, log__level="debug")
+    cluster = Cluster(scene, 5, log__level="debug", cluster__groups=GROUPS)
     for i in range(3):
         cluster.start(i)
     cluster.ready()
@@ -96,7 +96,7 @@ def test_three_five_three(scene):
 
 def test_wiped_disk(scene):
     """It comes back as a new member; then it is needed: with another one lost, the two have all."""
-    cluster = Cluster(scene).start_all()
+    cluster = Cluster(scene, cluster__groups=GROUPS).start_all()
     with Clients(cluster) as clients:
         clients.wait(ENOUGH)
         lost = cluster.status(0)["nodes"]["node-2"]["id"]
@@ -116,7 +116,7 @@ def test_wiped_disk(scene):
 
 def test_removed_while_down(scene):
     """It comes back with its old disk, is told, and is quiet from then on; so are the others about it."""
-    cluster = Cluster(scene, 4).start_all()
+    cluster = Cluster(scene, 4, cluster__groups=GROUPS).start_all()
     cluster.kill(3)
     ctl(cluster, "cluster", "remove", "node-4")
     until(lambda: "node-4" not in cluster.status(0)["nodes"], "it to be removed", 60)
@@ -136,7 +136,7 @@ def test_removed_while_down(scene):
 
 def with_small_disk(scene, mib):
     """Three nodes, the first on a disk of its own."""
-    disk, cluster = SmallDisk(scene, mib), Cluster(scene)
+    disk, cluster = SmallDisk(scene, mib), Cluster(scene, cluster__groups=GROUPS)
     cluster.start(0, persistence__dir=disk.at / "data", persistence__reserve="8MiB")
     cluster.start(1)
     cluster.start(2)

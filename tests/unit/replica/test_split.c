@@ -327,7 +327,8 @@ Test(split, a_scan_comes_through_every_group)
         cr_assert_eq(seen[i], group_of(key) == 1 || group_of(key) == 2, "key:%d", i);
     }
     lead(0);
-    says("SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n");
+    walk(seen, N);
+    for (int i = 0; i < N; i++) cr_assert_eq(seen[i], 1, "key:%d", i);
     says("SCAN 9007199254740992", "-ERR invalid cursor\r\n"); /* 2^53 */
     stop();
 }
@@ -375,16 +376,24 @@ Test(split, who_knows_the_nodes_asks_each_for_its_own)
     lead(0x5);
     snprintf(want, sizeof want, ":%d\r\n", n[0] + n[2]);
     says("DBSIZE", want);
-    lead(0);
-    says("DBSIZE", ":0\r\n");
-    says("KEYS *", "*0\r\n");
-    says("RANDOMKEY", "$-1\r\n");
-    says("FLUSHALL", "+OK\r\n");
     lead(0xa);
     says("FLUSHALL", "+OK\r\n");
     strict = false;
     snprintf(want, sizeof want, ":%d\r\n", n[0] + n[2]);
     says("DBSIZE", want);
+    stop();
+}
+
+Test(split, a_node_that_leads_nothing_answers_for_the_whole_cluster)
+{
+    start(true);
+    fill(1);
+    lead(0);
+    says("DBSIZE", ":1\r\n");
+    says("KEYS *", "*1\r\n$5\r\nkey:0\r\n");
+    says("RANDOMKEY", "$5\r\nkey:0\r\n");
+    says("FLUSHALL", "+OK\r\n");
+    says("GET key:0", "$-1\r\n");
     stop();
 }
 

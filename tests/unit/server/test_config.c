@@ -34,7 +34,7 @@ Test(config, defaults)
     cr_expect(c->persistence.reserve_bytes == 64u << 20 && c->persistence.retain_ms == 60000);
     cr_expect(c->persistence.retain_bytes == 1u << 30 && c->snapshot.entries == 10000);
     cr_expect(c->snapshot.memory_bytes == 64u << 20 && c->snapshot.rate_bytes == 0);
-    cr_expect(c->cluster.groups == 16);
+    cr_expect(c->cluster.groups == 1);
     cr_expect(c->cluster.enabled == false && c->cluster.expect == 3 && c->cluster.replicas == 3);
     cr_expect(c->cluster.port == 0 && config_cluster_port(c) == 17654);
     cr_expect(eq(str, (char *)config_cluster_bind(c), "localhost"));
