@@ -18,7 +18,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 
-#define CACHE_BYTES    (8u << 20) /* of payloads, per group; with few groups more */
+#define CACHE_BYTES    (8u << 20) /* of payloads, per group; an only one has more */
 #define FRAMES_AT_ONCE 64u        /* in one bundle of the log */
 #define BUNDLE_BYTES   (1u << 20)
 #define IN_FLIGHT_MAX  1024u /* entries proposed and not committed */
@@ -52,7 +52,6 @@ static int open_gate(struct group *group, const struct gate_boot *boot, struct g
 static struct member *member_new(struct group *group, struct error *error)
 {
     struct member *m = mem_zalloc(MEM_OTHER, sizeof *m);
-    uint32_t n_groups = group->replica->n_groups;
 
     if (m != NULL) m->applier = applier_open(group->replica->store, error);
     if (m == NULL || m->applier == NULL) {
@@ -60,10 +59,10 @@ static struct member *member_new(struct group *group, struct error *error)
         error_set(error, LOOM_E_NOMEM, "no memory for group %u", group->index);
         return NULL;
     }
-    cache_init(&m->cache, CACHE_BYTES * (n_groups < 4 ? 4 / n_groups : 1));
+    cache_init(&m->cache, CACHE_BYTES * (group->replica->n_groups == 1 ? 4 : 1));
     m->held_last = &m->held;
     m->reads.last = &m->reads.first;
-    m->metadata = group->index == n_groups;
+    m->metadata = group->index == group->replica->n_groups;
     return m;
 }
 
