@@ -32,9 +32,6 @@ bool bytes_to_long_double(struct slice s, long double *ret);
 size_t bytes_from_u64(char *at, uint64_t value);
 size_t bytes_from_i64(char *at, int64_t value);
 
-/* bytes_match - glob as in Redis: * ? [a-z] [^a] \x.  Bounded: no exponential patterns. */
-bool bytes_match(struct slice pattern, struct slice text, bool nocase);
-
 /* bytes_equal_secret - equality in a time that depends on the lengths only. */
 bool bytes_equal_secret(struct slice a, struct slice b);
 

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "core/base/glob.h"
+
 static void run_command(struct call *call)
 {
     reply_array(call->reply, command_count());
@@ -62,9 +64,12 @@ static void run_docs(struct call *call)
 
 /* ---- LIST ------------------------------------------------------------------------------------ */
 
+#define ROW_NAME_MAX_BYTES 128
+
 enum filter { FILTER_NONE, FILTER_MODULE, FILTER_CATEGORY, FILTER_PATTERN };
 
-static bool passes(enum filter filter, struct slice wanted, const struct command *row)
+static bool passes(enum filter filter, struct slice wanted, struct glob *glob,
+                   const struct command *row)
 {
     const char *words[INTROSPECT_WORDS_MAX];
     size_t n;
@@ -72,7 +77,7 @@ static bool passes(enum filter filter, struct slice wanted, const struct command
     switch (filter) {
     case FILTER_NONE: return true;
     case FILTER_MODULE: return false; /* modules there are none */
-    case FILTER_PATTERN: return bytes_match(wanted, slice_of(row->name, strlen(row->name)), true);
+    case FILTER_PATTERN: return glob_match(glob, slice_of(row->name, strlen(row->name)));
     case FILTER_CATEGORY:
         n = introspect_categories(row, words);
         while (n-- > 0)
@@ -83,9 +88,9 @@ static bool passes(enum filter filter, struct slice wanted, const struct command
 }
 
 static uint64_t reply_passing(struct reply *reply, enum filter filter, struct slice wanted,
-                              const struct command *row)
+                              struct glob *glob, const struct command *row)
 {
-    if (!passes(filter, wanted, row)) return 0;
+    if (!passes(filter, wanted, glob, row)) return 0;
     reply_text(reply, row->name);
     return 1;
 }
@@ -94,6 +99,7 @@ static void run_list(struct call *call)
 {
     enum filter filter = FILTER_NONE;
     struct slice wanted = {NULL, 0};
+    struct glob *glob = NULL;
     size_t place;
     uint64_t n = 0;
 
@@ -107,13 +113,19 @@ static void run_list(struct call *call)
         call_syntax_error(call);
         return;
     }
+    if (filter == FILTER_PATTERN &&
+        (glob = glob_compile(wanted, ROW_NAME_MAX_BYTES, true)) == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
     place = reply_later(call->reply);
     for (size_t i = 0; i < command_count(); i++) {
         const struct command *row = command_at(i);
-        n += reply_passing(call->reply, filter, wanted, row);
+        n += reply_passing(call->reply, filter, wanted, glob, row);
         for (size_t j = 0; j < introspect_n_children(row); j++)
-            n += reply_passing(call->reply, filter, wanted, &row->children[j]);
+            n += reply_passing(call->reply, filter, wanted, glob, &row->children[j]);
     }
+    glob_free(glob);
     reply_array_at(call->reply, place, n);
 }
 

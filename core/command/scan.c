@@ -18,6 +18,7 @@
  * missing. (One of 31 stores has the same mark as another: a scan that a change of leaders meets
  * there may miss keys, as every scan of Redis does that a failover meets.)
  */
+#include "core/base/glob.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
 
@@ -55,9 +56,10 @@ struct scan {
     uint64_t cursor; /* of the backend, in this partition */
     uint32_t partition;
     uint32_t count;
-    bool matches_all, no_type;
+    bool no_type;
     struct slice pattern;
     /* while walking */
+    struct glob *glob;
     uint8_t db;
     uint32_t n_visited, n_steps, n_found;
     struct reply keys;
@@ -122,7 +124,6 @@ static bool parse_scan(struct call *call, struct scan *scan)
             scan->count = count < SCAN_KEYS_MAX ? (uint32_t)count : SCAN_KEYS_MAX;
         } else if (has_value && slice_is(name, "match")) {
             scan->pattern = call->argv[i + 1];
-            scan->matches_all = slice_equal(scan->pattern, slice_of("*", 1));
         } else if (has_value && slice_is(name, "type")) {
             scan->no_type = !slice_is(call->argv[i + 1], "string");
         } else {
@@ -141,7 +142,7 @@ static void scan_each(void *arg, loom_entry *e)
 
     scan->n_visited++;
     if (loom_entry_db(e) != scan->db || scan->no_type) return;
-    if (!scan->matches_all && !bytes_match(scan->pattern, key_of(e), false)) return;
+    if (!glob_match(scan->glob, key_of(e))) return;
     reply_bulk(&scan->keys, loom_entry_key(e), e->key_bytes);
     scan->n_found++;
 }
@@ -185,13 +186,14 @@ static void walk(struct call *call, struct scan *scan)
 
 static void run_scan(struct call *call)
 {
-    struct scan scan = {.count = 10, .matches_all = true};
+    struct scan scan = {.count = 10, .pattern = {"*", 1}};
     char digits[20];
 
     if (!parse_scan(call, &scan)) return;
     reply_begin(&scan.keys, call->reply->proto, 0);
-    walk(call, &scan);
-    if (scan.keys.failed) {
+    scan.glob = glob_compile(scan.pattern, STORE_KEY_MAX, false);
+    if (scan.glob != NULL) walk(call, &scan);
+    if (scan.glob == NULL || scan.keys.failed) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
         reply_array(call->reply, 2);
@@ -201,14 +203,14 @@ static void run_scan(struct call *call)
             reply_raw(call->reply, scan.keys.at + scan.keys.start, reply_waiting(&scan.keys));
     }
     reply_free(&scan.keys);
+    glob_free(scan.glob);
 }
 
 /* ---- KEYS ----------------------------------------------------------------------------------- */
 
 struct list {
     struct reply *reply;
-    struct slice pattern;
-    bool matches_all;
+    struct glob *glob;
     uint8_t db;
     uint64_t n;
 };
@@ -218,7 +220,7 @@ static void list_each(void *arg, loom_entry *e)
     struct list *list = arg;
 
     if (loom_entry_db(e) != list->db) return;
-    if (!list->matches_all && !bytes_match(list->pattern, key_of(e), false)) return;
+    if (!glob_match(list->glob, key_of(e))) return;
     reply_bulk(list->reply, loom_entry_key(e), e->key_bytes);
     list->n++;
 }
@@ -226,10 +228,15 @@ static void list_each(void *arg, loom_entry *e)
 /* Each partition is listed under one hold of its lock, so no key comes twice. */
 static void run_keys(struct call *call)
 {
-    struct list list = {.reply = call->reply, .pattern = call->argv[1]};
+    struct list list = {.reply = call->reply,
+                        .glob = glob_compile(call->argv[1], STORE_KEY_MAX, false)};
+
+    if (list.glob == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
     size_t place = reply_later(call->reply);
 
-    list.matches_all = slice_equal(list.pattern, slice_of("*", 1));
     for (uint32_t i = call_first(call); i < call_end(call); i++) {
         struct partition *p = store_partition(call->store, i);
         uint64_t cursor = 0;
@@ -243,6 +250,7 @@ static void run_keys(struct call *call)
         call_unlock(call, p);
     }
     reply_array_at(call->reply, place, list.n);
+    glob_free(list.glob);
 }
 
 /* ---- RANDOMKEY ------------------------------------------------------------------------------ */

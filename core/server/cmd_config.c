@@ -44,10 +44,11 @@ static void run_get(struct call *call)
     struct got got = {.reply = call->reply};
     size_t before = call->reply->bytes;
     size_t place = reply_later(call->reply);
+    int rc = 0;
 
-    for (uint32_t i = 2; i < call->argc; i++)
-        config_get(server_the->config, call->argv[i], get_one, &got);
-    if (got.names.failed) {
+    for (uint32_t i = 2; rc == 0 && i < call->argc; i++)
+        rc = config_get(server_the->config, call->argv[i], get_one, &got);
+    if (rc != 0 || got.names.failed) {
         reply_rewind(call->reply, before);
         call_failed(call, LOOM_E_NOMEM);
     } else {

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "core/base/glob.h"
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
@@ -86,7 +87,11 @@ static void run_stringmatch(struct call *call)
         return;
     }
     memset(text, 'a', (size_t)bytes);
-    reply_int(call->reply, bytes_match(call->argv[3], slice_of(text, (size_t)bytes), false));
+    struct glob *glob = glob_compile(call->argv[3], (size_t)bytes, false);
+
+    if (glob == NULL) call_failed(call, LOOM_E_NOMEM);
+    else reply_int(call->reply, glob_match(glob, slice_of(text, (size_t)bytes)));
+    glob_free(glob);
     mem_free(MEM_BUFFER, text);
 }
 

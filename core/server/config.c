@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/server/config_plan.h"
 
@@ -35,7 +36,7 @@ const char *config_file(const struct config *config) { return config->plan->file
 /* --- CONFIG GET ------------------------------------------------------------------------------- */
 
 struct getting {
-    struct slice glob;
+    struct glob *glob;
     void (*each)(void *arg, const char *name, const char *value);
     void *arg;
 };
@@ -44,7 +45,7 @@ static void give(void *arg, const char *name, const char *value)
 {
     struct getting *getting = arg;
 
-    if (bytes_match(getting->glob, slice_of(name, strlen(name)), true))
+    if (glob_match(getting->glob, slice_of(name, strlen(name))))
         getting->each(getting->arg, name, value);
 }
 
@@ -82,11 +83,12 @@ static void get_plugin(const struct config *config, const struct plugin *plugin,
     }
 }
 
-void config_get(struct config *config, struct slice glob,
-                void (*each)(void *arg, const char *name, const char *value), void *arg)
+int config_get(struct config *config, struct slice glob,
+               void (*each)(void *arg, const char *name, const char *value), void *arg)
 {
-    struct getting getting = {glob, each, arg};
+    struct getting getting = {glob_compile(glob, NAME_MAX_BYTES, true), each, arg};
 
+    if (getting.glob == NULL) return LOOM_E_NOMEM;
     config_lock(config);
     get_core(config, &getting);
     get_plugin(config, config->storage_plugin, &getting);
@@ -96,6 +98,8 @@ void config_get(struct config *config, struct slice glob,
         get_plugin(config, config->exporter_plugins[i], &getting);
     config_redis_each(config, give, &getting);
     config_unlock(config);
+    glob_free(getting.glob);
+    return 0;
 }
 
 /* --- CONFIG SET ------------------------------------------------------------------------------- */

@@ -311,9 +311,10 @@ struct config_pair {
  * ("maxclients"), in any case.  *ret_at is the pair an error is about. */
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                size_t *ret_at, struct error *error);
-/* config_get - CONFIG GET: every name of ours or Redis' that matches the glob, each once. */
-void config_get(struct config *config, struct slice glob,
-                void (*each)(void *arg, const char *name, const char *value), void *arg);
+/* config_get - CONFIG GET: every name of ours or Redis' that matches the glob, each once.
+ * LOOM_E_NOMEM. */
+int config_get(struct config *config, struct slice glob,
+               void (*each)(void *arg, const char *name, const char *value), void *arg);
 /* config_rewrite - CONFIG REWRITE: what CONFIG SET changed goes into the file; comments and order
  * stay.  A new file is renamed over the old one. */
 int config_rewrite(struct config *config, struct error *error);

@@ -1,0 +1,186 @@
+/* glob.c - see glob.h.
+ *
+ * A token takes exactly one byte out of a set; a piece is the tokens between two stars.  The first
+ * piece must begin the text and the last must end it.  Each of the others is taken where it occurs
+ * first: a later place could only leave the rest less text to choose from.
+ */
+#include "core/base/glob.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+
+enum { TOKEN_AFTER_STAR = 1 << 0, TOKEN_LITERAL = 1 << 1 };
+
+struct glob {
+    size_t n_tokens, n_words; /* n_words: of a row, which has a bit for each token */
+    size_t n_head, n_tail;    /* tokens before the first star, and after the last */
+    bool has_star, too_long;
+    uint64_t *state;  /* a row, for glob_shift_and() */
+    char *literals;   /* by token: its byte, with TOKEN_LITERAL */
+    uint8_t *flags;   /* by token, and one for the end */
+    uint64_t takes[]; /* a row for each byte: the tokens that take it */
+};
+
+/* ---- compiling ------------------------------------------------------------------------------- */
+
+struct byte_set {
+    uint64_t words[4];
+};
+
+static unsigned glob_fold(char byte, bool nocase)
+{
+    unsigned c = (unsigned char)byte;
+
+    return nocase && c >= 'A' && c <= 'Z' ? c + 32 : c;
+}
+
+/* byte_set_add - a to b, whichever is the lower. */
+static void byte_set_add(struct byte_set *set, unsigned a, unsigned b)
+{
+    unsigned from = a < b ? a : b, to = a < b ? b : a;
+
+    for (unsigned w = from / 64; w <= to / 64; w++)
+        set->words[w] |= (w == from / 64 ? UINT64_MAX << from % 64 : UINT64_MAX) &
+                         (w == to / 64 ? UINT64_MAX >> (63 - to % 64) : UINT64_MAX);
+}
+
+/* glob_read_class - at is behind its '['; returns where the next token begins.  An unclosed class
+ * ends with the pattern, as in Redis. */
+static const char *glob_read_class(const char *at, const char *end, bool nocase,
+                                   struct byte_set *set)
+{
+    bool negated = at < end && *at == '^';
+
+    for (at += negated; at < end && *at != ']'; at++) {
+        const char *from = at;
+
+        if (*at == '\\' && end - at >= 2) from = ++at;
+        else if (end - at >= 3 && at[1] == '-') at += 2;
+        byte_set_add(set, glob_fold(*from, nocase), glob_fold(*at, nocase));
+    }
+    for (unsigned w = 0; negated && w < 4; w++) set->words[w] = ~set->words[w];
+    return at < end ? at + 1 : at;
+}
+
+/* glob_add_token - the one that begins at `at`; returns where the next begins. */
+static const char *glob_add_token(struct glob *glob, const char *at, const char *end, bool nocase)
+{
+    struct byte_set set = {{0}};
+    size_t i = glob->n_tokens++;
+
+    if (*at == '[') {
+        at = glob_read_class(at + 1, end, nocase, &set);
+    } else if (*at == '?') {
+        byte_set_add(&set, 0, 255);
+        at++;
+    } else {
+        if (*at == '\\' && end - at >= 2) at++;
+        byte_set_add(&set, glob_fold(*at, nocase), glob_fold(*at, nocase));
+        if (!nocase) glob->flags[i] |= TOKEN_LITERAL;
+        glob->literals[i] = *at++;
+    }
+    for (size_t w = 0; w < 4; w++)
+        for (uint64_t bits = set.words[w]; bits != 0; bits &= bits - 1) {
+            size_t byte = w * 64 + (size_t)__builtin_ctzll(bits);
+
+            glob->takes[byte * glob->n_words + i / 64] |= UINT64_C(1) << i % 64;
+        }
+    return at;
+}
+
+struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase)
+{
+    size_t room = pattern.bytes < text_max_bytes ? pattern.bytes : text_max_bytes;
+    size_t n_words = (room / 64 + 1) | 1; /* odd: rows must not share the cache's sets */
+    size_t row_bytes = n_words * sizeof(uint64_t);
+    struct glob *glob = mem_zalloc(MEM_BUFFER, sizeof *glob + 257 * row_bytes + 2 * room + 1);
+
+    if (glob == NULL) return NULL;
+    glob->n_words = n_words;
+    glob->state = glob->takes + 256 * n_words;
+    glob->literals = (char *)(glob->state + n_words);
+    glob->flags = (uint8_t *)glob->literals + room;
+    for (const char *at = pattern.at, *end = at + pattern.bytes; at < end && !glob->too_long;) {
+        if (*at == '*') {
+            glob->flags[glob->n_tokens] |= TOKEN_AFTER_STAR;
+            glob->has_star = true;
+            glob->n_tail = 0;
+            at++;
+        } else if (glob->n_tokens == room) {
+            glob->too_long = true;
+        } else {
+            at = glob_add_token(glob, at, end, nocase);
+            if (glob->has_star) glob->n_tail++;
+            else glob->n_head++;
+        }
+    }
+    if (nocase) memcpy(&glob->takes['A' * n_words], &glob->takes['a' * n_words], 26 * row_bytes);
+    return glob;
+}
+
+void glob_free(struct glob *glob) { mem_free(MEM_BUFFER, glob); }
+
+/* ---- matching -------------------------------------------------------------------------------- */
+
+static const uint64_t *glob_row(const struct glob *glob, char byte)
+{
+    return &glob->takes[(unsigned char)byte * glob->n_words];
+}
+
+/* glob_is_at - do n tokens from first on take these very bytes? */
+static bool glob_is_at(const struct glob *glob, size_t first, size_t n, const char *at)
+{
+    for (size_t i = first; i < first + n; i++)
+        if ((glob_row(glob, *at++)[i / 64] >> i % 64 & 1) == 0) return false;
+    return true;
+}
+
+/* glob_shift_and - where the first occurrence of tokens first to last ends; NULL: there is none.
+ * Baeza-Yates and Gonnet (1992): bit i of the state says that the tokens up to i end here. */
+static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, const char *at,
+                                  const char *end)
+{
+    uint64_t *state = glob->state;
+
+    memset(&state[first / 64], 0, (last / 64 - first / 64 + 1) * sizeof *state);
+    while (at < end) {
+        const uint64_t *row = glob_row(glob, *at++);
+        uint64_t carry = UINT64_C(1) << first % 64;
+
+        for (size_t w = first / 64; w <= last / 64; w++) {
+            uint64_t was = state[w];
+
+            state[w] = (was << 1 | carry) & row[w];
+            carry = was >> 63;
+        }
+        if (state[last / 64] >> last % 64 & 1) return at;
+    }
+    return NULL;
+}
+
+bool glob_match(struct glob *glob, struct slice text)
+{
+    size_t tail = glob->n_tokens - glob->n_tail;
+
+    if (glob->too_long || text.bytes < glob->n_tokens) return false;
+    if (!glob->has_star && text.bytes != glob->n_tokens) return false;
+    if (glob->n_tokens == 0) return true;
+    const char *at = text.at + glob->n_head, *end = text.at + text.bytes - glob->n_tail;
+
+    if (!glob_is_at(glob, 0, glob->n_head, text.at) || !glob_is_at(glob, tail, glob->n_tail, end))
+        return false;
+    for (size_t first = glob->n_head, n; first < tail && at != NULL; first += n) {
+        uint8_t of_all = glob->flags[first];
+
+        for (n = 1; !(glob->flags[first + n] & TOKEN_AFTER_STAR); n++)
+            of_all &= glob->flags[first + n];
+        if (of_all & TOKEN_LITERAL) {
+            at = memmem(at, (size_t)(end - at), glob->literals + first, n);
+            if (at != NULL) at += n;
+        } else {
+            at = glob_shift_and(glob, first, first + n - 1, at, end);
+        }
+    }
+    return at != NULL;
+}
