@@ -21,8 +21,10 @@
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
 #include "core/server/cmd_backup.h"
+#include "core/server/conn_stranger.h"
 #include "core/server/conn_tasks.h"
 #include "core/server/health.h"
+#include "core/server/listen.h"
 #include "core/wire/http.h"
 
 #define WRITE_PIECES 64
@@ -94,6 +96,7 @@ void conn_close(struct conn *conn, const char *why)
     if (conn->closing == CONN_CLOSED) return;
     LOG_DEBUG("server", "client %" PRIu64 " closed: %s", conn->session.id, why);
     conn->closing = CONN_CLOSED;
+    stranger_remove(conn);
     unlink_conn(conn);
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, 0 - (uint64_t)conn->pending_bytes);
     conn->pending_bytes = 0;
@@ -357,6 +360,7 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
     METRIC_ADD(loop->stats.commands, *n);
     execute_batch(&loop->executor, &conn->session, &loop->reply, items, *n, loop->now_ms);
     resp_release(&loop->batch);
+    if (conn->stranger.listed) stranger_ran(conn);
     *n = 0;
 }
 
@@ -430,11 +434,14 @@ static void serve(struct conn *conn, struct slice input)
 static void serve_counted(struct conn *conn, struct slice input)
 {
     serve(conn, input);
-    if (conn->closing == CONN_CLOSED || (conn->pending == NULL && conn->pending_bytes == 0)) return;
-    size_t held = resp_pending_bytes(conn->pending);
+    if (conn->closing == CONN_CLOSED) return;
+    if (conn->pending != NULL || conn->pending_bytes != 0) {
+        size_t held = resp_pending_bytes(conn->pending);
 
-    METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
-    METRIC_SET(conn->pending_bytes, held);
+        METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
+        METRIC_SET(conn->pending_bytes, held);
+    }
+    if (conn->stranger.listed) stranger_weigh(conn);
 }
 
 /* hint - start fetching what the connections of this turn probably ask for, all at once: with one
@@ -544,19 +551,6 @@ void conn_resume_reading(struct conn *conn)
     if (conn->closing == CONN_OPEN) start_reading(conn);
 }
 
-static void set_keepalive(const struct loop *loop, int fd)
-{
-    int seconds = (int)(METRIC_READ(loop->server->limits.tcp_keepalive_ms) / 1000);
-    int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
-
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    if (seconds == 0) return;
-    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &third, sizeof third);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
-}
-
 static void give_up(struct loop *loop, int fd, struct conn *conn)
 {
     close(fd);
@@ -574,7 +568,7 @@ void conn_open(struct loop *loop, int fd)
         give_up(loop, fd, conn);
         return;
     }
-    set_keepalive(loop, fd);
+    listen_set_options(server, fd);
     conn->loop = loop;
     conn->tcp.data = conn;
     conn->fd = fd;
@@ -583,6 +577,7 @@ void conn_open(struct loop *loop, int fd)
     conn->created_ms = conn->active_ms = loop->now_ms;
     conn->leaving = METRIC_READ(server->stopping);
     link_conn(conn);
+    stranger_add(conn);
     if (uv_tcp_open(&conn->tcp, fd) != 0) {
         conn_close(conn, "cannot be watched");
         close(fd);

@@ -17,10 +17,18 @@ struct conn_output; /* what could not be written at once */
  */
 enum conn_state { CONN_OPEN = 0, CONN_FINISHING, CONN_LINGERING, CONN_CLOSED };
 
+struct conn_stranger { /* conn_stranger.h */
+    struct conn *older, *newer;
+    uint32_t held_bytes;
+    uint16_t n_commands;
+    bool listed;
+};
+
 struct conn {
     struct session session; /* first: conn_of() */
     struct loop *loop;
     struct conn *next, *prev;
+    struct conn_stranger stranger;
     uv_tcp_t tcp;
     struct resp_pending *pending;
     struct conn_output *output;     /* NULL: everything has been written */

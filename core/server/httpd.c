@@ -2,6 +2,7 @@
 #include "core/server/httpd.h"
 
 #include <inttypes.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -89,6 +90,17 @@ static void on_connection(uv_stream_t *stream, int status)
 
 /* ---- opening -------------------------------------------------------------------------------- */
 
+/* defer_accept - the kernel keeps a connection until its first bytes have come, for a second: so a
+ * probe cannot lose its place between connecting and asking, however many others connect. */
+static void defer_accept(struct listener *listener)
+{
+    int seconds = 1;
+    uv_os_fd_t fd;
+
+    if (uv_fileno((uv_handle_t *)&listener->tcp, &fd) == 0)
+        setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
+}
+
 static int try_listen(struct listener *listener, const struct config_address *address)
 {
     unsigned only_six = address->family == AF_INET6 && !address->dual ? UV_TCP_IPV6ONLY : 0;
@@ -98,6 +110,7 @@ static int try_listen(struct listener *listener, const struct config_address *ad
                  : uv_ip4_addr(address->text, (int)listener->port, (struct sockaddr_in *)&at);
 
     if (rc == 0) rc = uv_tcp_bind(&listener->tcp, (const struct sockaddr *)&at, only_six);
+    if (rc == 0) defer_accept(listener);
     if (rc == 0) rc = uv_listen((uv_stream_t *)&listener->tcp, HTTPD_BACKLOG, on_connection);
     return rc;
 }

@@ -26,7 +26,7 @@ struct httpd;
 struct httpd_settings {
     uv_loop_t *uv;
     bool allow_open;         /* an address that is not loopback may be bound */
-    uint32_t clients_max;    /* of one listener; one more is answered 503 */
+    uint32_t clients_max;    /* of one listener; the slowest makes way for one more */
     uint32_t request_ms;     /* a request must be complete after this; else 408 and close */
     uint32_t idle_ms;        /* between requests of one connection */
     uint32_t write_ms;       /* an answer must have left after this */
@@ -69,7 +69,7 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
 void httpd_forget(struct httpd *httpd, const void *owner);
 
 struct httpd_stats {
-    uint64_t requests, refused, timeouts; /* answered; 503 for too many clients; any deadline */
+    uint64_t requests, displaced, timeouts; /* answered; closed for a newcomer; any deadline */
     uint32_t n_listeners, n_clients;
 };
 void httpd_stats(const struct httpd *httpd, struct httpd_stats *ret);

@@ -42,10 +42,10 @@ struct client {
     char head[HTTP_HEAD_BYTES];
     char sentence[64]; /* the body of an answer that has none of its own */
     size_t n_lingering;
+    uint64_t since_ns; /* in this state; a byte now and then does not renew it */
     uint8_t state;     /* enum client_state */
     uint8_t n_open;    /* handles, open or closing */
     bool keep_alive;   /* after the answer that is being written */
-    bool surplus;      /* one of HTTPD_REFUSALS: to be told 503 */
     bool closing;
 };
 
@@ -76,7 +76,6 @@ void client_close(struct client *client)
     listener->n_clients--;
     uv_close((uv_handle_t *)&client->tcp, on_closed);
     uv_close((uv_handle_t *)&client->deadline, on_closed);
-    if (listener->held && !listener->closing) client_accept(listener);
 }
 
 void client_close_all(struct listener *listener)
@@ -102,6 +101,7 @@ static void within(struct client *client, uint32_t ms)
 {
     /* Body functions take time; the loop's idea of now is from before. */
     uv_update_time(client->httpd->settings.uv);
+    client->since_ns = uv_hrtime();
     uv_timer_start(&client->deadline, on_deadline, ms, 0);
 }
 
@@ -209,10 +209,9 @@ static void serve(struct client *client, const struct http_request *request)
     const char *content_type;
     int status;
 
-    client->keep_alive = request->keep_alive && !client->surplus;
-    if (client->surplus) client->httpd->stats.refused++;
-    if (client->surplus || route == NULL) {
-        answer_plain(client, client->surplus ? 503 : 404, request->head);
+    client->keep_alive = request->keep_alive;
+    if (route == NULL) {
+        answer_plain(client, 404, request->head);
         return;
     }
     content_type = route->content_type;
@@ -306,13 +305,36 @@ static void start_reading(struct client *client)
 
 /* ---- the beginning -------------------------------------------------------------------------- */
 
+static void client_displace(struct listener *listener)
+{
+    struct client *slowest = listener->clients;
+
+    for (struct client *client = slowest->next; client != NULL; client = client->next)
+        if (client->since_ns <= slowest->since_ns) slowest = client;
+    listener->httpd->stats.displaced++;
+    client_close(slowest);
+}
+
+/* client_read_now - the loop may accept a whole queue of others before it reads from this one. */
+static void client_read_now(struct client *client)
+{
+    uv_os_fd_t fd;
+    uv_buf_t room;
+
+    on_alloc((uv_handle_t *)&client->tcp, 0, &room);
+    if (room.len == 0 || uv_fileno((uv_handle_t *)&client->tcp, &fd) != 0) return;
+    ssize_t n = recv(fd, room.base, room.len, MSG_DONTWAIT);
+
+    if (n > 0) on_read((uv_stream_t *)&client->tcp, n, &room);
+}
+
 void client_accept(struct listener *listener)
 {
     struct httpd *httpd = listener->httpd;
     struct client *client;
 
-    listener->held = listener->n_clients >= httpd->settings.clients_max + HTTPD_REFUSALS;
-    if (listener->held) return; /* the loop does not accept more meanwhile; see client_close() */
+    listener->held = false;
+    if (listener->n_clients >= httpd->settings.clients_max) client_displace(listener);
     client = mem_zalloc(MEM_CONN, sizeof *client);
     if (client == NULL) {
         listener_refuse(listener);
@@ -324,7 +346,6 @@ void client_accept(struct listener *listener)
     client->n_open = 2;
     client->httpd = httpd;
     client->listener = listener;
-    client->surplus = listener->n_clients >= httpd->settings.clients_max;
     client->next = listener->clients;
     if (client->next != NULL) client->next->prev = client;
     listener->clients = client;
@@ -337,4 +358,5 @@ void client_accept(struct listener *listener)
     uv_tcp_nodelay(&client->tcp, 1);
     within(client, httpd->settings.request_ms);
     start_reading(client);
+    if (!client->closing) client_read_now(client);
 }

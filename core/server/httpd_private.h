@@ -10,8 +10,7 @@
 #include "core/base/bytes.h"
 #include "core/server/httpd.h"
 
-#define HTTPD_REFUSALS 8 /* beyond clients_max, to be told so; further ones wait outside */
-#define HTTPD_BACKLOG 128
+#define HTTPD_BACKLOG 4096 /* a connection that finds the queue full loses a second */
 
 struct client;
 
@@ -29,7 +28,7 @@ struct listener {
     uv_tcp_t spare;  /* to accept and close when there is no memory for a client */
     uint8_t n_open;  /* of these two handles, open or closing */
     bool spare_busy;
-    bool held;       /* the loop holds an accepted connection back until there is room */
+    bool held;       /* the loop holds an accepted connection back until the spare is free */
     bool closing;
     struct httpd *httpd;
     struct listener *next;
@@ -55,7 +54,8 @@ const struct route *listener_route(const struct listener *listener, struct slice
 /* listener_refuse - take the connection that is ready and end it: there is no memory for it. */
 void listener_refuse(struct listener *listener);
 
-/* client_accept - take the connection that the listener has ready, or leave it held. */
+/* client_accept - take the connection that the listener has ready; where places have run out, in
+ * that of the client that has been in its state for longest. */
 void client_accept(struct listener *listener);
 void client_close(struct client *client);
 /* client_close_all - every client of a listener. */

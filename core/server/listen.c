@@ -9,15 +9,21 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/server/conn_stranger.h"
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_TURN 128
+#define NEWCOMERS_MAX    8   /* on their way to a loop: each has a descriptor beyond the limit */
+#define NEWCOMER_WAIT_US 100 /* for that loop; the listener stays readable and would spin */
+
+static const char no_place[] = "-ERR max number of clients reached\r\n";
 
 struct listener {
     uv_poll_t poll;
@@ -34,13 +40,26 @@ struct listeners {
 
 /* ---- accepting ------------------------------------------------------------------------------- */
 
-static void refuse(struct listeners *all, int fd, const char *sentence)
+void listen_set_options(const struct server *server, int fd)
+{
+    int seconds = (int)(METRIC_READ(server->limits.tcp_keepalive_ms) / 1000);
+    int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
+
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    if (seconds == 0) return;
+    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &third, sizeof third);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
+}
+
+static void refuse(struct server *server, int fd, const char *sentence)
 {
     ssize_t ignored = send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
 
     (void)ignored;
     close(fd);
-    METRIC_ADD(all->server->stats.connections_rejected, 1);
+    __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
 }
 
 static struct loop *least_busy(struct server *server)
@@ -53,6 +72,41 @@ static struct loop *least_busy(struct server *server)
     return best;
 }
 
+static struct loop *most_strangers(struct server *server)
+{
+    struct loop *best = server->loops[0];
+
+    for (uint32_t i = 1; i < server->n_loops; i++)
+        if (METRIC_READ(server->loops[i]->strangers.n) > METRIC_READ(best->strangers.n))
+            best = server->loops[i];
+    return best;
+}
+
+/* newcomer_arrives - on the loop's thread: the socket gets a stranger's place, or is refused. */
+static void newcomer_arrives(struct loop *loop, void *arg)
+{
+    int fd = (int)(intptr_t)arg;
+
+    conn_serve_turn(loop); /* a connection whose command has been read is no stranger */
+    if (stranger_displace(loop, no_place)) {
+        __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
+        conn_open(loop, fd);
+    } else {
+        refuse(loop->server, fd, no_place);
+    }
+    __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+}
+
+static void newcomer_send(struct loop *loop, int fd)
+{
+    __atomic_fetch_add(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+    if (loop_post(loop, newcomer_arrives, (void *)(intptr_t)fd) == 0) return;
+    __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+    refuse(loop->server, fd, no_place);
+}
+
 static int accept_reserved(struct listeners *all, int listening)
 {
     int fd;
@@ -63,7 +117,7 @@ static int accept_reserved(struct listeners *all, int listening)
         LOG_WARN("server",
                  "out of file descriptors: a client was refused; raise the limit (ulimit -n) "
                  "or lower server.max_clients");
-        refuse(all, fd, "-ERR max number of clients reached: out of file descriptors\r\n");
+        refuse(all->server, fd, "-ERR max number of clients reached: out of file descriptors\r\n");
     }
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     return fd;
@@ -75,6 +129,12 @@ static void accept_some(struct listener *listener)
     struct server *server = all->server;
 
     for (int i = 0; i < ACCEPTS_PER_TURN; i++) {
+        struct loop *crowded = most_strangers(server);
+
+        if (METRIC_READ(crowded->strangers.n_newcomers) >= NEWCOMERS_MAX) {
+            usleep(NEWCOMER_WAIT_US);
+            return;
+        }
         int fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
         if (fd < 0 && (errno == EMFILE || errno == ENFILE)) {
@@ -85,7 +145,7 @@ static void accept_some(struct listener *listener)
         if (fd < 0) return;
         METRIC_ADD(server->stats.connections_received, 1);
         if (METRIC_READ(server->n_clients) >= METRIC_READ(server->limits.max_clients))
-            refuse(all, fd, "-ERR max number of clients reached\r\n");
+            newcomer_send(crowded, fd);
         else loop_adopt(least_busy(server), fd);
     }
 }

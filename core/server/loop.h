@@ -34,6 +34,13 @@ struct loop_read {
     bool hinted;
 };
 
+struct loop_strangers { /* conn_stranger.h */
+    struct conn *oldest, *newest;
+    size_t held_bytes;
+    uint32_t n;           /* METRIC_READ() by the control thread */
+    uint32_t n_newcomers; /* atomic: sockets on their way here to take a stranger's place */
+};
+
 struct loop {
     struct server *server;
     uint32_t index;
@@ -54,6 +61,7 @@ struct loop {
     struct conn *conns;         /* all of this loop, newest first */
     uint32_t n_conns;    /* atomic for others: how the control thread balances */
     struct conn *idle_cursor; /* where the next sweep for idle clients goes on */
+    struct loop_strangers strangers;
     struct loop_stats stats;
     struct lane *lane; /* NULL: a node without a log; the rest is conn_tasks.c's */
     struct waker lane_waker;

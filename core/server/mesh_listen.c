@@ -9,7 +9,7 @@
 #include "core/server/listen.h"
 #include "core/server/mesh_private.h"
 
-#define BACKLOG 128
+#define BACKLOG 1024
 
 static uint16_t port_of(int fd)
 {
@@ -56,6 +56,16 @@ int mesh_listen_open(struct mesh *mesh, struct error *error)
     return rc;
 }
 
+/* A peer says hello at once: the connection that has waited longest is least likely to be one. */
+static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
+{
+    struct mesh_conn *oldest = NULL;
+
+    for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next)
+        if (conn->stranger) oldest = conn;
+    return oldest;
+}
+
 static void on_connection(uv_stream_t *listener, int status)
 {
     struct mesh *mesh = listener->data;
@@ -75,8 +85,7 @@ static void on_connection(uv_stream_t *listener, int status)
         mesh_conn_at((struct sockaddr *)&from, conn->at);
     if (mesh->n_strangers > MESH_STRANGERS_MAX) {
         METRIC_ADD(mesh->stats.refused, 1);
-        mesh_conn_close(conn, "too many connections wait to be identified");
-        return;
+        mesh_conn_close(oldest_stranger(mesh), "too many connections wait to be identified");
     }
     mesh_conn_greet(conn);
 }

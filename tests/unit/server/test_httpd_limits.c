@@ -216,37 +216,24 @@ Test(httpd_limits, the_largest_request_is_served)
 
 /* ---- number --------------------------------------------------------------------------------- */
 
-#define MANY 20 /* 2 served, 8 told 503, 10 not accepted yet */
+#define MANY 20
 
-Test(httpd_limits, clients_too_many_are_told_503_and_later_ones_wait)
+Test(httpd_limits, the_slowest_makes_way)
 {
     static struct http_client many[MANY];
 
     kit.settings.clients_max = 2;
-    kit.settings.linger_ms = SHORT_MS;
+    kit.settings.request_ms = 10 * HTTP_KIT_PATIENCE_MS;
     kit_start(&kit);
     kit_serve(&kit, "/a", say_text, "a");
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i < MANY; i++) {
         cr_assert(client_open(&many[i], "127.0.0.1", kit.port));
-        client_say(&kit, &many[i], GET("/a"));
-        cr_assert(client_answers(&kit, &many[i], 1, false));
+        client_say(&kit, &many[i], "GET /");
+        cr_assert(i < 2 ? clients_become((uint32_t)i + 1) : client_ends(&kit, &many[i - 2]), "client %d", i);
     }
-    for (int i = 2; i < MANY; i++) cr_assert(client_open(&many[i], "127.0.0.1", kit.port));
-    cr_assert(clients_become(10));
-    for (int i = 2; i < MANY; i++) {
-        client_say(&kit, &many[i], GET("/a"));
-        cr_assert(client_answers(&kit, &many[i], 1, false), "client %d", i);
-        cr_assert_eq(status_of(&many[i]), 503, "client %d", i);
-        cr_assert(client_ends(&kit, &many[i]));
-        client_end(&many[i]);
-    }
-    cr_assert_eq(stats().refused, (uint64_t)MANY - 2);
-    client_say(&kit, &many[0], GET("/a"));
-    cr_assert(client_answers(&kit, &many[0], 2, false), "those inside are served on");
-    client_end(&many[0]);
-    cr_assert(clients_become(1));
-    cr_assert_eq(ask(&kit, &client, GET("/a")), 200, "and there is room again");
-    client_end(&many[1]);
+    cr_assert_eq(ask(&kit, &client, GET("/a")), 200);
+    cr_assert_eq(stats().displaced, (uint64_t)MANY - 1);
+    for (int i = 0; i < MANY; i++) client_end(&many[i]);
 }
 
 /* ---- no memory ------------------------------------------------------------------------------ */

@@ -533,10 +533,10 @@ Test(mesh, there_are_not_too_many_strangers)
         until(METRIC_READ(mesh_stats(a.mesh)->accepted) > i / 2); /* the backlog is short */
     }
     until(METRIC_READ(mesh_stats(a.mesh)->refused) >= 8);
-    for (size_t i = 0; i < n; i++) close(fds[i]);
-    seek(&a, &b);
+    seek(&b, &a); /* the oldest makes way for it */
     node_start(&b);
     until(linked(&a, 2));
+    for (size_t i = 0; i < n; i++) close(fds[i]);
 }
 
 Test(mesh, a_port_in_use_is_said)

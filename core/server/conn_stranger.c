@@ -1,0 +1,67 @@
+/* conn_stranger.c - see conn_stranger.h. */
+#include "core/server/conn_stranger.h"
+
+#include <string.h>
+#include <sys/socket.h>
+
+void stranger_add(struct conn *conn)
+{
+    struct loop_strangers *all = &conn->loop->strangers;
+
+    conn->stranger = (struct conn_stranger){.listed = true, .older = all->newest};
+    if (all->newest != NULL) all->newest->stranger.newer = conn;
+    else all->oldest = conn;
+    all->newest = conn;
+    METRIC_ADD(all->n, 1);
+}
+
+void stranger_remove(struct conn *conn)
+{
+    struct loop_strangers *all = &conn->loop->strangers;
+    struct conn_stranger *it = &conn->stranger;
+
+    if (!it->listed) return;
+    if (it->older != NULL) it->older->stranger.newer = it->newer;
+    else all->oldest = it->newer;
+    if (it->newer != NULL) it->newer->stranger.older = it->older;
+    else all->newest = it->older;
+    all->held_bytes -= it->held_bytes;
+    METRIC_SET(all->n, all->n - 1);
+    it->listed = false;
+}
+
+void stranger_ran(struct conn *conn)
+{
+    if (conn->session.authenticated) stranger_remove(conn);
+    else if (++conn->stranger.n_commands >= STRANGER_COMMANDS_MAX)
+        conn->session.close_after_reply = true;
+}
+
+void stranger_weigh(struct conn *conn)
+{
+    struct loop_strangers *all = &conn->loop->strangers;
+    size_t share_bytes = STRANGER_BYTES_MAX / METRIC_READ(conn->loop->server->n_loops);
+
+    if (conn->session.authenticated) return; /* no password is set: a client's limits hold */
+    all->held_bytes -= conn->stranger.held_bytes;
+    conn->stranger.held_bytes = (uint32_t)(conn->pending_bytes + conn->output_bytes);
+    all->held_bytes += conn->stranger.held_bytes;
+    if (all->held_bytes <= share_bytes) return;
+    /* Down to a half, so that the walk is rare. */
+    for (struct conn *old = all->oldest, *next; all->held_bytes > share_bytes / 2; old = next) {
+        next = old->stranger.newer;
+        if (old->stranger.held_bytes > 0)
+            conn_close(old, "connections without the password hold too much memory");
+    }
+}
+
+bool stranger_displace(struct loop *loop, const char *last_words)
+{
+    struct conn *conn = loop->strangers.oldest;
+
+    if (conn == NULL) return false;
+    if (conn->output == NULL)
+        (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
+    conn_close(conn, "it has run no command, and its place is needed");
+    return true;
+}
