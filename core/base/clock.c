@@ -118,11 +118,21 @@ void clock_steady_init(struct clock_steady *clock, uint64_t wall_ms, uint64_t bo
     clock->plan = 0;
 }
 
+static uint64_t offset_of(const struct clock_steady *clock)
+{
+    return __atomic_load_n(&clock->offset_ms, __ATOMIC_RELAXED);
+}
+
+void clock_steady_shift(struct clock_steady *clock, int64_t by_ms)
+{
+    __atomic_fetch_add(&clock->offset_ms, (uint64_t)by_ms, __ATOMIC_RELAXED);
+}
+
 uint64_t clock_steady_ms(const struct clock_steady *clock, uint64_t boot_ms)
 {
     const struct plan plan = plan_unpack(__atomic_load_n(&clock->plan, __ATOMIC_RELAXED));
 
-    return boot_ms + clock->offset_ms + (uint64_t)slewed(&plan, boot_ms);
+    return boot_ms + offset_of(clock) + (uint64_t)slewed(&plan, boot_ms);
 }
 
 void clock_steady_slew(struct clock_steady *clock, uint64_t wall_ms, uint64_t boot_ms)
@@ -136,7 +146,7 @@ void clock_steady_slew(struct clock_steady *clock, uint64_t wall_ms, uint64_t bo
      * in the new one's window already. */
     if (plan.slew_ms != 0 && (since <= 0 || (since == 1 && in_window_ms < STALE_MAX_MS))) return;
     int64_t done_ms = slewed(&plan, boot_ms);
-    int64_t error_ms = (int64_t)(wall_ms - boot_ms - clock->offset_ms) - done_ms;
+    int64_t error_ms = (int64_t)(wall_ms - boot_ms - offset_of(clock)) - done_ms;
     int64_t slew_ms = error_ms > SLEW_MAX ? SLEW_MAX : error_ms < -SLEW_MAX ? -SLEW_MAX : error_ms;
 
     if (error_ms >= -CLOCK_STEADY_SLACK_MS && error_ms <= CLOCK_STEADY_SLACK_MS) slew_ms = 0;

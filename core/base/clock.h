@@ -28,21 +28,23 @@ void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
  * alone: threads that read the same boot_ms get the same time, whoever is called when (and whose
  * reading is no older than a quarter of a window).  So a tenth of the time that passes is the most;
  * a lasting correction is followed at a twentieth, since every other window is spent planning: an
- * hour in twenty.  What is off by CLOCK_STEADY_SLACK_MS or less is left alone.  A wall clock that
- * was wrong by years at the start wants a restart. */
+ * hour in twenty.  What is off by CLOCK_STEADY_SLACK_MS or less is left alone.  (The server gives
+ * it only fractions of a second to follow: server/timekeeping.h.) */
 #define CLOCK_STEADY_WINDOW_MS 1000
 #define CLOCK_STEADY_SLACK_MS 2
 
 struct clock_steady {
-    uint64_t offset_ms; /* unix less boot, at the start; may wrap */
+    uint64_t offset_ms; /* atomic: unix less boot, at the start; may wrap */
     uint64_t plan;      /* atomic: what was slewed before, by how much and in which window next */
 };
 /* clock_steady_init - starts at wall_ms, or at at_least_ms (the newest stamp of a log; 0: none) if
  * that is later.  boot_ms: clock_boot_ms().  [init] */
 void clock_steady_init(struct clock_steady *clock, uint64_t wall_ms, uint64_t boot_ms,
                        uint64_t at_least_ms);
-/* clock_steady_ms - [any-thread] never less for a later boot_ms; one relaxed load. */
+/* clock_steady_ms - [any-thread] never less for a later boot_ms; two relaxed loads. */
 uint64_t clock_steady_ms(const struct clock_steady *clock, uint64_t boot_ms);
+/* clock_steady_shift - the one jump there is: to the time of another node.  [any-thread] */
+void clock_steady_shift(struct clock_steady *clock, int64_t by_ms);
 /* clock_steady_slew - compare with the wall clock and plan the next window.  [one thread], about
  * ten times a second, at least once in a day. */
 void clock_steady_slew(struct clock_steady *clock, uint64_t wall_ms, uint64_t boot_ms);

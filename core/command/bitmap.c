@@ -224,7 +224,8 @@ static void run_bitop(struct call *call)
         return;
     }
     put.value = slice_of(loom_blob_at(put.blob), bytes);
-    if (combine(call, operation, loom_blob_at(put.blob), bytes)) {
+    if (call->keys[0].partition->dry_run != NULL || /* only its length matters then */
+        combine(call, operation, loom_blob_at(put.blob), bytes)) {
         put.old = partition_find(&call->keys[0], STORE_PEEK);
         rc = partition_put(&call->keys[0], &put, NULL);
         if (rc == 0) reply_int(call->reply, (int64_t)bytes);
@@ -234,7 +235,7 @@ static void run_bitop(struct call *call)
 }
 
 #define READ COMMAND_READ
-#define GROWS (COMMAND_WRITE | COMMAND_GROWS)
+#define GROWS (COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS)
 #define FAST COMMAND_FAST
 
 const struct command command_rows_bitmap[] = {

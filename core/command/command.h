@@ -30,6 +30,8 @@ enum command_flag {
     COMMAND_LOADING = 1 << 10,  /* allowed while data is being loaded */
     COMMAND_SUBCOMMANDS = 1 << 11,  /* argv[1] chooses: children rows */
     COMMAND_NO_SLOWLOG = 1 << 13,   /* carries secrets (AUTH), or its parts are logged (EXEC) */
+    COMMAND_EXPANDS = 1 << 20,      /* GROWS, perhaps by far more than its arguments hold */
+    COMMAND_NORMALIZED = 1 << 21,   /* an argument may be rewritten on arrival: normalize.h */
     COMMAND_KEYS_BY_COUNT = 1 << 14 /* argv[first_key - 1] says how many keys follow */
 };
 

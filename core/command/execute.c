@@ -6,6 +6,8 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/command/admit.h"
+#include "core/command/normalize.h"
 #include "core/store/logged.h"
 
 /* Who wants to see commands that took less than this wants each timed, short ones too. */
@@ -212,6 +214,27 @@ void execute_call(struct executor *x, struct call *call)
     if (command->flags & COMMAND_WRITE) store_settle(x->store, call->now_ms);
 }
 
+void execute_dry_run(const struct call *call, struct dry_run *dry)
+{
+    struct reply unheard = {0};
+    struct partition_set set = {{0}};
+    struct call copy = *call;
+
+    reply_begin(&unheard, 2, 1); /* over its limit at once: nothing is copied into it */
+    copy.reply = &unheard;
+    copy.executor = NULL; /* a failure is not counted */
+    if (keys_make(call->executor, &copy)) {
+        for (uint32_t i = 0; i < copy.n_keys; i++)
+            partition_set_add(&set, copy.keys[i].partition->index);
+        partition_set_lock(&set, copy.store, copy.now_ms);
+        for (uint32_t i = 0; i < copy.n_keys; i++) dry_run_attach(copy.keys[i].partition, dry);
+        copy.command->run(&copy);
+        for (uint32_t i = 0; i < copy.n_keys; i++) dry_run_attach(copy.keys[i].partition, NULL);
+        partition_set_unlock(&set, copy.store);
+    }
+    reply_free(&unheard);
+}
+
 /* ---- checks ---------------------------------------------------------------------------------- */
 
 /* row - of the table; the call may have gone on to a subcommand.  NULL: unknown. */
@@ -342,12 +365,27 @@ static void run_checked(struct executor *x, struct call *call, struct prepared *
         return;
     }
     if (deferred(x, call, prepared)) return;
-    if (prepared->hashed) {
+    if ((command->flags & COMMAND_GROWS) && admit_call(call) != 0) {
+        call_failed(call, LOOM_E_NOSPACE);
+    } else if (prepared->hashed) {
         run_one_key(call, &prepared->key);
         if (command->flags & COMMAND_WRITE) store_settle(x->store, call->now_ms);
     } else {
         execute_call(x, call);
     }
+}
+
+static void run_normalized(struct executor *x, struct call *call, struct prepared *prepared)
+{
+    struct normalized normalized;
+
+    if (normalize_begin(call, &normalized) == 0) {
+        run_checked(x, call, prepared);
+    } else {
+        transaction_spoil(call->session);
+        call_failed(call, LOOM_E_NOMEM);
+    }
+    normalize_end(call, &normalized);
 }
 
 static void count_error(struct executor *x, const struct command *row, const struct reply *reply,
@@ -417,6 +455,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     session->reply_skip_next = false;
     reply->proto = session->proto;
     if (!checked(call)) reject(x, call, row, prepared);
+    else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
     else run_checked(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;

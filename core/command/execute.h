@@ -32,6 +32,8 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
     enum execute_way (*propose)(void *arg, struct call *call, const struct store_key *key);
     /* Keep this command, unchecked; execute it when the session's tasks are done. */
     void (*hold)(void *arg, struct call *call);
+    /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
+    int64_t (*clock_skew_s)(void);
     void *arg;
 };
 
@@ -53,6 +55,11 @@ struct executor {
 int executor_open(struct executor *x, struct store *store, struct error *error);
 void executor_close(struct executor *x);
 
+static inline int64_t executor_clock_skew_s(const struct executor *x)
+{
+    return x != NULL && x->hooks.clock_skew_s != NULL ? x->hooks.clock_skew_s() : 0;
+}
+
 struct execute_item {
     uint32_t argc;
     const struct slice *argv;
@@ -69,6 +76,9 @@ void execute_call(struct executor *x, struct call *call);
  *   key       of a command with one key, made already; NULL: keys are made here.  A short
  *             one is not timed by itself: it counts as x->apply_ns, which the caller knows. */
 void execute_apply(struct executor *x, struct call *call, struct store_key *key);
+/* execute_dry_run - add what a call that GROWS would store now to *dry.  Takes its keys' locks;
+ * changes, counts and replies nothing. */
+void execute_dry_run(const struct call *call, struct dry_run *dry);
 /* execute_locked - run one call whose keys are made and whose locks are held; it is timed and
  * counted like any other.  EXEC runs its queue so. */
 void execute_locked(struct executor *x, struct call *call);

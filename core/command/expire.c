@@ -1,8 +1,8 @@
-/* expire.c - how long keys live.  Times are unix milliseconds inside, whatever the client speaks.
+/* expire.c - how long keys live.  Times are milliseconds of the steady clock: see normalize.h.
  *
  * SET, GETEX and friends set expiries too; theirs are in the string commands.
  */
-#include "core/command/command.h"
+#include "core/command/execute.h"
 
 /* ---- setting -------------------------------------------------------------------------------- */
 
@@ -120,14 +120,22 @@ static void tell(struct call *call, uint64_t unit_ms, uint64_t from_ms)
 
 static void run_ttl(struct call *call) { tell(call, 1000, call->now_ms); }
 static void run_pttl(struct call *call) { tell(call, 1, call->now_ms); }
-static void run_expiretime(struct call *call) { tell(call, 1000, 0); }
-static void run_pexpiretime(struct call *call) { tell(call, 1, 0); }
+
+/* unix_epoch_ms - when the system's clock began, by the steady one; it may wrap. */
+static uint64_t unix_epoch_ms(const struct call *call)
+{
+    return (uint64_t)executor_clock_skew_s(call->executor) * 1000;
+}
+
+static void run_expiretime(struct call *call) { tell(call, 1000, unix_epoch_ms(call)); }
+static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(call)); }
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define EXPIRE_ROW(name_, run_, since_, unit_, summary_)                                           \
     {                                                                                              \
-        .name = name_, .run = run_, .arity = -3, .flags = COMMAND_WRITE | COMMAND_FAST,            \
+        .name = name_, .run = run_, .arity = -3,                                                   \
+        .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_NORMALIZED,                                \
         .first_key = 1, .last_key = 1, .key_step = 1, .group = "generic", .since = since_,         \
         .syntax = "key " unit_ " [NX | XX | GT | LT]", .summary = summary_                         \
     }

@@ -50,8 +50,8 @@ static void run_refcount(struct call *call)
     if (find_or_null(call) != NULL) reply_int(call->reply, 1);
 }
 
-/* Policies order keys by accesses, not by the clock, and how often a key was used is their own
- * affair: neither can be told, and Redis has a sentence for each. */
+/* Policies order keys by accesses, not by the clock, and an entry has no room for a time.  Redis
+ * too answers only one of IDLETIME and FREQ, and tools know this sentence. */
 static void run_idletime(struct call *call)
 {
     if (find_or_null(call) != NULL)
@@ -60,12 +60,12 @@ static void run_idletime(struct call *call)
                          "take some time to adjust.");
 }
 
+/* Hits, up to 15; a policy that goes by this count has a lower bound for it, and ages it. */
 static void run_freq(struct call *call)
 {
-    if (find_or_null(call) != NULL)
-        call_error(call, "An LFU maxmemory policy is not selected, access frequency not tracked. "
-                         "Please note that when switching between policies at runtime LRU and LFU "
-                         "data will take some time to adjust.");
+    const loom_entry *e = find_or_null(call);
+
+    if (e != NULL) reply_int(call->reply, e->touch & LOOM_TOUCH_COUNT_MASK);
 }
 
 static void run_help(struct call *call)
@@ -75,7 +75,7 @@ static void run_help(struct call *call)
         "ENCODING <key>",
         "    The encoding that Redis would use for the value: int, embstr or raw.",
         "FREQ <key>",
-        "    How often the key is used; no policy here tells.",
+        "    How often the key was used: a small count, at most 15.",
         "IDLETIME <key>",
         "    For how long the key was not used; no policy here tells.",
         "REFCOUNT <key>",
@@ -128,7 +128,7 @@ static const struct command object_children[] = {
     OBJECT_ROW("encoding", run_encoding, "2.2.3", "Replies how Redis would encode a value."),
     OBJECT_ROW("refcount", run_refcount, "2.2.3", "Replies 1 for a key that exists."),
     OBJECT_ROW("idletime", run_idletime, "2.2.3", "Says that idle times are not kept."),
-    OBJECT_ROW("freq", run_freq, "4.0.0", "Says that frequencies are not told."),
+    OBJECT_ROW("freq", run_freq, "4.0.0", "Replies a small count of the hits on a key."),
     {.name = "object|help",
      .run = run_help,
      .arity = 2,

@@ -95,19 +95,27 @@ size_t rdb_dump(char *at, struct slice value)
         if (value.bytes > 0) memcpy(at + n, value.at, value.bytes);
         n += value.bytes;
     }
+    return rdb_seal(at, n);
+}
+
+size_t rdb_seal(char *at, size_t n)
+{
     n += put_le(at + n, RDB_VERSION_WRITTEN, 2);
     return n + put_le(at + n, rdb_crc64(0, at, n), 8);
 }
 
-bool rdb_verify(struct slice payload)
+static bool rdb_is_sound(struct slice payload, bool newer)
 {
     const char *tail;
 
     if (payload.bytes < RDB_TAIL_BYTES) return false;
     tail = payload.at + payload.bytes - RDB_TAIL_BYTES;
-    if (get_le(tail, 2) > RDB_VERSION_MAX) return false;
+    if ((get_le(tail, 2) > RDB_VERSION_MAX) != newer) return false;
     return get_le(tail + 2, 8) == rdb_crc64(0, payload.at, payload.bytes - 8);
 }
+
+bool rdb_verify(struct slice payload) { return rdb_is_sound(payload, false); }
+bool rdb_is_newer(struct slice payload) { return rdb_is_sound(payload, true); }
 
 /* A plain length at *rest, which moves on.  false: cut short, or not a plain length. */
 static bool get_length(struct slice *rest, uint64_t *ret)

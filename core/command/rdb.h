@@ -18,7 +18,7 @@
 #include "core/base/error.h"
 
 #define RDB_VERSION_WRITTEN 9u /* Redis 5 and later read it */
-#define RDB_VERSION_MAX 11u    /* what Redis 7.2 and Valkey 8 write */
+#define RDB_VERSION_MAX 11u    /* in a log; newer ones are rewritten: normalize.h */
 #define RDB_TYPE_STRING 0u
 #define RDB_HEAD_MAX 10u /* type, 0x81, 64 bits of length */
 #define RDB_TAIL_BYTES 10u
@@ -32,6 +32,10 @@ uint64_t rdb_crc64(uint64_t crc, const void *at, size_t bytes);
 size_t rdb_dump_bytes(struct slice value);
 size_t rdb_dump(char *at, struct slice value);
 
+/* rdb_seal - our version and the checksum behind n bytes; the length with them. */
+size_t rdb_seal(char *at, size_t n);
+/* rdb_is_newer - of a version above RDB_VERSION_MAX, with the right checksum? */
+bool rdb_is_newer(struct slice payload);
 /* rdb_verify - is this a payload of a version we read, with the right checksum? */
 bool rdb_verify(struct slice payload);
 

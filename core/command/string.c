@@ -6,21 +6,22 @@
 #define READ COMMAND_READ
 #define WRITE COMMAND_WRITE
 #define GROWS (COMMAND_WRITE | COMMAND_GROWS)
+#define EXPANDS (GROWS | COMMAND_EXPANDS)
 #define FAST COMMAND_FAST
 
 const struct command command_rows_string[] = {
     {"get", string_get, 2, READ | FAST, 1, 1, 1, "string", "1.0.0", "key",
      "Returns the value of a key.", NULL},
-    {"set", string_set, -3, GROWS | FAST, 1, 1, 1, "string", "1.0.0",
+    {"set", string_set, -3, GROWS | FAST | COMMAND_NORMALIZED, 1, 1, 1, "string", "1.0.0",
      "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | "
      "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
      "Sets the value of a key, whatever it held; on conditions and with a time to live if asked.",
      NULL},
-    {"append", string_append, 3, GROWS | FAST, 1, 1, 1, "string", "2.0.0", "key value",
+    {"append", string_append, 3, EXPANDS | FAST, 1, 1, 1, "string", "2.0.0", "key value",
      "Adds bytes to the end of a value; creates an absent key.", NULL},
     {"getdel", string_getdel, 2, WRITE | FAST, 1, 1, 1, "string", "6.2.0", "key",
      "Returns the value of a key and deletes it.", NULL},
-    {"getex", string_getex, -2, WRITE | FAST, 1, 1, 1, "string", "6.2.0",
+    {"getex", string_getex, -2, WRITE | FAST | COMMAND_NORMALIZED, 1, 1, 1, "string", "6.2.0",
      "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | "
      "PERSIST]",
      "Returns the value of a key and sets or removes its time to live.", NULL},
@@ -43,7 +44,7 @@ const struct command command_rows_string[] = {
      "Sets the value of a key and its time to live in seconds.", NULL},
     {"setnx", string_setnx, 3, GROWS | FAST, 1, 1, 1, "string", "1.0.0", "key value",
      "Sets the value of a key that is absent.", NULL},
-    {"setrange", string_setrange, 4, GROWS, 1, 1, 1, "string", "2.2.0", "key offset value",
+    {"setrange", string_setrange, 4, EXPANDS, 1, 1, 1, "string", "2.2.0", "key offset value",
      "Writes over a part of a value, with zero bytes in a gap; creates an absent key.", NULL},
     {"strlen", string_strlen, 2, READ | FAST, 1, 1, 1, "string", "2.2.0", "key",
      "Returns the length of a value in bytes; 0 for an absent key.", NULL},

@@ -11,6 +11,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/command/admit.h"
 #include "core/command/arguments.h"
 #include "core/command/execute.h"
 
@@ -238,6 +239,10 @@ static void run_all(struct call *exec, struct transaction *t)
     struct partition_set set = t->partitions;
     bool changed;
 
+    if (admit_transaction(exec, t) != 0) {
+        call_failed(exec, LOOM_E_NOSPACE);
+        return;
+    }
     if (t->wide) partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);

@@ -12,6 +12,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
+#include "core/replica/admission.h"
 #include "core/replica/group.h"
 
 /* What one proposal needs for each of its groups. */
@@ -61,25 +62,28 @@ static struct parts *parts_new(struct replica *r, const struct group_set *set, s
 }
 
 /* fill - every group's payload: its victims, then its part.  LOOM_E_NOSPACE, LOOM_E_NOMEM. */
-static int fill(struct parts *parts, struct cross *cross, uint64_t now_ms)
+static int fill(struct lane *lane, struct parts *parts, struct cross *cross, uint64_t now_ms)
 {
-    struct task share = *cross->task;
+    struct admission left;
     uint16_t whole = parts->groups[parts->n - 1]->index;
 
-    share.hashed = false;
-    share.value_bytes /= parts->n;
     for (uint32_t i = 0; i < parts->n; i++) {
         uint64_t stamp_ms = group_stamp(parts->groups[i], now_ms);
 
         if (stamp_ms > cross->stamp_ms) cross->stamp_ms = stamp_ms;
     }
+    if (admission_measure(lane, cross->task, cross->stamp_ms, &left) != 0) return LOOM_E_NOSPACE;
     for (uint32_t i = 0; i < parts->n; i++) {
         struct group *group = parts->groups[i];
         struct entry *entry = parts->entries[i];
+        const struct admission share = {.bytes = left.bytes / (parts->n - i),
+                                        .items = left.items / (parts->n - i)};
 
+        left.bytes -= share.bytes;
+        left.items -= share.items;
         entry->stamp_ms = group_stamp(group, cross->stamp_ms);
         record_begin(&group->buffer, cross->stamp_ms);
-        int rc = group_reserve(group, entry, &cross->debt, &share, cross->stamp_ms);
+        int rc = admission_reserve(&share, group, entry, &cross->debt);
 
         if (rc != 0) return rc;
         if (!group_keep_keys(group, entry)) return LOOM_E_NOMEM;
@@ -146,7 +150,7 @@ void cross_propose(struct lane *lane, struct task *task, const struct group_set 
     *cross = (struct cross){
         .task = task, .groups = *groups, .n_groups = parts->n, .n_left = parts->n};
     lock_all(parts);
-    rc = fill(parts, cross, now_ms);
+    rc = fill(lane, parts, cross, now_ms);
     if (rc == 0) {
         if (task->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
         if (!append(lane, parts)) rc = LOOM_E_IO;

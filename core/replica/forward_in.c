@@ -261,7 +261,6 @@ static struct task *new_task(struct taking *t, const struct record *record, stru
 
     if (task == NULL) return NULL;
     task->logged = command->flags & COMMAND_WRITE;
-    task->value_bytes = task->logged ? lane_growth_of(&call) : 0;
     return task;
 }
 
@@ -287,8 +286,7 @@ static struct task *new_exec(struct taking *t, const struct record *record, stru
     }
     task->transaction = transaction;
     task->logged = true;
-    task->value_bytes = transaction_bytes(transaction);
-    task->bytes += task->value_bytes;
+    task->bytes += transaction_bytes(transaction);
     return task;
 }
 

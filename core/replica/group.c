@@ -12,6 +12,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
+#include "core/replica/admission.h"
 #include "core/replica/cluster_private.h"
 
 /* ---- the queue ------------------------------------------------------------------------------- */
@@ -129,29 +130,6 @@ void group_name_key(void *arg, const struct loom_key *key)
     leaving->entry->n_keys++;
 }
 
-static int64_t growth_of(const struct store *store, const struct task *task)
-{
-    return logged_growth(store, task->hashed ? task->key.key.bytes : 16, task->value_bytes);
-}
-
-static struct partition *partition_of(struct group *group, const struct task *task)
-{
-    return task->hashed ? task->key.partition
-                        : store_partition(group->replica->store, group->first_partition);
-}
-
-int group_reserve(struct group *group, struct entry *entry, struct logged_debt *debt,
-                  const struct task *task, uint64_t now_ms)
-{
-    struct leaving leaving = {group, entry, RECORD_EVICT};
-
-    if (task->value_bytes == 0) return 0;
-    /* A victim's database must not be swapped away before its record is applied. */
-    if (__atomic_load_n(&group->replica->swaps_under_way, __ATOMIC_RELAXED) > 0) return 0;
-    return logged_reserve(partition_of(group, task), growth_of(group->replica->store, task), 1,
-                          debt, group_name_key, &leaving, now_ms);
-}
-
 void group_refuse(struct lane *lane, struct task *task, int rc)
 {
     reply_begin(&lane->reply, task->proto, 0);
@@ -169,9 +147,12 @@ static void reserve_all(struct lane *lane, struct group *group, struct entry *en
     struct task **last = &entry->tasks;
 
     for (struct task *task = tasks, *next; task != NULL; task = next) {
+        struct admission admission;
+
         next = task->next;
         task->next = NULL;
-        if (group_reserve(group, entry, &entry->debt, task, now_ms) != 0) {
+        if (admission_measure(lane, task, now_ms, &admission) != 0 ||
+            admission_reserve(&admission, group, entry, &entry->debt) != 0) {
             group_refuse(lane, task, LOOM_E_NOSPACE);
             continue;
         }

@@ -20,9 +20,6 @@ static inline uint64_t group_stamp_peek(const struct group *group, uint64_t now_
 int group_submit(struct group *group, struct slice payload, struct log_frame *ret);
 /* group_commit - everything up to index is safe: what the engine says is committed. */
 void group_commit(struct group *group, uint64_t index);
-/* group_reserve - room for what a task may add; victims go into the group's buffer. */
-int group_reserve(struct group *group, struct entry *entry, struct logged_debt *debt,
-                  const struct task *task, uint64_t now_ms);
 /* group_keep_keys - what the buffer holds so far are keys that leave: the entry needs them again
  * when it is applied.  group_restore_keys - it will not be: victims are given back. */
 bool group_keep_keys(struct group *group, struct entry *entry);

@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/cluster_private.h"
+#include "core/replica/housekeeping.h"
 
 /* What may be under way before clients are asked to wait. */
 #define LANE_TASKS_MAX 65536u
@@ -134,25 +135,6 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
 
 /* ---- taking commands ------------------------------------------------------------------------- */
 
-uint64_t lane_growth_of(const struct call *call)
-{
-    uint64_t bytes = 0;
-    int64_t offset;
-    struct call inner;
-    char why[200];
-
-    if (once_is(call->command))
-        return once_inner(call, &inner, why, sizeof why) == NULL ? lane_growth_of(&inner) : 0;
-    if (!(call->command->flags & COMMAND_GROWS)) return 0;
-    for (uint32_t i = 1; i < call->argc; i++) bytes += call->argv[i].bytes;
-    /* What reaches far behind its arguments. */
-    if (call->argc > 2 && (!strcmp(call->command->name, "setrange") ||
-                           !strcmp(call->command->name, "setbit")) &&
-        bytes_to_i64(call->argv[2], &offset) && offset > 0)
-        bytes += (uint64_t)offset / (call->command->name[3] == 'b' ? 8 : 1);
-    return bytes;
-}
-
 const char *lane_refusal(struct replica *r, char *room, size_t bytes)
 {
     if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
@@ -245,8 +227,7 @@ static enum execute_way propose_exec(struct lane *lane, struct call *call, struc
     task->transaction = t;
     task->logged = true;
     task->swaps = transaction_swaps(t);
-    task->value_bytes = transaction_bytes(t);
-    task->bytes += task->value_bytes;
+    task->bytes += transaction_bytes(t);
     groups_of_set(lane->replica, &partitions, &groups);
     if (group_set_next(&groups, 0) == REPLICA_GROUPS_MAX) group_set_add(&groups, 0);
     if (lane->replica->cluster != NULL &&
@@ -278,7 +259,6 @@ struct task *lane_task(struct lane *lane, struct call *call, const struct store_
     }
     task->logged = logged;
     task->swaps = key == NULL && strcmp(call->command->name, "swapdb") == 0;
-    task->value_bytes = logged ? lane_growth_of(call) : 0;
     task->follows = call->session->waiting != SESSION_CLEAR;
     return task;
 }
@@ -499,52 +479,26 @@ void lane_run(struct lane *lane)
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
 
-struct sweep {
-    uint32_t partition, budget_us;
-};
-
-static uint32_t fill_expired(void *arg, struct group *group, struct entry *entry, uint64_t now_ms)
-{
-    const struct sweep *sweep = arg;
-    struct leaving leaving = {group, entry, RECORD_EXPIRE};
-
-    return logged_expired(group->replica->store, sweep->partition, now_ms, sweep->budget_us,
-                          group_name_key, &leaving);
-}
-
-static uint32_t fill_debt(void *arg, struct group *group, struct entry *entry, uint64_t now_ms)
-{
-    struct leaving leaving = {group, entry, RECORD_EVICT};
-
-    (void)arg;
-    logged_settle(group->replica->store, group->first_partition, group->n_partitions, &entry->debt,
-                  group_name_key, &leaving, now_ms);
-    return entry->n_keys;
-}
-
-void lane_tick(struct lane *lane, uint64_t now_ms, uint32_t budget_us)
+bool lane_tick(struct lane *lane, uint64_t now_ms, uint32_t budget_us)
 {
     struct replica *r = lane->replica;
-    uint32_t n = METRIC_READ(r->n_lanes), per_group_us = budget_us * n / r->n_groups + 1;
+    uint32_t n = METRIC_READ(r->n_lanes), n_mine = (r->n_groups + n - 1) / n;
+    bool behind = false;
 
-    if (!replica_ready(r)) return;
+    if (!replica_ready(r)) return false;
     lane->now_ms = now_ms;
     for (uint32_t i = lane->index; i < r->n_groups; i += n) {
         struct group *group = &r->groups[i];
         bool clustered = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE) != NULL;
 
         if (clustered && !member_leads(group)) continue;
-        for (uint32_t p = 0; p < group->n_partitions && log_accepts(r->log); p++) {
-            struct sweep sweep = {group->first_partition + p,
-                                  budget_us ? per_group_us / group->n_partitions + 1 : 0};
-
-            group_leave(lane, group, fill_expired, &sweep, now_ms);
-        }
-        if (log_accepts(r->log)) group_leave(lane, group, fill_debt, NULL, now_ms);
+        if (log_accepts(r->log))
+            behind |= housekeeping_step(lane, group, now_ms, (budget_us + n_mine - 1) / n_mine);
     }
     if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS) log_write(r->log);
     deliver(lane);
     if (lane->index == 0) snapshotter_due(r);
+    return behind;
 }
 
 bool lane_congested(const struct lane *lane)

@@ -40,8 +40,8 @@ void lane_turn(struct lane *lane, uint64_t now_ms);
 /* lane_run - after wake(): apply what is durable, deliver what is done. */
 void lane_run(struct lane *lane);
 /* lane_tick - a few times a second: expired keys, debts, the engine's time; a lane has its share
- * of the groups. */
-void lane_tick(struct lane *lane, uint64_t now_ms, uint32_t budget_us);
+ * of the groups.  true: work is left, call again soon. */
+bool lane_tick(struct lane *lane, uint64_t now_ms, uint32_t budget_us);
 /* lane_congested - too much is under way: stop reading from clients; ask again after done(). */
 bool lane_congested(const struct lane *lane);
 

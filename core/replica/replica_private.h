@@ -176,6 +176,8 @@ static inline void lane_list_add(struct lane_list *list, struct task *task)
     list->last = &task->next;
 }
 
+#define REPLICA_CHANGED_PLACES 16384u
+
 struct replica {
     struct replica_settings settings;
     char *dir, *node_id;
@@ -208,6 +210,10 @@ struct replica {
     uint32_t space_news; /* atomic: the disk is full now, or is not any more: snapshotter_due() */
     struct cluster *cluster; /* NULL: a node of its own.  Then groups has one more, the metadata
                               * group, at n_groups */
+    /* admission.c: by group and a key's hash, the last entry that changes it; the group's lock */
+    uint64_t changed_at[REPLICA_CHANGED_PLACES];
+    /* housekeeping.c: by partition, the entry that it rests for; the group's lock */
+    uint64_t expiry_rests_for[STORE_PARTITIONS_MAX];
 };
 
 /* task_in_group - in a cluster: what it does without keys it does to this group's partitions. */
@@ -273,8 +279,6 @@ void lane_wake(struct lane *lane);
 void lane_free(struct lane *lane);
 /* lane_refusal - why no change can be taken now; NULL: it can. */
 const char *lane_refusal(struct replica *r, char *room, size_t bytes);
-/* lane_growth_of - about how much a command may make an entry grow by. */
-uint64_t lane_growth_of(const struct call *call);
 /* lane_count - one more task of this lane is under way.  lane_gather - it is for this group;
  * proposed at the end of the turn. */
 void lane_count(struct lane *lane, const struct task *task);

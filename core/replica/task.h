@@ -28,7 +28,6 @@ struct task {
     struct loom_blob **blobs; /* NULL: none; else held */
     struct store_key key;
     size_t bytes;         /* of memory that it takes */
-    uint64_t value_bytes; /* about how much it may make an entry grow by; 0: not at all */
     bool hashed;          /* key is made: a command with one key */
     bool logged;          /* changes something; else a read that keeps its place in the order */
     bool swaps;           /* exchanges databases, see swaps_under_way */

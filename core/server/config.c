@@ -36,7 +36,7 @@ const char *config_file(const struct config *config) { return config->plan->file
 /* --- CONFIG GET ------------------------------------------------------------------------------- */
 
 struct getting {
-    struct glob *glob;
+    struct glob *glob; /* NULL: all */
     void (*each)(void *arg, const char *name, const char *value);
     void *arg;
 };
@@ -45,7 +45,7 @@ static void give(void *arg, const char *name, const char *value)
 {
     struct getting *getting = arg;
 
-    if (glob_match(getting->glob, slice_of(name, strlen(name))))
+    if (getting->glob == NULL || glob_match(getting->glob, slice_of(name, strlen(name))))
         getting->each(getting->arg, name, value);
 }
 
@@ -132,7 +132,7 @@ static void look(void *arg, const char *name, const char *value)
 static bool is_plugin_key(const struct config *config, const char *name)
 {
     struct looking looking = {name, false};
-    struct getting all = {slice_of("*", 1), look, &looking};
+    struct getting all = {NULL, look, &looking};
 
     get_plugin(config, config->storage_plugin, &all);
     get_plugin(config, config->eviction_plugin, &all);

@@ -348,10 +348,12 @@ static void on_lane_wake(void *arg)
     tasks_turn(loop);
 }
 
-void tasks_tick(struct loop *loop, uint32_t budget_us)
+bool tasks_tick(struct loop *loop, uint32_t budget_us)
 {
-    lane_tick(loop->lane, loop->now_ms, budget_us);
+    bool behind = lane_tick(loop->lane, loop->now_ms, budget_us);
+
     tasks_turn(loop);
+    return behind;
 }
 
 /* ---- answers that come later ----------------------------------------------------------------- */

@@ -31,7 +31,7 @@ void tasks_pause_if_full(struct conn *conn);
  * answers let held commands go on. */
 void tasks_turn(struct loop *loop);
 /* tasks_tick - housekeeping: expired keys, debts; clients that were asked to wait. */
-void tasks_tick(struct loop *loop, uint32_t budget_us);
+bool tasks_tick(struct loop *loop, uint32_t budget_us);
 /* tasks_defer - the command that runs now is answered later: it writes no reply, what follows is
  * answered after it.  NULL: no memory.  tasks_answer - with what reply holds (moved); the
  * connection may be gone, then nobody hears it. */

@@ -9,9 +9,9 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/loop.h"
+#include "core/server/timekeeping.h"
 
 #define PROGRESS_MS 1000
-#define AHEAD_MS 1000 /* of a clock, that is worth a warning */
 
 _Static_assert((int)CONFIG_SYNC_ALWAYS == LOG_SYNC_ALWAYS &&
                    (int)CONFIG_SYNC_INTERVAL == LOG_SYNC_INTERVAL &&
@@ -152,20 +152,6 @@ static void *recover(void *arg)
     return NULL;
 }
 
-/* The log may have been written under a clock that was ahead of ours: time must not go back. */
-static void set_clock(struct server *server)
-{
-    uint64_t wall_ms = clock_unix_ms(), stamp_ms = replica_newest_stamp_ms(server->replica);
-
-    clock_steady_init(&server->clocks[1], wall_ms, uv_hrtime() / 1000000, stamp_ms);
-    __atomic_store_n(&server->clock, 1, __ATOMIC_RELEASE);
-    if (stamp_ms > wall_ms + AHEAD_MS)
-        LOG_WARN("persistence",
-                 "the newest log entry is %" PRIu64 " ms ahead of the wall clock: time starts "
-                 "there, and follows the wall clock slowly; check the clock of this machine",
-                 stamp_ms - wall_ms);
-}
-
 static void on_ended(uv_async_t *ended)
 {
     struct durability *d = ended->data;
@@ -176,7 +162,7 @@ static void on_ended(uv_async_t *ended)
     d->recovering = false;
     uv_timer_stop(&d->progress);
     if (d->rc == 0) {
-        set_clock(server);
+        timekeeping_resume(server);
         say_recovered(d);
     }
     d->over(server, d->rc, &d->error);

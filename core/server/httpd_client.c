@@ -322,7 +322,10 @@ static void client_read_now(struct client *client)
     uv_buf_t room;
 
     on_alloc((uv_handle_t *)&client->tcp, 0, &room);
-    if (room.len == 0 || uv_fileno((uv_handle_t *)&client->tcp, &fd) != 0) return;
+    if (room.len == 0 || uv_fileno((uv_handle_t *)&client->tcp, &fd) != 0) {
+        client_close(client);
+        return;
+    }
     ssize_t n = recv(fd, room.base, room.len, MSG_DONTWAIT);
 
     if (n > 0) on_read((uv_stream_t *)&client->tcp, n, &room);

@@ -13,9 +13,9 @@
 #include "core/server/info.h"
 #include "core/server/latency.h"
 #include "core/server/slowlog.h"
+#include "core/server/timekeeping.h"
 
-#define TICK_BUDGET_US 2000 /* of housekeeping per tick, all partitions of the loop together */
-#define IDLE_SWEEP     512  /* connections looked at per tick */
+#define IDLE_SWEEP 512 /* connections looked at per tick */
 
 struct loop_task {
     struct loop_task *next;
@@ -97,32 +97,42 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
+/* on_housekeeping - expiry and debts of this loop's share of the partitions. */
+static void on_housekeeping(uv_timer_t *timer)
+{
+    struct loop *loop = timer->data;
+    struct store *store = loop->server->store;
+    uint32_t n_loops = METRIC_READ(loop->server->n_loops), n = store_n_partitions(store);
+    uint32_t budget_us = METRIC_READ(loop->server->expire_paused) ? 0 : pace_budget_us(&loop->pace);
+    uint64_t start_ns = clock_monotonic_ns(), expired = 0;
+    bool behind = false;
+
+    uv_update_time(&loop->uv);
+    loop_time(loop);
+    for (uint32_t i = loop->index; i < n; i += n_loops) {
+        expired += store_tick(store, i, loop->now_ms, budget_us / ((n + n_loops - 1) / n_loops));
+        behind |= METRIC_READ(store_partition(store, i)->expire_behind);
+    }
+    if (loop->lane != NULL) behind = tasks_tick(loop, budget_us); /* keys leave by the log there */
+    pace_stepped(&loop->pace, behind);
+    if (behind) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BEHIND_MS, 0);
+    uint64_t ns = loop->pace.ended_ns - start_ns;
+
+    if (ns > METRIC_READ(loop->stats.turn_max_ns)) METRIC_SET(loop->stats.turn_max_ns, ns);
+    if (expired > 0) latency_add(loop->server->latency, "expire-cycle", ns);
+}
+
 static void on_tick(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
     struct server *server = loop->server;
-    uint32_t n_loops = __atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE);
-    uint64_t start_ns = clock_monotonic_ns(), expired = 0;
-    uint32_t n = store_n_partitions(server->store), mine, budget_us;
 
-    if (n_loops <= loop->index)
+    if (__atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE) <= loop->index)
         return; /* whoever starts the threads has not counted this one yet */
-    mine = (n + n_loops - 1) / n_loops;
-    budget_us = METRIC_READ(server->expire_paused) ? 0 : TICK_BUDGET_US / mine;
-    uv_update_time(&loop->uv);
-    if (loop->index == 0)
-        clock_steady_slew(&server->clocks[__atomic_load_n(&server->clock, __ATOMIC_ACQUIRE)],
-                          clock_unix_ms(), uv_now(&loop->uv));
-    loop_time(loop);
-    for (uint32_t i = loop->index; i < n; i += n_loops)
-        expired += store_tick(server->store, i, loop->now_ms, budget_us);
-    if (loop->lane != NULL) tasks_tick(loop, budget_us);
+    if (loop->index == 0) timekeeping_tick(server);
+    on_housekeeping(timer);
     sweep_idle(loop);
     if (loop->index == 0) info_tick(server, uv_timer_get_repeat(timer));
-    uint64_t ns = clock_monotonic_ns() - start_ns;
-
-    if (ns > METRIC_READ(loop->stats.turn_max_ns)) METRIC_SET(loop->stats.turn_max_ns, ns);
-    if (expired > 0) latency_add(server->latency, "expire-cycle", ns);
 }
 
 void loop_set_tick(struct loop *loop, void *arg)
@@ -183,14 +193,16 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
 
     if (rc != 0) return rc;
     loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
+    loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);
     if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, on_wake);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->tick);
+    if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
     if (rc == 0) rc = uv_check_init(&loop->uv, &loop->turn_end);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "I/O thread %u: no event loop: %s", loop->index,
                          uv_strerror(rc));
-    loop->wake.data = loop->tick.data = loop->turn_end.data = loop;
+    loop->wake.data = loop->tick.data = loop->catch_up.data = loop->turn_end.data = loop;
     uv_check_start(&loop->turn_end, conn_on_turn_end);
     loop_time(loop);
     if (server->replica != NULL && tasks_open(loop, error) != 0) return error->code;
@@ -248,6 +260,7 @@ static void stop_here(struct loop *loop, void *arg)
     }
     tasks_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);
+    uv_close((uv_handle_t *)&loop->catch_up, NULL);
     uv_close((uv_handle_t *)&loop->wake, NULL);
     uv_close((uv_handle_t *)&loop->turn_end, NULL);
 }

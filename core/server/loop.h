@@ -6,6 +6,7 @@
 #define CORE_SERVER_LOOP_H
 
 #include "core/base/clock.h"
+#include "core/server/pace.h"
 #include "core/server/server.h"
 #include "core/server/waker.h"
 #include "core/wire/resp.h"
@@ -47,7 +48,8 @@ struct loop {
     pthread_t thread;
     uv_loop_t uv;
     uv_async_t wake;
-    uv_timer_t tick;
+    uv_timer_t tick, catch_up; /* the second one while housekeeping is behind */
+    struct pace pace;
     struct executor executor;
     struct resp_batch batch;
     struct reply reply;  /* scratch of the turn */

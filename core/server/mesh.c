@@ -13,8 +13,8 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/server/mesh_private.h"
+#include "core/server/timekeeping.h"
 
-#define TICK_BUDGET_US 2000
 #define TRANSFER_MS    50   /* between two tries */
 #define STOP_MS        1000 /* for what waits to be written, at the end */
 #define GREETER_BYTES  65536
@@ -129,12 +129,15 @@ static void turn_lane(struct mesh *mesh)
     struct server *server = mesh->settings.server;
 
     if (mesh->lane == NULL) return;
-    lane_time(mesh->lane, clock_steady_ms(server_clock(server), uv_now(&mesh->uv)));
+    uint64_t steady_ms = clock_steady_ms(server_clock(server), uv_now(&mesh->uv));
+
+    lane_time(mesh->lane, steady_ms);
     if (__atomic_exchange_n(&mesh->lane_woken, 0, __ATOMIC_ACQUIRE)) lane_run(mesh->lane);
     if (mesh->now_ms < mesh->next_tick_ms) return;
-    mesh->next_tick_ms = mesh->now_ms + MESH_LOOK_MS;
-    lane_tick(mesh->lane, clock_steady_ms(server_clock(server), uv_now(&mesh->uv)),
-              METRIC_READ(server->expire_paused) ? 0 : TICK_BUDGET_US);
+    uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&mesh->pace);
+
+    pace_stepped(&mesh->pace, lane_tick(mesh->lane, steady_ms, budget_us));
+    mesh->next_tick_ms = mesh->now_ms + (mesh->pace.behind ? PACE_BEHIND_MS : MESH_LOOK_MS);
 }
 
 static void turn_transfer(struct mesh *mesh)
@@ -236,6 +239,7 @@ static void turn(void *arg)
     /* Under load there are many turns in a millisecond: the rest once in each. */
     next_ms = min_of(next_ms, mesh->now_ms == mesh->turned_ms ? mesh->now_ms + 1
                                                               : look_around(mesh));
+    if (mesh->pace.behind) next_ms = min_of(next_ms, mesh->next_tick_ms);
     next_ms = next_ms > mesh->now_ms ? min_of(next_ms - mesh->now_ms, MESH_LOOK_MS) : 1;
     uv_timer_start(&mesh->timer, on_timer, next_ms, 0);
     ns = clock_monotonic_ns() - began_ns;
@@ -303,6 +307,7 @@ int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error)
     if (server == NULL) return 0;
     rc = executor_open(&mesh->executor, server->store, error);
     if (rc != 0) return rc;
+    mesh->executor.hooks.clock_skew_s = timekeeping_skew_s;
     mesh->lane = lane_open(server->replica, &mesh->executor, &hooks, error);
     if (mesh->lane != NULL) return 0;
     executor_close(&mesh->executor);

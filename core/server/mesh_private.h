@@ -15,6 +15,7 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "core/server/mesh.h"
+#include "core/server/pace.h"
 #include "core/server/waker.h"
 
 #define MESH_STRANGERS_MAX (4 * CLUSTER_NODES_MAX) /* connections without a hello yet */
@@ -88,6 +89,7 @@ struct mesh {
     bool closed_all;
 
     struct executor executor;
+    struct pace pace;
     struct lane *lane; /* NULL: none */
 
     struct {

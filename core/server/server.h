@@ -55,6 +55,7 @@ struct server {
     struct server_stats stats; /* audit_events: atomic add, any thread */
     uint64_t started_ms;       /* unix */
     struct clock_steady clocks[2]; /* the second one once the log has said how late it was */
+    int64_t known_skew_s[2];   /* of each, at the last look: timekeeping.h */
     uint32_t clock;            /* atomic: which one */
     uint64_t next_client_id;   /* atomic */
     uint32_t n_clients;        /* atomic: connections alive */

@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/metric.h"
+#include "core/command/execute.h"
 
 #define MORE_BYTES 48 /* "... (4294967295 more arguments)" */
 
@@ -131,7 +132,9 @@ static struct slowlog_entry *entry_make(const struct call *call, uint64_t ns, co
 
     if (entry == NULL) return NULL;
     *entry = (struct slowlog_entry){
-        .unix_s = call->now_ms / 1000, .took_us = ns / 1000, .n_args = n_args};
+        .unix_s = call->now_ms / 1000 - (uint64_t)executor_clock_skew_s(call->executor),
+        .took_us = ns / 1000,
+        .n_args = n_args};
     at = (char *)&entry->args[n_args];
     entry->peer = put(&at, peer, n_peer);
     entry->name = put(&at, name, n_name);

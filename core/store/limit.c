@@ -4,8 +4,11 @@
 #include "core/base/clock.h"
 #include "core/store/store_private.h"
 
-#define SETTLE_VICTIMS 64 /* evicted under one hold of a lock */
-#define DRAWS          64 /* for one that is not claimed */
+#define SETTLE_VICTIMS 128 /* under one hold of a lock; then another may be the richest */
+#define SETTLE_PARTS   16  /* for a large write: at most this part of its entries at once */
+#define DRAWS          64  /* for one that is not claimed */
+
+#define SETTLE_CALL_VICTIMS 8192 /* of one store_settle(): a few milliseconds */
 
 static int64_t load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
 
@@ -52,7 +55,7 @@ bool room_poor(const struct store *store, int64_t used, int64_t max)
 
 loom_entry *partition_draw(struct partition *p)
 {
-    for (int draws = p->logged ? DRAWS : 1; draws > 0; draws--) {
+    for (int draws = p->logged || p->claimed_items > 0 ? DRAWS : 1; draws > 0; draws--) {
         loom_entry *e;
 
         if (p->storage_ops->sample(p->storage, random_next(&p->random), &e, 1) == 0) continue;
@@ -65,10 +68,16 @@ loom_entry *partition_draw(struct partition *p)
 
 bool partition_evict_one(struct partition *p)
 {
-    loom_entry *e = p->policy_ops->evict(p->policy);
+    loom_entry *e;
 
-    if (e != NULL) e->size_flags |= LOOM_ENTRY_CLAIMED;
-    else e = partition_draw(p); /* a policy can be poor; it cannot stop the server */
+    if (spared_any(p->store, p->now_ms)) {
+        e = partition_claim(p);
+        if (e != NULL && !(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
+    } else {
+        e = p->policy_ops->evict(p->policy);
+        if (e != NULL) e->size_flags |= LOOM_ENTRY_CLAIMED;
+        else e = partition_draw(p); /* a policy can be poor; it cannot stop the server */
+    }
     if (e == NULL) return false;
     partition_evict(
         p, e, hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed));
@@ -148,47 +157,89 @@ void room_use(struct partition *p, int64_t bytes, int64_t items)
 
 /* ---- paying debts ---------------------------------------------------------------------------- */
 
-static struct partition *richest(struct store *store, bool by_bytes)
+int room_refuse(struct partition *p)
 {
-    struct partition *best = &store->partitions[0];
+    pthread_mutex_lock(&p->lock);
+    METRIC_ADD(p->stats.oom, 1);
+    pthread_mutex_unlock(&p->lock);
+    return LOOM_E_NOSPACE;
+}
 
-    for (uint32_t i = 1; i < store->n_partitions; i++) {
+/* After a large write the richest in bytes is one that holds a large value, and it would lose all
+ * its small ones, new and old.  Keys are spread evenly, so the partition with the most entries has
+ * the oldest: that one pays then. */
+struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
+                             const struct partition_set *empty, uint64_t now_ms,
+                             uint32_t *ret_n_victims)
+{
+    bool evenly = spared_any(store, now_ms);
+    struct partition *best = NULL;
+    int64_t most = 0;
+
+    for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
-        const struct quota *a = by_bytes ? &p->bytes : &p->items;
-        const struct quota *b = by_bytes ? &best->bytes : &best->items;
+        int64_t has = evenly     ? load(&p->items.used) - load(&p->claimed_items)
+                      : by_bytes ? load(&p->bytes.allowance) - load(&p->claimed_bytes)
+                                 : load(&p->items.allowance) - load(&p->claimed_items);
 
-        if (load(&a->allowance) > load(&b->allowance)) best = p;
+        if (has <= most || (empty->bits[i / 64] >> (i % 64) & 1) != 0) continue;
+        best = p;
+        most = has;
     }
+    most = most / SETTLE_PARTS + 1;
+    *ret_n_victims = evenly && most < SETTLE_VICTIMS ? (uint32_t)most : SETTLE_VICTIMS;
     return best;
 }
 
-static bool owes(const struct store *store)
+static bool owes_bytes(const struct store *store, int64_t wanted_bytes)
 {
-    return (load(&store->max_memory) != 0 && load(&store->pool_bytes) < 0) ||
+    return load(&store->max_memory) != 0 && load(&store->pool_bytes) < wanted_bytes;
+}
+
+static bool owes(const struct store *store, int64_t wanted_bytes)
+{
+    return owes_bytes(store, wanted_bytes) ||
            (load(&store->max_items) != 0 && load(&store->pool_items) < 0);
+}
+
+/* room_collect - evict until the pool holds wanted_bytes, or so many victims have gone. */
+static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
+                         uint64_t now_ms)
+{
+    struct partition_set empty = {{0}};
+
+    for (uint64_t n_evicted = 0; n_evicted < victims_max && owes(store, wanted_bytes);) {
+        uint32_t n;
+        struct partition *p = room_payer(store, 0, store->n_partitions,
+                                         owes_bytes(store, wanted_bytes), &empty, now_ms, &n);
+
+        if (p == NULL) return;
+        partition_lock(p, now_ms);
+        room_return_all(p);
+        for (; n > 0 && owes(store, wanted_bytes); n--, n_evicted++) {
+            if (!LOOM_HAS(p->policy_ops, evict) || !partition_evict_one(p)) {
+                partition_set_add(&empty, p->index);
+                break;
+            }
+            room_return_all(p);
+        }
+        partition_unlock(p);
+    }
 }
 
 void store_settle(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(!owes(store), 1) || store->logged) return;
-    uint32_t rounds = 4 * store->n_partitions + 64;
+    if (__builtin_expect(!owes(store, 0), 1) || store->logged) return;
+    room_collect(store, 0, SETTLE_CALL_VICTIMS, now_ms);
+}
 
-    for (; rounds > 0 && owes(store); rounds--) {
-        bool by_bytes = load(&store->max_memory) != 0 && load(&store->pool_bytes) < 0;
-        struct partition *p = richest(store, by_bytes);
-        bool evicted = false;
+/* Other threads may fill what is cleared: no more victims than there are entries now. */
+void room_clear(struct store *store, int64_t bytes, uint64_t now_ms)
+{
+    struct partition_stats stats;
 
-        partition_lock(p, now_ms);
-        for (int i = 0; i < SETTLE_VICTIMS && owes(store); i++) {
-            room_return_all(p);
-            if (!owes(store)) break;
-            if (!LOOM_HAS(p->policy_ops, evict) || !partition_evict_one(p)) break;
-            evicted = true;
-        }
-        room_return_all(p);
-        partition_unlock(p);
-        if (!evicted && rounds < 4 * store->n_partitions) break; /* nobody has anything to give */
-    }
+    store_stats(store, &stats);
+    room_collect(store, bytes, stats.n_items, now_ms);
 }
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items)
@@ -212,6 +263,7 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
             p->policy_ops->set_capacity(p->policy, max_memory / store->n_partitions,
                                         max_items / store->n_partitions);
     }
+    METRIC_SET(store->spared.until_ms, 0); /* they fitted the old limit */
     set(&store->pool_bytes, bytes);
     set(&store->pool_items, items);
     partition_set_unlock(&all, store);

@@ -14,7 +14,7 @@
 #include "core/base/mem.h"
 #include "core/store/store_private.h"
 
-#define SETTLE_VICTIMS 128 /* of one partition; then another may be the richest */
+#define SPREAD_VICTIMS_MAX 65536 /* of one write; housekeeping finds the rest */
 
 static int64_t load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
 
@@ -69,7 +69,7 @@ static void count_claim(struct partition *p, const loom_entry *e, int sign)
 }
 
 /* Whom the policy did not give it must not know any more either, or it would give it later. */
-loom_entry *partition_claim(struct partition *p)
+static loom_entry *claim_next(struct partition *p)
 {
     if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
     loom_entry *e = p->policy_ops->evict(p->policy);
@@ -82,6 +82,19 @@ loom_entry *partition_claim(struct partition *p)
     }
     e->size_flags |= LOOM_ENTRY_CLAIMED;
     count_claim(p, e, 1);
+    return e;
+}
+
+/* Spared entries stay claimed until a victim is found, or the policy might give them again. */
+loom_entry *partition_claim(struct partition *p)
+{
+    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p);
+    uint32_t n = 0;
+
+    if (!spared_any(p->store, p->now_ms)) return e;
+    for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, hash_of(p, e)); e = claim_next(p))
+        passed[n++] = e;
+    for (uint32_t i = 0; i < n; i++) partition_unclaim(p, passed[i]);
     return e;
 }
 
@@ -300,29 +313,6 @@ static int64_t excess(struct store *store, const struct side *side, bool by_byte
     return left;
 }
 
-static int64_t wealth(const struct partition *p, bool by_bytes)
-{
-    return by_bytes ? load(&p->bytes.allowance) - load(&p->claimed_bytes)
-                    : load(&p->items.allowance) - load(&p->claimed_items);
-}
-
-/* richest - of those that were not asked yet; NULL: the others have nothing. */
-static struct partition *richest(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
-                                 const struct partition_set *asked)
-{
-    struct partition *best = NULL;
-    int64_t most = 0;
-
-    for (uint32_t i = first; i < first + n; i++) {
-        int64_t has = wealth(&store->partitions[i], by_bytes);
-
-        if (has <= most || (asked->bits[i / 64] >> (i % 64) & 1) != 0) continue;
-        best = &store->partitions[i];
-        most = has;
-    }
-    return best;
-}
-
 struct partition *logged_settle(struct store *store, uint32_t first, uint32_t n,
                                 struct logged_debt *debt,
                                 void (*victim)(void *arg, const struct loom_key *key), void *arg,
@@ -336,14 +326,14 @@ struct partition *logged_settle(struct store *store, uint32_t first, uint32_t n,
         bool bytes = excess(store, &in_bytes, true) > 0;
 
         if (!bytes && excess(store, &in_items, false) <= 0) break;
-        struct partition *p = richest(store, first, n, bytes, &asked);
-        uint32_t named = 0;
+        uint32_t named = 0, n_victims;
+        struct partition *p = room_payer(store, first, n, bytes, &asked, now_ms, &n_victims);
 
         if (p == NULL || !LOOM_HAS(p->policy_ops, evict)) break;
         partition_set_add(&asked, p->index);
         partition_lock(p, now_ms);
         room_return_all(p);
-        while (named < SETTLE_VICTIMS &&
+        while (named < n_victims &&
                (excess(store, &in_bytes, true) > 0 || excess(store, &in_items, false) > 0) &&
                claim_named(p, debt, victim, arg))
             named++;
@@ -351,6 +341,44 @@ struct partition *logged_settle(struct store *store, uint32_t first, uint32_t n,
         if (named > 0) return p;
     }
     return NULL;
+}
+
+bool logged_has_room(struct store *store, int64_t bytes, int64_t items)
+{
+    const struct side in_bytes = side_bytes(store), in_items = side_items(store);
+
+    return (in_bytes.max == 0 || owed(&in_bytes) + bytes <= 0) &&
+           (in_items.max == 0 || owed(&in_items) + items <= 0);
+}
+
+int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
+                          int64_t items, struct logged_debt *debt,
+                          void (*victim)(void *arg, const struct loom_key *key), void *arg,
+                          uint64_t now_ms)
+{
+    const struct side in_bytes = side_bytes(store), in_items = side_items(store);
+    const struct logged_debt before = *debt;
+
+    if (in_bytes.max == 0 || bytes < 0) bytes = 0;
+    if (in_items.max == 0 || items < 0) items = 0;
+    /* Its partitions' share; more while old debts show that housekeeping does not keep up. */
+    int64_t old_bytes = excess(store, &in_bytes, true);
+    int64_t due_bytes = bytes * n / store->n_partitions + (old_bytes > 0 ? old_bytes : 0);
+
+    if (due_bytes > bytes) due_bytes = bytes;
+    reserve(store, debt, bytes, items);
+    if (!LOOM_HAS(store->partitions->policy_ops, evict) &&
+        ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
+         (items > 0 && excess(store, &in_items, false) > 0))) {
+        reserve(store, debt, -bytes, -items);
+        return room_refuse(&store->partitions[first]);
+    }
+    for (int64_t n_claimed = 0; n_claimed < SPREAD_VICTIMS_MAX;) {
+        if (debt->claimed_bytes - before.claimed_bytes >= due_bytes && n_claimed >= items) break;
+        if (logged_settle(store, first, n, debt, victim, arg, now_ms) == NULL) break;
+        n_claimed = debt->claimed_items - before.claimed_items;
+    }
+    return 0;
 }
 
 int64_t logged_growth(const struct store *store, size_t key_bytes, uint64_t value_bytes)
@@ -366,6 +394,7 @@ int64_t logged_growth(const struct store *store, size_t key_bytes, uint64_t valu
 
 struct naming {
     struct partition *p;
+    struct expiry_sample sample;
     uint32_t n;
     bool more; /* some did not fit: look at the same place again */
     void (*each)(void *arg, const struct loom_key *key);
@@ -376,7 +405,7 @@ static void name_expired(void *arg, loom_entry *e)
 {
     struct naming *naming = arg;
 
-    if (!entry_expired(e, naming->p->now_ms)) return;
+    if (!expiry_sample_add(&naming->sample, e, naming->p->now_ms)) return;
     if (naming->n == LOGGED_EXPIRED_MAX) {
         naming->more = true;
         return;
@@ -406,6 +435,7 @@ uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms
         if (next == 0) break;
         if (++steps % 16 == 0 && clock_monotonic_ns() - start_ns > budget_us * 1000ull) break;
     }
+    expiry_sample_end(&naming.sample, p);
     room_return(p);
     partition_held(p, start_ns);
     partition_unlock(p);

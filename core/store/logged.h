@@ -50,6 +50,14 @@ struct logged_debt {
 int logged_reserve(struct partition *p, int64_t bytes, int64_t items, struct logged_debt *debt,
                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                    uint64_t now_ms);
+/* logged_reserve_spread - the same for a large write, or one of several keys: its victims are out
+ * of partitions [first, first + n), which pay their share of it; the rest is the node's debt. */
+int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
+                          int64_t items, struct logged_debt *debt,
+                          void (*victim)(void *arg, const struct loom_key *key), void *arg,
+                          uint64_t now_ms);
+/* logged_has_room - could so much be reserved without a victim?  A few relaxed loads. */
+bool logged_has_room(struct store *store, int64_t bytes, int64_t items);
 void logged_settled(struct store *store, struct logged_debt *debt); /* and sets it to zero */
 /* logged_settle - [any-thread] if the node is over its limit, or will be when all in flight has
  * been applied: claims victims of the partition with the largest share.  Returns that partition

@@ -7,10 +7,8 @@
 void partition_touch(struct partition *p, loom_entry *e)
 {
     p->clock++;
+    if ((e->touch & LOOM_TOUCH_COUNT_MASK) < p->touch_max) e->touch++;
     switch (p->touch_kind) {
-    case LOOM_TOUCH_COUNT:
-        if ((e->touch & LOOM_TOUCH_COUNT_MASK) < p->touch_max) e->touch++;
-        break;
     case LOOM_TOUCH_STAMP: e->word.mark.stamp = p->clock; break;
     case LOOM_TOUCH_CALL:
         if (!(e->size_flags & LOOM_ENTRY_CLAIMED)) p->policy_ops->accessed(p->policy, e);
@@ -22,6 +20,9 @@ void partition_touch(struct partition *p, loom_entry *e)
 void partition_quiet(struct partition *p, bool quiet)
 {
     p->touch_kind = quiet ? LOOM_TOUCH_NONE : p->policy_ops->touch.kind;
+    /* Hits are counted under every policy, for OBJECT FREQ. */
+    if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = p->policy_ops->touch.max;
+    else p->touch_max = quiet ? 0 : LOOM_TOUCH_COUNT_MASK;
 }
 
 static void missed(struct partition *p, uint64_t hash, enum store_look look)
@@ -36,6 +37,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_look look)
     struct partition *p = key->partition;
     loom_entry *e = p->storage_ops->find(p->storage, &key->key);
 
+    if (__builtin_expect(p->dry_run != NULL, 0)) return dry_run_found(key, e);
     if (e == NULL) {
         missed(p, key->key.hash, look);
         return NULL;
@@ -90,6 +92,10 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
 void partition_remove(const struct store_key *key, loom_entry *e)
 {
+    if (key->partition->dry_run != NULL) {
+        key->partition->dry_run->n_changes++;
+        return;
+    }
     remove_hashed(key->partition, e, key->key.hash, LOOM_DELETED);
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
@@ -209,11 +215,17 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     struct partition *p = key->partition;
     loom_entry *e = put->old;
     struct value_packed packed;
+    uint64_t expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
+
+    if (__builtin_expect(p->dry_run != NULL, 0)) {
+        dry_run_put(key, e, put->value.bytes, expires_ms != 0);
+        return 0;
+    }
     int rc = value_pack(p->store, put, &packed);
 
     if (rc != 0) return rc;
     if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
-    packed.value.expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
+    packed.value.expires_ms = expires_ms;
     if (e == NULL || !overwrite(p, e, &packed.value))
         rc = partition_install(key, e, &packed.value, put->overdraw ? ROOM_OVERDRAW : ROOM_EVICT,
                                &e);
@@ -259,6 +271,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
     int rc;
 
     if (e->size_flags & LOOM_ENTRY_CLAIMED) partition_unclaim(p, e);
+    LOOM_ASSERT(p->dry_run == NULL);
     rc = expire_in_place(p, e, expires_ms);
     if (rc != 0) {
         struct loom_value v = {.at = loom_entry_value(e), .bytes = loom_entry_value_bytes(e)};
@@ -285,7 +298,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
 struct collect {
     struct partition *p;
     int db; /* < 0: any */
-    bool expired_only;
+    struct expiry_sample *expiry; /* not NULL: only what has expired */
     uint32_t n;
     bool more; /* some did not fit: visit the same place again */
     loom_entry *entries[COLLECT_MAX];
@@ -296,27 +309,27 @@ static void collect_each(void *arg, loom_entry *e)
     struct collect *c = arg;
 
     if (c->db >= 0 && loom_entry_db(e) != c->db) return;
-    if (c->expired_only && !entry_expired(e, c->p->now_ms)) return;
+    if (c->expiry != NULL && !expiry_sample_add(c->expiry, e, c->p->now_ms)) return;
     if (c->n < COLLECT_MAX) c->entries[c->n++] = e;
     else c->more = true;
 }
 
 /* remove_matching - one bounded step; the next cursor. */
-static uint64_t remove_matching(struct partition *p, uint64_t cursor, int db, bool expired_only,
-                                uint64_t *n_removed)
+static uint64_t remove_matching(struct partition *p, uint64_t cursor, int db,
+                                struct expiry_sample *expiry, uint64_t *n_removed)
 {
     struct collect c;
     uint64_t next;
 
     c.p = p;
     c.db = db;
-    c.expired_only = expired_only;
+    c.expiry = expiry;
     do {
         c.n = 0;
         c.more = false;
         next = p->storage_ops->scan(p->storage, cursor, collect_each, &c);
         for (uint32_t i = 0; i < c.n; i++)
-            partition_remove_entry(p, c.entries[i], expired_only ? LOOM_EXPIRED : LOOM_CLEARED);
+            partition_remove_entry(p, c.entries[i], expiry != NULL ? LOOM_EXPIRED : LOOM_CLEARED);
         *n_removed += c.n;
     } while (c.more);
     return next;
@@ -327,7 +340,7 @@ static uint64_t clear_all(struct partition *p)
     uint64_t n = p->stats.n_items, removed = 0, cursor = 0;
 
     if (!LOOM_HAS(p->policy_ops, cleared)) {
-        do cursor = remove_matching(p, cursor, -1, false, &removed);
+        do cursor = remove_matching(p, cursor, -1, NULL, &removed);
         while (cursor != 0);
         return n;
     }
@@ -355,7 +368,7 @@ uint64_t partition_clear(struct partition *p, int db)
     cut_cancel(p, db);
     if (db < 0 || METRIC_READ(p->db_items[db]) == p->stats.n_items) return clear_all(p);
     if (METRIC_READ(p->db_items[db]) == 0) return 0;
-    do cursor = remove_matching(p, cursor, db, false, &removed);
+    do cursor = remove_matching(p, cursor, db, NULL, &removed);
     while (cursor != 0);
     return removed;
 }
@@ -394,6 +407,25 @@ loom_entry *partition_random(struct partition *p, uint8_t db)
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
 
+bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64_t now_ms)
+{
+    bool expired = entry_expired(e, now_ms);
+
+    sample->n_seen++;
+    sample->n_expiring += (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
+    sample->n_expired += expired;
+    return expired;
+}
+
+/* Behind: a tenth of the keys that expire are dead, as Redis has it, and they are worth the walk
+ * over the others.  The end of a round is a rest: the next would find what this one has found. */
+void expiry_sample_end(const struct expiry_sample *sample, struct partition *p)
+{
+    METRIC_SET(p->expire_behind, p->expire_cursor != 0 &&
+                                     sample->n_expired * 10 > sample->n_expiring &&
+                                     sample->n_expired * 100 > sample->n_seen);
+}
+
 void partition_held(struct partition *p, uint64_t start_ns)
 {
     uint64_t held_ns = clock_monotonic_ns() - start_ns;
@@ -404,16 +436,18 @@ void partition_held(struct partition *p, uint64_t start_ns)
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
 {
     struct partition *p = &store->partitions[partition];
+    struct expiry_sample sample = {0};
     uint64_t removed = 0, start_ns, steps = 0;
 
     partition_lock(p, now_ms);
     start_ns = clock_monotonic_ns();
     if (LOOM_HAS(p->storage_ops, tick)) p->storage_ops->tick(p->storage);
     while (budget_us > 0 && p->stats.n_expiring > 0 && !p->logged) {
-        p->expire_cursor = remove_matching(p, p->expire_cursor, -1, true, &removed);
+        p->expire_cursor = remove_matching(p, p->expire_cursor, -1, &sample, &removed);
         if (p->expire_cursor == 0) break;
         if (++steps % 16 == 0 && clock_monotonic_ns() - start_ns > budget_us * 1000ull) break;
     }
+    if (!p->logged) expiry_sample_end(&sample, p);
     room_return(p);
     partition_held(p, start_ns);
     partition_unlock(p);

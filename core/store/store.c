@@ -103,8 +103,7 @@ static int open_policy(struct partition *p, const struct store_plugins *plugins,
     if (rc != 0) return rc;
     p->policy_ops = plugins->policy->ops;
     p->policy = p->policy_plugin->self;
-    p->touch_kind = p->policy_ops->touch.kind;
-    p->touch_max = p->policy_ops->touch.max;
+    partition_quiet(p, false);
     rc = p->policy_ops->init(p->policy, &p->policy_plugin->host, &p->policy_env);
     if (rc == 0) return 0;
     rc = plugin_instance_failed(p->policy_plugin, rc, error);

@@ -13,7 +13,8 @@
  * needs room takes from the pool; when the pool is dry it evicts its own victims; when it is poor
  * (under half a fair share) it takes anyway, the pool goes below zero, and store_settle() makes
  * the richest partition pay before the reply leaves.  So one large value may use nearly all of the
- * memory, partitions drift to equal shares, and the overshoot is what is in flight.
+ * memory, partitions drift to equal shares, and the overshoot is what is in flight.  Room for a
+ * large write is made beforehand, by all partitions: dry_run.h.
  */
 #ifndef CORE_STORE_STORE_H
 #define CORE_STORE_STORE_H
@@ -71,6 +72,7 @@ struct flight {
     int64_t reserved, claimed;
 };
 
+struct dry_run; /* dry_run.h */
 struct watch;
 #define PARTITION_WATCH_BUCKETS 256
 
@@ -101,6 +103,7 @@ struct partition {
     struct store *store;
     bool logged; /* see logged.h */
     bool frozen; /* this hold of the lock changes nothing: a reader's, in a logged store */
+    struct dry_run *dry_run; /* not NULL: this hold of the lock only pretends to write */
     struct partition_stats stats;
     struct quota bytes, items;
     int64_t entry_bytes;      /* of bytes.used: what residents are charged; the rest is index */
@@ -110,6 +113,7 @@ struct partition {
     uint64_t db_items[STORE_DBS];     /* by physical database */
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
+    bool expire_behind; /* relaxed: the last step of expiry ended where many had expired */
     struct watch **watches; /* PARTITION_WATCH_BUCKETS chains; NULL until somebody watches */
     struct random random;
     struct arena arena;

@@ -2,6 +2,7 @@
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
+#include "core/store/dry_run.h"
 #include "core/store/store.h"
 
 /* The one cut there may be (cut.h).  Several threads write and read it: all but logical relaxed. */
@@ -27,6 +28,12 @@ struct store {
     uint8_t refuse_writes;
     bool logged;
     int64_t max_memory, max_items; /* 0: unlimited */
+    /* The keys of the newest large write (dry_run.h).  Relaxed: of two at once a mixture stays. */
+    struct {
+        uint64_t until_ms;
+        uint32_t n;
+        uint64_t hashes[DRY_RUN_KEYS];
+    } spared;
     struct store_cut cut;
     /* What is promised to no partition.  Below zero: partitions owe, see store_settle(). */
     int64_t pool_bytes __attribute__((aligned(64)));
@@ -51,11 +58,41 @@ void room_return(struct partition *p);
 void room_return_all(struct partition *p);
 /* room_poor - is so much under half a fair share? */
 bool room_poor(const struct store *store, int64_t used, int64_t max);
+/* room_refuse - count a write that finds no room; LOOM_E_NOSPACE.  Takes the lock. */
+int room_refuse(struct partition *p);
+/* room_clear - evict, node-wide, until the pool has so much.  Volatile stores; no lock held. */
+void room_clear(struct store *store, int64_t bytes, uint64_t now_ms);
+/* room_payer - which of [first, first + n), less those in `empty`, evicts next for the node's debt,
+ * and how many victims at most before the question is asked again.  NULL: none has anything. */
+struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
+                             const struct partition_set *empty, uint64_t now_ms,
+                             uint32_t *ret_n_victims);
 bool partition_evict_one(struct partition *p);
 /* partition_draw - a resident that is not claimed, when the policy gives none; NULL: not found. */
 loom_entry *partition_draw(struct partition *p);
 
+/* ---- dry_run.c ---------------------------------------------------------------------------- */
+
+/* dry_run_found - the index has e, or NULL, for this key: what the command is to see. */
+loom_entry *dry_run_found(const struct store_key *key, loom_entry *e);
+/* dry_run_put - the key would get a value that takes so many bytes. */
+void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires);
+static inline bool spared_any(const struct store *store, uint64_t now_ms)
+{
+    return now_ms < METRIC_READ(store->spared.until_ms);
+}
+bool spared_has(const struct store *store, uint64_t hash);
+
 /* ---- partition.c -------------------------------------------------------------------------- */
+
+/* What one step of expiry has seen. */
+struct expiry_sample {
+    uint64_t n_seen, n_expiring, n_expired;
+};
+/* expiry_sample_add - true: e has expired. */
+bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64_t now_ms);
+/* expiry_sample_end - sets p->expire_behind. */
+void expiry_sample_end(const struct expiry_sample *sample, struct partition *p);
 
 void partition_touch(struct partition *p, loom_entry *e);
 /* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it
@@ -76,7 +113,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
 
 /* logged_read - this hold of a logged partition's lock is a reader's. */
 void logged_read(struct partition *p);
-/* partition_claim - the next victim; it stays and is served.  NULL: none to give. */
+/* partition_claim - the next victim that is not spared; it stays and is served.  NULL: none. */
 loom_entry *partition_claim(struct partition *p);
 /* partition_unclaim - it stays after all; the policy has it back. */
 void partition_unclaim(struct partition *p, loom_entry *e);

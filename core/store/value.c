@@ -170,6 +170,22 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
     return loom_entry_value(e);
 }
 
+/* edit_room - a blob gets a little room to grow: APPEND in a loop would copy it each time. */
+static uint64_t edit_room(const loom_entry *e, uint64_t bytes)
+{
+    return bytes + (e != NULL ? bytes / 8 : 0);
+}
+
+static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t bytes)
+{
+    const struct loom_blob *blob = e != NULL ? blob_of(key->partition, e) : NULL;
+
+    if (bytes > key->partition->store->inline_max)
+        bytes = blob != NULL && bytes <= blob_room(blob) ? blob_room(blob) : edit_room(e, bytes);
+    dry_run_put(key, e, bytes, e != NULL && loom_entry_expires_ms(e) != 0);
+    return LOOM_E_CANCELLED;
+}
+
 /* edit_moving - a new place of the right size, with the old bytes and zeros. */
 static int edit_moving(const struct store_key *key, loom_entry *e, uint64_t bytes, loom_entry **ret)
 {
@@ -183,8 +199,7 @@ static int edit_moving(const struct store_key *key, loom_entry *e, uint64_t byte
     uint64_t n_keep = view.bytes < bytes ? view.bytes : bytes;
 
     if (bytes > p->store->inline_max) {
-        /* A little room to grow: APPEND in a loop would otherwise copy the whole each time. */
-        v.blob = blob_new(bytes + (e ? bytes / 8 : 0));
+        v.blob = blob_new(edit_room(e, bytes));
         if (v.blob == NULL) rc = LOOM_E_NOMEM;
         else keep = loom_blob_at(v.blob);
     } else {
@@ -209,6 +224,7 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     struct partition *p = key->partition;
     char *at = NULL;
 
+    if (p->dry_run != NULL) return edit_dry_run(key, e, bytes);
     if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
     if (e != NULL) at = edit_in_place(p, e, bytes);
     if (at == NULL) {

@@ -7,7 +7,7 @@ from kit import where
 
 def preloaded(**settings):
     """The environment of a node, for Durable or Scene.node: sync_fails=path, open_fails=path,
-    unix_ms=number."""
+    unix_ms=number, clock_link=path."""
     library = where.work() / "preload.so"
     built = subprocess.run(
         [os.environ.get("CC", "cc"), "-std=gnu11", "-Wall", "-Wextra", "-O1", "-shared", "-fPIC", "-o",

@@ -3,6 +3,7 @@
  *   PRELOAD_SYNC_FAILS   a path: while that file exists, fdatasync() is an input/output error
  *   PRELOAD_OPEN_FAILS   a path: while that file exists, nobody can create a file
  *   PRELOAD_UNIX_MS      what the wall clock says at the start; it goes on from there
+ *   PRELOAD_CLOCK_LINK   a path: a symbolic link there names milliseconds by which it is set besides
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -64,6 +65,14 @@ __attribute__((constructor)) static void begin(void)
     ahead_ms = atoll(at) - (now.tv_sec * 1000ll + now.tv_nsec / 1000000);
 }
 
+static long long set_by_ms(void)
+{
+    const char *path = getenv("PRELOAD_CLOCK_LINK");
+    char digits[32] = "";
+
+    return path != NULL && readlink(path, digits, sizeof digits - 1) > 0 ? atoll(digits) : 0;
+}
+
 int clock_gettime(clockid_t which, struct timespec *ret)
 {
     int rc;
@@ -71,7 +80,7 @@ int clock_gettime(clockid_t which, struct timespec *ret)
     if (real_gettime == NULL) begin(); /* somebody else's constructor was first */
     rc = real_gettime(which, ret);
     if (rc == 0 && which == CLOCK_REALTIME) {
-        long long ms = ret->tv_sec * 1000ll + ret->tv_nsec / 1000000 + ahead_ms;
+        long long ms = ret->tv_sec * 1000ll + ret->tv_nsec / 1000000 + ahead_ms + set_by_ms();
 
         ret->tv_sec = ms / 1000;
         ret->tv_nsec = ms % 1000 * 1000000 + ret->tv_nsec % 1000000;

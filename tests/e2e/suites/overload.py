@@ -1,4 +1,5 @@
 """Overload: every limit is met with a clear answer, and other clients notice nothing."""
+import contextlib
 import os
 import socket
 import time
@@ -69,6 +70,8 @@ def takes_all_descriptors(node):
     wires, others = [], []
     for _ in range(200):
         others.append(socket.create_connection(("127.0.0.1", node.health_port), 20))
+        with contextlib.suppress(ConnectionError):
+            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")  # a silent one stays with the kernel
         wire = node.wire()
         try:
             answer = wire.ask("PING")
@@ -248,10 +251,9 @@ def test_half_open_http(scene):
         one.sendall(b"GET /")
     with socket.create_connection(("127.0.0.1", node.health_port), 20) as late:
         late.sendall(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
-        assert late.recv(100).startswith(b"HTTP/1.1 503 ")
+        assert late.recv(100).startswith(b"HTTP/1.1 200 "), "the slowest makes way"
     for one in crowd:
         one.close()
-    until(lambda: node.http("/livez")[0] == 200, "the health port to have room again")
     with socket.create_connection(("127.0.0.1", node.health_port), 20) as long_line:
         long_line.sendall(b"GET /" + b"x" * 20_000 + b" HTTP/1.1\r\n\r\n")
         assert long_line.recv(100).startswith((b"HTTP/1.1 414 ", b"HTTP/1.1 431 ", b"HTTP/1.1 400 "))

@@ -71,10 +71,9 @@ Test(object, subcommands)
          ERROR("ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that "
                "when switching between policies at runtime LRU and LFU data will take some time to "
                "adjust.")},
-        {"OBJECT FREQ k",
-         ERROR("ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please "
-               "note that when switching between policies at runtime LRU and LFU data will take "
-               "some time to adjust.")});
+        {"OBJECT FREQ k", INT("0")},
+        {"TOUCH k", INT("1")},
+        {"OBJECT FREQ k", INT("1")});
     cr_assert_eq(strncmp(fixture_say(&f, "OBJECT HELP"), "*11\r\n+OBJECT ", 13), 0);
 }
 

@@ -174,7 +174,7 @@ Test(string_large, without_room_nothing_changes)
     fixture_close(&full);
 }
 
-/* A SET of many keys is not left half done for lack of room: the first decides. */
+/* A SET of many keys is not left half done for lack of room. */
 Test(string_large, mset_is_all_or_nothing)
 {
     struct fixture full;
@@ -195,8 +195,8 @@ Test(string_large, mset_is_all_or_nothing)
         if (strcmp(reply, OK) == 0) stored += 20;
         else cr_assert_str_eq(reply, OOM);
     }
-    cr_expect_geq(stored, 60);
-    cr_expect_leq(stored, 80, "more than the limit and one command");
+    cr_expect_geq(stored, 40);
+    cr_expect_leq(stored, 60, "more than the limit");
     cr_expect_eq(store_db_items(full.store, 0, &(uint64_t){0}), (uint64_t)stored);
     fixture_close(&full);
 }

@@ -1,0 +1,56 @@
+/* admit.c - see admit.h. */
+#include "core/command/admit.h"
+
+#include "core/command/transaction.h"
+
+static int admit_if_large(const struct call *call, const struct dry_run *dry)
+{
+    if (dry->whole_bytes <= dry_run_large_bytes(call->store)) return 0;
+    return dry_run_admit(call->store, dry, call->now_ms);
+}
+
+int admit_call(const struct call *call)
+{
+    int64_t large_bytes = dry_run_large_bytes(call->store);
+    struct dry_run dry;
+
+    if (large_bytes == INT64_MAX) return 0;
+    if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes)
+        return 0;
+    dry_run_init(&dry);
+    execute_dry_run(call, &dry);
+    return admit_if_large(call, &dry);
+}
+
+void admit_each_write(const struct call *exec, const struct transaction *t,
+                      void (*each)(void *arg, const struct call *call), void *arg)
+{
+    struct session session = {0};
+    struct call call = *exec;
+
+    call.session = &session;
+    for (const struct queued *q = t->first; q != NULL; q = q->next) {
+        if (q->said || !(q->command->flags & COMMAND_WRITE)) continue;
+        session.db = q->db;
+        call.command = q->command;
+        call.argc = q->argc;
+        call.argv = q->argv;
+        call.blobs = q->blobs;
+        each(arg, &call);
+    }
+}
+
+static void admit_queued(void *dry, const struct call *call)
+{
+    if (call->command->flags & COMMAND_GROWS) execute_dry_run(call, dry);
+}
+
+int admit_transaction(const struct call *exec, const struct transaction *t)
+{
+    struct dry_run dry;
+
+    if (!t->grows || store_max_memory(exec->store) == 0) return 0;
+    dry_run_init(&dry);
+    admit_each_write(exec, t, admit_queued, &dry);
+    return admit_if_large(exec, &dry);
+}

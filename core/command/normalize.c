@@ -1,0 +1,98 @@
+/* normalize.c - see normalize.h. */
+#include "core/command/normalize.h"
+
+#include <string.h>
+
+#include "core/base/blob.h"
+#include "core/base/mem.h"
+#include "core/command/call.h"
+#include "core/command/execute.h"
+#include "core/command/rdb.h"
+
+static int normalize_replace(struct call *call, struct normalized *n, uint32_t arg,
+                             struct slice with, struct loom_blob *blob)
+{
+    if (n->argv == NULL) {
+        n->argv = mem_alloc(MEM_BUFFER, call->argc * (sizeof *n->argv + sizeof *n->blobs));
+        if (n->argv == NULL) return LOOM_E_NOMEM;
+        n->blobs = (struct loom_blob **)(void *)(n->argv + call->argc);
+        for (uint32_t i = 0; i < call->argc; i++) {
+            n->argv[i] = call->argv[i];
+            n->blobs[i] = call_blob(call, i);
+        }
+        n->client_argv = call->argv;
+        n->client_blobs = call->blobs;
+        call->argv = n->argv;
+        call->blobs = n->blobs;
+    }
+    n->argv[arg] = with;
+    n->blobs[arg] = blob;
+    return 0;
+}
+
+static int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms)
+{
+    int64_t skew = executor_clock_skew_s(call->executor) * (1000 / unit_ms);
+    int64_t at, latest = INT64_MAX / unit_ms;
+
+    if (skew == 0 || !bytes_to_i64(call->argv[arg], &at) || at <= 0 || at > latest) return 0;
+    if (__builtin_add_overflow(at, skew, &at) || at > latest) at = latest;
+    if (at < 1) at = 1; /* still a time, and long past */
+    return normalize_replace(call, n, arg, slice_of(n->digits, bytes_from_i64(n->digits, at)),
+                             NULL);
+}
+
+/* normalize_options - of SET and GETEX.  A time given twice counts as given last. */
+static int normalize_options(struct call *call, struct normalized *n, uint32_t first)
+{
+    uint32_t arg = 0;
+
+    for (uint32_t i = first; i + 1 < call->argc; i++) {
+        if (slice_is(call->argv[i], "exat") || slice_is(call->argv[i], "pxat")) arg = ++i;
+        else if (slice_is(call->argv[i], "ifeq")) i++;
+    }
+    if (arg == 0) return 0;
+    return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
+}
+
+static int normalize_restore(struct call *call, struct normalized *n, uint32_t key)
+{
+    struct slice payload = call->argv[key + 2];
+
+    if (rdb_is_newer(payload)) {
+        n->payload = blob_new(payload.bytes);
+        if (n->payload == NULL) return LOOM_E_NOMEM;
+        payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);
+        rdb_seal(loom_blob_at(n->payload), payload.bytes - RDB_TAIL_BYTES);
+        if (normalize_replace(call, n, key + 2, payload, n->payload) != 0) return LOOM_E_NOMEM;
+    }
+    for (uint32_t i = key + 3; i < call->argc; i++)
+        if (slice_is(call->argv[i], "absttl")) return normalize_time(call, n, key + 1, 1);
+    return 0;
+}
+
+int normalize_begin(struct call *call, struct normalized *n)
+{
+    /* The name stands before the key, also where another command carries this one. */
+    uint32_t key = (uint32_t)call->command->first_key;
+    struct slice name = call->argv[key - 1];
+
+    n->argv = NULL;
+    n->payload = NULL;
+    if (call->argc < key + 2 || (call->argc == key + 2 && name.bytes == 3)) return 0; /* SET k v */
+    if (slice_is(name, "set")) return normalize_options(call, n, key + 2);
+    if (slice_is(name, "getex")) return normalize_options(call, n, key + 1);
+    if (slice_is(name, "expireat")) return normalize_time(call, n, key + 1, 1000);
+    if (slice_is(name, "pexpireat")) return normalize_time(call, n, key + 1, 1);
+    if (slice_is(name, "restore") && call->argc > key + 2) return normalize_restore(call, n, key);
+    return 0;
+}
+
+void normalize_end(struct call *call, struct normalized *n)
+{
+    loom_blob_drop(n->payload);
+    if (n->argv == NULL) return;
+    call->argv = n->client_argv;
+    call->blobs = n->client_blobs;
+    mem_free(MEM_BUFFER, n->argv);
+}

@@ -1,0 +1,30 @@
+/* normalize.h - arguments that are rewritten where a command arrives, before it is queued, logged
+ * or forwarded, so that it means the same wherever and whenever it is applied:
+ *
+ *   - a unix time (EXAT, PXAT, EXPIREAT, ABSTTL) is by the system's clock of this moment, and
+ *     becomes one by the steady clock, which stamps entries and ends keys;
+ *   - a payload of RESTORE gets a version that every release of ours takes.  A string is written
+ *     alike in all versions; whether the payload holds one, RESTORE sees by its content.
+ *
+ * What is malformed stays so: the command itself says what is wrong.
+ */
+#ifndef CORE_COMMAND_NORMALIZE_H
+#define CORE_COMMAND_NORMALIZE_H
+
+#include "core/command/command.h"
+
+struct normalized {
+    const struct slice *client_argv;
+    struct loom_blob *const *client_blobs;
+    struct slice *argv; /* NULL: nothing was rewritten */
+    struct loom_blob **blobs;
+    struct loom_blob *payload;
+    char digits[24];
+};
+
+/* normalize_begin - of a checked call with COMMAND_NORMALIZED; its arguments may lie in *n until
+ * normalize_end(), which follows also after LOOM_E_NOMEM. */
+int normalize_begin(struct call *call, struct normalized *n);
+void normalize_end(struct call *call, struct normalized *n);
+
+#endif

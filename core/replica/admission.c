@@ -1,0 +1,110 @@
+/* admission.c - see admission.h. */
+#include "core/replica/admission.h"
+
+#include "core/command/admit.h"
+#include "core/replica/group.h"
+
+struct measuring {
+    struct replica *replica;
+    const struct task *task;
+    struct dry_run dry;
+};
+
+/* admission_in_flight - may a change of one of the call's keys be proposed and not yet applied?
+ * mark: from now on one is.  Keys share places in the table, so it errs towards yes. */
+static bool admission_in_flight(const struct measuring *m, const struct call *call, bool mark)
+{
+    const struct command *row = call->command;
+    struct replica *r = m->replica;
+    int32_t last = row->last_key < 0 ? (int32_t)call->argc + row->last_key : row->last_key;
+    uint32_t n_places = REPLICA_CHANGED_PLACES / r->n_groups;
+    bool any = false;
+
+    for (int32_t i = row->first_key; i > 0 && i <= last; i += row->key_step) {
+        struct slice name = call->argv[i];
+        uint16_t slot = m->task->hashed ? m->task->key.slot : hash_slot(name.at, name.bytes);
+        const struct group *group =
+            group_of_partition(r, store_partition_of_slot(r->store, slot)->index);
+        uint64_t *index = &r->changed_at[group->index * n_places +
+                                         (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_places];
+
+        any |= *index > group->applied;
+        if (mark) *index = group->last_index + 1;
+    }
+    return any;
+}
+
+static void admission_add(void *arg, const struct call *call)
+{
+    struct measuring *m = arg;
+    struct dry_run *dry = &m->dry;
+
+    if (call->command->flags & COMMAND_GROWS) {
+        uint32_t n_changes = dry->n_changes;
+        int64_t items = dry->items + 1;
+        int64_t bytes =
+            dry->bytes + logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
+        bool plain = m->task->hashed && !(call->command->flags & COMMAND_EXPANDS) &&
+                     bytes <= dry_run_large_bytes(call->store) &&
+                     logged_has_room(call->store, bytes, items);
+
+        if (!plain) execute_dry_run(call, dry);
+        if (plain || admission_in_flight(m, call, false)) {
+            if (dry->bytes < bytes) dry->bytes = bytes;
+            if (dry->items < items) dry->items = items;
+            dry->n_changes++;
+        }
+        if (dry->n_changes == n_changes) return;
+    }
+    admission_in_flight(m, call, true);
+}
+
+int admission_measure(struct lane *lane, const struct task *task, uint64_t stamp_ms,
+                      struct admission *ret)
+{
+    struct store *store = lane->replica->store;
+
+    *ret = (struct admission){0};
+    if (!task->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
+    const struct call call = {.command = task->command,
+                              .executor = lane->executor,
+                              .store = store,
+                              .session = &lane->session,
+                              .argc = task->argc,
+                              .argv = task->argv,
+                              .blobs = task->blobs,
+                              .now_ms = stamp_ms};
+    struct measuring m;
+    struct call inner;
+    char why[200];
+
+    m.replica = lane->replica;
+    m.task = task;
+    dry_run_init(&m.dry);
+    lane->session.db = task->db;
+    if (task->transaction != NULL) admit_each_write(&call, task->transaction, admission_add, &m);
+    else if (!once_is(task->command)) admission_add(&m, &call);
+    else if (once_inner(&call, &inner, why, sizeof why) == NULL) admission_add(&m, &inner);
+    ret->bytes = m.dry.bytes;
+    ret->items = m.dry.items;
+    if (m.dry.whole_bytes > dry_run_large_bytes(store))
+        return dry_run_admit(store, &m.dry, stamp_ms);
+    if (task->hashed) ret->payer = task->key.partition;
+    return 0;
+}
+
+int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
+                      struct logged_debt *debt)
+{
+    struct leaving leaving = {group, entry, RECORD_EVICT};
+
+    if (admission->bytes <= 0 && admission->items <= 0) return 0;
+    /* A victim's database must not be swapped away before its record is applied. */
+    if (__atomic_load_n(&group->replica->swaps_under_way, __ATOMIC_RELAXED) > 0) return 0;
+    if (admission->payer != NULL)
+        return logged_reserve(admission->payer, admission->bytes, admission->items, debt,
+                              group_name_key, &leaving, entry->stamp_ms);
+    return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
+                                 admission->bytes, admission->items, debt, group_name_key, &leaving,
+                                 entry->stamp_ms);
+}

@@ -1,0 +1,112 @@
+/* timekeeping.c - see timekeeping.h. */
+#include "core/server/timekeeping.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/journal/disk.h"
+#include "core/replica/replica.h"
+
+#define CLOCK_FILE "clock"
+#define CLOCK_HEAD "loomcache clock 1 skew_s "
+#define SKEW_MAX_S (INT64_C(1) << 40)
+#define AHEAD_MS   1000 /* of a log, that is worth a warning */
+#define READING_MS 50   /* between two clocks' readings that count as one moment */
+
+struct moment {
+    uint64_t wall_ms, loop_ms; /* the second as the event loops count */
+};
+
+static struct moment moment_now(void)
+{
+    struct moment now;
+
+    do {
+        now.loop_ms = uv_hrtime() / 1000000;
+        now.wall_ms = clock_unix_ms();
+    } while (uv_hrtime() / 1000000 - now.loop_ms > READING_MS);
+    return now;
+}
+
+static int64_t nearest_s(int64_t ms) { return (ms + (ms < 0 ? -500 : 500)) / 1000; }
+
+static int64_t skew_at(const struct clock_steady *clock, struct moment now)
+{
+    return nearest_s((int64_t)(clock_steady_ms(clock, now.loop_ms) - now.wall_ms));
+}
+
+int64_t timekeeping_skew_s(void) { return skew_at(server_clock(server_the), moment_now()); }
+
+/* ---- across restarts ------------------------------------------------------------------------- */
+
+/* skew_load - 0 where the clock was never set. */
+static int64_t skew_load(const char *dir)
+{
+    const size_t head = strlen(CLOCK_HEAD);
+    char path[PATH_MAX], line[64] = "";
+    int64_t skew_s;
+
+    snprintf(path, sizeof path, "%s/" CLOCK_FILE, dir);
+    FILE *file = fopen(path, "re");
+
+    if (file == NULL && errno == ENOENT) return 0;
+    bool good = file != NULL && fgets(line, sizeof line, file) != NULL;
+
+    if (file != NULL) fclose(file);
+    if (good && strncmp(line, CLOCK_HEAD, head) == 0 &&
+        bytes_to_i64(slice_of(line + head, strcspn(line + head, "\n")), &skew_s) &&
+        skew_s > -SKEW_MAX_S && skew_s < SKEW_MAX_S)
+        return skew_s;
+    LOG_WARN("persistence", "%s cannot be read, or is not of version 1: keys may end early or late "
+                            "by as much as this machine's clock was set", path);
+    return 0;
+}
+
+static void skew_save(const char *dir, int64_t skew_s)
+{
+    char line[64];
+    int n = snprintf(line, sizeof line, CLOCK_HEAD "%" PRId64 "\n", skew_s);
+    int rc = disk_replace(disk_real(), dir, CLOCK_FILE, line, (size_t)n, NULL);
+
+    if (rc != 0)
+        LOG_WARN("persistence", "cannot write %s/" CLOCK_FILE ": %s; after a restart keys may end "
+                                "early or late by as much as the clock was set", dir,
+                 strerror(-rc));
+}
+
+void timekeeping_resume(struct server *server)
+{
+    int64_t skew_ms = skew_load(server->config->persistence.dir) * 1000;
+    const struct moment now = moment_now();
+    uint64_t stamp_ms = replica_newest_stamp_ms(server->replica);
+    uint64_t steady_ms = (int64_t)now.wall_ms + skew_ms > 0 ? now.wall_ms + (uint64_t)skew_ms : 1;
+
+    /* The log may have been written under a clock that was ahead: time must not go back.  That skew
+     * is not saved, since it may be this start's clock that is wrong. */
+    clock_steady_init(&server->clocks[1], steady_ms, now.loop_ms, stamp_ms);
+    server->known_skew_s[1] = skew_at(&server->clocks[1], now);
+    __atomic_store_n(&server->clock, 1, __ATOMIC_RELEASE);
+    if (stamp_ms > steady_ms + AHEAD_MS)
+        LOG_WARN("persistence",
+                 "the newest log entry is %" PRIu64 " ms ahead of the wall clock: time starts "
+                 "there; check the clock of this machine",
+                 stamp_ms - steady_ms);
+}
+
+void timekeeping_tick(struct server *server)
+{
+    uint32_t which = __atomic_load_n(&server->clock, __ATOMIC_ACQUIRE);
+    const struct moment now = moment_now();
+    int64_t skew_s = skew_at(&server->clocks[which], now);
+
+    clock_steady_slew(&server->clocks[which], now.wall_ms + (uint64_t)skew_s * 1000, now.loop_ms);
+    if (skew_s == server->known_skew_s[which]) return;
+    server->known_skew_s[which] = skew_s;
+    if (which == 1) skew_save(server->config->persistence.dir, skew_s);
+    LOG_INFO("server", "a clock was set: the time of the data is now %+" PRId64 " s from this "
+                       "machine's; keys keep the time that they had left", skew_s);
+}

@@ -1,0 +1,104 @@
+/* dry_run.c - see dry_run.h. */
+#include "core/store/dry_run.h"
+
+#include "core/store/logged.h"
+#include "core/store/store_private.h"
+
+#define LARGE_PARTS  8    /* large: over this part of a partition's fair share */
+#define MARGIN_PARTS 64   /* of the limit: a policy's ghost list grows while it evicts */
+#define SPARED_MS    5000 /* for the write to be applied, and its debt to be paid */
+
+/* ---- counting -------------------------------------------------------------------------------- */
+
+/* dry_run_charge - of what is there now.  A claimed entry's room is promised to another. */
+static int64_t dry_run_charge(const struct partition *p, const loom_entry *e)
+{
+    if (e == NULL || (e->size_flags & LOOM_ENTRY_CLAIMED)) return 0;
+    return (int64_t)p->storage_ops->charged(p->storage, e);
+}
+
+/* dry_run_key - NULL: there are too many. */
+static struct dry_run_key *dry_run_key(const struct store_key *key, const loom_entry *e)
+{
+    struct dry_run *dry = key->partition->dry_run;
+
+    for (uint32_t i = 0; i < dry->n_keys; i++)
+        if (dry->keys[i].hash == key->key.hash) return &dry->keys[i];
+    if (dry->n_keys == DRY_RUN_KEYS) return NULL;
+    struct dry_run_key *added = &dry->keys[dry->n_keys++];
+
+    *added = (struct dry_run_key){key->key.hash, dry_run_charge(key->partition, e)};
+    dry->whole_bytes += added->charge;
+    return added;
+}
+
+loom_entry *dry_run_found(const struct store_key *key, loom_entry *e)
+{
+    if (e == NULL || entry_expired(e, key->partition->now_ms)) return NULL;
+    dry_run_key(key, e);
+    return e;
+}
+
+void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires)
+{
+    struct partition *p = key->partition;
+    struct dry_run *dry = p->dry_run;
+    struct dry_run_key *known = dry_run_key(key, old);
+    int64_t was = known != NULL ? known->charge : dry_run_charge(p, old);
+    int64_t charge =
+        logged_growth(p->store, key->key.bytes + (expires ? sizeof(uint64_t) : 0), bytes);
+
+    dry->n_changes++;
+    dry->items += was == 0;
+    dry->bytes += charge - was;
+    dry->whole_bytes += charge - was;
+    if (known != NULL) known->charge = charge;
+}
+
+/* ---- large writes ---------------------------------------------------------------------------- */
+
+int64_t dry_run_large_bytes(const struct store *store)
+{
+    int64_t max = METRIC_READ(store->max_memory);
+
+    return max == 0 ? INT64_MAX : (max >> __builtin_ctz(store->n_partitions)) / LARGE_PARTS;
+}
+
+bool spared_has(const struct store *store, uint64_t hash)
+{
+    for (uint32_t i = METRIC_READ(store->spared.n); i > 0; i--)
+        if (METRIC_READ(store->spared.hashes[i - 1]) == hash) return true;
+    return false;
+}
+
+/* dry_run_fits - if all were evicted that can be. */
+static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
+{
+    int64_t max = METRIC_READ(store->max_memory), used = 0, evictable = 0;
+
+    if (max == 0 || dry->bytes <= 0) return true;
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+
+        pthread_mutex_lock(&p->lock);
+        used += p->bytes.used;
+        evictable += p->entry_bytes;
+        room_return_all(p);
+        pthread_mutex_unlock(&p->lock);
+    }
+    if (used + dry->bytes <= max) return true;
+    return LOOM_HAS(store->partitions->policy_ops, evict) &&
+           used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
+}
+
+int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)
+{
+    if (dry->n_changes == 0 || (dry->bytes <= 0 && !store->logged)) return 0;
+    if (!dry_run_fits(store, dry)) return room_refuse(store->partitions);
+    for (uint32_t i = 0; i < dry->n_keys; i++)
+        METRIC_SET(store->spared.hashes[i], dry->keys[i].hash);
+    METRIC_SET(store->spared.n, dry->n_keys);
+    METRIC_SET(store->spared.until_ms, now_ms + SPARED_MS);
+    if (!store->logged) room_clear(store, dry->bytes, now_ms);
+    return 0;
+}

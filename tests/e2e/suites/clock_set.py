@@ -1,0 +1,66 @@
+"""clock_set.py - the system's clock is set: unix times follow it, times to live do not."""
+import time
+
+from kit.durable import Durable
+from kit.kinds import clustered, durable, on, volatile
+from kit.preload import preloaded
+from kit.until import until
+
+HOUR_S = 3600
+
+
+class Clock:
+    """The clock of the nodes that are started with its env."""
+
+    def __init__(self, scene, ahead_s):
+        self.link = scene.folder / "clock-link"
+        self.set(ahead_s)
+        self.env = preloaded(clock_link=self.link)
+
+    def set(self, ahead_s):
+        self.ahead_s = ahead_s
+        new = self.link.with_suffix(".new")
+        new.symlink_to(str(ahead_s * 1000))
+        new.replace(self.link)
+
+    def now_s(self):
+        return int(time.time()) + self.ahead_s
+
+
+def has_1000_s(wire, key):
+    return 800 < wire.ask("TTL", key) <= 1001
+
+
+@on(volatile, durable, clustered)
+def unix_times_follow(scene, start):
+    clock = Clock(scene, -HOUR_S)
+    with start(env=clock.env).wire() as wire:
+        wire.ask("SET", "relative", "v", "EX", 1000)
+        dumped = wire.ask("DUMP", "relative")
+        for ahead_s in (0, 5 * HOUR_S, -24 * HOUR_S):
+            clock.set(ahead_s)
+            at = clock.now_s() + 1000
+            for commands in ([("SET", "k", "v", "EXAT", at)], [("SET", "k", "v", "IFEQ", "exat", "PXAT", at * 1000)],
+                             [("GETEX", "k", "EXAT", at)], [("EXPIREAT", "k", at)], [("PEXPIREAT", "k", at * 1000)],
+                             [("RESTORE", "k", at * 1000, dumped, "REPLACE", "ABSTTL")],
+                             [("MULTI",), ("EXPIREAT", "k", at), ("EXEC",)]):
+                wire.ask("SET", "k", "exat")
+                said = [wire.ask(*words) for words in commands]
+                assert has_1000_s(wire, "k"), (ahead_s, commands, said)
+                assert (wire.ask("EXPIRETIME", "k"), wire.ask("PEXPIRETIME", "k")) == (at, at * 1000)
+            assert abs(int(wire.ask("TIME")[0]) - clock.now_s()) < 100
+            assert wire.ask("EXPIREAT", "k", clock.now_s() - 10) == 1 and wire.ask("EXISTS", "k") == 0
+            assert has_1000_s(wire, "relative")
+
+
+def test_a_restart_changes_no_time(scene):
+    clock = Clock(scene, -HOUR_S)
+    node = Durable(scene, env=clock.env)
+    with node.start().wire() as wire:
+        wire.ask("SET", "relative", "v", "EX", 1000)
+        clock.set(0)
+        at = clock.now_s() + 1000
+        assert wire.ask("LOOM.ONCE", "token", "SET", "absolute", "v", "EXAT", at) == "OK"
+    until((node.folder / "clock").exists, "the skew to be saved")
+    with node.restart().wire() as wire:
+        assert has_1000_s(wire, "relative") and wire.ask("EXPIRETIME", "absolute") == at

@@ -1,0 +1,118 @@
+"""full_node.py - at the memory limit: large values, commands that change nothing, debts."""
+import time
+
+from kit.kinds import clustered, durable, durable_in_groups, on, volatile
+from kit.runner import long
+from kit.until import until
+from kit.wire import command
+
+MIB = 1 << 20
+LIMIT = 4 * MIB
+B = "{a}b"  # in the partition of "a", which is the harder case
+
+
+def figure(wire, name):
+    return int(wire.ask("INFO").split(b"\n%s:" % name.encode())[1].split()[0])
+
+
+def write(wire, n, *rest, prefix="k"):
+    one = command("SET", prefix + "#" * 8, *rest).replace(b"#" * 8, b"%08d")
+    for first in range(0, n, 500):
+        wire.send(b"".join(one % i for i in range(first, first + 500)))
+        for _ in range(500):
+            wire.line()
+
+
+def within_limit(wire, limit=LIMIT):
+    until(lambda: figure(wire, "used_memory_dataset") <= limit, "the limit to hold")
+
+
+def fill(wire):
+    write(wire, 4500, "v" * 1000)
+    within_limit(wire)
+
+
+@on(volatile, durable, durable_in_groups, clustered)
+def large_values_are_kept_or_refused(_, start):
+    """Under lfu, to which a new entry is the best victim."""
+    part = b"x" * (MIB - 100)
+    with start(storage__max_memory=LIMIT, eviction__policy="lfu").wire() as wire:
+        wire.ask("SET", "a", part * 2)
+        dumped = wire.ask("DUMP", "a")
+        for commands, n_parts in (([("SET", "a", part * 3)], [3, 0]),
+                                  ([("SET", "a", part), ("APPEND", "a", part)], [2, 0]),
+                                  ([("SETRANGE", "a", 2 * len(part) - 1, "x")], [2, 0]),
+                                  ([("SETBIT", "a", 16 * len(part) - 1, 1)], [2, 0]),
+                                  ([("RESTORE", "a", 0, dumped)], [2, 0]),
+                                  ([("SET", "a", part), ("COPY", "a", B)], [1, 1]),
+                                  ([("SET", "a", part), ("BITOP", "NOT", B, "a")], [1, 1]),
+                                  ([("MSET", "a", part, B, part * 2)], [1, 2]),
+                                  ([("MULTI",), ("SET", "a", part * 2), ("SET", "{a}c", 1), ("EXEC",)], [2, 0])):
+            wire.ask("DEL", "a", B)
+            fill(wire)
+            said = [wire.ask(*words) for words in commands]
+            within_limit(wire)
+            assert [wire.ask("STRLEN", key) / len(part) for key in ("a", B)] == n_parts, (commands[-1][0], said)
+            assert wire.ask("DBSIZE") > 500, "no more was evicted than it needs"
+        for words in (("SET", B, part * 5), ("APPEND", "a", part * 2), ("COPY", "a", B),
+                      ("SETRANGE", B, 60_000_000, "x"), ("MSET", B, part * 3, "{a}c", part * 3)):
+            assert str(wire.ask(*words)).startswith("OOM"), words[0]
+        assert wire.ask("STRLEN", "a") == 2 * len(part) and wire.ask("DBSIZE") > 500
+
+
+def change_nothing(wire):
+    large = b"x" * MIB
+    for words, said in ((("SET", "k", large, "NX"), "None"), (("SET", "absent", large, "XX"), "None"),
+                        (("SET", "k", large * 5, "IFEQ", "other"), "None"), (("SETNX", "k", large), "0"),
+                        (("MSETNX", "{k}2", large, "k", large), "0"), (("COPY", "{k}2", "k"), "0"),
+                        (("RESTORE", "k", 0, large), "BUSYKEY"), (("RESTORE", "absent", 0, large), "ERR DUMP"),
+                        (("SET", "k", large, "EX", 0), "ERR invalid"), (("SET", "k", large, "?"), "ERR syntax"),
+                        (("SETRANGE", "absent", 60_000_000, ""), "0"), (("INCR", "k"), "ERR value"),
+                        (("SETRANGE", "k", 4294967295, "aaa"), "ERR string exceeds maximum"),
+                        (("SETBIT", "k", 80_000_000, 2), "ERR bit"), (("SET", "k", "w"), "OK"),
+                        (("MULTI",), "OK"), (("SETNX", "k", large), "QUEUED"), (("EXEC",), "[0]")):
+        got = str(wire.ask(*words))
+        assert got.startswith(said), (words[:2], got)
+
+
+@on(volatile, durable, clustered)
+def what_changes_nothing_evicts_nothing(_, start):
+    with start(storage__max_memory=LIMIT, eviction__policy="lru").wire() as wire:
+        fill(wire)
+        wire.ask("SET", "k", "v")
+        within_limit(wire)
+        n_keys = wire.ask("DBSIZE")
+        change_nothing(wire)
+        assert wire.ask("DBSIZE") > n_keys - 100, "a megabyte is 1000 keys; the last debts of the filling are few"
+
+
+@on(volatile, durable)
+def what_changes_nothing_is_not_refused(_, start):
+    with start(storage__max_memory=LIMIT, eviction__policy="none").wire() as wire:
+        wire.ask("SET", "k", "v")
+        write(wire, 4500, "v" * 1000)
+        change_nothing(wire)
+        wire.send(command("DEL", "k") + command("SET", "k", b"x" * MIB, "NX"))
+        assert wire.reply() == 1 and wire.reply().startswith("OOM"), "it does change something, behind the DEL"
+
+
+@on(volatile, durable, durable_in_groups, clustered)
+def debts_are_paid_while_idle(_, start):
+    """With a fixed amount per tick, ticks so rare would take minutes."""
+    with start(storage__expire_interval="500ms").wire() as wire:
+        write(wire, 30_000, "v")
+        write(wire, 30_000, "v", "PX", 300, prefix="e")
+        until(lambda: wire.ask("DBSIZE") == 30_000, "keys to expire")
+        assert wire.ask("CONFIG", "SET", "storage.max_items", 1000) == "OK"
+        until(lambda: wire.ask("DBSIZE") <= 1000, "keys to be evicted")
+
+
+@on(volatile, durable, clustered, mark=long)
+def expiry_keeps_up(_, start):
+    """50,000 a second: no more are there than two seconds bring."""
+    with start(persistence__segment_size="64MiB").wire() as wire:
+        for second in range(20):
+            began = time.monotonic()
+            write(wire, 50_000, "v" * 50, "PX", 1000, prefix=f"{second}:")
+            assert wire.ask("DBSIZE") <= 110_000, second
+            time.sleep(max(0, began + 1 - time.monotonic()))
