@@ -441,7 +441,7 @@ static void serve_counted(struct conn *conn, struct slice input)
         METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
         METRIC_SET(conn->pending_bytes, held);
     }
-    if (conn->stranger.listed) stranger_weigh(conn);
+    if (conn->stranger.listed) stranger_weigh(conn, input.bytes);
 }
 
 /* hint - start fetching what the connections of this turn probably ask for, all at once: with one

@@ -21,7 +21,7 @@ struct conn_stranger { /* conn_stranger.h */
     struct conn *older, *newer;
     uint32_t held_bytes;
     uint16_t n_commands;
-    bool listed;
+    bool listed, served;
 };
 
 struct conn {

@@ -2,7 +2,10 @@
 #include "core/server/conn_stranger.h"
 
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
+
+#define BYTES_PER_COMMAND 4096u /* empty lines are no commands, but work all the same */
 
 void stranger_add(struct conn *conn)
 {
@@ -37,12 +40,18 @@ void stranger_ran(struct conn *conn)
         conn->session.close_after_reply = true;
 }
 
-void stranger_weigh(struct conn *conn)
+void stranger_weigh(struct conn *conn, size_t input_bytes)
 {
     struct loop_strangers *all = &conn->loop->strangers;
     size_t share_bytes = STRANGER_BYTES_MAX / METRIC_READ(conn->loop->server->n_loops);
 
+    conn->stranger.served = true;
     if (conn->session.authenticated) return; /* no password is set: a client's limits hold */
+    conn->stranger.n_commands += (uint16_t)(input_bytes / BYTES_PER_COMMAND);
+    if (conn->closing == CONN_OPEN && conn->stranger.n_commands >= STRANGER_COMMANDS_MAX) {
+        conn_close(conn, "it sends much, and no password");
+        return;
+    }
     all->held_bytes -= conn->stranger.held_bytes;
     conn->stranger.held_bytes = (uint32_t)(conn->pending_bytes + conn->output_bytes);
     all->held_bytes += conn->stranger.held_bytes;
@@ -55,10 +64,18 @@ void stranger_weigh(struct conn *conn)
     }
 }
 
+static bool stranger_is_unheard(const struct conn *conn)
+{
+    int n = 0;
+
+    return !conn->stranger.served && ioctl(conn->fd, FIONREAD, &n) == 0 && n > 0;
+}
+
 bool stranger_displace(struct loop *loop, const char *last_words)
 {
     struct conn *conn = loop->strangers.oldest;
 
+    while (conn != NULL && stranger_is_unheard(conn)) conn = conn->stranger.newer;
     if (conn == NULL) return false;
     if (conn->output == NULL)
         (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);

@@ -29,10 +29,10 @@ void httpd_release(struct httpd *httpd)
     if (--httpd->n_handles == 0) mem_free(MEM_OTHER, httpd);
 }
 
-const struct route *listener_route(const struct listener *listener, struct slice path)
+struct route *listener_route(struct listener *listener, struct slice path)
 {
     for (uint32_t i = 0; i < listener->n_routes; i++) {
-        const struct route *route = &listener->routes[i];
+        struct route *route = &listener->routes[i];
         if (slice_equal(path, slice_of(route->path, strlen(route->path)))) return route;
     }
     return NULL;
@@ -50,6 +50,8 @@ static void on_closed(uv_handle_t *handle)
         if (listener->held && !listener->closing) client_accept(listener);
         return;
     }
+    for (uint32_t i = 0; i < listener->n_routes; i++)
+        mem_free(MEM_BUFFER, listener->routes[i].recent.at);
     mem_free(MEM_OTHER, listener->routes);
     mem_free(MEM_OTHER, listener);
     httpd_release(httpd);
@@ -208,6 +210,7 @@ static int listener_add(struct listener *listener, const struct httpd_route *wan
     route->body = wanted->body;
     route->arg = wanted->arg;
     route->owner = wanted->owner;
+    route->recent = (struct route_recent){0};
     route->pending = true;
     return 0;
 }
@@ -223,6 +226,7 @@ static void drop_routes(struct httpd *httpd, const void *owner)
         for (uint32_t i = 0; i < l->n_routes; i++) {
             struct route *route = &l->routes[i];
             if (owner ? route->owner != owner : !route->pending) l->routes[n++] = *route;
+            else mem_free(MEM_BUFFER, route->recent.at);
         }
         l->n_routes = n;
         if (n == 0) listener_close(l);

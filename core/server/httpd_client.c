@@ -19,6 +19,8 @@
 #define IN_BYTES (HTTP_REQUEST_BYTES + 1) /* one more, so that a request too large is seen */
 #define BODY_FIRST_BYTES 4096
 #define LINGER_BYTES_MAX (256u << 10)
+#define CROWD_CLIENTS 8
+#define RECENT_NS UINT64_C(100000000)
 
 enum client_state { CLIENT_READING, CLIENT_WRITING, CLIENT_LINGERING };
 
@@ -202,10 +204,32 @@ static void answer(struct client *client, int status)
     answer_plain(client, status, false);
 }
 
+/* client_render - the body; returns the status.  A crowd shares one rendering for a moment: the
+ * metrics take milliseconds, on the thread that also accepts clients and answers probes. */
+static int client_render(struct client *client, struct route *route)
+{
+    const struct loom_sink out = {body_write, &client->body};
+    struct route_recent *recent = &route->recent;
+
+    if (client->listener->n_clients < CROWD_CLIENTS) return route->body(route->arg, &out);
+    if (uv_hrtime() < recent->until_ns) {
+        body_write(&client->body, recent->at, recent->bytes);
+        return recent->status;
+    }
+    int status = route->body(route->arg, &out);
+    size_t bytes = client->body.n;
+    char *copy = bytes > 0 && !client->body.failed ? mem_alloc(MEM_BUFFER, bytes) : NULL;
+
+    if (copy == NULL) return status;
+    memcpy(copy, client->body.at, bytes);
+    mem_free(MEM_BUFFER, recent->at);
+    *recent = (struct route_recent){copy, bytes, status, uv_hrtime() + RECENT_NS};
+    return status;
+}
+
 static void serve(struct client *client, const struct http_request *request)
 {
-    const struct route *route = listener_route(client->listener, request->path);
-    const struct loom_sink out = {body_write, &client->body};
+    struct route *route = listener_route(client->listener, request->path);
     const char *content_type;
     int status;
 
@@ -216,7 +240,7 @@ static void serve(struct client *client, const struct http_request *request)
     }
     content_type = route->content_type;
     client->body.max = (size_t)client->httpd->settings.body_max_bytes;
-    status = route->body(route->arg, &out);
+    status = client_render(client, route);
     if (status < 200 || status > 599 || client->body.failed) {
         LOG_WARN("httpd", "%s could not be rendered: %s", route->path,
                  client->body.failed ? "no memory, or the body is too large"

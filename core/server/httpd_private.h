@@ -20,6 +20,12 @@ struct route {
     int (*body)(void *arg, const struct loom_sink *out);
     void *arg;
     const void *owner;
+    struct route_recent { /* the last answer to a crowd */
+        char *at;
+        size_t bytes;
+        int status;
+        uint64_t until_ns;
+    } recent;
     bool pending; /* httpd_serve() has not come to its end */
 };
 
@@ -50,7 +56,7 @@ struct httpd {
 /* httpd_release - one handle has closed; the last one takes the httpd along. */
 void httpd_release(struct httpd *httpd);
 /* listener_route - NULL: no such path. */
-const struct route *listener_route(const struct listener *listener, struct slice path);
+struct route *listener_route(struct listener *listener, struct slice path);
 /* listener_refuse - take the connection that is ready and end it: there is no memory for it. */
 void listener_refuse(struct listener *listener);
 

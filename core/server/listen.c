@@ -21,6 +21,7 @@
 
 #define ACCEPTS_PER_TURN 128
 #define NEWCOMERS_MAX    8   /* on their way to a loop: each has a descriptor beyond the limit */
+#define NEWCOMER_TURNS   4
 #define NEWCOMER_WAIT_US 100 /* for that loop; the listener stays readable and would spin */
 
 static const char no_place[] = "-ERR max number of clients reached\r\n";
@@ -82,28 +83,68 @@ static struct loop *most_strangers(struct server *server)
     return best;
 }
 
-/* newcomer_arrives - on the loop's thread: the socket gets a stranger's place, or is refused. */
+static uint32_t newcomers_count(const struct server *server)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < server->n_loops; i++)
+        n += METRIC_READ(server->loops[i]->strangers.n_newcomers);
+    return n;
+}
+
+/* A socket that was accepted when all places were taken. */
+struct newcomer {
+    int fd;
+    uint32_t n_turns;
+};
+
+/* newcomer_place - count it as a client: in a place that has become free, or in a stranger's. */
+static bool newcomer_place(struct loop *loop)
+{
+    struct server *server = loop->server;
+    uint32_t n = METRIC_READ(server->n_clients);
+
+    while (n < METRIC_READ(server->limits.max_clients))
+        if (__atomic_compare_exchange_n(&server->n_clients, &n, n + 1, false, __ATOMIC_RELAXED,
+                                        __ATOMIC_RELAXED))
+            return true;
+    conn_serve_turn(loop); /* a connection whose command has been read is no stranger */
+    if (!stranger_displace(loop, no_place)) return false;
+    __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&server->n_clients, 1, __ATOMIC_RELAXED);
+    return true;
+}
+
+/* newcomer_arrives - on the loop's thread.  It waits a few turns before it is refused: places may
+ * be held by connections that are about to be read, or to close. */
 static void newcomer_arrives(struct loop *loop, void *arg)
 {
-    int fd = (int)(intptr_t)arg;
+    struct newcomer *newcomer = arg;
 
-    conn_serve_turn(loop); /* a connection whose command has been read is no stranger */
-    if (stranger_displace(loop, no_place)) {
-        __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
+    if (newcomer_place(loop)) {
         __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
-        __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
-        conn_open(loop, fd);
+        conn_open(loop, newcomer->fd);
+    } else if (++newcomer->n_turns < NEWCOMER_TURNS && !METRIC_READ(loop->server->stopping) &&
+               loop_post(loop, newcomer_arrives, newcomer) == 0) {
+        return;
     } else {
-        refuse(loop->server, fd, no_place);
+        refuse(loop->server, newcomer->fd, no_place);
     }
+    mem_free(MEM_CONN, newcomer);
     __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
 }
 
 static void newcomer_send(struct loop *loop, int fd)
 {
-    __atomic_fetch_add(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
-    if (loop_post(loop, newcomer_arrives, (void *)(intptr_t)fd) == 0) return;
-    __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+    struct newcomer *newcomer = mem_zalloc(MEM_CONN, sizeof *newcomer);
+
+    if (newcomer != NULL) {
+        newcomer->fd = fd;
+        __atomic_fetch_add(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+        if (loop_post(loop, newcomer_arrives, newcomer) == 0) return;
+        __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+    }
+    mem_free(MEM_CONN, newcomer);
     refuse(loop->server, fd, no_place);
 }
 
@@ -144,7 +185,9 @@ static void accept_some(struct listener *listener)
         if (fd < 0 && (errno == ECONNABORTED || errno == EINTR)) continue;
         if (fd < 0) return;
         METRIC_ADD(server->stats.connections_received, 1);
-        if (METRIC_READ(server->n_clients) >= METRIC_READ(server->limits.max_clients))
+        /* Not past the newcomers: they wait for the places that become free. */
+        if (METRIC_READ(server->n_clients) + newcomers_count(server) >=
+            METRIC_READ(server->limits.max_clients))
             newcomer_send(crowded, fd);
         else loop_adopt(least_busy(server), fd);
     }

@@ -29,6 +29,9 @@ def test_refusals_come_to_an_end(scene):
                 while n_replies < 300 and wire.reply():
                     n_replies += 1
             assert n_replies == 256, (sent, n_replies)
+    with node.wire() as wire, contextlib.suppress(ConnectionError):
+        wire.send(b"\r\n" * 2_000_000)
+        assert wire.is_closed()
     with node.wire() as wire:
         wire.send(command("AUTH", "secret") + b"PING\r\n" * 300)
         assert [wire.reply() for _ in range(301)] == ["OK"] + ["PONG"] * 300

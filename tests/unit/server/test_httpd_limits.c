@@ -236,6 +236,29 @@ Test(httpd_limits, the_slowest_makes_way)
     for (int i = 0; i < MANY; i++) client_end(&many[i]);
 }
 
+static int say_counted(void *arg, const struct loom_sink *out)
+{
+    ++*(int *)arg;
+    return say_text("a", out);
+}
+
+Test(httpd_limits, a_crowd_shares_a_rendering)
+{
+    static struct http_client many[MANY];
+    static int n_rendered;
+
+    kit_start(&kit);
+    kit_serve(&kit, "/a", say_counted, &n_rendered);
+    for (int i = 0; i < MANY; i++) {
+        cr_assert(client_open(&many[i], "127.0.0.1", kit.port));
+        client_say(&kit, &many[i], GET("/a") GET("/a"));
+        cr_assert(client_answers(&kit, &many[i], 2, false));
+        if (i < 4) cr_assert_eq(n_rendered, 2 * (i + 1), "a few get fresh ones");
+    }
+    cr_assert_lt(n_rendered, 2 * MANY);
+    for (int i = 0; i < MANY; i++) client_end(&many[i]);
+}
+
 /* ---- no memory ------------------------------------------------------------------------------ */
 
 /* From nothing to an answer with the k-th allocation failing, for all k.  Whatever fails, the
