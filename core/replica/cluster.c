@@ -78,7 +78,7 @@ void cluster_close(struct cluster *c)
 void cluster_start(struct cluster *c, struct lane *lane, uint64_t now_ms)
 {
     c->lane = lane;
-    lane->always = true;
+    METRIC_SET(lane->always, true);
     METRIC_SET(c->now_ms, now_ms);
     __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
     cluster_wake(c);
@@ -118,6 +118,7 @@ static uint64_t look_around(struct cluster *c, uint64_t now_ms)
 
     peers_suspect(c, now_ms);
     form_turn(c, now_ms);
+    protocol_turn(c, now_ms);
     takeover_turn(c, now_ms);
     steer_turn(c, now_ms);
     barrier_turn(c, now_ms);

@@ -33,6 +33,7 @@
 #include "core/replica/members.h"
 #include "core/replica/message.h"
 #include "core/replica/pack.h"
+#include "core/replica/protocol.h"
 #include "core/replica/split.h"
 
 #define CLUSTER_GROUPS_MAX   (REPLICA_GROUPS_MAX + 1) /* data groups, and the metadata group */
@@ -62,7 +63,8 @@ struct peer {
     bool removed;   /* relaxed: from the cluster, the registry said when we heard of it last */
     bool pristine;               /* it belongs to no cluster, and its folder is empty */
     bool dialled;                /* by us */
-    uint16_t version;            /* of the nodes' language, that is spoken with it */
+    uint16_t version;            /* of the peer protocol, that is spoken with it */
+    bool upgraded;               /* PROTOCOL_NEWEST is in force in its cluster, it says */
     uint8_t form;                /* enum form_state */
     uint8_t cluster_id[16];      /* FORM_FORMED: its cluster's */
     uint8_t nonce[16];           /* of its hello */
@@ -118,7 +120,8 @@ struct cluster {
     struct rounds *rounds;     /* reads.c */
     struct barrier *barrier;   /* barrier.c */
     uint64_t now_ms;           /* of the turn; relaxed */
-    uint64_t next_gossip_ms;
+    uint32_t protocol;         /* atomic: protocol_in_force() */
+    uint64_t next_protocol_ms, next_gossip_ms;
     uint8_t nonces[128][16]; /* of our hellos, not answered yet: hello.c */
     uint32_t next_nonce;
     uint64_t full_at;          /* where the log was when it stopped accepting; 0: it accepts */

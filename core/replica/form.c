@@ -71,6 +71,8 @@ static void adopt_state(struct cluster *c)
     if (memcmp(f->cluster_id, id, 16) != 0) memcpy(f->cluster_id, id, 16);
     __atomic_store_n(&f->pristine, f->folder.state == FOLDER_NOTHING && f->looked,
                      __ATOMIC_RELAXED);
+    __atomic_store_n(&c->protocol, f->folder.protocol != 0 ? f->folder.protocol : PROTOCOL_1,
+                     __ATOMIC_RELEASE);
     __atomic_store_n(&f->state, state, __ATOMIC_RELEASE);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
@@ -136,15 +138,18 @@ bool form_change(struct cluster *c, enum folder_state state)
 {
     struct form *f = c->form;
     enum folder_state before = f->folder.state;
+    uint32_t protocol_before = f->folder.protocol;
     struct error error;
     bool either;
 
     f->folder.state = state;
+    if (state == FOLDER_FORMED || state == FOLDER_STARTED) f->folder.protocol = protocol_agreed(c);
     if (folder_write(c->replica->disk, c->replica->dir, &f->folder, &either, &error) == 0) {
         adopt_state(c);
         return true;
     }
     f->folder.state = before;
+    f->folder.protocol = protocol_before;
     if (either) replica_broken(c->replica, &error);
     else LOG_ERROR("cluster", "%s", error.text);
     return false;

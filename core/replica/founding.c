@@ -211,6 +211,8 @@ static size_t write_text(const struct folder *folder, char *at, size_t room)
         (size_t)snprintf(at, room, "loomcache cluster 1\nstate %s\n", state_names[folder->state]);
 
     if (folder->state != FOLDER_NOTHING) n += write_founding(&folder->founding, at + n, room - n);
+    if (folder->protocol > PROTOCOL_1)
+        n += (size_t)snprintf(at + n, room - n, "protocol %u\n", folder->protocol);
     if (folder->single_until > 0)
         n += (size_t)snprintf(at + n, room - n, "single %" PRIu64 "\n", folder->single_until);
     for (uint32_t i = group_set_next(&folder->lone, 0); i < REPLICA_GROUPS_MAX;
@@ -255,6 +257,7 @@ static bool parse_line(const char *line, struct folder *ret)
     }
     if (sscanf(line, "groups %u", &f->n_groups) == 1) return true;
     if (sscanf(line, "replicas %u", &f->replicas) == 1) return true;
+    if (sscanf(line, "protocol %u", &ret->protocol) == 1) return ret->protocol <= PROTOCOL_NEWEST;
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
     if (sscanf(line, "lone %u", &group) == 1) {
         if (group < REPLICA_GROUPS_MAX) group_set_add(&ret->lone, group);

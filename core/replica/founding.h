@@ -7,6 +7,7 @@
  *   groups 16
  *   replicas 3
  *   member <id> <uuid> <peer port> <client port> <host> <name>
+ *   protocol 2                   the version in force, protocol.h; not there: 1
  *   lone 3                       of group 3 this node is to be the only member: takeover.c
  *   refused 4567...              a founding that this node has refused, for good
  *   crc 89abcdef                 CRC32C of the lines before, in hex
@@ -28,6 +29,7 @@ struct folder {
     struct founding founding; /* but for FOLDER_NOTHING */
     uint64_t single_until;    /* a position in the log: before it, this node was one of its own */
     struct group_set lone;    /* takeover.c: to be told so at the next start */
+    uint32_t protocol;        /* enum protocol; 0: the first */
     uint32_t n_refused;
     uint8_t refused[FOUNDING_REFUSED_MAX][16];
 };

@@ -26,8 +26,6 @@
 #include <stdio.h>
 
 #define MAGIC       "LOOM"
-#define VERSION     1u /* the newest; a release speaks that of the one before as well */
-#define OLDEST      1u
 #define FLAG_SECRET 1u
 #define FLAG_LEASE  2u
 #define FLAG_EMPTY  4u
@@ -45,6 +43,7 @@ struct hello {
     uint16_t n_groups, replicas, peer_port, client_port;
     uint32_t election_ms, heartbeat_ms;
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    bool upgraded;
     bool has_us; /* it is connected to this node, it says */
 };
 
@@ -70,8 +69,8 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
 
     memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
     pack_bytes(&p, MAGIC, 4);
-    pack_u16(&p, VERSION);
-    pack_u16(&p, OLDEST);
+    pack_u16(&p, PROTOCOL_NEWEST);
+    pack_u16(&p, (uint16_t)METRIC_READ(c->protocol));
     pack_u16(&p, (uint16_t)flags);
     pack_u64(&p, r->self);
     pack_bytes(&p, r->uuid, 16);
@@ -105,12 +104,13 @@ static int parse(const struct cluster *c, struct slice payload, struct hello *re
     oldest = unpack_u16(&u);
     if (u.bad || memcmp(magic, MAGIC, 4) != 0)
         return error_set(error, LOOM_E_INVALID, "whoever is there is no node of loomcache");
-    ret->version = newest < VERSION ? newest : VERSION;
-    if (ret->version < OLDEST || ret->version < oldest)
+    ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
+    if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,
-                         "it speaks versions %u to %u of the nodes' language, this node %u to %u: "
+                         "it speaks versions %u to %u of the peer protocol, this node %u to %u: "
                          "update one release at a time",
-                         oldest, newest, OLDEST, VERSION);
+                         oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
+    ret->upgraded = oldest == PROTOCOL_NEWEST;
     ret->flags = unpack_u16(&u);
     ret->id = unpack_u64(&u);
     unpack_bytes(&u, ret->uuid, 16);
@@ -239,6 +239,7 @@ static void note(struct cluster *c, struct peer *peer, const struct hello *h, bo
     peer->peer_port = h->peer_port;
     peer->client_port = h->client_port;
     peer->version = h->version;
+    peer->upgraded = h->upgraded;
     peer->form = h->form;
     memcpy(peer->cluster_id, h->cluster_id, 16);
     memcpy(peer->nonce, h->nonce, 16);

@@ -80,7 +80,7 @@ void lane_mute(struct lane *lane)
 
 void lane_wake(struct lane *lane)
 {
-    if (METRIC_READ(lane->n_under_way) == 0 && !lane->always) return;
+    if (METRIC_READ(lane->n_under_way) == 0 && !METRIC_READ(lane->always)) return;
     pthread_mutex_lock(&lane->inbox_lock);
     if (lane->open) lane->hooks.wake(lane->hooks.arg);
     pthread_mutex_unlock(&lane->inbox_lock);

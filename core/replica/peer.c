@@ -3,7 +3,7 @@
  *
  *   LINK_GOSSIP  u8 flags | u8 form | cluster id[16] | u64 epoch of the registry | u16 n |
  *                n x (u16 group | u64 term)    that it leads, and is ready in
- *   flags:       1 it wants to lead nothing, 2 its folder is empty
+ *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force
  *   LINK_MEMBERS the registry, as members_encode() writes it
  *
  * Gossip goes to everybody, every heartbeat, and at once when something has changed.  It steers
@@ -25,6 +25,7 @@
 #define FAREWELL_MS      3000u       /* for a removed node to learn that it was */
 #define FLAG_STOPPING    1u
 #define FLAG_EMPTY       2u
+#define FLAG_PROTOCOL_2  4u
 #define GOSSIP_BYTES     (64 + CLUSTER_GROUPS_MAX * 10)
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -253,7 +254,8 @@ static size_t write_gossip(struct cluster *c, char *at, size_t room)
 {
     struct pack p = pack_into(at, room);
     bool leaves = METRIC_READ(c->stopping) || steer_drained(c);
-    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (form_pristine(c) ? FLAG_EMPTY : 0);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (form_pristine(c) ? FLAG_EMPTY : 0) |
+                     (protocol_in_force(c, PROTOCOL_2) ? FLAG_PROTOCOL_2 : 0);
     char *n_at;
     uint16_t n = 0;
 
@@ -313,6 +315,10 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     uint64_t epoch;
 
     if (form_state(c) != FORM_FORMED) return 0;
+    if (peer->version < c->protocol)
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' speaks version %u of the peer protocol, the cluster %u: update it",
+                         peer->name, peer->version, c->protocol);
     if (peer->form == FORM_FORMED && memcmp(peer->cluster_id, form_cluster_id(c), 16) != 0)
         return error_set(error, LOOM_E_INVALID, "'%s' has become a member of another cluster",
                          peer->name);
@@ -350,6 +356,7 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     peer->form = form;
     memcpy(peer->cluster_id, id, 16);
     peer->members_epoch = epoch;
+    peer->upgraded = (flags & FLAG_PROTOCOL_2) != 0;
     set(&peer->stopping, (flags & FLAG_STOPPING) != 0);
     set(&peer->pristine, (flags & FLAG_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
