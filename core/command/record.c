@@ -145,6 +145,26 @@ void record_part(struct record_buffer *b, uint16_t group)
     b->bytes += 3;
 }
 
+void record_chunk(struct record_buffer *b, struct slice chunk)
+{
+    char *at = room(b, 1 + VARINT_BYTES + chunk.bytes);
+
+    if (at == NULL) return;
+    *at++ = RECORD_CHUNK;
+    at = put_varint(at, chunk.bytes);
+    memcpy(at, chunk.at, chunk.bytes);
+    b->bytes = (size_t)(at + chunk.bytes - b->at);
+}
+
+void record_upload(struct record_buffer *b, uint64_t upload)
+{
+    char *at = room(b, 1 + VARINT_BYTES);
+
+    if (at == NULL) return;
+    *at++ = RECORD_UPLOAD;
+    b->bytes = (size_t)(put_varint(at, upload) - b->at);
+}
+
 /* ---- reading --------------------------------------------------------------------------------- */
 
 static int corrupt(const struct record_reader *r, const char *what, struct error *error)
@@ -264,6 +284,12 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
         r->at += 2;
         rc = 0;
         break;
+    case RECORD_CHUNK:
+        if (take_slice(r, &ret->chunk) && ret->chunk.bytes > 0) return 1;
+        return corrupt(r, "a chunk of an impossible length", error);
+    case RECORD_UPLOAD:
+        if (take_varint(r, &ret->upload)) return 1;
+        return corrupt(r, "an upload is cut off", error);
     default: r->at--; return corrupt(r, "a kind of record this program does not know", error);
     }
     return rc != 0 ? rc : 1;

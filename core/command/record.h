@@ -9,6 +9,8 @@
  *              varint n_commands | n_commands x (u8 db | argv)
  *     PART     u16 group                this entry belongs to a command over several groups; the
  *                                       record itself stands in that group's entry of the bundle
+ *     CHUNK    varint bytes | bytes     of large values that go ahead: core/replica/stage.h
+ *     UPLOAD   varint id                the next record gets those values
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes
  *
@@ -31,7 +33,9 @@ enum record_kind {
     RECORD_EVICT = 2,
     RECORD_EXPIRE = 3,
     RECORD_EXEC = 4,
-    RECORD_PART = 5
+    RECORD_PART = 5,
+    RECORD_CHUNK = 16,
+    RECORD_UPLOAD = 17
 };
 
 /* ---- writing: into a buffer that grows; failed once memory is short ----------------------- */
@@ -50,6 +54,8 @@ void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint6
 void record_commands(struct record_buffer *b, uint32_t n_commands);
 void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
 void record_part(struct record_buffer *b, uint16_t group);
+void record_chunk(struct record_buffer *b, struct slice chunk);
+void record_upload(struct record_buffer *b, uint64_t upload);
 
 /* ---- reading ------------------------------------------------------------------------------ */
 
@@ -58,6 +64,8 @@ struct record {
     uint8_t db;
     uint16_t group;            /* PART */
     struct slice key;          /* EVICT, EXPIRE */
+    struct slice chunk;        /* CHUNK */
+    uint64_t upload;           /* UPLOAD */
     uint32_t argc;             /* COMMAND */
     const struct slice *argv;  /* in the reader; good until the next record is read */
     uint32_t n_watched;        /* EXEC: read on with record_read_watched(), _count(), _inner() */

@@ -28,6 +28,7 @@ struct session {
     bool no_evict, no_touch;
     bool cluster_client; /* it has sent CLUSTER or READONLY: it knows what MOVED means */
     bool readonly;       /* READONLY: it takes what a follower has */
+    bool in_steps;       /* its last task takes several steps, which nothing may overtake */
     uint8_t waiting; /* enum session_waiting */
     uint16_t last_command; /* command_index() */
 };

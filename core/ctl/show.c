@@ -29,6 +29,8 @@ static void name_of(const struct record *record, char at[WHAT_BYTES])
     case RECORD_EVICT: snprintf(at, WHAT_BYTES, "(evict)"); return;
     case RECORD_EXPIRE: snprintf(at, WHAT_BYTES, "(expire)"); return;
     case RECORD_EXEC: snprintf(at, WHAT_BYTES, "EXEC"); return;
+    case RECORD_CHUNK: snprintf(at, WHAT_BYTES, "(chunk)"); return;
+    case RECORD_UPLOAD: snprintf(at, WHAT_BYTES, "(upload)"); return;
     case RECORD_PART: snprintf(at, WHAT_BYTES, "(part of group %u)", record->group); return;
     }
 }

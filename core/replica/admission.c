@@ -7,6 +7,8 @@
 struct measuring {
     struct replica *replica;
     const struct task *task;
+    struct stage *stage;
+    struct stage_filling values; /* of the task, where they have gone ahead */
     struct dry_run dry;
 };
 
@@ -34,9 +36,8 @@ static bool admission_in_flight(const struct measuring *m, const struct call *ca
     return any;
 }
 
-static void admission_add(void *arg, const struct call *call)
+static void admission_add(struct measuring *m, const struct call *call)
 {
-    struct measuring *m = arg;
     struct dry_run *dry = &m->dry;
 
     if (call->command->flags & COMMAND_GROWS) {
@@ -59,12 +60,26 @@ static void admission_add(void *arg, const struct call *call)
     admission_in_flight(m, call, true);
 }
 
+/* admission_write - as it will be applied: with its values, and out of its LOOM.ONCE. */
+static void admission_write(void *arg, const struct call *write)
+{
+    struct measuring *m = arg;
+    struct call call = *write, inner;
+    bool lent = m->values.staged != NULL && stage_lend(m->stage, &m->values, &call) == 0;
+    char why[200];
+
+    if (!once_is(call.command)) admission_add(m, &call);
+    else if (once_inner(&call, &inner, why, sizeof why) == NULL) admission_add(m, &inner);
+    if (lent) stage_release(m->stage);
+}
+
 int admission_measure(struct lane *lane, const struct task *task, uint64_t stamp_ms,
                       struct admission *ret)
 {
     struct store *store = lane->replica->store;
 
     *ret = (struct admission){0};
+    if (task->chunk_bytes != 0) return 0; /* the stage has a bound of its own */
     if (!task->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
     const struct call call = {.command = task->command,
                               .executor = lane->executor,
@@ -75,16 +90,15 @@ int admission_measure(struct lane *lane, const struct task *task, uint64_t stamp
                               .blobs = task->blobs,
                               .now_ms = stamp_ms};
     struct measuring m;
-    struct call inner;
-    char why[200];
 
     m.replica = lane->replica;
     m.task = task;
+    m.stage = &group_of_partition(m.replica, task->first_partition)->stage;
+    m.values = task->upload != 0 ? stage_look(m.stage, task->upload) : (struct stage_filling){0};
     dry_run_init(&m.dry);
     lane->session.db = task->db;
-    if (task->transaction != NULL) admit_each_write(&call, task->transaction, admission_add, &m);
-    else if (!once_is(task->command)) admission_add(&m, &call);
-    else if (once_inner(&call, &inner, why, sizeof why) == NULL) admission_add(&m, &inner);
+    if (task->transaction != NULL) admit_each_write(&call, task->transaction, admission_write, &m);
+    else admission_write(&m, &call);
     ret->bytes = m.dry.bytes;
     ret->items = m.dry.items;
     if (m.dry.whole_bytes > dry_run_large_bytes(store))

@@ -71,11 +71,49 @@ static void apply_once(struct once *once, struct call *call, struct store_key *k
         once_reply(call->reply, proto, slice_of("$-1\r\n", 5));
 }
 
+/* ---- values that go ahead -------------------------------------------------------------------- */
+
+/* stage_agrees - rc is the stage's.  false: the reply says why not. */
+static bool stage_agrees(struct call *call, int rc)
+{
+    if (rc == LOOM_E_NOMEM) {
+        call->executor->n_nomem++;
+        call_failed(call, rc);
+    } else if (rc != 0) {
+        reply_error(call->reply, "TRYAGAIN %s",
+                    rc == LOOM_E_LIMIT ? "too many large values are being written at once"
+                                       : "a large value took too long on its way");
+    }
+    return rc == 0;
+}
+
+static void apply_chunk(struct stage *stage, struct slice chunk, struct call *call)
+{
+    if (stage_agrees(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
+}
+
+/* has_values - those of an upload (0: none) are put in their places: then stage_release(). */
+static bool has_values(struct stage *stage, uint64_t upload, struct call *call,
+                       struct transaction *t)
+{
+    return upload == 0 || stage_agrees(call, stage_fill(stage, upload, call, t));
+}
+
 /* ---- a client's command ---------------------------------------------------------------------- */
+
+static void apply_command(struct task *task, struct once *once, struct call *call)
+{
+    struct store_key *key = task->hashed ? &task->key : NULL;
+
+    if (task->transaction != NULL) transaction_apply(call, task->transaction);
+    else if (once != NULL && once_is(task->command)) apply_once(once, call, key);
+    else execute_apply(call->executor, call, key);
+}
 
 void apply_task(struct lane *lane, struct task *task, struct once *once, uint64_t stamp_ms)
 {
     struct session *session = &lane->session;
+    struct stage *stage = &group_of_partition(lane->replica, task->first_partition)->stage;
     struct call call = {.command = task->command,
                         .executor = lane->executor,
                         .store = lane->replica->store,
@@ -94,10 +132,10 @@ void apply_task(struct lane *lane, struct task *task, struct once *once, uint64_
     session->proto = task->proto;
     session->no_touch = task->no_touch;
     reply_begin(&lane->reply, task->proto, lane->hooks.reply_max);
-    if (task->transaction != NULL) transaction_apply(&call, task->transaction);
-    else if (once != NULL && once_is(task->command))
-        apply_once(once, &call, task->hashed ? &task->key : NULL);
-    else execute_apply(lane->executor, &call, task->hashed ? &task->key : NULL);
+    if (task->chunk_bytes != 0) apply_chunk(stage, task_chunk(task), &call);
+    else if (has_values(stage, task->upload, &call, task->transaction))
+        apply_command(task, once, &call);
+    if (task->upload != 0) stage_release(stage);
     task_keep_reply(task, &lane->reply);
 }
 
@@ -135,6 +173,8 @@ struct applier {
     struct record_reader reader;
     uint32_t first_partition, n_partitions;
     struct once *once;
+    struct stage *stage, own_stage; /* the latter until one is set */
+    uint64_t upload;                /* whose values the next command gets; 0: none */
 };
 
 struct applier *applier_open(struct store *store, struct error *error)
@@ -146,6 +186,7 @@ struct applier *applier_open(struct store *store, struct error *error)
         return NULL;
     }
     a->store = store;
+    a->stage = &a->own_stage;
     session_init(&a->session, 0);
     a->session.authenticated = true;
     if (executor_open(&a->executor, store, error) != 0) {
@@ -158,6 +199,7 @@ struct applier *applier_open(struct store *store, struct error *error)
 void applier_close(struct applier *a)
 {
     if (a == NULL) return;
+    stage_clear(&a->own_stage);
     record_reader_free(&a->reader);
     executor_close(&a->executor);
     reply_free(&a->reply);
@@ -171,6 +213,8 @@ void applier_set_range(struct applier *a, uint32_t first, uint32_t n)
 }
 
 void applier_set_once(struct applier *a, struct once *once) { a->once = once; }
+
+void applier_set_stage(struct applier *a, struct stage *stage) { a->stage = stage; }
 
 static int unknown(const struct record *record, struct error *error)
 {
@@ -225,10 +269,14 @@ static int run_record(struct applier *a, const struct record *record, struct err
 
     reply_begin(&a->reply, 2, DISCARD_MAX);
     a->executor.n_nomem = 0;
+    if (record->kind == RECORD_CHUNK) {
+        apply_chunk(a->stage, record->chunk, &call);
+        return memory(a, error);
+    }
     if (record->kind == RECORD_EXEC) {
         rc = transaction_decode(&a->reader, record, &call, &t, error);
         if (rc != 0) return rc;
-        transaction_apply(&call, t);
+        if (has_values(a->stage, a->upload, &call, t)) transaction_apply(&call, t);
         transaction_forget(t);
         return memory(a, error);
     }
@@ -237,6 +285,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
         record->db >= STORE_DBS)
         return unknown(record, error);
     a->session.db = record->db;
+    if (!has_values(a->stage, a->upload, &call, NULL)) return memory(a, error);
     if (once_is(call.command)) return run_once(a, record, &call, error);
     execute_apply(&a->executor, &call, NULL);
     return memory(a, error);
@@ -265,12 +314,20 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
     uint64_t n = 0;
     int rc = record_read_begin(&a->reader, payload, error);
 
+    if (rc == 0) stage_expire(a->stage, a->reader.stamp_ms);
+    a->upload = 0;
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
         rc = 0;
+        if (record.kind == RECORD_UPLOAD) {
+            a->upload = record.upload;
+            continue;
+        }
         n++;
         if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE)
             rc = run_leaving(a, &record, error);
         else if (record.kind != RECORD_PART) rc = run_record(a, &record, error);
+        if (a->upload != 0) stage_release(a->stage);
+        a->upload = 0;
     }
     if (rc != 0) return rc;
     *ret_stamp_ms = a->reader.stamp_ms;
@@ -290,6 +347,8 @@ static int check_record(struct applier *a, const struct record *record, struct e
     switch (record->kind) {
     case RECORD_EVICT:
     case RECORD_EXPIRE: return check_leaving(record, error);
+    case RECORD_CHUNK: /* one that does not fit is refused alike everywhere */
+    case RECORD_UPLOAD:
     case RECORD_PART: return 0;
     case RECORD_EXEC:
         rc = transaction_decode(&a->reader, record, &call, &t, error);

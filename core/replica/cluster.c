@@ -139,6 +139,7 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
     next_ms = earlier(next_ms, now_ms == c->looked_ms ? now_ms + 1 : look_around(c, now_ms));
     c->looked_ms = now_ms;
     lane_turn(c->lane, c->lane->now_ms);
+    if (c->answers != NULL) next_ms = now_ms + 1; /* the next chunks of large ones */
     /* What was received is made durable, tasks or no tasks. */
     if (log_position(c->replica->log) != log_durable_position(c->replica->log))
         log_write(c->replica->log);

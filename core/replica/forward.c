@@ -12,9 +12,11 @@
 
 #include <string.h>
 
+#include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/forward_frame.h"
+#include "core/replica/upload.h"
 
 #define ANSWER_MS 10000u /* a batch without an answer for so long is given up */
 #define LOOK_MS   20u    /* between two looks at what is not answered */
@@ -25,9 +27,17 @@ struct forward_batch {
     uint64_t id, sent_ms;
     struct forward_way way;
     uint32_t group, n;
-    uint32_t n_answered;  /* a large answer comes in several messages */
+    uint32_t n_answered;  /* many answers come in several messages */
+    struct loom_blob *large; /* the answer that is coming in chunks: whose, how much of it */
+    uint32_t large_task, large_bytes;
     struct task *tasks[]; /* NULL: it did not wait for this answer */
 };
+
+static void free_batch(struct forward_batch *batch)
+{
+    loom_blob_drop(batch->large);
+    mem_free(MEM_CONN, batch);
+}
 
 /* take_tasks - those that wait for this answer; group: only those that may be tried again at once.
  */
@@ -81,6 +91,7 @@ static bool encode(const struct forward_batch *batch, struct record_buffer *b, c
         const struct task *t = batch->tasks[i];
 
         at = put(at, flags_of(t), 1);
+        if (upload_encode(t, b)) continue;
         if (t->transaction != NULL) transaction_encode_whole(t->transaction, b);
         else record_command(b, t->db, t->argc, t->argv);
     }
@@ -165,7 +176,7 @@ struct task *forward_send(struct lane *lane, struct peer *peer, uint32_t group,
     for (struct task *task = tasks; task != NULL; task = task->next) batch->tasks[n_left++] = task;
     if (!send(peer, batch)) { /* some of them may have found another way already */
         tasks = take_tasks(batch, NULL, &n_left);
-        mem_free(MEM_CONN, batch);
+        free_batch(batch);
         return tasks;
     }
     __atomic_fetch_add(&c->n_forwards, n, __ATOMIC_RELAXED);
@@ -200,14 +211,14 @@ static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_
 
         if (in.bytes - at < 5 || get(in.at + at + 1, 4) > in.bytes - at - 5) break;
         size_t bytes = get(in.at + at + 1, 4);
-        bool taken = in.at[at] == 0;
+        char how = in.at[at];
 
         at += 5 + bytes;
-        if (task == NULL) continue;
+        if (task == NULL || how == FORWARD_IN_CHUNKS) continue;
         batch->tasks[i] = NULL;
         task->next = NULL;
         n++;
-        if (taken) {
+        if (how == FORWARD_ANSWERED) {
             said(c, task, in.at + at - bytes, bytes);
         } else {
             *last = task;
@@ -217,6 +228,51 @@ static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_
     if (n > 0) route_return(cluster_group_at(c, batch->group), batch->way.way, n, not_taken);
     batch->n_answered = i;
     return i == end && at == in.bytes;
+}
+
+/* said_large - the last chunk has come. */
+static void said_large(struct cluster *c, struct forward_batch *batch)
+{
+    struct task *task = batch->tasks[batch->large_task];
+
+    batch->tasks[batch->large_task] = NULL;
+    reply_begin(&c->lane->reply, task->proto, 0);
+    reply_relay(&c->lane->reply, batch->large);
+    task_keep_reply(task, &c->lane->reply);
+    lane_deliver(c->lane, task);
+    route_return(cluster_group_at(c, batch->group), batch->way.way, 1, NULL);
+}
+
+/* read_chunk - false: it is none.  After a gap, or without memory, the answer counts as lost. */
+static bool read_chunk(struct cluster *c, struct forward_batch *batch, struct slice in)
+{
+    struct unpack u = unpack_of(slice_of(in.at + 12, in.bytes - 12));
+    uint32_t i = unpack_u32(&u), bytes = unpack_u32(&u), offset = unpack_u32(&u);
+    struct slice chunk = unpack_rest(&u);
+
+    if (chunk.bytes == 0 || i >= batch->n || bytes > LINK_MESSAGE_MAX ||
+        offset + chunk.bytes > bytes)
+        return false;
+    if (batch->tasks[i] == NULL) return true;
+    if (offset == 0 && (batch->large == NULL || batch->large_task != i)) {
+        loom_blob_drop(batch->large);
+        batch->large = blob_new(bytes);
+        batch->large_task = i;
+        batch->large_bytes = 0;
+    }
+    if (batch->large == NULL || batch->large_task != i || batch->large_bytes != offset) return true;
+    if (batch->large->bytes != bytes) return false;
+    memcpy(loom_blob_at(batch->large) + offset, chunk.at, chunk.bytes);
+    batch->large_bytes += (uint32_t)chunk.bytes;
+    if (batch->large_bytes == bytes) said_large(c, batch);
+    return true;
+}
+
+static bool is_answered(const struct forward_batch *batch)
+{
+    for (uint32_t i = 0; i < batch->n; i++)
+        if (batch->tasks[i] != NULL) return false;
+    return true;
 }
 
 /* lose - nobody will say what became of these. */
@@ -239,7 +295,7 @@ static void lose(struct cluster *c, struct forward_batch *batch)
         }
     }
     if (n > 0) route_return(group, batch->way.way, n, reads);
-    mem_free(MEM_CONN, batch);
+    free_batch(batch);
 }
 
 static int replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
@@ -255,13 +311,14 @@ static int replied(struct cluster *c, struct peer *peer, struct slice in, uint64
     pthread_mutex_unlock(&peer->forward_lock);
     uint64_t n = get(in.at + 8, 4);
 
-    if (n == 0 || n > batch->n - batch->n_answered ||
-        !read_replies(c, batch, batch->n_answered + (uint32_t)n, in)) {
+    if (n > batch->n - batch->n_answered ||
+        !(n == 0 ? read_chunk(c, batch, in)
+                 : read_replies(c, batch, batch->n_answered + (uint32_t)n, in))) {
         lose(c, batch);
         return error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
     }
-    if (batch->n_answered == batch->n) {
-        mem_free(MEM_CONN, batch);
+    if (is_answered(batch)) {
+        free_batch(batch);
         return 0;
     }
     batch->sent_ms = now_ms; /* the rest is on its way */

@@ -11,12 +11,15 @@
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/forward_frame.h"
+#include "core/replica/upload.h"
 
 #define TASKS_MAX    65536u
 #define IOVECS       16
 #define HEAD_BYTES   12u /* of an answer; each task's has another */
 #define SAID_BYTES   5u
 #define ANSWER_BYTES (16u << 20) /* of a message of several answers */
+#define CHUNK_IOVECS 64
+#define CHUNK_BACKLOG_BYTES (8u << 20) /* of the link: above it chunks wait */
 
 /* What another node has sent.  Each task's owner is its slot. */
 struct foreign {
@@ -24,10 +27,12 @@ struct foreign {
     uint32_t peer, group, n;
     uint32_t n_left; /* atomic: not done; freed by others than the cluster's thread at the end */
     uint32_t n_said; /* answered */
+    uint32_t chunk_slot, chunk_offset; /* how far large answers have been sent, after all others */
     uint64_t epoch, id, term;
     struct slot {
         struct foreign *foreign;
         struct task *task; /* NULL: answered, or freed */
+        bool in_chunks;
     } slots[];
 };
 
@@ -73,12 +78,14 @@ static size_t reply_bytes(const struct task *task)
     return task->long_reply != NULL ? reply_waiting(task->long_reply) : task->said_bytes;
 }
 
-static char *put_reply(const struct task *task, char *at)
+static char *put_reply(const struct slot *slot, char *at)
 {
+    const struct task *task = slot->task;
     struct iovec pieces[IOVECS];
     size_t bytes = reply_bytes(task);
 
-    at = put(put(at, task->bounced, 1), bytes, 4);
+    if (slot->in_chunks) return put(put(at, FORWARD_IN_CHUNKS, 1), 0, 4);
+    at = put(put(at, task->bounced ? FORWARD_NOT_TAKEN : FORWARD_ANSWERED, 1), bytes, 4);
     if (bytes == 0) return at;
     if (task->long_reply == NULL) {
         memcpy(at, task->said, bytes);
@@ -113,16 +120,19 @@ static void cut_reply(struct lane *lane, struct task *task)
 }
 
 /* next_answers - how many answers the next message holds, and its length. */
-static uint32_t next_answers(struct lane *lane, const struct foreign *foreign, size_t *ret_bytes)
+static uint32_t next_answers(struct lane *lane, struct foreign *foreign, size_t *ret_bytes)
 {
     size_t bytes = HEAD_BYTES;
     uint32_t n = 0;
 
     for (; foreign->n_said + n < foreign->n; n++) {
-        struct task *task = foreign->slots[foreign->n_said + n].task;
+        struct slot *slot = &foreign->slots[foreign->n_said + n];
+        struct task *task = slot->task;
 
         if (reply_bytes(task) > LINK_MESSAGE_MAX - HEAD_BYTES - SAID_BYTES) cut_reply(lane, task);
-        size_t more = SAID_BYTES + reply_bytes(task);
+        slot->in_chunks =
+            task->long_reply != NULL && upload_is_large(lane->replica->cluster, reply_bytes(task));
+        size_t more = SAID_BYTES + (slot->in_chunks ? 0 : reply_bytes(task));
 
         if (n > 0 && bytes + more > ANSWER_BYTES) break;
         bytes += more;
@@ -141,26 +151,61 @@ static bool say_some(struct lane *lane, struct peer *peer, struct foreign *forei
 
     if (all == NULL) return false;
     at = put(put(at, foreign->id, 8), n, 4);
-    for (uint32_t i = 0; i < n; i++) at = put_reply(slots[i].task, at);
+    for (uint32_t i = 0; i < n; i++) at = put_reply(&slots[i], at);
     const struct slice whole = slice_of(all, bytes);
     bool sent =
         peer_send(peer, LINK_REPLY, (uint16_t)(LINK_STREAM_REPLY + foreign->group), &whole, 1);
 
     mem_free(MEM_BUFFER, all);
     if (!sent) return false;
-    for (uint32_t i = 0; i < n; i++) free_slot(&slots[i]);
+    for (uint32_t i = 0; i < n; i++)
+        if (!slots[i].in_chunks) free_slot(&slots[i]);
     foreign->n_said += n;
     return true;
+}
+
+/* say_chunk - the next one of a large answer, if there is room for it now. */
+static void say_chunk(const struct cluster *c, struct peer *peer, struct foreign *foreign)
+{
+    struct slot *slot = &foreign->slots[foreign->chunk_slot];
+    struct reply *reply = slot->task->long_reply;
+    struct iovec pieces[CHUNK_IOVECS];
+    char head[HEAD_BYTES + 12], *at = put(put(head, foreign->id, 8), 0, 4);
+    struct slice parts[1 + CHUNK_IOVECS] = {slice_of(head, sizeof head)};
+    size_t n = reply_iovecs(reply, 0, pieces, CHUNK_IOVECS), bytes = 0;
+
+    at = put(put(at, foreign->chunk_slot, 4), foreign->chunk_offset + reply_waiting(reply), 4);
+    put(at, foreign->chunk_offset, 4);
+    for (size_t i = 0; i < n; i++) {
+        size_t room = upload_chunk_bytes(c) - bytes;
+
+        parts[1 + i] = slice_of(pieces[i].iov_base, pieces[i].iov_len);
+        if (parts[1 + i].bytes > room) parts[1 + i].bytes = room;
+        bytes += parts[1 + i].bytes;
+    }
+    if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES ||
+        !peer_send(peer, LINK_REPLY, LINK_STREAM_CHUNKS, parts, 1 + n))
+        return;
+    reply_cut(reply, bytes);
+    foreign->chunk_offset += (uint32_t)bytes;
+    if (reply_waiting(reply) > 0) return;
+    free_slot(slot);
+    foreign->chunk_offset = 0;
 }
 
 /* say - true: that is over.  Who has lost its link has given up waiting. */
 static bool say(struct cluster *c, struct foreign *foreign)
 {
     struct peer *peer = &c->peers[foreign->peer];
+    bool waits = peer->epoch == foreign->epoch && METRIC_READ(peer->linked);
 
-    while (foreign->n_said < foreign->n && peer->epoch == foreign->epoch &&
-           METRIC_READ(peer->linked))
+    while (waits && foreign->n_said < foreign->n)
         if (!link_accepts(peer->out, LINK_REPLY) || !say_some(c->lane, peer, foreign)) return false;
+    for (; waits && foreign->chunk_slot < foreign->n; foreign->chunk_slot++) {
+        if (foreign->slots[foreign->chunk_slot].task == NULL) continue;
+        say_chunk(c, peer, foreign); /* one in a turn: this thread has heartbeats to send */
+        return false;
+    }
     foreign_free(foreign);
     return true;
 }
@@ -292,10 +337,15 @@ static struct task *new_exec(struct taking *t, const struct record *record, stru
 
 static int take_one(struct taking *t, uint8_t flags, struct slot *slot, struct error *error)
 {
-    struct record record;
+    struct record record = {0};
+    uint64_t upload = 0;
     struct task *task = NULL;
     int rc = record_read(&t->reader, &record, error);
 
+    if (rc == 1 && record.kind == RECORD_UPLOAD) {
+        upload = record.upload;
+        rc = record_read(&t->reader, &record, error);
+    }
     if (rc == 0) return error_set(error, LOOM_E_INVALID, "forwarded commands are missing");
     if (rc < 0) return rc;
     t->session.db = record.db;
@@ -304,15 +354,17 @@ static int take_one(struct taking *t, uint8_t flags, struct slot *slot, struct e
     error->code = 0;
     if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) task = new_task(t, &record, error);
     else if (record.kind == RECORD_EXEC) task = new_exec(t, &record, error);
+    else if (record.kind == RECORD_CHUNK) task = upload_task(t->c->lane, record.chunk);
     else error_set(error, LOOM_E_INVALID, "a forwarded record of kind %d", (int)record.kind);
     if (task == NULL)
         return error->code != 0
                    ? error->code
                    : error_set(error, LOOM_E_NOMEM, "no memory for a forwarded command");
+    if (task->logged && task->chunk_bytes == 0) task->upload = upload;
     task->foreign = true;
     task->owner = slot;
     task->follows = flags & FORWARD_FOLLOWS;
-    *slot = (struct slot){t->foreign, task};
+    *slot = (struct slot){.foreign = t->foreign, .task = task};
     return 0;
 }
 

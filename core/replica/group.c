@@ -14,6 +14,7 @@
 #include "core/command/transaction_log.h"
 #include "core/replica/admission.h"
 #include "core/replica/cluster_private.h"
+#include "core/replica/upload.h"
 
 /* ---- the queue ------------------------------------------------------------------------------- */
 
@@ -212,9 +213,10 @@ static bool encode(struct group *group, const struct task *tasks)
 
     for (const struct task *t = tasks; t != NULL; t = t->next) {
         if (!t->logged) continue;
+        any = true;
+        if (upload_encode(t, b)) continue;
         if (t->transaction != NULL) transaction_encode(t->transaction, b);
         else record_command(b, t->db, t->argc, t->argv);
-        any = true;
         if (t->swaps) __atomic_fetch_add(&group->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
     }
     return any;
@@ -278,9 +280,10 @@ static struct task *propose(struct lane *lane, struct group *group, struct task 
 
         if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return group_put_back(group, entry);
         if (rc != 0) give_up(lane, group, entry);
-    } else if (entry->tasks != NULL) {
+    } else if (entry->tasks != NULL && group->member == NULL) {
         group_push(group, entry);
-    } else {
+    } else { /* in a cluster: reads are left where every change was refused */
+        if (entry->tasks != NULL) reads_add(lane, group, entry->tasks, true);
         entry_free(entry);
     }
     return NULL;
@@ -351,6 +354,7 @@ void group_apply(struct lane *lane, struct group *group, struct entry *entry)
     uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
     uint32_t n = 0;
 
+    stage_expire(&group->stage, entry->stamp_ms);
     if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
     for (struct task *task = entry->tasks, *next; task != NULL; task = next, n++) {
         if (n % PREFETCH_TASKS == 0 && task->next != NULL) prefetch(task);
@@ -419,6 +423,20 @@ void group_advance(struct lane *lane, struct group_set set)
         advance(lane, group, &set);
         pthread_mutex_unlock(&group->lock);
     }
+}
+
+/* ---- beside the data ------------------------------------------------------------------------- */
+
+int group_load_section(struct group *group, struct slice section, struct error *error)
+{
+    if (stage_is_section(section)) return stage_load(&group->stage, section, error);
+    return once_load(&group->once, section, error);
+}
+
+void group_clear_sections(struct group *group)
+{
+    once_clear(&group->once);
+    stage_clear(&group->stage);
 }
 
 /* ---- sets ------------------------------------------------------------------------------------ */

@@ -175,6 +175,7 @@ static int apply_entry(struct history *h, uint16_t group, const struct gate_entr
     applier_set_range(h->applier, h->single ? 0 : g->first_partition,
                       h->single ? 0 : g->n_partitions);
     applier_set_once(h->applier, &g->once);
+    applier_set_stage(h->applier, &g->stage);
     if (group == h->r->n_groups)
         rc = steer_apply(h->r->cluster, entry->index, entry->payload, error);
     else rc = applier_run(h->applier, entry->payload, &stamp_ms, &n, error);
@@ -230,7 +231,7 @@ static void clear(struct history *h, uint16_t group)
 {
     struct group *g = &h->r->groups[group];
 
-    once_clear(&g->once);
+    group_clear_sections(g);
     if (group == h->r->n_groups) steer_load(h->r->cluster, slice_of("", 0), NULL);
     for (uint32_t i = 0; i < g->n_partitions; i++) {
         struct partition *p = store_partition(h->r->store, g->first_partition + i);

@@ -32,7 +32,7 @@ static void start_over(struct installs *all, struct group *group, const struct i
     struct member *m = group->member;
 
     member_drop_queue(all->c->lane, group); /* the snapshot may hold it, or not */
-    once_clear(&group->once);
+    group_clear_sections(group);
     log_gather(group->replica->log, &reset, 1);
     cache_reset(&m->cache, offer->last_index);
     group->last_index = offer->last_index;
@@ -95,13 +95,13 @@ static void accept(struct installs *all, struct arriving *a, uint64_t now_ms)
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static int load_once(void *arg, struct slice piece, struct error *error)
+static int load_section(void *arg, struct slice piece, struct error *error)
 {
     struct group *group = arg;
     int rc;
 
     pthread_mutex_lock(&group->lock);
-    rc = once_load(&group->once, piece, error);
+    rc = group_load_section(group, piece, error);
     pthread_mutex_unlock(&group->lock);
     return rc;
 }
@@ -112,7 +112,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
     struct cluster *c = arg;
 
     if (group == c->replica->n_groups) return steer_load(c, records, error);
-    return cut_load(c->replica->store, records, n, load_once, cluster_group_at(c, group), error);
+    return cut_load(c->replica->store, records, n, load_section, cluster_group_at(c, group), error);
 }
 
 /* failed - there is no way back: the group has half of its data.  A restart finds the old ones. */

@@ -9,6 +9,7 @@
 #include "core/command/transaction_log.h"
 #include "core/replica/cluster_private.h"
 #include "core/replica/housekeeping.h"
+#include "core/replica/upload.h"
 
 /* What may be under way before clients are asked to wait. */
 #define LANE_TASKS_MAX 65536u
@@ -189,12 +190,21 @@ void lane_count(struct lane *lane, const struct task *task)
     METRIC_ADD(lane->n_proposed, 1);
 }
 
+void lane_continue(struct lane *lane, struct task *task, uint32_t group)
+{
+    lane_count(lane, task);
+    lane_gather(lane, task, group, lane->now_ms);
+    lane_wake(lane); /* this turn's tasks may have been proposed already */
+}
+
 /* take - the task is on its way. */
 static void take(struct lane *lane, struct task *task, const struct group_set *groups,
-                 uint64_t now_ms)
+                 const struct call *call)
 {
     uint32_t first = group_set_next(groups, 0);
+    uint64_t now_ms = call->now_ms;
 
+    if (upload_begin(lane, call, task, first)) return;
     lane_count(lane, task);
     if (group_set_count(groups) == 1) {
         lane_gather(lane, task, first, now_ms);
@@ -236,7 +246,7 @@ static enum execute_way propose_exec(struct lane *lane, struct call *call, struc
         return lane_refuse(lane, call, why, ret);
     }
     task->follows = call->session->waiting != SESSION_CLEAR;
-    take(lane, task, &groups, call->now_ms);
+    take(lane, task, &groups, call);
     *ret = task;
     return EXECUTE_TAKEN;
 }
@@ -271,7 +281,7 @@ static enum execute_way propose_task(struct lane *lane, struct call *call,
     struct task *refused, *task = lane_task(lane, call, key, &refused);
 
     *ret = task != NULL ? task : refused;
-    if (task != NULL) take(lane, task, groups, call->now_ms);
+    if (task != NULL) take(lane, task, groups, call);
     return EXECUTE_TAKEN;
 }
 
@@ -321,6 +331,8 @@ enum execute_way lane_propose(struct lane *lane, struct call *call, const struct
     struct call inner;
 
     *ret = NULL;
+    if (call->session->waiting == SESSION_CLEAR) call->session->in_steps = false;
+    if (call->session->in_steps) return EXECUTE_HOLD;
     if (once_is(call->command) && once_inner(call, &inner, why, sizeof why) != NULL)
         return lane_refuse(lane, call, why, ret);
     if (r->cluster != NULL) return propose_clustered(lane, call, key, exec, ret);
@@ -404,6 +416,10 @@ static void deliver_all(struct lane *lane)
             task->done = true;
             METRIC_SET(lane->n_under_way, lane->n_under_way - 1);
             lane->bytes_under_way -= task->bytes;
+            if (task->uploads) {
+                upload_done(lane, task);
+                continue;
+            }
             if (task->part) task = split_done(lane, task);
             if (task != NULL) lane->hooks.done(lane->hooks.arg, task);
         }

@@ -38,6 +38,7 @@
 /* Streams: a Raft group's messages in its own; everything else by what it is. */
 #define LINK_STREAM_CONTROL 0u   /* hello, gossip, joining */
 #define LINK_STREAM_READS   1u   /* read rounds */
+#define LINK_STREAM_CHUNKS  2u   /* large answers to forwarded commands */
 #define LINK_STREAM_GROUP   16u  /* + group: Raft */
 #define LINK_STREAM_FORWARD 300u /* + group: forwarded commands */
 #define LINK_STREAM_REPLY   600u /* + group: their answers */

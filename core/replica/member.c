@@ -587,7 +587,7 @@ int member_forget(struct lane *lane, struct group *group, struct error *error)
         partition_clear(p, -1);
         partition_unlock(p);
     }
-    once_clear(&group->once);
+    group_clear_sections(group);
     if (group->member->metadata) steer_load(r->cluster, slice_of("", 0), NULL);
     log_append(r->log, &reset, 1);
     gate_close(group->gate);

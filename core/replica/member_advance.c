@@ -50,6 +50,7 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
     if (m->metadata) return steer_apply(cluster_of(group), index, payload, error);
     applier_set_range(m->applier, group->first_partition, group->n_partitions);
     applier_set_once(m->applier, &group->once);
+    applier_set_stage(m->applier, &group->stage);
     rc = applier_run(m->applier, payload, &stamp_ms, &n, error);
     if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, group->index, index);
     group_stamp(group, stamp_ms);

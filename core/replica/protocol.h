@@ -2,9 +2,9 @@
  *
  * Two nodes speak the newest version that both know (hello.c).  But a log entry or a snapshot
  * reaches every member, also one that is down now, so what is new in a version is used only once
- * all members know it.  Then the cluster's version rises, for good: it stands in the file `cluster`,
- * and a node of an older release is turned away with a sentence.  Until then an upgrade can be
- * rolled back.  (As etcd's cluster version.)
+ * all members know it.  Then the cluster's version rises, for good: it stands in the file
+ * `cluster`, and a node of an older release is turned away with a sentence.  Until then an upgrade
+ * can be rolled back.  (As etcd's cluster version.)
  */
 #ifndef CORE_REPLICA_PROTOCOL_H
 #define CORE_REPLICA_PROTOCOL_H

@@ -68,9 +68,9 @@ struct load {
     pthread_mutex_t lock;
 };
 
-static int load_once(void *arg, struct slice piece, struct error *error)
+static int load_section(void *arg, struct slice piece, struct error *error)
 {
-    return once_load(arg, piece, error);
+    return group_load_section(arg, piece, error);
 }
 
 static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
@@ -82,7 +82,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
 
     if (rc == 0 && group == r->n_groups)
         return r->cluster != NULL ? steer_load(r->cluster, records, error) : 0;
-    if (rc == 0) rc = cut_load(r->store, records, n, load_once, &r->groups[group].once, error);
+    if (rc == 0) rc = cut_load(r->store, records, n, load_section, &r->groups[group], error);
     if (rc == 0)
         progress(r, REPLICA_LOADING,
                  __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),
@@ -136,7 +136,7 @@ static void clear_all(struct replica *r)
 {
     struct store *store = r->store;
 
-    for (uint32_t i = 0; i < r->n_groups; i++) once_clear(&r->groups[i].once);
+    for (uint32_t i = 0; i < r->n_groups; i++) group_clear_sections(&r->groups[i]);
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         struct partition *p = store_partition(store, i);
 
@@ -268,6 +268,7 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
                          "node of a cluster",
                          frame->group, frame->index);
     applier_set_once(recovery->applier, &recovery->r->groups[frame->group].once);
+    applier_set_stage(recovery->applier, &recovery->r->groups[frame->group].stage);
     if (frame->type == GATE_COMMAND)
         rc = applier_run(recovery->applier, frame->payload, &stamp_ms, &n, error);
     /* Groups have clocks of their own: the last entry is not always the latest. */

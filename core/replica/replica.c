@@ -237,7 +237,7 @@ void replica_close(struct replica *r)
         free_queue(&r->groups[i]);
         gate_close(r->groups[i].gate);
         record_free(&r->groups[i].buffer);
-        once_clear(&r->groups[i].once);
+        group_clear_sections(&r->groups[i]);
         pthread_mutex_destroy(&r->groups[i].lock);
     }
     for (uint32_t i = 0; i < r->n_lanes; i++) lane_free(r->lanes[i]);

@@ -10,6 +10,7 @@
 #include "core/replica/lane.h"
 #include "core/replica/once.h"
 #include "core/replica/replica.h"
+#include "core/replica/stage.h"
 #include "core/store/cut.h"
 #include "core/store/logged.h"
 
@@ -70,6 +71,7 @@ struct group {
     uint64_t n_entries;   /* applied since the last snapshot */
     uint32_t expire_next; /* partition whose expired keys are looked for next */
     struct once once; /* part of the group's state, as the store's data are */
+    struct stage stage; /* and so is this */
     struct record_buffer buffer;
     uint64_t waiting;      /* atomic: 1 while head is not NULL; in a cluster: while anything is not
                             * durable,      not told to the engine, or not applied */
@@ -241,6 +243,10 @@ void group_leave(struct lane *lane, struct group *group,
 /* group_advance - what is durable is committed and applied, over these groups and those that wait
  * for them. */
 void group_advance(struct lane *lane, struct group_set set);
+/* What a group keeps beside the store's data lies in sections of its snapshot.
+ * group_load_section - one of them: LOOM_E_CORRUPT, LOOM_E_NOMEM. */
+int group_load_section(struct group *group, struct slice section, struct error *error);
+void group_clear_sections(struct group *group);
 /* ---- cross.c --------------------------------------------------------------------------------- */
 void cross_propose(struct lane *lane, struct task *task, const struct group_set *groups,
                    uint64_t now_ms);
@@ -258,6 +264,8 @@ void applier_close(struct applier *applier);
 void applier_set_range(struct applier *applier, uint32_t first, uint32_t n);
 /* applier_set_once - and a LOOM.ONCE is remembered here. */
 void applier_set_once(struct applier *applier, struct once *once);
+/* applier_set_stage - and chunks are staged here. */
+void applier_set_stage(struct applier *applier, struct stage *stage);
 int applier_run(struct applier *applier, struct slice payload, uint64_t *ret_stamp_ms,
                 uint64_t *ret_n, struct error *error);
 /* applier_check - whether applier_run() could do it, whatever the store holds.  LOOM_E_CORRUPT. */
@@ -283,6 +291,8 @@ const char *lane_refusal(struct replica *r, char *room, size_t bytes);
  * proposed at the end of the turn. */
 void lane_count(struct lane *lane, const struct task *task);
 void lane_gather(struct lane *lane, struct task *task, uint32_t group, uint64_t now_ms);
+/* lane_continue - both, for the next step of a command, at any moment of the turn. */
+void lane_continue(struct lane *lane, struct task *task, uint32_t group);
 /* ---- recover.c, identity.c, snapshotter.c ---------------------------------------------------- */
 int identity_open(struct replica *r, struct error *error);
 /* id_text - 32 hex digits: a disk's uuid, or a cluster's id.  id_parse - false: it is not one. */

@@ -125,7 +125,7 @@ static int begin(struct taking *t, struct error *error)
     if (rc == 0 && t->registry.n > 0)
         rc = snapshot_add(t->writer, (uint16_t)r->n_groups,
                           slice_of(t->registry.at, t->registry.bytes), t->registry.n, error);
-    return rc == 0 ? taking_write_once(t, error) : rc;
+    return rc == 0 ? taking_write_sections(t, error) : rc;
 }
 
 /* tidy - a cut that was given up left marks behind: wiped a little at a time. */

@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/merge.h"
+#include "core/replica/upload.h"
 
 /* Of a cluster's SCAN: see core/command/scan.c. */
 #define CURSOR_PLACE_SHIFT 40
@@ -224,6 +225,7 @@ static enum execute_way send(struct lane *lane, struct call *call, struct split 
         task->part = true;
         task->owner = &split->parts[i];
         task_in_group(task, &lane->replica->groups[plan->groups[i]]);
+        if (upload_begin(lane, call, task, plan->groups[i])) continue;
         lane_count(lane, task);
         lane_gather(lane, task, plan->groups[i], call->now_ms);
     }

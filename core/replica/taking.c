@@ -120,6 +120,7 @@ void taking_free(struct taking *t)
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
     for (uint32_t i = 0; i < t->r->n_groups; i++) once_picture_drop(&t->once[i]);
+    for (uint32_t i = 0; i < t->r->n_groups; i++) stage_clear(&t->stages[i]);
     cut_records_free(&t->registry);
     cut_records_free(&t->records);
 }
@@ -142,6 +143,8 @@ static int stand(struct taking *t, bool *ret_loading)
         if (i == r->n_groups) break;
         once_picture_drop(&t->once[i]); /* of a cut that came to nothing */
         once_take_picture(&group->once, &t->once[i]);
+        stage_clear(&t->stages[i]);
+        if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
     }
     if (rc == 0 && r->cluster != NULL) rc = write_registry(t);
     return rc;
@@ -187,12 +190,29 @@ static int write_once(struct taking *t, uint16_t group, struct error *error)
     return rc;
 }
 
-int taking_write_once(struct taking *t, struct error *error)
+static int write_stage(struct taking *t, uint16_t group, struct error *error)
+{
+    struct staged_cursor cursor = {0};
+    int rc = 0;
+
+    while (rc == 0 && t->stages[group].first != NULL) {
+        t->records.bytes = t->records.n = 0;
+        rc = stage_save(&t->stages[group], &cursor, &t->records);
+        if (rc != 0) return error_set(error, rc, "no memory to write a snapshot");
+        rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
+                          error);
+    }
+    return rc;
+}
+
+int taking_write_sections(struct taking *t, struct error *error)
 {
     int rc = 0;
 
-    for (uint32_t i = 0; i < t->r->n_groups && rc == 0; i++)
+    for (uint32_t i = 0; i < t->r->n_groups && rc == 0; i++) {
         rc = write_once(t, (uint16_t)i, error);
+        if (rc == 0) rc = write_stage(t, (uint16_t)i, error);
+    }
     return rc;
 }
 

@@ -19,6 +19,7 @@ struct taking {
     size_t configs_bytes, configs_room;
     struct cut_records registry; /* the metadata group's state */
     struct once_picture once[REPLICA_GROUPS_MAX];
+    struct stage stages[REPLICA_GROUPS_MAX];
     struct snapshot_writer *writer;
     struct cut_records records;
     uint64_t started_ns, raw_bytes, expected_bytes;
@@ -29,8 +30,8 @@ struct taking {
 /* taking_cut - where all groups stand, at one moment, and cut_begin().  Takes every group's lock.
  * *ret_loading: nothing was done, the store holds half of a group that another node has sent. */
 int taking_cut(struct taking *t, bool *ret_loading, struct error *error);
-/* taking_write_once - what groups remember of LOOM.ONCE, as it was at the cut. */
-int taking_write_once(struct taking *t, struct error *error);
+/* taking_write_sections - what groups remember of LOOM.ONCE and have staged, as at the cut. */
+int taking_write_sections(struct taking *t, struct error *error);
 /* taking_tell - it is on disk, as the newest.  Takes each group's lock. */
 void taking_tell(struct taking *t);
 void taking_free(struct taking *t);

@@ -7,6 +7,7 @@
 #include "core/command/arguments.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/cluster_private.h"
+#include "core/replica/upload.h"
 
 struct task *task_new(struct lane *lane, const struct call *call, const struct store_key *key)
 {
@@ -75,6 +76,7 @@ void task_reply(struct task *task, struct reply *to)
 void task_free(struct task *task)
 {
     if (task->part) split_forget(task);
+    if (task->uploads) upload_forget(task);
     if (task->foreign) forward_forget(task);
     if (task->long_reply != NULL) {
         reply_free(task->long_reply);

@@ -36,6 +36,9 @@ struct task {
     bool foreign;      /* in a cluster: another node has forwarded it; owner is forward.c's */
     bool bounced;      /* and gets it back: we do not lead */
     bool part;         /* in a cluster: of a command over several groups; owner is split.c's */
+    bool uploads;      /* in a cluster: a chunk of an upload of this node; owner is upload.c's */
+    uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
+    uint64_t upload;   /* in a cluster: its values have gone ahead under this id; 0: none have */
     uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
     uint64_t order;    /* in a cluster: of those for its group on this node; 0: not yet */
     uint64_t client;   /* session->id */
@@ -45,6 +48,12 @@ struct task {
     char said[TASK_SAID_BYTES];
     struct reply *long_reply; /* instead of said */
 };
+
+/* task_chunk - of one that is a chunk (upload.h): its bytes lie behind it. */
+static inline struct slice task_chunk(const struct task *task)
+{
+    return slice_of(task + 1, task->chunk_bytes);
+}
 
 /* task_new - a copy of the call: arguments copied, blobs held.  NULL: no memory. */
 struct task *task_new(struct lane *lane, const struct call *call, const struct store_key *key);

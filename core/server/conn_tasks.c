@@ -344,6 +344,7 @@ static void on_lane_wake(void *arg)
     struct loop *loop = arg;
 
     loop_time(loop);
+    lane_time(loop->lane, loop->now_ms);
     lane_run(loop->lane);
     tasks_turn(loop);
 }

@@ -253,6 +253,30 @@ void reply_blob(struct reply *reply, struct loom_blob *blob, const char *from, s
     reply_raw(reply, "\r\n", 2);
 }
 
+#define RELAY_COPY_MAX 4096u
+
+void reply_relay(struct reply *reply, struct loom_blob *blob)
+{
+    const char *at = loom_blob_at(blob), *from = at, *end = at + blob->bytes, *newline;
+
+    while ((newline = memchr(at, '\n', (size_t)(end - at))) != NULL) {
+        uint64_t n = 0;
+        bool sized = (*at == '$' || *at == '=') && newline - at > 2 &&
+                     bytes_to_u64(slice_of(at + 1, (size_t)(newline - at) - 2), &n) &&
+                     n < (uint64_t)(end - newline);
+
+        at = newline + 1;
+        if (!sized) continue;
+        if (n > RELAY_COPY_MAX) {
+            reply_raw(reply, from, (size_t)(at - from));
+            if (blob_push(reply, blob, at, n)) loom_blob_hold(blob);
+            from = at + n;
+        }
+        at += n;
+    }
+    reply_raw(reply, from, (size_t)(end - from));
+}
+
 size_t reply_later(struct reply *reply)
 {
     size_t place = reply->bytes;

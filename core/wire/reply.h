@@ -184,6 +184,9 @@ void reply_error(struct reply *reply, const char *format, ...) LOOM_PRINTF(2, 3)
 
 /* reply_blob - bytes of a blob as a bulk string, sent from where they are.  Takes a hold. */
 void reply_blob(struct reply *reply, struct loom_blob *blob, const char *from, size_t n);
+/* reply_relay - a blob that holds a reply in RESP.  Its long strings are sent from where they are,
+ * the rest is copied. */
+void reply_relay(struct reply *reply, struct loom_blob *blob);
 
 /* reply_later - leave a place for an array's or map's head whose number comes later.  Fill in the
  * inner ones first.  Cost of filling in: what was written since is moved once. */

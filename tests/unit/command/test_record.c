@@ -88,6 +88,8 @@ static int read_all(struct slice from, uint32_t *ret_n, struct error *error)
         case RECORD_EVICT:
         case RECORD_EXPIRE: inside(&r, record.key); break;
         case RECORD_EXEC: rc = read_exec(&r, record.n_watched, error); break;
+        case RECORD_CHUNK: inside(&r, record.chunk); break;
+        case RECORD_UPLOAD:
         case RECORD_PART: break;
         default: cr_assert_fail("kind %d", (int)record.kind);
         }
