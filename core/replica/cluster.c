@@ -98,6 +98,7 @@ static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
         bool busy = __atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE);
 
         if (now_ms >= METRIC_READ(m->deadline_ms) || busy) member_tick(c->lane, group, now_ms);
+        if (METRIC_READ(m->follower.n) > 0) follower_turn(c, group, now_ms);
         if (METRIC_READ(m->n_parked) > 0) {
             route_parked(c->lane, group, now_ms);
             if (METRIC_READ(m->n_parked) > 0) next_ms = now_ms + 5;
@@ -217,6 +218,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     switch (kind) {
     case LINK_RAFT: return raft_frame(c, peer, stream, payload, now_ms, error);
     case LINK_ECHO: return reads_heard(c, peer, payload, now_ms, error);
+    case LINK_READ: return follower_heard(c, peer, payload, error);
     case LINK_FORWARD:
     case LINK_REPLY: return forward_heard(c, peer, kind, stream, payload, now_ms, error);
     case LINK_STEER: return steer_heard(c, peer, kind, payload, now_ms, error);

@@ -347,6 +347,8 @@ void rounds_close(struct cluster *c);
 /* reads_add - group locked, it leads: tasks (reads, in order) run once leadership since now is
  * confirmed.  follows: and what has been proposed is applied. */
 void reads_add(struct lane *lane, struct group *group, struct task *tasks, bool follows);
+/* reads_confirm - the same for a follower that says it is in our term: follower_answer() then. */
+void reads_confirm(struct lane *lane, struct group *group, struct peer *peer, uint64_t number);
 /* reads_run - group locked: those whose time has come. */
 void reads_run(struct lane *lane, struct group *group);
 /* All with the group locked.  reads_before - those that came before an entry of the queue, which is

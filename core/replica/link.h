@@ -57,6 +57,7 @@ enum link_kind {
     LINK_MEMBERS = 9,
     LINK_STEER = 10,
     LINK_SNAPSHOT = 11,
+    LINK_READ = 12,
     LINK_KINDS
 };
 

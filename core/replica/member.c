@@ -166,14 +166,13 @@ void member_close(struct group *group)
     struct member *m = group->member;
 
     if (m == NULL) return;
-    for (struct task *t = reads_take(group), *next; t != NULL; t = next) {
-        next = t->next;
-        task_free(t);
-    }
-    for (struct task *t = m->parked, *next; t != NULL; t = next) {
-        next = t->next;
-        task_free(t);
-    }
+    struct task *const lists[] = {reads_take(group), follower_take(&m->follower), m->parked};
+
+    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
+        for (struct task *t = lists[i], *next; t != NULL; t = next) {
+            next = t->next;
+            task_free(t);
+        }
     member_unhold(m);
     cache_free(&m->cache);
     applier_close(m->applier);

@@ -193,8 +193,10 @@ void member_advance(struct lane *lane, struct group *group)
     tell_durable(lane, group);
     member_release(group);
     if (lane != NULL) {
+        follower_commit(lane, group);
         apply_committed(lane, group);
         reads_run(lane, group);
+        follower_run(lane, group);
     }
     /* Those behind changes of their own client wait until it is known what became of them. */
     if (m->reads.first != NULL && gate_state(group->gate) != GATE_LEADER && !member_waits(group))

@@ -38,6 +38,8 @@ struct read_batch {
     uint64_t round;      /* to be confirmed; 0: nobody needs to be asked */
     uint64_t now_ms;     /* unix: what has expired is not found */
     uint64_t term, last; /* when it came: the leader's, and its last entry */
+    struct peer *peer;   /* instead of tasks: a follower that has asked, and its number */
+    uint64_t number;
 };
 
 struct rounds {
@@ -85,11 +87,36 @@ static uint64_t want_round(struct cluster *c, uint32_t group)
     return round;
 }
 
-void reads_add(struct lane *lane, struct group *group, struct task *tasks, bool follows)
+static bool holds_lease(const struct group *group, uint64_t now_ms)
 {
-    struct cluster *c = group->replica->cluster;
+    const struct member *m = group->member;
+
+    if (!member_leads(group)) return false;
+    if (__atomic_load_n(&m->alone, __ATOMIC_RELAXED)) return true;
+    return now_ms < __atomic_load_n(&m->lease_until_ms, __ATOMIC_RELAXED);
+}
+
+/* add_batch - agreed: a majority is known to be in our term.  NULL: no memory. */
+static struct read_batch *add_batch(const struct lane *lane, struct group *group, bool agreed)
+{
     struct member *m = group->member;
     struct read_batch *batch = mem_zalloc(MEM_CONN, sizeof *batch);
+
+    if (batch == NULL) return NULL;
+    batch->index = group->commit;
+    batch->term = gate_term(group->gate);
+    batch->last = group->last_index;
+    batch->now_ms = group_stamp_peek(group, lane->now_ms);
+    if (!agreed && !holds_lease(group, clock_boot_ms()))
+        batch->round = want_round(group->replica->cluster, group->index);
+    *m->reads.last = batch;
+    m->reads.last = &batch->next;
+    return batch;
+}
+
+void reads_add(struct lane *lane, struct group *group, struct task *tasks, bool follows)
+{
+    struct read_batch *batch = add_batch(lane, group, false);
 
     if (batch == NULL) {
         for (struct task *next; tasks != NULL; tasks = next) {
@@ -99,13 +126,22 @@ void reads_add(struct lane *lane, struct group *group, struct task *tasks, bool 
         return;
     }
     batch->tasks = tasks;
-    batch->index = follows ? group->last_index : group->commit;
-    batch->term = gate_term(group->gate);
-    batch->last = group->last_index;
-    batch->now_ms = group_stamp_peek(group, lane->now_ms);
-    if (!reads_lease(group, clock_boot_ms())) batch->round = want_round(c, group->index);
-    *m->reads.last = batch;
-    m->reads.last = &batch->next;
+    if (follows) batch->index = group->last_index;
+}
+
+/* The follower was in our term after its reads came, and so are we.  Of three voters that is a
+ * majority already. */
+void reads_confirm(struct lane *lane, struct group *group, struct peer *peer, uint64_t number)
+{
+    const struct member *m = group->member;
+    uint32_t n_agreed = m->votes;
+
+    for (uint32_t i = 0; i < m->n_voters; i++) n_agreed += m->voters[i] == peer->id;
+    struct read_batch *batch = add_batch(lane, group, n_agreed > (m->n_voters + m->votes) / 2);
+
+    if (batch == NULL) return; /* it will forward them */
+    batch->peer = peer;
+    batch->number = number;
 }
 
 static struct task *take_first(struct member *m)
@@ -119,10 +155,13 @@ static struct task *take_first(struct member *m)
     return tasks;
 }
 
-static void run_first(struct lane *lane, struct member *m)
+static void run_first(struct lane *lane, struct group *group)
 {
-    uint64_t now_ms = m->reads.first->now_ms;
+    struct member *m = group->member;
+    const struct read_batch *batch = m->reads.first;
+    uint64_t now_ms = batch->now_ms;
 
+    if (batch->peer != NULL) follower_answer(group, batch->peer, batch->number, now_ms);
     struct task *tasks = take_first(m);
 
     for (struct task *task = tasks; task != NULL; task = task->next)
@@ -143,7 +182,7 @@ void reads_run(struct lane *lane, struct group *group)
             return;
         if (batch->round != 0)
             __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
-        run_first(lane, m);
+        run_first(lane, group);
     }
 }
 
@@ -158,7 +197,7 @@ static bool is_before(const struct read_batch *batch, const struct entry *entry)
  * what a round would tell. */
 void reads_before(struct lane *lane, struct group *group, const struct entry *entry)
 {
-    while (is_before(group->member->reads.first, entry)) run_first(lane, group->member);
+    while (is_before(group->member->reads.first, entry)) run_first(lane, group);
 }
 
 void reads_fail(struct lane *lane, struct group *group, const struct entry *entry)
@@ -187,13 +226,13 @@ struct task *reads_take(struct group *group)
     return tasks;
 }
 
+/* What is committed may have been read at a follower already, before it is applied here. */
 bool reads_lease(const struct group *group, uint64_t now_ms)
 {
-    const struct member *m = group->member;
+    if (!holds_lease(group, now_ms)) return false;
+    uint64_t commit = __atomic_load_n(&group->commit, __ATOMIC_ACQUIRE);
 
-    if (!member_leads(group)) return false;
-    if (__atomic_load_n(&m->alone, __ATOMIC_RELAXED)) return true;
-    return now_ms < __atomic_load_n(&m->lease_until_ms, __ATOMIC_RELAXED);
+    return __atomic_load_n(&group->applied, __ATOMIC_ACQUIRE) >= commit;
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
 
 #include "core/command/record.h"
 #include "core/replica/cache.h"
+#include "core/replica/follower.h"
 #include "core/replica/gate.h"
 #include "core/replica/lane.h"
 #include "core/replica/once.h"
@@ -126,6 +127,7 @@ struct member {
     struct reads { /* reads.c */
         struct read_batch *first, **last;
     } reads;
+    struct follower follower;
     uint32_t n_voided; /* entries in the queue */
     /* route.c: tasks that wait, in their order; the last one, and the one that came last */
     struct task *parked, *parked_last, *parked_near;

@@ -1,7 +1,8 @@
 /* route.c - where the commands of a client go, on a node of a cluster.
  *
  *   this node leads the group          changes are proposed, reads wait for a round (reads.c)
- *   another one does                   forwarded, in one message per turn and group
+ *   another one does                   forwarded, in one message per turn and group; but a
+ *                                      follower answers most reads itself (follower.h)
  *   nobody, or nobody can be reached   parked, for cluster.wait; then -CLUSTERDOWN
  *
  * A command must not overtake those that its connection has under way in the same group.  On one
@@ -198,7 +199,9 @@ static struct place place_of(const struct group *group)
 static bool is_elsewhere(const struct group *group, const struct place *to)
 {
     const struct away *away = &group->member->away;
+    const struct follower *follower = &group->member->follower;
 
+    if (follower->n > 0 && (to->peer == NULL || to->term != follower->term)) return true;
     if (to->here) return away->n > 0;
     if (member_waits(group) || group->member->reads.first != NULL) return true;
     if (to->peer == NULL || away->id != to->peer->id || away->term != to->term) return away->n > 0;
@@ -375,6 +378,8 @@ static void go(struct lane *lane, struct group *group, struct task *tasks, uint6
         some |= stay(group, here(lane, group, ways.here.first, now_ms), before);
         member_advance(lane, group);
     }
+    if (ways.there.first != NULL)
+        ways.there.first = follower_sort(group, to.term, ways.there.first);
     if (ways.there.first != NULL) way = go_away(m, &to, ways.there.first);
     pthread_mutex_unlock(&group->lock);
     if (some) cluster_wake(lane->replica->cluster);
