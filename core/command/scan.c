@@ -14,7 +14,7 @@
  *   | mark, 5 bits | place, 8 bits, in 1/256 of the slots | of the backend, 40 bits |
  *
  * The place is that of a partition, however many of them a node has.  The mark is the store's:
- * where another store goes on, it begins the group again; then keys may come twice, but none is
+ * where another store goes on, it begins the partition again; then keys may come twice, but none is
  * missing. (One of 31 stores has the same mark as another: a scan that a change of leaders meets
  * there may miss keys, as every scan of Redis does that a failover meets.)
  */
@@ -86,12 +86,11 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
 
     scan->partition = place / width;
     if (cursor >> MARK_SHIFT > 31) return false;
-    if (place % width == 0 && scan->partition >= call_first(call) &&
-        scan->partition < call_end(call) &&
-        (scan->cursor == 0 || cursor >> MARK_SHIFT == store_mark(call->store)))
-        return true;
-    scan->partition = call_first(call);
-    scan->cursor = 0;
+    bool ours = scan->partition >= call_first(call) && scan->partition < call_end(call);
+
+    if (!ours) scan->partition = call_first(call);
+    if (!ours || place % width != 0 || cursor >> MARK_SHIFT != store_mark(call->store))
+        scan->cursor = 0;
     return true;
 }
 

@@ -100,21 +100,27 @@ static bool lists(const struct merge *m, struct reply *to)
     return true;
 }
 
+/* weight_of - the pair at i.  A value that is there counts, whatever was counted a moment later. */
+static uint64_t weight_of(const struct merge *m, uint32_t i)
+{
+    int64_t n = 0;
+
+    if (is_null(&m->parts[i])) return 0;
+    return head_of(&m->parts[i + 1], ':', &n) != 0 && n > 0 ? (uint64_t)n : 1;
+}
+
 static void any(const struct merge *m, struct reply *to)
 {
-    uint32_t n = 0, skip;
+    uint64_t sum = 0;
+    uint32_t at = 0;
 
-    for (uint32_t i = 0; i < m->n_parts; i++) n += !is_null(&m->parts[i]);
-    if (n == 0) {
+    for (uint32_t i = 0; i + 1 < m->n_parts; i += 2) sum += weight_of(m, i);
+    if (sum == 0) {
         reply_null(to);
         return;
     }
-    skip = (uint32_t)(m->draw % n);
-    for (uint32_t i = 0; i < m->n_parts; i++) {
-        if (is_null(&m->parts[i]) || skip-- > 0) continue;
-        reply_move_rest(to, &m->parts[i], 0);
-        return;
-    }
+    for (uint64_t skip = m->draw % sum; skip >= weight_of(m, at); at += 2) skip -= weight_of(m, at);
+    reply_move_rest(to, &m->parts[at], 0);
 }
 
 /* worst - the first part that has failed or is an error; NULL: none. */
@@ -159,4 +165,33 @@ void merge_replies(const struct merge *m, struct reply *to)
         reply_rewind(to, before);
         reply_error(to, "ERR a part of this command was answered with what is no answer to it");
     }
+}
+
+/* ---- pages of SCAN --------------------------------------------------------------------------- */
+
+bool merge_page_add(struct merge_page *page, struct reply *part)
+{
+    int64_t n = 0;
+
+    if (part->failed != REPLY_WELL || reply_waiting(part) == 0 || array_begun(part) != 2)
+        return false;
+    size_t head = head_of(part, '$', &n), bytes = value_at_front(part);
+
+    if (head == 0 || n < 0 || bytes == 0 || bytes > part->bytes - part->start ||
+        !bytes_to_u64(slice_of(part->at + part->start + head, (size_t)n), &page->cursor))
+        return false;
+    reply_cut(part, bytes);
+    n = array_begun(part);
+    if (n < 0) return false;
+    page->n += (uint64_t)n;
+    reply_move_rest(&page->keys, part, 0);
+    return true;
+}
+
+void merge_page_reply(struct merge_page *page, struct reply *to)
+{
+    reply_array(to, 2);
+    reply_bulk_int(to, (int64_t)page->cursor);
+    reply_array(to, page->n);
+    reply_move_rest(to, &page->keys, 0);
 }

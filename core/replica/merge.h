@@ -9,7 +9,7 @@ enum merge_kind {
     MERGE_NUMBERS, /* the sum */
     MERGE_VALUES,  /* arrays of strings or nulls, mixed as `order` says */
     MERGE_LISTS,   /* arrays, one behind the other */
-    MERGE_ANY,     /* one of those that are not null, else null */
+    MERGE_ANY,     /* pairs of a value and its weight: one that is not null, else null */
     MERGE_SAME     /* there is one part, and its reply is the whole's */
 };
 
@@ -26,5 +26,15 @@ struct merge {
  * Parts come from other nodes, too: one that is no such reply makes an error.  A part that failed
  * (memory, limit) fails the whole.  Cost: values are copied once, blobs change hands. */
 void merge_replies(const struct merge *merge, struct reply *to);
+
+/* A page of SCAN, gathered from one group after the other. */
+struct merge_page { /* zeroed is empty */
+    struct reply keys;
+    uint64_t n, cursor;
+};
+/* merge_page_add - the keys of a reply of SCAN, and its cursor.  false: it is none; an error is
+ * left as it was. */
+bool merge_page_add(struct merge_page *page, struct reply *part);
+void merge_page_reply(struct merge_page *page, struct reply *to);
 
 #endif

@@ -13,12 +13,16 @@
 #define CURSOR_BITS        53
 #define SLOTS              16384u
 #define PLACES             256u
+#define COUNT_PRESET       10
+#define PAGE_BYTES         (1u << 20)
 
 struct split {
     struct task *parent;
     enum merge_kind merge;
     uint32_t n_parts, n_left; /* n_left: atomic */
     uint32_t n_keys;
+    bool scans, strict; /* its one part is followed by others until the page is full */
+    struct merge_page page;
     uint16_t *order; /* behind parts: for each key the part that has it */
     struct part {    /* the owner of its task */
         struct split *split;
@@ -160,7 +164,8 @@ enum split_where split_look(struct replica *r, const struct call *call, bool str
 
 struct plan {
     uint32_t n_parts;
-    uint16_t groups[REPLICA_GROUPS_MAX];
+    bool strict;
+    uint16_t groups[2 * REPLICA_GROUPS_MAX];
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* of each part */
 };
 
@@ -171,6 +176,7 @@ static struct split *split_new(const struct way *way, uint32_t n_parts, uint32_t
 
     if (split == NULL) return NULL;
     split->merge = way->merge;
+    split->scans = way->by == BY_CURSOR;
     split->n_parts = split->n_left = n_parts;
     split->n_keys = n_keys;
     split->order = (uint16_t *)(void *)(split->parts + n_parts);
@@ -186,6 +192,7 @@ static void split_free(struct split *split)
         task->part = false;
         task_free(task);
     }
+    reply_free(&split->page.keys);
     mem_free(MEM_CONN, split);
 }
 
@@ -207,6 +214,15 @@ static enum execute_way no_memory(struct lane *lane, struct call *call, struct t
     return lane_refuse(lane, call, "OOM the machine has no memory left for this command", ret);
 }
 
+static void adopt_part(struct split *split, uint32_t i, struct task *task,
+                       const struct group *group)
+{
+    split->parts[i] = (struct part){split, task};
+    task->part = true;
+    task->owner = &split->parts[i];
+    task_in_group(task, group);
+}
+
 /* send - the parts are there: on their way. */
 static enum execute_way send(struct lane *lane, struct call *call, struct split *split,
                              const struct plan *plan, struct task **ret)
@@ -221,10 +237,7 @@ static enum execute_way send(struct lane *lane, struct call *call, struct split 
     for (uint32_t i = 0; i < split->n_parts; i++) {
         struct task *task = split->parts[i].task;
 
-        split->parts[i].split = split;
-        task->part = true;
-        task->owner = &split->parts[i];
-        task_in_group(task, &lane->replica->groups[plan->groups[i]]);
+        adopt_part(split, i, task, &lane->replica->groups[plan->groups[i]]);
         if (upload_begin(lane, call, task, plan->groups[i])) continue;
         lane_count(lane, task);
         lane_gather(lane, task, plan->groups[i], call->now_ms);
@@ -342,21 +355,34 @@ static enum execute_way by_keys(struct lane *lane, struct call *call, const stru
 
 /* ---- without keys ---------------------------------------------------------------------------- */
 
-static void plan_groups(const struct replica *r, bool strict, struct plan *plan)
+/* plan_groups - RANDOMKEY has two parts in each: the second counts the keys, for a fair draw. */
+static void plan_groups(const struct replica *r, const struct way *way, bool strict,
+                        struct plan *plan)
 {
-    plan->n_parts = 0;
-    for (uint32_t i = 0; i < r->n_groups; i++)
-        if (!strict || leads(r, i)) plan->groups[plan->n_parts++] = (uint16_t)i;
+    *plan = (struct plan){.strict = strict};
+    for (uint32_t i = 0; i < r->n_groups; i++) {
+        if (strict && !leads(r, i)) continue;
+        plan->groups[plan->n_parts++] = (uint16_t)i;
+        if (way->merge == MERGE_ANY) plan->groups[plan->n_parts++] = (uint16_t)i;
+    }
 }
 
 static enum execute_way same_to_all(struct lane *lane, struct call *call, const struct way *way,
                                     const struct plan *plan, struct task **ret)
 {
     struct split *split = split_new(way, plan->n_parts, 0);
+    static const struct slice dbsize = {"dbsize", 6};
 
     if (split == NULL) return no_memory(lane, call, ret);
+    split->strict = plan->strict;
     for (uint32_t i = 0; i < plan->n_parts; i++) {
-        split->parts[i].task = lane_task(lane, call, NULL, ret);
+        struct call part = *call;
+
+        if (way->merge == MERGE_ANY && i % 2 == 1) {
+            part.command = command_find(dbsize);
+            part.argv = &dbsize;
+        }
+        split->parts[i].task = lane_task(lane, &part, NULL, ret);
         if (split->parts[i].task == NULL) {
             split_free(split);
             return EXECUTE_TAKEN;
@@ -377,34 +403,88 @@ static enum execute_way end_scan(struct lane *lane, struct call *call, struct ta
     return EXECUTE_TAKEN;
 }
 
-/* by_cursor - to the group that it is in; a strict client's goes on to the next one led here. */
+/* group_of_cursor - the one that it is in; for a strict client the next one led here, which begins
+ * anew at a cursor that is not its own.  n_groups: there is none. */
+static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, bool strict)
+{
+    uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
+    uint32_t group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)));
+
+    while (strict && group < r->n_groups && !leads(r, group)) group++;
+    return group;
+}
+
 static enum execute_way by_cursor(struct lane *lane, struct call *call, const struct way *way,
                                   bool strict, struct task **ret)
 {
-    struct replica *r = lane->replica;
-    struct slice *argv;
-    struct plan plan = {.n_parts = 1};
-    struct call part = *call;
-    enum execute_way done;
+    struct plan plan = {.n_parts = 1, .strict = strict};
     uint64_t cursor = 0;
-    uint32_t place, group;
-    char digits[20];
 
     bytes_to_u64(call->argv[1], &cursor);
-    place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
-    group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)));
-    for (; strict && group < r->n_groups && !leads(r, group); group++) cursor = 0;
-    if (group >= r->n_groups) return end_scan(lane, call, ret);
-    plan.groups[0] = (uint16_t)group;
-    argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
-    if (argv == NULL) return no_memory(lane, call, ret);
-    memcpy(argv, call->argv, call->argc * sizeof *argv);
-    argv[1] = slice_of(digits, bytes_from_u64(digits, cursor));
-    part.argv = argv;
-    part.blobs = NULL;
-    done = same_to_all(lane, &part, way, &plan, ret);
+    plan.groups[0] = (uint16_t)group_of_cursor(lane->replica, cursor, strict);
+    if (plan.groups[0] == lane->replica->n_groups) return end_scan(lane, call, ret);
+    call->session->in_steps = lane->replica->n_groups > 1;
+    return same_to_all(lane, call, way, &plan, ret);
+}
+
+/* next_scan - a SCAN that found n_found keys, again from a cursor for those that are missing.
+ * NULL: none are, or no memory. */
+static struct task *next_scan(const struct task *scan, uint64_t n_found, uint64_t cursor)
+{
+    struct session session = {.id = scan->client, .db = scan->db, .proto = scan->proto};
+    struct slice *argv = mem_alloc(MEM_BUFFER, (scan->argc + 2) * sizeof *argv);
+    struct call call = {.command = scan->command, .session = &session, .argc = 4, .argv = argv};
+    struct task *next = NULL;
+    uint64_t count = COUNT_PRESET;
+    char digits[2][20];
+
+    if (argv == NULL) return NULL;
+    for (uint32_t i = 2; i + 1 < scan->argc; i += 2) {
+        if (slice_is(scan->argv[i], "count") && bytes_to_u64(scan->argv[i + 1], &count)) continue;
+        argv[call.argc++] = scan->argv[i];
+        argv[call.argc++] = scan->argv[i + 1];
+    }
+    if (n_found < count) {
+        argv[0] = scan->argv[0];
+        argv[1] = slice_of(digits[0], bytes_from_u64(digits[0], cursor));
+        argv[2] = slice_of("count", 5);
+        argv[3] = slice_of(digits[1], bytes_from_u64(digits[1], count - n_found));
+        next = task_new(scan->lane, &call, NULL);
+    }
     mem_free(MEM_BUFFER, argv);
-    return done;
+    return next;
+}
+
+/* scan_on - its part is done.  true: that has come to the end of its group before the page was
+ * full, and another has taken its place; false: the part's reply is that of the whole. */
+static bool scan_on(struct lane *lane, struct split *split)
+{
+    struct replica *r = lane->replica;
+    struct task *part = split->parts[0].task, *next = NULL;
+    struct merge_page *page = &split->page;
+    uint64_t n_before = page->n;
+
+    reply_begin(&lane->reply, part->proto, 0);
+    task_take_reply(part, &lane->reply);
+    if (merge_page_add(page, &lane->reply)) {
+        uint32_t group = group_of_cursor(r, page->cursor, split->strict);
+
+        if (group == r->n_groups) page->cursor = 0;
+        if (page->cursor != 0 && r->groups[group].first_partition > part->first_partition &&
+            reply_waiting(&page->keys) < PAGE_BYTES)
+            next = next_scan(part, page->n - n_before, page->cursor);
+        if (next != NULL) {
+            next->follows = part->follows;
+            part->part = false;
+            task_free(part);
+            adopt_part(split, 0, next, &r->groups[group]);
+            lane_continue(lane, next, group);
+            return true;
+        }
+        merge_page_reply(page, &lane->reply);
+    }
+    task_keep_reply(part, &lane->reply);
+    return false;
 }
 
 enum execute_way split_propose(struct lane *lane, struct call *call, bool strict, struct task **ret)
@@ -417,8 +497,8 @@ enum execute_way split_propose(struct lane *lane, struct call *call, bool strict
     if (way->by == BY_KEYS) return by_keys(lane, call, way, ret);
     if (way->by == BY_CURSOR)
         return by_cursor(lane, call, way, strict && leads_any(lane->replica), ret);
-    plan_groups(lane->replica, strict, &plan);
-    if (plan.n_parts == 0) plan_groups(lane->replica, false, &plan);
+    plan_groups(lane->replica, way, strict, &plan);
+    if (plan.n_parts == 0) plan_groups(lane->replica, way, false, &plan);
     return same_to_all(lane, call, way, &plan, ret);
 }
 
@@ -465,6 +545,7 @@ struct task *split_done(struct lane *lane, struct task *task)
     struct split *split = ((struct part *)task->owner)->split;
     struct task *parent = split->parent;
 
+    if (split->scans && scan_on(lane, split)) return NULL;
     if (!last_of(split)) return NULL;
     if (whole(split)) {
         merge_parts(lane, split);

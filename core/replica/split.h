@@ -11,7 +11,8 @@
  *
  * What is split: MGET, MSET, DEL, UNLINK, EXISTS, TOUCH by their keys; DBSIZE, KEYS, RANDOMKEY,
  * FLUSHALL, FLUSHDB into one part for each group.  SCAN is one part, to the group that its cursor
- * is in.  Of everything else all keys have one slot, or it is refused: -CROSSSLOT, as Redis says
+ * is in, then one to the next group while its page is not full.
+ * Of everything else all keys have one slot, or it is refused: -CROSSSLOT, as Redis says
  * it.
  *
  * Clients that know which node has what (strict) ask each node for its own: their keys have one

@@ -73,15 +73,27 @@ void task_reply(struct task *task, struct reply *to)
     else reply_error(to, "OOM the machine has no memory left for this reply");
 }
 
+static void drop_long_reply(struct task *task)
+{
+    if (task->long_reply == NULL) return;
+    reply_free(task->long_reply);
+    mem_free(MEM_BUFFER, task->long_reply);
+    task->long_reply = NULL;
+}
+
+void task_take_reply(struct task *task, struct reply *to)
+{
+    task_reply(task, to);
+    drop_long_reply(task);
+    task->said_bytes = 0;
+}
+
 void task_free(struct task *task)
 {
     if (task->part) split_forget(task);
     if (task->uploads) upload_forget(task);
     if (task->foreign) forward_forget(task);
-    if (task->long_reply != NULL) {
-        reply_free(task->long_reply);
-        mem_free(MEM_BUFFER, task->long_reply);
-    }
+    drop_long_reply(task);
     arguments_drop(task->argc, task->blobs);
     if (task->transaction != NULL) transaction_forget(task->transaction);
     mem_free(MEM_CONN, task);

@@ -63,6 +63,8 @@ struct task *task_said(struct lane *lane, struct reply *reply, bool silent);
 void task_keep_reply(struct task *task, struct reply *reply);
 /* task_reply - append its reply to another, and free what it held. */
 void task_reply(struct task *task, struct reply *to);
+/* task_take_reply - the same, so that it may keep another. */
+void task_take_reply(struct task *task, struct reply *to);
 void task_free(struct task *task);
 
 #endif

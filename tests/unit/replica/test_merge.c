@@ -91,21 +91,21 @@ Test(merge, lists_follow_each_other)
                      "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n");
 }
 
-Test(merge, any_is_one_that_is_there)
+Test(merge, any_is_one_that_is_there_by_its_weight)
 {
-    bool seen[2] = {false};
+    int seen[2] = {0};
 
-    cr_assert_str_eq(MERGED(MERGE_ANY, 2, "$-1\r\n", "$-1\r\n"), "$-1\r\n");
-    cr_assert_str_eq(MERGED(MERGE_ANY, 3, "_\r\n"), "_\r\n");
+    cr_assert_str_eq(MERGED(MERGE_ANY, 2, "$-1\r\n", ":5\r\n"), "$-1\r\n");
+    cr_assert_str_eq(MERGED(MERGE_ANY, 3, "_\r\n", ":0\r\n"), "_\r\n");
     for (uint64_t draw = 0; draw < 10; draw++) {
         const char *text = merged((struct merge){.kind = MERGE_ANY, .draw = draw}, 2,
-                                  (const char *const[]){"$-1\r\n", "$1\r\na\r\n", "$-1\r\n",
-                                                        "$1\r\nb\r\n", NULL});
+                                  (const char *const[]){"$1\r\na\r\n", ":0\r\n", "$-1\r\n", ":7\r\n",
+                                                        "$1\r\nb\r\n", ":9\r\n", NULL});
 
         cr_assert(strcmp(text, "$1\r\na\r\n") == 0 || strcmp(text, "$1\r\nb\r\n") == 0, "%s", text);
-        seen[text[4] - 'a'] = true;
+        seen[text[4] - 'a']++;
     }
-    cr_assert(seen[0] && seen[1]);
+    cr_assert(seen[0] == 1 && seen[1] == 9);
 }
 
 Test(merge, what_is_no_answer_is_said_so)

@@ -303,6 +303,7 @@ static void walk(uint8_t *seen, int n)
         cr_assert_eq(strncmp(at, "*2\r\n$", 5), 0, "%s", at);
         cursor = strtoull(strchr(at + 5, '\n') + 1, NULL, 10);
         cr_assert_lt(cursor, 1ull << 53);
+        cr_assert(cursor == 0 || atoi(strchr(at + 1, '*') + 1) >= 7, "a short page: %s", at);
         for (at = strstr(at, "\nkey:"); at != NULL; at = strstr(at + 1, "\nkey:"))
             seen[atoi(at + 5)]++;
         cr_assert_lt(calls++, 10000);
@@ -333,7 +334,18 @@ Test(split, a_scan_comes_through_every_group)
     stop();
 }
 
-/* A cursor of another store: the group begins again, so that nothing is missing. */
+Test(split, a_page_of_a_scan_is_filled_from_several_groups)
+{
+    start(true);
+    says("SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n");
+    fill(30);
+    says("SCAN 0 MATCH key:17 COUNT 100", "*2\r\n$1\r\n0\r\n*1\r\n$6\r\nkey:17\r\n");
+    cr_assert_eq(strncmp(node_say(&node, "SCAN 0 COUNT 31"), "*2\r\n$1\r\n0\r\n*30\r\n", 16), 0);
+    says("SCAN 0 COUNT", "-ERR syntax error\r\n");
+    stop();
+}
+
+/* A cursor of another store: the partition begins again, so that nothing is missing. */
 Test(split, a_scan_goes_on_at_another_leader)
 {
     char line[64];
