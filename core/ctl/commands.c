@@ -4,6 +4,7 @@
 #include "core/ctl/args.h"
 #include "core/ctl/backup.h"
 #include "core/ctl/cluster.h"
+#include "core/ctl/copy.h"
 #include "core/ctl/files.h"
 #include "core/ctl/link.h"
 #include "core/ctl/lists.h"
@@ -88,6 +89,8 @@ const struct ctl_command ctl_commands[] = {
            "let one node go on alone when a majority is lost for good", 0, 0, cluster_run_recover),
     ONLINE("shutdown", "", "stop the node", 0, 0, run_shutdown),
     ONLINE("backup", "FILE", "everything the node holds now, into a new file", 1, 1, backup_run),
+    ONLINE("copy", "HOST PORT", "every key of every database to another node or cluster", 2, 2,
+           copy_run),
     OFFLINE("restore", "FILE DIR", "a backup into an empty folder, for a node to start with", 2, 2,
             backup_restore),
     OFFLINE("wal verify", "[DIR | FILE]", "read and check all of a node's folder, or of a backup",

@@ -88,11 +88,9 @@ static int refused(const struct link *link, const redisReply *reply, struct erro
     return rc;
 }
 
-int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
-             struct error *error)
+static int take_reply(const struct link *link, redisReply *reply, redisReply **ret,
+                      struct error *error)
 {
-    redisReply *reply = redisCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words,
-                                         NULL);
     int rc;
 
     if (reply == NULL) return broken(link, errno, error);
@@ -103,6 +101,37 @@ int link_ask(struct link *link, int n_words, const char *const *words, redisRepl
     rc = refused(link, reply, error);
     freeReplyObject(reply);
     return rc;
+}
+
+int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
+             struct error *error)
+{
+    redisReply *reply = redisCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words,
+                                         NULL);
+
+    return take_reply(link, reply, ret, error);
+}
+
+int link_send(struct link *link, int n_words, const struct slice *words, struct error *error)
+{
+    const char *at[LINK_WORDS_MAX] = {NULL};
+    size_t bytes[LINK_WORDS_MAX] = {0};
+
+    LOOM_ASSERT(n_words <= LINK_WORDS_MAX);
+    for (int i = 0; i < n_words; i++) {
+        at[i] = words[i].at;
+        bytes[i] = words[i].bytes;
+    }
+    if (redisAppendCommandArgv(link->redis, n_words, at, bytes) == REDIS_OK) return 0;
+    return broken(link, errno, error);
+}
+
+int link_receive(struct link *link, redisReply **ret, struct error *error)
+{
+    void *reply = NULL;
+
+    if (redisGetReply(link->redis, &reply) != REDIS_OK) return broken(link, errno, error);
+    return take_reply(link, reply, ret, error);
 }
 
 int link_tell(struct link *link, int n_words, const char *const *words, struct error *error)

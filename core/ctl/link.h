@@ -9,10 +9,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/base/bytes.h"
 #include "core/base/error.h"
 
 #define LINK_CONNECT_MS 3000
 #define LINK_REPLY_MS 10000
+#define LINK_WORDS_MAX 8
 
 struct link {
     redisContext *redis;
@@ -29,6 +31,10 @@ void link_close(struct link *link);
  * those are returned as LOOM_E_INVALID with the node's words. */
 int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
              struct error *error);
+/* A pipeline.  link_send - one more command, of at most LINK_WORDS_MAX words of any bytes (copied).
+ * link_receive - the reply to the oldest one, as link_ask() gives it. */
+int link_send(struct link *link, int n_words, const struct slice *words, struct error *error);
+int link_receive(struct link *link, redisReply **ret, struct error *error);
 /* link_tell - one command whose success says no more than OK. */
 int link_tell(struct link *link, int n_words, const char *const *words, struct error *error);
 /* link_shutdown - SHUTDOWN: success is that the node hangs up. */

@@ -1,0 +1,60 @@
+"""loomctl copy: every key of one node or cluster to another."""
+import hashlib
+
+from kit.cluster import Cluster
+from kit.durable import ask_all, picture
+from suites.loomctl import SECRET, ctl, rows
+
+DAY_S = 86400
+
+
+def fill(wire, n):
+    commands = [("SET", b"key\0\r\n%d" % i, b"v" * i, *(("EX", DAY_S) if i % 2 else ())) for i in range(n)]
+    assert set(ask_all(wire, commands)) == {"OK"}
+
+
+def check_same(source, target):
+    want, got = picture(source), picture(target)
+    assert got.keys() == want.keys()
+    for key, (value, expires_ms) in want.items():
+        assert got[key][0] == value and abs(got[key][1] - expires_ms) < 60000, key
+
+
+def test_sixteen_groups_become_one(scene):
+    # A busy machine must not make elections: a SCAN that meets one returns some keys twice.
+    old = Cluster(scene, folder=scene.folder / "old", cluster__groups=16, cluster__election_timeout="2s")
+    new = Cluster(scene, 1, folder=scene.folder / "new", cluster__expect=1)
+    new.start(0)
+    source = old.start_all().calm().nodes[0].wire(limit_s=30)
+    target = new.ready().nodes[0].wire(limit_s=30)
+    fill(source, 1200)
+    assert source.ask("SET", "large", hashlib.shake_128().digest(5 << 20)) == "OK"
+    assert rows(old.nodes[1], "copy", "127.0.0.1", new.ports[0])[0]["keys"] == 1201
+    check_same(source, target)
+    assert len(new.status(0)["leaders"]) == 1
+    old.stop_all()
+    new.stop_all()
+
+
+def test_all_databases_again_and_again(scene):
+    old, new = scene.node(), scene.node(server__requirepass=SECRET)
+    source, target = old.wire(), new.wire()
+    assert target.ask("AUTH", SECRET) == "OK"
+    for db in (0, 7, 15):
+        assert source.ask("SELECT", db) == "OK"
+        fill(source, db + 1)
+    for _ in range(2):
+        said = ctl(old, "copy", "127.0.0.1", new.port, env={"LOOMCTL_TARGET_PASSWORD": SECRET})[0]
+        assert said.startswith("25 keys"), said
+    for db in range(16):
+        assert source.ask("SELECT", db) == target.ask("SELECT", db) == "OK"
+        check_same(source, target)
+
+
+def test_what_cannot_be_copied_is_said(scene):
+    old, small = scene.node(), scene.node(eviction__policy="none", storage__max_items=100)
+    fill(old.wire(), 500)
+    said = ctl(old, "copy", "127.0.0.1", small.port, code=1)[1]
+    assert "of 500 keys" in said and "OOM" in said, said
+    assert "a port" in ctl(old, "copy", "127.0.0.1", "http", code=2)[1]
+    assert "redirects" in ctl(scene.node(cluster__routing="redirect"), "copy", "127.0.0.1", old.port, code=1)[1]
