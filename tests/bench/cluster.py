@@ -11,9 +11,11 @@ failover   a node is killed: how long each group that it led accepts no write
 transfer   a group's leadership is handed over under load: the slowest answer meanwhile
 dip        what a new leader's eviction policy does not know: hit ratio before and after the leader is
            killed, beside the same requests without that
+large      a value of 60 MB is written and read through each node: how long others wait meanwhile
 scale      server CPU per SET, all nodes together, with more groups and with more nodes
 """
 import bisect
+import multiprocessing
 import os
 import random
 import re
@@ -40,6 +42,7 @@ FAILOVER_TARGETS = 1.6, 2.2  # election timeouts: the median, all
 STALL_MS = 50  # less than that is no election
 TRANSFER_TARGET_MS = 50
 SCALE = [(3, 1), (3, 4), (3, 16), (3, 64), (5, 16), (7, 16)]  # nodes, groups
+LARGE_BYTES, LARGE_TARGET_MS = 60_000_000, 100
 READY_S = 60
 
 
@@ -448,6 +451,87 @@ def policy_of(bench):
     return given[-1] if given else "s3fifo"
 
 
+# ---- large ----
+
+def bystander(port, slowest_ms, errors):
+    """Small SETs, from a process of its own: Python's copies of the large value must not count."""
+    with socket.create_connection(("127.0.0.1", port)) as s, s.makefile("rb") as file:
+        while True:
+            began = time.monotonic()
+            s.sendall(b"SET bystander 1\r\n")
+            failed = file.readline() != b"+OK\r\n"
+            took_ms = (time.monotonic() - began) * 1000
+            with slowest_ms.get_lock():
+                slowest_ms.value = max(slowest_ms.value, took_ms)
+                errors.value += failed
+            time.sleep(.002)
+
+
+def ask_large(port, *commands):
+    """Commands of bytes; the last reply if it is a string, else its first line."""
+    with socket.create_connection(("127.0.0.1", port), 60) as s, s.makefile("rb") as file:
+        for words in commands:
+            s.sendall(b"*%d\r\n" % len(words))
+            for word in words:
+                for part in b"$%d\r\n" % len(word), word, b"\r\n":
+                    s.sendall(part)
+            line = file.readline().strip()
+        return file.read(int(line[1:])) if line[1:].isdigit() and line[:1] == b"$" else line
+
+
+def large_cases(port):
+    """(title, commands, the last reply)"""
+    value, tenth = os.urandom(LARGE_BYTES), LARGE_BYTES // 10
+    ask_large(port, (b"SET", b"k", value))
+    pairs = [word for i in range(10) for word in (b"m%d" % i, value[i * tenth:(i + 1) * tenth])]
+    return [("SET", [(b"SET", b"k", value)], b"+OK"), ("GET", [(b"GET", b"k")], value),
+            ("GETDEL", [(b"GETDEL", b"k")], value),
+            ("APPEND", [(b"SET", b"k", b"x"), (b"APPEND", b"k", value)], b":%d" % (LARGE_BYTES + 1)),
+            ("SET in MULTI", [(b"MULTI",), (b"SET", b"k", value), (b"EXEC",)], b"*1"),
+            ("MSET of ten", [(b"MSET", *pairs)], b"+OK"),
+            ("RESTORE", [(b"RESTORE", b"k", b"0", ask_large(port, (b"DUMP", b"k")), b"REPLACE")], b"+OK")]
+
+
+def terms(group):
+    url = f"http://127.0.0.1:{group.members[0].metrics_port}/metrics"
+    with urllib.request.urlopen(url) as page:
+        return re.findall(r"^loomcache_raft_term\S* (\d+)", page.read().decode(), re.MULTILINE)
+
+
+def large(bench):
+    say(f"cluster: values of {LARGE_BYTES} bytes")
+    group = loomcache(bench, n_groups=1)
+    cases, found = large_cases(group.port), {}
+    slowest_ms, errors = multiprocessing.Value("d"), multiprocessing.Value("i")
+    others = [multiprocessing.Process(target=bystander, args=(member.port, slowest_ms, errors), daemon=True)
+              for member in group.members for _ in range(bench.options.threads)]
+    for other in others:
+        other.start()
+    time.sleep(2)  # the leader goes home
+    before = terms(group)
+    for member in group.members:
+        for title, commands, expected in [("nothing", [(b"PING",)], b"+PONG")] + cases:
+            slowest_ms.value, began = 0, time.monotonic()
+            reply = ask_large(member.port, *commands)
+            took_ms = (time.monotonic() - began) * 1000
+            if reply != expected:
+                raise SystemExit(f"bench: {title} of a large value: {reply[:200]!r}")
+            time.sleep(.3)  # followers apply it later
+            found.setdefault(title, []).append((took_ms, slowest_ms.value))
+    moved = terms(group) != before
+    for other in others:
+        other.kill()
+        other.join()
+    group.discard()
+    rows = [[title] + [", ".join(f"{pair[i]:.0f}" for pair in pairs) for i in (0, 1)]
+            + ["met" if max(ms for _, ms in pairs) <= LARGE_TARGET_MS else "MISSED"]
+            for title, pairs in found.items()]
+    return (f"### A value of {LARGE_BYTES // 10**6} MB\n\nRandom bytes, through each of three nodes with one group, "
+            f"beside small SETs at all of them: {errors.value} of those failed, and leadership "
+            f"{'MOVED' if moved else 'did not move'}.\n\n"
+            + table(["", "answered after ms", "slowest of the others, ms", f"at most {LARGE_TARGET_MS}"], rows))
+
+
 # ---- scale ----
 
 def scale(bench):
@@ -469,7 +553,7 @@ def scale(bench):
 
 
 PARTS = {"set": replicated_set, "get": replicated_get, "failover": failover, "transfer": transfer,
-         "dip": dip, "scale": scale}
+         "dip": dip, "large": large, "scale": scale}
 
 
 def cluster(bench):

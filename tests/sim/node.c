@@ -95,6 +95,7 @@ static int open_cluster(struct sim_node *node, struct error *error)
                                               .wait_ms = 1500,
                                               .max_staleness_ms = 10000,
                                               .lease = setup->lease,
+                                              .chunk_bytes = setup->chunk_bytes,
                                               .wake = on_wake,
                                               .arg = node};
 

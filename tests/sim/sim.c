@@ -492,6 +492,7 @@ struct sim_setup sim_setup_of(uint64_t seed)
         setup.faults.move = 10;
         setup.calm_ms = 30000;
     }
+    setup.chunk_bytes = SOMETIMES(4, 1);
 #undef SOMETIMES
     return setup;
 }

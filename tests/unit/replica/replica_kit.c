@@ -125,7 +125,7 @@ const char *node_say(struct node *node, const char *line)
 
     reply_begin(&node->reply, 2, 0);
     execute_batch(&node->executor, &node->session, &node->reply, &item, 1, now_ms);
-    lane_turn(node->lane, now_ms);
+    for (int i = 0; i < NODE_PARTITIONS; i++) lane_turn(node->lane, now_ms); /* SCAN: one for each group */
     if (node->done != NULL) {
         task_reply(node->done, &node->reply);
         task_free(node->done);

@@ -5,122 +5,10 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/wire/inline.h"
 #include "tests/kit/scratch.h"
-#include "tests/unit/replica/cluster_kit.h"
+#include "tests/unit/replica/cluster_client.h"
 
 TestSuite(route, .init = scratch_open, .fini = scratch_close, .timeout = 120);
-
-struct asked {
-    struct kit_node *node;
-    struct session session;
-    bool taken;
-    uint32_t n;     /* answers */
-    size_t bytes;   /* of the last one */
-    char said[200]; /* "": nothing yet */
-};
-
-static void keep(struct asked *asked, struct reply *reply)
-{
-    struct iovec piece;
-
-    asked->n++;
-    asked->bytes = reply_waiting(reply);
-    if (reply_iovecs(reply, 0, &piece, 1) == 1)
-        snprintf(asked->said, sizeof asked->said, "%.*s", (int)piece.iov_len,
-                 (const char *)piece.iov_base);
-}
-
-static void on_done(void *arg, struct task *task)
-{
-    struct asked *asked = task->owner;
-    struct reply reply = {0};
-
-    if (task->foreign || asked == NULL) {
-        cluster_done(((struct kit_node *)arg)->cluster, task);
-        return;
-    }
-    reply_begin(&reply, 2, 0);
-    task_reply(task, &reply);
-    keep(asked, &reply);
-    reply_free(&reply);
-    task_free(task);
-}
-
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
-{
-    struct asked *asked = arg;
-    struct task *task;
-    enum execute_way way = lane_propose(asked->node->lane, call, key, &task);
-
-    asked->taken = way == EXECUTE_TAKEN;
-    if (asked->taken) task->owner = asked;
-    return way;
-}
-
-static void begin(struct kit_node *node, struct asked *asked)
-{
-    *asked = (struct asked){.node = node};
-    session_init(&asked->session, 7);
-    asked->session.authenticated = true;
-}
-
-/* say - one more command; it is under way at the end of the lane's turn. */
-static void say(struct asked *asked, const char *line)
-{
-    char words[500];
-    struct slice argv[200];
-    struct reply reply = {0};
-    struct kit_node *node = asked->node;
-
-    snprintf(words, sizeof words, "%s", line);
-    const struct execute_item item = {(uint32_t)inline_split(words, strlen(words), argv), argv,
-                                      NULL};
-
-    node->executor.propose_reads = true;
-    node->executor.hooks = (struct execute_hooks){.propose = on_propose, .arg = asked};
-    reply_begin(&reply, 2, 0);
-    execute_batch(&node->executor, &asked->session, &reply, &item, 1, clock_unix_ms());
-    if (!asked->taken) keep(asked, &reply);
-    reply_free(&reply);
-}
-
-static void ask(struct kit_node *node, struct asked *asked, const char *line)
-{
-    begin(node, asked);
-    say(asked, line);
-    lane_turn(node->lane, clock_unix_ms());
-}
-
-static void until_answered(struct kit *kit, const struct asked *asked, uint32_t n)
-{
-    for (int i = 0; i < 100 && asked->n < n; i++) kit_run(kit, 20);
-    cr_assert_eq(asked->n, n, "%u of %u answers, refused: %s", asked->n, n, kit->refused);
-}
-
-/* Three nodes, one group.  Returns who leads it. */
-static struct kit_node *open_reading(struct kit *kit, bool lease)
-{
-    struct kit_node *leader = NULL;
-
-    kit_open(kit, 3,
-             (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3, .lease = lease});
-    kit_start_all(kit);
-    kit_until(kit, kit_settled, 30000);
-    for (uint32_t i = 0; i < 3; i++) {
-        kit->nodes[i].lane->hooks.done = on_done;
-        if (member_leads(cluster_group_at(kit->nodes[i].cluster, 0))) leader = &kit->nodes[i];
-    }
-    cr_assert_not_null(leader);
-    return leader;
-}
-
-static struct kit_node *open_three(struct kit *kit) { return open_reading(kit, false); }
-
-static struct kit_node *other(struct kit *kit, const struct kit_node *than)
-{
-    return &kit->nodes[(than->index + 1) % 3];
-}
 
 Test(route, a_read_outlives_a_transfer_that_fails)
 {
@@ -346,6 +234,8 @@ static char *text_of(size_t bytes)
     return text;
 }
 
+static void forward_reads(struct kit_node *node) { group_of(node)->member->follower.pause_until_ms = UINT64_MAX; }
+
 /* The kit's connections take messages of 64 MiB, a node none of more than 1100 MiB. */
 Test(route, a_large_answer_comes_in_pieces)
 {
@@ -356,12 +246,47 @@ Test(route, a_large_answer_comes_in_pieces)
     struct asked asked;
 
     cr_assert(kit_set(&kit, "key", value));
+    forward_reads(from);
     begin(from, &asked);
     for (int i = 0; i < 9; i++) say(&asked, "GET key");
     lane_turn(from->lane, clock_unix_ms());
     until_answered(&kit, &asked, 9);
     cr_assert_eq(asked.bytes, bytes + strlen("$8388608\r\n\r\n"));
     free(value);
+    kit_close(&kit);
+}
+
+Test(route, a_small_answer_does_not_wait_for_a_large_one)
+{
+    struct kit kit;
+    struct kit_node *from = other(&kit, open_three(&kit));
+    char *value = text_of(16u << 20);
+    struct asked large, small;
+
+    cr_assert(kit_set(&kit, "key", value));
+    begin(from, &large);
+    say(&large, "GETDEL key");
+    ask(from, &small, "INCR other");
+    until_answered(&kit, &small, 1);
+    cr_assert_eq(large.n, 0);
+    until_answered(&kit, &large, 1);
+    cr_assert_str_eq(large.said, "$16777216\r\n", "the value is sent from where it came");
+    free(value);
+    kit_close(&kit);
+}
+
+Test(route, a_read_is_answered_when_the_change_beside_it_is_refused)
+{
+    struct kit kit;
+    struct kit_node *leader = open_three(&kit);
+    struct asked asked;
+
+    store_set_limits(leader->store, 1u << 20, 0);
+    begin(leader, &asked);
+    say(&asked, "SETRANGE key 2000000 x");
+    say(&asked, "GET key");
+    until_answered(&kit, &asked, 2);
+    cr_assert_str_eq(answer_of(&asked, "DEL key"), ":0\r\n");
     kit_close(&kit);
 }
 
@@ -374,6 +299,7 @@ Test(route, an_answer_too_large_for_any_message_is_an_error)
 
     cr_assert(kit_set(&kit, "k", value));
     for (int i = 0; i < 100; i++) strcat(line, " k");
+    forward_reads(from);
     ask(from, &asked, line);
     until_answered(&kit, &asked, 1);
     cr_assert_eq(strncmp(asked.said, "-ERR done, but its answer of 1258", 33), 0, "%s", asked.said);
@@ -399,6 +325,7 @@ Test(route, an_answer_waits_for_room_in_its_link)
     struct peer *peer = peer_of_id(leader->cluster, from->replica->self);
     struct asked asked;
 
+    forward_reads(from);
     ask(from, &asked, "GET key");
     kit_run(&kit, 2); /* it is there, and not looked at yet */
     cr_assert_eq(leader->lane->n_under_way, 1);

@@ -1,0 +1,44 @@
+"""A cluster as it is by default, with one group: whichever node is asked, it is like one node."""
+import hashlib
+
+from kit.cluster import Cluster
+from kit.durable import ask_all
+
+
+def three(scene, **options):
+    """The cluster and a connection to each node, the leader's first. A busy machine makes no elections."""
+    cluster = Cluster(scene, cluster__election_timeout="2s", **options).start_all().calm()
+    leader, = cluster.status(0)["leaders"]
+    order = sorted(range(3), key=lambda i: cluster.name(i) != leader)
+    return cluster, [cluster.nodes[i].wire(limit_s=60) for i in order]
+
+
+def test_large_values(scene):
+    cluster, wires = three(scene)
+    for i, wire in enumerate(wires[:2]):
+        value = hashlib.shake_128(bytes(i)).digest(3_000_000)
+        many = {f"m{k}": value[k:k + 1000] for k in range(2500)}
+        said = ask_all(wire, [("SET", "k", "old"), ("SET", "k", value, "GET"), ("APPEND", "k", "!"), ("MULTI",),
+                              ("APPEND", "k", value), ("STRLEN", "k"), ("EXEC",),
+                              ("MSET", *(word for pair in many.items() for word in pair))])
+        assert said == ["OK", b"old", 3_000_001, "OK", "QUEUED", "QUEUED", [6_000_001] * 2, "OK"], said
+        assert wire.ask("RESTORE", "copy", 0, wire.ask("DUMP", "k")) == "OK"
+        for reader in wires:
+            assert reader.ask("MGET", "copy", *many) == [value + b"!" + value, *many.values()]
+        assert wire.ask("GETDEL", "copy") == value + b"!" + value
+    for i in range(3):
+        cluster.kill(i)
+    for node in cluster.start_all().nodes:
+        assert node.wire(limit_s=60).ask("GET", "k") == value + b"!" + value
+    cluster.stop_all()
+
+
+def test_what_is_read_at_a_follower_is_not_evicted(scene):
+    cluster, (leader, follower, _) = three(scene, eviction__policy="lru", storage__max_items=100,
+                                           storage__partitions=1)
+    assert leader.ask("MSET", "hot", 1, "cold", 1) == "OK"
+    for batch in range(20):
+        assert set(ask_all(leader, [("SET", f"{batch}.{i}", 1) for i in range(10)])) == {"OK"}
+        assert follower.ask("GET", "hot") == b"1", batch
+    assert follower.ask("GET", "cold") is None
+    cluster.stop_all()
