@@ -21,7 +21,8 @@ struct split {
     enum merge_kind merge;
     uint32_t n_parts, n_left; /* n_left: atomic */
     uint32_t n_keys;
-    bool scans, strict; /* its one part is followed by others until the page is full */
+    bool scans; /* its one part is followed by others until the page is full */
+    struct group_set scope;
     struct merge_page page;
     uint16_t *order; /* behind parts: for each key the part that has it */
     struct part {    /* the owner of its task */
@@ -164,7 +165,7 @@ enum split_where split_look(struct replica *r, const struct call *call, bool str
 
 struct plan {
     uint32_t n_parts;
-    bool strict;
+    struct group_set scope; /* of a SCAN: the groups that it is about */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* of each part */
 };
@@ -359,7 +360,7 @@ static enum execute_way by_keys(struct lane *lane, struct call *call, const stru
 static void plan_groups(const struct replica *r, const struct way *way, bool strict,
                         struct plan *plan)
 {
-    *plan = (struct plan){.strict = strict};
+    *plan = (struct plan){0};
     for (uint32_t i = 0; i < r->n_groups; i++) {
         if (strict && !leads(r, i)) continue;
         plan->groups[plan->n_parts++] = (uint16_t)i;
@@ -374,7 +375,7 @@ static enum execute_way same_to_all(struct lane *lane, struct call *call, const 
     static const struct slice dbsize = {"dbsize", 6};
 
     if (split == NULL) return no_memory(lane, call, ret);
-    split->strict = plan->strict;
+    split->scope = plan->scope;
     for (uint32_t i = 0; i < plan->n_parts; i++) {
         struct call part = *call;
 
@@ -403,25 +404,27 @@ static enum execute_way end_scan(struct lane *lane, struct call *call, struct ta
     return EXECUTE_TAKEN;
 }
 
-/* group_of_cursor - the one that it is in; for a strict client the next one led here, which begins
+/* group_of_cursor - the one that it is in, or else the next one in scope, which begins
  * anew at a cursor that is not its own.  n_groups: there is none. */
-static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, bool strict)
+static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
 {
     uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
     uint32_t group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)));
 
-    while (strict && group < r->n_groups && !leads(r, group)) group++;
+    while (group < r->n_groups && !group_set_has(scope, group)) group++;
     return group;
 }
 
 static enum execute_way by_cursor(struct lane *lane, struct call *call, const struct way *way,
                                   bool strict, struct task **ret)
 {
-    struct plan plan = {.n_parts = 1, .strict = strict};
+    struct plan plan = {.n_parts = 1};
     uint64_t cursor = 0;
 
     bytes_to_u64(call->argv[1], &cursor);
-    plan.groups[0] = (uint16_t)group_of_cursor(lane->replica, cursor, strict);
+    for (uint32_t i = 0; i < lane->replica->n_groups; i++)
+        if (!strict || leads(lane->replica, i)) group_set_add(&plan.scope, i);
+    plan.groups[0] = (uint16_t)group_of_cursor(lane->replica, cursor, &plan.scope);
     if (plan.groups[0] == lane->replica->n_groups) return end_scan(lane, call, ret);
     call->session->in_steps = lane->replica->n_groups > 1;
     return same_to_all(lane, call, way, &plan, ret);
@@ -467,7 +470,7 @@ static bool scan_on(struct lane *lane, struct split *split)
     reply_begin(&lane->reply, part->proto, 0);
     task_take_reply(part, &lane->reply);
     if (merge_page_add(page, &lane->reply)) {
-        uint32_t group = group_of_cursor(r, page->cursor, split->strict);
+        uint32_t group = group_of_cursor(r, page->cursor, &split->scope);
 
         if (group == r->n_groups) page->cursor = 0;
         if (page->cursor != 0 && r->groups[group].first_partition > part->first_partition &&
