@@ -565,4 +565,4 @@ def cluster(bench):
             text += PARTS[name](bench)
     finally:
         close_disk(bench)
-    return text, ["loomcache", "valkey-1t", "etcd"]
+    return text, ["loomcache"] + [name for name in ("valkey-1t", "etcd") if servers.find(name)]
