@@ -42,3 +42,14 @@ def test_what_is_read_at_a_follower_is_not_evicted(scene):
         assert follower.ask("GET", "hot") == b"1", batch
     assert follower.ask("GET", "cold") is None
     cluster.stop_all()
+
+
+def test_a_large_value_meets_the_limit(scene):
+    cluster, (_, follower, _) = three(scene, eviction__policy="none", storage__max_memory="8MiB")
+    value = b"v" * 5_000_000
+    assert follower.ask("SET", "a", value) == "OK"
+    assert follower.ask("SET", "a", value, "NX") is None
+    for too_much in value, value * 2:
+        assert follower.ask("SET", "b", too_much).startswith("OOM")
+    assert follower.ask("MGET", "a", "b") == [value, None]
+    cluster.stop_all()
