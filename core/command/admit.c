@@ -45,11 +45,24 @@ static void admit_queued(void *dry, const struct call *call)
     if (call->command->flags & COMMAND_GROWS) execute_dry_run(call, dry);
 }
 
+/* admit_is_doomed - a watched key has changed: the transaction will not run. */
+static bool admit_is_doomed(const struct call *exec, const struct transaction *t)
+{
+    struct partition_set set = {{0}};
+
+    watched_partitions(&t->watched, &set);
+    partition_set_lock(&set, exec->store, exec->now_ms);
+    bool changed = watched_changed(&t->watched, exec->now_ms);
+
+    partition_set_unlock(&set, exec->store);
+    return changed;
+}
+
 int admit_transaction(const struct call *exec, const struct transaction *t)
 {
     struct dry_run dry;
 
-    if (!t->grows || store_max_memory(exec->store) == 0) return 0;
+    if (!t->grows || store_max_memory(exec->store) == 0 || admit_is_doomed(exec, t)) return 0;
     dry_run_init(&dry);
     admit_each_write(exec, t, admit_queued, &dry);
     return admit_if_large(exec, &dry);

@@ -221,6 +221,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     case LINK_READ: return follower_heard(c, peer, payload, error);
     case LINK_FORWARD:
     case LINK_REPLY: return forward_heard(c, peer, kind, stream, payload, now_ms, error);
+    case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
     case LINK_STEER: return steer_heard(c, peer, kind, payload, now_ms, error);
     case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "a frame of unknown kind %u", kind);

@@ -28,6 +28,7 @@
 
 #include "core/replica/breaker.h"
 #include "core/replica/cluster.h"
+#include "core/replica/cluster_time.h"
 #include "core/replica/detector.h"
 #include "core/replica/group.h"
 #include "core/replica/members.h"
@@ -119,6 +120,7 @@ struct cluster {
     struct installs *installs; /* install.c */
     struct rounds *rounds;     /* reads.c */
     struct barrier *barrier;   /* barrier.c */
+    struct cluster_time time;
     uint64_t now_ms;           /* of the turn; relaxed */
     uint32_t protocol;         /* atomic: protocol_in_force() */
     uint64_t next_protocol_ms, next_gossip_ms;

@@ -57,7 +57,7 @@ uint64_t group_now_ms(void) { return clock_boot_ms(); }
 
 uint64_t group_stamp(struct group *group, uint64_t now_ms)
 {
-    if (now_ms > group->stamp_ms) group->stamp_ms = now_ms;
+    if (now_ms > group->stamp_ms) METRIC_SET(group->stamp_ms, now_ms);
     return group->stamp_ms;
 }
 
@@ -317,7 +317,7 @@ void group_leave(struct lane *lane, struct group *group, uint32_t (*fill)(void *
 
     if (entry == NULL) return;
     pthread_mutex_lock(&group->lock);
-    entry->stamp_ms = group_stamp(group, now_ms);
+    entry->stamp_ms = now_ms = group_stamp_peek(group, now_ms);
     record_begin(&group->buffer, entry->stamp_ms);
     if ((group->member != NULL && !member_leads(group)) ||
         __atomic_load_n(&group->replica->swaps_under_way, __ATOMIC_RELAXED) > 0 ||
@@ -326,6 +326,8 @@ void group_leave(struct lane *lane, struct group *group, uint32_t (*fill)(void *
     } else if (!group_keep_keys(group, entry) || group->buffer.failed ||
                append(lane, group, entry) != 0) {
         give_up(lane, group, entry);
+    } else {
+        group_stamp(group, now_ms); /* only a stamp that is in the log binds this node's clock */
     }
     advance(lane, group, &more);
     pthread_mutex_unlock(&group->lock);

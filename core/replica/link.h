@@ -58,6 +58,7 @@ enum link_kind {
     LINK_STEER = 10,
     LINK_SNAPSHOT = 11,
     LINK_READ = 12,
+    LINK_TIME = 13,
     LINK_KINDS
 };
 

@@ -137,6 +137,7 @@ static void turn_lane(struct mesh *mesh)
     uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&mesh->pace);
 
     pace_stepped(&mesh->pace, lane_tick(mesh->lane, steady_ms, budget_us));
+    timekeeping_agree(server, mesh->cluster);
     mesh->next_tick_ms = mesh->now_ms + (mesh->pace.behind ? PACE_BEHIND_MS : MESH_LOOK_MS);
 }
 

@@ -9,6 +9,7 @@
 
 #include "core/base/log.h"
 #include "core/journal/disk.h"
+#include "core/replica/cluster_time.h"
 #include "core/replica/replica.h"
 
 #define CLOCK_FILE "clock"
@@ -18,7 +19,7 @@
 #define READING_MS 50   /* between two clocks' readings that count as one moment */
 
 struct moment {
-    uint64_t wall_ms, loop_ms; /* the second as the event loops count */
+    uint64_t wall_ms, boot_ms, loop_ms; /* the last as the event loops count */
 };
 
 static struct moment moment_now(void)
@@ -27,6 +28,7 @@ static struct moment moment_now(void)
 
     do {
         now.loop_ms = uv_hrtime() / 1000000;
+        now.boot_ms = clock_boot_ms();
         now.wall_ms = clock_unix_ms();
     } while (uv_hrtime() / 1000000 - now.loop_ms > READING_MS);
     return now;
@@ -109,4 +111,13 @@ void timekeeping_tick(struct server *server)
     if (which == 1) skew_save(server->config->persistence.dir, skew_s);
     LOG_INFO("server", "a clock was set: the time of the data is now %+" PRId64 " s from this "
                        "machine's; keys keep the time that they had left", skew_s);
+}
+
+void timekeeping_agree(struct server *server, struct cluster *cluster)
+{
+    struct clock_steady *clock = &server->clocks[__atomic_load_n(&server->clock, __ATOMIC_ACQUIRE)];
+    const struct moment now = moment_now();
+    int64_t by_ms = cluster_time_turn(cluster, clock_steady_ms(clock, now.loop_ms), now.boot_ms);
+
+    if (by_ms != 0) clock_steady_shift(clock, nearest_s(by_ms) * 1000);
 }

@@ -1,6 +1,7 @@
 """clock_set.py - the system's clock is set: unix times follow it, times to live do not."""
 import time
 
+from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.kinds import clustered, durable, on, volatile
 from kit.preload import preloaded
@@ -13,7 +14,7 @@ class Clock:
     """The clock of the nodes that are started with its env."""
 
     def __init__(self, scene, ahead_s):
-        self.link = scene.folder / "clock-link"
+        self.link = scene.folder / f"clock{ahead_s}"
         self.set(ahead_s)
         self.env = preloaded(clock_link=self.link)
 
@@ -64,3 +65,27 @@ def test_a_restart_changes_no_time(scene):
     until((node.folder / "clock").exists, "the skew to be saved")
     with node.restart().wire() as wire:
         assert has_1000_s(wire, "relative") and wire.ask("EXPIRETIME", "absolute") == at
+
+
+def test_nodes_whose_clocks_differ_agree(scene):
+    cluster, aheads_s = Cluster(scene), (-HOUR_S, 0, HOUR_S)
+    envs = [Clock(scene, ahead_s).env for ahead_s in aheads_s]
+    for i, env in enumerate(envs):
+        cluster.start(i, env=env)
+    cluster.ready().calm()
+
+    def time_of_data_s(i):
+        """How far it is ahead of the true one, at node i."""
+        saved = cluster.folder_of(i) / "clock"
+        return aheads_s[i] + (int(saved.read_text().split()[-1]) if saved.exists() else 0)
+
+    until(lambda: all(abs(time_of_data_s(i) - time_of_data_s(0)) < 100 for i in (1, 2)), "the nodes to agree")
+    for i, node in enumerate(cluster.nodes):
+        with node.wire() as wire:
+            until(lambda i=i, wire=wire: wire.ask("SET", i, "v", "EXAT", int(time.time()) + aheads_s[i] + 1000) == "OK",
+                  "a write")
+    leader = [cluster.name(i) for i in range(3)].index(until(lambda: cluster.status(0)["leaders"][0], "a leader"))
+    cluster.stop(leader)
+    with cluster.nodes[leader - 1].wire() as wire:
+        until(lambda: wire.ask("SET", "k", "v") == "OK", "the next leader")
+        assert all(has_1000_s(wire, i) for i in range(3))

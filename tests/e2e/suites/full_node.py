@@ -63,14 +63,16 @@ def large_values_are_kept_or_refused(_, start):
 def change_nothing(wire):
     large = b"x" * MIB
     for words, said in ((("SET", "k", large, "NX"), "None"), (("SET", "absent", large, "XX"), "None"),
-                        (("SET", "k", large * 5, "IFEQ", "other"), "None"), (("SETNX", "k", large), "0"),
+                        (("SET", "k", large * 3, "IFEQ", "other"), "None"), (("SETNX", "k", large), "0"),
                         (("MSETNX", "{k}2", large, "k", large), "0"), (("COPY", "{k}2", "k"), "0"),
                         (("RESTORE", "k", 0, large), "BUSYKEY"), (("RESTORE", "absent", 0, large), "ERR DUMP"),
                         (("SET", "k", large, "EX", 0), "ERR invalid"), (("SET", "k", large, "?"), "ERR syntax"),
                         (("SETRANGE", "absent", 60_000_000, ""), "0"), (("INCR", "k"), "ERR value"),
                         (("SETRANGE", "k", 4294967295, "aaa"), "ERR string exceeds maximum"),
                         (("SETBIT", "k", 80_000_000, 2), "ERR bit"), (("SET", "k", "w"), "OK"),
-                        (("MULTI",), "OK"), (("SETNX", "k", large), "QUEUED"), (("EXEC",), "[0]")):
+                        (("MULTI",), "OK"), (("SETNX", "k", large), "QUEUED"), (("EXEC",), "[0]"),
+                        (("WATCH", "k"), "OK"), (("SET", "k", "v"), "OK"),
+                        (("MULTI",), "OK"), (("SET", "k", large), "QUEUED"), (("EXEC",), "None")):
         got = str(wire.ask(*words))
         assert got.startswith(said), (words[:2], got)
 
