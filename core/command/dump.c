@@ -110,6 +110,23 @@ static bool parse_ttl(struct call *call, struct restore *ret)
     return true;
 }
 
+#define REUSE_MIN_BYTES (1u << 20)
+
+/* reuse_payload - a large one becomes the value where it lies, if it is in the log already and
+ * nobody else holds it: new pages take several times as long, with a whole group waiting. */
+static void reuse_payload(const struct call *call, struct store_put *put)
+{
+    struct loom_blob *blob = call->blobs != NULL ? call->blobs[3] : NULL;
+
+    if (blob == NULL || put->value.bytes < REUSE_MIN_BYTES || !call->applying ||
+        call->keys[0].partition->dry_run != NULL ||
+        __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1)
+        return;
+    put->value.at = memmove(loom_blob_at(blob), put->value.at, put->value.bytes);
+    blob->bytes = put->value.bytes;
+    put->blob = blob;
+}
+
 static int store_restored(struct call *call, const struct restore *restore,
                           const struct rdb_string *string)
 {
@@ -125,6 +142,8 @@ static int store_restored(struct call *call, const struct restore *restore,
         if (rc != 0) goto out;
         put.value = slice_of(loom_blob_at(blob), string->bytes);
         put.blob = blob;
+    } else {
+        reuse_payload(call, &put);
     }
     put.old = partition_find(key, STORE_PEEK);
     if (put.expires_ms == 0 || put.expires_ms > call->now_ms)

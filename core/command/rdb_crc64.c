@@ -1,9 +1,13 @@
 /* rdb_crc64.c - the checksum at the end of a DUMP: CRC-64 with Jones' polynomial.
  *
  * Eight bytes at a time through eight tables (Kounavis and Berry, 2005): large values are checked
- * while their partition is locked, so a byte at a time would be felt by others. */
+ * while their partition is locked, so a byte at a time would be felt by others.  Where the processor
+ * multiplies without carries, sixteen at a time are folded first (Gopal et al., 2009). */
 #include <pthread.h>
 #include <string.h>
+#if defined(__x86_64__)
+#include <wmmintrin.h>
+#endif
 
 #include "core/command/rdb.h"
 
@@ -34,7 +38,7 @@ static uint64_t load_le64(const unsigned char *at)
     return value;
 }
 
-uint64_t rdb_crc64(uint64_t crc, const void *from, size_t bytes)
+static uint64_t crc_by_tables(uint64_t crc, const void *from, size_t bytes)
 {
     const unsigned char *at = from;
 
@@ -49,4 +53,42 @@ uint64_t rdb_crc64(uint64_t crc, const void *from, size_t bytes)
     for (; bytes > 0; bytes--, at++)
         crc = tables[0][(crc ^ *at) & 0xff] ^ (crc >> 8);
     return crc;
+}
+
+#if defined(__x86_64__)
+#define FOLD_MIN_BYTES 4096u
+
+/* power_of_x - modulo the polynomial, reflected. */
+static long long power_of_x(unsigned n)
+{
+    uint64_t power = 1ull << 63;
+
+    for (; n > 0; n--) power = (power >> 1) ^ ((power & 1) ? POLYNOMIAL_REFLECTED : 0);
+    return (long long)power;
+}
+
+/* A block's halves lie 192 and 128 bits before the end of the next one; a product of reflected
+ * numbers is shifted by one already. */
+__attribute__((target("pclmul"))) static uint64_t crc_by_folding(uint64_t crc, const char *at,
+                                                                 size_t bytes)
+{
+    const __m128i powers = _mm_set_epi64x(power_of_x(127), power_of_x(191));
+    __m128i sum = _mm_loadu_si128((const void *)at) ^ _mm_set_epi64x(0, (long long)crc);
+
+    for (at += 16, bytes -= 16; bytes >= 16; at += 16, bytes -= 16)
+        sum = _mm_clmulepi64_si128(sum, powers, 0x00) ^ _mm_clmulepi64_si128(sum, powers, 0x11) ^
+              _mm_loadu_si128((const void *)at);
+    const __m128i last = sum;
+
+    return crc_by_tables(crc_by_tables(0, &last, sizeof last), at, bytes);
+}
+#endif
+
+uint64_t rdb_crc64(uint64_t crc, const void *from, size_t bytes)
+{
+#if defined(__x86_64__)
+    if (bytes >= FOLD_MIN_BYTES && __builtin_cpu_supports("pclmul"))
+        return crc_by_folding(crc, from, bytes);
+#endif
+    return crc_by_tables(crc, from, bytes);
 }

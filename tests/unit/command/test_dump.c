@@ -459,3 +459,15 @@ Test(dump, allocation_failures)
     }
     cr_assert_gt(k, 2, "nothing was tried");
 }
+
+Test(crc64, a_long_run_has_the_checksum_of_its_bytes_one_by_one)
+{
+    static unsigned char bytes[4200];
+    uint64_t crc = 7;
+
+    for (size_t n = 1; n < sizeof bytes; n++) {
+        bytes[n] = (unsigned char)(crc >> 20);
+        crc = rdb_crc64(crc, bytes + n, 1);
+        if (n > 4000) cr_assert_eq(rdb_crc64(7, bytes + 1, n), crc, "%zu bytes", n);
+    }
+}
