@@ -76,13 +76,14 @@ static bool args_push(struct resp_pending *p)
 }
 
 /* Make the blob twice as large, or as large as it will be.  The two bytes of the end go in, too,
- * so that one read can bring both. */
+ * so that one read can bring both.  Growing may copy it while the thread's other clients wait, so
+ * the announced length is believed once an eighth has come. */
 static bool blob_grow(struct resp_pending *p)
 {
     uint64_t all = p->body_bytes + 2, room = p->blob ? p->room_blob * 2 : BLOB_FIRST_BYTES;
     struct loom_blob *blob;
 
-    if (room + ROOM_MIN_BYTES > all) room = all;
+    if (room + ROOM_MIN_BYTES > all || p->n_body >= all / 8) room = all;
     blob = p->blob ? blob_resize(p->blob, room) : blob_new(room);
     if (blob == NULL) return false;
     p->blob = blob;
