@@ -1,8 +1,8 @@
 /* rdb_crc64.c - the checksum at the end of a DUMP: CRC-64 with Jones' polynomial.
  *
  * Eight bytes at a time through eight tables (Kounavis and Berry, 2005): large values are checked
- * while their partition is locked, so a byte at a time would be felt by others.  Where the processor
- * multiplies without carries, sixteen at a time are folded first (Gopal et al., 2009). */
+ * while their partition is locked, so a byte at a time would be felt by others.  Where the
+ * processor multiplies without carries, sixteen at a time are folded (Gopal et al., 2009). */
 #include <pthread.h>
 #include <string.h>
 #if defined(__x86_64__)
