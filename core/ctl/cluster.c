@@ -370,14 +370,15 @@ static void print_finding(struct slice line, bool json)
     printf("%-5.*s %s\n", (int)level.bytes, level.at, plain);
 }
 
-int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error)
+static int show_findings(struct link *link, const char *subcommand, const struct ctl_args *args,
+                         struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", "DOCTOR"};
+    const char *words[] = {"LOOM.CLUSTER", subcommand};
     redisReply *list = NULL;
     size_t n_bad = 0;
     int rc = link_ask(link, 2, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, "LOOM.CLUSTER DOCTOR", error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, subcommand, error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         const redisReply *line = list->element[i];
 
@@ -390,6 +391,16 @@ int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct er
         rc = error_set(error, LOOM_E_STATE, "%zu of these need%s somebody", n_bad,
                        n_bad == 1 ? "s" : "");
     return rc;
+}
+
+int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    return show_findings(link, "DOCTOR", args, error);
+}
+
+int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    return show_findings(link, "CHECK", args, error);
 }
 
 /* ---- what operators ask for ---------------------------------------------------------------- */
@@ -440,6 +451,22 @@ int cluster_run_rebalance(struct link *link, const struct ctl_args *args, struct
     int rc = link_tell(link, 2, words, error);
 
     return rc == 0 ? done(args, "OK; it goes on by itself: loomctl cluster status") : rc;
+}
+
+int cluster_run_scrub(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *words[] = {"LOOM.CLUSTER", "SCRUB"};
+    int rc = link_tell(link, 2, words, error);
+
+    return rc == 0 ? done(args, "OK; each node says what it found: loomctl cluster check") : rc;
+}
+
+int cluster_run_reinstall(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *words[] = {"LOOM.CLUSTER", "REINSTALL", args->words[0], args->words[1]};
+    int rc = link_tell(link, 4, words, error);
+
+    return rc == 0 ? done(args, "OK; it goes on by itself: loomctl cluster check") : rc;
 }
 
 /* confirm - somebody who can read has read it. */

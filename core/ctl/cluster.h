@@ -14,6 +14,10 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
 int cluster_run_rebalance(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_run_doctor - LOOM_E_STATE when something is bad: the exit code says so, too. */
 int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error);
+/* cluster_run_check - likewise, while a group of the node differs. */
+int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error);
+int cluster_run_scrub(struct link *link, const struct ctl_args *args, struct error *error);
+int cluster_run_reinstall(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error);
 
 #endif

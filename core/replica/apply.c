@@ -1,5 +1,6 @@
 /* apply.c - what the log says, done to the store: for tasks whose client waits, and for entries
  * that a recovery reads. */
+#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -372,4 +373,43 @@ int applier_check(struct applier *a, struct slice payload, struct error *error)
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1)
         rc = check_record(a, &record, error);
     return rc;
+}
+
+/* record_words - its name, and in *ret_key its first argument. */
+static const char *record_words(const struct record *record, struct slice *ret_key)
+{
+    *ret_key = slice_of("", 0);
+    if (record->kind == RECORD_EVICT || record->kind == RECORD_EXPIRE) {
+        *ret_key = record->key;
+        return record->kind == RECORD_EVICT ? "eviction of" : "expiry of";
+    }
+    if (record->kind != RECORD_COMMAND) return "a transaction";
+    if (record->argc > 1) *ret_key = record->argv[1];
+    return command_find(record->argv[0])->name;
+}
+
+void applier_describe(struct applier *a, struct slice payload, char *ret, size_t room)
+{
+    const char *names[8];
+    size_t n_names = 0, n_more = 0, bytes = 0;
+    struct record record;
+    struct error error;
+
+    ret[0] = '\0';
+    if (record_read_begin(&a->reader, payload, &error) != 0) return;
+    while (bytes < room && record_read(&a->reader, &record, &error) == 1 &&
+           check_record(a, &record, &error) == 0) {
+        struct slice key;
+        const char *name = record_words(&record, &key);
+        bool skip = n_names == sizeof names / sizeof names[0];
+
+        for (size_t i = 0; i < n_names; i++) skip |= names[i] == name;
+        n_more += skip;
+        if (skip) continue;
+        names[n_names++] = name;
+        bytes += (size_t)snprintf(ret + bytes, room - bytes, "%s%s%s%.*s", bytes > 0 ? ", " : "",
+                                  name, key.bytes > 0 ? " " : "",
+                                  (int)(key.bytes < 48 ? key.bytes : 48), key.at);
+    }
+    if (n_more > 0 && bytes < room) snprintf(ret + bytes, room - bytes, " and %zu more", n_more);
 }

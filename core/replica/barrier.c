@@ -195,6 +195,9 @@ int cluster_holds_all(struct cluster *c, struct error *error)
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
+        if (check_is_quarantined(cluster_group_at(c, i)))
+            return error_set(error, LOOM_E_STATE,
+                             "group %u differs here from the other members: ask one of them", i);
         n += m != NULL && __atomic_load_n(&m->belongs, __ATOMIC_RELAXED);
     }
     if (n == c->replica->n_groups) return 0;

@@ -46,6 +46,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     if (rc == 0) rc = barrier_open(c, error);
     if (rc == 0) rc = peers_open_all(c, error);
     if (rc == 0) rc = steer_open(c, error);
+    if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
     if (rc == 0) rc = form_open(c, error);
     if (rc != 0) {
@@ -63,6 +64,7 @@ void cluster_close(struct cluster *c)
         member_close(cluster_group_at(c, i));
     form_close(c);
     installs_close(c);
+    checks_close(c);
     steer_close(c);
     peers_close_all(c);
     rounds_close(c);
@@ -124,6 +126,7 @@ static uint64_t look_around(struct cluster *c, uint64_t now_ms)
     steer_turn(c, now_ms);
     barrier_turn(c, now_ms);
     next_ms = installs_turn(c, now_ms);
+    next_ms = earlier(next_ms, checks_turn(c, now_ms));
     forward_turn(c, now_ms);
     peer_gossip(c, now_ms);
     return next_ms;

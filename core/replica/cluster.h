@@ -32,6 +32,7 @@ struct cluster_settings {
     uint32_t wait_ms;             /* how long a command waits for a leader before -CLUSTERDOWN */
     uint64_t max_staleness_ms;    /* of reads of a READONLY connection */
     uint64_t replace_after_ms;    /* a member unreachable for so long is replaced; 0: never */
+    uint32_t scrub_interval_ms;   /* between two comparisons of all data; 0: only when asked */
     uint64_t transfer_rate_bytes; /* of snapshots to other nodes, a second; 0: no limit */
     uint32_t chunk_bytes;         /* of large values and replies; 0: the default.  For tests */
     bool lease;                   /* reads by the leader's lease */

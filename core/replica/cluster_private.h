@@ -14,6 +14,7 @@
  *   route.c     where a command goes: proposed here, read here, forwarded, parked
  *   forward.c   commands for other nodes, commands of other nodes
  *   install.c   snapshots to and from other nodes
+ *   check*.c    whether the members of a group hold the same; check.h
  *   steer.c     what this node knows of all groups, and says of those it leads; the turn of:
  *   registry.c  the metadata group: its state, and what its leader proposes
  *   shift.c     members of groups come and go, one step at a time, leaders go home
@@ -27,6 +28,7 @@
 #define CORE_REPLICA_CLUSTER_PRIVATE_H
 
 #include "core/replica/breaker.h"
+#include "core/replica/check.h"
 #include "core/replica/cluster.h"
 #include "core/replica/cluster_time.h"
 #include "core/replica/detector.h"
@@ -119,6 +121,7 @@ struct cluster {
     uint64_t recovered;        /* position in the log at the start */
     struct installs *installs; /* install.c */
     struct rounds *rounds;     /* reads.c */
+    struct checks *checks;     /* check.c */
     struct barrier *barrier;   /* barrier.c */
     struct cluster_time time;
     uint64_t now_ms;           /* of the turn; relaxed */
@@ -433,7 +436,9 @@ void forward_turn(struct cluster *c, uint64_t now_ms);   /* those without an ans
 int installs_open(struct cluster *c, struct error *error); /* and sweeps what a crash has left */
 void installs_close(struct cluster *c);
 /* install_wanted - group locked, it leads: the engine says that a peer needs this snapshot.  Said
- * again and again while that is so. */
+ * again and again while that is so.  Or a quarantined peer has asked for it, of any member: then
+ * the term is INSTALL_TERM_REPAIR, and neither side's engine hears of it. */
+#define INSTALL_TERM_REPAIR 0u
 void install_wanted(struct cluster *c, struct group *group, const struct gate_message *message);
 int install_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
                   struct error *error); /* LINK_SNAPSHOT */

@@ -43,6 +43,7 @@ static bool follows_in(const struct group *group, uint64_t term)
 {
     const struct member *m = group->member;
 
+    if (check_is_quarantined(group)) return false;
     return m->belongs && !m->installing && group->gate != NULL && gate_term(group->gate) == term &&
            gate_state(group->gate) == GATE_FOLLOWER && gate_leader(group->gate) != 0;
 }

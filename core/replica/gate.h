@@ -184,6 +184,7 @@ int gate_install(struct gate *gate, const struct gate_message *message, uint64_t
                  struct gate_update *ret, struct error *error);
 int gate_installed(struct gate *gate, uint64_t now_ms, struct gate_update *ret,
                    struct error *error);
+bool gate_installing(const struct gate *gate); /* between those two */
 
 /* gate_change - the leader changes who belongs to the group: one member and one step at a time.
  *   GATE_ADD       (id, address) becomes a standby: it gets the log, and has no vote

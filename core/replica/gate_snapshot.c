@@ -146,3 +146,5 @@ int gate_installed(struct gate *gate, uint64_t now_ms, struct gate_update *ret, 
     rc = gate_step(gate, &event, error);
     return rc != 0 ? rc : gate_finish(gate, ret, error);
 }
+
+bool gate_installing(const struct gate *gate) { return gate->raft.snapshot.installing; }

@@ -22,24 +22,32 @@
 
 /* ---- accepting ------------------------------------------------------------------------------- */
 
-/* start_over - group locked: its log begins after the snapshot. */
-static void start_over(struct installs *all, struct group *group, const struct install_offer *offer)
+/* restart_log - group locked: its log begins after the snapshot. */
+static void restart_log(struct group *group, const struct install_offer *offer)
 {
     struct log_frame reset = {.kind = LOG_RESET,
                               .group = group->index,
                               .index = offer->last_index,
                               .term = offer->last_term};
+
+    log_gather(group->replica->log, &reset, 1);
+    cache_reset(&group->member->cache, offer->last_index);
+    group->last_index = offer->last_index;
+    METRIC_SET(group->commit, offer->last_index);
+    group->member->hinted = offer->last_index;
+}
+
+/* start_over - group locked: its state is the snapshot's from now on. */
+static void start_over(struct installs *all, struct group *group, const struct install_offer *offer)
+{
     struct member *m = group->member;
 
     member_drop_queue(all->c->lane, group); /* the snapshot may hold it, or not */
     group_clear_sections(group);
-    log_gather(group->replica->log, &reset, 1);
-    cache_reset(&m->cache, offer->last_index);
-    group->last_index = offer->last_index;
+    if (gate_installing(group->gate)) restart_log(group, offer);
+    __atomic_store_n(&m->installing, true, __ATOMIC_RELAXED);
     METRIC_SET(group->applied, offer->last_index);
-    METRIC_SET(group->commit, offer->last_index);
     m->applied_term = offer->last_term;
-    m->hinted = offer->last_index;
     group_stamp(group, offer->stamp_ms);
     m->loading = true;
     __atomic_store_n(&m->leads, 0, __ATOMIC_RELAXED);
@@ -73,9 +81,13 @@ static void accept(struct installs *all, struct arriving *a, uint64_t now_ms)
     enum install_why why = 0;
 
     pthread_mutex_lock(&group->lock);
-    if (gate_term(group->gate) > a->offer.term) why = INSTALL_STALE;
+    /* A repair may leave the index as it is: a cut of the old data must not count as the new. */
+    if (a->offer.term == INSTALL_TERM_REPAIR)
+        why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
+                                               : INSTALL_LATER;
+    else if (gate_term(group->gate) > a->offer.term) why = INSTALL_STALE;
     else if (!offer_it(all, group, a, now_ms)) why = INSTALL_NOT_NEEDED;
-    else {
+    if (why == 0) {
         start_over(all, group, &a->offer);
         arriving_set(a, ARRIVING_CLEAR, now_ms);
         a->next_partition = 0;
@@ -189,12 +201,15 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
 
     if (a == NULL || a->state != ARRIVING_LOADED || a->installed || index < a->offer.last_index)
         return;
-    if (gate_installed(group->gate, group_now_ms(), &update, &error) != 0) {
+    bool repair = !gate_installing(group->gate);
+
+    if (!repair && gate_installed(group->gate, group_now_ms(), &update, &error) != 0) {
         replica_broken(group->replica, &error);
         return;
     }
     __atomic_store_n(&group->member->installing, false, __ATOMIC_RELAXED);
-    member_obey(NULL, group, &update, NULL);
+    if (!repair) member_obey(NULL, group, &update, NULL);
+    check_replaced(group);
     member_advance(NULL, group);
     __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE); /* the cluster's thread may free it now */
     __atomic_fetch_sub(&c->installs->n_waiting, 1, __ATOMIC_RELAXED);

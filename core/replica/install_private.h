@@ -18,6 +18,9 @@
  * Until that snapshot is durable the old one and the old log are what a restart finds, and it
  * begins again: nothing of what is received has to be kept over a crash.
  *
+ * A quarantined member (check.h) is sent one in the same way, by any member, in the term
+ * INSTALL_TERM_REPAIR.  It replaces the data alone: engine and log stay as they are.
+ *
  * As bytes, integers little-endian, everything in one stream of the link, so in order:
  *
  *   u8 what | u64 transfer | then
@@ -157,6 +160,9 @@ void arriving_free_all(struct installs *all);
 #define ARRIVING_BLOCKS 4u /* checked or loaded in a turn: a MiB */
 /* arriving_check - some blocks of one in CHECK.  It may be gone then. */
 void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms);
+/* arriving_unfit_for_repair - group locked.  0: the log that is here goes on from it. */
+enum install_why arriving_unfit_for_repair(const struct group *group,
+                                           const struct install_offer *offer);
 void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms);
 struct gate_message arriving_message(const struct install_offer *offer, uint64_t peer);
 void arriving_close(struct installs *all, struct arriving *a); /* its file */

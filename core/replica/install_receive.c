@@ -106,6 +106,14 @@ static void answer_at_once(struct installs *all, struct group *group, const stru
     else member_obey(all->c->lane, group, &update, NULL);
 }
 
+enum install_why arriving_unfit_for_repair(const struct group *group,
+                                           const struct install_offer *offer)
+{
+    if (!check_awaits_snapshot(group) || offer->last_index < group->applied)
+        return INSTALL_NOT_NEEDED;
+    return offer->last_index > gate_commit(group->gate) ? INSTALL_LATER : 0;
+}
+
 /* unwanted - 0: it is wanted; else why not. */
 static enum install_why unwanted(struct installs *all, const struct peer *peer,
                                  const struct install_offer *offer, uint64_t now_ms)
@@ -118,6 +126,8 @@ static enum install_why unwanted(struct installs *all, const struct peer *peer,
     pthread_mutex_lock(&group->lock);
     if (group->gate == NULL || group->member == NULL || group->member->installing) {
         why = INSTALL_LATER;
+    } else if (offer->term == INSTALL_TERM_REPAIR) {
+        why = arriving_unfit_for_repair(group, offer);
     } else if (offer->term < gate_term(group->gate)) {
         why = INSTALL_STALE;
     } else if (offer->last_index <= gate_commit(group->gate)) {

@@ -40,7 +40,7 @@ void install_wanted(struct cluster *c, struct group *group, const struct gate_me
     struct peer *peer = peer_of_id(c, message->peer);
     struct sending *s, *new = NULL;
 
-    if (peer == NULL) return;
+    if (peer == NULL || !check_may_send_snapshot(group, peer)) return;
     pthread_mutex_lock(&all->lock);
     s = find(all, peer, group->index);
     if (s == NULL) {
@@ -53,7 +53,9 @@ void install_wanted(struct cluster *c, struct group *group, const struct gate_me
             __atomic_store_n(&all->sendings, s, __ATOMIC_RELEASE);
         }
     }
-    if (s != NULL) {
+    /* A member that lags behind the log needs what the engine wants, which repairs it as well. */
+    if (s != NULL && (message->term >= s->wanted_term ||
+                      group_now_ms() > s->wanted_ms + 10 * (uint64_t)c->settings.election_ms)) {
         s->wanted_ms = group_now_ms();
         s->wanted_index = message->install.last_index;
         s->wanted_term = message->term;
@@ -394,6 +396,17 @@ static uint64_t silence_ms(const struct sending *s)
     return s->state == SENDING_ENDED || s->state == SENDING_TAKEN ? CHECK_MS : SILENCE_MS;
 }
 
+static bool may_send(struct installs *all, const struct sending *s)
+{
+    struct group *group = cluster_group_at(all->c, s->group);
+    bool may;
+
+    pthread_mutex_lock(&group->lock);
+    may = check_may_send_snapshot(group, s->peer);
+    pthread_mutex_unlock(&group->lock);
+    return may;
+}
+
 /* turn - false: there is nothing more to be done about it. */
 static bool turn(struct installs *all, struct sending *s, uint64_t now_ms)
 {
@@ -403,7 +416,7 @@ static bool turn(struct installs *all, struct sending *s, uint64_t now_ms)
     pthread_mutex_lock(&all->lock);
     wanted_ms = s->wanted_ms;
     pthread_mutex_unlock(&all->lock);
-    wanted = now_ms < wanted_ms + WANTED_MS;
+    wanted = now_ms < wanted_ms + WANTED_MS && may_send(all, s);
     if (s->state == SENDING_DONE) {
         if (now_ms < s->touched_ms + KEEP_MS / 6 || wanted_ms <= s->touched_ms + KEEP_MS / 6)
             return now_ms < s->touched_ms + KEEP_MS;

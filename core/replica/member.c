@@ -594,6 +594,7 @@ int member_forget(struct lane *lane, struct group *group, struct error *error)
     group->commit = group->applied = group->last_index = 0;
     member_unhold(group->member);
     rc = member_open(group, &nothing, error);
+    if (rc == 0) check_replaced(group);
     pthread_mutex_unlock(&group->lock);
     return rc;
 }

@@ -31,7 +31,7 @@ static void tell_durable(struct lane *lane, struct group *group)
     struct gate_update update;
     struct error error;
 
-    if (group->member->installing || index <= gate_persisted_index(group->gate)) return;
+    if (gate_installing(group->gate) || index <= gate_persisted_index(group->gate)) return;
     if (gate_persisted(group->gate, index, group_now_ms(), &update, &error) != 0)
         member_broken(group, &error);
     else member_obey(lane, group, &update, NULL);
@@ -119,6 +119,7 @@ static int apply_one(struct lane *lane, struct group *group, uint64_t index, str
     int rc = 0;
 
     if (e != NULL) reads_before(lane, group, e);
+    check_applying(group);
     if (e != NULL && e->tasks != NULL) group_apply(lane, group, e);
     else if (at.type == GATE_COMMAND) rc = apply_payload(group, index, error);
     if (e != NULL) {
@@ -130,6 +131,7 @@ static int apply_one(struct lane *lane, struct group *group, uint64_t index, str
                        "group %u, entry %" PRIu64 ": the machine has no memory "
                        "left for what the log says, and this node would differ from the others",
                        group->index, index);
+    if (rc == 0) check_applied(group, index);
     m->applied_term = at.term;
     METRIC_SET(group->applied, index);
     METRIC_ADD(group->n_entries, 1);
@@ -137,13 +139,19 @@ static int apply_one(struct lane *lane, struct group *group, uint64_t index, str
     return rc;
 }
 
+/* is_paused - entries wait for a snapshot that is to take the place of the data. */
+static bool is_paused(const struct group *group)
+{
+    return group->member->installing || check_awaits_snapshot(group);
+}
+
 static void apply_committed(struct lane *lane, struct group *group)
 {
     struct member *m = group->member;
     struct error error = {0};
 
-    for (uint32_t n = 0; n < APPLY_AT_ONCE && group->applied < group->commit && !m->installing;
-         n++) {
+    if (is_paused(group)) return;
+    for (uint32_t n = 0; n < APPLY_AT_ONCE && group->applied < group->commit; n++) {
         if (!cache_has(&m->cache, group->applied + 1)) return;
         if (apply_one(lane, group, group->applied + 1, &error) == 0) continue;
         member_broken(group, &error);
@@ -170,7 +178,7 @@ static void publish(struct group *group)
 
     if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
     leads = ready && !gate_transferring(group->gate) && !m->installing &&
-            group->applied >= m->ready_applied;
+            group->applied >= m->ready_applied && !check_is_quarantined(group);
     if (leads != m->leads) {
         __atomic_store_n(&m->leads, leads, __ATOMIC_RELAXED);
         __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
@@ -183,7 +191,7 @@ static void publish(struct group *group)
                    (group->applied < group->commit && cache_has(&m->cache, group->applied + 1));
 
     __atomic_store_n(&group->waiting, waiting, __ATOMIC_RELEASE);
-    if (group->applied < group->commit && !m->installing) cluster_wake(cluster_of(group));
+    if (group->applied < group->commit && !is_paused(group)) cluster_wake(cluster_of(group));
 }
 
 void member_advance(struct lane *lane, struct group *group)
@@ -202,6 +210,6 @@ void member_advance(struct lane *lane, struct group *group)
     if (m->reads.first != NULL && gate_state(group->gate) != GATE_LEADER && !member_waits(group))
         again(group, reads_take(group));
     write_hint(group);
-    cache_trim(&m->cache, group->applied + 1);
+    cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
     publish(group);
 }

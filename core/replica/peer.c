@@ -6,6 +6,8 @@
  *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force
  *   LINK_MEMBERS the registry, as members_encode() writes it
  *
+ * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
+ *
  * Gossip goes to everybody, every heartbeat, and at once when something has changed.  It steers
  * forwarding and what operators see; Raft does not depend on it.
  */
@@ -281,14 +283,16 @@ static size_t write_gossip(struct cluster *c, char *at, size_t room)
 void peer_gossip(struct cluster *c, uint64_t now_ms)
 {
     char at[GOSSIP_BYTES];
-    struct slice part;
+    struct slice parts[2];
 
     if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
         return;
     c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
-    part = slice_of(at, write_gossip(c, at, sizeof at));
-    for (uint32_t i = 0; i < n_places(c); i++)
-        peer_send(&c->peers[i], LINK_GOSSIP, LINK_STREAM_CONTROL, &part, 1);
+    parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
+    for (uint32_t i = 0; i < n_places(c); i++) {
+        parts[1] = check_report(c, &c->peers[i], now_ms);
+        peer_send(&c->peers[i], LINK_GOSSIP, LINK_STREAM_CONTROL, parts, 2);
+    }
 }
 
 void peer_send_members(struct cluster *c, struct peer *peer, uint64_t now_ms)
@@ -361,8 +365,10 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     set(&peer->pristine, (flags & FLAG_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
     if (form_state(c) == FORM_FORMED && form == FORM_FORMED && !peer->removed &&
-        memcmp(id, form_cluster_id(c), 16) == 0)
+        memcmp(id, form_cluster_id(c), 16) == 0) {
         it_leads(c, peer, &u, n);
+        if (check_report_heard(c, peer, &u, error) != 0) return LOOM_E_INVALID;
+    }
     return check_belongs(c, peer, now_ms, error);
 }
 

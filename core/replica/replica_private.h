@@ -272,6 +272,8 @@ int applier_run(struct applier *applier, struct slice payload, uint64_t *ret_sta
                 uint64_t *ret_n, struct error *error);
 /* applier_check - whether applier_run() could do it, whatever the store holds.  LOOM_E_CORRUPT. */
 int applier_check(struct applier *applier, struct slice payload, struct error *error);
+/* applier_describe - for people: the first command of each name in an entry, and its key. */
+void applier_describe(struct applier *applier, struct slice payload, char *ret, size_t room);
 /* ---- lane.c ---------------------------------------------------------------------------------- */
 /* lane_task - a task of this call.  NULL: it is refused, *ret_refused is the answer; where that is
  * NULL too, the reply has been written. */

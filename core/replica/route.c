@@ -458,6 +458,7 @@ static bool stale_read(const struct lane *lane, const struct call *call, const s
     const struct member *m = group->member;
 
     return call->session->readonly && METRIC_READ(m->belongs) && !METRIC_READ(m->installing) &&
+           !check_is_quarantined(group) &&
            METRIC_READ(m->fresh_ms) + lane->replica->cluster->settings.max_staleness_ms >= now_ms;
 }
 

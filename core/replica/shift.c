@@ -44,13 +44,13 @@ struct turn {
     uint32_t n_moving, n_steps;
 };
 
-/* answered_ms - 0: it has answered nothing in this term. */
+/* answered_ms - 0: it has answered nothing in this term, or is not to lead. */
 static uint64_t answered_ms(const struct group *group, uint64_t id, uint64_t term)
 {
     const struct peer *peer = peer_of_id(group->replica->cluster, id);
 
     if (peer == NULL || group->member->echoes[peer->index].term != term) return 0;
-    return group->member->echoes[peer->index].ms;
+    return check_may_lead(group, id) ? group->member->echoes[peer->index].ms : 0;
 }
 
 static bool look_at(struct group *group, struct look *ret)

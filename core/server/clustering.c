@@ -87,6 +87,7 @@ int clustering_join(struct server *server, struct error *error)
         .wait_ms = config->cluster.wait_ms,
         .max_staleness_ms = config->cluster.max_staleness_ms,
         .replace_after_ms = config->cluster.replace_after_ms,
+        .scrub_interval_ms = config->cluster.scrub_interval_ms,
         .transfer_rate_bytes = config->cluster.transfer_rate_bytes,
         .lease = config->cluster.lease,
         .redirect = config->cluster.routing == CONFIG_ROUTING_REDIRECT,

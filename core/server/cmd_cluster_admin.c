@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/replica/check.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
 #include "core/server/topology.h"
@@ -291,10 +292,42 @@ static void look_at_balance(struct findings *f, const struct topology *t)
              least, most);
 }
 
+static void look_at_copies(struct findings *f, const struct check_view *view)
+{
+    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) {
+        if (view->states[i] == CHECK_QUARANTINED)
+            find(f, "bad group %u differs here from the majority: this copy serves nobody until "
+                    "it is reinstalled, which needs a majority of equal members within reach", i);
+        if (view->states[i] == CHECK_DISPUTED)
+            find(f, "bad the members of group %u differ and no majority agrees: nothing is "
+                    "overwritten; choose a copy with loomctl cluster reinstall", i);
+    }
+}
+
+static void run_check(struct call *call)
+{
+    struct findings f = {.reply = call->reply};
+    char line[CHECK_EVIDENCE_BYTES];
+    struct check_view view;
+
+    if (!clustered(call)) return;
+    size_t place = reply_later(call->reply);
+
+    check_view(server_the->cluster, &view);
+    look_at_copies(&f, &view);
+    if (f.n == 0)
+        find(&f, "ok no group is known to differ here; %" PRIu64 " checksums of entries and %"
+                 PRIu64 " scrubs have agreed since the start", view.n_compared, view.n_scrubs);
+    for (uint32_t i = 0; check_evidence(server_the->cluster, i, line); i++)
+        find(&f, "note %s", line);
+    reply_array_at(call->reply, place, f.n);
+}
+
 static void run_doctor(struct call *call)
 {
     struct topology *t = topology_asked(call);
     struct findings f = {.reply = call->reply};
+    struct check_view checks;
 
     if (t == NULL) return;
     size_t place = reply_later(call->reply);
@@ -303,6 +336,10 @@ static void run_doctor(struct call *call)
     look_at_nodes(&f, t);
     look_at_groups(&f, t);
     look_at_balance(&f, t);
+    check_view(server_the->cluster, &checks);
+    look_at_copies(&f, &checks);
+    if (checks.n_divergences > 0)
+        find(&f, "warn this node has differed from others since the start: loomctl cluster check");
     if (t->view.uncertain > 0)
         find(&f, "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
                  "lost while they were under way", t->view.uncertain);
@@ -364,17 +401,20 @@ static bool may_lead(struct call *call, uint32_t group, const char *name)
     return may;
 }
 
+static bool group_asked(struct call *call, int64_t *ret)
+{
+    if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < REPLICA_GROUPS_MAX) return true;
+    call_error(call, "a group is a number from 0 to %u", REPLICA_GROUPS_MAX - 1);
+    return false;
+}
+
 static void run_transfer(struct call *call)
 {
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
     int64_t group;
 
-    if (!clustered(call)) return;
-    if (!bytes_to_i64(call->argv[2], &group) || group < 0 || group >= REPLICA_GROUPS_MAX) {
-        call_error(call, "a group is a number from 0 to %u", REPLICA_GROUPS_MAX - 1);
-        return;
-    }
+    if (!clustered(call) || !group_asked(call, &group)) return;
     text_of(call->argv[3], name);
     if (!may_lead(call, (uint32_t)group, name)) return;
     server_audit(server_the, "LOOM.CLUSTER TRANSFER %" PRId64 " %s by client %" PRIu64, group, name,
@@ -409,6 +449,33 @@ static void run_drain(struct call *call)
     reply_outcome(call, cluster_drain(server_the->cluster, name, on, &error), &error);
 }
 
+static void run_scrub(struct call *call)
+{
+    if (!clustered(call)) return;
+    server_audit(server_the, "LOOM.CLUSTER SCRUB by client %" PRIu64, call->session->id);
+    check_ask_scrub(server_the->cluster);
+    reply_ok(call->reply);
+}
+
+static void run_reinstall(struct call *call)
+{
+    char name[CLUSTER_NAME_BYTES];
+    struct error error = {0};
+    int64_t group;
+    struct topology *t = group_asked(call, &group) ? topology_asked(call) : NULL;
+    int rc;
+
+    if (t == NULL) return;
+    const struct cluster_node *source = topology_named(t, text_of(call->argv[3], name));
+
+    server_audit(server_the, "LOOM.CLUSTER REINSTALL %" PRId64 " %s by client %" PRIu64, group,
+                 name, call->session->id);
+    if (source == NULL) rc = error_set(&error, LOOM_E_INVALID, "no member is called '%s'", name);
+    else rc = check_ask_reinstall(server_the->cluster, (uint32_t)group, source->id, &error);
+    reply_outcome(call, rc, &error);
+    topology_free(t);
+}
+
 static void run_recover(struct call *call)
 {
     struct error error = {0};
@@ -440,6 +507,10 @@ const struct command cmd_rows_loom_cluster[] = {
     ROW("status", run_status, 2, "", "Replies nodes, groups and what is under way, as a map."),
     ROW("members", run_members, 2, "", "Lists the nodes, as maps."),
     ROW("doctor", run_doctor, 2, "", "Lists what is wrong: lines with ok, warn or bad."),
+    ROW("check", run_check, 2, "", "Lists where this node differs from others, and the evidence."),
+    ROW("scrub", run_scrub, 2, "", "Compares this node's groups among their members now."),
+    ROW("reinstall", run_reinstall, 4, "group name",
+        "Replaces this node's copy of a group that differs by a member's."),
     ROW("remove", run_remove, 3, "name", "Lets a member leave for good."),
     ROW("transfer", run_transfer, 4, "group name", "Hands a group's leadership to a member."),
     ROW("drain", run_drain, 4, "name <ON | OFF>", "Lets a member lead nothing, until OFF."),

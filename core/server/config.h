@@ -80,6 +80,7 @@ enum config_key {
     CONFIG_CLUSTER_WAIT,
     CONFIG_CLUSTER_MAX_STALENESS,
     CONFIG_CLUSTER_REPLACE_AFTER,
+    CONFIG_CLUSTER_SCRUB_INTERVAL,
     CONFIG_CLUSTER_TRANSFER_RATE,
     CONFIG_CLUSTER_LEASE,
     CONFIG_CLUSTER_SECRET,
@@ -184,6 +185,7 @@ struct config {
         uint32_t wait_ms;
         uint32_t max_staleness_ms;
         uint32_t replace_after_ms;    /* 0: never */
+        uint32_t scrub_interval_ms;   /* 0: only when asked */
         uint64_t transfer_rate_bytes; /* a second; 0: no limit */
         bool lease;
         const char *secret; /* "": none */

@@ -4,11 +4,12 @@
 #include <stdio.h>
 
 #include "core/base/mem.h"
+#include "core/replica/check.h"
 #include "core/server/metrics.h"
 #include "core/server/metrics_durable.h"
 #include "core/server/topology.h"
 
-#define SERIES 8         /* beside those of groups and peers */
+#define SERIES 14        /* beside those of groups and peers */
 #define OF_EACH_PEER 4
 #define GROUP_BYTES 16
 #define PEER_BYTES (2 * CLUSTER_NAME_BYTES + 16)
@@ -73,6 +74,19 @@ static void put_peers(struct metrics_cluster *c, const struct topology *t, struc
                 metrics_push(m, each[k].id, c->peers[i], each[k].value(&t->nodes[i]));
 }
 
+static void put_checks(struct cluster *cluster, struct metrics *m)
+{
+    struct check_view view;
+
+    check_view(cluster, &view);
+    metrics_push(m, METRICS_CHECK_GROUPS, "state=\"quarantined\"", view.n_quarantined);
+    metrics_push(m, METRICS_CHECK_GROUPS, "state=\"disputed\"", view.n_disputed);
+    put(m, METRICS_CHECK_DIVERGENCES, view.n_divergences);
+    put(m, METRICS_CHECK_REINSTALLS, view.n_reinstalls);
+    put(m, METRICS_CHECK_ENTRIES, view.n_compared);
+    put(m, METRICS_CHECK_SCRUBS, view.n_scrubs);
+}
+
 void metrics_cluster_put(struct metrics_cluster *c, struct metrics *m)
 {
     struct topology *t;
@@ -90,5 +104,6 @@ void metrics_cluster_put(struct metrics_cluster *c, struct metrics *m)
     metrics_push(m, METRICS_RAFT_READS, "way=\"index\"", (double)t->view.reads_index);
     metrics_push(m, METRICS_RAFT_READS, "way=\"lease\"", (double)t->view.reads_lease);
     put(m, METRICS_UNCERTAIN, t->view.uncertain);
+    put_checks(c->server->cluster, m);
     topology_free(t);
 }

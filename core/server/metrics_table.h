@@ -119,6 +119,16 @@
       "Linearizable reads: confirmed by a majority (index), or by a lease.")                       \
     X(UNCERTAIN, COUNTER, "loomcache_uncertain_total", "",                                         \
       "Commands of which nobody could say whether they were carried out.")                         \
+    X(CHECK_GROUPS, GAUGE, "loomcache_check_divergent_groups", "state",                            \
+      "Groups that differ here from a majority (quarantined), or that have none (disputed).")      \
+    X(CHECK_DIVERGENCES, COUNTER, "loomcache_check_divergences_total", "",                         \
+      "Times that this node found its copy of a group to differ.")                                 \
+    X(CHECK_REINSTALLS, COUNTER, "loomcache_check_reinstalls_total", "",                           \
+      "Copies that differed and were replaced by another member's.")                               \
+    X(CHECK_ENTRIES, COUNTER, "loomcache_check_entries_total", "",                                 \
+      "Checksums of log entries that were found equal to another member's.")                       \
+    X(CHECK_SCRUBS, COUNTER, "loomcache_check_scrubs_total", "",                                   \
+      "Scrubs of a group in which a majority had the same data as this node.")                     \
     X(PLUGIN_MEMORY, GAUGE, "loomcache_plugin_memory_bytes", "kind,plugin",                        \
       "Memory that a plugin's instances hold.")                                                    \
     X(CPU, COUNTER, "process_cpu_seconds_total", "", "User and system time of the process.")       \

@@ -78,6 +78,8 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     int64_t charged = (int64_t)p->storage_ops->charged(p->storage, e);
 
     cut_keep(p, e);
+    if (p->checksum != NULL && why != LOOM_CLEARED && !entry_expired(e, p->now_ms))
+        digest_add_change(p, e, slice_of("", 0), DIGEST_REMOVED);
     if (e == p->pinned) p->pinned = NULL;
     LOOM_ASSERT(!p->frozen);
     p->storage_ops->remove(p->storage, e, hash);
@@ -132,7 +134,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
         p->storage_ops->release(p->storage, e);
         return LOOM_E_NOMEM;
     }
-    e->size_flags |= p->cut_mark;
+    e->size_flags |= p->cut_mark | p->digest_mark;
     p->clock++;
     p->policy_ops->inserted(p->policy, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
@@ -152,7 +154,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     cut_keep(p, old);
     e->word = old->word;
     e->touch = old->touch;
-    e->size_flags |= p->cut_mark;
+    e->size_flags |= p->cut_mark | p->digest_mark;
     p->storage_ops->replace(p->storage, old, e, key->key.hash);
     if (LOOM_HAS(p->policy_ops, moved))
         p->policy_ops->moved(p->policy, loom_ref_of(&p->space, old), e);
@@ -231,6 +233,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
                                &e);
     if (rc == 0) {
         value_account(p, e, 1);
+        if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
             partition_touch(p, e);
@@ -286,6 +289,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
         if (rc != 0) return rc;
         value_account(p, e, 1);
     }
+    if (p->checksum != NULL) digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
     if (p->watches != NULL) watch_bump(p, e, key->key.hash);
     if (ret != NULL) *ret = e;
     return 0;
@@ -347,6 +351,7 @@ static uint64_t clear_all(struct partition *p)
     LOOM_ASSERT(!p->frozen);
     p->policy_ops->cleared(p->policy);
     p->storage_ops->clear(p->storage);
+    p->digest.lost |= p->digest.walking;
     p->claimed_bytes = p->claimed_items = 0;
     watch_bump_all(p, -1);
     METRIC_SET(p->stats.n_items, 0);

@@ -138,6 +138,7 @@ static void partition_close(struct partition *p)
     if (p->storage_plugin != NULL) p->storage_ops->fini(p->storage);
     plugin_instance_destroy(p->storage_plugin);
     watch_close(p);
+    digest_close(p);
     arena_close(&p->arena);
     pthread_mutex_destroy(&p->lock);
 }

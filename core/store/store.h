@@ -86,6 +86,16 @@ struct partition_cut {
     bool stale;                     /* a cut was given up half way: the marks are a mixture */
 };
 
+/* A partition's part in a digest (digest.h). */
+struct digest_value;
+struct partition_digest {
+    struct digest_value *large; /* values that are still to be hashed */
+    uint64_t cursor, stamp_ms;
+    uint8_t logical[STORE_DBS]; /* physical -> logical, as it was at the beginning */
+    bool walking, lost;
+    uint64_t checksum; /* see partition.checksum */
+};
+
 struct partition {
     pthread_mutex_t lock;
     /* read-mostly: what a hit needs */
@@ -104,6 +114,8 @@ struct partition {
     bool logged; /* see logged.h */
     bool frozen; /* this hold of the lock changes nothing: a reader's, in a logged store */
     struct dry_run *dry_run; /* not NULL: this hold of the lock only pretends to write */
+    uint32_t digest_mark; /* what an entry carries that no digest has to add */
+    uint64_t *checksum;   /* of changes, in the first of those that share it; NULL: none is kept */
     struct partition_stats stats;
     struct quota bytes, items;
     int64_t entry_bytes;      /* of bytes.used: what residents are charged; the rest is index */
@@ -118,6 +130,7 @@ struct partition {
     struct random random;
     struct arena arena;
     struct partition_cut cut;
+    struct partition_digest digest;
     struct plugin_instance *storage_plugin, *policy_plugin;
     struct loom_storage_env storage_env; /* lent to the plugins until fini() */
     struct loom_eviction_env policy_env;

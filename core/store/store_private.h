@@ -2,6 +2,7 @@
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
+#include "core/store/digest.h"
 #include "core/store/dry_run.h"
 #include "core/store/store.h"
 
@@ -39,6 +40,7 @@ struct store {
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
     struct flight flight_bytes, flight_items;
+    struct digest_range digests[DIGEST_RANGES]; /* each under its partition's lock */
 };
 
 /* ---- limit.c ------------------------------------------------------------------------------ */
@@ -139,13 +141,28 @@ void value_packed_free(struct value_packed *packed);
 void value_account(struct partition *p, loom_entry *e, int sign);
 uint64_t value_blob_charge(const struct loom_blob *blob);
 
+/* ---- digest.c ----------------------------------------------------------------------------- */
+
+#define ENTRY_DIGESTED 0x40000000u /* the mark; see partition.digest_mark */
+
+/* digest_add_entry - one that does not carry the mark yet.  Returns the work done. */
+int64_t digest_add_entry(struct partition *p, loom_entry *e);
+void digest_close(struct partition *p);
+/* Where p->checksum is not NULL.  digest_add_edit - before e gets this length. */
+enum { DIGEST_PUT, DIGEST_REMOVED, DIGEST_EXPIRY_SET, DIGEST_EDITED };
+void digest_add_change(struct partition *p, const loom_entry *e, struct slice value, uint64_t how);
+void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes);
+
 /* ---- cut_keep.c --------------------------------------------------------------------------- */
 
 void cut_preimage(struct partition *p, loom_entry *e);
-/* cut_keep - before e is changed or removed: what it was belongs to the cut under way. */
+/* cut_keep - before e is changed or removed: what it was belongs to the cut under way, and to
+ * the digest. */
 static inline void cut_keep(struct partition *p, loom_entry *e)
 {
     if (__builtin_expect(p->cutting, 0)) cut_preimage(p, e);
+    if (__builtin_expect((e->size_flags & ENTRY_DIGESTED) != p->digest_mark, 0))
+        digest_add_entry(p, e);
 }
 /* cut_cancel - before a physical database, or all (db < 0), is dropped. */
 void cut_cancel(struct partition *p, int db);

@@ -226,6 +226,7 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
 
     if (p->dry_run != NULL) return edit_dry_run(key, e, bytes);
     if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
+    if (e != NULL && p->checksum != NULL) digest_add_edit(p, e, bytes);
     if (e != NULL) at = edit_in_place(p, e, bytes);
     if (at == NULL) {
         int rc = edit_moving(key, e, bytes, &e);

@@ -177,3 +177,17 @@ tests:
       - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LoomcacheLeadersUnstable", job="loomcache"}', value: 1}]
+
+  - name: one replica heals between two scrapes, another is disputed
+    interval: 1m
+    input_series:
+      - {series: 'loomcache_check_divergences_total{job="loomcache", instance="a"}', values: '0x5 1x10'}
+      - {series: 'loomcache_check_divergences_total{job="loomcache", instance="c"}', values: '0x15'}
+      - {series: 'loomcache_check_divergent_groups{job="loomcache", instance="a", state="quarantined"}', values: '0x15'}
+      - {series: 'loomcache_check_divergent_groups{job="loomcache", instance="b", state="disputed"}', values: '1x15'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="LoomcacheReplicaDiffered", instance="a"}', value: 1}
+          - {labels: '{alertname="LoomcacheReplicasDiffer", instance="b"}', value: 1}

@@ -169,6 +169,25 @@ groups:
           summary: "{{ $labels.instance }} suspects that {{ $labels.peer }} is down"
           description: Its heartbeats are late beyond what their past makes likely (phi over 8).
 
+      - alert: LoomcacheReplicasDiffer
+        expr: loomcache_check_divergent_groups > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} groups that are {{ $labels.state }}"
+          description: >-
+            Its data differ from other members', and it has not been reinstalled. Where a group is disputed no
+            majority agrees, and an operator must choose a copy. See loomctl cluster check.
+
+      - alert: LoomcacheReplicaDiffered
+        expr: increase(loomcache_check_divergences_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found its data to differ from other members' within the last hour"
+          description: >-
+            Even if it has healed itself, the cause is still there: bad memory, or a defect. The evidence is in
+            loomctl cluster check.
+
       - alert: LoomcacheLeadersUnstable
         expr: >-
           sum by (job) (increase(loomcache_raft_elections_total[15m]))

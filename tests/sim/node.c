@@ -94,6 +94,7 @@ static int open_cluster(struct sim_node *node, struct error *error)
                                               .heartbeat_ms = 100,
                                               .wait_ms = 1500,
                                               .max_staleness_ms = 10000,
+                                              .scrub_interval_ms = 700,
                                               .lease = setup->lease,
                                               .chunk_bytes = setup->chunk_bytes,
                                               .wake = on_wake,
@@ -248,7 +249,10 @@ static void count(struct sim_node *node)
 {
     struct partition_stats stats;
     struct cluster_view view;
+    char evidence[CHECK_EVIDENCE_BYTES];
 
+    /* Nothing here damages data: a member that heals itself has hidden a defect. */
+    if (check_evidence(node->cluster, 0, evidence)) sim_wrong(node->sim, "%s: %s", node->name, evidence);
     store_stats(node->store, &stats);
     node->sim->result->evicted += stats.evictions;
     node->sim->result->expired += stats.expired;

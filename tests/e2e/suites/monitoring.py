@@ -24,6 +24,8 @@ DASHBOARD = DEPLOY / "grafana" / "loomcache.json"
 # Known to a cluster only. A line leaves when a single node shows the metric too, and when nobody
 # asks for it any more: the test below says so.
 NEEDS_A_CLUSTER = {
+    "loomcache_check_divergences_total",
+    "loomcache_check_divergent_groups",
     "loomcache_circuit_breaker_state",
     "loomcache_cluster_nodes",
     "loomcache_cluster_quorum",

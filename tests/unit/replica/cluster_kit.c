@@ -210,6 +210,7 @@ static int open_node(struct kit_node *node, struct error *error)
                                              .wait_ms = 3000,
                                              .max_staleness_ms = 10000,
                                              .replace_after_ms = node->setup.replace_after_ms,
+                                             .scrub_interval_ms = node->setup.scrub_interval_ms,
                                              .lease = node->setup.lease,
                                              .secret = node->secret,
                                              .wake = on_wake,
@@ -429,9 +430,11 @@ static struct group *group_of(struct kit_node *node, const char *name, struct st
     return group_of_partition(node->replica, key->partition->index);
 }
 
-bool kit_set(struct kit *kit, const char *name, const char *value)
+bool kit_set(struct kit *kit, const char *name, const char *value) { return kit_change(kit, "SET", name, value); }
+
+bool kit_change(struct kit *kit, const char *command, const char *name, const char *value)
 {
-    const struct slice argv[] = {slice_of("SET", 3), slice_of(name, strlen(name)),
+    const struct slice argv[] = {slice_of(command, strlen(command)), slice_of(name, strlen(name)),
                                  slice_of(value, strlen(value))};
     struct store_key key;
 

@@ -21,6 +21,7 @@
 struct kit_setup {
     uint32_t n_groups, expect, replicas;
     uint64_t replace_after_ms;
+    uint32_t scrub_interval_ms;
     uint64_t reserve_bytes, trailing_bytes; /* of the disk; of the log, for those who lag */
     bool lazy; /* sync = interval */
     bool lease;
@@ -78,7 +79,8 @@ bool kit_all_led(struct kit *kit);  /* formed, in one cluster, and each group ha
 bool kit_settled(struct kit *kit);  /* and every group is where the ring wants it, and led from there */
 /* kit_same_cluster - all of them belong to one, and it is the same. */
 void kit_same_cluster(struct kit *kit);
-/* kit_say - a command that changes something, on the node that leads its group; true: done. */
+/* kit_change - a command that changes something, on the node that leads its group; true: done. */
+bool kit_change(struct kit *kit, const char *command, const char *key, const char *value);
 bool kit_set(struct kit *kit, const char *key, const char *value);
 /* kit_has - the node's own store has it. */
 bool kit_has(struct kit *kit, uint32_t i, const char *key);

@@ -81,6 +81,7 @@ static int opened(struct replica_kit *kit)
     c->peers[0].id = other == &nodes[0] ? 1 : 2;
     snprintf(c->peers[0].name, sizeof c->peers[0].name, "%s", other == &nodes[0] ? "one" : "two");
     kit->replica->self = node == &nodes[0] ? 1 : 2;
+    cr_assert_eq(checks_open(c, &kit->error), 0);
     return installs_open(c, &kit->error);
 }
 
@@ -92,6 +93,7 @@ static void closing(struct replica_kit *kit)
     for (uint32_t i = 0; i < c->n_all; i++) member_close(cluster_group_at(c, i));
     form_close(c);
     installs_close(c);
+    checks_close(c);
     link_out_free(c->peers[0].out);
     steer_close(c);
     c->replica->cluster = NULL;

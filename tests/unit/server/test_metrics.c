@@ -151,7 +151,7 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
     }
     for (size_t i = 0; i < n_rows; i++) {
         bool of_disk = i >= METRICS_RAFT_TERM && i <= METRICS_RECOVERY;
-        bool of_cluster = i >= METRICS_RAFT_LEADER && i <= METRICS_UNCERTAIN;
+        bool of_cluster = i >= METRICS_RAFT_LEADER && i <= METRICS_CHECK_SCRUBS;
         if (i == METRICS_PEERS) continue; /* there is no discovery here */
         cr_assert_eq(seen[i], !of_disk && !of_cluster, "%s is %s", rows[i].name,
                      seen[i] ? "sampled, without a disk or a cluster" : "not sampled");

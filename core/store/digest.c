@@ -1,0 +1,252 @@
+/* digest.c - see digest.h. */
+#include "core/store/digest.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/store/store_private.h"
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#define PIECE_BYTES   (256u << 10) /* of a value, hashed in one go */
+#define ENTRY_WORK    1024         /* finding an entry takes as long as hashing so many bytes */
+#define VISIT_WORK    64           /* a step of the scan: as the bucket's bytes in used_bytes */
+#define UNMARKED_MAX  64u
+#define SEARCH_VISITS 256u
+
+/* ---- the checksum of changes ----------------------------------------------------------------- */
+
+uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n)
+{
+    uint64_t *checksum = &store->partitions[first].digest.checksum;
+
+    for (uint32_t i = first; i < first + n; i++) store->partitions[i].checksum = checksum;
+    return checksum;
+}
+
+/* All of it in one function of its own, so that a profile shows its cost: tests/bench/checks. */
+__attribute__((noinline, flatten)) void digest_add_change(struct partition *p, const loom_entry *e,
+                                                          struct slice value, uint64_t how)
+{
+    size_t prefix_bytes = value.bytes < DIGEST_PREFIX_BYTES ? value.bytes : DIGEST_PREFIX_BYTES;
+    uint64_t seed = XXH3_64bits(value.at, prefix_bytes) + loom_entry_expires_ms(e);
+
+    seed += ((uint64_t)value.bytes << 32) + how;
+    *p->checksum += XXH3_64bits_withSeed(loom_entry_key(e), e->key_bytes, seed);
+}
+
+void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes)
+{
+    struct value_view view;
+
+    if (value_read(p, e, &view) != 0) return; /* and the edit fails */
+    digest_add_change(p, e, slice_of(view.at, view.bytes), DIGEST_EDITED + bytes);
+    value_release(&view);
+}
+
+/* ---- one entry ------------------------------------------------------------------------------- */
+
+/* A value that is being hashed.  The blob of a large one is held, so that it stays as it is. */
+struct digest_value {
+    struct digest_value *next;
+    struct loom_blob *blob;
+    struct slice rest;
+    struct digest_range *range;
+    uint64_t hash, weight;
+};
+
+static uint64_t weight_of(const loom_entry *e)
+{
+    return XXH3_64bits(loom_entry_key(e), e->key_bytes);
+}
+
+/* hash_piece - after the last one, the entry is added to its range.  Returns the work done. */
+static int64_t hash_piece(struct digest_value *v)
+{
+    size_t bytes = v->rest.bytes < PIECE_BYTES ? v->rest.bytes : PIECE_BYTES;
+
+    v->hash = XXH3_64bits_withSeed(v->rest.at, bytes, v->hash);
+    v->rest = slice_of(v->rest.at + bytes, v->rest.bytes - bytes);
+    if (v->rest.bytes == 0) {
+        v->range->sum += v->hash;
+        v->range->weighted += v->hash * v->weight;
+    }
+    return (int64_t)bytes;
+}
+
+static bool hash_later(struct partition *p, const struct digest_value *v)
+{
+    struct digest_value *large = mem_alloc(MEM_OTHER, sizeof *large);
+
+    if (large == NULL) return false;
+    *large = *v;
+    loom_blob_hold(large->blob);
+    large->next = p->digest.large;
+    p->digest.large = large;
+    return true;
+}
+
+static void drop_first_large(struct partition *p)
+{
+    struct digest_value *large = p->digest.large;
+
+    p->digest.large = large->next;
+    loom_blob_drop(large->blob);
+    mem_free(MEM_OTHER, large);
+}
+
+int64_t digest_add_entry(struct partition *p, loom_entry *e)
+{
+    struct partition_digest *d = &p->digest;
+    int64_t work = ENTRY_WORK + e->key_bytes;
+    struct value_view view;
+
+    e->size_flags ^= ENTRY_DIGESTED;
+    if (entry_expired(e, d->stamp_ms)) return work;
+    int rc = value_read(p, e, &view);
+
+    if (rc != 0) { /* a value that cannot be unpacked is left out, and so makes a difference */
+        d->lost |= rc != LOOM_E_CORRUPT;
+        return work;
+    }
+    uint16_t slot = hash_slot(loom_entry_key(e), e->key_bytes);
+    struct digest_value v = {.blob = view.blob,
+                             .rest = slice_of(view.at, view.bytes),
+                             .range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
+                             .weight = weight_of(e)};
+
+    v.hash = v.weight + loom_entry_expires_ms(e) * STORE_DBS + d->logical[loom_entry_db(e)];
+    /* A damaged key must not spoil the range of another partition, which is sound. */
+    if (store_partition_of_slot(p->store, slot) == p &&
+        (view.blob == NULL || view.bytes <= PIECE_BYTES || !hash_later(p, &v))) {
+        do work += hash_piece(&v);
+        while (v.rest.bytes > 0);
+    }
+    value_release(&view);
+    return work;
+}
+
+/* ---- the walk -------------------------------------------------------------------------------- */
+
+void digest_begin(struct partition *p, uint64_t stamp_ms)
+{
+    struct partition_digest *d = &p->digest;
+    size_t n = DIGEST_RANGES / p->store->n_partitions;
+
+    pthread_mutex_lock(&p->lock);
+    LOOM_ASSERT(!d->walking && d->large == NULL);
+    memset(&p->store->digests[p->index * n], 0, n * sizeof(struct digest_range));
+    for (uint8_t db = 0; db < STORE_DBS; db++) d->logical[store_db(p->store, db)] = db;
+    p->digest_mark ^= ENTRY_DIGESTED;
+    d->stamp_ms = stamp_ms;
+    d->walking = p->stats.n_items > 0;
+    d->lost = false;
+    pthread_mutex_unlock(&p->lock);
+}
+
+struct unmarked {
+    uint32_t mark, n;
+    loom_entry *all[UNMARKED_MAX];
+};
+
+static void unmarked_each(void *arg, loom_entry *e)
+{
+    struct unmarked *u = arg;
+
+    if ((e->size_flags & ENTRY_DIGESTED) != u->mark && u->n < UNMARKED_MAX) u->all[u->n++] = e;
+}
+
+/* visit_place - of the scan; one that could not be finished is visited again. */
+static void visit_place(struct partition *p, int64_t *budget)
+{
+    struct unmarked u = {.mark = p->digest_mark};
+    uint64_t next = p->storage_ops->scan(p->storage, p->digest.cursor, unmarked_each, &u);
+    uint32_t i = 0;
+
+    while (i < u.n && *budget > 0) *budget -= digest_add_entry(p, u.all[i++]);
+    *budget -= VISIT_WORK;
+    if (i < u.n || u.n == UNMARKED_MAX) return;
+    p->digest.cursor = next;
+    p->digest.walking = next != 0;
+}
+
+static void hash_held(struct partition *p, int64_t *budget)
+{
+    while (*budget > 0 && p->digest.large != NULL) {
+        *budget -= hash_piece(p->digest.large);
+        if (p->digest.large->rest.bytes == 0) drop_first_large(p);
+    }
+}
+
+bool digest_step_held(struct partition *p, int64_t *budget)
+{
+    bool done;
+
+    pthread_mutex_lock(&p->lock);
+    hash_held(p, budget);
+    done = p->digest.large == NULL;
+    pthread_mutex_unlock(&p->lock);
+    return done;
+}
+
+bool digest_step(struct partition *p, int64_t *budget)
+{
+    bool done;
+
+    pthread_mutex_lock(&p->lock);
+    hash_held(p, budget);
+    while (*budget > 0 && p->digest.walking) {
+        visit_place(p, budget);
+        hash_held(p, budget);
+    }
+    done = !p->digest.walking && p->digest.large == NULL;
+    pthread_mutex_unlock(&p->lock);
+    return done;
+}
+
+uint64_t digest_work(const struct partition *p)
+{
+    return METRIC_READ(p->stats.n_items) * ENTRY_WORK + METRIC_READ(p->stats.used_bytes) +
+           METRIC_READ(p->stats.raw_bytes);
+}
+
+bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
+{
+    size_t n = DIGEST_RANGES / p->store->n_partitions, first = p->index * n;
+    bool whole;
+
+    pthread_mutex_lock(&p->lock);
+    memcpy(&ret[first], &p->store->digests[first], n * sizeof *ret);
+    whole = !p->digest.lost;
+    pthread_mutex_unlock(&p->lock);
+    return whole;
+}
+
+void digest_close(struct partition *p)
+{
+    while (p->digest.large != NULL) drop_first_large(p);
+}
+
+/* ---- which key differs ----------------------------------------------------------------------- */
+
+static void search_each(void *arg, loom_entry *e)
+{
+    struct digest_search *s = arg;
+
+    if (s->difference.sum * weight_of(e) != s->difference.weighted) return;
+    s->found = true;
+    s->key_bytes = (uint8_t)(e->key_bytes < sizeof s->key ? e->key_bytes : sizeof s->key);
+    memcpy(s->key, loom_entry_key(e), s->key_bytes);
+}
+
+bool digest_search(struct partition *p, struct digest_search *search)
+{
+    uint32_t n = 0;
+
+    pthread_mutex_lock(&p->lock);
+    do search->cursor = p->storage_ops->scan(p->storage, search->cursor, search_each, search);
+    while (search->cursor != 0 && ++n < SEARCH_VISITS);
+    pthread_mutex_unlock(&p->lock);
+    return search->found || search->cursor == 0;
+}

@@ -1,0 +1,119 @@
+"""A byte is flipped in the memory of a live node: the cluster finds it, names it and heals itself."""
+import os
+import re
+
+from kit.cluster import Clients, Cluster
+from kit.until import until
+from kit.wire import Refused, command
+from suites.loomctl import ctl
+
+VALUE = b"a value that nobody touches"
+DIVERGENT = 'loomcache_check_divergent_groups{state="%s"}'
+
+
+def start(scene, scrub_interval):
+    """Three nodes that keep their data each in another way."""
+    cluster = Cluster(scene, cluster__scrub_interval=scrub_interval, cluster__election_timeout="1s",
+                      cluster__wait="15s")
+    cluster.start(0)
+    cluster.start(1, storage__compress="lz4", eviction__policy="lru")
+    cluster.start(2, storage__partitions=4)
+    with cluster.ready().calm().nodes[0].wire() as wire:
+        wire.send(b"".join(command("SET", f"filler:{i}", "x" * 10 * i) for i in range(500)))
+        assert all(wire.reply() == "OK" for _ in range(500))
+        assert wire.ask("SET", "victim", VALUE) == "OK"
+    return cluster
+
+
+def leader(cluster):
+    return int(until(lambda: cluster.status(0)["leaders"][0], "a leader")[-1]) - 1
+
+
+def flip(node, offset=0):
+    with node.wire() as wire:
+        until(lambda: not isinstance(wire.ask("DEBUG", "OBJECT", "victim"), Refused), "the key to arrive")
+        entry = int(re.search(r"at:(\w+)", wire.ask("DEBUG", "OBJECT", "victim"))[1], 16)
+    with open(f"/proc/{node.process.pid}/mem", "r+b", buffering=0) as memory:
+        at = entry + os.pread(memory.fileno(), 64, entry).index(VALUE) + offset
+        os.pwrite(memory.fileno(), bytes([VALUE[offset] ^ 1]), at)
+
+
+def copies(cluster):
+    """A digest of what each node itself holds."""
+    found = []
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            found += wire.ask("DEBUG", "DIGEST-VALUE", "victim")
+    return found
+
+
+def counted(node, what):
+    return node.metrics()[f"loomcache_check_{what}_total"]
+
+
+def await_reinstall(node, before=0):
+    """Returns the evidence."""
+    until(lambda: counted(node, "reinstalls") > before and node.metrics()[DIVERGENT % "quarantined"] == 0,
+          "the node to be reinstalled", 60)
+    return ctl(node, "cluster", "check")[0]
+
+
+def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
+    cluster = start(scene, "500ms")
+    with Clients(cluster, n=3, limit_s=30) as clients:
+        for place in 1, 0:
+            clients.wait(100)
+            node = cluster.nodes[(leader(cluster) + place) % 3]
+            before, term = counted(node, "reinstalls"), cluster.status(0)["terms"][0]
+            flip(node)
+            evidence = await_reinstall(node, before)
+            assert "quarantined: the digest at entry" in evidence, evidence
+            assert "the key that differs is 'victim'" in evidence, evidence
+            assert len(set(copies(cluster))) == 1
+        assert cluster.status(0)["terms"][0] > term, "the leader did not step down"
+        clients.wait(100)
+    clients.check()
+    assert sum(counted(node, "divergences") for node in cluster.nodes) == 2
+    assert all(counted(node, "entries") > 0 for node in cluster.nodes)
+    cluster.stop_all()
+
+
+def test_the_command_is_named_and_the_copy_serves_nobody(scene):
+    cluster = start(scene, 0)
+    node = cluster.nodes[(leader(cluster) + 1) % 3]
+    flip(node)
+    with node.wire() as plain, node.wire() as readonly:
+        assert readonly.ask("READONLY") == "OK"
+        assert plain.ask("APPEND", "victim", "!") == len(VALUE) + 1
+        node.wait_log("quarantined")
+
+        def healed():
+            assert plain.ask("GET", "victim") == VALUE + b"!"
+            said = readonly.ask("GET", "victim")
+            assert said == VALUE + b"!" or str(said).startswith("MOVED"), said
+            return counted(node, "reinstalls")
+        until(healed, "the node to be reinstalled", 60)
+    assert re.search(r"the checksum of entry \d+ \(append victim\) differs", await_reinstall(node))
+    cluster.stop_all()
+
+
+def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(scene):
+    cluster = start(scene, 0)
+    good, first, second = cluster.nodes
+    assert "not known to differ" in ctl(first, "cluster", "reinstall", 0, "node-1", code=1)[1]
+    flip(first, 0)
+    flip(second, 1)
+    ctl(good, "cluster", "scrub")
+    for node in cluster.nodes:
+        until(lambda node=node: node.metrics()[DIVERGENT % "disputed"] == 1, "the dispute", 60)
+        assert "no majority of equal members" in ctl(node, "cluster", "check", code=1)[0]
+    assert "no majority agrees" in ctl(good, "cluster", "doctor", code=1)[0]
+    before = copies(cluster)
+    assert len(set(before)) == 3
+    assert "no member is called" in ctl(first, "cluster", "reinstall", 0, "nobody", code=1)[1]
+    ctl(first, "cluster", "reinstall", 0, "node-1")
+    await_reinstall(first)
+    await_reinstall(second)  # by itself: now there is a majority
+    until(lambda: good.metrics()[DIVERGENT % "disputed"] == 0, "the dispute to end", 60)
+    assert copies(cluster) == [before[0]] * 3
+    cluster.stop_all()
