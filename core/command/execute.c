@@ -8,10 +8,13 @@
 #include "core/base/mem.h"
 #include "core/command/admit.h"
 #include "core/command/normalize.h"
+#include "core/command/stats.h"
 #include "core/store/logged.h"
 
 /* Who wants to see commands that took less than this wants each timed, short ones too. */
 #define TIME_ALL_NS 1000000u
+#define TIMED_EVERY 32u    /* short commands out of the log */
+#define SHORT_NS    20000u /* one that took longer says nothing of the next */
 
 /* One command of the batch, looked up and, when it has one key, hashed. */
 struct prepared {
@@ -47,21 +50,6 @@ void executor_close(struct executor *x)
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-static void count(struct executor *x, size_t index, uint64_t ns, uint64_t n_times)
-{
-    struct command_stats *stats = &x->stats[index];
-    struct histogram *latency = METRIC_READ(stats->latency);
-
-    METRIC_ADD(stats->calls, n_times);
-    METRIC_ADD(stats->ns, ns * n_times);
-    if (latency == NULL) {
-        latency = mem_zalloc(MEM_METRIC, sizeof *latency);
-        if (latency == NULL) return;
-        __atomic_store_n(&stats->latency, latency, __ATOMIC_RELEASE);
-    }
-    histogram_add(latency, ns, n_times);
-}
-
 /* Short commands are timed together: what is left of the batch, shared equally. */
 static void count_batch(struct executor *x, const struct prepared *all, size_t n, uint64_t batch_ns)
 {
@@ -79,7 +67,7 @@ static void count_batch(struct executor *x, const struct prepared *all, size_t n
         while (i + run < n && all[i + run].command == all[i].command && all[i].ns == 0 &&
                all[i + run].ns == 0 && !all[i + run].not_run)
             run++;
-        count(x, command_index(all[i].command), all[i].ns ? all[i].ns : mean, run);
+        stats_count_calls(x, all[i].command, all[i].ns ? all[i].ns : mean, run);
     }
 }
 
@@ -392,46 +380,41 @@ static void count_error(struct executor *x, const struct command *row, const str
                         size_t before)
 {
     if (reply->bytes == before || __builtin_expect(reply->at[before] != '-', 1)) return;
-    METRIC_ADD(x->n_errors, 1);
-    if (row != NULL) METRIC_ADD(x->stats[command_index(row)].failed, 1);
-}
-
-/* counted - one run of a command that was timed by itself. */
-static void counted(struct executor *x, struct call *call, const struct command *row,
-                    size_t before, uint64_t ns)
-{
-    count(x, command_index(row), ns, 1);
-    count_error(x, row, call->reply, before);
-    if (ns >= METRIC_READ(x->slow_ns) && x->hooks.slow != NULL)
-        x->hooks.slow(x->hooks.arg, call, ns);
+    stats_count_error(x, row, slice_of(reply->at + before + 1, reply->bytes - before - 1));
 }
 
 void execute_apply(struct executor *x, struct call *call, struct store_key *key)
 {
-    const struct command *row = call->command;
-    size_t before = call->reply->bytes;
-    bool timed = !(row->flags & COMMAND_FAST) || METRIC_READ(x->slow_ns) < TIME_ALL_NS;
-    uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
-
     if (key != NULL) run_one_key(call, key);
     else execute_call(x, call);
-    if (timed) {
-        counted(x, call, row, before, clock_monotonic_ns() - start_ns);
-    } else {
-        count(x, command_index(row), x->apply_ns, 1);
-        count_error(x, row, call->reply, before);
-    }
+}
+
+uint64_t execute_timer_start(struct executor *x, const struct command *command)
+{
+    bool timed = !(command->flags & COMMAND_FAST) || METRIC_READ(x->slow_ns) < TIME_ALL_NS ||
+                 x->apply_ns == 0 || ++x->n_untimed % TIMED_EVERY == 0;
+
+    return timed ? clock_monotonic_ns() : 0;
+}
+
+uint64_t execute_timer_ns(struct executor *x, const struct command *command, uint64_t start_ns)
+{
+    if (start_ns == 0) return x->apply_ns;
+    uint64_t ns = clock_monotonic_ns() - start_ns;
+
+    if ((command->flags & COMMAND_FAST) && ns < SHORT_NS) x->apply_ns = ns;
+    return ns;
 }
 
 void execute_locked(struct executor *x, struct call *call)
 {
-    const struct command *row = command_find(call->argv[0]);
     size_t before = call->reply->bytes;
-    uint64_t start_ns = clock_monotonic_ns(), ns;
+    uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
     run_locked(call);
-    ns = clock_monotonic_ns() - start_ns;
-    counted(x, call, row, before, ns);
+    if (call->detached) return;
+    stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
+    count_error(x, call->command, call->reply, before);
 }
 
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared)
@@ -459,7 +442,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else run_checked(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
-        if (prepared->ns >= slow_ns && x->hooks.slow != NULL)
+        if (prepared->ns >= slow_ns && !prepared->not_run && x->hooks.slow != NULL)
             x->hooks.slow(x->hooks.arg, call, prepared->ns);
     }
     count_error(x, prepared->not_run ? NULL : row, reply, before);

@@ -17,6 +17,16 @@ struct command_stats {
     struct histogram *latency; /* ns; NULL until the first call */
 };
 
+/* Error replies by their code: ERR, OOM, ...  A code stays as it is once n, atomic, counts it. */
+#define ERROR_STATS_MAX 64u
+struct error_stats {
+    uint32_t n;
+    struct {
+        char code[24];
+        uint64_t count;
+    } all[ERROR_STATS_MAX];
+};
+
 /* What becomes of a command on a node whose changes go through a log. */
 enum execute_way {
     EXECUTE_NOW,   /* run it here */
@@ -50,6 +60,8 @@ struct executor {
     /* scratch for keys of wide commands */
     struct store_key *keys;
     uint32_t keys_room;
+    uint32_t n_untimed; /* since apply_ns was measured */
+    struct error_stats errors;
 };
 
 int executor_open(struct executor *x, struct store *store, struct error *error);
@@ -72,15 +84,18 @@ size_t execute_batch(struct executor *x, struct session *session, struct reply *
                      const struct execute_item *items, size_t n, uint64_t now_ms);
 /* execute_call - lock and run one call that has been checked. */
 void execute_call(struct executor *x, struct call *call);
-/* execute_apply - run one call that comes out of the log (call->applying), timed and counted.
- *   key       of a command with one key, made already; NULL: keys are made here.  A short
- *             one is not timed by itself: it counts as x->apply_ns, which the caller knows. */
+/* execute_apply - run one call that comes out of the log; it is not counted (stats.h).
+ *   key       of a command with one key, made already; NULL: keys are made here */
 void execute_apply(struct executor *x, struct call *call, struct store_key *key);
 /* execute_dry_run - add what a call that GROWS would store now to *dry.  Takes its keys' locks;
  * changes, counts and replies nothing. */
 void execute_dry_run(const struct call *call, struct dry_run *dry);
+/* execute_timer_start, execute_timer_ns - how long such a call took.  Of short ones few are timed,
+ * and the others count as those did. */
+uint64_t execute_timer_start(struct executor *x, const struct command *command);
+uint64_t execute_timer_ns(struct executor *x, const struct command *command, uint64_t start_ns);
 /* execute_locked - run one call whose keys are made and whose locks are held; it is timed and
- * counted like any other.  EXEC runs its queue so. */
+ * counted like any other, unless it is detached.  EXEC runs its queue so. */
 void execute_locked(struct executor *x, struct call *call);
 
 #endif

@@ -6,7 +6,7 @@
 
 void session_init(struct session *session, uint64_t id)
 {
-    *session = (struct session){.id = id, .proto = 2};
+    *session = (struct session){.id = id, .proto = 2, .last_command = UINT16_MAX};
 }
 
 void session_close(struct session *session)

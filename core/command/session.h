@@ -30,7 +30,7 @@ struct session {
     bool readonly;       /* READONLY: it takes what a follower has */
     bool in_steps;       /* its last task takes several steps, which nothing may overtake */
     uint8_t waiting; /* enum session_waiting */
-    uint16_t last_command; /* command_index() */
+    uint16_t last_command; /* command_index(); UINT16_MAX: none yet */
 };
 
 void session_init(struct session *session, uint64_t id);

@@ -105,10 +105,12 @@ static bool has_values(struct stage *stage, uint64_t upload, struct call *call,
 static void apply_command(struct task *task, struct once *once, struct call *call)
 {
     struct store_key *key = task->hashed ? &task->key : NULL;
+    uint64_t start_ns = execute_timer_start(call->executor, task->command);
 
     if (task->transaction != NULL) transaction_apply(call, task->transaction);
     else if (once != NULL && once_is(task->command)) apply_once(once, call, key);
     else execute_apply(call->executor, call, key);
+    task->took_ns = execute_timer_ns(call->executor, task->command, start_ns);
 }
 
 void apply_task(struct lane *lane, struct task *task, struct once *once, uint64_t stamp_ms)
@@ -383,6 +385,7 @@ static const char *record_words(const struct record *record, struct slice *ret_k
         *ret_key = record->key;
         return record->kind == RECORD_EVICT ? "eviction of" : "expiry of";
     }
+    if (record->kind == RECORD_CHUNK || record->kind == RECORD_UPLOAD) return "a large value";
     if (record->kind != RECORD_COMMAND) return "a transaction";
     if (record->argc > 1) *ret_key = record->argv[1];
     return command_find(record->argv[0])->name;

@@ -315,6 +315,8 @@ int member_receive(struct lane *lane, struct group *group, struct peer *peer, st
 /* member_check.c: member_check - could what a GATE_APPEND brings be applied?  LOOM_E_INVALID. */
 int member_check(struct group *group, const struct peer *peer, const struct gate_message *message,
                  struct error *error);
+/* member_election.c: member_count_election - before member->term_now is the update's. */
+void member_count_election(struct group *group, const struct gate_update *update);
 /* member_tick - time has passed.  Takes the lock. */
 void member_tick(struct lane *lane, struct group *group, uint64_t now_ms);
 /* member_change, member_transfer - gate_change(), gate_transfer(), and what follows.  Take the

@@ -75,7 +75,7 @@ static uint8_t flags_of(const struct task *task)
 {
     return (uint8_t)((task->no_touch ? FORWARD_NO_TOUCH : 0) |
                      (task->follows ? FORWARD_FOLLOWS : 0) |
-                     (task->proto == 3 ? FORWARD_PROTO3 : 0));
+                     (task->proto == 3 ? FORWARD_PROTO3 : 0) | FORWARD_TIMED);
 }
 
 static bool encode(const struct forward_batch *batch, struct record_buffer *b, char **ret_head,
@@ -211,9 +211,13 @@ static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_
 
         if (in.bytes - at < 5 || get(in.at + at + 1, 4) > in.bytes - at - 5) break;
         size_t bytes = get(in.at + at + 1, 4);
-        char how = in.at[at];
+        bool timed = in.at[at] & FORWARD_TIMED;
+        int how = in.at[at] & ~FORWARD_TIMED;
 
+        if (timed && bytes < FORWARD_TIME_BYTES) break;
+        if (timed && task != NULL) task->took_ns = get(in.at + at + 5, FORWARD_TIME_BYTES);
         at += 5 + bytes;
+        if (timed) bytes -= FORWARD_TIME_BYTES;
         if (task == NULL || how == FORWARD_IN_CHUNKS) continue;
         batch->tasks[i] = NULL;
         task->next = NULL;

@@ -3,7 +3,8 @@
  *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | a log entry's payload with
  *                 n records
  *   LINK_REPLY    u64 batch | u32 n | n x (u8 how | u32 bytes | bytes)
- *                 how: 0 answered, in RESP; 1 not taken: nothing was done; 2 answered in chunks
+ *                 how: 0 answered, in RESP; 1 not taken: nothing was done; 2 answered in chunks;
+ *                 plus FORWARD_TIMED, if the command had that flag: bytes begin with u64 ns it took
  *   LINK_REPLY    u64 batch | u32 0 | u32 which command | u32 bytes of its answer | u32 offset |
  *                 bytes: such a chunk, on a stream where no small answer waits for it
  *
@@ -15,8 +16,9 @@
 #include "core/replica/cluster_private.h"
 
 #define FORWARD_HEAD_BYTES 20u
-enum { FORWARD_NO_TOUCH = 1, FORWARD_FOLLOWS = 2, FORWARD_PROTO3 = 4 };
+enum { FORWARD_NO_TOUCH = 1, FORWARD_FOLLOWS = 2, FORWARD_PROTO3 = 4, FORWARD_TIMED = 64 };
 enum { FORWARD_ANSWERED = 0, FORWARD_NOT_TAKEN = 1, FORWARD_IN_CHUNKS = 2 };
+#define FORWARD_TIME_BYTES 8u
 
 static inline char *put(char *at, uint64_t value, size_t bytes)
 {

@@ -16,7 +16,7 @@
 #define TASKS_MAX    65536u
 #define IOVECS       16
 #define HEAD_BYTES   12u /* of an answer; each task's has another */
-#define SAID_BYTES   5u
+#define SAID_BYTES   (5u + FORWARD_TIME_BYTES) /* at most */
 #define ANSWER_BYTES (16u << 20) /* of a message of several answers */
 #define CHUNK_IOVECS 64
 #define CHUNK_BACKLOG_BYTES (8u << 20) /* of the link: above it chunks wait */
@@ -82,10 +82,13 @@ static char *put_reply(const struct slot *slot, char *at)
 {
     const struct task *task = slot->task;
     struct iovec pieces[IOVECS];
-    size_t bytes = reply_bytes(task);
+    size_t bytes = slot->in_chunks ? 0 : reply_bytes(task);
+    size_t time_bytes = task->timed ? FORWARD_TIME_BYTES : 0;
+    uint8_t how = task->bounced ? FORWARD_NOT_TAKEN : FORWARD_ANSWERED;
 
-    if (slot->in_chunks) return put(put(at, FORWARD_IN_CHUNKS, 1), 0, 4);
-    at = put(put(at, task->bounced ? FORWARD_NOT_TAKEN : FORWARD_ANSWERED, 1), bytes, 4);
+    if (slot->in_chunks) how = FORWARD_IN_CHUNKS;
+    at = put(put(at, how | (task->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
+    at = put(at, task->took_ns, time_bytes);
     if (bytes == 0) return at;
     if (task->long_reply == NULL) {
         memcpy(at, task->said, bytes);
@@ -119,7 +122,7 @@ static void cut_reply(struct lane *lane, struct task *task)
     task_keep_reply(task, &lane->reply);
 }
 
-/* next_answers - how many answers the next message holds, and its length. */
+/* next_answers - how many answers the next message holds, and its length at most. */
 static uint32_t next_answers(struct lane *lane, struct foreign *foreign, size_t *ret_bytes)
 {
     size_t bytes = HEAD_BYTES;
@@ -152,7 +155,7 @@ static bool say_some(struct lane *lane, struct peer *peer, struct foreign *forei
     if (all == NULL) return false;
     at = put(put(at, foreign->id, 8), n, 4);
     for (uint32_t i = 0; i < n; i++) at = put_reply(&slots[i], at);
-    const struct slice whole = slice_of(all, bytes);
+    const struct slice whole = slice_of(all, (size_t)(at - all));
     bool sent =
         peer_send(peer, LINK_REPLY, (uint16_t)(LINK_STREAM_REPLY + foreign->group), &whole, 1);
 
@@ -364,6 +367,7 @@ static int take_one(struct taking *t, uint8_t flags, struct slot *slot, struct e
     task->foreign = true;
     task->owner = slot;
     task->follows = flags & FORWARD_FOLLOWS;
+    task->timed = flags & FORWARD_TIMED;
     *slot = (struct slot){.foreign = t->foreign, .task = task};
     return 0;
 }

@@ -337,7 +337,6 @@ void group_leave(struct lane *lane, struct group *group, uint32_t (*fill)(void *
 /* ---- applying -------------------------------------------------------------------------------- */
 
 #define PREFETCH_TASKS 32
-#define TIMED_EVERY    16 /* entries: at one command each, two looks at the clock are 1 % of it */
 
 static void prefetch(const struct task *from)
 {
@@ -352,8 +351,6 @@ static void prefetch(const struct task *from)
 void group_apply(struct lane *lane, struct group *group, struct entry *entry)
 {
     struct replica *r = group->replica;
-    bool timed = entry->index % TIMED_EVERY == 0;
-    uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
     uint32_t n = 0;
 
     stage_expire(&group->stage, entry->stamp_ms);
@@ -367,7 +364,6 @@ void group_apply(struct lane *lane, struct group *group, struct entry *entry)
     }
     logged_settled(r->store, &entry->debt);
     if (n == 0) return;
-    if (timed) lane->executor->apply_ns = (clock_monotonic_ns() - start_ns) / n;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
 }
 

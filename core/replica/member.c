@@ -83,11 +83,10 @@ static void look_at_config(struct group *group)
 {
     struct member *m = group->member;
     struct gate_config config;
+    bool belongs = false;
 
     m->n_voters = 0;
     m->votes = false;
-    bool belongs = false;
-
     gate_config_now(group->gate, &config);
     for (uint32_t i = 0; i < config.n; i++) {
         bool self = config.members[i].id == group->replica->self;
@@ -277,7 +276,6 @@ static void on_state(struct group *group)
     uint64_t term = gate_term(group->gate);
 
     if (state == GATE_LEADER) {
-        __atomic_fetch_add(&c->n_elections, 1, __ATOMIC_RELAXED);
         group->member->ready_applied = 0;
         LOG_INFO("replica", "group %u: this node leads, term %" PRIu64, group->index, term);
     } else {
@@ -318,6 +316,7 @@ void member_obey(struct lane *lane, struct group *group, const struct gate_updat
     if (update->n_entries > 0) take_entries(group, update);
     if (proposed != NULL) queue_proposed(group, update, proposed);
     if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
+    member_count_election(group, update);
     /* Before anything is sent: whoever is told of a vote must not be told of the term before. */
     __atomic_store_n(&m->term_now, update->term, __ATOMIC_SEQ_CST);
     for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
@@ -396,7 +395,7 @@ static void note_echo(struct group *group, const struct peer *peer, const struct
 
 /* Without it: this node restarts within somebody's lease, forgets that it has promised to elect
  * nobody else, and does. */
-static bool in_quarantine(const struct group *group, const struct message_in *in, uint64_t now_ms)
+static bool owes_a_lease(const struct group *group, const struct message_in *in, uint64_t now_ms)
 {
     const struct cluster_settings *s = &cluster_of(group)->settings;
 
@@ -423,7 +422,7 @@ static int receive(struct lane *lane, struct group *group, struct peer *peer,
     struct gate_update update;
     int rc;
 
-    if (in_quarantine(group, in, now_ms)) return 0;
+    if (owes_a_lease(group, in, now_ms)) return 0;
     rc = member_check(group, peer, &in->message, error);
     if (rc != 0) return rc;
     note_echo(group, peer, in);

@@ -216,9 +216,7 @@ void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
         *hint = (struct leader_hint){term, id};
     }
     pthread_mutex_unlock(&c->lock);
-    if (!news) return;
-    __atomic_fetch_add(&c->n_elections, 1, __ATOMIC_RELAXED);
-    cluster_wake(c); /* commands may wait for it */
+    if (news) cluster_wake(c); /* commands may wait for it */
 }
 
 /* it_leads - exactly these; of the others that we took it to lead, nobody knows. */

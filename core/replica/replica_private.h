@@ -97,6 +97,7 @@ struct member {
     uint64_t ready_applied; /* reads may be served once this index is applied */
     uint64_t hinted;        /* commit index that the log says */
     uint64_t started_ms;
+    bool pre_voting; /* for an election that has been counted */
     /* followers: the leader's own time, given back to it */
     uint64_t echo_term, echo_ms;
     /* the leader: what each peer gave back, by its place in cluster->peers */

@@ -197,19 +197,6 @@ static void split_free(struct split *split)
     mem_free(MEM_CONN, split);
 }
 
-/* parent_new - the task that the client waits for. */
-static struct task *parent_new(struct lane *lane, const struct call *call)
-{
-    struct reply nothing = {0};
-    struct task *task = task_said(lane, &nothing, true);
-
-    if (task == NULL) return NULL;
-    task->done = false;
-    task->silent = call->silent;
-    task->proto = call->session->proto;
-    return task;
-}
-
 static enum execute_way no_memory(struct lane *lane, struct call *call, struct task **ret)
 {
     return lane_refuse(lane, call, "OOM the machine has no memory left for this command", ret);
@@ -228,7 +215,7 @@ static void adopt_part(struct split *split, uint32_t i, struct task *task,
 static enum execute_way send(struct lane *lane, struct call *call, struct split *split,
                              const struct plan *plan, struct task **ret)
 {
-    struct task *parent = parent_new(lane, call);
+    struct task *parent = task_new(lane, call, NULL); /* the one that the client waits for */
 
     if (parent == NULL) {
         split_free(split);
@@ -478,6 +465,7 @@ static bool scan_on(struct lane *lane, struct split *split)
             next = next_scan(part, page->n - n_before, page->cursor);
         if (next != NULL) {
             next->follows = part->follows;
+            split->parent->took_ns += part->took_ns;
             part->part = false;
             task_free(part);
             adopt_part(split, 0, next, &r->groups[group]);
@@ -515,6 +503,7 @@ static void merge_parts(struct lane *lane, struct split *split)
                           .order = split->order,
                           .n_order = split->n_keys};
 
+    for (uint32_t i = 0; i < split->n_parts; i++) parent->took_ns += split->parts[i].task->took_ns;
     if (parent->silent) return;
     merge.parts = mem_zalloc(MEM_BUFFER, split->n_parts * sizeof *merge.parts);
     if (merge.parts == NULL) return; /* task_reply() says so */

@@ -53,7 +53,7 @@ void task_keep_reply(struct task *task, struct reply *reply)
 {
     size_t bytes = reply_waiting(reply);
 
-    if (task->silent) return;
+    if (task->silent && bytes == 0) return;
     if (bytes <= TASK_SAID_BYTES && reply->n_blobs == 0 && !reply->failed) {
         memcpy(task->said, reply->at + reply->start, bytes);
         task->said_bytes = (uint8_t)bytes;
@@ -63,6 +63,12 @@ void task_keep_reply(struct task *task, struct reply *reply)
     task->long_reply = mem_zalloc(MEM_BUFFER, sizeof *task->long_reply);
     if (task->long_reply == NULL) return; /* task_reply() says so */
     reply_move_rest(task->long_reply, reply, 0);
+}
+
+struct reply task_peek_reply(struct task *task)
+{
+    if (task->long_reply != NULL) return *task->long_reply;
+    return (struct reply){.at = task->said, .bytes = task->said_bytes};
 }
 
 void task_reply(struct task *task, struct reply *to)

@@ -28,6 +28,7 @@ struct task {
     struct loom_blob **blobs; /* NULL: none; else held */
     struct store_key key;
     size_t bytes;         /* of memory that it takes */
+    uint64_t took_ns;     /* to run, wherever that was */
     bool hashed;          /* key is made: a command with one key */
     bool logged;          /* changes something; else a read that keeps its place in the order */
     bool swaps;           /* exchanges databases, see swaps_under_way */
@@ -35,6 +36,7 @@ struct task {
     bool follows;      /* in a cluster: its client has others under way, before it */
     bool foreign;      /* in a cluster: another node has forwarded it; owner is forward.c's */
     bool bounced;      /* and gets it back: we do not lead */
+    bool timed;        /* and wants to be told took_ns */
     bool part;         /* in a cluster: of a command over several groups; owner is split.c's */
     bool uploads;      /* in a cluster: a chunk of an upload of this node; owner is upload.c's */
     uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
@@ -61,6 +63,8 @@ struct task *task_new(struct lane *lane, const struct call *call, const struct s
 struct task *task_said(struct lane *lane, struct reply *reply, bool silent);
 /* task_keep_reply - move what was said into the task. */
 void task_keep_reply(struct task *task, struct reply *reply);
+/* task_peek_reply - what was said, even if it is silent; borrowed, to be read. */
+struct reply task_peek_reply(struct task *task);
 /* task_reply - append its reply to another, and free what it held. */
 void task_reply(struct task *task, struct reply *to);
 /* task_take_reply - the same, so that it may keep another. */

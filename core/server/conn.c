@@ -19,6 +19,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/command/stats.h"
 #include "core/command/transaction.h"
 #include "core/server/cmd_backup.h"
 #include "core/server/conn_stranger.h"
@@ -394,6 +395,7 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
 /* last_words - an error that ends the connection: in its place behind what is still under way. */
 static void last_words(struct conn *conn, const char *error)
 {
+    stats_count_error(&conn->loop->executor, NULL, slice_of(error, strlen(error)));
     if (conn_has_tasks(conn)) {
         tasks_last_words(conn, error);
         return;

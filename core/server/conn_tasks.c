@@ -6,6 +6,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
+#include "core/command/stats.h"
 
 /* What one connection may have under way before it is not read any more. */
 #define TASKS_MAX 4096u
@@ -118,6 +119,11 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
     }
     way = lane_propose(loop->lane, call, key, &task);
     if (way == EXECUTE_TAKEN && task != NULL) add(t, task);
+    if (way == EXECUTE_TAKEN && task != NULL && task->done) {
+        const struct reply reply = task_peek_reply(task);
+
+        stats_count_refusal(call, &reply);
+    }
     if (way == EXECUTE_TAKEN && task == NULL && call->reply->bytes == before) {
         call->session->close_after_reply = true; /* not even memory for a refusal */
         LOG_WARN("server", "client %llu: no memory for a reply: closed",
@@ -156,9 +162,25 @@ static void on_hold(void *arg, struct call *call)
     hold(t, held_new(call));
 }
 
+/* count_task - also when its client has gone meanwhile. */
+static void count_task(struct loop *loop, struct task *task)
+{
+    struct conn_tasks *t = task->owner;
+    const struct reply reply = task_peek_reply(task);
+    const struct call call = {.command = task->command,
+                              .executor = &loop->executor,
+                              .session = t != NULL ? &t->conn->session : NULL,
+                              .argc = task->argc,
+                              .argv = task->argv,
+                              .now_ms = loop->now_ms,
+                              .detached = t == NULL};
+
+    stats_count_reply(&call, task->transaction, &reply, task->took_ns);
+}
+
 static void on_done(void *arg, struct task *task)
 {
-    (void)arg;
+    if (task->command != NULL) count_task(arg, task);
     if (task->owner != NULL) make_ready(task->owner);
     else task_free(task);
 }

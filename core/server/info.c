@@ -18,6 +18,7 @@ static const struct section sections[] = {
     {"replication", "Replication", true, info_section_replication},
     {"cpu", "CPU", true, info_section_cpu},
     {"commandstats", "Commandstats", false, info_section_commandstats},
+    {"errorstats", "Errorstats", true, info_section_errorstats},
     {"latencystats", "Latencystats", false, info_section_latencystats},
     {"cluster", "Cluster", true, info_section_cluster},
     {"keyspace", "Keyspace", true, info_section_keyspace},

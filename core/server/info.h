@@ -38,6 +38,7 @@ struct info_totals { /* of all loops */
     uint64_t turn_max_ns;
 };
 void info_totals(const struct server *server, struct info_totals *ret);
+void info_errors(const struct server *server, struct error_stats *ret); /* of all loops */
 /* info_command - of all loops; ret_latency may be NULL, else it is added to. */
 void info_command(const struct server *server, size_t index, struct command_stats *ret,
                   struct histogram *ret_latency);
@@ -84,6 +85,7 @@ void info_section_stats(const struct info_view *view, struct text *out);
 void info_section_replication(const struct info_view *view, struct text *out);
 void info_section_cpu(const struct info_view *view, struct text *out);
 void info_section_commandstats(const struct info_view *view, struct text *out);
+void info_section_errorstats(const struct info_view *view, struct text *out);
 void info_section_latencystats(const struct info_view *view, struct text *out);
 void info_section_cluster(const struct info_view *view, struct text *out);
 void info_section_keyspace(const struct info_view *view, struct text *out);

@@ -66,6 +66,15 @@ void info_section_commandstats(const struct info_view *view, struct text *out)
     }
 }
 
+void info_section_errorstats(const struct info_view *view, struct text *out)
+{
+    struct error_stats sum;
+
+    info_errors(view->server, &sum);
+    for (uint32_t i = 0; i < sum.n; i++)
+        text_add(out, "errorstat_%s:count=%" PRIu64 "\r\n", sum.all[i].code, sum.all[i].count);
+}
+
 static double quantile_us(const struct histogram *latency, double q)
 {
     return (double)histogram_quantile(latency, q) / 1000;

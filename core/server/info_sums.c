@@ -4,6 +4,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/command/stats.h"
 #include "core/server/info.h"
 
 #define SAMPLES 32
@@ -51,6 +52,21 @@ void info_totals(const struct server *server, struct info_totals *ret)
         if (turn_ns > sum.turn_max_ns) sum.turn_max_ns = turn_ns;
     }
     *ret = sum;
+}
+
+void info_errors(const struct server *server, struct error_stats *ret)
+{
+    memset(ret, 0, sizeof *ret);
+    for (uint32_t i = 0; i < loops_of(server); i++) {
+        const struct error_stats *one = &server->loops[i]->executor.errors;
+
+        for (uint32_t k = 0; k < __atomic_load_n(&one->n, __ATOMIC_ACQUIRE); k++) {
+            const char *code = one->all[k].code;
+            uint64_t n = METRIC_READ(one->all[k].count);
+
+            if (n > 0) error_stats_add(ret, slice_of(code, strlen(code)), n);
+        }
+    }
 }
 
 void info_command(const struct server *server, size_t index, struct command_stats *ret,
@@ -206,6 +222,8 @@ static void reset_loop(struct loop *loop, void *arg)
     METRIC_SET(loop->stats.idle_closed, 0);
     METRIC_SET(loop->stats.turn_max_ns, 0);
     METRIC_SET(loop->executor.n_errors, 0);
+    for (uint32_t i = 0; i < ERROR_STATS_MAX; i++)
+        METRIC_SET(loop->executor.errors.all[i].count, 0);
     for (size_t i = 0; i < command_count(); i++) {
         struct command_stats *stats = &loop->executor.stats[i];
 

@@ -151,7 +151,7 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
     latency_add(loop->server->latency, "command", ns);
     if (call->command == NULL || (call->command->flags & COMMAND_NO_SLOWLOG)) return;
     if (!call->detached) conn_peer(conn_of(call->session), peer, sizeof peer);
-    slowlog_add(loop->server->slowlog, call, ns, peer, call->session->name);
+    slowlog_add(loop->server->slowlog, call, ns, peer, call->detached ? NULL : call->session->name);
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */

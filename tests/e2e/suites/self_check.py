@@ -63,8 +63,9 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
     with Clients(cluster, n=3, limit_s=30) as clients:
         for place in 1, 0:
             clients.wait(100)
+            term = cluster.status(0)["terms"][0]
             node = cluster.nodes[(leader(cluster) + place) % 3]
-            before, term = counted(node, "reinstalls"), cluster.status(0)["terms"][0]
+            before = counted(node, "reinstalls")
             flip(node)
             evidence = await_reinstall(node, before)
             assert "quarantined: the digest at entry" in evidence, evidence

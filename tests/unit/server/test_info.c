@@ -86,9 +86,9 @@ Test(info, shape)
     cmd_say(&kit, "SET k v EX 100");
     cmd_say(&kit, "CONFIG GET nosuch");
     cmd_say(&kit, "GET");
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO")), 10);
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO all")), 12);
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 12);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO")), 11);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO all")), 13);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 13);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO Server CPU server")), 2);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO keyspace")), 1);
     cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"),

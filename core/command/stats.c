@@ -1,0 +1,156 @@
+/* stats.c - see stats.h. */
+#include "core/command/stats.h"
+
+#include "core/base/mem.h"
+#include "core/command/transaction.h"
+
+#define SLOW_SHARES 1000u /* of a transaction's time, for each that a COMMAND_FAST gets */
+
+void stats_count_calls(struct executor *x, const struct command *row, uint64_t ns, uint64_t n)
+{
+    struct command_stats *stats = &x->stats[command_index(row)];
+    struct histogram *latency = METRIC_READ(stats->latency);
+
+    METRIC_ADD(stats->calls, n);
+    METRIC_ADD(stats->ns, ns * n);
+    if (latency == NULL) {
+        latency = mem_zalloc(MEM_METRIC, sizeof *latency);
+        if (latency == NULL) return;
+        __atomic_store_n(&stats->latency, latency, __ATOMIC_RELEASE);
+    }
+    histogram_add(latency, ns, n);
+}
+
+/* ---- errors ---------------------------------------------------------------------------------- */
+
+void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n)
+{
+    uint32_t i = 0;
+
+    while (i < stats->n &&
+           !slice_equal(code, slice_of(stats->all[i].code, strlen(stats->all[i].code))))
+        i++;
+    if (i == ERROR_STATS_MAX || code.bytes >= sizeof stats->all[0].code) return;
+    if (i == stats->n) {
+        memcpy(stats->all[i].code, code.at, code.bytes);
+        __atomic_store_n(&stats->n, i + 1, __ATOMIC_RELEASE);
+    }
+    METRIC_ADD(stats->all[i].count, n);
+}
+
+void stats_count_error(struct executor *x, const struct command *row, struct slice text)
+{
+    size_t n = 0;
+
+    while (n < text.bytes && text.at[n] >= 'A' && text.at[n] <= 'Z') n++;
+    bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
+
+    error_stats_add(&x->errors, has_code ? slice_of(text.at, n) : slice_of("ERR", 3), 1);
+    METRIC_ADD(x->n_errors, 1);
+    if (row != NULL) METRIC_ADD(x->stats[command_index(row)].failed, 1);
+}
+
+static bool count_if_error(struct executor *x, const struct command *row, struct slice said)
+{
+    if (said.bytes == 0 || said.at[0] != '-') return false;
+    stats_count_error(x, row, slice_of(said.at + 1, said.bytes - 1));
+    return true;
+}
+
+void stats_count_run(const struct call *call, struct slice said, uint64_t ns)
+{
+    struct executor *x = call->executor;
+
+    stats_count_calls(x, call->command, ns, 1);
+    count_if_error(x, call->command, said);
+    if (ns >= METRIC_READ(x->slow_ns) && x->hooks.slow != NULL)
+        x->hooks.slow(x->hooks.arg, call, ns);
+}
+
+/* ---- replies that come back ------------------------------------------------------------------ */
+
+/* A place in a reply.  Another node may have written it: nothing in it is trusted. */
+struct reply_place {
+    const struct reply *reply;
+    size_t at;
+    uint32_t blob; /* the next one */
+};
+
+static struct reply_place place_first(const struct reply *reply)
+{
+    return (struct reply_place){reply, reply->start, reply->blob_start};
+}
+
+static struct slice place_rest(const struct reply_place *place)
+{
+    if (place->at >= place->reply->bytes) return slice_of("", 0);
+    return slice_of(place->reply->at + place->at, place->reply->bytes - place->at);
+}
+
+/* place_step - over a value, or the head of an aggregate: then returns how many values that has. */
+static uint64_t place_step(struct reply_place *place)
+{
+    const struct reply *reply = place->reply;
+    struct slice rest = place_rest(place);
+    const char *end = memchr(rest.at, '\r', rest.bytes);
+    size_t bytes = end != NULL ? (size_t)(end - rest.at) : rest.bytes;
+    int64_t n;
+
+    place->at += bytes + 2;
+    if (bytes < 2 || !bytes_to_i64(slice_of(rest.at + 1, bytes - 1), &n) || n < 0 || n > INT32_MAX)
+        return 0;
+    if (rest.at[0] == '*' || rest.at[0] == '~') return (uint64_t)n;
+    if (rest.at[0] == '%') return 2 * (uint64_t)n;
+    if (rest.at[0] != '$' && rest.at[0] != '=') return 0;
+    bool is_blob = place->blob < reply->n_blobs && reply->blobs[place->blob].at == place->at;
+
+    place->blob += is_blob;
+    place->at += (is_blob ? 0 : (size_t)n) + 2;
+    return 0;
+}
+
+static uint64_t shares_of(const struct queued *q)
+{
+    return q->command->flags & COMMAND_FAST ? 1 : SLOW_SHARES;
+}
+
+/* count_queued - but for those that touch no data: they have run here, and were counted then. */
+static void count_queued(const struct call *exec, const struct transaction *t,
+                         struct reply_place *place, uint64_t ns)
+{
+    struct call call = *exec;
+    uint64_t n_shares = 0;
+
+    for (const struct queued *q = t->first; q != NULL; q = q->next)
+        if (!q->said) n_shares += shares_of(q);
+    for (const struct queued *q = t->first; q != NULL && n_shares > 0; q = q->next) {
+        call.command = q->command;
+        call.argc = q->argc;
+        call.argv = q->argv;
+        if (!q->said) stats_count_run(&call, place_rest(place), ns * shares_of(q) / n_shares);
+        for (uint64_t n = 1; n > 0 && place_rest(place).bytes > 0; n--) n += place_step(place);
+    }
+}
+
+void stats_count_reply(const struct call *call, const struct transaction *t,
+                       const struct reply *reply, uint64_t ns)
+{
+    struct reply_place place = place_first(reply);
+
+    if (t == NULL) stats_count_run(call, place_rest(&place), ns);
+    else if (!count_if_error(call->executor, call->command, place_rest(&place)) &&
+             place_step(&place) > 0)
+        count_queued(call, t, &place, ns);
+}
+
+void stats_count_refusal(const struct call *call, const struct reply *reply)
+{
+    const struct reply_place place = place_first(reply);
+    struct executor *x = call->executor;
+
+    if (!(call->command->flags & (COMMAND_READ | COMMAND_WRITE)))
+        count_if_error(x, call->command, place_rest(&place));
+    else if (count_if_error(x, NULL, place_rest(&place)))
+        METRIC_ADD(x->stats[command_index(call->command)].rejected, 1);
+    else stats_count_run(call, place_rest(&place), 0);
+}

@@ -1,0 +1,80 @@
+"""A node counts and shows what its own clients did, once, wherever it ran."""
+import re
+
+from kit.cluster import Cluster
+from kit.until import until
+from kit.wire import command
+
+LARGE = b"-" * 40_000  # is sent from where it lies, and looks like an error
+SCRIPT = [("SET", "{a}k", LARGE), ("GET", "{a}k"), ("INCR", "{a}k"), ("GET",), ("MGET", "a", "b", "c"),
+          ("MULTI",), ("GET", "{a}k"), ("ECHO", "-"), ("MGET", "{a}k", "{a}n"), ("INCR", "{a}k"),
+          ("SET", "{a}n", 1), ("EXEC",),
+          ("MULTI",), ("SET", "never", 1), ("NOSUCH",), ("EXEC",),
+          ("WATCH", "{a}n"), ("DEL", "{a}n"), ("MULTI",), ("SET", "{a}never", 1), ("EXEC",)]
+# calls, rejected, failed
+COUNTS = {"set": (2, 0, 0), "get": (2, 1, 0), "incr": (2, 0, 2), "mget": (2, 0, 0), "echo": (1, 0, 0),
+          "del": (1, 0, 0), "watch": (1, 0, 0), "multi": (3, 0, 0), "exec": (3, 0, 1)}
+LOOKING = ("config", "info", "slowlog", "client", "latency")
+
+
+def counts(wire):
+    rows = re.findall(r"cmdstat_(\S+):calls=(\d+),.*rejected_calls=(\d+),failed_calls=(\d+)",
+                      wire.ask("INFO", "commandstats").decode())
+    return {name: tuple(map(int, numbers)) for name, *numbers in rows if name not in LOOKING}
+
+
+def errors(wire):
+    return dict(re.findall(r"errorstat_(\w+):count=(\d+)", wire.ask("INFO", "errorstats").decode()))
+
+
+def slow(wire):
+    return [entry for entry in wire.ask("SLOWLOG", "GET", 100) if entry[3][0].decode().lower() not in LOOKING]
+
+
+def reset(wire, slower_than_us):
+    assert wire.ask("CONFIG", "SET", "slowlog-log-slower-than", slower_than_us) == "OK"
+    assert wire.ask("CONFIG", "RESETSTAT") == wire.ask("SLOWLOG", "RESET") == "OK"
+
+
+def check(wire, others=()):
+    for each in wire, *others:
+        reset(each, 0)
+    wire.ask("CLIENT", "SETNAME", "mine")
+    wire.send(b"".join(command(*words) for words in SCRIPT))
+    assert [wire.reply() for _ in SCRIPT][-1] is None
+    assert counts(wire) == COUNTS, counts(wire)
+    assert errors(wire) == {"ERR": "4", "EXECABORT": "1"}, errors(wire)
+    assert b"total_error_replies:5\r" in wire.ask("INFO", "stats")
+    assert b"latency_percentiles_usec_del:" in wire.ask("INFO", "latencystats")
+    assert wire.ask("LATENCY", "HISTOGRAM", "set")[1][:2] == [b"calls", 2]
+    logged = sorted(entry[3][0].decode().lower() for entry in slow(wire))
+    assert logged == sorted(name for name, (n, *_) in COUNTS.items() if name != "exec" for _ in range(n)), logged
+    assert all(entry[4].startswith(b"127.0.0.1:") and entry[5] == b"mine" for entry in slow(wire))
+    for other in others:
+        assert (counts(other), errors(other), slow(other)) == ({}, {}, [])
+    assert wire.ask("MSET", "{a}x", "xy" * 2000, "{a}y", "yx" * 2000) == "OK"
+    reset(wire, 20)
+    for words in ("LCS", "{a}x", "{a}y"), ("MULTI",), ("DEL", "{a}n"), ("LCS", "{a}x", "{a}y"), ("EXEC",):
+        wire.ask(*words)
+    assert [entry[3][0] for entry in slow(wire)].count(b"LCS") == 2, "the time that it took did not come back"
+
+
+def test_on_one_node(scene):
+    for options in {}, {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data"}:
+        node = scene.node(server__threads=1, **options)
+        with node.wire() as wire, node.wire():
+            until(lambda wire=wire: wire.ask("DBSIZE") == 0, "the node to be loaded")
+            check(wire)
+            until(lambda wire=wire: b" cmd=NULL " in wire.ask("CLIENT", "LIST"), "the silent client")
+
+
+def test_at_each_node_of_a_cluster(scene):
+    cluster = Cluster(scene, server__threads=1, cluster__groups=2, cluster__election_timeout="2s",
+                      cluster__wait="15s").start_all().calm()
+    wires = [node.wire() for node in cluster.nodes]
+    for wire in wires:
+        check(wire, [other for other in wires if other is not wire])
+    reset(wires[0], -1)
+    assert wires[0].ask("RENAME", "a", "b").startswith("CROSSSLOT")
+    assert (counts(wires[0]), errors(wires[0])) == ({"rename": (0, 1, 0)}, {"CROSSSLOT": "1"})
+    cluster.stop_all()
