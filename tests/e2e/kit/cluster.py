@@ -94,6 +94,20 @@ class Cluster:
                 "nodes": {node["name"]: node for node in said["nodes"]},
                 "progress": said["progress"]}
 
+    def remove(self, i, limit_s=60):
+        """Until the first node knows it no more. OK means proposed, and an election loses proposals:
+        so it is asked again every few seconds."""
+        again = time.monotonic()
+
+        def is_gone():
+            nonlocal again
+            if time.monotonic() >= again:
+                with self.nodes[0].wire(limit_s=30) as wire:
+                    wire.ask("LOOM.CLUSTER", "REMOVE", self.name(i))
+                again = time.monotonic() + 5
+            return self.name(i) not in self.status(0)["nodes"]
+        until(is_gone, f"{self.name(i)} to be removed", limit_s)
+
     def kill(self, i):
         self.nodes[i].kill()
         self.nodes[i].check_log()

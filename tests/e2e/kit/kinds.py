@@ -17,6 +17,8 @@ def durable_in_groups(scene, **options):
 
 def clustered(scene, **options):
     """The leader of three: it is the one that enforces the limits."""
+    # A busy machine must neither depose it nor have a command refused.
+    options = {"cluster__election_timeout": "2s", "cluster__wait": "15s", **options}
     cluster = Cluster(scene, **options).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
     return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) == leader)

@@ -9,11 +9,13 @@ def preloaded(**settings):
     """The environment of a node, for Durable or Scene.node: sync_fails=path, open_fails=path,
     unix_ms=number, clock_link=path."""
     library = where.work() / "preload.so"
+    new = library.with_suffix(f".{os.getpid()}")  # nodes of other suites load the library meanwhile
     built = subprocess.run(
         [os.environ.get("CC", "cc"), "-std=gnu11", "-Wall", "-Wextra", "-O1", "-shared", "-fPIC", "-o",
-         library, where.E2E / "native" / "preload.c", "-ldl"],
+         new, where.E2E / "native" / "preload.c", "-ldl"],
         capture_output=True, text=True, timeout=60, check=False)
     assert built.returncode == 0, built.stderr
+    new.replace(library)
     asan = os.environ.get("ASAN_OPTIONS", "")
     return {"LD_PRELOAD": str(library), "ASAN_OPTIONS": f"{asan}:verify_asan_link_order=0",
             **{f"PRELOAD_{name.upper()}": str(value) for name, value in settings.items()}}

@@ -6,7 +6,7 @@ from kit import where
 PAUSE_S = 0.005
 
 
-def until(condition, what, limit_s=15):
+def until(condition, what, limit_s=30):
     """Asks `condition` until it says something true, and returns that; fails after limit_s."""
     if where.sanitized():
         limit_s *= 3

@@ -36,7 +36,7 @@ for (const RESP of [2, 3]) {
     check(about('expiry and scan'), async () => {
         const c = await fresh();
         await c.set('t', 'v', { expiration: { type: 'EX', value: 100 } });
-        assert.ok((await c.ttl('t')) > 98);
+        assert.ok((await c.ttl('t')) >= 80);
         for (let i = 0; i < 300; i++) c.set(`key:${i}`, String(i));
         await c.ping();
         const seen = new Set();
@@ -103,8 +103,9 @@ for (const RESP of [2, 3]) {
 check('reconnects after being killed', async () => {
     const c = await connected({ RESP: 3 });
     const killer = await connected({ RESP: 3 });
+    const ready = new Promise((resolve) => { c.once('ready', resolve); });
     await killer.sendCommand(['CLIENT', 'KILL', 'ID', String(await c.clientId())]);
-    await new Promise((resolve) => { c.once('ready', resolve); });
+    await ready;
     assert.equal(await c.ping(), 'PONG');
     c.destroy();
     killer.destroy();

@@ -68,7 +68,7 @@ def test_a_restart_changes_no_time(scene):
 
 
 def test_nodes_whose_clocks_differ_agree(scene):
-    cluster, aheads_s = Cluster(scene), (-HOUR_S, 0, HOUR_S)
+    cluster, aheads_s = Cluster(scene, cluster__wait="15s"), (-HOUR_S, 0, HOUR_S)
     envs = [Clock(scene, ahead_s).env for ahead_s in aheads_s]
     for i, env in enumerate(envs):
         cluster.start(i, env=env)

@@ -84,8 +84,8 @@ def test_a_paused_leader_serves_nothing_stale(scene):
 
 def test_rolling_restart(scene):
     """No request fails: whoever stops has handed over what it led, and ends connections with a reply."""
-    cluster = Cluster(scene).start_all()
-    with Clients(cluster, n=12, moves=.1) as clients:
+    cluster = Cluster(scene, cluster__election_timeout="1s", shutdown__drain="2s").start_all().calm()
+    with Clients(cluster, n=12, limit_s=30, moves=.1) as clients:
         for i in range(3):
             clients.wait(ENOUGH)
             cluster.stop(i)

@@ -7,7 +7,7 @@ from kit.durable import ask_all
 
 def three(scene, **options):
     """The cluster and a connection to each node, the leader's first. A busy machine makes no elections."""
-    cluster = Cluster(scene, cluster__election_timeout="2s", **options).start_all().calm()
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
     leader, = cluster.status(0)["leaders"]
     order = sorted(range(3), key=lambda i: cluster.name(i) != leader)
     return cluster, [cluster.nodes[i].wire(limit_s=60) for i in order]

@@ -4,6 +4,7 @@ import os
 import re
 
 from kit.cluster import Cluster, status
+from kit.runner import lasting
 from kit.until import until
 from kit.wire import command
 from suites.loomctl import ctl, rows
@@ -18,8 +19,9 @@ def picture(node):
     return found
 
 
+@lasting(180)
 def test_loomctl_cluster(scene):
-    cluster = Cluster(scene, 4, cluster__election_timeout="1s", cluster__groups=16)
+    cluster = Cluster(scene, 4, cluster__election_timeout="2s", cluster__groups=16)
     for i in range(3):
         cluster.start(i)
     cluster.ready().calm()
@@ -77,7 +79,8 @@ def transfer_and_rebalance(nodes):
     group = before["node-1"].index("#")
     ctl(nodes[2], "cluster", "transfer", group, "node-2")
     until(lambda: picture(nodes[0])["node-2"][group] == "#", "node-2 to lead the group")
-    assert "led by another node than the one they should" in ctl(nodes[0], "cluster", "status")[0]
+    until(lambda: "led by another node than the one they should" in ctl(nodes[0], "cluster", "status")[0],
+          "the status to say so")
     ctl(nodes[1], "cluster", "rebalance")
     until(lambda: picture(nodes[0]) == before, "the leader to go home")
     ctl(nodes[0], "cluster", "drain", "node-3")
@@ -129,6 +132,7 @@ def add(cluster):
 def remove(cluster):
     first = cluster.nodes[0]
     assert "its groups go to others" in ctl(first, "cluster", "remove", "node-4")[0]
+    cluster.remove(3)
     until(lambda: "node-4" not in picture(first), "node-4 to be gone", 30)
     cluster.stop(3)
     cluster.calm()
@@ -139,6 +143,7 @@ def remove(cluster):
 
 
 def sick(node):
+    until(lambda: any(row["state"] == "unreachable" for row in rows(node, "cluster", "members")), "it to notice")
     out, err = ctl(node, "cluster", "doctor", code=1)
     assert re.search(r"^bad   node-3 \(localhost:\d+\) cannot be reached", out, re.M), out
     assert re.search(r"need(s)? somebody", err), err

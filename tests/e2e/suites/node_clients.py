@@ -1,5 +1,6 @@
 """node-redis and ioredis: each is one Node program in node/, whose checks are told apart here.
 The majors before the current ones are tested, too: Debian 12's Node.js is too old for the new."""
+import fcntl
 import shutil
 import subprocess
 
@@ -16,11 +17,13 @@ def packages():
     assert node and npm, "node and npm are needed (make test installs them: scripts/setup test)"
     installed = FOLDER / "node_modules" / ".package-lock.json"
     lock = FOLDER / "package-lock.json"
-    if not installed.exists() or installed.stat().st_mtime < lock.stat().st_mtime:
-        done = subprocess.run([npm, "ci", "--no-fund", "--no-audit"], cwd=FOLDER, timeout=170,
-                              capture_output=True, text=True, check=False)
-        assert done.returncode == 0, f"npm ci failed: {done.stderr[-600:]}"
-        installed.touch()
+    with open(FOLDER / "package.json", "rb") as turn:
+        fcntl.flock(turn, fcntl.LOCK_EX)  # other suites ask, too, and `npm ci` first deletes what is there
+        if not installed.exists() or installed.stat().st_mtime < lock.stat().st_mtime:
+            done = subprocess.run([npm, "ci", "--no-fund", "--no-audit"], cwd=FOLDER, timeout=170,
+                                  capture_output=True, text=True, check=False)
+            assert done.returncode == 0, f"npm ci failed: {done.stderr[-600:]}"
+            installed.touch()
     return node
 
 

@@ -6,12 +6,12 @@ import random
 
 from kit.cluster import Cluster, Clients
 from kit.network import Network
-from kit.runner import long
+from kit.runner import lasting, long
 from kit.until import until
 
 ENOUGH = 100  # operations between one event and the next
 GROUPS = 16
-LEADERLESS_S = 4  # a dozen election timeouts: no group is without a leader for longer
+LEADERLESS_S = 15  # no group is without a leader for longer, even on a busy machine
 
 
 def start(scene, **options):
@@ -65,9 +65,11 @@ def test_leader_cut_off(scene):
     cluster.stop_all()
 
 
+@lasting(120)
 def test_follower_cut_off(scene):
     """It leads nothing; its absence and its return depose nobody."""
-    network, cluster = start(scene, cluster__election_timeout="1s")
+    network, cluster = start(scene, cluster__election_timeout="2s")
+    cluster.calm()
     with Clients(cluster) as clients:
         lead_everything(cluster, 0)
         terms = cluster.status(0)["terms"]

@@ -222,22 +222,34 @@ def is_loading(node):
         return None
 
 
+def while_recovering(scene, look):
+    """A node, and what look(node) saw before the recovery ended; who comes too late starts it again."""
+    for _ in range(5):
+        node = durable(scene, wait=False, snapshot__entries=0)
+        until(lambda node=node: is_loading(node) is not None, "the port to answer")
+        seen = look(node)
+        if is_loading(node):
+            return node, seen
+        node.kill()
+    raise AssertionError("five recoveries, and none said LOADING for long enough")
+
+
 def test_recovery_is_visible(scene):
+    def look(node):
+        with node.wire() as wire:
+            return (wire.ask("PING"), info(wire), node.http("/health"), node.metrics(), ctl(node, "status")[0],
+                    (node.http("/readyz")[0], node.http("/livez")[0]))
+
     long_log(scene)
-    node = durable(scene, wait=False)
-    until(lambda: is_loading(node) is not None, "the port to answer")
+    node, (pong, fields, (status, body), metrics, shown, probes) = while_recovering(scene, look)
+    assert pong == LOADING and probes == (503, 200), (pong, probes)
+    assert fields["loading"] == "1" and "loading_loaded_perc" in fields, fields
+    health = json.loads(body)
+    assert status == 503 and health["status"] == "recovering", body
+    assert 0 <= health["percent"] <= 100 and "read from disk" in health["reasons"][0], body
+    assert 0 <= metrics["loomcache_recovery_progress_ratio"] <= 1
+    assert "the data are being read" in shown, shown
     with node.wire() as wire:
-        assert wire.ask("GET", "k1") == LOADING and wire.ask("PING") == LOADING
-        fields = info(wire)
-        assert fields["loading"] == "1" and "loading_loaded_perc" in fields, fields
-        status, body = node.http("/health")
-        health = json.loads(body)
-        assert status == 503 and health["status"] == "recovering", body
-        assert 0 <= health["percent"] <= 100 and "read from disk" in health["reasons"][0], body
-        assert node.http("/readyz")[0] == 503 and node.http("/livez")[0] == 200
-        metrics = node.metrics()
-        assert 0 <= metrics["loomcache_recovery_progress_ratio"] <= 1
-        assert "the data are being read" in ctl(node, "status")[0]
         assert wire.ask("CONFIG", "SET", "snapshot.entries", 77) == "OK"
         node.wait_ready()
         assert wire.ask("GET", "k1") == b"x" * 20 and wire.ask("PING") == "PONG"
@@ -248,9 +260,7 @@ def test_recovery_is_visible(scene):
 def test_stop_while_recovering(scene):
     """Given up soon, with all phases and exit code 0; nothing is lost by it."""
     long_log(scene)
-    node = durable(scene, wait=False)
-    until(lambda: is_loading(node) is not None, "the port to answer")
-    health = json.loads(node.http("/health")[1])
+    node, health = while_recovering(scene, lambda node: json.loads(node.http("/health")[1]))
     node.process.send_signal(signal.SIGTERM)
     began = time.monotonic()
     assert node.ended() == 0, node.log()

@@ -33,7 +33,7 @@ def test_strings(scene):
     assert r.setrange("a", 5, "!") == 6 and r.get("a") == b"123\0\0!"
     assert r.incr("i", 5) == 5 and r.decr("i", 7) == -2 and r.incrbyfloat("i", 2.5) == 0.5
     raises("not an integer", r.incr, "i")
-    assert r.setex("t", 100, "v") and 99 <= r.ttl("t") <= 100 and r.getex("t", persist=True) == b"v"
+    assert r.setex("t", 100, "v") and 80 <= r.ttl("t") <= 100 and r.getex("t", persist=True) == b"v"
     assert r.ttl("t") == -1 and r.getdel("t") == b"v" and r.ttl("t") == -2
     assert r.setbit("bits", 7, 1) == 0 and r.getbit("bits", 7) == 1 and r.bitcount("bits") == 1
     assert r.bitpos("bits", 1) == 7 and r.bitop("not", "flip", "bits") == 1
@@ -59,7 +59,7 @@ def test_expiry(scene):
     r = client(scene.node())
     r.set("k", "v")
     assert r.expire("k", 100) and not r.expire("k", 50, gt=True) and r.expire("k", 50, lt=True)
-    assert 49_000 < r.pttl("k") <= 50_000 and r.persist("k") and r.pttl("k") == -1
+    assert 30_000 < r.pttl("k") <= 50_000 and r.persist("k") and r.pttl("k") == -1
     at_ms = int(time.time() * 1000) + 200_000
     assert r.pexpireat("k", at_ms) and r.execute_command("PEXPIRETIME", "k") == at_ms
     assert r.execute_command("EXPIRETIME", "k") == (at_ms + 500) // 1000

@@ -54,28 +54,23 @@ def is_whole(cluster, lost):
             and len(said["nodes"]) == 3 and said["progress"] == "")
 
 
-def ctl(cluster, *words):
-    done = subprocess.run([where.build() / "loomctl", "--port", str(cluster.nodes[0].port), *words],
-                          capture_output=True, text=True, timeout=30, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
 @contextlib.contextmanager
 def resized(cluster, n, clients):
     """After what happens inside the groups are where the ring of the first n nodes wants them, and no
     copy was made in vain.
     """
     want = ring([cluster.name(i) for i in range(n)])
-    before, had = placement(cluster), copies(cluster)
+    before = until(lambda: None not in (found := placement(cluster)) and found, "every group to be led")
+    had = copies(cluster)
     yield
     until(lambda: placement(cluster) == want, f"the groups to be on {n} nodes as the ring says", 60)
     assert copies(cluster) - had == moved(before, want), (copies(cluster), had, before, want)
     clients.wait(ENOUGH)
 
 
-@lasting(120)
+@lasting(180)
 def test_three_five_three(scene):
-    cluster = Cluster(scene, 5, log__level="debug", cluster__groups=GROUPS)
+    cluster = Cluster(scene, 5, log__level="debug", cluster__groups=GROUPS, cluster__election_timeout="1s")
     for i in range(3):
         cluster.start(i)
     cluster.ready()
@@ -86,8 +81,7 @@ def test_three_five_three(scene):
                 cluster.start(i)
         for i in (4, 3):
             with resized(cluster, i, clients):
-                ctl(cluster, "cluster", "remove", cluster.name(i))
-            until(lambda i=i: cluster.name(i) not in cluster.status(0)["nodes"], "it to be removed")
+                cluster.remove(i)
             cluster.stop(i)
             clients.wait(ENOUGH)
     clients.check()
@@ -117,9 +111,9 @@ def test_wiped_disk(scene):
 def test_removed_while_down(scene):
     """It comes back with its old disk, is told, and is quiet from then on; so are the others about it."""
     cluster = Cluster(scene, 4, cluster__groups=GROUPS).start_all()
+    until(lambda: "node-4" in cluster.status(0)["nodes"], "it to be a member")
     cluster.kill(3)
-    ctl(cluster, "cluster", "remove", "node-4")
-    until(lambda: "node-4" not in cluster.status(0)["nodes"], "it to be removed", 60)
+    cluster.remove(3)
     node = cluster.start(3)
     until(lambda: "this node was removed" in node.log(), "it to know", 30)
     status, said = node.http("/health")

@@ -17,14 +17,14 @@ Test(clock, wall)
 
 Test(clock, monotonic)
 {
-    uint64_t wall = clock_unix_us(), a = clock_monotonic_ns(), b = a;
+    uint64_t a = clock_monotonic_ns(), b = a, wall = clock_unix_us();
 
     while (clock_unix_us() < wall + 2000) {
         uint64_t now = clock_monotonic_ns();
         cr_assert_geq(now, b);
         b = now;
     }
-    cr_assert_geq(b - a, 1000000u);
+    cr_assert_geq(clock_monotonic_ns() - a, 1000000u);
 }
 
 /* ---- the steady clock ------------------------------------------------------------------------ */
