@@ -1,4 +1,4 @@
-# prometheus.yml - scrapes the three nodes of docker-compose.yml, and evaluates the alerts beside it.
+# prometheus.yml - scrapes the three nodes of compose.yaml, and evaluates the alerts beside it.
 # For other nodes change the targets: a node shows its metrics on [exporter.prometheus] port, 9090.
 # The alerts and the dashboard (grafana/loomcache.json) look at the labels job and instance: one job
 # is one cluster, or one set of single nodes.

@@ -156,9 +156,6 @@ static inline void cluster_wake(const struct cluster *c)
     if (__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) c->settings.wake(c->settings.arg);
 }
 
-/* cluster_is_removed - this node was removed from the cluster, and knows it: it has no part in
- * anything any more.  [any-thread] */
-bool cluster_is_removed(const struct cluster *c);
 #define CLUSTER_REMOVED "this node was removed from the cluster; empty its folder to join anew"
 
 /* cluster_is_led - as far as is known here, by a node that can be reached.  Takes the group's lock.

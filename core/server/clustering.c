@@ -33,6 +33,18 @@ static void if_it_is_us(void *arg, const struct control_peer *peer)
         snprintf(looking->host, looking->room, "%s", peer->host);
 }
 
+/* A pod named cache-0 is listed as cache-0.service, and only that name resolves for the others. */
+static void if_it_is_our_host(void *arg, const struct control_peer *peer)
+{
+    struct looking *looking = arg;
+    size_t n = strlen(looking->id);
+
+    if (looking->host[0] != '\0' || strncmp(peer->host, looking->id, n) != 0) return;
+    if (strspn(looking->id, "0123456789.") == n) return; /* node 10 is not at 10.0.0.1 */
+    if (peer->host[n] == '\0' || peer->host[n] == '.')
+        snprintf(looking->host, looking->room, "%s", peer->host);
+}
+
 static bool only_loopback(const struct config *config)
 {
     struct config_address all[CONFIG_ADDRESSES_MAX];
@@ -51,6 +63,7 @@ static void own_host(struct server *server, char *ret, size_t room)
     snprintf(ret, room, "%s", config->cluster.host);
     if (ret[0] != '\0') return;
     control_peers(server->control, if_it_is_us, &looking);
+    control_peers(server->control, if_it_is_our_host, &looking);
     if (ret[0] != '\0') return;
     if (only_loopback(config)) snprintf(ret, room, "localhost");
     else if (gethostname(ret, room) != 0 || ret[0] == '\0')

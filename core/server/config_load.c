@@ -381,6 +381,58 @@ const struct option_setting *config_settings(const struct config *config, enum p
     return NULL;
 }
 
+/* --- a list of members ------------------------------------------------------------------------ */
+
+#define NODES_VARIABLE "LOOMCACHE_NODES"
+
+/* Only counted here: the discovery plugin reads the list, and says what is wrong with it. */
+static uint32_t count_listed_nodes(char *const *environment)
+{
+    static const char prefix[] = NODES_VARIABLE "=";
+    uint32_t n = 0;
+
+    for (; environment != NULL && *environment != NULL && n == 0; environment++) {
+        if (strncmp(*environment, prefix, sizeof prefix - 1) != 0) continue;
+        for (const char *c = *environment + sizeof prefix - 1; *c != '\0'; c += strcspn(c, ",")) {
+            c += strspn(c, ", \t\r\n");
+            if (*c != '\0') n++;
+        }
+    }
+    return n;
+}
+
+/* Another default for the key: whatever the operator says of it outranks this. */
+static int imply(struct layers *layers, enum config_key key, const char *value, struct error *error)
+{
+    const struct config_row *row = config_row(key);
+    int rc = layers_add(layers, CONFIG_FROM_DEFAULT, row->section, row->option.key, value,
+                        "environment " NODES_VARIABLE);
+
+    return rc == 0 ? 0 : no_memory(error);
+}
+
+/* Whoever lists members means one cluster, and not as many separate caches. */
+static int imply_cluster(struct layers *layers, uint32_t n_nodes, struct error *error)
+{
+    char expect[16];
+    int rc = imply(layers, CONFIG_CLUSTER_ENABLED, "true", error);
+
+    snprintf(expect, sizeof expect, "%u", n_nodes);
+    if (rc == 0) rc = imply(layers, CONFIG_CLUSTER_EXPECT, expect, error);
+    if (rc == 0) rc = imply(layers, CONFIG_SERVER_PERSISTENCE_ENABLED, "true", error);
+    if (rc == 0) rc = imply(layers, CONFIG_DISCOVERY_PLUGIN, "env", error);
+    return rc;
+}
+
+static int require_cluster(const struct config *config, struct error *error)
+{
+    if (config->cluster.enabled) return 0;
+    error_set(error, LOOM_E_CONFIG,
+              NODES_VARIABLE " lists the members of a cluster, but this node would be a separate "
+                             "cache: enable the cluster, or unset the variable");
+    return blame(config, CONFIG_CLUSTER_ENABLED, LOOM_E_CONFIG, error);
+}
+
 /* --- the whole -------------------------------------------------------------------------------- */
 
 static int remember(struct config_plan *plan, const char *file, struct error *error)
@@ -399,6 +451,7 @@ int config_load(const struct config_args *args, char *const *environment, struct
     struct config *config = mem_zalloc(MEM_CONFIG, sizeof *config);
     struct config_plan *plan = mem_zalloc(MEM_CONFIG, sizeof *plan);
     struct layers aside = {0};
+    uint32_t n_nodes = count_listed_nodes(environment);
     int rc;
 
     if (config == NULL || plan == NULL) {
@@ -413,7 +466,9 @@ int config_load(const struct config_args *args, char *const *environment, struct
     if (rc == 0)
         rc = layers_add_environment(&plan->layers, environment, put_aside, &aside, error);
     if (rc == 0) rc = layers_add_sets(&plan->layers, args, error);
+    if (rc == 0 && n_nodes > 0) rc = imply_cluster(&plan->layers, n_nodes, error);
     if (rc == 0) rc = load_core(config, error);
+    if (rc == 0 && n_nodes > 0) rc = require_cluster(config, error);
     if (rc == 0) rc = load_plugins(config, &aside, error);
     if (rc == 0) rc = gather_sections(config, error);
     layers_free(&aside);

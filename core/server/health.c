@@ -145,12 +145,14 @@ int health_render(const struct server *server, struct slice path, const struct l
 {
     struct cluster_view view;
     bool member = joined(server, &view);
-    bool serves = METRIC_READ(server->serving) && !METRIC_READ(server->stopping) && member;
+    bool serves = METRIC_READ(server->serving) && !METRIC_READ(server->stopping);
+    bool removed = !member && cluster_is_removed(server->cluster);
     struct text text = {.n = 0};
     int status = 404, rc;
 
     if (is(path, "/livez")) status = 200;
-    else if (is(path, "/health") || is(path, "/readyz")) status = serves ? 200 : 503;
+    else if (is(path, "/health")) status = serves && !removed ? 200 : 503;
+    else if (is(path, "/readyz")) status = serves && member ? 200 : 503;
     if (status == 404)
         say(&text, "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
     else say_state(&text, server, member ? NULL : view.why);

@@ -3,8 +3,10 @@
  *   /health  200 {"status":"ok","node":"n1","version":"1.0.0","uptime_seconds":12,"reasons":[]}
  *            503 with "status":"stopping", or "starting"; or "recovering" and "percent":42, while
  *            the data are brought back from disk
- *            503 with "status":"waiting" on a node of a cluster that has not formed, or of which
- *            some group has no leader that can be reached: the reason says so
+ *            200 with "status":"waiting" on a node of a cluster that has not formed, or of which
+ *            some group has no leader that can be reached: the reason says so.  An orchestrator
+ *            may start or publish the other nodes only once this one is healthy.  503 if the node
+ *            was removed from its cluster
  *   /livez   200 as long as the process answers: failing it means "restart me"
  *   /readyz  503 while starting, recovering, waiting or stopping: "send no clients"
  *

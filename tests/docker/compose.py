@@ -1,15 +1,15 @@
-"""compose.py - the three nodes of deploy/docker-compose.yml: one cluster, whatever the engine does to it."""
+"""compose.py - the three nodes of compose.yaml: one cluster, whatever the engine does to it."""
 import subprocess
 import urllib.request
 
 import engine
 from guide import commands
-from scene import COMPOSED, GUIDE, PORTS, SOURCE, http, inspect, log_of, shell
+from scene import COMPOSED, GUIDE, PORTS, PROJECT, SOURCE, http, inspect, log_of, shell
 from kit.cluster import Clients
 from kit.until import until
 from kit.wire import Wire
 
-FILE = "deploy/docker-compose.yml"
+FILE = "compose.yaml"
 
 
 class Node:
@@ -33,11 +33,11 @@ class Composed:
         self.program, self.environment = engine.compose()
         self.file = SOURCE / FILE
         if any(PORTS.at[port] != port for port in PORTS.KNOWN):
-            self.file = folder / "docker-compose.yml"
+            self.file = folder / FILE
             self.file.write_text(PORTS.in_words((SOURCE / FILE).read_text()))
 
     def run(self, *words):
-        command = [*self.program, "--project-directory", "deploy", "-f", str(self.file), *words]
+        command = [*self.program, "-p", PROJECT, "--project-directory", str(SOURCE), "-f", str(self.file), *words]
         said = subprocess.run(command, cwd=SOURCE, env=self.environment, text=True, check=False,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=180)
         assert said.returncode == 0, f"{' '.join(command)}: {said.stdout[-3000:]}"
@@ -51,7 +51,7 @@ class Composed:
 def test_compose_cluster(scene):
     """Killed, paused, cut off: each time the other two go on, and no answer given was wrong."""
     up, asked, status, _, cut_off, connect = commands(GUIDE, "Compose")
-    assert up == f"docker compose -f {FILE} up -d --build", up
+    assert up == "docker compose up -d --build", up
     cluster = Composed(scene.folder)
     cluster.run("--profile", "monitoring", "config", "--quiet")
     cluster.run("up", "-d")  # the image is there

@@ -121,7 +121,7 @@ def get_tools():
 
 
 def compose():
-    """(words, environment) of the program that understands docker-compose.yml: the one of the client
+    """(words, environment) of the program that understands compose.yaml: the one of the client
     that is installed, else Debian's."""
     if _quiet("docker", "compose", "version"):
         return ["docker", "compose"], dict(os.environ)

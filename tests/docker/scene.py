@@ -19,7 +19,8 @@ WAL = "/var/lib/loomcache/wal"
 # What the guide calls its things; nobody else's are touched (see claim()).
 COMPOSED = ["loomcache-node1", "loomcache-node2", "loomcache-node3"]
 CONTAINERS = ["loomcache-node", "loomcache-restored", "loomcache-systemd", *COMPOSED]
-VOLUMES = ["loomcache-wal", "loomcache-wal-restored", "deploy_wal1", "deploy_wal2", "deploy_wal3"]
+PROJECT = "loomtest"  # of compose, which names its volumes after it
+VOLUMES = ["loomcache-wal", "loomcache-wal-restored", *(f"{PROJECT}_wal{i}" for i in (1, 2, 3))]
 CLOSED = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
 
 
@@ -143,7 +144,7 @@ class Scene:
             docker("rm", "-fv", name, ok=False)
         for name in VOLUMES:
             docker("volume", "rm", "-f", name)
-        docker("network", "rm", "deploy_default", ok=False)  # left by a test of compose that failed
+        docker("network", "rm", "loomcache_default", ok=False)  # left by a test of compose that failed
 
     @staticmethod
     def claim():

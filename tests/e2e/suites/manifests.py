@@ -1,4 +1,4 @@
-"""deploy/kubernetes and docker-compose.yml, without a cluster: names, ports and selectors that must
+"""deploy/kubernetes and compose.yaml, without a cluster: names, ports and selectors that must
 meet each other do, and the node accepts its configuration."""
 import json
 import re
@@ -51,7 +51,7 @@ def accepted(scene, ini, variables):
 
 
 def test_every_file_is_yaml(_scene):
-    files = [*KUBERNETES.rglob("*.yaml"), DEPLOY / "docker-compose.yml", DEPLOY / "prometheus.yml"]
+    files = [*KUBERNETES.rglob("*.yaml"), where.SOURCE / "compose.yaml", DEPLOY / "prometheus.yml"]
     assert len(files) > 8
     for path in files:
         assert list(yaml.safe_load_all(path.read_text())), path
@@ -217,7 +217,7 @@ def test_the_node_accepts_what_kubernetes_gives_it(scene):
 
 
 def test_compose(scene):
-    compose = yaml.safe_load((DEPLOY / "docker-compose.yml").read_text())
+    compose = yaml.safe_load((where.SOURCE / "compose.yaml").read_text())
     nodes = {name: x for name, x in compose["services"].items() if name.startswith("loomcache-")}
     assert list(nodes) == [f"loomcache-node{i}" for i in (1, 2, 3)]
     volumes = set()

@@ -156,7 +156,7 @@ Test(config, variables_of_others_are_left_alone)
     static char *const environment[] = {
         "LOOMCACHE_SERVICE_HOST=10.0.0.1", "LOOMCACHE_SERVICE_PORT=7654",
         "LOOMCACHE_PORT=tcp://10.0.0.1:7654", "LOOMCACHE_PORT_7654_TCP_ADDR=10.0.0.1",
-        "LOOMCACHE_NODES=a:1,b:2", "LOOMCACHE_SEEDS=a:1", "LOOMCACHER=1", "PATH=/bin",
+        "LOOMCACHE_NODES=a,b,c", "LOOMCACHE_SEEDS=a:1", "LOOMCACHER=1", "PATH=/bin",
         "LOOMCACHE_WITHOUT_VALUE", NULL};
     struct config *c = load_good(NULL, environment, NULL);
 

@@ -1,12 +1,12 @@
 # Three nodes, one cluster, on one machine: for trying it, and for tests.
-#   docker compose -f deploy/docker-compose.yml up -d --build
-#   docker compose -f deploy/docker-compose.yml --profile monitoring up -d      (with Prometheus, 9095)
-#   docker compose -f deploy/docker-compose.yml down                            (-v: the data too)
+#   docker compose up -d --build
+#   docker compose --profile monitoring up -d      (with Prometheus, 9095)
+#   docker compose down                            (-v: the data too)
 # The nodes find each other by the name `loomcache`, which all three answer to.
 
 x-node: &node
   image: loomcache:1.0
-  build: ..
+  build: .
   restart: unless-stopped
   # The bounds of the eight phases of a shutdown: docs/operations.md, "Stopping".
   stop_grace_period: 60s
@@ -69,8 +69,13 @@ services:
     command: ["--config.file=/etc/loomcache/prometheus.yml"]
     ports: ["9095:9090"]
     volumes:
-      - ./prometheus.yml:/etc/loomcache/prometheus.yml:ro
-      - ./prometheus:/etc/loomcache/prometheus:ro
+      - ./deploy/prometheus.yml:/etc/loomcache/prometheus.yml:ro
+      - ./deploy/prometheus:/etc/loomcache/prometheus:ro
+
+networks:
+  default:
+    # The same whatever this folder is called: docs/operations.md names it.
+    name: loomcache_default
 
 volumes:
   wal1:
