@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/loan.h"
+
 /* jemalloc's, when it is linked in: the size class of a request without allocating it. */
 extern size_t nallocx(size_t bytes, int flags) __attribute__((weak));
 
@@ -64,7 +66,10 @@ void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
 void mem_free(enum mem_purpose purpose, void *at)
 {
     if (at == NULL) return;
-    count(purpose, -(int64_t)malloc_usable_size(at));
+    size_t bytes = malloc_usable_size(at);
+
+    count(purpose, -(int64_t)bytes);
+    loan_end(at, bytes);
     free(at);
 }
 

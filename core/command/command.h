@@ -6,6 +6,10 @@
  * A run function sees its keys already hashed and their partitions locked (row.first_key and so
  * on), writes exactly one reply, and must not block.  Its result depends on the store, the
  * arguments and call->now_ms alone, so that a log of commands can be applied again elsewhere.
+ *
+ * Loans (base/loan.h).  A call's arguments and keys are good until its run function returns, a
+ * decoded record as long as its payload.  A transaction owns all that it names (arguments.h
+ * copies).
  */
 #ifndef CORE_COMMAND_COMMAND_H
 #define CORE_COMMAND_COMMAND_H

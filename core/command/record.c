@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 
 #define KEEP_BYTES (256u << 10)
@@ -46,6 +47,7 @@ static char *put_u64(char *at, uint64_t n)
 void record_begin(struct record_buffer *b, uint64_t stamp_ms)
 {
     if (b->room > KEEP_BYTES) record_free(b);
+    loan_end(b->at, b->bytes);
     b->bytes = 0;
     b->failed = false;
     char *at = room(b, RECORD_HEAD_BYTES);

@@ -39,6 +39,18 @@ static void key_of_watch(const struct call *exec, const struct watched *w, struc
     store_key_make(exec->store, name, *ret_db, ret);
 }
 
+/* add_print - t->prints has room for it.  The name is borrowed, from a watch or from a message, and
+ * the transaction outlives both. */
+static int add_print(struct transaction *t, struct watched_print print)
+{
+    char *name = scratch_take(&t->scratch, print.key.bytes + 1);
+
+    if (name == NULL) return LOOM_E_NOMEM;
+    print.key.at = memcpy(name, print.key.at, print.key.bytes);
+    t->prints[t->n_prints++] = print;
+    return 0;
+}
+
 /* keep_prints - of every watched key, names copied; the watched partitions are locked. */
 static int keep_prints(const struct call *exec, struct transaction *t)
 {
@@ -48,18 +60,14 @@ static int keep_prints(const struct call *exec, struct transaction *t)
     t->prints = scratch_take(&t->scratch, set->n * sizeof *t->prints);
     if (t->prints == NULL) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < set->room; i++) {
-        struct watched_print *print = &t->prints[t->n_prints];
+        struct watched_print print;
         struct store_key key;
 
         if (set->places[i].watch == NULL) continue;
-        key_of_watch(exec, &set->places[i], &key, &print->db);
-        char *name = scratch_take(&t->scratch, key.key.bytes + 1);
-
-        if (name == NULL) return LOOM_E_NOMEM;
-        memcpy(name, key.key.at, key.key.bytes);
-        print->key = slice_of(name, key.key.bytes);
-        print->print = print_of(exec, &key);
-        t->n_prints++;
+        key_of_watch(exec, &set->places[i], &key, &print.db);
+        print.key = slice_of(key.key.at, key.key.bytes);
+        print.print = print_of(exec, &key);
+        if (add_print(t, print) != 0) return LOOM_E_NOMEM;
     }
     return 0;
 }
@@ -211,15 +219,17 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
     if (n == 0) return 0;
     t->prints = scratch_take(&t->scratch, n * sizeof *t->prints);
     if (t->prints == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
-    for (; t->n_prints < n; t->n_prints++) {
-        struct watched_print *print = &t->prints[t->n_prints];
-        int rc = record_read_watched(r, &print->db, &print->key, &print->print, error);
+    while (t->n_prints < n) {
+        struct watched_print print;
+        int rc = record_read_watched(r, &print.db, &print.key, &print.print, error);
         struct store_key key;
 
         if (rc != 0) return rc;
-        if (print->db >= STORE_DBS || print->key.bytes > STORE_KEY_MAX)
+        if (print.db >= STORE_DBS || print.key.bytes > STORE_KEY_MAX)
             return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible watched key");
-        store_key_make(exec->store, print->key, print->db, &key);
+        if (add_print(t, print) != 0)
+            return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
+        store_key_make(exec->store, print.key, print.db, &key);
         partition_set_add(&t->partitions, key.partition->index);
     }
     return 0;

@@ -23,6 +23,9 @@
  * unknown): fatal() is called once with a sentence, from then on the log refuses everything.  No
  * space for the next segment is no failure: log_accepts() says no until there is, and there is room
  * set aside for what has been accepted; should that not suffice, log_write() says so.
+ *
+ * Loans (base/loan.h).  A frame's payload is copied when it is taken.  What is read back (a frame,
+ * a snapshot's block) is good until the callback returns, or the next read.
  */
 #ifndef CORE_JOURNAL_LOG_H
 #define CORE_JOURNAL_LOG_H

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 
 #define PROGRESS_NS (50ull * 1000 * 1000)
@@ -57,9 +58,13 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
         }
         frame.position = segment_position(&reader->segment, offset);
         offset += frame_bytes(head.stored_bytes);
+        const struct slice read = frame.payload;
+
+        frame.payload = loan_begin(read);
         rc = reading->recovery->each(reading->recovery->arg, &frame,
                                      segment_position(&reader->segment, offset), offset == end,
                                      reading->error);
+        loan_return(frame.payload, read);
         if (rc != 0) return rc;
     }
     reading->report->n_frames += bundle->n_frames;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "core/journal/snapshot_private.h"
 
@@ -91,7 +92,11 @@ static int reader_open(struct reader *r)
 static int hand_on(struct reader *r, const void *records, uint64_t bytes, uint32_t n)
 {
     if (r->visitor->each == NULL) return 0;
-    return r->visitor->each(r->visitor->arg, r->file->group, slice_of(records, bytes), n, r->error);
+    struct slice lent = loan_begin(slice_of(records, bytes));
+    int rc = r->visitor->each(r->visitor->arg, r->file->group, lent, n, r->error);
+
+    loan_return(lent, slice_of(records, bytes));
+    return rc;
 }
 
 /* Room for all that was added together with this block.  What a head says is believed as far as the

@@ -13,6 +13,9 @@
  *
  * Thread: creation and destruction [control] or single-threaded; the host's functions as tagged in
  * plugin.h.  Accounting is an atomic add per call, so that metrics may read at any time.
+ *
+ * Loans (base/loan.h).  What a plugin hands to the host is good until that call returns, and the
+ * host copies what it keeps; what a plugin is lent for longer, include/loomcache/ says.
  */
 #ifndef CORE_PLUGIN_HOST_H
 #define CORE_PLUGIN_HOST_H

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/replica_private.h"
@@ -314,8 +315,9 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
                 struct error *error)
 {
     struct record record;
+    struct slice lent = loan_begin(payload);
     uint64_t n = 0;
-    int rc = record_read_begin(&a->reader, payload, error);
+    int rc = record_read_begin(&a->reader, lent, error);
 
     if (rc == 0) stage_expire(a->stage, a->reader.stamp_ms);
     a->upload = 0;
@@ -332,6 +334,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
         if (a->upload != 0) stage_release(a->stage);
         a->upload = 0;
     }
+    loan_return(lent, payload);
     if (rc != 0) return rc;
     *ret_stamp_ms = a->reader.stamp_ms;
     *ret_n += n;

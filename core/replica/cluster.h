@@ -7,6 +7,9 @@
  * has a lane of its own, on which commands run that other nodes forward.
  *
  * Times are clock_boot_ms(), read for each call.
+ *
+ * Loans (base/loan.h).  A frame's payload is good until cluster_frame() returns, an entry's until
+ * it has been applied.  Tasks, entries at hand and held messages own their bytes.
  */
 #ifndef CORE_REPLICA_CLUSTER_H
 #define CORE_REPLICA_CLUSTER_H

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "core/replica/link_frame.h"
 
@@ -194,7 +195,11 @@ static int whole(const struct feed *feed, const struct link_head *head, struct s
         rc = unpack(feed, payload, NULL, &payload);
         if (rc) return rc;
     }
-    return feed->each(feed->arg, head->kind, head->stream, payload, feed->error);
+    struct slice lent = loan_begin(payload);
+
+    rc = feed->each(feed->arg, head->kind, head->stream, lent, feed->error);
+    loan_return(lent, payload);
+    return rc;
 }
 
 /* A whole frame. */

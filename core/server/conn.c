@@ -17,6 +17,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "core/base/loan.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/stats.h"
@@ -436,6 +437,7 @@ static void serve(struct conn *conn, struct slice input)
 static void serve_counted(struct conn *conn, struct slice input)
 {
     serve(conn, input);
+    loan_end((char *)(uintptr_t)input.at, input.bytes); /* a part of the loop's read buffer */
     if (conn->closing == CONN_CLOSED) return;
     if (conn->pending != NULL || conn->pending_bytes != 0) {
         size_t held = resp_pending_bytes(conn->pending);

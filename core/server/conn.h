@@ -3,6 +3,9 @@
  * Small while idle: no buffer is held unless a command is unfinished or a reply could not be
  * written at once.  The session is first, so that commands can find the connection of their
  * session.
+ *
+ * Loans (base/loan.h).  What was read lies in the loop's buffer until the connection has been
+ * served; unfinished commands, held commands, tasks and the slow log keep copies.
  */
 #ifndef CORE_SERVER_CONN_H
 #define CORE_SERVER_CONN_H

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "core/base/loan.h"
 #include "core/base/metric.h"
 
 #if defined(__SANITIZE_ADDRESS__)
@@ -310,6 +311,7 @@ void arena_free(struct arena *arena, void *at, size_t bytes)
     LOOM_ASSERT(row->state == UNIT_SPAN && row->class == class && row->n_used > 0);
     bool was_full = row->free_ref == 0 && (row->n_fresh + 1u) * size > span_bytes_of(class);
 
+    loan_end(at, bytes);
     memcpy(at, &row->free_ref, sizeof row->free_ref);
     row->free_ref = (uint32_t)((size_t)((char *)at - arena->base) >> 3);
     HIDE(at, size);

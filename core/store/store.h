@@ -15,6 +15,9 @@
  * the richest partition pay before the reply leaves.  So one large value may use nearly all of the
  * memory, partitions drift to equal shares, and the overshoot is what is in flight.  Room for a
  * large write is made beforehand, by all partitions: dry_run.h.
+ *
+ * Loans (base/loan.h).  Names and values that are handed in are copied, blobs held.  An entry, its
+ * key and a view of its value are good until the partition is changed or unlocked.
  */
 #ifndef CORE_STORE_STORE_H
 #define CORE_STORE_STORE_H

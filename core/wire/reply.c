@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "core/base/error.h"
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 
 #define KEEP_BYTES  (256u << 10) /* a buffer up to this size stays from one use to the next */
@@ -75,6 +76,7 @@ static void drop_blobs(struct reply *reply, uint32_t from)
 void reply_begin(struct reply *reply, int proto, size_t limit_bytes)
 {
     drop_blobs(reply, reply->blob_start);
+    loan_end(reply->at, reply->bytes);
     if (reply->room > KEEP_BYTES) {
         mem_free(MEM_BUFFER, reply->at);
         reply->at = NULL;

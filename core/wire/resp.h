@@ -16,6 +16,10 @@
  * directly.
  *
  * Whether a command is accepted, and what it says, never depends on how its bytes were cut.
+ *
+ * Loans (base/loan.h).  A parsed command points into the input or the batch, and is good until
+ * resp_release() or the next read; a reply's bytes until reply_begin(); scratch until
+ * scratch_reset().
  */
 #ifndef CORE_WIRE_RESP_H
 #define CORE_WIRE_RESP_H

@@ -3,6 +3,7 @@
 
 #include <stdint.h>
 
+#include "core/base/loan.h"
 #include "core/base/mem.h"
 
 #define CHUNK_MIN_BYTES 512u
@@ -44,6 +45,8 @@ void *scratch_more(struct scratch *scratch, size_t bytes)
 void scratch_reset(struct scratch *scratch, size_t keep_bytes)
 {
     struct scratch_chunk *chunk = scratch->chunks, *keep = NULL;
+    const struct scratch_chunk *newest = chunk;
+    const char *used_to = scratch->at;
 
     while (chunk != NULL) {
         struct scratch_chunk *older = chunk->older;
@@ -59,4 +62,5 @@ void scratch_reset(struct scratch *scratch, size_t keep_bytes)
     if (keep == NULL) return;
     keep->older = NULL;
     chunk_open(scratch, keep);
+    loan_end(scratch->at, (size_t)((keep == newest ? used_to : scratch->end) - scratch->at));
 }

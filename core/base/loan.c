@@ -1,0 +1,41 @@
+/* loan.c - see loan.h. */
+#include "core/base/loan.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#ifndef LOOM_POISON_LOANS
+#define LOOM_POISON_LOANS 0
+#endif
+
+void loan_end(void *at, size_t bytes)
+{
+    size_t n = bytes < LOAN_POISON_BYTES ? bytes : LOAN_POISON_BYTES;
+
+    if (!LOOM_POISON_LOANS || bytes == 0) return;
+    memset(at, LOAN_POISON, n);
+    if (bytes > n) memset((char *)at + bytes - n, LOAN_POISON, n);
+    __asm__ volatile("" : : "r"(at) : "memory"); /* or a free() behind it makes these dead stores */
+}
+
+/* Not mem_alloc(): the copy must not count as the node's memory, nor as a test's k-th
+ * allocation. */
+struct slice loan_begin(struct slice bytes)
+{
+    char *copy;
+
+    if (!LOOM_POISON_LOANS || bytes.bytes == 0 || bytes.bytes > LOAN_POISON_BYTES) return bytes;
+    copy = malloc(bytes.bytes);
+    if (copy == NULL) return bytes;
+    memcpy(copy, bytes.at, bytes.bytes);
+    return slice_of(copy, bytes.bytes);
+}
+
+void loan_return(struct slice lent, struct slice bytes)
+{
+    void *copy = (void *)(uintptr_t)lent.at;
+
+    if (lent.at == bytes.at) return;
+    loan_end(copy, lent.bytes);
+    free(copy);
+}
