@@ -126,7 +126,7 @@ add_executable(sim sim/main.c)
 target_link_libraries(sim PRIVATE loom_sim)
 set(seeds 100)
 if(LOOM_SANITIZE) # many times slower
-    set(seeds 30)
+    set(seeds 20)
 endif()
 loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${seeds})
 

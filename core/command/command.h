@@ -33,11 +33,16 @@ enum command_flag {
                                  * locks inside the store (store_set_limits) must be NO_MULTI. */
     COMMAND_LOADING = 1 << 10,  /* allowed while data is being loaded */
     COMMAND_SUBCOMMANDS = 1 << 11,  /* argv[1] chooses: children rows */
+    COMMAND_WATCHES = 1 << 12,      /* WATCH: changes no data, but in a cluster it is logged */
     COMMAND_NO_SLOWLOG = 1 << 13,   /* carries secrets (AUTH), or its parts are logged (EXEC) */
     COMMAND_EXPANDS = 1 << 20,      /* GROWS, perhaps by far more than its arguments hold */
     COMMAND_NORMALIZED = 1 << 21,   /* an argument may be rewritten on arrival: normalize.h */
     COMMAND_KEYS_BY_COUNT = 1 << 14 /* argv[first_key - 1] says how many keys follow */
 };
+/* What a log entry may hold; and what runs where its data are, so that nodes forward it and take it
+ * from each other.  Everything else runs at the client's own node. */
+#define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
+#define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
 
 struct call;
 struct command {
@@ -86,6 +91,9 @@ int command_register(const struct command *rows);
 /* command_find - by name, any case; NULL: unknown.  A few nanoseconds.  [any-thread] */
 const struct command *command_find(struct slice name);
 const struct command *command_child(const struct command *parent, struct slice name);
+/* command_resolve - the row that these arguments run, a subcommand's where there are such.  NULL:
+ * there is none, or their number does not fit it. */
+const struct command *command_resolve(uint32_t argc, const struct slice *argv);
 size_t command_count(void);
 const struct command *command_at(size_t i); /* in order of registration; i is also its stats id */
 size_t command_index(const struct command *command); /* a subcommand's is its parent's */
@@ -104,7 +112,7 @@ static inline bool command_takes(const struct command *command, uint32_t argc)
  * a client's, and nobody has checked them. */
 static inline bool command_logged(const struct command *command, uint32_t argc)
 {
-    return (command->flags & COMMAND_WRITE) && !(command->flags & COMMAND_SUBCOMMANDS) &&
+    return (command->flags & COMMAND_LOGGED) && !(command->flags & COMMAND_SUBCOMMANDS) &&
            command_takes(command, argc);
 }
 

@@ -318,7 +318,7 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
 {
     if (x->hooks.propose == NULL) return false;
     if (!(call->command->flags & COMMAND_WRITE) && call->session->waiting == SESSION_CLEAR &&
-        !(x->propose_reads && (call->command->flags & COMMAND_READ)))
+        !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
         return false;
     enum execute_way way =
         x->hooks.propose(x->hooks.arg, call, prepared->hashed ? &prepared->key : NULL);

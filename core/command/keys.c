@@ -5,6 +5,7 @@
 #include "core/command/command.h"
 #include "core/command/keys_carry.h"
 #include "core/command/session.h"
+#include "core/store/versions.h"
 
 /* ---- being there ---------------------------------------------------------------------------- */
 
@@ -111,12 +112,12 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     return true;
 }
 
-/* one_db - a cluster has database 0 alone.  true: it is one, and the reply says what is not
- * allowed there. */
+/* one_db - true: members of the release before may apply this entry too, and they refuse to reach
+ * into another database.  The reply has been written. */
 static bool one_db(struct call *call, const char *what)
 {
-    if (store_dbs(call->store) > 1) return false;
-    call_error(call, "%s is not allowed in cluster mode", what);
+    if (!call->session->one_db) return false;
+    call_error(call, "%s is not allowed until all nodes of the cluster are upgraded", what);
     return true;
 }
 
@@ -207,9 +208,17 @@ static void run_select(struct call *call)
     uint8_t db;
 
     if (!parse_db(call, 1, NULL, &db)) return;
-    if (db != 0 && one_db(call, "SELECT")) return;
     METRIC_SET(call->session->db, db);
     reply_ok(call->reply);
+}
+
+/* forget_versions - a whole database changes.  Only a cluster has versions, and there a call is
+ * about one group. */
+static void forget_versions(const struct call *call, int db, bool absent_too)
+{
+    struct versions *versions = store_partition(call->store, call_first(call))->versions;
+
+    if (versions != NULL) versions_forget_db(versions, db, absent_too);
 }
 
 static void run_swapdb(struct call *call)
@@ -220,6 +229,10 @@ static void run_swapdb(struct call *call)
     if (!parse_db(call, 1, "invalid first DB index", &a)) return;
     if (!parse_db(call, 2, "invalid second DB index", &b)) return;
     store_swap_dbs(call->store, a, b);
+    if (a != b) {
+        forget_versions(call, a, true);
+        forget_versions(call, b, true);
+    }
     reply_ok(call->reply);
 }
 
@@ -233,6 +246,7 @@ static void flush(struct call *call, int db)
     }
     for (uint32_t i = call_first(call); i < call_end(call); i++)
         partition_clear(store_partition(call->store, i), db);
+    forget_versions(call, db < 0 ? db : call->session->db, false);
     reply_ok(call->reply);
 }
 

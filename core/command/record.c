@@ -58,6 +58,11 @@ void record_begin(struct record_buffer *b, uint64_t stamp_ms)
     b->bytes += RECORD_HEAD_BYTES;
 }
 
+void record_set_version(struct record_buffer *b, uint8_t version)
+{
+    if (b->bytes > 0) b->at[0] = (char)version;
+}
+
 void record_free(struct record_buffer *b)
 {
     mem_free(MEM_BUFFER, b->at);
@@ -214,11 +219,12 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
     r->begin = r->at = payload.at;
     r->end = payload.at + payload.bytes;
     if (payload.bytes < RECORD_HEAD_BYTES) return corrupt(r, "too short for its head", error);
-    if (payload.at[0] != RECORD_VERSION)
+    r->version = (uint8_t)payload.at[0];
+    if (r->version != RECORD_VERSION && r->version != RECORD_VERSION_DBS)
         return error_set(error, LOOM_E_CORRUPT,
                          "log entry of version %u, this program knows %u: was the folder written "
                          "by a newer LoomCache?",
-                         (uint8_t)payload.at[0], RECORD_VERSION);
+                         r->version, RECORD_VERSION_DBS);
     r->stamp_ms = get_u64(payload.at + 1);
     r->at += RECORD_HEAD_BYTES;
     return 0;
@@ -274,7 +280,7 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     int rc;
 
     if (r->at == r->end) return 0;
-    ret->kind = (enum record_kind)(uint8_t)*r->at++;
+    *ret = (struct record){.kind = (enum record_kind)(uint8_t)*r->at++};
     switch (ret->kind) {
     case RECORD_COMMAND: rc = take_argv(r, ret, error); break;
     case RECORD_EVICT:

@@ -1,11 +1,12 @@
 /* record.h - what a log entry says: commands, and keys that leave, as bytes.
  *
- *   payload:  u8 version (1) | u64 stamp_ms | record ...
+ *   payload:  u8 version | u64 stamp_ms | record ...
  *   record:   u8 kind, then
  *     COMMAND  u8 db | argv
  *     EVICT    u8 db | key              a victim of the memory limit
  *     EXPIRE   u8 db | key              to be removed if it has expired by the stamp
  *     EXEC     varint n_watched | n_watched x (u8 db | key | u64 print)
+ *                                       with RECORD_BY_VERSION in db: a version, not a print
  *              varint n_commands | n_commands x (u8 db | argv)
  *     PART     u16 group                this entry belongs to a command over several groups; the
  *                                       record itself stands in that group's entry of the bundle
@@ -17,6 +18,9 @@
  * Integers are little-endian, varints as in LEB128; db is logical.  What a record does depends on
  * it, on the stamp and on the state alone, so every node that applies it ends up with the same
  * data.
+ *
+ * Versions differ in one thing: in a cluster's entries of version 1, MOVE, SWAPDB and COPY to
+ * another database are refused.  A node of its own writes version 1.
  */
 #ifndef CORE_COMMAND_RECORD_H
 #define CORE_COMMAND_RECORD_H
@@ -25,6 +29,8 @@
 #include "core/base/error.h"
 
 #define RECORD_VERSION 1
+#define RECORD_VERSION_DBS 2
+#define RECORD_BY_VERSION 0x80u
 #define RECORD_HEAD_BYTES 9
 #define RECORD_ARGS_MAX (1u << 24) /* the most that server.args_max may be */
 
@@ -46,6 +52,7 @@ struct record_buffer {
     bool failed;
 };
 void record_begin(struct record_buffer *b, uint64_t stamp_ms); /* keeps a modest buffer */
+void record_set_version(struct record_buffer *b, uint8_t version); /* not RECORD_VERSION */
 void record_free(struct record_buffer *b);
 void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
 void record_key(struct record_buffer *b, enum record_kind kind, uint8_t db, struct slice key);
@@ -75,6 +82,7 @@ struct record_reader {
     uint64_t stamp_ms;
     struct slice *argv;
     uint32_t argv_room;
+    uint8_t version;
 };
 /* record_read_begin - LOOM_E_CORRUPT: not a version we know, too short. */
 int record_read_begin(struct record_reader *r, struct slice payload, struct error *error);

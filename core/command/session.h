@@ -29,6 +29,7 @@ struct session {
     bool cluster_client; /* it has sent CLUSTER or READONLY: it knows what MOVED means */
     bool readonly;       /* READONLY: it takes what a follower has */
     bool in_steps;       /* its last task takes several steps, which nothing may overtake */
+    bool one_db;         /* it applies a cluster's entry of version 1: see record.h */
     uint8_t waiting; /* enum session_waiting */
     uint16_t last_command; /* command_index(); UINT16_MAX: none yet */
 };

@@ -125,6 +125,15 @@ const struct command *command_child(const struct command *parent, struct slice n
     return NULL;
 }
 
+const struct command *command_resolve(uint32_t argc, const struct slice *argv)
+{
+    const struct command *command = command_find(argv[0]);
+
+    if (command != NULL && (command->flags & COMMAND_SUBCOMMANDS) && argc > 1)
+        command = command_child(command, argv[1]);
+    return command != NULL && command_takes(command, argc) ? command : NULL;
+}
+
 size_t command_count(void) { return n_rows; }
 
 const struct command *command_at(size_t i)

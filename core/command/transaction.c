@@ -14,6 +14,7 @@
 #include "core/command/admit.h"
 #include "core/command/arguments.h"
 #include "core/command/execute.h"
+#include "core/store/logged.h"
 
 #define KEYS_ROOM_MIN 8u
 
@@ -102,19 +103,16 @@ static int reserve_keys(struct transaction *t, uint32_t n)
     return 0;
 }
 
-static void gather_slot(struct transaction *t, uint16_t slot)
-{
-    if (t->slot_plus_1 == 0) t->slot_plus_1 = slot + 1u;
-    else if (t->slot_plus_1 != slot + 1u) t->slot_plus_1 = UINT32_MAX;
-}
-
 /* Which partitions the command will need.  LOOM_E_INVALID: a key is too long. */
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
     const struct command *command = call->command;
     int n = command_keys(command, call->argc, call->argv, NULL, 0);
 
-    if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) t->wide = true;
+    if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) {
+        t->wide = true;
+        if (command->flags & COMMAND_ROUTED) t->wide_data = true;
+    }
     if (n <= 0) return 0; /* ill-formed: it will answer so when it is run */
     if (reserve_keys(t, (uint32_t)n) != 0) return LOOM_E_NOMEM;
     command_keys(command, call->argc, call->argv, t->indexes, t->keys_room);
@@ -124,7 +122,6 @@ static int gather_partitions(struct transaction *t, const struct call *call)
 
         if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
         partition_set_add(&t->partitions, store_partition_of_slot(call->store, slot)->index);
-        gather_slot(t, slot);
     }
     return 0;
 }
@@ -224,7 +221,11 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
     call.n_keys = (uint32_t)n;
     for (int i = 0; i < n; i++)
         store_key_make(call.store, call.argv[t->indexes[i]], call.session->db, &t->keys[i]);
+    bool freeze = exec->applying && !(q->command->flags & COMMAND_WRITE);
+
+    for (int i = 0; freeze && i < n; i++) partition_freeze(t->keys[i].partition, true);
     execute_locked(call.executor, &call);
+    for (int i = 0; freeze && i < n; i++) partition_freeze(t->keys[i].partition, false);
 }
 
 void transaction_run(struct call *exec, struct transaction *t)
@@ -340,7 +341,7 @@ const struct command command_rows_transaction[] = {
     {.name = "watch",
      .run = transaction_run_watch,
      .arity = -2,
-     .flags = COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
+     .flags = COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_WATCHES,
      .first_key = 1,
      .last_key = -1,
      .key_step = 1,

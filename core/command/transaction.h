@@ -29,14 +29,23 @@ struct queued {
     struct slice argv[];
 };
 
+/* Whose version a watched key has.  LOCAL stays so; ASKED becomes LOGGED when the WATCH ends. */
+enum watched_kind {
+    WATCHED_LOCAL, /* of this node's watch */
+    WATCHED_ASKED, /* none yet: the WATCH is on its way through a cluster's log */
+    WATCHED_LOGGED /* of that log (store/versions.h) */
+};
+
 struct watched {
     struct watch *watch; /* NULL: a free place */
     struct partition *partition;
     uint64_t version;
     uint64_t expires_ms; /* as it was; a change of it would be a new version */
+    uint8_t kind;        /* enum watched_kind */
+    uint8_t db;          /* logical; not of WATCHED_LOCAL */
 };
 
-/* Open addressing by the watch's address: a key that is watched twice is found again. */
+/* Open addressing by the key's hash: a key that is watched twice is found again. */
 struct watched_set {
     struct watched *places;
     uint32_t n, room; /* room is 0 or a power of two, at most half used */
@@ -47,7 +56,8 @@ struct watched_set {
 struct watched_print {
     struct slice key;
     uint64_t print;
-    uint8_t db; /* logical */
+    uint8_t db;      /* logical */
+    bool by_version; /* print is a version of the log */
 };
 
 struct transaction {
@@ -56,12 +66,12 @@ struct transaction {
     bool grows;   /* some command may need memory */
     bool writes;  /* some command changes something */
     bool wide;    /* some command wants every partition */
+    bool wide_data; /* and is one that reads or writes them: FLUSHALL, not UNWATCH */
     uint32_t n_commands;
     struct queued *first, *last;
     struct scratch scratch; /* where they lie */
     uint64_t blob_bytes;
     struct partition_set partitions; /* of all keys of all commands */
-    uint32_t slot_plus_1; /* of all those keys; 0: there is none, UINT32_MAX: they have several */
     /* Room for the keys of the widest command, so that EXEC allocates nothing. */
     struct store_key *keys;
     uint32_t *indexes;
@@ -90,10 +100,8 @@ void transaction_free(struct session *session);
 
 /* ---- transaction_watch.c -------------------------------------------------------------------- */
 
-/* watched_add - remember a key (locked, just looked up: e or absent) as it is now.
- * LOOM_E_NOMEM, LOOM_E_LIMIT. */
-int watched_add(struct watched_set *set, const struct store_key *key, const loom_entry *e);
-/* watched_changed - has any changed, gone, come or expired?  Their partitions are locked. */
+/* watched_changed - has any changed, gone, come or expired, as far as this node can tell before
+ * the log does?  Their partitions are locked. */
 bool watched_changed(const struct watched_set *set, uint64_t now_ms);
 void watched_partitions(const struct watched_set *set, struct partition_set *ret);
 /* watched_clear - forget all; locked: the partitions are, else they are locked one by one. */

@@ -7,6 +7,7 @@
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/logged.h"
+#include "core/store/versions.h"
 
 #define PRINT_ABSENT 0u
 
@@ -29,14 +30,18 @@ static uint64_t print_of(const struct call *exec, const struct store_key *key)
 
 /* ---- from the session ------------------------------------------------------------------------ */
 
-static void key_of_watch(const struct call *exec, const struct watched *w, struct store_key *ret,
-                         uint8_t *ret_db)
+static struct watched_print print_of_watch(const struct call *exec, const struct watched *w)
 {
     uint8_t physical;
-    struct slice name = watch_key(w->watch, &physical);
+    struct watched_print print = {watch_key(w->watch, &physical), w->version, w->db,
+                                  w->kind != WATCHED_LOCAL};
+    struct store_key key;
 
-    *ret_db = store_db_logical(exec->store, physical);
-    store_key_make(exec->store, name, *ret_db, ret);
+    if (print.by_version) return print;
+    print.db = store_db_logical(exec->store, physical);
+    store_key_make(exec->store, print.key, print.db, &key);
+    print.print = print_of(exec, &key);
+    return print;
 }
 
 /* add_print - t->prints has room for it.  The name is borrowed, from a watch or from a message, and
@@ -60,37 +65,19 @@ static int keep_prints(const struct call *exec, struct transaction *t)
     t->prints = scratch_take(&t->scratch, set->n * sizeof *t->prints);
     if (t->prints == NULL) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < set->room; i++) {
-        struct watched_print print;
-        struct store_key key;
-
         if (set->places[i].watch == NULL) continue;
-        key_of_watch(exec, &set->places[i], &key, &print.db);
-        print.key = slice_of(key.key.at, key.key.bytes);
-        print.print = print_of(exec, &key);
-        if (add_print(t, print) != 0) return LOOM_E_NOMEM;
+        if (add_print(t, print_of_watch(exec, &set->places[i])) != 0) return LOOM_E_NOMEM;
     }
     return 0;
 }
 
-int32_t transaction_slot(const struct session *session)
+void transaction_partitions(const struct call *exec, struct partition_set *ret)
 {
-    const struct transaction *t = session->transaction;
-    const struct watched_set *set = &t->watched;
-    uint32_t slot_plus_1 = t->slot_plus_1;
+    const struct transaction *t = exec->session->transaction;
 
-    if (t->wide || slot_plus_1 == UINT32_MAX) return -2;
-    for (uint32_t i = 0; i < set->room; i++) {
-        uint8_t physical;
-        struct slice name;
-
-        if (set->places[i].watch == NULL) continue;
-        name = watch_key(set->places[i].watch, &physical);
-        uint32_t slot = hash_slot(name.at, name.bytes);
-
-        if (slot_plus_1 != 0 && slot_plus_1 != slot + 1) return -2;
-        slot_plus_1 = slot + 1;
-    }
-    return (int32_t)slot_plus_1 - 1;
+    *ret = t->partitions;
+    if (t->wide_data) partition_set_all(ret, exec->store);
+    watched_partitions(&t->watched, ret);
 }
 
 /* run_side - what touches no data (SELECT, PING, CLIENT, INFO) runs now, on its own session: later,
@@ -140,6 +127,7 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     bool changed;
     int rc = 0;
 
+    transaction_partitions(exec, ret_set);
     watched_partitions(&t->watched, &watched);
     partition_set_lock(&watched, exec->store, exec->now_ms);
     changed = watched_changed(&t->watched, exec->now_ms);
@@ -155,10 +143,7 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
         return NULL;
     }
     t->in_multi = false;
-    if (t->wide) partition_set_all(&t->partitions, exec->store);
-    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
-        t->partitions.bits[w] |= watched.bits[w];
-    *ret_set = t->partitions;
+    t->partitions = *ret_set;
     return t;
 }
 
@@ -182,13 +167,22 @@ static bool logged(const struct queued *q)
     return !q->said && (q->command->flags & COMMAND_WRITE);
 }
 
+static void encode_watched(const struct transaction *t, struct record_buffer *b)
+{
+    record_exec(b, t->n_prints);
+    for (uint32_t i = 0; i < t->n_prints; i++) {
+        const struct watched_print *w = &t->prints[i];
+
+        record_watched(b, (uint8_t)(w->db | (w->by_version ? RECORD_BY_VERSION : 0)), w->key,
+                       w->print);
+    }
+}
+
 void transaction_encode(const struct transaction *t, struct record_buffer *b)
 {
     uint32_t n = 0;
 
-    record_exec(b, t->n_prints);
-    for (uint32_t i = 0; i < t->n_prints; i++)
-        record_watched(b, t->prints[i].db, t->prints[i].key, t->prints[i].print);
+    encode_watched(t, b);
     for (const struct queued *q = t->first; q != NULL; q = q->next) n += logged(q);
     record_commands(b, n);
     for (const struct queued *q = t->first; q != NULL; q = q->next)
@@ -200,9 +194,7 @@ void transaction_encode_whole(const struct transaction *t, struct record_buffer 
 {
     uint32_t n = 0;
 
-    record_exec(b, t->n_prints);
-    for (uint32_t i = 0; i < t->n_prints; i++)
-        record_watched(b, t->prints[i].db, t->prints[i].key, t->prints[i].print);
+    encode_watched(t, b);
     for (const struct queued *q = t->first; q != NULL; q = q->next) n++;
     record_commands(b, n);
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
@@ -225,6 +217,8 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
         struct store_key key;
 
         if (rc != 0) return rc;
+        print.by_version = print.db & RECORD_BY_VERSION;
+        print.db &= (uint8_t)~RECORD_BY_VERSION;
         if (print.db >= STORE_DBS || print.key.bytes > STORE_KEY_MAX)
             return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible watched key");
         if (add_print(t, print) != 0)
@@ -239,7 +233,7 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
 static int add_said(struct transaction *t, struct call *call, const struct record *inner,
                     struct error *error)
 {
-    static const struct slice nobody[] = {{"ping", 4}};
+    static const struct slice nobody[] = {{"multi", 5}}; /* any row without keys: it is not run */
 
     call->command = command_find(nobody[0]);
     call->argc = 1;
@@ -261,17 +255,17 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     if (whole && inner.argv[0].bytes == 0) return add_said(t, &call, &inner, error);
     call.argc = inner.argc;
     call.argv = inner.argv;
-    call.command = command_find(inner.argv[0]);
-    bool reads = whole && call.command != NULL && (call.command->flags & COMMAND_READ) &&
-                 !(call.command->flags & COMMAND_SUBCOMMANDS) &&
-                 command_takes(call.command, inner.argc);
-
+    call.command = command_resolve(inner.argc, inner.argv);
     if (call.command == NULL || inner.db >= STORE_DBS ||
-        !(reads || command_logged(call.command, inner.argc)))
-        return error_set(error, LOOM_E_CORRUPT,
-                         "log entry: a transaction with the unknown or impossible command '%.*s'",
-                         (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
-                         inner.argv[0].at);
+        !(call.command->flags & (whole ? COMMAND_READ | COMMAND_WRITE : COMMAND_WRITE))) {
+        t->spoiled = true;
+        rc = error_set(error, LOOM_E_CORRUPT,
+                       "%sa transaction with the unknown or impossible command '%.*s'",
+                       whole ? "" : "log entry: ",
+                       (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
+                       inner.argv[0].at);
+        return whole ? 0 : rc; /* other clients' commands follow in the message */
+    }
     exec->session->db = inner.db; /* where the queue takes it from */
     rc = transaction_add(t, &call);
     if (rc == 0) return 0;
@@ -290,6 +284,7 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
     rc = decode_watched(r, head->n_watched, exec, t, error);
     if (rc == 0) rc = record_read_count(r, &n, error);
     for (uint32_t i = 0; rc == 0 && i < n; i++) rc = decode_command(r, exec, t, whole, error);
+    if (rc == 0 && t->spoiled) rc = LOOM_E_UNSUPPORTED;
     if (rc != 0) {
         transaction_forget(t);
         return rc;
@@ -313,20 +308,40 @@ int transaction_decode_whole(struct record_reader *r, const struct record *head,
 
 /* ---- applying -------------------------------------------------------------------------------- */
 
+static bool version_is_lost(const struct store *store, const struct watched_print *w)
+{
+    const struct versions *versions =
+        store_partition_of_slot(store, hash_slot(w->key.at, w->key.bytes))->versions;
+
+    return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->print);
+}
+
+bool transaction_is_doomed(const struct store *store, const struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->n_prints; i++)
+        if (t->prints[i].by_version && version_is_lost(store, &t->prints[i])) return true;
+    return false;
+}
+
+static bool key_changed(const struct call *exec, const struct watched_print *watched)
+{
+    struct store_key key;
+
+    store_key_make(exec->store, watched->key, watched->db, &key);
+    if (!watched->by_version) return print_of(exec, &key) != watched->print;
+    partition_find(&key, STORE_PEEK); /* removes it if it has expired, which is a change */
+    return version_is_lost(exec->store, watched);
+}
+
 static bool changed(const struct call *exec, const struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->n_prints; i++) {
-        struct store_key key;
-
-        store_key_make(exec->store, t->prints[i].key, t->prints[i].db, &key);
-        if (print_of(exec, &key) != t->prints[i].print) return true;
-    }
+    for (uint32_t i = 0; i < t->n_prints; i++)
+        if (key_changed(exec, &t->prints[i])) return true;
     return false;
 }
 
 void transaction_apply(struct call *exec, struct transaction *t)
 {
-
     partition_set_apply(&t->partitions, exec->store, exec->now_ms);
     if (changed(exec, t)) reply_null_array(exec->reply);
     else transaction_run(exec, t);

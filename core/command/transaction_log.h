@@ -3,10 +3,11 @@
  *   EXEC -> transaction_take() off the session -> transaction_encode() into a log entry
  *        -> (committed) -> transaction_apply() -> reply
  *
- * WATCH.  Versions of watched keys are this node's alone, but whether an EXEC runs must come out
- * the same wherever the log is applied.  So the entry carries a print of each watched key: 64 bits
- * of its value and expiry as they were; it runs if they still are.  (A key that was changed and
- * changed back while the entry was on its way passes: its state is what was watched.)
+ * WATCH.  Whether an EXEC runs must come out the same wherever the log is applied.  In a cluster
+ * WATCH is an entry too, which gives its keys a version (store/versions.h); EXEC's entry carries
+ * it.  A node of its own has seen every answered change when EXEC comes, and compares its own
+ * versions then; against changes still on their way the entry carries a print of each key, 64 bits
+ * of value and expiry.  So does a cluster that has members of the release before.
  */
 #ifndef CORE_COMMAND_TRANSACTION_LOG_H
 #define CORE_COMMAND_TRANSACTION_LOG_H
@@ -16,9 +17,15 @@
 
 struct transaction;
 
-/* transaction_slot - of every key that the session's transaction runs with or watches: what EXEC
- * wants of its keys in a cluster.  -1: it has none, -2: they have several, or it is about all. */
-int32_t transaction_slot(const struct session *session);
+/* transaction_watch_ask - a WATCH is about to go into a cluster's log: its session watches the keys
+ * from now on.  false: the reply says why not.  Locks partitions for moments.
+ * transaction_watch_answer - it has ended, with their version; VERSIONS_NEVER: it has failed, and
+ * the next EXEC refuses, since a client that pipelines has sent that already. */
+bool transaction_watch_ask(struct call *call);
+void transaction_watch_answer(struct session *session, uint64_t version);
+
+/* transaction_partitions - of all data that the session's transaction reads, writes or watches. */
+void transaction_partitions(const struct call *exec, struct partition_set *ret);
 /* transaction_take - EXEC has been checked: take the transaction off the session.  ret_set: every
  * partition it touches.  NULL: a watched key has changed, or no memory; the reply has been written
  * and the session's transaction is gone.  Locks partitions for moments. */
@@ -34,12 +41,16 @@ int transaction_decode(struct record_reader *r, const struct record *head, struc
                        struct transaction **ret, struct error *error);
 /* transaction_encode_whole, transaction_decode_whole - with the commands that only read, and what
  * those that touch no data have said already: for another node, which is to run it and to answer.
+ * LOOM_E_UNSUPPORTED: it has been read to its end, and holds a command that this node lacks.
  */
 void transaction_encode_whole(const struct transaction *t, struct record_buffer *b);
 int transaction_decode_whole(struct record_reader *r, const struct record *head, struct call *exec,
                              struct transaction **ret, struct error *error);
-/* transaction_apply - lock, compare the prints, run the queue; one reply.  exec->now_ms is the
- * stamp. */
+/* transaction_is_doomed - a key that it watches has lost its version already, so it will not run.
+ * Its group is locked. */
+bool transaction_is_doomed(const struct store *store, const struct transaction *t);
+/* transaction_apply - lock, compare the watched keys, run the queue; one reply.  exec->now_ms is
+ * the stamp. */
 void transaction_apply(struct call *exec, struct transaction *t);
 void transaction_forget(struct transaction *t);
 

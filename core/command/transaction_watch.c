@@ -1,6 +1,8 @@
 /* transaction_watch.c - WATCH and UNWATCH: keys that must not change before EXEC. */
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
+#include "core/command/transaction_log.h"
+#include "core/store/versions.h"
 
 #define PLACES_MIN 8u
 
@@ -9,8 +11,7 @@
 /* The place of this watch, or the free one where it would be put. */
 static struct watched *place_of(const struct watched_set *set, const struct watch *watch)
 {
-    uint64_t hash = (uint64_t)(uintptr_t)watch * 0x9e3779b97f4a7c15ull;
-    uint32_t i = (uint32_t)(hash >> 32) & (set->room - 1);
+    uint32_t i = (uint32_t)watch_hash(watch) & (set->room - 1);
 
     while (set->places[i].watch != NULL && set->places[i].watch != watch)
         i = (i + 1) & (set->room - 1);
@@ -33,7 +34,9 @@ static bool make_room(struct watched_set *set)
     return true;
 }
 
-int watched_add(struct watched_set *set, const struct store_key *key, const loom_entry *e)
+/* watched_add - a key whose partition is locked; as: its kind, db and expiry.  LOOM_E_NOMEM,
+ * LOOM_E_LIMIT. */
+static int watched_add(struct watched_set *set, const struct store_key *key, struct watched as)
 {
     struct watched *place;
     struct watch *watch;
@@ -43,6 +46,8 @@ int watched_add(struct watched_set *set, const struct store_key *key, const loom
     if (watch == NULL) return LOOM_E_NOMEM;
     place = place_of(set, watch);
     if (place->watch != NULL) { /* as it was at the first WATCH counts */
+        if (place->kind == WATCHED_LOGGED && place->db != as.db)
+            place->version = VERSIONS_NEVER; /* a SWAPDB came between the two */
         partition_unwatch(key->partition, watch);
         return 0;
     }
@@ -51,10 +56,10 @@ int watched_add(struct watched_set *set, const struct store_key *key, const loom
         partition_unwatch(key->partition, watch);
         return LOOM_E_LIMIT;
     }
-    *place = (struct watched){.watch = watch,
-                              .partition = key->partition,
-                              .version = watch_version(watch),
-                              .expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0};
+    as.watch = watch;
+    as.partition = key->partition;
+    as.version = as.kind == WATCHED_LOCAL ? watch_version(watch) : VERSIONS_NEVER;
+    *place = as;
     set->n++;
     set->name_bytes += key->key.bytes;
     return 0;
@@ -66,7 +71,9 @@ bool watched_changed(const struct watched_set *set, uint64_t now_ms)
         const struct watched *w = &set->places[i];
 
         if (w->watch == NULL) continue;
-        if (watch_version(w->watch) != w->version) return true;
+        if (w->kind == WATCHED_LOCAL ? w->version != watch_version(w->watch)
+                                     : w->version == VERSIONS_NEVER)
+            return true;
         if (w->expires_ms != 0 && w->expires_ms <= now_ms) return true;
     }
     return false;
@@ -94,24 +101,71 @@ void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked)
 
 /* ---- the commands --------------------------------------------------------------------------- */
 
-void transaction_run_watch(struct call *call)
+/* watch_keys - add the call's keys to its session's.  false: the reply says why not; keys before
+ * the one that failed stay watched, and EXEC at worst refuses. */
+static bool watch_keys(struct call *call, enum watched_kind kind)
 {
     struct transaction *t = transaction_get(call->session);
+    struct watched as = {.kind = (uint8_t)kind, .db = call->session->db};
     int rc = t != NULL ? 0 : LOOM_E_NOMEM;
 
-    if (rc == 0 && t->in_multi) {
-        call_error(call, "WATCH inside MULTI is not allowed");
-        return;
+    for (uint32_t i = 1; rc == 0 && i < call->argc; i++) {
+        if (kind == WATCHED_LOCAL) { /* the executor has made and locked the keys */
+            const loom_entry *e = partition_find(&call->keys[i - 1], STORE_PEEK);
+
+            as.expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
+            rc = watched_add(&t->watched, &call->keys[i - 1], as);
+        } else {
+            struct store_key key;
+
+            store_key_make(call->store, call->argv[i], as.db, &key);
+            partition_lock(key.partition, call->now_ms);
+            rc = watched_add(&t->watched, &key, as);
+            partition_unlock(key.partition);
+        }
     }
-    /* Keys watched before one that fails stay watched: EXEC then at worst refuses. */
-    for (uint32_t i = 0; rc == 0 && i < call->n_keys; i++)
-        rc = watched_add(&t->watched, &call->keys[i], partition_find(&call->keys[i], STORE_PEEK));
     if (rc == LOOM_E_LIMIT)
         call_error(call, "too many watched keys (the limits are %u keys and %u bytes of names)",
                    TRANSACTION_WATCHED_MAX, TRANSACTION_WATCHED_BYTES_MAX);
     else if (rc != 0) call_failed(call, rc);
-    else reply_ok(call->reply);
     transaction_trim(call->session);
+    return rc == 0;
+}
+
+bool transaction_watch_ask(struct call *call) { return watch_keys(call, WATCHED_ASKED); }
+
+void transaction_watch_answer(struct session *session, uint64_t version)
+{
+    const struct transaction *t = session->transaction;
+
+    for (uint32_t i = 0; t != NULL && i < t->watched.room; i++) {
+        struct watched *w = &t->watched.places[i];
+
+        if (w->watch == NULL || w->kind != WATCHED_ASKED) continue;
+        w->kind = WATCHED_LOGGED;
+        w->version = version;
+    }
+}
+
+/* watch_apply - a WATCH out of a cluster's log, whose keys are of one group.  The reply is their
+ * version, for the client's node. */
+static void watch_apply(struct call *call)
+{
+    struct versions *versions = call->keys[0].partition->versions;
+    int rc = versions != NULL ? 0 : LOOM_E_UNSUPPORTED;
+
+    for (uint32_t i = 0; rc == 0 && i < call->n_keys; i++)
+        rc = versions_note(versions, call->argv[i + 1], call->session->db,
+                           partition_find(&call->keys[i], STORE_PEEK) != NULL);
+    if (rc != 0) call_failed(call, rc);
+    else reply_int(call->reply, (int64_t)versions->clock);
+}
+
+void transaction_run_watch(struct call *call)
+{
+    if (call->applying) watch_apply(call);
+    else if (session_in_multi(call->session)) call_error(call, "WATCH inside MULTI is not allowed");
+    else if (watch_keys(call, WATCHED_LOCAL)) reply_ok(call->reply);
 }
 
 /* Inside EXEC there is nothing left to forget: the watches have been looked at and let go. */

@@ -2,6 +2,7 @@
 #include "core/replica/admission.h"
 
 #include "core/command/admit.h"
+#include "core/command/transaction_log.h"
 #include "core/replica/group.h"
 
 struct measuring {
@@ -81,6 +82,8 @@ int admission_measure(struct lane *lane, const struct task *task, uint64_t stamp
     *ret = (struct admission){0};
     if (task->chunk_bytes != 0) return 0; /* the stage has a bound of its own */
     if (!task->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
+    if (task->command->flags & COMMAND_WATCHES) return 0;
+    if (task->transaction != NULL && transaction_is_doomed(store, task->transaction)) return 0;
     const struct call call = {.command = task->command,
                               .executor = lane->executor,
                               .store = store,

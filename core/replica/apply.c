@@ -273,6 +273,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
 
     reply_begin(&a->reply, 2, DISCARD_MAX);
     a->executor.n_nomem = 0;
+    a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
     if (record->kind == RECORD_CHUNK) {
         apply_chunk(a->stage, record->chunk, &call);
         return memory(a, error);

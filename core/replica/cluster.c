@@ -40,7 +40,6 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     c->n_all = replica->n_groups + 1;
     pthread_mutex_init(&c->lock, NULL);
     replica->cluster = c;
-    store_set_dbs(replica->store, 1);
     rc = copy_settings(c, settings, error);
     if (rc == 0) rc = rounds_open(c, error);
     if (rc == 0) rc = barrier_open(c, error);

@@ -401,7 +401,8 @@ bool route_may_repeat(const struct group *group, const struct task *task);
 /* route_parked - group's parked tasks get another try, or are told that there is no leader.  No
  * lock is held. */
 void route_parked(struct lane *lane, struct group *group, uint64_t now_ms);
-/* route_look - what becomes of a command that touches these groups. */
+/* route_look - what becomes of a command that touches these groups.  exec: it is EXEC or WATCH,
+ * which belong to their connection and are never redirected. */
 enum route_way {
     ROUTE_ON,     /* a task, on its way */
     ROUTE_NOW,    /* read it here, now */

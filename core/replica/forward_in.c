@@ -264,7 +264,19 @@ struct taking {
     struct record_reader reader;
 };
 
-static struct task *new_task(struct taking *t, const struct record *record, struct error *error)
+/* new_refusal - a task that is answered already.  A command that this node does not take (a newer
+ * release's, say) is its client's trouble, not that of everybody who uses the link. */
+static struct task *new_refusal(struct taking *t, const char *why)
+{
+    struct lane *lane = t->c->lane;
+
+    reply_begin(&lane->reply, t->session.proto, 0);
+    reply_error(&lane->reply, "ERR the leader '%s' refuses what was forwarded to it: %s",
+                t->c->replica->node_id, why);
+    return task_said(lane, &lane->reply, false);
+}
+
+static struct task *new_task(struct taking *t, const struct record *record)
 {
     struct lane *lane = t->c->lane;
     struct call call = {.store = t->c->replica->store,
@@ -273,42 +285,34 @@ static struct task *new_task(struct taking *t, const struct record *record, stru
                         .reply = &lane->reply,
                         .argc = record->argc,
                         .argv = record->argv};
-    const struct command *command = command_find(record->argv[0]);
+    const struct command *command = command_resolve(record->argc, record->argv);
     struct store_key key, *of = NULL;
     struct call inner;
     char why[200];
 
     call.command = command;
-    if (command == NULL || !(command->flags & (COMMAND_READ | COMMAND_WRITE)) ||
-        command->flags & COMMAND_SUBCOMMANDS || !command_takes(command, record->argc)) {
-        error_set(error, LOOM_E_INVALID, "a forwarded command '%.*s' that this node does not know",
-                  (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64),
-                  record->argv[0].at);
-        return NULL;
+    if (command == NULL || !(command->flags & COMMAND_ROUTED)) {
+        snprintf(why, sizeof why, "unknown command '%.*s'; is that node of an older release?",
+                 (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64),
+                 record->argv[0].at);
+        return new_refusal(t, why);
     }
-    if (once_is(command) && once_inner(&call, &inner, why, sizeof why) != NULL) {
-        error_set(error, LOOM_E_INVALID, "a forwarded command: %s", why);
-        return NULL;
-    }
+    if (once_is(command) && once_inner(&call, &inner, why, sizeof why) != NULL)
+        return new_refusal(t, why);
     if (command->first_key > 0 && command->first_key == command->last_key) {
         struct slice name = record->argv[command->first_key];
 
-        if (name.bytes > STORE_KEY_MAX) {
-            error_set(error, LOOM_E_INVALID, "a forwarded command with a key of %zu bytes",
-                      name.bytes);
-            return NULL;
-        }
+        if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "its key is too long");
         store_key_make(t->c->replica->store, name, record->db, &key);
         of = &key;
-        if (group_of_partition(t->c->replica, key.partition->index) != t->group) {
-            error_set(error, LOOM_E_INVALID, "a forwarded command for another group");
-            return NULL;
-        }
+        if (group_of_partition(t->c->replica, key.partition->index) != t->group)
+            return new_refusal(t, "its key is of another group");
     }
     struct task *task = task_new(lane, &call, of);
 
     if (task == NULL) return NULL;
-    task->logged = command->flags & COMMAND_WRITE;
+    task->logged = command->flags & COMMAND_LOGGED;
+    task->swaps = of == NULL && strcmp(command->name, "swapdb") == 0;
     return task;
 }
 
@@ -325,8 +329,9 @@ static struct task *new_exec(struct taking *t, const struct record *record, stru
                         .command = command_find(argv[0])};
     struct transaction *transaction;
     struct task *task;
+    int rc = transaction_decode_whole(&t->reader, record, &call, &transaction, error);
 
-    if (transaction_decode_whole(&t->reader, record, &call, &transaction, error) != 0) return NULL;
+    if (rc != 0) return rc == LOOM_E_UNSUPPORTED ? new_refusal(t, error->text) : NULL;
     task = task_new(lane, &call, NULL);
     if (task == NULL) {
         transaction_forget(transaction);
@@ -334,6 +339,7 @@ static struct task *new_exec(struct taking *t, const struct record *record, stru
     }
     task->transaction = transaction;
     task->logged = true;
+    task->swaps = transaction_swaps(transaction);
     task->bytes += transaction_bytes(transaction);
     return task;
 }
@@ -355,7 +361,7 @@ static int take_one(struct taking *t, uint8_t flags, struct slot *slot, struct e
     t->session.proto = flags & FORWARD_PROTO3 ? 3 : 2;
     t->session.no_touch = flags & FORWARD_NO_TOUCH;
     error->code = 0;
-    if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) task = new_task(t, &record, error);
+    if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) task = new_task(t, &record);
     else if (record.kind == RECORD_EXEC) task = new_exec(t, &record, error);
     else if (record.kind == RECORD_CHUNK) task = upload_task(t->c->lane, record.chunk);
     else error_set(error, LOOM_E_INVALID, "a forwarded record of kind %d", (int)record.kind);
@@ -411,7 +417,8 @@ int forward_take(struct cluster *c, struct peer *peer, uint32_t group, struct sl
         struct task *task = t.foreign->slots[i].task;
 
         lane_count(c->lane, task);
-        lane_gather(c->lane, task, group, c->lane->now_ms);
+        if (task->done) lane_deliver(c->lane, task);
+        else lane_gather(c->lane, task, group, c->lane->now_ms);
     }
     return 0;
 }

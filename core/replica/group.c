@@ -206,33 +206,40 @@ static void restore_keys(struct group *group, const struct entry *entry)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-static bool encode(struct group *group, const struct task *tasks)
+static bool encode(struct group *group, struct entry *entry)
 {
+    struct replica *r = group->replica;
     struct record_buffer *b = &group->buffer;
     bool any = false;
 
-    for (const struct task *t = tasks; t != NULL; t = t->next) {
+    entry->one_db = r->cluster != NULL && !protocol_in_force(r->cluster, PROTOCOL_2);
+    if (r->cluster != NULL && !entry->one_db) record_set_version(b, RECORD_VERSION_DBS);
+    for (const struct task *t = entry->tasks; t != NULL; t = t->next) {
         if (!t->logged) continue;
         any = true;
         if (upload_encode(t, b)) continue;
         if (t->transaction != NULL) transaction_encode(t->transaction, b);
         else record_command(b, t->db, t->argc, t->argv);
-        if (t->swaps) __atomic_fetch_add(&group->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
+        entry->n_swaps += t->swaps;
     }
+    if (entry->n_swaps > 0)
+        __atomic_fetch_add(&r->swaps_under_way, entry->n_swaps, __ATOMIC_RELAXED);
     return any;
 }
 
-/* swapped - of what encode() has counted. */
-static void swapped(struct group *group)
+void group_settle(struct group *group, struct entry *entry)
 {
-    __atomic_fetch_sub(&group->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
+    logged_settled(group->replica->store, &entry->debt);
+    if (entry->n_swaps > 0)
+        __atomic_fetch_sub(&group->replica->swaps_under_way, entry->n_swaps, __ATOMIC_RELAXED);
+    entry->n_swaps = 0;
 }
 
 void group_void(struct group *group, struct entry *entry)
 {
     if (entry->voided) return;
     restore_keys(group, entry);
-    logged_settled(group->replica->store, &entry->debt);
+    group_settle(group, entry);
     entry->voided = true;
 }
 
@@ -241,8 +248,6 @@ struct task *group_put_back(struct group *group, struct entry *entry)
     struct task *tasks = entry->tasks;
 
     group_void(group, entry);
-    for (struct task *task = tasks; task != NULL; task = task->next)
-        if (task->swaps) swapped(group);
     entry_free(entry);
     return tasks;
 }
@@ -271,7 +276,7 @@ static struct task *propose(struct lane *lane, struct group *group, struct task 
     entry->stamp_ms = group_stamp(group, now_ms);
     record_begin(&group->buffer, entry->stamp_ms);
     reserve_all(lane, group, entry, tasks, entry->stamp_ms);
-    bool kept = group_keep_keys(group, entry), any = encode(group, entry->tasks);
+    bool kept = group_keep_keys(group, entry), any = encode(group, entry);
 
     if (!kept || group->buffer.failed) {
         give_up(lane, group, entry);
@@ -354,15 +359,15 @@ void group_apply(struct lane *lane, struct group *group, struct entry *entry)
     uint32_t n = 0;
 
     stage_expire(&group->stage, entry->stamp_ms);
+    lane->session.one_db = entry->one_db;
     if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
     for (struct task *task = entry->tasks, *next; task != NULL; task = next, n++) {
         if (n % PREFETCH_TASKS == 0 && task->next != NULL) prefetch(task);
         apply_task(lane, task, &group->once, entry->stamp_ms);
-        if (task->swaps) swapped(group);
         next = task->next;
         lane_deliver(lane, task);
     }
-    logged_settled(r->store, &entry->debt);
+    group_settle(group, entry);
     if (n == 0) return;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
 }
@@ -428,12 +433,15 @@ void group_advance(struct lane *lane, struct group_set set)
 int group_load_section(struct group *group, struct slice section, struct error *error)
 {
     if (stage_is_section(section)) return stage_load(&group->stage, section, error);
+    if (section.bytes > 0 && section.at[0] == VERSIONS_TAG)
+        return versions_load(&group->versions, section, error);
     return once_load(&group->once, section, error);
 }
 
 void group_clear_sections(struct group *group)
 {
     once_clear(&group->once);
+    versions_clear(&group->versions);
     stage_clear(&group->stage);
 }
 

@@ -24,6 +24,8 @@ void group_commit(struct group *group, uint64_t index);
  * when it is applied.  group_restore_keys - it will not be: victims are given back. */
 bool group_keep_keys(struct group *group, struct entry *entry);
 void group_restore_keys(struct group *group, const struct entry *entry);
+/* group_settle - the entry is in flight no more: what was set aside for it is free again. */
+void group_settle(struct group *group, struct entry *entry);
 /* group_void - an entry that will hardly be applied: victims are given back.
  * group_put_back - one that will not be: its tasks are the caller's. */
 void group_void(struct group *group, struct entry *entry);

@@ -95,8 +95,7 @@ void lane_free(struct lane *lane)
 
 /* ---- which groups ---------------------------------------------------------------------------- */
 
-static void groups_of_set(struct replica *r, const struct partition_set *set,
-                          struct group_set *ret)
+void lane_groups_of(struct replica *r, const struct partition_set *set, struct group_set *ret)
 {
     memset(ret, 0, sizeof *ret);
     for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
@@ -220,7 +219,7 @@ static enum execute_way propose_exec(struct lane *lane, struct call *call, struc
 {
     struct partition_set partitions;
     struct group_set groups;
-    char why[200];
+    uint8_t db = call->session->db;
     bool was_off = call->session->reply_off;
     struct transaction *t = transaction_take(call, &partitions);
 
@@ -238,14 +237,13 @@ static enum execute_way propose_exec(struct lane *lane, struct call *call, struc
     task->logged = true;
     task->swaps = transaction_swaps(t);
     task->bytes += transaction_bytes(t);
-    groups_of_set(lane->replica, &partitions, &groups);
+    lane_groups_of(lane->replica, &partitions, &groups);
     if (group_set_next(&groups, 0) == REPLICA_GROUPS_MAX) group_set_add(&groups, 0);
-    if (lane->replica->cluster != NULL &&
-        route_look(lane, call, true, &groups, why, sizeof why) == ROUTE_REFUSED) {
-        task_free(task);
-        return lane_refuse(lane, call, why, ret);
-    }
     task->follows = call->session->waiting != SESSION_CLEAR;
+    task->db = db;
+    /* After a SELECT in it, the database of what follows depends on whether it runs. */
+    task->concludes = call->session->db != db;
+    if (task->concludes) call->session->waiting = SESSION_HELD;
     take(lane, task, &groups, call);
     *ret = task;
     return EXECUTE_TAKEN;
@@ -254,7 +252,7 @@ static enum execute_way propose_exec(struct lane *lane, struct call *call, struc
 struct task *lane_task(struct lane *lane, struct call *call, const struct store_key *key,
                        struct task **ret_refused)
 {
-    bool logged = call->command->flags & COMMAND_WRITE;
+    bool logged = call->command->flags & COMMAND_LOGGED;
     struct task *task = task_new(lane, call, key);
 
     *ret_refused = NULL;
@@ -290,6 +288,31 @@ static enum execute_way here_or_held(const struct call *call)
     return call->session->waiting == SESSION_CLEAR ? EXECUTE_NOW : EXECUTE_HOLD;
 }
 
+/* propose_watch - WATCH on a node of a cluster; refusal: why it cannot go into the log, or NULL. */
+static enum execute_way propose_watch(struct lane *lane, struct call *call, uint32_t group,
+                                      const char *refusal, struct task **ret)
+{
+    struct cluster *c = lane->replica->cluster;
+    struct group_set groups = {{0}};
+    char why[400];
+
+    if (session_in_multi(call->session) ||
+        (form_state(c) == FORM_FORMED && !protocol_in_force(c, PROTOCOL_2)))
+        return EXECUTE_NOW;
+    group_set_add(&groups, group);
+    if (refusal == NULL && METRIC_READ(call->executor->loading))
+        refusal = "LOADING LoomCache is loading the dataset in memory";
+    if (refusal == NULL && route_look(lane, call, true, &groups, why, sizeof why) == ROUTE_REFUSED)
+        refusal = why;
+    if (transaction_watch_ask(call)) {
+        if (refusal != NULL) lane_refuse(lane, call, refusal, ret);
+        else propose_task(lane, call, NULL, &groups, ret);
+    }
+    if (*ret != NULL) (*ret)->concludes = true;
+    else transaction_watch_answer(call->session, VERSIONS_NEVER);
+    return EXECUTE_TAKEN;
+}
+
 /* propose_clustered - on a node of a cluster. */
 static enum execute_way propose_clustered(struct lane *lane, struct call *call,
                                           const struct store_key *key, bool exec,
@@ -306,23 +329,23 @@ static enum execute_way propose_clustered(struct lane *lane, struct call *call,
     if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
     else where = split_look(r, call, strict, &group, &error);
     if (where == SPLIT_NOWHERE) return here_or_held(call);
+    if (call->command->flags & COMMAND_WATCHES) return propose_watch(lane, call, group, error, ret);
     if (where == SPLIT_REFUSED) return lane_refuse(lane, call, error, ret);
-    if (exec) return propose_exec(lane, call, ret);
     if (where == SPLIT_ONE) group_set_add(&groups, group);
-    switch (route_look(lane, call, false, &groups, why, sizeof why)) {
+    switch (route_look(lane, call, exec, &groups, why, sizeof why)) {
     case ROUTE_NOW: return EXECUTE_NOW;
     case ROUTE_SPLIT: return split_propose(lane, call, strict, ret);
     case ROUTE_REFUSED: return lane_refuse(lane, call, why, ret);
     case ROUTE_ON: break;
     }
-    return propose_task(lane, call, key, &groups, ret);
+    return exec ? propose_exec(lane, call, ret) : propose_task(lane, call, key, &groups, ret);
 }
 
 enum execute_way lane_propose(struct lane *lane, struct call *call, const struct store_key *key,
                               struct task **ret)
 {
     struct replica *r = lane->replica;
-    bool exec = !(call->command->flags & (COMMAND_READ | COMMAND_WRITE));
+    bool exec = !(call->command->flags & COMMAND_ROUTED);
     bool logged = exec || (call->command->flags & COMMAND_WRITE);
     struct group_set groups = {{0}};
     char why[400];
@@ -336,6 +359,7 @@ enum execute_way lane_propose(struct lane *lane, struct call *call, const struct
     if (once_is(call->command) && once_inner(call, &inner, why, sizeof why) != NULL)
         return lane_refuse(lane, call, why, ret);
     if (r->cluster != NULL) return propose_clustered(lane, call, key, exec, ret);
+    if (call->command->flags & COMMAND_WATCHES) return EXECUTE_NOW;
     if (key != NULL) group_set_add(&groups, group_of_partition(r, key->partition->index)->index);
     else if (!exec && !groups_of(r, call, &groups)) return here_or_held(call);
     if (!logged && group_set_count(&groups) != 1) return EXECUTE_HOLD;

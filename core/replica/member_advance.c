@@ -123,7 +123,7 @@ static int apply_one(struct lane *lane, struct group *group, uint64_t index, str
     if (e != NULL && e->tasks != NULL) group_apply(lane, group, e);
     else if (at.type == GATE_COMMAND) rc = apply_payload(group, index, error);
     if (e != NULL) {
-        if (e->tasks == NULL) logged_settled(group->replica->store, &e->debt);
+        if (e->tasks == NULL) group_settle(group, e);
         entry_free(e);
     }
     if (rc == 0 && lane->executor->n_nomem != nomem)

@@ -47,6 +47,8 @@ static int open_groups(struct replica *r, struct error *error)
         group->n_partitions = i < r->n_groups ? each : 0;
         group->tail = &group->head;
     }
+    for (uint32_t i = 0; i < n_partitions; i++)
+        store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
     return 0;
 }
 
@@ -241,6 +243,8 @@ void replica_close(struct replica *r)
         pthread_mutex_destroy(&r->groups[i].lock);
     }
     for (uint32_t i = 0; i < r->n_lanes; i++) lane_free(r->lanes[i]);
+    for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++)
+        store_partition(r->store, i)->versions = NULL;
     mem_free(MEM_OTHER, r->groups);
     if (r->lock_fd >= 0) disk_unlock(r->lock_fd);
     pthread_mutex_destroy(&r->status_lock);

@@ -14,6 +14,7 @@
 #include "core/replica/stage.h"
 #include "core/store/cut.h"
 #include "core/store/logged.h"
+#include "core/store/versions.h"
 
 /* A set of groups. */
 struct group_set {
@@ -52,6 +53,8 @@ struct entry {
     uint64_t stamp_ms;
     struct task *tasks;
     struct cross *cross;
+    uint32_t n_swaps; /* its part of swaps_under_way */
+    bool one_db;  /* a cluster's entry of version 1: see record.h */
     bool arrived; /* at a cross: counted already */
     bool voided;  /* in a cluster: another leader's entry has its place in the log, so far */
     struct logged_debt debt;
@@ -73,6 +76,7 @@ struct group {
     uint32_t expire_next; /* partition whose expired keys are looked for next */
     struct once once; /* part of the group's state, as the store's data are */
     struct stage stage; /* and so is this */
+    struct versions versions; /* likewise */
     struct record_buffer buffer;
     uint64_t waiting;      /* atomic: 1 while head is not NULL; in a cluster: while anything is not
                             * durable,      not told to the engine, or not applied */
@@ -292,6 +296,8 @@ void lane_wake(struct lane *lane);
 void lane_free(struct lane *lane);
 /* lane_refusal - why no change can be taken now; NULL: it can. */
 const char *lane_refusal(struct replica *r, char *room, size_t bytes);
+/* lane_groups_of - the groups that these partitions belong to. */
+void lane_groups_of(struct replica *r, const struct partition_set *set, struct group_set *ret);
 /* lane_count - one more task of this lane is under way.  lane_gather - it is for this group;
  * proposed at the end of the turn. */
 void lane_count(struct lane *lane, const struct task *task);

@@ -34,6 +34,11 @@ void route_answer(struct lane *lane, struct task *task, const char *error)
 
 void route_uncertain(struct lane *lane, struct task *task)
 {
+    if (task->command != NULL && (task->command->flags & COMMAND_WATCHES)) {
+        route_answer(lane, task,
+                     "TRYAGAIN the leader was lost before it answered WATCH: EXEC will refuse");
+        return;
+    }
     __atomic_fetch_add(&lane->replica->cluster->n_uncertain, 1, __ATOMIC_RELAXED);
     route_answer(lane, task,
                  "UNCERTAIN the leader was lost before it answered: this command may have been "
@@ -482,10 +487,6 @@ enum route_way route_look(struct lane *lane, const struct call *call, bool exec,
         snprintf(why, room, "CLUSTERDOWN %s", CLUSTER_REMOVED);
         return ROUTE_REFUSED;
     }
-    if (n > 1 && exec) {
-        snprintf(why, room, "CROSSSLOT Keys in request don't hash to the same slot");
-        return ROUTE_REFUSED;
-    }
     if (group == NULL) return ROUTE_SPLIT;
     if (reads && call->session->waiting == SESSION_CLEAR &&
         (reads_lease(group, now_ms) || stale_read(lane, call, group, now_ms))) {
@@ -493,6 +494,6 @@ enum route_way route_look(struct lane *lane, const struct call *call, bool exec,
             METRIC_ADD(lane->n_reads_lease, 1);
         return ROUTE_NOW;
     }
-    if (moved(lane, call, group, why, room)) return ROUTE_REFUSED;
+    if (!exec && moved(lane, call, group, why, room)) return ROUTE_REFUSED;
     return ROUTE_ON;
 }

@@ -81,7 +81,7 @@ static bool leads_any(const struct replica *r)
 struct spread {
     uint32_t n_keys, step;
     uint16_t first_slot;
-    bool slots, groups; /* several */
+    bool groups; /* several */
 };
 
 /* spread_of - false: it has no keys, or they cannot be made out. */
@@ -103,7 +103,6 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
         if (name.bytes > STORE_KEY_MAX) return false;
         if (i == 0) ret->first_slot = slot;
         if (slot == ret->first_slot) continue;
-        ret->slots = true;
         ret->groups |= group_of_slot(r, slot) != group_of_slot(r, ret->first_slot);
     }
     return true;
@@ -114,24 +113,28 @@ static const char crossslot[] = "CROSSSLOT Keys in request don't hash to the sam
 static enum split_where look_exec(struct replica *r, const struct call *call, uint32_t *ret_group,
                                   const char **ret_error)
 {
-    int32_t slot = session_in_multi(call->session) ? transaction_slot(call->session) : -1;
+    struct partition_set partitions = {{0}};
+    struct group_set groups;
 
-    if (slot == -1) return SPLIT_NOWHERE;
-    if (slot < 0) {
+    if (session_in_multi(call->session)) transaction_partitions(call, &partitions);
+    lane_groups_of(r, &partitions, &groups);
+    if (group_set_count(&groups) == 0) return SPLIT_NOWHERE;
+    if (group_set_count(&groups) > 1) {
         *ret_error = crossslot;
         return SPLIT_REFUSED;
     }
-    *ret_group = group_of_slot(r, (uint16_t)slot);
+    *ret_group = group_set_next(&groups, 0);
     return SPLIT_ONE;
 }
 
-static enum split_where look_all(const struct call *call, const struct way *way,
-                                 const char **ret_error)
+static enum split_where look_all(const struct replica *r, const struct call *call,
+                                 const struct way *way, const char **ret_error)
 {
     uint64_t cursor;
 
-    if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
-        *ret_error = "ERR SWAPDB is not allowed in cluster mode"; /* there is no other */
+    if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) { /* SWAPDB: there is no other */
+        if (r->n_groups == 1) return SPLIT_ONE;
+        *ret_error = "ERR SWAPDB needs all keys in one log, and this cluster has several groups";
         return SPLIT_REFUSED;
     }
     if (way == NULL || way->by == BY_KEYS) return SPLIT_NOWHERE;
@@ -147,18 +150,18 @@ enum split_where split_look(struct replica *r, const struct call *call, bool str
     const struct way *way;
     struct spread spread;
 
-    if (!(call->command->flags & (COMMAND_READ | COMMAND_WRITE)))
-        return look_exec(r, call, ret_group, ret_error);
-    if (call->command->first_key == 0) return look_all(call, way_of(call->command), ret_error);
+    *ret_group = 0;
+    if (!(call->command->flags & COMMAND_ROUTED)) return look_exec(r, call, ret_group, ret_error);
+    if (call->command->first_key == 0) return look_all(r, call, way_of(call->command), ret_error);
     if (!spread_of(r, call, &spread)) return SPLIT_NOWHERE;
     *ret_group = group_of_slot(r, spread.first_slot);
-    if (!spread.slots) return SPLIT_ONE;
+    if (!spread.groups) return SPLIT_ONE;
     way = way_of(call->command);
     if (way == NULL || strict) {
         *ret_error = crossslot;
         return SPLIT_REFUSED;
     }
-    return spread.groups ? SPLIT_SEVERAL : SPLIT_ONE;
+    return SPLIT_SEVERAL;
 }
 
 /* ---- making parts ---------------------------------------------------------------------------- */

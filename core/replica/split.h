@@ -12,12 +12,12 @@
  * What is split: MGET, MSET, DEL, UNLINK, EXISTS, TOUCH by their keys; DBSIZE, KEYS, RANDOMKEY,
  * FLUSHALL, FLUSHDB into one part for each group.  SCAN is one part, to the group that its cursor
  * is in, then one to the next group while its page is not full.
- * Of everything else all keys have one slot, or it is refused: -CROSSSLOT, as Redis says
+ * Of everything else all keys lie in one group, or it is refused: -CROSSSLOT, as Redis says
  * it.
  *
- * Clients that know which node has what (strict) ask each node for its own: their keys have one
- * slot, and what has no keys is about the groups that this node leads.  A node that leads none is a
- * replica to them, and answers for the whole cluster.
+ * Clients that know which node has what (strict) ask each node for its own: their keys lie in one
+ * group, and what has no keys is about the groups that this node leads.  A node that leads none is
+ * a replica to them, and answers for the whole cluster.
  */
 #ifndef CORE_REPLICA_SPLIT_H
 #define CORE_REPLICA_SPLIT_H

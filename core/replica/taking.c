@@ -115,12 +115,19 @@ static int make_room(struct taking *t)
     return t->configs != NULL ? 0 : LOOM_E_NOMEM;
 }
 
+static void drop_sections(struct taking *t, uint32_t group)
+{
+    once_picture_drop(&t->once[group]);
+    stage_clear(&t->stages[group]);
+    mem_free(MEM_BUFFER, t->versions[group].at);
+    t->versions[group].at = NULL;
+}
+
 void taking_free(struct taking *t)
 {
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
-    for (uint32_t i = 0; i < t->r->n_groups; i++) once_picture_drop(&t->once[i]);
-    for (uint32_t i = 0; i < t->r->n_groups; i++) stage_clear(&t->stages[i]);
+    for (uint32_t i = 0; i < t->r->n_groups; i++) drop_sections(t, i);
     cut_records_free(&t->registry);
     cut_records_free(&t->records);
 }
@@ -141,9 +148,10 @@ static int stand(struct taking *t, bool *ret_loading)
         if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
         t->n_entries[i] = group->n_entries;
         if (i == r->n_groups) break;
-        once_picture_drop(&t->once[i]); /* of a cut that came to nothing */
+        drop_sections(t, i); /* of a cut that came to nothing */
         once_take_picture(&group->once, &t->once[i]);
-        stage_clear(&t->stages[i]);
+        if (rc == 0)
+            rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
         if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
     }
     if (rc == 0 && r->cluster != NULL) rc = write_registry(t);
@@ -172,6 +180,17 @@ int taking_cut(struct taking *t, bool *ret_loading, struct error *error)
     return 0;
 }
 
+static int write_section(struct taking *t, uint16_t group, struct slice head, struct slice body,
+                         struct error *error)
+{
+    t->records.bytes = t->records.n = 0;
+    if (cut_records_other(&t->records, head, body) != 0)
+        return error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+    t->raw_bytes += t->records.bytes;
+    return snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
+                        error);
+}
+
 /* write_once - one group's, a piece at a time. */
 static int write_once(struct taking *t, uint16_t group, struct error *error)
 {
@@ -179,14 +198,8 @@ static int write_once(struct taking *t, uint16_t group, struct error *error)
     struct slice body;
     int rc = 0;
 
-    while (rc == 0 && once_picture_next(&t->once[group], head, &body)) {
-        t->records.bytes = t->records.n = 0;
-        rc = cut_records_other(&t->records, slice_of(head, sizeof head), body);
-        if (rc != 0) return error_set(error, rc, "no memory to write a snapshot");
-        t->raw_bytes += t->records.bytes;
-        rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
-                          error);
-    }
+    while (rc == 0 && once_picture_next(&t->once[group], head, &body))
+        rc = write_section(t, group, slice_of(head, sizeof head), body, error);
     return rc;
 }
 
@@ -212,6 +225,9 @@ int taking_write_sections(struct taking *t, struct error *error)
     for (uint32_t i = 0; i < t->r->n_groups && rc == 0; i++) {
         rc = write_once(t, (uint16_t)i, error);
         if (rc == 0) rc = write_stage(t, (uint16_t)i, error);
+        if (rc == 0 && t->versions[i].at != NULL)
+            rc = write_section(t, (uint16_t)i, slice_of("", 0),
+                               slice_of(t->versions[i].at, t->versions[i].bytes), error);
     }
     return rc;
 }

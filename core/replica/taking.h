@@ -20,6 +20,10 @@ struct taking {
     struct cut_records registry; /* the metadata group's state */
     struct once_picture once[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
+    struct taking_versions {
+        char *at; /* NULL: none */
+        size_t bytes;
+    } versions[REPLICA_GROUPS_MAX];
     struct snapshot_writer *writer;
     struct cut_records records;
     uint64_t started_ns, raw_bytes, expected_bytes;

@@ -71,6 +71,32 @@ struct reply task_peek_reply(struct task *task)
     return (struct reply){.at = task->said, .bytes = task->said_bytes};
 }
 
+static bool task_says(struct task *task, const char *prefix)
+{
+    const struct reply said = task_peek_reply(task);
+
+    return said.bytes - said.start >= strlen(prefix) &&
+           memcmp(said.at + said.start, prefix, strlen(prefix)) == 0;
+}
+
+void task_conclude(struct task *task, struct session *session)
+{
+    static const char ok[] = "+OK\r\n";
+    uint64_t version = VERSIONS_NEVER;
+
+    if (!task->concludes) return;
+    if (task->transaction != NULL) {
+        if (!task_says(task, "*") || task_says(task, "*-1")) METRIC_SET(session->db, task->db);
+        return;
+    }
+    if (task->said_bytes > 3 && task_says(task, ":") &&
+        bytes_to_u64(slice_of(task->said + 1, task->said_bytes - 3u), &version)) {
+        memcpy(task->said, ok, sizeof ok);
+        task->said_bytes = sizeof ok - 1;
+    }
+    transaction_watch_answer(session, version);
+}
+
 void task_reply(struct task *task, struct reply *to)
 {
     if (task->silent) return;

@@ -32,6 +32,7 @@ struct task {
     bool hashed;          /* key is made: a command with one key */
     bool logged;          /* changes something; else a read that keeps its place in the order */
     bool swaps;           /* exchanges databases, see swaps_under_way */
+    bool concludes;       /* its outcome changes its session: task_conclude() */
     bool done, silent, no_touch;
     bool follows;      /* in a cluster: its client has others under way, before it */
     bool foreign;      /* in a cluster: another node has forwarded it; owner is forward.c's */
@@ -65,6 +66,9 @@ struct task *task_said(struct lane *lane, struct reply *reply, bool silent);
 void task_keep_reply(struct task *task, struct reply *reply);
 /* task_peek_reply - what was said, even if it is silent; borrowed, to be read. */
 struct reply task_peek_reply(struct task *task);
+/* task_conclude - its owner, before task_reply(): what the outcome means for the client's session.
+ * WATCH gives it a version; an EXEC that did not run takes back the SELECT that was in it. */
+void task_conclude(struct task *task, struct session *session);
 /* task_reply - append its reply to another, and free what it held. */
 void task_reply(struct task *task, struct reply *to);
 /* task_take_reply - the same, so that it may keep another. */

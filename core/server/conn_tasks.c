@@ -235,6 +235,7 @@ static bool answer(struct conn_tasks *t, struct reply *reply)
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->bytes -= task->bytes;
+        task_conclude(task, &t->conn->session);
         task_reply(task, reply);
         task_free(task);
     }

@@ -31,6 +31,9 @@ bool store_logged(const struct store *store);
  * expired by stamp_ms.  partition_unlock() ends it.  For several: partition_set_apply(). */
 void partition_apply(struct partition *p, uint64_t stamp_ms);
 void partition_set_apply(const struct partition_set *set, struct store *store, uint64_t stamp_ms);
+/* partition_freeze - within such a hold, around a command that only reads.  It runs where its
+ * client waits and on no other member, so its lookups must not remove what has expired. */
+static inline void partition_freeze(struct partition *p, bool frozen) { p->frozen = frozen; }
 
 /* What a proposal has promised or taken in advance; to be given back with logged_settled() as soon
  * as it has been applied, or has failed.  Starts as zeros; may gather several reservations. */

@@ -85,7 +85,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     p->storage_ops->remove(p->storage, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
     p->policy_ops->removed(p->policy, e, hash, why);
-    if (p->watches != NULL) watch_bump(p, e, hash);
+    watch_changed(p, e, hash);
     value_account(p, e, -1);
     count_items(p, e, -1);
     p->storage_ops->release(p->storage, e);
@@ -238,7 +238,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
             METRIC_ADD(p->stats.overwrites, 1);
             partition_touch(p, e);
         }
-        if (p->watches != NULL) watch_bump(p, e, key->key.hash);
+        watch_changed(p, e, key->key.hash);
         if (ret != NULL) *ret = e;
     }
     if (packed.buffer != NULL || packed.made != NULL) value_packed_free(&packed);
@@ -290,7 +290,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
         value_account(p, e, 1);
     }
     if (p->checksum != NULL) digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
-    if (p->watches != NULL) watch_bump(p, e, key->key.hash);
+    watch_changed(p, e, key->key.hash);
     if (ret != NULL) *ret = e;
     return 0;
 }

@@ -156,7 +156,6 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     if (store->partitions == NULL) goto no_memory;
     memset(store->partitions, 0, n * sizeof *store->partitions);
     store->slot_shift = 14 - (uint32_t)__builtin_ctz(n);
-    store->n_dbs = STORE_DBS;
     store->hash_seed = settings->hash_seed;
     if (store->hash_seed == 0) random_entropy(&store->hash_seed, sizeof store->hash_seed);
     store->inline_max = settings->inline_max;
@@ -216,9 +215,6 @@ uint8_t store_db_logical(const struct store *store, uint8_t physical)
     while (logical < STORE_DBS - 1 && store_db(store, logical) != physical) logical++;
     return logical;
 }
-
-void store_set_dbs(struct store *store, uint8_t n) { store->n_dbs = n; }
-uint8_t store_dbs(const struct store *store) { return store->n_dbs; }
 
 uint32_t store_mark(const struct store *store) { return 1 + (uint32_t)(store->hash_seed % 31); }
 

@@ -77,6 +77,7 @@ struct flight {
 
 struct dry_run; /* dry_run.h */
 struct watch;
+struct versions;
 #define PARTITION_WATCH_BUCKETS 256
 
 /* A partition's part in a cut (cut.h). */
@@ -130,6 +131,7 @@ struct partition {
     uint64_t expire_cursor;
     bool expire_behind; /* relaxed: the last step of expiry ended where many had expired */
     struct watch **watches; /* PARTITION_WATCH_BUCKETS chains; NULL until somebody watches */
+    struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct random random;
     struct arena arena;
     struct partition_cut cut;
@@ -170,10 +172,6 @@ void store_key_make(const struct store *store, struct slice name, uint8_t db,
                     struct store_key *ret);
 uint8_t store_db(const struct store *store, uint8_t logical); /* -> physical */
 uint8_t store_db_logical(const struct store *store, uint8_t physical);
-/* store_set_dbs - how many logical databases clients may use, STORE_DBS unless it is said: a
- * cluster has one.  [init] */
-void store_set_dbs(struct store *store, uint8_t n);
-uint8_t store_dbs(const struct store *store);
 /* store_mark - 1 to 31, drawn anew with each store's seed: a scan's cursor means something only to
  * the store that made it. */
 uint32_t store_mark(const struct store *store);
@@ -304,6 +302,7 @@ static inline bool entry_expired(const loom_entry *e, uint64_t now_ms)
 /* A watched key: version rises with every change of it.  Counted: many may watch one key. */
 struct watch *partition_watch(const struct store_key *key); /* NULL: no memory */
 uint64_t watch_version(const struct watch *watch);
+uint64_t watch_hash(const struct watch *watch);
 struct slice watch_key(const struct watch *watch, uint8_t *ret_db); /* the physical database */
 void partition_unwatch(struct partition *p, struct watch *watch);
 

@@ -5,6 +5,7 @@
 #include "core/store/digest.h"
 #include "core/store/dry_run.h"
 #include "core/store/store.h"
+#include "core/store/versions.h"
 
 /* The one cut there may be (cut.h).  Several threads write and read it: all but logical relaxed. */
 struct store_cut {
@@ -25,7 +26,6 @@ struct store {
     uint32_t compress; /* enum store_compress */
     uint64_t compress_min;
     uint8_t db_map[STORE_DBS]; /* logical -> physical */
-    uint8_t n_dbs; /* that clients may use */
     uint8_t refuse_writes;
     bool logged;
     int64_t max_memory, max_items; /* 0: unlimited */
@@ -170,6 +170,14 @@ void cut_cancel(struct partition *p, int db);
 /* ---- watch.c ------------------------------------------------------------------------------ */
 
 void watch_bump(struct partition *p, const loom_entry *e, uint64_t hash);
+/* watch_changed - e has been written, or is leaving: whoever watches it must know. */
+static inline void watch_changed(struct partition *p, const loom_entry *e, uint64_t hash)
+{
+    if (p->watches != NULL) watch_bump(p, e, hash);
+    if (p->versions != NULL && versions_any(p->versions))
+        versions_forget(p->versions, slice_of(loom_entry_key(e), e->key_bytes),
+                        store_db_logical(p->store, loom_entry_db(e)));
+}
 void watch_bump_all(struct partition *p, int db); /* db < 0: every database */
 void watch_close(struct partition *p);
 

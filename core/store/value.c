@@ -238,7 +238,7 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     } else if (LOOM_HAS(p->storage_ops, written)) {
         p->storage_ops->written(p->storage, e);
     }
-    if (p->watches != NULL) watch_bump(p, e, key->key.hash);
+    watch_changed(p, e, key->key.hash);
     *ret_at = at;
     return 0;
 }

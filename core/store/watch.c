@@ -53,6 +53,7 @@ struct watch *partition_watch(const struct store_key *key)
 }
 
 uint64_t watch_version(const struct watch *watch) { return watch->version; }
+uint64_t watch_hash(const struct watch *watch) { return watch->hash; }
 
 struct slice watch_key(const struct watch *watch, uint8_t *ret_db)
 {

@@ -419,8 +419,8 @@ static void go_on(struct sim_client *client)
 
     if (client->first == NULL)
         come_again(client, sim_below(sim, client->again != NULL ? LOST_US
-                                          : client->pipelines   ? PAUSE_US
-                                                                : THINK_US));
+                                          : client->pipelines || sim->calm ? PAUSE_US
+                                                                           : THINK_US));
     else if (client->first->held) come_again(client, 1);
     else if (client->session.waiting != SESSION_HELD && client->n_burst > 0)
         come_again(client, sim_below(sim, BURST_US));

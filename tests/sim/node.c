@@ -39,7 +39,13 @@ static void on_mesh_wake(void *arg)
 
 static void on_wake(void *arg) { node_turn_soon(arg, 10 + sim_below(((struct sim_node *)arg)->sim, 50)); }
 
-static void on_done(void *arg, struct task *task) { client_done(arg, task); }
+static void on_done(void *arg, struct task *task)
+{
+    struct sim_node *node = arg;
+
+    if (task->owner == &node->mixer) mixer_done(node);
+    else client_done(node, task);
+}
 
 void node_init(struct sim *sim, uint32_t index)
 {
@@ -145,15 +151,20 @@ static void on_mesh_done(void *arg, struct task *task)
 void node_start(struct sim_node *node)
 {
     struct sim *sim = node->sim;
-    const struct store_settings settings = {
-        .n_partitions = 16, .inline_max = 4096, .hash_seed = 1, .max_items = sim->setup.max_items};
+    bool odd = sim->setup.mixers && node->index % 2 == 1; /* no setting may decide what a replica holds */
+    const struct store_settings settings = {.n_partitions = odd ? sim->setup.n_groups : 16,
+                                            .inline_max = odd ? 64 : 4096,
+                                            .compress = odd ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
+                                            .compress_min = 64,
+                                            .hash_seed = 1 + node->index,
+                                            .max_items = sim->setup.max_items};
     struct error error = {0};
     int rc = LOOM_E_NOMEM;
 
     LOOM_ASSERT(!node->up);
     node->broken = node->paused = node->turn_due = node->sync_due = false;
     node->life++;
-    node->store = store_kit_open("fifo", &settings, &error);
+    node->store = store_kit_open(odd ? "lru" : "fifo", &settings, &error);
     if (node->store != NULL) rc = open_replica(node, &error);
     if (rc == 0) rc = open_cluster(node, &error);
     if (rc == 0) rc = replica_recover(node->replica, &error);
@@ -167,6 +178,7 @@ void node_start(struct sim_node *node)
     node->id = node->replica->self;
     sim->result->starts++;
     know_everybody(node);
+    mixer_start(node);
     lane_time(node->mesh_lane, SIM_UNIX_MS + sim->now_us / 1000);
     cluster_start(node->cluster, node->mesh_lane, clock_boot_ms());
     node_turn_soon(node, 1);
@@ -276,6 +288,7 @@ void node_stop(struct sim_node *node, bool power)
     else keep = disk_sim_clone(node->disk);
     net_lose_all(node);
     clients_lost(node);
+    mixer_stop(node);
     replica_stop(node->replica);
     lane_mute(node->lane);
     lane_mute(node->mesh_lane);

@@ -245,8 +245,6 @@ static void say_behind(struct sim *sim, uint32_t group)
     sim_wrong(sim, "group %u: its members have not caught up in calm weather%s", group, text);
 }
 
-static uint64_t digest_of(struct sim_node *node, uint32_t group);
-
 static void check_groups(struct sim *sim)
 {
     for (uint32_t g = 0; g < sim->setup.n_groups; g++) {
@@ -262,7 +260,7 @@ static void check_groups(struct sim *sim)
 
             if (!sim->nodes[i].up || !cluster_group(sim->nodes[i].cluster, g, &view) || !view.member)
                 continue;
-            uint64_t d = digest_of(&sim->nodes[i], g);
+            uint64_t d = replicas_digest(&sim->nodes[i], g);
 
             if (any && d != digest)
                 sim_wrong(sim, "group %u: %s holds other data than the others, at entry %llu", g,
@@ -271,54 +269,6 @@ static void check_groups(struct sim *sim)
             any = true;
         }
     }
-}
-
-struct digesting {
-    struct partition *p;
-    uint64_t sum;
-};
-
-static void digest_entry(void *arg, loom_entry *e)
-{
-    struct digesting *d = arg;
-    struct value_view view;
-
-    if (value_read(d->p, e, &view) != 0) return;
-    d->sum += hash_key(loom_entry_key(e), e->key_bytes, 7, 0) ^
-              hash_key(view.at, view.bytes, 11, loom_entry_expires_ms(e));
-    value_release(&view);
-}
-
-/* digest_of_once - what is remembered of LOOM.ONCE, however it lies in its chunks. */
-static uint64_t digest_of_once(const struct once *once)
-{
-    struct once_picture picture;
-    char head[ONCE_HEAD_BYTES];
-    uint64_t sum = once->clock_ms * 31 + once->n;
-    struct slice body;
-
-    once_take_picture(once, &picture);
-    while (once_picture_next(&picture, head, &body))
-        for (size_t i = 0; i < body.bytes; i++)
-            sum = (sum ^ (uint8_t)body.at[i]) * UINT64_C(0x100000001b3);
-    return sum;
-}
-
-static uint64_t digest_of(struct sim_node *node, uint32_t group)
-{
-    const struct group *g = &node->replica->groups[group];
-    struct digesting d = {.sum = 1};
-
-    for (uint32_t i = 0; i < g->n_partitions; i++) {
-        uint64_t cursor = 0;
-
-        d.p = store_partition(node->store, g->first_partition + i);
-        partition_lock(d.p, 0);
-        do cursor = partition_scan(d.p, cursor, digest_entry, &d);
-        while (cursor != 0);
-        partition_unlock(d.p);
-    }
-    return d.sum ^ digest_of_once(&g->once);
 }
 
 /* ---- the run ---------------------------------------------------------------------------------------- */
@@ -349,6 +299,9 @@ static void do_event(struct sim *sim, struct sim_event *event)
     case EVENT_CLIENT:
         if (!sim->calm || sim->now_us + 2000000 < sim->end_us) client_event(sim, event);
         break;
+    case EVENT_MIXER:
+        if (node->up && event->life == node->life && !sim->calm) mixer_event(node);
+        break;
     case EVENT_FAULT:
         if (!sim->calm) fault(sim, (enum fault)event->other);
         break;
@@ -362,6 +315,7 @@ static void do_event(struct sim *sim, struct sim_event *event)
     /* The process ends by itself when its log fails. */
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++)
         if (sim->nodes[i].up && sim->nodes[i].broken) stop(sim, &sim->nodes[i], true);
+        else if (sim->nodes[i].up) replicas_compare(&sim->nodes[i]);
 }
 
 /* who_misses_a_leader - a node that knows of none for some group; NULL: nobody. */
@@ -461,6 +415,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
                   (unsigned long long)ret->expired, (unsigned long long)ret->evicted);
     for (size_t i = 0; i < sim->n_heap; i++) free(sim->heap[i].data);
     clients_free(sim);
+    free(sim->states);
     free(sim->heap);
     scratch_close();
     random_pretend(NULL);
@@ -471,7 +426,7 @@ struct sim_setup sim_setup_of(uint64_t seed)
 {
     struct random random;
     struct sim_setup setup = {.seed = seed, .n_nodes = 3, .n_clients = 3, .n_keys = 12,
-                              .replicas = 3, .run_ms = 30000, .calm_ms = 12000};
+                              .replicas = 3, .run_ms = 30000, .calm_ms = 12000, .mixers = true};
     static const uint32_t groups[] = {1, 2, 4, 4, 16};
 
     random_seed(&random, seed ^ UINT64_C(0xfa0175));

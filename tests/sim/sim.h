@@ -45,6 +45,7 @@ struct sim_setup {
     uint32_t max_items; /* of a node, then keys are evicted; 0: no limit */
     uint64_t run_ms, calm_ms; /* with faults; without, at the end */
     uint32_t chunk_bytes; /* so few that short values count as large; 0: the default */
+    bool mixers; /* every command is sent, and the nodes' stores are set up differently */
     bool lease;
     bool verbose;
     struct sim_faults faults;

@@ -18,6 +18,7 @@ enum sim_event_kind {
     EVENT_FRAME,   /* a late or repeated message */
     EVENT_DIAL,    /* everybody looks for whom they are not connected to */
     EVENT_CLIENT,  /* one sends, or gives up waiting */
+    EVENT_MIXER,   /* a node's sends */
     EVENT_FAULT,
     EVENT_HEAL,
     EVENT_START,   /* a node comes back */
@@ -52,6 +53,18 @@ struct sim_client { /* client.c */
     struct asked *again;   /* to be asked once more */
 };
 
+struct sim_mixer { /* mixer.c */
+    struct session session;
+    struct task *task; /* on its way */
+    const char *plan[8];
+    uint32_t next, n;
+    char tag;    /* of the plan's keys */
+    bool counts; /* the plan is to count up */
+    int seen;    /* the counter */
+    char dump[64];
+    size_t dump_bytes;
+};
+
 struct sim_node {
     struct sim *sim;
     uint32_t index;
@@ -70,6 +83,8 @@ struct sim_node {
     bool lane_woken, mesh_woken, turn_due, sync_due, broken;
     uint64_t turn_at_us, next_tick_us;
     uint64_t stalled_until_us;
+    struct sim_mixer mixer;
+    uint64_t compared[REPLICA_GROUPS_MAX]; /* replicas.c: at this applied index last */
 };
 
 /* A connection between a < b; bytes in flight are events. */
@@ -97,6 +112,8 @@ struct sim {
     struct sim_client *clients;
     struct lin *history;
     uint64_t next_value;
+    bool counted[8192];       /* mixer.c: an EXEC has counted up from this number */
+    struct sim_state *states; /* replicas.c */
 };
 
 static inline uint64_t sim_below(struct sim *sim, uint64_t n) { return random_below(&sim->random, n); }
@@ -126,6 +143,16 @@ bool net_hears(const struct sim *sim, uint32_t a, uint32_t b);
 void moves_init(struct sim *sim);
 void moves_event(struct sim *sim);
 void moves_check(struct sim *sim);
+
+/* mixer.c */
+void mixer_start(struct sim_node *node);
+void mixer_stop(struct sim_node *node);
+void mixer_event(struct sim_node *node);
+void mixer_done(struct sim_node *node); /* its task is */
+
+/* replicas.c */
+void replicas_compare(struct sim_node *node);
+uint64_t replicas_digest(const struct sim_node *node, uint32_t group);
 
 /* client.c */
 void clients_init(struct sim *sim);

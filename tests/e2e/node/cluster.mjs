@@ -98,7 +98,7 @@ const checks = {
             assert.deepEqual(await client.multi(key), [1, 2]);
             assert.deepEqual(await client.pipeline(key), [3, '3']);
         }],
-        ['keys of different slots are refused', async () => {
+        ['keys of different groups are refused', async () => {
             await assert.rejects(client.rename(keys[0], keys[1]), /CROSSSLOT/);
         }],
     ],

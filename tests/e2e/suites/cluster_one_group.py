@@ -53,3 +53,21 @@ def test_a_large_value_meets_the_limit(scene):
         assert follower.ask("SET", "b", too_much).startswith("OOM")
     assert follower.ask("MGET", "a", "b") == [value, None]
     cluster.stop_all()
+
+
+def test_any_slots_and_databases_at_any_node(scene):
+    cluster, wires = three(scene)
+    steps = [("FLUSHALL", "OK"), ("SELECT 7", "OK"), ("MSETNX a 1 b 2", 1), ("RENAME a c", "OK"),
+             ("COPY b d DB 8", 1), ("MOVE c 8", 1), ("SWAPDB 7 8", "OK"), ("OBJECT ENCODING c", b"int"),
+             ("MEMORY USAGE absent", None), ("WATCH c d", "OK"), ("MULTI", "OK"), ("INCR c", "QUEUED"),
+             ("OBJECT REFCOUNT d", "QUEUED"), ("SELECT 8", "QUEUED"), ("DBSIZE", "QUEUED"),
+             ("EXEC", [2, 1, "OK", 1]), ("GET b", b"2")]
+    for wire in wires:
+        said = ask_all(wire, [line.split() for line, _ in steps])
+        assert said == [answer for _, answer in steps], said
+    for i in range(3):
+        cluster.kill(i)
+    for node in cluster.start_all().nodes:
+        said = ask_all(node.wire(limit_s=60), [("DBSIZE",), ("SELECT", 7), ("MGET", "b", "c", "d")])
+        assert said == [0, "OK", [None, b"2", b"2"]], said
+    cluster.stop_all()

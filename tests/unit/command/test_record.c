@@ -235,7 +235,7 @@ Test(record, sentences)
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
         CASE("", "byte 0 of 0: too short for its head"),
         CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: too short for its head"),
-        CASE("\x02\0\0\0\0\0\0\0\0", "version 2, this program knows 1"),
+        CASE("\x03\0\0\0\0\0\0\0\0", "version 3, this program knows 2"),
         CASE(HEAD "\x06", "byte 9 of 10: a kind of record this program does not know"),
         CASE(HEAD "\0", "byte 9 of 10: a kind of record"),
         CASE(HEAD "\x01", "a command without its database"),

@@ -39,6 +39,7 @@ static inline void on_done(void *arg, struct task *task)
         return;
     }
     reply_begin(&reply, 2, 0);
+    task_conclude(task, &asked->session);
     task_reply(task, &reply);
     keep(asked, &reply);
     reply_free(&reply);

@@ -198,20 +198,19 @@ Test(split, a_random_key_is_one_of_them)
 
 /* ---- what is refused ----------------------------------------------------------------------- */
 
-Test(split, what_wants_one_slot)
+Test(split, what_wants_one_group)
 {
     static const char *const wide[] = {"RENAME a b", "RENAMENX a b", "COPY a b", "MSETNX a 1 b 2",
                                        "BITOP AND a b c", "LCS a b"};
 
     start(true);
     for (size_t i = 0; i < sizeof wide / sizeof wide[0]; i++) says(wide[i], CROSSSLOT);
-    says("SWAPDB 0 1", "-ERR SWAPDB is not allowed in cluster mode\r\n");
+    says("SWAPDB 0 1", "-ERR SWAPDB needs all keys in one log, and this cluster has several groups\r\n");
     says("BITOP AND {x}a {x}b {x}c", ":0\r\n");
     stop();
 }
 
-/* The slot counts, not the group: what works must not depend on where groups begin. */
-Test(split, two_slots_of_one_group_are_two_slots)
+Test(split, two_slots_of_one_group_go_together)
 {
     char line[64];
 
@@ -219,18 +218,18 @@ Test(split, two_slots_of_one_group_are_two_slots)
     snprintf(line, sizeof line, "RENAME %s %s", key_in(1, 0), key_in(1, 1));
     cr_assert_neq(hash_slot(key_in(1, 0), strlen(key_in(1, 0))),
                   hash_slot(key_in(1, 1), strlen(key_in(1, 1))));
-    says(line, CROSSSLOT);
+    says(line, "-ERR no such key\r\n");
     snprintf(line, sizeof line, "MSET %s 1 %s 2", key_in(1, 0), key_in(1, 1));
     says(line, "+OK\r\n");
     lead(15);
-    says(line, CROSSSLOT);
+    says(line, "+OK\r\n");
     says("MGET a b", CROSSSLOT);
     says("DEL a b", CROSSSLOT);
     says("MGET {x}a {x}b", "*2\r\n$-1\r\n$-1\r\n");
     stop();
 }
 
-Test(split, transactions_have_one_slot)
+Test(split, transactions_have_one_group)
 {
     start(true);
     says("MULTI", "+OK\r\n");
@@ -243,7 +242,7 @@ Test(split, transactions_have_one_slot)
     says("SET {x}a 1", "+QUEUED\r\n");
     says("MGET {x}a {x}b", "+QUEUED\r\n");
     says("EXEC", "*2\r\n+OK\r\n*2\r\n$1\r\n1\r\n$-1\r\n");
-    says("WATCH other", "+OK\r\n");
+    says("WATCH b", "+OK\r\n");
     says("MULTI", "+OK\r\n");
     says("SET {x}a 2", "+QUEUED\r\n");
     says("EXEC", CROSSSLOT);
@@ -256,22 +255,6 @@ Test(split, transactions_have_one_slot)
     says("EXEC", CROSSSLOT);
     says("MULTI", "+OK\r\n");
     says("EXEC", "*0\r\n");
-    stop();
-}
-
-Test(split, one_database)
-{
-    start(true);
-    store_set_dbs(node.store, 1);
-    says("SELECT 0", "+OK\r\n");
-    says("SELECT 1", "-ERR SELECT is not allowed in cluster mode\r\n");
-    says("SELECT 16", "-ERR DB index is out of range\r\n");
-    says("SET {x}a 1", "+OK\r\n");
-    says("MOVE {x}a 1", "-ERR MOVE is not allowed in cluster mode\r\n");
-    says("COPY {x}a {x}b DB 1", "-ERR Copying to another database is not allowed in cluster mode\r\n");
-    says("COPY {x}a {x}b DB 0", ":1\r\n");
-    says("SWAPDB 0 0", "-ERR SWAPDB is not allowed in cluster mode\r\n");
-    says("DBSIZE", ":2\r\n");
     stop();
 }
 

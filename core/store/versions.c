@@ -1,0 +1,205 @@
+/* versions.c - see versions.h. */
+#include "core/store/versions.h"
+
+#include <string.h>
+
+#include "core/base/hash.h"
+#include "core/base/mem.h"
+#include "core/base/random.h"
+
+#define ROOM_MIN   16u
+#define DB_MASK    UINT64_C(15)
+#define EXISTS     UINT64_C(1)
+#define HEAD_BYTES 13u
+
+struct versions_slot {
+    uint64_t key;   /* hash of the name, and the database in DB_MASK */
+    uint64_t since; /* clock << 1 | EXISTS; 0: the slot is free */
+};
+
+static uint64_t key_of_name(struct slice name, uint8_t db)
+{
+    return (hash_key(name.at, name.bytes, 0, 0) & ~DB_MASK) | db;
+}
+
+/* ---- one generation -------------------------------------------------------------------------- */
+
+static uint32_t generation_home(const struct versions_generation *g, uint64_t key)
+{
+    return (uint32_t)(key * g->multiplier >> (64 - __builtin_ctz(g->room)));
+}
+
+/* generation_probe - the key's slot, or the free one where it would be. */
+static struct versions_slot *generation_probe(const struct versions_generation *g, uint64_t key)
+{
+    uint32_t i = generation_home(g, key);
+
+    while (g->slots[i].since != 0 && g->slots[i].key != key) i = (i + 1) & (g->room - 1);
+    return &g->slots[i];
+}
+
+static uint64_t generation_since(const struct versions_generation *g, uint64_t key)
+{
+    return g->n > 0 ? generation_probe(g, key)->since : 0;
+}
+
+static int generation_add(struct versions_generation *g, struct versions_slot slot)
+{
+    if (2 * (g->n + 1) > g->room) {
+        struct versions_generation to = {.n = g->n, .room = g->room ? 2 * g->room : ROOM_MIN};
+
+        to.slots = mem_zalloc(MEM_OTHER, to.room * sizeof *to.slots);
+        if (to.slots == NULL) return LOOM_E_NOMEM;
+        random_entropy(&to.multiplier, sizeof to.multiplier);
+        to.multiplier |= 1;
+        for (uint32_t i = 0; i < g->room; i++)
+            if (g->slots[i].since != 0) *generation_probe(&to, g->slots[i].key) = g->slots[i];
+        mem_free(MEM_OTHER, g->slots);
+        *g = to;
+    }
+    *generation_probe(g, slot.key) = slot;
+    g->n++;
+    return 0;
+}
+
+/* generation_remove - slots that may not stay behind a gap move up (Knuth, 6.4, algorithm R). */
+static void generation_remove(struct versions_generation *g, uint64_t key)
+{
+    if (generation_since(g, key) == 0) return;
+    uint32_t mask = g->room - 1, gap = (uint32_t)(generation_probe(g, key) - g->slots);
+
+    for (uint32_t i = (gap + 1) & mask; g->slots[i].since != 0; i = (i + 1) & mask) {
+        if (((i - generation_home(g, g->slots[i].key)) & mask) < ((i - gap) & mask)) continue;
+        g->slots[gap] = g->slots[i];
+        gap = i;
+    }
+    g->slots[gap].since = 0;
+    g->n--;
+}
+
+static void generation_remove_db(struct versions_generation *g, int db, bool absent_too)
+{
+    for (uint32_t i = 0; i < g->room && g->n > 0; i++) {
+        const struct versions_slot *slot = &g->slots[i];
+
+        while (slot->since != 0 && (absent_too || (slot->since & EXISTS)) &&
+               (db < 0 || (int)(slot->key & DB_MASK) == db))
+            generation_remove(g, slot->key); /* another key may move into the slot */
+    }
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+void versions_clear(struct versions *v)
+{
+    mem_free(MEM_OTHER, v->young.slots);
+    mem_free(MEM_OTHER, v->old.slots);
+    *v = (struct versions){0};
+}
+
+int versions_note(struct versions *v, struct slice name, uint8_t db, bool exists)
+{
+    struct versions_slot slot = {.key = key_of_name(name, db)};
+
+    if (generation_since(&v->young, slot.key) != 0) return 0;
+    slot.since = generation_since(&v->old, slot.key);
+    if (slot.since == 0) slot.since = ++v->clock << 1 | (exists ? EXISTS : 0);
+    generation_remove(&v->old, slot.key);
+    if (v->young.n == VERSIONS_GENERATION_KEYS) {
+        mem_free(MEM_OTHER, v->old.slots);
+        v->old = v->young;
+        v->young = (struct versions_generation){0};
+    }
+    return generation_add(&v->young, slot);
+}
+
+bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db, uint64_t version)
+{
+    uint64_t key = key_of_name(name, db), since = generation_since(&v->young, key);
+
+    if (since == 0) since = generation_since(&v->old, key);
+    return since != 0 && since >> 1 <= version;
+}
+
+void versions_forget(struct versions *v, struct slice name, uint8_t db)
+{
+    uint64_t key = key_of_name(name, db);
+
+    generation_remove(&v->young, key);
+    generation_remove(&v->old, key);
+}
+
+void versions_forget_db(struct versions *v, int db, bool absent_too)
+{
+    generation_remove_db(&v->young, db, absent_too);
+    generation_remove_db(&v->old, db, absent_too);
+}
+
+/* ---- for snapshots --------------------------------------------------------------------------- */
+
+LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "slots are saved as they lie");
+
+static char *generation_save(const struct versions_generation *g, char *at)
+{
+    for (uint32_t i = 0; i < g->room; i++) {
+        if (g->slots[i].since == 0) continue;
+        memcpy(at, &g->slots[i], sizeof *g->slots);
+        at += sizeof *g->slots;
+    }
+    return at;
+}
+
+int versions_save(const struct versions *v, char **ret_at, size_t *ret_bytes)
+{
+    char *at;
+
+    *ret_at = NULL;
+    *ret_bytes = HEAD_BYTES + (v->young.n + v->old.n) * sizeof(struct versions_slot);
+    if (v->clock == 0) return 0;
+    at = *ret_at = mem_alloc(MEM_BUFFER, *ret_bytes);
+    if (at == NULL) return LOOM_E_NOMEM;
+    at[0] = VERSIONS_TAG;
+    memcpy(at + 1, &v->clock, 8);
+    memcpy(at + 9, &v->young.n, 4);
+    generation_save(&v->old, generation_save(&v->young, at + HEAD_BYTES));
+    return 0;
+}
+
+int versions_load(struct versions *v, struct slice saved, struct error *error)
+{
+    struct versions_slot slot;
+    uint32_t n_young;
+
+    versions_clear(v);
+    if (saved.bytes < HEAD_BYTES || (saved.bytes - HEAD_BYTES) % sizeof slot != 0)
+        return error_set(error, LOOM_E_CORRUPT, "versions of watched keys: cut off after %zu bytes",
+                         saved.bytes);
+    memcpy(&v->clock, saved.at + 1, 8);
+    memcpy(&n_young, saved.at + 9, 4);
+    for (size_t at = HEAD_BYTES; at < saved.bytes; at += sizeof slot) {
+        struct versions_generation *g = v->young.n < n_young ? &v->young : &v->old;
+
+        memcpy(&slot, saved.at + at, sizeof slot);
+        if (slot.since >> 1 == VERSIONS_NEVER || slot.since >> 1 > v->clock ||
+            g->n == VERSIONS_GENERATION_KEYS || generation_since(g, slot.key) != 0)
+            return error_set(error, LOOM_E_CORRUPT,
+                             "versions of watched keys: an impossible one at byte %zu", at);
+        if (generation_add(g, slot) != 0)
+            return error_set(error, LOOM_E_NOMEM, "no memory for the versions of watched keys");
+    }
+    return 0;
+}
+
+static uint64_t generation_digest(const struct versions_generation *g)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; i < g->room; i++)
+        if (g->slots[i].since != 0) sum += hash_key(&g->slots[i], sizeof *g->slots, 0, 0);
+    return sum;
+}
+
+uint64_t versions_digest(const struct versions *v)
+{
+    return v->clock + generation_digest(&v->young) + 3 * generation_digest(&v->old);
+}

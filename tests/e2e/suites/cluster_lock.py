@@ -1,0 +1,66 @@
+"""An optimistic lock by WATCH, from all nodes, while they are killed and paused: each round has one owner."""
+import itertools
+import threading
+
+from kit.cluster import Cluster
+from kit.durable import ask_all
+from kit.runner import lasting, long
+from kit.until import until
+from kit.wire import Closed, Refused
+
+
+def contend(cluster, client, won, over):
+    """The lock holds the number of its round; who counts it up owns that round."""
+    for at in itertools.count(client):
+        node = cluster.nodes[at % 3]
+        if over.wait(.02):
+            return
+        if node is None:
+            continue
+        try:
+            with node.wire(limit_s=2) as wire:
+                while not over.is_set():
+                    _, seen = ask_all(wire, [("WATCH", "lock"), ("GET", "lock")])
+                    if isinstance(seen, Refused):
+                        break
+                    number = int(seen or 0)
+                    if ask_all(wire, [("MULTI",), ("SET", "lock", number + 1), ("EXEC",)])[2] == ["OK"]:
+                        won.append(number)
+        except (Closed, OSError):
+            pass
+
+
+def rounds(scene, n_clients, n_faults, n_between):
+    cluster, won, over = Cluster(scene).start_all(), [], threading.Event()
+    threads = [threading.Thread(target=contend, args=(cluster, i, won, over)) for i in range(n_clients)]
+
+    def go_on():
+        enough = len(won) + n_between
+        until(lambda: len(won) >= enough, f"{enough} rounds", 120)
+
+    for thread in threads:
+        thread.start()
+    try:
+        for fault in range(n_faults):
+            begin, end = (cluster.pause, cluster.go_on) if fault % 2 else (cluster.kill, cluster.start)
+            go_on()
+            begin(fault % 3)
+            go_on()
+            end(fault % 3)
+            cluster.ready()
+    finally:
+        over.set()
+        for thread in threads:
+            thread.join()
+    assert len(won) == len(set(won)), f"{len(won) - len(set(won))} of {len(won)} rounds had two owners"
+    cluster.stop_all()
+
+
+def test_one_owner(scene):
+    rounds(scene, 6, 2, 50)
+
+
+@long
+@lasting(900)
+def test_one_owner_10000_times(scene):
+    rounds(scene, 20, 10, 500)

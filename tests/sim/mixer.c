@@ -1,0 +1,184 @@
+/* mixer.c - a client at each node that sends every command that touches data: plainly, in LOOM.ONCE, in
+ * MULTI with WATCH; in databases 1 and 2, which no history is about.  What they do is judged by replicas.c.
+ * In between it counts up under WATCH in database 3: no two EXECs may succeed from the same number. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "core/wire/inline.h"
+#include "tests/sim/sim_private.h"
+
+#define THINK_US 60000
+
+/* @ a key, $ a value, # a small number, % a database, ~ a time soon in ms, ! in seconds, & what DUMP said last,
+ * ^ the counter as it was seen, plus 1 */
+static const char *const patterns[] = {
+    "GET @", "SET @ $", "SET @ $ PX #1", "SET @ $ NX PXAT ~", "SET @ $ XX GET KEEPTTL", "APPEND @ $", "GETDEL @",
+    "GETEX @ PX #1", "GETRANGE @ 0 #", "GETSET @ $", "LCS @ @ LEN", "MGET @ @", "MSET @ $ @ $", "MSETNX @ $ @ $",
+    "PSETEX @ #1 $", "SETEX @ 1 $", "SETNX @ $", "SETRANGE @ # $", "STRLEN @", "SUBSTR @ 0 #", "DECR @", "DECRBY @ #",
+    "INCR @", "INCRBY @ #", "INCRBYFLOAT @ #.5", "BITCOUNT @", "BITFIELD @ INCRBY u8 # #", "BITFIELD_RO @ GET u8 #",
+    "BITOP XOR @ @ @", "BITPOS @ 1", "GETBIT @ #", "SETBIT @ #99 1", "DEL @ @", "UNLINK @", "EXISTS @ @", "TOUCH @",
+    "TYPE @", "RENAME @ @", "RENAMENX @ @", "COPY @ @ DB % REPLACE", "MOVE @ %", "SELECT %", "SWAPDB 1 2", "FLUSHDB",
+    "FLUSHALL", "EXPIRE @ 1", "PEXPIRE @ #", "EXPIREAT @ !", "PEXPIREAT @ ~", "PERSIST @", "TTL @", "PTTL @",
+    "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE", "DUMP @",
+    "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
+    "LOOM.ONCE # INCR @", "WATCH @", "UNWATCH"};
+#define N_PATTERNS (sizeof patterns / sizeof patterns[0])
+
+static void mixer_later(struct sim_node *node, uint64_t within_us)
+{
+    sim_at(node->sim, 1 + sim_below(node->sim, within_us),
+           (struct sim_event){.kind = EVENT_MIXER, .node = node->index, .life = node->life});
+}
+
+static bool has_pattern(const char *name)
+{
+    for (size_t i = 0; i < N_PATTERNS; i++)
+        if (strcspn(patterns[i], " ") == strlen(name) && strncasecmp(patterns[i], name, strlen(name)) == 0) return true;
+    return false;
+}
+
+void mixer_start(struct sim_node *node)
+{
+    node->mixer = (struct sim_mixer){0};
+    session_init(&node->mixer.session, 50 + node->index);
+    node->mixer.session.authenticated = true;
+    if (!node->sim->setup.mixers) return;
+    for (size_t i = 0; i < command_count(); i++)
+        if ((command_at(i)->flags & COMMAND_ROUTED) && !has_pattern(command_at(i)->name))
+            sim_wrong(node->sim, "nobody sends '%s': add it to the patterns of mixer.c", command_at(i)->name);
+    mixer_later(node, THINK_US);
+}
+
+void mixer_stop(struct sim_node *node)
+{
+    if (node->mixer.task != NULL) node->mixer.task->owner = NULL;
+    session_close(&node->mixer.session);
+}
+
+/* ---- what is sent ---------------------------------------------------------------------------- */
+
+static const char *any_pattern(struct sim *sim)
+{
+    const char *pattern = patterns[sim_below(sim, N_PATTERNS)];
+
+    /* Where nothing is evicted, the history of database 0 is checked. */
+    return strcmp(pattern, "FLUSHALL") == 0 && sim->setup.max_items == 0 ? "SET @ $" : pattern;
+}
+
+static void mixer_plan(struct sim *sim, struct sim_mixer *m)
+{
+    static const char *const count[] = {"UNWATCH", "SELECT 3", "WATCH counter", "GET counter", "MULTI",
+                                        "SET counter ^", "EXEC"};
+    uint64_t dice = sim_below(sim, 4);
+
+    m->next = m->n = 0;
+    m->seen = -1;
+    m->tag = (char)('a' + sim_below(sim, 2));
+    m->counts = dice == 0;
+    if (m->counts) {
+        for (; m->n < sizeof count / sizeof count[0]; m->n++) m->plan[m->n] = count[m->n];
+        return;
+    }
+    m->plan[m->n++] = "SELECT %";
+    if (dice == 1) m->plan[m->n++] = "WATCH @ @";
+    if (dice <= 2) m->plan[m->n++] = "MULTI";
+    for (int i = 0; i < 3; i++) m->plan[m->n++] = any_pattern(sim);
+    if (dice <= 2) m->plan[m->n++] = sim_below(sim, 10) == 0 ? "DISCARD" : "EXEC";
+}
+
+static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *pattern, char *at)
+{
+    unsigned long long now_ms = SIM_UNIX_MS + sim->now_us / 1000;
+
+    if (!m->counts && strchr(pattern, '@') != NULL && !session_in_multi(&m->session) && sim_below(sim, 6) == 0)
+        at += sprintf(at, "LOOM.ONCE m%u ", (unsigned)sim_below(sim, 500));
+    for (; *pattern != '\0'; pattern++) {
+        unsigned n = (unsigned)sim_below(sim, 12);
+
+        if (*pattern == '@') at += sprintf(at, sim->setup.n_groups > 1 ? "{%c}%u" : "%c%u", m->tag, n % 3);
+        else if (*pattern == '$') at += sprintf(at, "%0*u", n < 4 && sim->setup.chunk_bytes == 0 ? 90 : 1, n);
+        else if (*pattern == '#') at += sprintf(at, "%u", n + 1);
+        else if (*pattern == '%') at += sprintf(at, "%u", 1 + n % 2);
+        else if (*pattern == '~') at += sprintf(at, "%llu", now_ms + n * 10);
+        else if (*pattern == '!') at += sprintf(at, "%llu", now_ms / 1000 + 1);
+        else if (*pattern == '^') at += sprintf(at, "%d", m->seen + 1);
+        else *at++ = *pattern;
+    }
+    *at = '\0';
+}
+
+/* ---- what is answered ------------------------------------------------------------------------ */
+
+static void mixer_hears(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    struct sim_mixer *m = &node->mixer;
+    const char *pattern = m->plan[m->next++];
+    char said[sizeof m->dump] = "";
+    size_t bytes = node->reply.bytes - node->reply.start;
+
+    memcpy(said, node->reply.at + node->reply.start, bytes < sizeof said ? bytes : sizeof said - 1);
+    if (strstr(said, "ERR the leader") != NULL) sim_wrong(sim, "%s: %s: %s", node->name, pattern, said);
+    if (strcmp(pattern, "DUMP @") == 0 && said[0] == '$' && said[1] != '-' && reply_waiting(&node->reply) < 32) {
+        m->dump_bytes = (size_t)atoi(said + 1);
+        memcpy(m->dump, strchr(said, '\n') + 1, m->dump_bytes);
+    } else if (strcmp(pattern, "GET counter") == 0) {
+        if (said[0] == '$') m->seen = atoi(strchr(said, '\n') + 1);
+        else m->next = m->n;
+    } else if (m->counts && strncmp(said, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
+        LOOM_ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
+        if (sim->counted[m->seen]) sim_wrong(sim, "two transactions under WATCH counted up from %d", m->seen);
+        sim->counted[m->seen] = true;
+    }
+    reply_begin(&node->reply, 2, 0);
+    mixer_later(node, m->next == m->n ? THINK_US : THINK_US / 4);
+}
+
+void mixer_done(struct sim_node *node)
+{
+    struct sim_mixer *m = &node->mixer;
+
+    reply_begin(&node->reply, 2, 0);
+    task_conclude(m->task, &m->session);
+    task_reply(m->task, &node->reply);
+    task_free(m->task);
+    m->task = NULL;
+    m->session.waiting = SESSION_CLEAR;
+    mixer_hears(node);
+}
+
+static enum execute_way mixer_propose(void *arg, struct call *call, const struct store_key *key)
+{
+    struct sim_node *node = arg;
+    enum execute_way way = lane_propose(node->lane, call, key, &node->mixer.task);
+
+    if (node->mixer.task != NULL) node->mixer.task->owner = &node->mixer;
+    return way;
+}
+
+void mixer_event(struct sim_node *node)
+{
+    struct sim_mixer *m = &node->mixer;
+    struct slice argv[12];
+    char line[400];
+
+    if (node->paused) {
+        mixer_later(node, THINK_US);
+        return;
+    }
+    if (m->next == m->n) mixer_plan(node->sim, m);
+    mixer_fill(node->sim, m, m->plan[m->next], line);
+    const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};
+
+    for (uint32_t i = 0; i < item.argc; i++)
+        if (slice_is(argv[i], "&")) argv[i] = slice_of(m->dump, m->dump_bytes);
+    reply_begin(&node->reply, 2, 0);
+    node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .arg = node};
+    execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);
+    node->executor.hooks = (struct execute_hooks){0};
+    if (m->task == NULL) mixer_hears(node);
+    else if (m->task->done) mixer_done(node);
+    else node_turn_soon(node, 5);
+}

@@ -1,0 +1,84 @@
+/* replicas.c - members of a group hold the same at the same applied index: looked at after every event,
+ * with code that shares nothing with the cluster's own checks. */
+#include <stdlib.h>
+
+#include "tests/sim/sim_private.h"
+
+#define REMEMBERED 4096u /* indexes of each group */
+
+struct sim_state {
+    uint64_t index, digest;
+    const char *node;
+};
+
+struct summing {
+    struct partition *p;
+    uint64_t sum;
+};
+
+static void sum_entry(void *arg, loom_entry *e)
+{
+    struct summing *s = arg;
+    uint8_t db = store_db_logical(s->p->store, loom_entry_db(e));
+    struct value_view view;
+
+    if (value_read(s->p, e, &view) != 0) return;
+    s->sum += hash_key(view.at, view.bytes, 0, hash_key(loom_entry_key(e), e->key_bytes, db, loom_entry_expires_ms(e)));
+    value_release(&view);
+}
+
+/* digest_of_once - what is remembered of LOOM.ONCE, however it lies in its chunks. */
+static uint64_t digest_of_once(const struct once *once)
+{
+    struct once_picture picture;
+    char head[ONCE_HEAD_BYTES];
+    uint64_t sum = once->clock_ms * 31 + once->n;
+    struct slice body;
+
+    once_take_picture(once, &picture);
+    while (once_picture_next(&picture, head, &body))
+        for (size_t i = 0; i < body.bytes; i++)
+            sum = (sum ^ (uint8_t)body.at[i]) * UINT64_C(0x100000001b3);
+    return sum;
+}
+
+/* digest_of_state - keys that have expired count until the log removes them; of tokens, their number and size. */
+static uint64_t digest_of_state(const struct group *g)
+{
+    struct summing s = {.sum = versions_digest(&g->versions) + (g->once.n << 32) + g->once.bytes};
+
+    for (uint32_t i = 0; i < g->n_partitions; i++) {
+        uint64_t cursor = 0;
+
+        s.p = store_partition(g->replica->store, g->first_partition + i);
+        if (s.p->stats.n_items == 0) continue;
+        do cursor = s.p->storage_ops->scan(s.p->storage, cursor, sum_entry, &s);
+        while (cursor != 0);
+    }
+    return s.sum;
+}
+
+uint64_t replicas_digest(const struct sim_node *node, uint32_t group)
+{
+    return digest_of_state(&node->replica->groups[group]) ^ digest_of_once(&node->replica->groups[group].once);
+}
+
+void replicas_compare(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+
+    if (sim->states == NULL) sim->states = calloc((size_t)sim->setup.n_groups * REMEMBERED, sizeof *sim->states);
+    for (uint32_t i = 0; i < sim->setup.n_groups; i++) {
+        const struct group *g = &node->replica->groups[i];
+
+        if (g->applied == node->compared[i] || g->applied == 0 || g->member->loading) continue;
+        struct sim_state *first = &sim->states[i * REMEMBERED + g->applied % REMEMBERED];
+        const struct sim_state now = {g->applied, digest_of_state(g), node->name};
+
+        node->compared[i] = g->applied;
+        if (first->index < now.index) *first = now;
+        if (first->index == now.index && first->digest != now.digest)
+            sim_wrong(sim, "group %u: %s differs from %s at entry %llu", i, now.node, first->node,
+                      (unsigned long long)now.index);
+    }
+}
