@@ -33,7 +33,8 @@ test-asan test-tsan: test-%: build/%/build.ninja
 	@scripts/run-tests $*
 
 ## test-long  what takes longer than a coffee; the result is recorded in docs/test-long.md
-test-long: build test
+test-long: build build/dev/build.ninja
+	@cmake --build build/dev
 	@scripts/test-long
 
 ## test-docker  image, compose and package, as in docs/operations.md; needs an engine or root

@@ -32,6 +32,7 @@ class Node:
     def __init__(self, scene, args, options, env=None, prefix=()):
         env = options.pop("env", env)
         prefix = options.pop("prefix", prefix)
+        program = options.pop("program", where.program())
         sets = []
         for name, value in options.items():
             section, key = name.replace("_DOT_", ".").split("__")
@@ -47,7 +48,7 @@ class Node:
         self.place = contextlib.nullcontext()  # its network namespace, if it has one of its own
         with open(self.out_path, "wb") as out, open(self.err_path, "wb") as err:
             self.process = subprocess.Popen(
-                [*prefix, str(where.program()), *map(str, args), *sets], stdin=subprocess.DEVNULL,
+                [*prefix, str(program), *map(str, args), *sets], stdin=subprocess.DEVNULL,
                 stdout=out, stderr=err, env=_clean_environment(env), cwd=scene.folder)
 
     # --- waiting ---

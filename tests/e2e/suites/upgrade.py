@@ -1,0 +1,52 @@
+"""A running cluster of the release before is upgraded node by node, under load."""
+import os
+import pathlib
+import subprocess
+
+from kit import where
+from kit.cluster import Clients, Cluster
+from kit.runner import Skip, lasting, long
+from kit.until import until
+
+PREVIOUS = "Say when a snapshot is due as it is"  # the last commit of peer protocol 1
+
+
+def previous_program():
+    """LOOMCACHE_PREVIOUS, or built from this repository's history."""
+    if "LOOMCACHE_PREVIOUS" in os.environ:
+        return pathlib.Path(os.environ["LOOMCACHE_PREVIOUS"])
+    source = where.work() / "previous"
+    source.mkdir(exist_ok=True)
+    commit = subprocess.run(["git", "log", "-1", "--format=%H", f"--grep=^{PREVIOUS}"], cwd=where.SOURCE,
+                            capture_output=True, text=True, check=False).stdout.strip()
+    if not commit:
+        raise Skip("no history here to build the release before from: name its program in LOOMCACHE_PREVIOUS")
+    archive = subprocess.check_output(["git", "archive", commit], cwd=where.SOURCE)
+    subprocess.run(["tar", "x"], input=archive, cwd=source, check=True)
+    for words in (["--preset", "dev", "-DBUILD_TESTING=OFF"], ["--build", "build/dev"]):
+        subprocess.run(["cmake", *words], cwd=source, capture_output=True, check=True)
+    return source / "build" / "dev" / "loomcache"
+
+
+@long
+@lasting(900)
+def test_node_by_node(scene):
+    previous, cluster = previous_program(), Cluster(scene)
+    for i in range(3):
+        cluster.start(i, program=previous)
+    with cluster.ready().nodes[0].wire() as wire:
+        assert wire.ask("SET", "kept", "1") == "OK"
+        assert "not allowed" in wire.ask("MOVE", "kept", 1)  # it is in the log, and must stay refused
+    with Clients(cluster) as clients:
+        for i, program in ((0, None), (0, previous), (0, None), (1, None), (2, None)):  # once rolled back
+            cluster.stop(i)
+            cluster.start(i, program=program or where.program(), cluster__scrub_interval=None if program else "1s")
+            cluster.ready()
+            clients.wait(500)
+    clients.check()
+    for node in cluster.nodes:
+        until(lambda node=node: "it is in force" in node.log(), "the new protocol to be in force")
+    with cluster.calm().nodes[0].wire() as wire:
+        assert wire.ask("MOVE", "kept", 1) == 1
+    assert not any("quarantin" in node.log() for node in cluster.nodes)
+    cluster.stop_all()
