@@ -254,19 +254,14 @@ static void run_keys(struct call *call)
 
 /* ---- RANDOMKEY ------------------------------------------------------------------------------ */
 
-static uint64_t draw_below(uint64_t n)
+static uint64_t draw_below(const struct call *call, uint64_t n)
 {
-    static _Thread_local struct random random;
-    static _Thread_local bool seeded;
+    struct partition *p = store_partition(call->store, call_first(call));
 
-    if (!seeded) {
-        uint64_t seed;
-
-        random_entropy(&seed, sizeof seed);
-        random_seed(&random, seed);
-        seeded = true;
-    }
-    return random_below(&random, n);
+    call_lock(call, p);
+    n = random_below(&p->random, n);
+    call_unlock(call, p);
+    return n;
 }
 
 /* items_of - how many keys of the chosen database there are. */
@@ -288,7 +283,7 @@ static struct partition *draw_partition(const struct call *call, uint8_t db)
     struct partition *some = NULL;
 
     if (n == 0) return NULL;
-    skip = draw_below(n);
+    skip = draw_below(call, n);
     for (uint32_t i = call_first(call); i < call_end(call); i++) {
         struct partition *p = store_partition(call->store, i);
         uint64_t has = METRIC_READ(p->db_items[db]);
@@ -355,7 +350,7 @@ static void run_randomkey(struct call *call)
         if (p == NULL) break;
         if (reply_drawn(call, p)) return;
     }
-    from = (uint32_t)draw_below(n);
+    from = (uint32_t)draw_below(call, n);
     for (uint32_t i = 0; i < n; i++) {
         uint32_t at = call_first(call) + (from + i) % n;
 

@@ -123,6 +123,7 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     uint32_t n = 0, want = n_cpus < 1 ? 1 : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
                                                                         : (uint32_t)n_cpus;
 
+    if (recovery->r->settings.inline_snapshots) want = 1; /* a simulation has one thread */
     pthread_mutex_init(&load.lock, NULL);
     while (n + 1 < want && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
     load_groups(&load);

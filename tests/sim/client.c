@@ -47,6 +47,12 @@ static uint32_t n_clients(const struct sim *sim)
     return sim->setup.n_nodes * sim->setup.n_clients;
 }
 
+/* patience_of - in microseconds.  Each chunk of a value may wait for a leader anew. */
+static uint32_t patience_of(const struct sim *sim)
+{
+    return sim->setup.chunk_bytes != 0 ? 4 * PATIENCE_US : PATIENCE_US;
+}
+
 static void begin_session(struct sim_client *client)
 {
     session_init(&client->session, client->index + 1);
@@ -415,7 +421,7 @@ static void settle(struct sim_client *client)
 static void go_on(struct sim_client *client)
 {
     struct sim *sim = client->sim;
-    uint64_t patience_us = client->since_us + PATIENCE_US - sim->now_us;
+    uint64_t patience_us = client->since_us + patience_of(sim) - sim->now_us;
 
     if (client->first == NULL)
         come_again(client, sim_below(sim, client->again != NULL ? LOST_US
@@ -466,10 +472,10 @@ void client_event(struct sim *sim, const struct sim_event *event)
     bool can = node->up && !node->broken && !node->paused;
 
     if (event->life != client->number) return; /* that is over */
-    if (client->first != NULL && sim->now_us >= client->since_us + PATIENCE_US) {
+    if (client->first != NULL && sim->now_us >= client->since_us + patience_of(sim)) {
         if (can)
             sim_wrong(sim, "client %u at %s has waited for %u s: %s", client->index, node->name,
-                      PATIENCE_US / 1000000, client->first->line);
+                      patience_of(sim) / 1000000, client->first->line);
         hang_up(client);
     } else if (client->first != NULL && can && client->first->held) {
         client->first->held = false;

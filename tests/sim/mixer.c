@@ -63,8 +63,9 @@ static const char *any_pattern(struct sim *sim)
 {
     const char *pattern = patterns[sim_below(sim, N_PATTERNS)];
 
-    /* Where nothing is evicted, the history of database 0 is checked. */
-    return strcmp(pattern, "FLUSHALL") == 0 && sim->setup.max_items == 0 ? "SET @ $" : pattern;
+    if (strcmp(pattern, "FLUSHALL") != 0) return pattern;
+    /* Where nothing is evicted the history of database 0 is checked; elsewhere the store must get full. */
+    return sim->setup.max_items > 0 && sim_below(sim, 8) == 0 ? pattern : "SET @ $";
 }
 
 static void mixer_plan(struct sim *sim, struct sim_mixer *m)

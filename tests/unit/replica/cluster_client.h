@@ -52,8 +52,8 @@ static inline enum execute_way on_propose(void *arg, struct call *call, const st
     struct task *task;
     enum execute_way way = lane_propose(asked->node->lane, call, key, &task);
 
-    asked->taken = way == EXECUTE_TAKEN;
-    if (asked->taken && task != NULL) task->owner = asked;
+    asked->taken = way == EXECUTE_TAKEN && task != NULL;
+    if (asked->taken) task->owner = asked;
     return way;
 }
 
