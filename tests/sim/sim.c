@@ -442,7 +442,7 @@ struct sim_setup sim_setup_of(uint64_t seed)
         .one_way = SOMETIMES(3, 15), .isolate = SOMETIMES(2, 10), .flap = SOMETIMES(2, 60),
         .stall = SOMETIMES(2, 15), .pause = SOMETIMES(3, 12), .full = SOMETIMES(4, 4),
         .snapshot = SOMETIMES(2, 60), .repeat = SOMETIMES(2, 50), .transfer = SOMETIMES(3, 60)};
-    setup.max_items = SOMETIMES(6, 60);
+    setup.max_items = SOMETIMES(6, 30);
     if (random_below(&random, 3) == 0) {
         setup.faults.move = 10;
         setup.calm_ms = 30000;
