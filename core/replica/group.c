@@ -154,8 +154,11 @@ static void reserve_all(struct lane *lane, struct group *group, struct entry *en
         task->next = NULL;
         if (admission_measure(lane, task, now_ms, &admission) != 0 ||
             admission_reserve(&admission, group, entry, &entry->debt) != 0) {
-            group_refuse(lane, task, LOOM_E_NOSPACE);
-            continue;
+            struct task *refused = task;
+
+            task = upload_abort(lane, refused);
+            group_refuse(lane, refused, LOOM_E_NOSPACE);
+            if (task == NULL) continue;
         }
         *last = task;
         last = &task->next;

@@ -118,7 +118,8 @@ static int apply_one(struct lane *lane, struct group *group, uint64_t index, str
     uint64_t nomem = lane->executor->n_nomem;
     int rc = 0;
 
-    if (e != NULL) reads_before(lane, group, e);
+    if (e != NULL && check_is_quarantined(group)) reads_fail(lane, group, e);
+    else if (e != NULL) reads_before(lane, group, e);
     check_applying(group);
     if (e != NULL && e->tasks != NULL) group_apply(lane, group, e);
     else if (at.type == GATE_COMMAND) rc = apply_payload(group, index, error);

@@ -95,6 +95,23 @@ struct task *upload_task(struct lane *lane, struct slice chunk)
     return task;
 }
 
+struct task *upload_abort(struct lane *lane, const struct task *task)
+{
+    char head[STAGE_HEADS_BYTES] = {0};
+    struct pack p = pack_into(head, sizeof head);
+    struct task *chunk;
+
+    if (task->upload == 0) return NULL;
+    pack_u64(&p, task->upload);
+    pack_u64(&p, 0);
+    pack_u64(&p, UINT64_MAX); /* an offset that leaves a gap ends an upload */
+    chunk = upload_task(lane, slice_of(head, sizeof head));
+    if (chunk == NULL) return NULL;
+    task_in_group(chunk, group_of_partition(lane->replica, task->first_partition));
+    lane_count(lane, chunk);
+    return chunk;
+}
+
 bool upload_encode(const struct task *task, struct record_buffer *b)
 {
     if (task->upload != 0) record_upload(b, task->upload);

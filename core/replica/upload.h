@@ -26,6 +26,10 @@ void upload_done(struct lane *lane, struct task *chunk);
 /* upload_forget - one is freed without having been done: its lane is closed. */
 void upload_forget(struct task *chunk);
 
+/* upload_abort - a chunk, counted and nobody's, that makes every member drop what it has staged for
+ * a task.  NULL: there is nothing, or no memory: then it expires. */
+struct task *upload_abort(struct lane *lane, const struct task *task);
+
 /* upload_task - of a chunk (copied) that another node has forwarded.  NULL: no memory. */
 struct task *upload_task(struct lane *lane, struct slice chunk);
 /* upload_encode - the record of a chunk (true: that is all of the task), or the one that stands

@@ -132,3 +132,12 @@ Test(upload, a_command_whose_chunks_are_gone_is_not_carried_out)
     cr_assert_str_eq(answer_of(&asked, "EXISTS key"), ":0\r\n");
     close_all();
 }
+
+Test(upload, values_of_a_refused_command_are_dropped)
+{
+    store_set_limits(leader->store, 16, 0);
+    cr_assert(strncmp(answer_of(&asked, "SET key " VALUE), "-OOM", 4) == 0, "%s", asked.said);
+    kit_run(&kit, 1500);
+    for (uint32_t i = 0; i < 3; i++) cr_assert_eq(group_of(&kit.nodes[i])->stage.n, 0);
+    close_all();
+}
