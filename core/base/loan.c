@@ -7,6 +7,12 @@
 #ifndef LOOM_POISON_LOANS
 #define LOOM_POISON_LOANS 0
 #endif
+#ifdef __SANITIZE_ADDRESS__
+#define LOOM_POISON_FREED 0
+#else
+#define LOOM_POISON_FREED LOOM_POISON_LOANS
+#endif
+#define FREED_BYTES 16384u
 
 void loan_end(void *at, size_t bytes)
 {
@@ -16,6 +22,12 @@ void loan_end(void *at, size_t bytes)
     memset(at, LOAN_POISON, n);
     if (bytes > n) memset((char *)at + bytes - n, LOAN_POISON, n);
     __asm__ volatile("" : : "r"(at) : "memory"); /* or a free() behind it makes these dead stores */
+}
+
+/* Large buffers are mostly untouched: poisoning them whole would fault in every page. */
+void loan_free(void *at, size_t bytes)
+{
+    if (LOOM_POISON_FREED) loan_end(at, bytes < FREED_BYTES ? bytes : FREED_BYTES);
 }
 
 /* Not mem_alloc(): the copy must not count as the node's memory, nor as a test's k-th

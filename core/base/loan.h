@@ -20,6 +20,8 @@
 
 /* loan_end - nobody may read these bytes any more; their owner will use the memory again. */
 void loan_end(void *at, size_t bytes);
+/* loan_free - the same just before free(); left to AddressSanitizer where there is one. */
+void loan_free(void *at, size_t bytes);
 
 /* For bytes that the lender may not overwrite.  loan_begin - what to lend in their place: a copy
  * where loans are poisoned, else the bytes themselves.  loan_return - that loan ends. */

@@ -69,7 +69,7 @@ void mem_free(enum mem_purpose purpose, void *at)
     size_t bytes = malloc_usable_size(at);
 
     count(purpose, -(int64_t)bytes);
-    loan_end(at, bytes);
+    loan_free(at, bytes);
     free(at);
 }
 

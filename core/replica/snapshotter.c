@@ -491,7 +491,10 @@ int replica_snapshot_start(struct replica *r, struct error *error)
 
     if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
     pthread_mutex_lock(&s->lock);
-    busy = s->running || s->wanted;
+    /* Not s->running, which lasts a moment longer: who was told that one is done may ask again. */
+    pthread_mutex_lock(&r->status_lock);
+    busy = s->wanted || r->status.snapshot_running;
+    pthread_mutex_unlock(&r->status_lock);
     if (!busy) {
         s->retry = (struct retry){0}; /* who asks may have made room */
         want(s);

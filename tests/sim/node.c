@@ -227,6 +227,8 @@ void node_turn(struct sim_node *node)
 
     node->turn_due = false;
     if (node->broken || node->paused) return;
+    /* A scrub's barrier is an entry, and at the end all members are to stand at the same one. */
+    if (sim->calm && sim->now_us + 2000000 > sim->end_us) node->cluster->settings.scrub_interval_ms = 600000;
     lane_time(node->lane, unix_ms);
     lane_time(node->mesh_lane, unix_ms);
     if (node->lane_woken) {
