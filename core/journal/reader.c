@@ -46,8 +46,8 @@ static int64_t view(struct reader *reader, uint64_t offset, uint64_t bytes, cons
     if (have > 0) memmove(reader->at, reader->at + (offset - reader->from), have);
     reader->from = offset;
     reader->n = have;
-    if (reader->room < bytes + READ_BYTES) {
-        uint64_t room = bytes + bytes / 2 + READ_BYTES;
+    if (reader->room < bytes + READ_BYTES && reader->room < size) {
+        uint64_t ample = bytes + bytes / 2 + READ_BYTES, room = ample < size ? ample : size;
         char *grown = mem_realloc(MEM_BUFFER, reader->at, room);
         if (grown == NULL)
             return error_set(error, LOOM_E_NOMEM, "no memory to read a frame of %" PRIu64 " bytes",
