@@ -35,10 +35,12 @@ endif()
 
 # abort_on_error: Criterion sees a signal in a test's process, but not a leak's exit code.
 set(suppressions suppressions=${CMAKE_CURRENT_SOURCE_DIR}/tsan.supp)
+# max_uar_stack_size_log: tests start thousands of threads, and each would map 11 MiB of fake stack.
+set(stack_checks detect_stack_use_after_return=1:max_uar_stack_size_log=16)
 set(test_environment
     LOOM_BUILD_DIR=${PROJECT_BINARY_DIR}
     LOOM_SOURCE_DIR=${PROJECT_SOURCE_DIR}
-    ASAN_OPTIONS=abort_on_error=1:detect_stack_use_after_return=1:strict_string_checks=1
+    ASAN_OPTIONS=abort_on_error=1:${stack_checks}:strict_string_checks=1
     LSAN_OPTIONS=print_suppressions=0:suppressions=${CMAKE_CURRENT_SOURCE_DIR}/lsan.supp
     UBSAN_OPTIONS=print_stacktrace=1
     "TSAN_OPTIONS=halt_on_error=1:abort_on_error=1:second_deadlock_stack=1:${suppressions}")
