@@ -107,7 +107,8 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
     struct message *m = &sort->kept[sort->n % KEPT];
 
     if (node != 0 || bytes > KEPT_BYTES) return;
-    if (picture == NULL && sim->now_us > sim->calm_us + 3000000) take_picture(sim);
+    /* A node that was killed at the last moment stays down for up to 4 s. */
+    if (picture == NULL && sim->now_us > sim->calm_us + 6000000) take_picture(sim);
     /* Of these the first ones, which follow each other; and not too many heartbeats. */
     if (picture != NULL && which == APPENDS && (sort->n == KEPT || (bytes <= BEAT_BYTES && sort->n % 4 != 0)))
         return;
@@ -125,7 +126,7 @@ static void prepare(void)
     static struct sim_result result;
     struct sim_setup setup = {.seed = 1, .n_nodes = 1 + PEERS, .n_groups = 4, .replicas = 3,
                               .n_clients = 3, .n_keys = 12,
-                              .run_ms = 12000, .calm_ms = 6000, .heard = heard};
+                              .run_ms = 12000, .calm_ms = 10000, .heard = heard};
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     setup.faults = (struct sim_faults){.kill = 10, .isolate = 20, .flap = 30, .snapshot = 60, .repeat = 50};
