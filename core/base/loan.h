@@ -7,7 +7,7 @@
  *
  * A stale slice usually still reads the right bytes, and so passes every test.  Therefore lenders
  * say when a loan ends, and every build with tests overwrites the bytes then (LOOM_POISON_LOANS),
- * as it does whatever is freed.  In a release these functions are empty.  Thread: [any-thread].
+ * and the first 16 KiB of what is freed.  In a release these functions are empty.  [any-thread]
  */
 #ifndef CORE_BASE_LOAN_H
 #define CORE_BASE_LOAN_H

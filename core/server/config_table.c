@@ -147,7 +147,7 @@ static const struct config_row rows[CONFIG_KEYS] = {
         "Keep the data on disk, in persistence.dir; false: in memory only."),
     [CONFIG_SERVER_DATABASES] = ROW("server", LOOM_OPT_U32, "databases", server.databases, "16",
         0, 0, 0, "databases", NULL, verify_databases,
-        "Databases to SELECT from; always 16; a cluster has database 0 only."),
+        "Databases to SELECT from; always 16."),
     [CONFIG_SERVER_MAX_CLIENTS] = U32("server", "max_clients", server.max_clients, "10000", 1,
         1000000, CONFIG_LIVE, "maxclients",
         "Connections at a time; one more gets an error and is closed."),
