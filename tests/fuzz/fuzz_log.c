@@ -32,7 +32,7 @@ static int each(void *arg, const struct log_frame *frame, uint64_t position, boo
 
     (void)last;
     (void)error;
-    LOOM_ASSERT(frame->kind >= LOG_ENTRY && frame->kind <= LOG_RESET);
+    LOOM_ASSERT(frame->kind >= LOG_ENTRY && frame->kind <= LOG_COMMIT);
     LOOM_ASSERT(frame->group < LOG_GROUPS_MAX);
     LOOM_ASSERT(position > sum->position);
     sum->n++;
