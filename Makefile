@@ -10,7 +10,7 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        help package setup-build setup-test
+        format help package setup-build setup-test
 .DEFAULT_GOAL := build
 
 ## build      the release build, in build/release/ (the default)
@@ -54,6 +54,10 @@ fuzz: | setup-test
 ## lint       gcc and clang without warnings, cppcheck, include graph, style
 lint: | setup-test
 	@scripts/lint
+
+## format     lay out the C files as lint wants them
+format: | setup-test
+	@scripts/format
 
 ## install    into DESTDIR and PREFIX (/usr/local)
 install: build

@@ -68,11 +68,11 @@ uint64_t clock_thread_ns(void)
  * done_ms was slewed before the window, slew_ms is slewed while it lasts.  Windows are counted
  * modulo 2^20, which is twelve days: half of that is the most between two calls of
  * clock_steady_slew() while something is planned. */
-#define WINDOW_BITS  20
-#define SLEW_BITS    8
-#define SLEW_MAX     (CLOCK_STEADY_WINDOW_MS / 10) /* 10 % of a window */
+#define WINDOW_BITS 20
+#define SLEW_BITS 8
+#define SLEW_MAX (CLOCK_STEADY_WINDOW_MS / 10) /* 10 % of a window */
 #define STALE_MAX_MS (CLOCK_STEADY_WINDOW_MS / 4)
-#define DONE_MAX     (INT64_C(1) << 34) /* 198 days; two thousand days of slewing at 10 % */
+#define DONE_MAX (INT64_C(1) << 34) /* 198 days; two thousand days of slewing at 10 % */
 
 struct plan {
     int64_t done_ms, slew_ms;

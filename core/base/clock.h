@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-uint64_t clock_unix_ms(void);      /* wall clock: expiry, TIME, LASTSAVE */
+uint64_t clock_unix_ms(void); /* wall clock: expiry, TIME, LASTSAVE */
 uint64_t clock_unix_us(void);
 uint64_t clock_monotonic_ns(void); /* durations */
 uint64_t clock_boot_ms(void);      /* the same, also while the machine sleeps */

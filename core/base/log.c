@@ -167,7 +167,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
 }
 
 void log_line(struct log_place *place, enum loom_log_level level, const char *from,
-               const char *format, ...)
+              const char *format, ...)
 {
     int errno_before = errno; /* callers log between a failure and its handling */
     char message[MESSAGE_BYTES];

@@ -31,12 +31,12 @@ struct log_place {
     uint32_t n_written, n_dropped;
 };
 void log_line(struct log_place *place, enum loom_log_level level, const char *from,
-               const char *format, ...) LOOM_PRINTF(4, 5);
+              const char *format, ...) LOOM_PRINTF(4, 5);
 
 #define LOG_AT(level_, from_, ...)                                                                 \
     do {                                                                                           \
         static struct log_place log_place_;                                                        \
-        if (log_wanted(level_)) log_line(&log_place_, level_, from_, __VA_ARGS__);                \
+        if (log_wanted(level_)) log_line(&log_place_, level_, from_, __VA_ARGS__);                 \
     } while (0)
 #define LOG_DEBUG(from, ...) LOG_AT(LOOM_LOG_DEBUG, from, __VA_ARGS__)
 #define LOG_INFO(from, ...) LOG_AT(LOOM_LOG_INFO, from, __VA_ARGS__)

@@ -98,9 +98,8 @@ uint64_t mem_used(enum mem_purpose purpose)
 
 const char *mem_purpose_name(enum mem_purpose purpose)
 {
-    static const char *const names[MEM_PURPOSES] = {"other",  "connections", "buffers", "blobs",
-                                                    "index",  "plugins",     "config",  "metrics",
-                                                    "cut"};
+    static const char *const names[MEM_PURPOSES] = {
+        "other", "connections", "buffers", "blobs", "index", "plugins", "config", "metrics", "cut"};
 
     return names[purpose];
 }

@@ -3,10 +3,7 @@
 
 #include <string.h>
 
-static bool bit_at(const uint8_t *at, uint64_t i)
-{
-    return at[i / 8] >> (7 - i % 8) & 1;
-}
+static bool bit_at(const uint8_t *at, uint64_t i) { return at[i / 8] >> (7 - i % 8) & 1; }
 
 /* Ones in a word by adding neighbours (SWAR).  The baseline of x86-64 has no popcount instruction;
  * this needs none, and compilers make vectors of it. */
@@ -82,10 +79,7 @@ static unsigned bytes_touched(uint64_t offset, unsigned n_bits)
     return (unsigned)((offset % 8 + n_bits + 7) / 8);
 }
 
-static uint64_t mask_of(unsigned n_bits)
-{
-    return n_bits == 64 ? ~0ull : (1ull << n_bits) - 1;
-}
+static uint64_t mask_of(unsigned n_bits) { return n_bits == 64 ? ~0ull : (1ull << n_bits) - 1; }
 
 uint64_t bits_read(const void *from, uint64_t bytes, uint64_t offset, unsigned n_bits)
 {

@@ -46,9 +46,7 @@ void call_failed(struct call *call, int code)
     case LOOM_E_LIMIT:
         call_error(call, "string exceeds maximum allowed size (proto-max-bulk-len)");
         return;
-    default:
-        call_error(call, "%s", error_name(code));
-        return;
+    default: call_error(call, "%s", error_name(code)); return;
     }
 }
 
@@ -78,8 +76,7 @@ void call_reply_view(struct call *call, const struct value_view *view, uint64_t 
 {
     if (view->blob != NULL && bytes > COPY_MAX && bytes >= view->bytes / LEND_PART)
         reply_blob(call->reply, view->blob, view->at + from, bytes);
-    else
-        reply_bulk(call->reply, view->at + from, bytes);
+    else reply_bulk(call->reply, view->at + from, bytes);
 }
 
 /* A blob is lent to the reply, a compressed value is unpacked on the way. */
@@ -100,7 +97,8 @@ static bool reply_other_value(struct call *call, struct partition *p, loom_entry
 bool call_reply_value(struct call *call, struct partition *p, loom_entry *e)
 {
     if (__builtin_expect((e->size_flags & LOOM_ENTRY_OUTLINE) == 0 &&
-                             loom_entry_type(e) == LOOM_TYPE_STRING, 1)) {
+                             loom_entry_type(e) == LOOM_TYPE_STRING,
+                         1)) {
         reply_bulk(call->reply, loom_entry_value(e), loom_entry_value_bytes(e));
         return true;
     }
@@ -138,8 +136,7 @@ bool call_view(struct call *call, uint32_t i, enum store_look look, loom_entry *
 
 bool call_put(struct call *call, uint32_t i, uint32_t arg, loom_entry *old)
 {
-    struct store_put put = {
-        .value = call->argv[arg], .blob = call_blob(call, arg), .old = old};
+    struct store_put put = {.value = call->argv[arg], .blob = call_blob(call, arg), .old = old};
     int rc = partition_put(&call->keys[i], &put, NULL);
 
     if (__builtin_expect(rc == 0, 1)) return true;

@@ -146,8 +146,7 @@ static int store_restored(struct call *call, const struct restore *restore,
         reuse_payload(call, &put);
     }
     put.old = partition_find(key, STORE_PEEK);
-    if (put.expires_ms == 0 || put.expires_ms > call->now_ms)
-        rc = partition_put(key, &put, NULL);
+    if (put.expires_ms == 0 || put.expires_ms > call->now_ms) rc = partition_put(key, &put, NULL);
     else if (put.old != NULL) /* long gone: what was there goes, nothing comes */
         partition_remove(key, put.old);
 out:

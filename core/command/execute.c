@@ -13,8 +13,8 @@
 
 /* Who wants to see commands that took less than this wants each timed, short ones too. */
 #define TIME_ALL_NS 1000000u
-#define TIMED_EVERY 32u    /* short commands out of the log */
-#define SHORT_NS    20000u /* one that took longer says nothing of the next */
+#define TIMED_EVERY 32u /* short commands out of the log */
+#define SHORT_NS 20000u /* one that took longer says nothing of the next */
 
 /* One command of the batch, looked up and, when it has one key, hashed. */
 struct prepared {

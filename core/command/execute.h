@@ -54,9 +54,9 @@ struct executor {
     uint64_t slow_ns;            /* METRIC_SET() by anybody; UINT64_MAX: never call slow() */
     uint64_t n_errors;           /* error replies */
     uint64_t apply_ns;           /* what a short command out of the log takes, as of lately */
-    uint64_t n_nomem; /* calls that failed for want of memory: a replay must not go on then */
+    uint64_t n_nomem;   /* calls that failed for want of memory: a replay must not go on then */
     bool propose_reads; /* reads go to hooks.propose, too: in a cluster */
-    uint32_t loading; /* METRIC_SET() by anybody: data are being loaded, refuse what needs them */
+    uint32_t loading;   /* METRIC_SET() by anybody: data are being loaded, refuse what needs them */
     /* scratch for keys of wide commands */
     struct store_key *keys;
     uint32_t keys_room;

@@ -19,8 +19,8 @@ static bool parse_conditions(struct call *call, unsigned *ret)
         else if (slice_is(word, "gt")) when |= ONLY_LATER;
         else if (slice_is(word, "lt")) when |= ONLY_SOONER;
         else {
-            call_error(call, "Unsupported option %.*s",
-                       (int)(word.bytes < 128 ? word.bytes : 128), word.at);
+            call_error(call, "Unsupported option %.*s", (int)(word.bytes < 128 ? word.bytes : 128),
+                       word.at);
             return false;
         }
     }
@@ -133,18 +133,29 @@ static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(cal
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define EXPIRE_ROW(name_, run_, since_, unit_, summary_)                                           \
-    {                                                                                              \
-        .name = name_, .run = run_, .arity = -3,                                                   \
-        .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_NORMALIZED,                                \
-        .first_key = 1, .last_key = 1, .key_step = 1, .group = "generic", .since = since_,         \
-        .syntax = "key " unit_ " [NX | XX | GT | LT]", .summary = summary_                         \
-    }
+    {.name = name_,                                                                                \
+     .run = run_,                                                                                  \
+     .arity = -3,                                                                                  \
+     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_NORMALIZED,                                   \
+     .first_key = 1,                                                                               \
+     .last_key = 1,                                                                                \
+     .key_step = 1,                                                                                \
+     .group = "generic",                                                                           \
+     .since = since_,                                                                              \
+     .syntax = "key " unit_ " [NX | XX | GT | LT]",                                                \
+     .summary = summary_}
 #define ASK_ROW(name_, run_, since_, summary_)                                                     \
-    {                                                                                              \
-        .name = name_, .run = run_, .arity = 2, .flags = COMMAND_READ | COMMAND_FAST,              \
-        .first_key = 1, .last_key = 1, .key_step = 1, .group = "generic", .since = since_,         \
-        .syntax = "key", .summary = summary_                                                       \
-    }
+    {.name = name_,                                                                                \
+     .run = run_,                                                                                  \
+     .arity = 2,                                                                                   \
+     .flags = COMMAND_READ | COMMAND_FAST,                                                         \
+     .first_key = 1,                                                                               \
+     .last_key = 1,                                                                                \
+     .key_step = 1,                                                                                \
+     .group = "generic",                                                                           \
+     .since = since_,                                                                              \
+     .syntax = "key",                                                                              \
+     .summary = summary_}
 
 const struct command command_rows_expire[] = {
     EXPIRE_ROW("expire", run_expire, "1.0.0", "seconds", "Lets a key expire in so many seconds."),

@@ -8,14 +8,10 @@
 static void run_command(struct call *call)
 {
     reply_array(call->reply, command_count());
-    for (size_t i = 0; i < command_count(); i++)
-        introspect_reply_row(call->reply, command_at(i));
+    for (size_t i = 0; i < command_count(); i++) introspect_reply_row(call->reply, command_at(i));
 }
 
-static void run_count(struct call *call)
-{
-    reply_int(call->reply, (int64_t)command_count());
-}
+static void run_count(struct call *call) { reply_int(call->reply, (int64_t)command_count()); }
 
 /* "config|get" names a subcommand. */
 static const struct command *row_of(struct slice name)

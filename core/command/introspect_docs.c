@@ -9,7 +9,7 @@
 
 static bool is_key(struct slice name)
 {
-    static const char *const names[] = {"key",    "key1",   "key2", "newkey",
+    static const char *const names[] = {"key",    "key1",    "key2",       "newkey",
                                         "source", "destkey", "destination"};
 
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
@@ -19,9 +19,10 @@ static bool is_key(struct slice name)
 
 static const char *argument_type(struct slice name)
 {
-    static const char *const integers[] = {
-        "seconds", "milliseconds", "increment", "decrement", "offset", "start", "end", "count",
-        "cursor",  "bit",          "index",     "timeout",   "db",     "numkeys", "min-match-len"};
+    static const char *const integers[] = {"seconds", "milliseconds", "increment",    "decrement",
+                                           "offset",  "start",        "end",          "count",
+                                           "cursor",  "bit",          "index",        "timeout",
+                                           "db",      "numkeys",      "min-match-len"};
 
     if (is_key(name)) return "key";
     if (slice_is(name, "pattern")) return "pattern";

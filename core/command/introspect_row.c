@@ -23,11 +23,16 @@ static size_t words_of(uint32_t flags, const struct word *words, size_t n_words,
 size_t introspect_flags(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
 {
     static const struct word words[] = {
-        {COMMAND_WRITE, "write"},           {COMMAND_READ, "readonly"},
-        {COMMAND_GROWS, "denyoom"},         {COMMAND_ADMIN, "admin"},
-        {COMMAND_LOADING, "loading"},       {COMMAND_LOADING, "stale"},
-        {COMMAND_NO_SLOWLOG, "skip_slowlog"}, {COMMAND_FAST, "fast"},
-        {COMMAND_NO_AUTH, "no_auth"},       {COMMAND_NO_MULTI, "no_multi"},
+        {COMMAND_WRITE, "write"},
+        {COMMAND_READ, "readonly"},
+        {COMMAND_GROWS, "denyoom"},
+        {COMMAND_ADMIN, "admin"},
+        {COMMAND_LOADING, "loading"},
+        {COMMAND_LOADING, "stale"},
+        {COMMAND_NO_SLOWLOG, "skip_slowlog"},
+        {COMMAND_FAST, "fast"},
+        {COMMAND_NO_AUTH, "no_auth"},
+        {COMMAND_NO_MULTI, "no_multi"},
         {COMMAND_KEYS_BY_COUNT, "movablekeys"},
     };
 
@@ -36,13 +41,30 @@ size_t introspect_flags(const struct command *row, const char *ret[INTROSPECT_WO
 
 size_t introspect_categories(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
 {
-    enum { KEYSPACE = 1, READ = 2, WRITE = 4, STRING = 8, BITMAP = 16, ADMIN = 32, FAST = 64,
-           SLOW = 128, CONNECTION = 256, TRANSACTION = 512 };
+    enum {
+        KEYSPACE = 1,
+        READ = 2,
+        WRITE = 4,
+        STRING = 8,
+        BITMAP = 16,
+        ADMIN = 32,
+        FAST = 64,
+        SLOW = 128,
+        CONNECTION = 256,
+        TRANSACTION = 512
+    };
     static const struct word words[] = {
-        {KEYSPACE, "@keyspace"}, {READ, "@read"},   {WRITE, "@write"},
-        {STRING, "@string"},     {BITMAP, "@bitmap"}, {ADMIN, "@admin"},
-        {FAST, "@fast"},         {SLOW, "@slow"},   {ADMIN, "@dangerous"},
-        {CONNECTION, "@connection"}, {TRANSACTION, "@transaction"},
+        {KEYSPACE, "@keyspace"},
+        {READ, "@read"},
+        {WRITE, "@write"},
+        {STRING, "@string"},
+        {BITMAP, "@bitmap"},
+        {ADMIN, "@admin"},
+        {FAST, "@fast"},
+        {SLOW, "@slow"},
+        {ADMIN, "@dangerous"},
+        {CONNECTION, "@connection"},
+        {TRANSACTION, "@transaction"},
     };
     bool touches = (row->flags & (COMMAND_READ | COMMAND_WRITE)) != 0;
     uint32_t in = row->flags & COMMAND_FAST ? FAST : SLOW;

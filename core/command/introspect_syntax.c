@@ -18,10 +18,7 @@ static void skip_blanks(struct parser *p)
     while (p->line[p->at] == ' ') p->at++;
 }
 
-static struct syntax_node *node(struct parser *p, uint8_t i)
-{
-    return &p->syntax->nodes[i];
-}
+static struct syntax_node *node(struct parser *p, uint8_t i) { return &p->syntax->nodes[i]; }
 
 /* A new node, or 0 when there is no room. */
 static uint8_t node_add(struct parser *p, enum syntax_kind kind, size_t start)

@@ -26,8 +26,7 @@ static void count_found(struct call *call, enum store_look look)
 {
     int64_t n = 0;
 
-    for (uint32_t i = 0; i < call->n_keys; i++)
-        n += partition_find(&call->keys[i], look) != NULL;
+    for (uint32_t i = 0; i < call->n_keys; i++) n += partition_find(&call->keys[i], look) != NULL;
     reply_int(call->reply, n);
 }
 
@@ -60,10 +59,7 @@ static int move_entry(const struct store_key *from, loom_entry *e, const struct 
     return 0;
 }
 
-static bool same_name(const struct call *call)
-{
-    return slice_equal(call->argv[1], call->argv[2]);
-}
+static bool same_name(const struct call *call) { return slice_equal(call->argv[1], call->argv[2]); }
 
 static void rename_key(struct call *call, bool only_new)
 {
@@ -100,8 +96,9 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     if (!call_i64(call, arg, &n)) return false;
     if (n < INT32_MIN || n > INT32_MAX) {
         if (not_a_number != NULL) call_error(call, "%s", not_a_number);
-        else call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
-                        INT32_MAX);
+        else
+            call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
+                       INT32_MAX);
         return false;
     }
     if (n < 0 || n >= (int64_t)STORE_DBS) {

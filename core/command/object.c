@@ -86,8 +86,7 @@ static void run_help(struct call *call)
     size_t n = sizeof lines / sizeof lines[0];
 
     reply_array(call->reply, n);
-    for (size_t i = 0; i < n; i++)
-        reply_simple(call->reply, lines[i]);
+    for (size_t i = 0; i < n; i++) reply_simple(call->reply, lines[i]);
 }
 
 /* The container's own row is never run: one word is too few, two choose a child. */
@@ -118,11 +117,17 @@ void command_memory_usage(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define OBJECT_ROW(name_, run_, since_, summary_)                                                  \
-    {                                                                                              \
-        .name = "object|" name_, .run = run_, .arity = 3, .flags = COMMAND_READ, .first_key = 2,   \
-        .last_key = 2, .key_step = 1, .group = "generic", .since = since_, .syntax = "key",        \
-        .summary = summary_                                                                        \
-    }
+    {.name = "object|" name_,                                                                      \
+     .run = run_,                                                                                  \
+     .arity = 3,                                                                                   \
+     .flags = COMMAND_READ,                                                                        \
+     .first_key = 2,                                                                               \
+     .last_key = 2,                                                                                \
+     .key_step = 1,                                                                                \
+     .group = "generic",                                                                           \
+     .since = since_,                                                                              \
+     .syntax = "key",                                                                              \
+     .summary = summary_}
 
 static const struct command object_children[] = {
     OBJECT_ROW("encoding", run_encoding, "2.2.3", "Replies how Redis would encode a value."),

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#define LZF_GROWTH_MAX 88u /* three bytes stand for 264 at most */
+#define LZF_GROWTH_MAX 88u    /* three bytes stand for 264 at most */
 #define PACKED_DIGITS_MAX 11u /* "-2147483648" */
 
 enum { LENGTH_6 = 0, LENGTH_14 = 1, LENGTH_LONG = 2, PACKED = 3 };
@@ -12,15 +12,13 @@ enum { INT_8 = 0xc0, INT_16 = 0xc1, INT_32 = 0xc2, LZF = 0xc3 };
 
 static size_t put_le(char *at, uint64_t value, size_t bytes)
 {
-    for (size_t i = 0; i < bytes; i++)
-        at[i] = (char)(value >> (8 * i));
+    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
     return bytes;
 }
 
 static size_t put_be(char *at, uint64_t value, size_t bytes)
 {
-    for (size_t i = 0; i < bytes; i++)
-        at[i] = (char)(value >> (8 * (bytes - 1 - i)));
+    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * (bytes - 1 - i)));
     return bytes;
 }
 
@@ -28,8 +26,7 @@ static uint64_t get_le(const char *at, size_t bytes)
 {
     uint64_t value = 0;
 
-    for (size_t i = 0; i < bytes; i++)
-        value |= (uint64_t)(unsigned char)at[i] << (8 * i);
+    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(unsigned char)at[i] << (8 * i);
     return value;
 }
 
@@ -37,8 +34,7 @@ static uint64_t get_be(const char *at, size_t bytes)
 {
     uint64_t value = 0;
 
-    for (size_t i = 0; i < bytes; i++)
-        value = value << 8 | (unsigned char)at[i];
+    for (size_t i = 0; i < bytes; i++) value = value << 8 | (unsigned char)at[i];
     return value;
 }
 
@@ -78,10 +74,7 @@ static size_t put_integer(char *at, struct slice value)
     return 0;
 }
 
-size_t rdb_dump_bytes(struct slice value)
-{
-    return RDB_HEAD_MAX + value.bytes + RDB_TAIL_BYTES;
-}
+size_t rdb_dump_bytes(struct slice value) { return RDB_HEAD_MAX + value.bytes + RDB_TAIL_BYTES; }
 
 size_t rdb_dump(char *at, struct slice value)
 {

@@ -20,8 +20,7 @@ static void make_tables(void)
 {
     for (unsigned i = 0; i < 256; i++) {
         uint64_t crc = i;
-        for (int bit = 0; bit < 8; bit++)
-            crc = (crc >> 1) ^ ((crc & 1) ? POLYNOMIAL_REFLECTED : 0);
+        for (int bit = 0; bit < 8; bit++) crc = (crc >> 1) ^ ((crc & 1) ? POLYNOMIAL_REFLECTED : 0);
         tables[0][i] = crc;
     }
     for (unsigned i = 0; i < 256; i++)
@@ -33,8 +32,7 @@ static uint64_t load_le64(const unsigned char *at)
 {
     uint64_t value = 0;
 
-    for (int i = 0; i < 8; i++)
-        value |= (uint64_t)at[i] << (8 * i);
+    for (int i = 0; i < 8; i++) value |= (uint64_t)at[i] << (8 * i);
     return value;
 }
 
@@ -45,13 +43,11 @@ static uint64_t crc_by_tables(uint64_t crc, const void *from, size_t bytes)
     pthread_once(&tables_made, make_tables);
     for (; bytes >= 8; bytes -= 8, at += 8) {
         crc ^= load_le64(at);
-        crc = tables[7][crc & 0xff] ^ tables[6][(crc >> 8) & 0xff] ^
-              tables[5][(crc >> 16) & 0xff] ^ tables[4][(crc >> 24) & 0xff] ^
-              tables[3][(crc >> 32) & 0xff] ^ tables[2][(crc >> 40) & 0xff] ^
-              tables[1][(crc >> 48) & 0xff] ^ tables[0][crc >> 56];
+        crc = tables[7][crc & 0xff] ^ tables[6][(crc >> 8) & 0xff] ^ tables[5][(crc >> 16) & 0xff] ^
+              tables[4][(crc >> 24) & 0xff] ^ tables[3][(crc >> 32) & 0xff] ^
+              tables[2][(crc >> 40) & 0xff] ^ tables[1][(crc >> 48) & 0xff] ^ tables[0][crc >> 56];
     }
-    for (; bytes > 0; bytes--, at++)
-        crc = tables[0][(crc ^ *at) & 0xff] ^ (crc >> 8);
+    for (; bytes > 0; bytes--, at++) crc = tables[0][(crc ^ *at) & 0xff] ^ (crc >> 8);
     return crc;
 }
 

@@ -39,8 +39,7 @@ static bool reference(struct lzf *z, unsigned control)
         return true;
     }
     /* The copy reads what it has just written: byte by byte. */
-    for (; n > 0; n--, z->to++)
-        *z->to = *(z->to - distance);
+    for (; n > 0; n--, z->to++) *z->to = *(z->to - distance);
     return true;
 }
 

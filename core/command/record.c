@@ -18,8 +18,7 @@ static char *room(struct record_buffer *b, size_t bytes)
         size_t to = b->room ? b->room * 2 : FIRST_BYTES;
         char *at;
 
-        while (to < b->bytes + bytes)
-            to *= 2;
+        while (to < b->bytes + bytes) to *= 2;
         at = b->failed ? NULL : mem_realloc(MEM_BUFFER, b->at, to);
         if (at == NULL) {
             b->failed = true;

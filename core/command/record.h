@@ -51,7 +51,7 @@ struct record_buffer {
     size_t bytes, room;
     bool failed;
 };
-void record_begin(struct record_buffer *b, uint64_t stamp_ms); /* keeps a modest buffer */
+void record_begin(struct record_buffer *b, uint64_t stamp_ms);     /* keeps a modest buffer */
 void record_set_version(struct record_buffer *b, uint8_t version); /* not RECORD_VERSION */
 void record_free(struct record_buffer *b);
 void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
@@ -69,13 +69,13 @@ void record_upload(struct record_buffer *b, uint64_t upload);
 struct record {
     enum record_kind kind;
     uint8_t db;
-    uint16_t group;            /* PART */
-    struct slice key;          /* EVICT, EXPIRE */
-    struct slice chunk;        /* CHUNK */
-    uint64_t upload;           /* UPLOAD */
-    uint32_t argc;             /* COMMAND */
-    const struct slice *argv;  /* in the reader; good until the next record is read */
-    uint32_t n_watched;        /* EXEC: read on with record_read_watched(), _count(), _inner() */
+    uint16_t group;           /* PART */
+    struct slice key;         /* EVICT, EXPIRE */
+    struct slice chunk;       /* CHUNK */
+    uint64_t upload;          /* UPLOAD */
+    uint32_t argc;            /* COMMAND */
+    const struct slice *argv; /* in the reader; good until the next record is read */
+    uint32_t n_watched;       /* EXEC: read on with record_read_watched(), _count(), _inner() */
 };
 struct record_reader {
     const char *at, *end, *begin;

@@ -24,18 +24,18 @@
 
 #define CURSOR_BITS 40
 #define CURSOR_MASK ((UINT64_C(1) << CURSOR_BITS) - 1)
-#define PLACE_BITS  8
-#define PLACE_MASK  ((1u << PLACE_BITS) - 1)
-#define MARK_SHIFT  (CURSOR_BITS + PLACE_BITS)
+#define PLACE_BITS 8
+#define PLACE_MASK ((1u << PLACE_BITS) - 1)
+#define MARK_SHIFT (CURSOR_BITS + PLACE_BITS)
 
 /* What one SCAN may do, whatever COUNT says: the thread has other clients. */
-#define SCAN_KEYS_MAX         16384u
-#define SCAN_STEPS_MIN        4096u /* empty places cost little: small databases go at once */
-#define SCAN_STEPS_PER_KEY    10u /* a sparse table takes more steps than it has keys */
-#define SCAN_STEPS_MAX        65536u
-#define SCAN_OUTPUT_BYTES     (1u << 20)
+#define SCAN_KEYS_MAX 16384u
+#define SCAN_STEPS_MIN 4096u   /* empty places cost little: small databases go at once */
+#define SCAN_STEPS_PER_KEY 10u /* a sparse table takes more steps than it has keys */
+#define SCAN_STEPS_MAX 65536u
+#define SCAN_OUTPUT_BYTES (1u << 20)
 
-#define RANDOM_DRAWS          8u
+#define RANDOM_DRAWS 8u
 #define SEARCH_STEPS_PER_LOCK 256u
 
 /* SWAPDB holds every lock: under one of them the number stays. */

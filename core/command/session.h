@@ -18,19 +18,19 @@ enum session_waiting {
  * with METRIC_SET() once the session is in use, the names under the loop's lock. */
 struct session {
     uint64_t id;
-    struct transaction *transaction; /* NULL outside MULTI and WATCH */
+    struct transaction *transaction;     /* NULL outside MULTI and WATCH */
     char *name, *lib_name, *lib_version; /* CLIENT SETNAME, SETINFO, from MEM_CONN; NULL: unset */
     uint8_t db;
     uint8_t proto; /* 2 or 3 */
     bool authenticated;
-    bool close_after_reply; /* QUIT, protocol errors */
+    bool close_after_reply;          /* QUIT, protocol errors */
     bool reply_off, reply_skip_next; /* CLIENT REPLY OFF and SKIP */
     bool no_evict, no_touch;
-    bool cluster_client; /* it has sent CLUSTER or READONLY: it knows what MOVED means */
-    bool readonly;       /* READONLY: it takes what a follower has */
-    bool in_steps;       /* its last task takes several steps, which nothing may overtake */
-    bool one_db;         /* it applies a cluster's entry of version 1: see record.h */
-    uint8_t waiting; /* enum session_waiting */
+    bool cluster_client;   /* it has sent CLUSTER or READONLY: it knows what MOVED means */
+    bool readonly;         /* READONLY: it takes what a follower has */
+    bool in_steps;         /* its last task takes several steps, which nothing may overtake */
+    bool one_db;           /* it applies a cluster's entry of version 1: see record.h */
+    uint8_t waiting;       /* enum session_waiting */
     uint16_t last_command; /* command_index(); UINT16_MAX: none yet */
 };
 

@@ -150,8 +150,7 @@ static void reply_range(struct reply *reply, uint64_t first, uint64_t bytes)
 }
 
 /* Two walks: the first counts, since an array says its length before its elements. */
-static void reply_positions(struct call *call, const struct lcs *lcs,
-                            const struct lcs_options *o)
+static void reply_positions(struct call *call, const struct lcs *lcs, const struct lcs_options *o)
 {
     struct reply *reply = call->reply;
     struct lcs_walk walk = {lcs->a.bytes, lcs->b.bytes};

@@ -45,8 +45,7 @@ void string_getrange(struct call *call)
     bytes = (int64_t)view.bytes;
     if (!call_range_reversed(start, end) && call_range(&start, &end, bytes))
         call_reply_view(call, &view, (uint64_t)start, (uint64_t)(end - start + 1));
-    else
-        reply_bulk(call->reply, "", 0);
+    else reply_bulk(call->reply, "", 0);
     value_release(&view);
 }
 

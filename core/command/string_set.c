@@ -117,8 +117,7 @@ static void put_and_get(struct call *call, const struct store_put *put)
 }
 
 /* May this SET go on?  A value that cannot be unpacked is an error of its own. */
-static int condition_holds(struct call *call, const struct given *given, loom_entry *old,
-                           bool *ret)
+static int condition_holds(struct call *call, const struct given *given, loom_entry *old, bool *ret)
 {
     struct value_view view;
     int rc;

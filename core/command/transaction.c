@@ -29,8 +29,7 @@ struct transaction *transaction_get(struct session *session)
 
 static void forget_queue(struct transaction *t)
 {
-    for (struct queued *q = t->first; q != NULL; q = q->next)
-        arguments_drop(q->argc, q->blobs);
+    for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);
     scratch_reset(&t->scratch, 0);
     mem_free(MEM_CONN, t->keys);
     mem_free(MEM_CONN, t->indexes);
@@ -91,8 +90,7 @@ static int reserve_keys(struct transaction *t, uint32_t n)
     void *keys, *indexes;
 
     if (n <= t->keys_room) return 0;
-    while (room < n)
-        room *= 2;
+    while (room < n) room *= 2;
     keys = mem_realloc(MEM_CONN, t->keys, room * sizeof *t->keys);
     if (keys == NULL) return LOOM_E_NOMEM;
     t->keys = keys;
@@ -231,8 +229,7 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
 void transaction_run(struct call *exec, struct transaction *t)
 {
     reply_array(exec->reply, t->n_commands);
-    for (const struct queued *q = t->first; q != NULL; q = q->next)
-        run_queued(exec, t, q);
+    for (const struct queued *q = t->first; q != NULL; q = q->next) run_queued(exec, t, q);
 }
 
 static void run_all(struct call *exec, struct transaction *t)

@@ -13,10 +13,10 @@
 
 /* What one client may make the node remember. */
 #define TRANSACTION_COMMANDS_MAX 1000000u
-#define TRANSACTION_BYTES_MAX (64u << 20)            /* copied arguments and what goes with them */
-#define TRANSACTION_BLOB_BYTES_MAX STORE_VALUE_MAX   /* large arguments, held as received */
+#define TRANSACTION_BYTES_MAX (64u << 20)          /* copied arguments and what goes with them */
+#define TRANSACTION_BLOB_BYTES_MAX STORE_VALUE_MAX /* large arguments, held as received */
 #define TRANSACTION_WATCHED_MAX 65536u
-#define TRANSACTION_WATCHED_BYTES_MAX (16u << 20)    /* of their names */
+#define TRANSACTION_WATCHED_BYTES_MAX (16u << 20) /* of their names */
 
 /* One queued command: this head, argc slices, argc blobs if it has any, the copied bytes. */
 struct queued {
@@ -62,10 +62,10 @@ struct watched_print {
 
 struct transaction {
     bool in_multi;
-    bool spoiled; /* an error while queueing: EXEC refuses */
-    bool grows;   /* some command may need memory */
-    bool writes;  /* some command changes something */
-    bool wide;    /* some command wants every partition */
+    bool spoiled;   /* an error while queueing: EXEC refuses */
+    bool grows;     /* some command may need memory */
+    bool writes;    /* some command changes something */
+    bool wide;      /* some command wants every partition */
     bool wide_data; /* and is one that reads or writes them: FLUSHALL, not UNWATCH */
     uint32_t n_commands;
     struct queued *first, *last;

@@ -259,11 +259,10 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     if (call.command == NULL || inner.db >= STORE_DBS ||
         !(call.command->flags & (whole ? COMMAND_READ | COMMAND_WRITE : COMMAND_WRITE))) {
         t->spoiled = true;
-        rc = error_set(error, LOOM_E_CORRUPT,
-                       "%sa transaction with the unknown or impossible command '%.*s'",
-                       whole ? "" : "log entry: ",
-                       (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
-                       inner.argv[0].at);
+        rc = error_set(
+            error, LOOM_E_CORRUPT, "%sa transaction with the unknown or impossible command '%.*s'",
+            whole ? "" : "log entry: ", (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
+            inner.argv[0].at);
         return whole ? 0 : rc; /* other clients' commands follow in the message */
     }
     exec->session->db = inner.db; /* where the queue takes it from */

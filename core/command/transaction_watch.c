@@ -27,8 +27,7 @@ static bool make_room(struct watched_set *set)
     to.places = mem_zalloc(MEM_CONN, to.room * sizeof *to.places);
     if (to.places == NULL) return false;
     for (uint32_t i = 0; i < set->room; i++)
-        if (set->places[i].watch != NULL)
-            *place_of(&to, set->places[i].watch) = set->places[i];
+        if (set->places[i].watch != NULL) *place_of(&to, set->places[i].watch) = set->places[i];
     mem_free(MEM_CONN, set->places);
     *set = to;
     return true;

@@ -7,8 +7,8 @@
 #include "core/base/bytes.h"
 
 #define PASSWORD_MAX 512 /* as server.requirepass */
-#define PORT_PRESET  7654
-#define SHOW_MAX     1000000 /* frames that wal show prints at most */
+#define PORT_PRESET 7654
+#define SHOW_MAX 1000000 /* frames that wal show prints at most */
 
 enum what {
     WHAT_HOST,

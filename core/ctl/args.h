@@ -8,9 +8,9 @@
 
 #include "core/base/error.h"
 
-#define CTL_OK        0
-#define CTL_FAILED    1 /* the node cannot be reached, or refused; files are damaged */
-#define CTL_USAGE     2 /* the command line is not acceptable */
+#define CTL_OK 0
+#define CTL_FAILED 1 /* the node cannot be reached, or refused; files are damaged */
+#define CTL_USAGE 2  /* the command line is not acceptable */
 
 #define CTL_WORDS_MAX 3 /* operands of one command */
 

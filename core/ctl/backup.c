@@ -22,8 +22,8 @@
 #include "core/journal/archive.h"
 
 #define READ_BYTES "524288" /* of each question: a fraction of a millisecond for the node */
-#define POLL_MS    100
-#define STUCK_MS   600000 /* the snapshot's percentage did not move for so long */
+#define POLL_MS 100
+#define STUCK_MS 600000 /* the snapshot's percentage did not move for so long */
 #define PATH_BYTES 4096
 
 struct backup_file {

@@ -11,8 +11,8 @@
 #include "core/ctl/print.h"
 
 #define COLUMNS(columns) (columns), sizeof(columns) / sizeof((columns)[0])
-#define NAME_CELL        24
-#define GROUPS_IN_LINE   64
+#define NAME_CELL 24
+#define GROUPS_IN_LINE 64
 
 static int not_a(const struct link *link, const char *what, struct error *error)
 {

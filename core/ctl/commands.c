@@ -49,13 +49,9 @@ static int run_shutdown(struct link *link, const struct ctl_args *args, struct e
 }
 
 #define ONLINE(name, operands, help, n_min, n_max, run)                                            \
-    {                                                                                              \
-        name, operands, help, n_min, n_max, false, run                                             \
-    }
+    {name, operands, help, n_min, n_max, false, run}
 #define OFFLINE(name, operands, help, n_min, n_max, run)                                           \
-    {                                                                                              \
-        name, operands, help, n_min, n_max, true, run                                              \
-    }
+    {name, operands, help, n_min, n_max, true, run}
 
 const struct ctl_command ctl_commands[] = {
     ONLINE("status", "", "node, memory, hit ratio, load on one screen", 0, 0, status_run),

@@ -10,8 +10,8 @@
 #include "core/ctl/meter.h"
 #include "core/ctl/print.h"
 
-#define DATABASES   16u
-#define BATCH_KEYS  512u
+#define DATABASES 16u
+#define BATCH_KEYS 512u
 #define BATCH_BYTES (4u << 20) /* of values asked for at once: a node bounds a client's replies */
 
 struct copy {

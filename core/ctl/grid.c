@@ -10,15 +10,15 @@
 #include "core/base/mem.h"
 #include "core/ctl/print.h"
 
-#define CELL_BYTES 128  /* the longest a cell is shown; JSON has all of it */
+#define CELL_BYTES 128 /* the longest a cell is shown; JSON has all of it */
 #define COLUMNS_MAX 16
 
 /* --- cells ------------------------------------------------------------------------------------ */
 
 static struct slice text_of(const redisReply *reply)
 {
-    bool is_text = reply != NULL &&
-                   (reply->type == REDIS_REPLY_STRING || reply->type == REDIS_REPLY_STATUS);
+    bool is_text =
+        reply != NULL && (reply->type == REDIS_REPLY_STRING || reply->type == REDIS_REPLY_STATUS);
 
     return is_text ? slice_of(reply->str, (size_t)reply->len) : slice_of("", 0);
 }
@@ -119,12 +119,12 @@ static size_t plain_list(char *at, const redisReply *list, bool pairs)
     at[0] = '\0';
     for (size_t i = 0; i < n && used + 8 < CELL_BYTES; i++) {
         const redisReply *item = list->element[i];
-        if (i > 0) used += (size_t)snprintf(at + used, CELL_BYTES - used, "%c",
-                                            pairs && i % 2 == 1 ? '=' : ' ');
+        if (i > 0)
+            used += (size_t)snprintf(at + used, CELL_BYTES - used, "%c",
+                                     pairs && i % 2 == 1 ? '=' : ' ');
         if (item->type == REDIS_REPLY_INTEGER)
             used += (size_t)snprintf(at + used, CELL_BYTES - used, "%lld", item->integer);
-        else
-            used += print_plain(at + used, CELL_BYTES - used, text_of(item));
+        else used += print_plain(at + used, CELL_BYTES - used, text_of(item));
         if (used >= CELL_BYTES) used = CELL_BYTES - 1;
     }
     return used;
@@ -148,10 +148,7 @@ static size_t plain_cell(char *at, const struct grid_cell *cell, enum grid_form 
     return (size_t)snprintf(at, CELL_BYTES, "%" PRId64, cell->number);
 }
 
-static bool is_right(enum grid_form form)
-{
-    return form == GRID_NUMBER || form == GRID_BYTES;
-}
+static bool is_right(enum grid_form form) { return form == GRID_NUMBER || form == GRID_BYTES; }
 
 static void print_cell(const struct grid *grid, size_t column, const char *text, size_t width)
 {

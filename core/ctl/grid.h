@@ -24,9 +24,9 @@ struct grid_column {
     enum grid_form form;
 };
 struct grid_cell {
-    struct slice text;       /* GRID_TEXT */
-    int64_t number;          /* GRID_NUMBER, GRID_BYTES, GRID_TIME */
-    const redisReply *list;  /* GRID_WORDS, GRID_PAIRS; NULL: empty */
+    struct slice text;      /* GRID_TEXT */
+    int64_t number;         /* GRID_NUMBER, GRID_BYTES, GRID_TIME */
+    const redisReply *list; /* GRID_WORDS, GRID_PAIRS; NULL: empty */
 };
 
 struct grid {

@@ -20,17 +20,20 @@ static int broken(const struct link *link, int code, struct error *error)
     if (redis->err == REDIS_ERR_IO && code == ECONNREFUSED)
         return error_set(error, LOOM_E_IO,
                          "%s: connection refused: nobody listens there; is loomcache running, and "
-                         "are -h and -p its [server] bind and port?", link->where);
+                         "are -h and -p its [server] bind and port?",
+                         link->where);
     if (redis->err == REDIS_ERR_IO && (code == EAGAIN || code == ETIMEDOUT))
         return error_set(error, LOOM_E_IO,
                          "%s: no answer in time: is the address right, does a firewall drop "
-                         "packets, or is the node overloaded?", link->where);
+                         "packets, or is the node overloaded?",
+                         link->where);
     if (redis->err == REDIS_ERR_EOF)
         return error_set(error, LOOM_E_IO, "%s: the node closed the connection", link->where);
     if (redis->err == REDIS_ERR_PROTOCOL)
         return error_set(error, LOOM_E_IO,
                          "%s: what answers does not speak the Redis protocol; is this the port for "
-                         "clients?", link->where);
+                         "clients?",
+                         link->where);
     return error_set(error, LOOM_E_IO, "%s: %s", link->where, redis->errstr);
 }
 
@@ -43,8 +46,8 @@ static int authenticate(struct link *link, const char *password, struct error *e
     if (reply == NULL) return broken(link, errno, error);
     /* Not the node's own words: nobody knows what they may repeat. */
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
-        rc = error_set(error, LOOM_E_CONFIG,
-                       "%s: a password was given, but the node has none set", link->where);
+        rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
+                       link->where);
     else if (reply->type == REDIS_REPLY_ERROR)
         rc = error_set(error, LOOM_E_CONFIG, "%s: the node refused the password", link->where);
     freeReplyObject(reply);
@@ -106,8 +109,8 @@ static int take_reply(const struct link *link, redisReply *reply, redisReply **r
 int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
              struct error *error)
 {
-    redisReply *reply = redisCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words,
-                                         NULL);
+    redisReply *reply =
+        redisCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words, NULL);
 
     return take_reply(link, reply, ret, error);
 }

@@ -9,8 +9,10 @@
 
 static int not_a(const struct link *link, const char *what, struct error *error)
 {
-    return error_set(error, LOOM_E_INVALID, "%s: the reply to %s is not as expected; are loomctl "
-                     "and the node of the same version?", link->where, what);
+    return error_set(error, LOOM_E_INVALID,
+                     "%s: the reply to %s is not as expected; are loomctl "
+                     "and the node of the same version?",
+                     link->where, what);
 }
 
 /* --- plugins ---------------------------------------------------------------------------------- */
@@ -46,7 +48,7 @@ static int add_plugin(struct grid *grid, const redisReply *info, struct error *e
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error)
 {
     static const struct grid_column columns[] = {
-        {"kind", GRID_TEXT},       {"name", GRID_TEXT},     {"version", GRID_TEXT},
+        {"kind", GRID_TEXT},        {"name", GRID_TEXT},    {"version", GRID_TEXT},
         {"instances", GRID_NUMBER}, {"memory", GRID_BYTES}, {"options", GRID_PAIRS},
         {"counters", GRID_PAIRS}};
     const char *list_words[] = {"PLUGIN", "LIST"};
@@ -186,7 +188,7 @@ int list_clients(struct link *link, const struct ctl_args *args, struct error *e
 {
     /* The names are CLIENT LIST's own. */
     static const struct grid_column columns[] = {
-        {"id", GRID_NUMBER},  {"addr", GRID_TEXT},   {"name", GRID_TEXT}, {"age", GRID_NUMBER},
+        {"id", GRID_NUMBER},   {"addr", GRID_TEXT}, {"name", GRID_TEXT}, {"age", GRID_NUMBER},
         {"idle", GRID_NUMBER}, {"db", GRID_NUMBER}, {"cmd", GRID_TEXT}};
     const char *words[] = {"CLIENT", "LIST"};
     struct grid grid = {COLUMNS(columns), NULL, 0, 0};

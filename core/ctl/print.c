@@ -12,7 +12,7 @@ static size_t utf8_length(const unsigned char *at, size_t bytes)
     size_t n = c < 0x80 ? 1 : c < 0xc2 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : c < 0xf5 ? 4 : 0;
 
     if (n == 0 || n > bytes) return 0;
-    if (c == 0xe0) low = 0xa0; /* not overlong */
+    if (c == 0xe0) low = 0xa0;  /* not overlong */
     if (c == 0xed) high = 0x9f; /* no surrogates */
     if (c == 0xf0) low = 0x90;
     if (c == 0xf4) high = 0x8f; /* not beyond U+10FFFF */

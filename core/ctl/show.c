@@ -10,8 +10,8 @@
 #include "core/ctl/scan.h"
 
 #define LIMIT_PRESET 100
-#define WHAT_BYTES   64
-#define ENOUGH       1 /* ends a scan, no error */
+#define WHAT_BYTES 64
+#define ENOUGH 1 /* ends a scan, no error */
 
 struct show {
     const struct ctl_args *args;

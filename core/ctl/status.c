@@ -230,8 +230,9 @@ static void print_text(const struct status *s)
     printf("items        %" PRIu64 "\n", s->items);
     print_memory(s);
     if (s->hits + s->misses == 0) puts("hit ratio    - (nothing was asked for yet)");
-    else printf("hit ratio    %.2f%%  (%" PRIu64 " hits, %" PRIu64 " misses)\n",
-                100 * (double)s->hits / (double)(s->hits + s->misses), s->hits, s->misses);
+    else
+        printf("hit ratio    %.2f%%  (%" PRIu64 " hits, %" PRIu64 " misses)\n",
+               100 * (double)s->hits / (double)(s->hits + s->misses), s->hits, s->misses);
     printf("ops/s        %" PRIu64 "\n", s->ops_per_s);
     printf("connections  %" PRIu64 " of %" PRIu64 "\n", s->clients, s->max_clients);
     printf("evictions    %" PRIu64 "  (expired: %" PRIu64 ")\n", s->evictions, s->expired);

@@ -23,7 +23,7 @@
 #include "core/base/error.h"
 #include "core/journal/disk.h"
 
-#define ARCHIVE_NAME_BYTES  80u
+#define ARCHIVE_NAME_BYTES 80u
 #define ARCHIVE_PIECE_BYTES (256u << 10) /* at most, of one piece */
 #define ARCHIVE_MEMBERS_MAX (1u << 16)
 

@@ -7,14 +7,14 @@
 
 #include "core/journal/archive.h"
 
-#define ARCHIVE_MARK              "LOOMBACK"
-#define ARCHIVE_VERSION           1u
-#define ARCHIVE_HEAD_BYTES        28u /* mark, version, members, bytes, crc */
-#define ARCHIVE_MEMBER_HEAD_BYTES 16u /* mark, name's length, bytes; then the name, then a crc */
-#define ARCHIVE_PIECE_HEAD_BYTES  8u  /* length, crc of length and bytes; then the bytes */
-#define ARCHIVE_END_BYTES         20u /* mark, members, bytes, crc */
-#define ARCHIVE_MEMBER_MARK       0x424d454du /* "MEMB" */
-#define ARCHIVE_END_MARK          0x4c494154u /* "TAIL" */
+#define ARCHIVE_MARK "LOOMBACK"
+#define ARCHIVE_VERSION 1u
+#define ARCHIVE_HEAD_BYTES 28u          /* mark, version, members, bytes, crc */
+#define ARCHIVE_MEMBER_HEAD_BYTES 16u   /* mark, name's length, bytes; then the name, then a crc */
+#define ARCHIVE_PIECE_HEAD_BYTES 8u     /* length, crc of length and bytes; then the bytes */
+#define ARCHIVE_END_BYTES 20u           /* mark, members, bytes, crc */
+#define ARCHIVE_MEMBER_MARK 0x424d454du /* "MEMB" */
+#define ARCHIVE_END_MARK 0x4c494154u    /* "TAIL" */
 
 static inline void archive_put32(uint8_t *at, uint32_t value)
 {

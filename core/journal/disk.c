@@ -18,9 +18,10 @@
 
 static int real_open(struct disk *disk, const char *path, enum disk_how how)
 {
-    static const int flags[] = {
-        [DISK_READ] = O_RDONLY, [DISK_WRITE] = O_RDWR, [DISK_CREATE] = O_RDWR | O_CREAT | O_EXCL,
-        [DISK_FOLDER] = O_RDONLY | O_DIRECTORY};
+    static const int flags[] = {[DISK_READ] = O_RDONLY,
+                                [DISK_WRITE] = O_RDWR,
+                                [DISK_CREATE] = O_RDWR | O_CREAT | O_EXCL,
+                                [DISK_FOLDER] = O_RDONLY | O_DIRECTORY};
     int fd;
 
     (void)disk;

@@ -14,10 +14,10 @@
 #include <sys/types.h>
 
 enum disk_how {
-    DISK_READ,  /* it must exist */
-    DISK_WRITE, /* it must exist: read and write */
+    DISK_READ,   /* it must exist */
+    DISK_WRITE,  /* it must exist: read and write */
     DISK_CREATE, /* it must not exist: read and write */
-    DISK_FOLDER /* a folder, for sync_names() */
+    DISK_FOLDER  /* a folder, for sync_names() */
 };
 
 struct disk;
@@ -26,7 +26,7 @@ struct disk_ops {
     void (*close)(struct disk *disk, int fd);
     ssize_t (*read)(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes);
     ssize_t (*write)(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes);
-    int (*sync)(struct disk *disk, int fd);     /* fdatasync: data, and the size if it grew */
+    int (*sync)(struct disk *disk, int fd); /* fdatasync: data, and the size if it grew */
     /* Begin to write that much to the disk, without waiting.  May be NULL: sync() does it all. */
     void (*start)(struct disk *disk, int fd, uint64_t at, uint64_t bytes);
     int (*sync_dir)(struct disk *disk, const char *dir);

@@ -11,11 +11,11 @@
 
 #include "core/journal/log.h"
 
-#define FRAME_HEAD_BYTES    40u
-#define FRAME_LZ4_MIN       512u        /* shorter payloads are not worth the time */
-#define FRAME_LZ4_MAX       (16u << 20) /* longer ones would hold up whoever appends */
-#define FRAME_LZ4_HASTE     8           /* LZ4's acceleration: clients wait meanwhile */
-#define FRAME_LZ4_RATIO_MAX 256u        /* LZ4 cannot do better than 255 */
+#define FRAME_HEAD_BYTES 40u
+#define FRAME_LZ4_MIN 512u        /* shorter payloads are not worth the time */
+#define FRAME_LZ4_MAX (16u << 20) /* longer ones would hold up whoever appends */
+#define FRAME_LZ4_HASTE 8         /* LZ4's acceleration: clients wait meanwhile */
+#define FRAME_LZ4_RATIO_MAX 256u  /* LZ4 cannot do better than 255 */
 
 /* Kinds that the log keeps to itself, behind the last frame and outside of positions. */
 enum frame_kind {

@@ -171,8 +171,8 @@ static bool reserve(struct log_buffer *buffer, uint64_t bytes)
 }
 
 /* Behind everything that was appended before; 0 when that is not possible. */
-static uint64_t add(struct log *log, struct log_frame *frames,
-                    const struct frame_packed *packed, size_t n, uint64_t bytes)
+static uint64_t add(struct log *log, struct log_frame *frames, const struct frame_packed *packed,
+                    size_t n, uint64_t bytes)
 {
     uint64_t position = 0;
     bool wake = false;
@@ -365,10 +365,7 @@ uint64_t log_durable_position(const struct log *log) { return log_load(&log->dur
 uint64_t log_oldest(const struct log *log) { return log_load(&log->oldest); }
 const struct log_stats *log_stats(const struct log *log) { return &log->stats; }
 
-bool log_accepts(const struct log *log)
-{
-    return __atomic_load_n(&log->accepts, __ATOMIC_RELAXED);
-}
+bool log_accepts(const struct log *log) { return __atomic_load_n(&log->accepts, __ATOMIC_RELAXED); }
 
 void log_release(struct log *log, uint64_t position)
 {

@@ -35,10 +35,10 @@
 #include "core/base/metric.h"
 #include "core/journal/disk.h"
 
-#define LOG_GROUPS_MAX            257u       /* data groups and the one for metadata */
-#define LOG_PAYLOAD_MAX           (1u << 30) /* of one frame */
+#define LOG_GROUPS_MAX 257u        /* data groups and the one for metadata */
+#define LOG_PAYLOAD_MAX (1u << 30) /* of one frame */
 #define LOG_SEGMENT_BYTES_DEFAULT (64ull << 20)
-#define LOG_SEGMENT_BYTES_MIN     (1ull << 20)
+#define LOG_SEGMENT_BYTES_MIN (1ull << 20)
 
 enum log_sync { LOG_SYNC_ALWAYS, LOG_SYNC_INTERVAL, LOG_SYNC_NEVER };
 

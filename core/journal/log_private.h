@@ -40,13 +40,13 @@ struct log {
     struct log_buffer append;
     enum log_sync sync;
     uint32_t interval_ms;
-    bool idle;    /* the thread waits: it must be woken for anything new */
+    bool idle;                       /* the thread waits: it must be woken for anything new */
     uint32_t pack_skip, pack_misses; /* atomic: how LZ4 fared lately, see log_gather() */
-    bool here;    /* log_sync_here() does the thread's work */
-    bool waits_here; /* and the thread waits for that */
+    bool here;                       /* log_sync_here() does the thread's work */
+    bool waits_here;                 /* and the thread waits for that */
     bool stop, chores_wanted;
     bool no_memory; /* a frame is missing: none may follow it, and the thread fails the log */
-    bool failed; /* atomic reads elsewhere */
+    bool failed;    /* atomic reads elsewhere */
     struct error why;
     uint64_t flush_to;   /* position that somebody waits for */
     uint64_t durable_to; /* appended while sync was always: durable() is owed */
@@ -58,12 +58,12 @@ struct log {
     pthread_mutex_t writing;
     pthread_cond_t retired_less;
     struct log_buffer write;
-    size_t write_at; /* of it has been written */
+    size_t write_at;          /* of it has been written */
     struct segment *segments; /* the last one is being written */
     size_t n_segments, room_segments;
     int fd;
     int retired[LOG_RETIRED_MAX]; /* full, not synced yet */
-    size_t n_retired; /* atomic writes: the thread looks without the lock */
+    size_t n_retired;             /* atomic writes: the thread looks without the lock */
     bool dir_dirty;
     uint64_t frames_written;
     struct prepare prepare;
@@ -101,10 +101,7 @@ static inline void log_flag_set(bool *at, bool value)
 {
     __atomic_store_n(at, value, __ATOMIC_RELEASE);
 }
-static inline bool log_failed(const struct log *log)
-{
-    return log_flag(&log->failed);
-}
+static inline bool log_failed(const struct log *log) { return log_flag(&log->failed); }
 /* log_fail - from now on everything is refused.  Tells once.  No lock is held. */
 void log_fail(struct log *log, const struct error *why);
 uint64_t log_now_ms(void);

@@ -71,8 +71,8 @@ static uint64_t prepare_lag(struct log *log)
     uint64_t used, filled;
 
     pthread_mutex_lock(&log->writing);
-    used = segment_offset(&log->segments[log->n_segments - 1],
-                          log->segments[log->n_segments - 1].end);
+    used =
+        segment_offset(&log->segments[log->n_segments - 1], log->segments[log->n_segments - 1].end);
     pthread_mutex_unlock(&log->writing);
     filled = prepare_filled(&log->prepare);
     return filled < 2 * used ? 2 * used - filled : 0;
@@ -124,8 +124,7 @@ static bool may_delete(struct log *log, uint64_t now_ms, uint64_t *next, struct 
     if (waiting == 0) return false;
     due = log->segments[0].released_ms + log->settings.retain_ms;
     if (now_ms < due && waiting <= log->settings.retain_bytes &&
-        !prepare_short(&log->prepare, NULL) &&
-        !log_flag(&log->below_reserve)) {
+        !prepare_short(&log->prepare, NULL) && !log_flag(&log->below_reserve)) {
         *next = sooner(*next, due);
         return false;
     }

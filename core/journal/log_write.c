@@ -66,10 +66,9 @@ static int seal(struct log *log, bool strict, struct error *error)
     if (!segment->sealed) {
         frame_put_mark(mark, FRAME_SEAL, segment->n_frames, segment->end);
         frame_finish(mark, segment->seed, segment->end, log_load(&log->durable));
-        rc = disk_write_all(disk, log->fd, segment_offset(segment, segment->end), mark,
-                            sizeof mark);
-        if (rc != 0)
-            return segment_io(error, log->dir, segment->number, "cannot be written", rc);
+        rc =
+            disk_write_all(disk, log->fd, segment_offset(segment, segment->end), mark, sizeof mark);
+        if (rc != 0) return segment_io(error, log->dir, segment->number, "cannot be written", rc);
         segment->sealed = true;
         METRIC_ADD(log->stats.segments_sealed, 1);
     }
@@ -117,10 +116,8 @@ int log_rotate(struct log *log, uint64_t bytes, bool strict, struct error *error
     memcpy(next.node_uuid, log->settings.node_uuid, sizeof next.node_uuid);
     rc = prepare_name(&log->prepare, &next, &fd, error);
     if (rc != 0) return rc;
-    if (strict)
-        log->settings.disk->ops->close(log->settings.disk, old);
-    else
-        retire(log, old);
+    if (strict) log->settings.disk->ops->close(log->settings.disk, old);
+    else retire(log, old);
     segment_added(log, &next, fd);
     log->dir_dirty = true;
     if (!strict) return 0;
@@ -246,10 +243,8 @@ int log_pending(struct log *log, bool strict, struct error *error)
         size_t bytes = bundles_that_fit(log, &first_bytes);
         int rc;
 
-        if (bytes > 0)
-            rc = write_run(log, bytes, error);
-        else
-            rc = log_rotate(log, first_bytes, strict, error);
+        if (bytes > 0) rc = write_run(log, bytes, error);
+        else rc = log_rotate(log, first_bytes, strict, error);
         if (rc == LOOM_E_NOSPACE) return set_stuck(log, true, rc);
         if (rc != 0) return rc;
     }

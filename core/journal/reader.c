@@ -6,9 +6,9 @@
 
 #include "core/base/mem.h"
 
-#define READ_BYTES   (1u << 20)
+#define READ_BYTES (1u << 20)
 #define SECTOR_BYTES 512u
-#define ZEROS_MIN    32u /* before a border, to be taken for bytes that had not been written */
+#define ZEROS_MIN 32u /* before a border, to be taken for bytes that had not been written */
 
 int reader_open(struct reader *reader, struct disk *disk, const char *dir, uint64_t number,
                 enum disk_how how, struct error *error)

@@ -25,7 +25,7 @@ void reader_close(struct reader *reader);
 
 /* One bundle, or the reason why there is none. */
 struct bundle {
-    uint64_t bytes;    /* of its frames; 0: there is none */
+    uint64_t bytes; /* of its frames; 0: there is none */
     uint64_t n_frames;
     uint64_t end_offset; /* none: where the first frame that does not check out begins */
     bool mark;           /* none, since a seal or a close mark that checks out lies there */
@@ -40,12 +40,12 @@ const char *reader_frame(struct reader *reader, uint64_t offset, struct frame_he
 
 /* What lies behind the last good frame. */
 struct rest {
-    uint64_t n_frames;     /* that check out */
-    uint64_t synced;       /* at least so much was on disk when the newest of them was written */
+    uint64_t n_frames;      /* that check out */
+    uint64_t synced;        /* at least so much was on disk when the newest of them was written */
     uint64_t synced_offset; /* the first frame that knows of more than lies before the rest */
-    uint64_t used_end;     /* offset after the last byte that is not 0 */
-    bool sealed;           /* a seal is among them */
-    bool closed;           /* a close mark that is not the first thing in the rest is */
+    uint64_t used_end;      /* offset after the last byte that is not 0 */
+    bool sealed;            /* a seal is among them */
+    bool closed;            /* a close mark that is not the first thing in the rest is */
 };
 /* reader_rest - look at everything from offset to the end of the file, at every eighth byte. */
 int reader_rest(struct reader *reader, uint64_t offset, struct rest *ret, struct error *error);

@@ -90,8 +90,7 @@ static int judge_hole(struct reader *reader, uint64_t offset, const struct bundl
     if (rc != 0) return rc;
     ret->used_end = rest.used_end;
     synced = rest.synced;
-    for (size_t i = 0; i < n && rc == 0; i++)
-        rc = synced_later(reader, numbers[i], &synced, error);
+    for (size_t i = 0; i < n && rc == 0; i++) rc = synced_later(reader, numbers[i], &synced, error);
     if (rc != 0) return rc;
     ret->orphans = n > 0;
     if (synced <= end) {
@@ -119,9 +118,11 @@ int recover_judge(struct reader *reader, uint64_t offset, const struct bundle *b
     struct reader next = {.fd = -1};
     int rc;
 
-    *ret = (struct recover_verdict){
-        .end = END_SEALED, .offset = offset, .used_end = offset, .bad_offset = bundle->end_offset,
-        .fault = bundle->fault};
+    *ret = (struct recover_verdict){.end = END_SEALED,
+                                    .offset = offset,
+                                    .used_end = offset,
+                                    .bad_offset = bundle->end_offset,
+                                    .fault = bundle->fault};
     if (n > 0) {
         rc = reader_open(&next, reader->disk, reader->dir, numbers[0], DISK_READ, error);
         if (rc != 0) return rc;

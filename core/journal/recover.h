@@ -15,10 +15,10 @@
 
 /* How the good frames of a segment end. */
 enum recover_end {
-    END_SEALED,   /* with a seal, or all of them are there since the next one goes on with them */
-    END_OPEN,     /* with zeros or a close mark: frames may follow */
-    END_TORN,     /* with a write that was interrupted */
-    END_COPIED,   /* where somebody's copy was taken while the log was being written */
+    END_SEALED, /* with a seal, or all of them are there since the next one goes on with them */
+    END_OPEN,   /* with zeros or a close mark: frames may follow */
+    END_TORN,   /* with a write that was interrupted */
+    END_COPIED, /* where somebody's copy was taken while the log was being written */
     END_DAMAGED
 };
 struct recover_verdict {
@@ -27,7 +27,7 @@ struct recover_verdict {
     uint64_t used_end;   /* after the last byte that is not 0; offset when there is none */
     uint64_t bad_offset; /* damaged: of the first frame that does not check out */
     const char *fault;   /* what is wrong where the good frames end */
-    bool closed;  /* in order */
+    bool closed;         /* in order */
     bool orphans; /* torn or copied: segments that follow do not belong to this log any more */
 };
 
@@ -60,8 +60,8 @@ int recover_short(const char *dir, uint64_t number, uint64_t end, uint64_t from,
 struct recovered {
     struct segment *segments; /* ascending, without a gap; mem_free(MEM_BUFFER) */
     size_t n;
-    uint64_t end;        /* of the log */
-    bool begin;          /* begin a new segment: the last one is sealed, somebody's copy, or has
+    uint64_t end; /* of the log */
+    bool begin;   /* begin a new segment: the last one is sealed, somebody's copy, or has
                           * damage in it that was stepped over: its frames are not counted */
     struct recover_verdict last;
     uint64_t *orphans; /* numbers of segments that go to quarantine */

@@ -99,8 +99,8 @@ static int read_wanted(struct reading *reading, struct reader *reader, uint64_t 
 
     *ret_stepped = false;
     if (rc == 0)
-        rc = recover_step_over(reader, reading->recovery->from, offset, ret_stepped,
-                               reading->error);
+        rc =
+            recover_step_over(reader, reading->recovery->from, offset, ret_stepped, reading->error);
     if (rc != 0 || !*ret_stepped) return rc;
     recover_covered(reader->dir, reader->segment.number, bundle->end_offset, bundle->fault,
                     &reading->report->covered);

@@ -108,8 +108,10 @@ int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_
     if (n < 0) {
         rc = segment_io(error, dir, number, "offset 0: cannot be read", (int)n);
     } else if ((fault = fault_of(&raw, n, number)) != NULL) {
-        rc = error_set(error, LOOM_E_CORRUPT, "%s: offset 0: %s; `loomctl wal verify` looks at "
-                       "every segment, and a backup may have this one", path, fault);
+        rc = error_set(error, LOOM_E_CORRUPT,
+                       "%s: offset 0: %s; `loomctl wal verify` looks at "
+                       "every segment, and a backup may have this one",
+                       path, fault);
     }
     if (rc != 0) {
         disk->ops->close(disk, fd);

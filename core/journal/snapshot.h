@@ -18,7 +18,8 @@
 #include "core/journal/log.h"
 
 #define SNAPSHOT_BLOCK_BYTES                                                                       \
-    (256u << 10) /* of records, before compression; what is added at once                          \
+    (256u                                                                                          \
+     << 10) /* of records, before compression; what is added at once                          \
                   * and is larger lies in several */
 
 /* Where a group stood at the cut. */

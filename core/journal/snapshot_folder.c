@@ -8,7 +8,7 @@
 #include "core/journal/snapshot_private.h"
 
 #define CANDIDATES_MAX 256u /* manifests looked at, the newest; nobody keeps so many */
-#define NAMES_MAX      512u /* removed in one reading of the folder */
+#define NAMES_MAX 512u      /* removed in one reading of the folder */
 
 /* ---- finding --------------------------------------------------------------------------------- */
 

@@ -8,9 +8,9 @@
 
 #include "core/journal/snapshot.h"
 
-#define SNAPSHOT_PATH_BYTES   4096u
-#define SNAPSHOT_NAME_BYTES   64u
-#define SNAPSHOT_CONFIG_MAX   (64u << 10)  /* of a group's configuration */
+#define SNAPSHOT_PATH_BYTES 4096u
+#define SNAPSHOT_NAME_BYTES 64u
+#define SNAPSHOT_CONFIG_MAX (64u << 10)    /* of a group's configuration */
 #define SNAPSHOT_MANIFEST_MAX (48u << 20)  /* 257 groups with the largest configurations fit */
 #define SNAPSHOT_GATHERED_MAX (2ull << 30) /* records added at once: a value of 1 GiB fits */
 
@@ -36,9 +36,9 @@ int snapshot_disk_failed(struct error *error, const char *path, uint64_t offset,
 
 /* ---- a group's file: snapshot_block.c -------------------------------------------------------- */
 
-#define SNAPSHOT_HEAD_BYTES       44u
+#define SNAPSHOT_HEAD_BYTES 44u
 #define SNAPSHOT_BLOCK_HEAD_BYTES 32u
-#define SNAPSHOT_FOOT_BYTES       44u
+#define SNAPSHOT_FOOT_BYTES 44u
 
 enum snapshot_coding { SNAPSHOT_RAW = 1, SNAPSHOT_LZ4 = 2 };
 

@@ -8,8 +8,8 @@
 #include "core/base/mem.h"
 #include "core/journal/snapshot_private.h"
 
-#define READ_BYTES    (1u << 20) /* at once, ahead of need */
-#define LZ4_RATIO_MAX 255u       /* no LZ4 block unpacks to more than so many times its size */
+#define READ_BYTES (1u << 20) /* at once, ahead of need */
+#define LZ4_RATIO_MAX 255u    /* no LZ4 block unpacks to more than so many times its size */
 
 struct reader {
     struct disk *disk;

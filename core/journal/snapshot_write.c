@@ -16,11 +16,11 @@
 #include "core/journal/snapshot_private.h"
 
 #define BUFFER_BYTES_MIN (4u << 10)
-#define BUFFERS_BYTES    (16u << 20)
-#define PUSH_BYTES       (1u << 20)
-#define PUSH_ALL_BYTES   (8u << 20)
-#define LZ4_HASTE        8 /* its acceleration: as fast as the copying around it, or nearly */
-#define OUT_BYTES        (SNAPSHOT_BLOCK_HEAD_BYTES + SNAPSHOT_BLOCK_BYTES)
+#define BUFFERS_BYTES (16u << 20)
+#define PUSH_BYTES (1u << 20)
+#define PUSH_ALL_BYTES (8u << 20)
+#define LZ4_HASTE 8 /* its acceleration: as fast as the copying around it, or nearly */
+#define OUT_BYTES (SNAPSHOT_BLOCK_HEAD_BYTES + SNAPSHOT_BLOCK_BYTES)
 
 enum part_stage { PART_NONE, PART_OPEN, PART_WRITTEN, PART_RENAMED };
 
@@ -44,7 +44,7 @@ struct snapshot_writer {
     void *lz4;               /* the compressor's state */
     uint8_t *out;            /* OUT_BYTES: head and stored bytes of a block */
     uint64_t buffers_bytes, unsynced_bytes, written_bytes;
-    uint64_t leave_bytes; /* free on the disk; 0: it may be full */
+    uint64_t leave_bytes;         /* free on the disk; 0: it may be full */
     bool manifest_part, manifest; /* there may be such a file of ours */
     struct error failed;          /* code 0: none; nothing works after one */
 };

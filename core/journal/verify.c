@@ -21,14 +21,13 @@ struct verifying {
     void *arg;
     uint64_t done_bytes, all_bytes, told_bytes;
     uint64_t n_faults, n_covered, previous_first;
-    uint64_t end; /* position after the last good frame */
+    uint64_t end;                /* position after the last good frame */
     struct error first, covered; /* the first fault of each sort */
     bool has_uuid;
     uint8_t uuid[16];
 };
 
-static void say(struct verifying *v, uint64_t number, const char *format, ...)
-    LOOM_PRINTF(3, 4);
+static void say(struct verifying *v, uint64_t number, const char *format, ...) LOOM_PRINTF(3, 4);
 static void say(struct verifying *v, uint64_t number, const char *format, ...)
 {
     char line[LINE_BYTES];
@@ -51,8 +50,7 @@ static void fault(struct verifying *v, uint64_t number, uint64_t offset, const c
     if (n_behind > 0)
         say(v, number, "offset %" PRIu64 ": %s; %" PRIu64 " frames behind it check out", offset,
             what, n_behind);
-    else
-        say(v, number, "offset %" PRIu64 ": %s", offset, what);
+    else say(v, number, "offset %" PRIu64 ": %s", offset, what);
     if (v->n_faults++ == 0) recover_sentence(v->dir, number, offset, what, &v->first);
 }
 
@@ -87,8 +85,8 @@ static uint64_t unpack_bundle(struct reader *reader, uint64_t offset, const stru
     return 0;
 }
 
-static int walk(struct verifying *v, struct reader *reader, uint64_t *offset,
-                struct bundle *bundle, struct error *error)
+static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, struct bundle *bundle,
+                struct error *error)
 {
     char *scratch = NULL;
     size_t room = 0;
@@ -105,8 +103,7 @@ static int walk(struct verifying *v, struct reader *reader, uint64_t *offset,
         *offset += bundle->bytes;
         if (bad != 0 && segment_position(&reader->segment, *offset) <= v->from)
             covered(v, reader->segment.number, bad, "a payload does not unpack");
-        else if (bad != 0)
-            fault(v, reader->segment.number, bad, "a payload does not unpack", 0);
+        else if (bad != 0) fault(v, reader->segment.number, bad, "a payload does not unpack", 0);
         reader->segment.n_frames += bundle->n_frames;
         told(v, v->done_bytes + *offset);
     }
@@ -121,8 +118,7 @@ static int walk_all(struct verifying *v, size_t i, struct reader *reader, uint64
     int rc = walk(v, reader, offset, bundle, error);
     bool stepped = false;
 
-    if (rc == 0 && i >= v->start)
-        rc = recover_step_over(reader, v->from, offset, &stepped, error);
+    if (rc == 0 && i >= v->start) rc = recover_step_over(reader, v->from, offset, &stepped, error);
     if (rc != 0 || !stepped) return rc;
     covered(v, reader->segment.number, bundle->end_offset, bundle->fault);
     return walk(v, reader, offset, bundle, error);
@@ -141,13 +137,16 @@ static int conclude(struct verifying *v, struct reader *reader,
         say(v, number, "%" PRIu64 " frames, %s", n, verdict->closed ? "closed in order" : "open");
         return 0;
     case END_TORN:
-        say(v, number, "%" PRIu64 " frames, then %" PRIu64 " bytes of an interrupted write at "
-            "offset %" PRIu64 ": the next start cuts them", n,
-            verdict->used_end - verdict->offset, verdict->offset);
+        say(v, number,
+            "%" PRIu64 " frames, then %" PRIu64 " bytes of an interrupted write at "
+            "offset %" PRIu64 ": the next start cuts them",
+            n, verdict->used_end - verdict->offset, verdict->offset);
         return 0;
     case END_COPIED:
-        say(v, number, "%" PRIu64 " frames up to offset %" PRIu64 ", where the folder was copied "
-            "while in use: the next start goes on from there", n, verdict->offset);
+        say(v, number,
+            "%" PRIu64 " frames up to offset %" PRIu64 ", where the folder was copied "
+            "while in use: the next start goes on from there",
+            n, verdict->offset);
         return 0;
     case END_DAMAGED: break;
     }
@@ -224,10 +223,9 @@ static int verify_all(struct verifying *v, struct error *error)
     look_ahead(v);
     for (size_t i = 0; i < v->n && rc == 0; i++) {
         if (orphans)
-            say(v, v->numbers[i], "not part of the log any more: the next start moves it to "
-                SEGMENT_QUARANTINE "/");
-        else
-            rc = verify_one(v, i, &orphans, error);
+            say(v, v->numbers[i],
+                "not part of the log any more: the next start moves it to " SEGMENT_QUARANTINE "/");
+        else rc = verify_one(v, i, &orphans, error);
     }
     if (rc == 0 && v->progress != NULL) v->progress(v->arg, v->all_bytes, v->all_bytes);
     return rc;
@@ -309,8 +307,7 @@ int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offse
     for (size_t i = n; i-- > at && rc == 0;) {
         if (i > at || offset < SEGMENT_HEADER_BYTES)
             rc = segment_quarantine(disk, dir, numbers[i], error);
-        else
-            rc = cut_inside(disk, dir, segment, offset, error);
+        else rc = cut_inside(disk, dir, segment, offset, error);
     }
     if (rc == 0) rc = segment_path(path, dir, 0, SEGMENT_QUARANTINE, error);
     if (rc == 0) rc = sync_folder(disk, path, error);

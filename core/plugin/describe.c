@@ -165,16 +165,20 @@ static const uint64_t idle_number; /* now_ms, n_items */
 
 static int start(const struct plugin_instance *instance)
 {
-    static const struct loom_eviction_env eviction = {
-        .struct_size = sizeof eviction, .clock = &idle_clock, .n_items = &idle_number,
-        .sample = no_sample, .hash = no_hash};
-    static const struct loom_storage_env storage = {
-        .struct_size = sizeof storage, .entry_alloc = no_entry, .entry_free = no_entry_free,
-        .entry_charge = no_charge, .hash = no_hash};
+    static const struct loom_eviction_env eviction = {.struct_size = sizeof eviction,
+                                                      .clock = &idle_clock,
+                                                      .n_items = &idle_number,
+                                                      .sample = no_sample,
+                                                      .hash = no_hash};
+    static const struct loom_storage_env storage = {.struct_size = sizeof storage,
+                                                    .entry_alloc = no_entry,
+                                                    .entry_free = no_entry_free,
+                                                    .entry_charge = no_charge,
+                                                    .hash = no_hash};
     static const struct loom_discovery_sink sink = {
         .struct_size = sizeof sink, .found = no_peers, .failed = no_answer};
-    static const struct loom_metrics_source source = {
-        .struct_size = sizeof source, .sample = no_metrics};
+    static const struct loom_metrics_source source = {.struct_size = sizeof source,
+                                                      .sample = no_metrics};
     const void *ops = instance->plugin->ops;
     void *self = instance->self;
 
@@ -185,8 +189,7 @@ static int start(const struct plugin_instance *instance)
         return ((const struct loom_storage_ops *)ops)->init(self, &instance->host, &storage);
     case PLUGIN_DISCOVERY:
         return ((const struct loom_discovery_ops *)ops)->init(self, &instance->host, &sink);
-    default:
-        return ((const struct loom_exporter_ops *)ops)->init(self, &instance->host, &source);
+    default: return ((const struct loom_exporter_ops *)ops)->init(self, &instance->host, &source);
     }
 }
 
@@ -211,9 +214,9 @@ static void describe_counters(FILE *out, enum describe_format format,
     for (uint32_t i = 0; i < n; i++) {
         snprintf(name, sizeof name, "loomcache_plugin_%s_%s_total", instance->plugin->name,
                  instance->counters[i]->name);
-        describe_metric(out, format,
-                        &(struct describe_metric){name, "counter", instance->counters[i]->help,
-                                                  "kind"});
+        describe_metric(
+            out, format,
+            &(struct describe_metric){name, "counter", instance->counters[i]->help, "kind"});
     }
 }
 
@@ -232,9 +235,9 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     describe_head(out, format, plugin);
     snprintf(section, sizeof section, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
     for (size_t i = 0; i < n; i++)
-        describe_option(out, format,
-                        &(struct describe_option){.section = section,
-                                                  .option = &plugin->options[i]});
+        describe_option(
+            out, format,
+            &(struct describe_option){.section = section, .option = &plugin->options[i]});
     if (plugin->kind == PLUGIN_EVICTION || plugin->kind == PLUGIN_STORAGE) env.partition = 0;
     rc = plugin_instance_create(plugin, NULL, 0, &env, &instance, error);
     if (rc != 0) return rc;

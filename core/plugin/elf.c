@@ -32,7 +32,7 @@ static bool inside(uint64_t offset, uint64_t bytes, uint64_t size)
     return offset <= size && bytes <= size - offset;
 }
 
-static int check_header(const ElfW(Ehdr) *header, uint64_t size, struct error *error)
+static int check_header(const ElfW(Ehdr) * header, uint64_t size, struct error *error)
 {
     const ElfW(Ehdr) *own = &__ehdr_start;
 
@@ -57,8 +57,7 @@ static int check_header(const ElfW(Ehdr) *header, uint64_t size, struct error *e
     return 0;
 }
 
-static int check_segments(const ElfW(Phdr) *segments, size_t n, uint64_t size,
-                          struct error *error)
+static int check_segments(const ElfW(Phdr) * segments, size_t n, uint64_t size, struct error *error)
 {
     bool dynamic = false, loaded = false;
 

@@ -178,8 +178,8 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     link_in(instance);
     instance->self = host_alloc(&instance->host, plugin->instance_bytes);
     if (instance->self == NULL) goto no_memory;
-    rc = options_apply(plugin->options, instance->from, settings, n_settings, instance->self,
-                       error);
+    rc =
+        options_apply(plugin->options, instance->from, settings, n_settings, instance->self, error);
     if (rc == 0) rc = own_strings(instance);
     if (rc == LOOM_E_NOMEM) goto no_memory;
     if (rc == 0) *ret = instance;
@@ -201,8 +201,7 @@ void plugin_instance_destroy(struct plugin_instance *instance)
         LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->from,
                  (long long)instance->used_bytes);
     for (size_t i = 0; i < instance->n_strings; i++) mem_free(MEM_PLUGIN, instance->strings[i]);
-    for (uint32_t i = 0; i < instance->n_counters; i++)
-        mem_free(MEM_PLUGIN, instance->counters[i]);
+    for (uint32_t i = 0; i < instance->n_counters; i++) mem_free(MEM_PLUGIN, instance->counters[i]);
     mem_free(MEM_PLUGIN, instance);
 }
 

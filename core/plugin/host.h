@@ -54,14 +54,14 @@ struct plugin_instance {
     const struct plugin *plugin;
     void *self; /* zeroed, options filled in */
     struct plugin_env env;
-    struct error why; /* what fail() said last */
-    int64_t used_bytes;           /* self, and what the host gave or was told; METRIC_READ() */
+    struct error why;              /* what fail() said last */
+    int64_t used_bytes;            /* self, and what the host gave or was told; METRIC_READ() */
     char from[OPTION_KEY_MAX * 2]; /* "eviction.sieve": section, and who speaks in the log */
-    struct log_place places[4];   /* one per level */
-    char *strings[OPTIONS_MAX];   /* copies behind STR options */
+    struct log_place places[4];    /* one per level */
+    char *strings[OPTIONS_MAX];    /* copies behind STR options */
     size_t n_strings;
     struct plugin_counter *counters[PLUGIN_COUNTERS_MAX];
-    uint32_t n_counters; /* see plugin_instance_counters() */
+    uint32_t n_counters;                 /* see plugin_instance_counters() */
     struct plugin_instance *next, *prev; /* the registry's list */
 };
 

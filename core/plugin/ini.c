@@ -20,12 +20,12 @@ extern int ini_max_line __attribute__((weak));
 #define LINE_SLACK 2 /* '\n' and NUL */
 
 struct reading {
-    const char *at;   /* what is left of the text */
+    const char *at; /* what is left of the text */
     size_t bytes;
-    uint32_t line;    /* of the line handed to inih last */
+    uint32_t line; /* of the line handed to inih last */
     struct ini *ini;
     struct error *error;
-    int rc;           /* the first failure, LOOM_E_* */
+    int rc; /* the first failure, LOOM_E_* */
 };
 
 static int fail_line(struct reading *r, const struct slice *text, const char *why)
@@ -64,8 +64,9 @@ static int check_line(struct reading *r, struct slice line, size_t room)
             return fail_line(r, &line, "has control characters; this is not a text file");
     }
     if (line.bytes > room)
-        return fail_line(r, &line, "the line is too long for this build of inih, or over 4093 "
-                                   "bytes");
+        return fail_line(r, &line,
+                         "the line is too long for this build of inih, or over 4093 "
+                         "bytes");
     if (line.bytes == 0 || *line.at != '[') return 0;
     end = memchr(line.at, ']', line.bytes);
     if (end == NULL) return fail_line(r, &line, "a section ends with ]");
@@ -206,8 +207,7 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
     rc = ini_parse_stream(next_line, &r, handle, &r);
     if (r.rc == LOOM_E_NOMEM || (r.rc == 0 && rc < 0))
         r.rc = error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", name);
-    else if (r.rc == 0 && rc > 0)
-        bad_line(&r, text, n_text, rc);
+    else if (r.rc == 0 && rc > 0) bad_line(&r, text, n_text, rc);
 out:
     if (r.rc != 0) ini_free(&ini);
     else *ret = ini;
@@ -270,8 +270,7 @@ void ini_free(struct ini *ini)
 const struct ini_entry *ini_find(const struct ini *ini, const char *section, const char *key)
 {
     for (size_t i = 0; i < ini->n; i++)
-        if (strcmp(ini->entries[i].section, section) == 0 &&
-            strcmp(ini->entries[i].key, key) == 0)
+        if (strcmp(ini->entries[i].section, section) == 0 && strcmp(ini->entries[i].key, key) == 0)
             return &ini->entries[i];
     return NULL;
 }

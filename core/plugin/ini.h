@@ -20,7 +20,7 @@
 
 #define INI_FILE_MAX (1u << 20)
 #define INI_ENTRIES_MAX 1024
-#define INI_NAME_MAX 49  /* bytes of a section's name or of a key, NUL included */
+#define INI_NAME_MAX 49   /* bytes of a section's name or of a key, NUL included */
 #define INI_LINE_MAX 4096 /* asked of inih; a build of inih with a fixed limit refuses earlier */
 
 struct ini_entry {
@@ -28,7 +28,7 @@ struct ini_entry {
     uint32_t line;
 };
 struct ini {
-    char *file; /* name as given, for messages */
+    char *file;                /* name as given, for messages */
     struct ini_entry *entries; /* in the file's order */
     size_t n, room;
 };

@@ -10,7 +10,7 @@
 
 #include "core/plugin/options.h"
 
-#define KIND_ID_MAX 80         /* bytes of a kind id that are looked at */
+#define KIND_ID_MAX 80          /* bytes of a kind id that are looked at */
 #define OPS_BYTES_MAX (1 << 16) /* a struct_size beyond this is garbage */
 
 struct function {
@@ -19,9 +19,11 @@ struct function {
 };
 #define FUNCTION(ops, field) {#field, offsetof(struct ops, field)}
 
-static const struct function eviction_functions[] = {
-    FUNCTION(loom_eviction_ops, init), FUNCTION(loom_eviction_ops, fini),
-    FUNCTION(loom_eviction_ops, inserted), FUNCTION(loom_eviction_ops, removed), {NULL, 0}};
+static const struct function eviction_functions[] = {FUNCTION(loom_eviction_ops, init),
+                                                     FUNCTION(loom_eviction_ops, fini),
+                                                     FUNCTION(loom_eviction_ops, inserted),
+                                                     FUNCTION(loom_eviction_ops, removed),
+                                                     {NULL, 0}};
 static const struct function storage_functions[] = {
     FUNCTION(loom_storage_ops, init),    FUNCTION(loom_storage_ops, fini),
     FUNCTION(loom_storage_ops, find),    FUNCTION(loom_storage_ops, charge_of),
@@ -30,9 +32,10 @@ static const struct function storage_functions[] = {
     FUNCTION(loom_storage_ops, remove),  FUNCTION(loom_storage_ops, release),
     FUNCTION(loom_storage_ops, scan),    FUNCTION(loom_storage_ops, sample),
     FUNCTION(loom_storage_ops, clear),   {NULL, 0}};
-static const struct function discovery_functions[] = {
-    FUNCTION(loom_discovery_ops, init), FUNCTION(loom_discovery_ops, refresh),
-    FUNCTION(loom_discovery_ops, fini), {NULL, 0}};
+static const struct function discovery_functions[] = {FUNCTION(loom_discovery_ops, init),
+                                                      FUNCTION(loom_discovery_ops, refresh),
+                                                      FUNCTION(loom_discovery_ops, fini),
+                                                      {NULL, 0}};
 static const struct function exporter_functions[] = {
     FUNCTION(loom_exporter_ops, init), FUNCTION(loom_exporter_ops, fini), {NULL, 0}};
 
@@ -56,7 +59,7 @@ static int check_eviction(const void *table, struct error *error)
 
 static const struct kind {
     const char *name, *noun, *id;
-    size_t ops_bytes; /* up to the last required field */
+    size_t ops_bytes;              /* up to the last required field */
     size_t instance_size, options; /* offsets */
     const struct function *functions;
     int (*check)(const void *table, struct error *error);
@@ -165,8 +168,8 @@ int offer_check(const struct loom_offer *offer, struct plugin *ret, struct error
     ret->about = offer->about ? offer->about : "";
     ret->ops = offer->ops;
     rc = check_ops(kind, offer->ops, error);
-    if (rc != 0) return error_wrap(error, "offers %s %s, which is not acceptable", kind->noun,
-                                   offer->name);
+    if (rc != 0)
+        return error_wrap(error, "offers %s %s, which is not acceptable", kind->noun, offer->name);
     memcpy(&ret->instance_bytes, (const char *)offer->ops + kind->instance_size, 4);
     memcpy(&ret->options, (const char *)offer->ops + kind->options, sizeof ret->options);
     if (ret->instance_bytes > REGISTRY_INSTANCE_MAX)
@@ -174,6 +177,7 @@ int offer_check(const struct loom_offer *offer, struct plugin *ret, struct error
                          "offers %s %s with an instance of %u bytes; at most %u are given",
                          kind->noun, offer->name, ret->instance_bytes, REGISTRY_INSTANCE_MAX);
     rc = options_verify(ret->options, ret->instance_bytes, error);
-    return rc == 0 ? 0 : error_wrap(error, "offers %s %s with a bad option table", kind->noun,
-                                    offer->name);
+    return rc == 0
+               ? 0
+               : error_wrap(error, "offers %s %s with a bad option table", kind->noun, offer->name);
 }

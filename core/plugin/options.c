@@ -17,14 +17,23 @@ struct unit {
     uint64_t factor;
 };
 /* Largest first: option_format() takes the first that divides. */
-static const struct unit size_units[] = {
-    {"TiB", 1ull << 40}, {"GiB", 1ull << 30}, {"MiB", 1ull << 20}, {"KiB", 1ull << 10},
-    {"", 1},             {"b", 1},            {"k", 1ull << 10},   {"kb", 1ull << 10},
-    {"m", 1ull << 20},   {"mb", 1ull << 20},  {"g", 1ull << 30},   {"gb", 1ull << 30},
-    {"t", 1ull << 40},   {"tb", 1ull << 40},  {NULL, 0}};
-static const struct unit ms_units[] = {{"d", 86400000}, {"h", 3600000}, {"min", 60000},
-                                       {"s", 1000},     {"ms", 1},      {"", 1},
-                                       {NULL, 0}};
+static const struct unit size_units[] = {{"TiB", 1ull << 40},
+                                         {"GiB", 1ull << 30},
+                                         {"MiB", 1ull << 20},
+                                         {"KiB", 1ull << 10},
+                                         {"", 1},
+                                         {"b", 1},
+                                         {"k", 1ull << 10},
+                                         {"kb", 1ull << 10},
+                                         {"m", 1ull << 20},
+                                         {"mb", 1ull << 20},
+                                         {"g", 1ull << 30},
+                                         {"gb", 1ull << 30},
+                                         {"t", 1ull << 40},
+                                         {"tb", 1ull << 40},
+                                         {NULL, 0}};
+static const struct unit ms_units[] = {{"d", 86400000}, {"h", 3600000}, {"min", 60000}, {"s", 1000},
+                                       {"ms", 1},       {"", 1},        {NULL, 0}};
 static const struct unit us_units[] = {{"d", 86400000000}, {"h", 3600000000}, {"min", 60000000},
                                        {"s", 1000000},     {"ms", 1000},      {"us", 1},
                                        {NULL, 0}};
@@ -106,11 +115,11 @@ static bool parse_us(const char *text, int64_t *ret)
 static bool parse_any(uint32_t type, const char *text, struct option_value *ret)
 {
     switch (type) {
-    case LOOM_OPT_U32: return parse_whole(text, no_units, &ret->as.whole) &&
-                              ret->as.whole <= UINT32_MAX;
+    case LOOM_OPT_U32:
+        return parse_whole(text, no_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
     case LOOM_OPT_SIZE: return parse_whole(text, size_units, &ret->as.whole);
-    case LOOM_OPT_MS: return parse_whole(text, ms_units, &ret->as.whole) &&
-                             ret->as.whole <= UINT32_MAX;
+    case LOOM_OPT_MS:
+        return parse_whole(text, ms_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
     case LOOM_OPT_BOOL: return parse_truth(text, &ret->as.truth);
     case LOOM_OPT_FLOAT: return parse_real(text, &ret->as.real);
     case LOOM_OPT_STR: ret->as.text = text; return parse_text(text);
@@ -305,11 +314,15 @@ char *option_accepts(const struct loom_option *option, char *at, size_t bytes)
     case LOOM_OPT_FLOAT: snprintf(at, bytes, "a number%s", range); break;
     case LOOM_OPT_SIZE:
         snprintf(at, bytes, "a size%s%ssuch as %s", range, range[0] ? ", " : " ",
-                 shown ? example : range[0] ? high : "64MiB");
+                 shown      ? example
+                 : range[0] ? high
+                            : "64MiB");
         break;
     case LOOM_OPT_MS:
         snprintf(at, bytes, "a time%s%ssuch as %s", range, range[0] ? ", " : " ",
-                 shown ? example : range[0] ? high : "250ms");
+                 shown      ? example
+                 : range[0] ? high
+                            : "250ms");
         break;
     default: snprintf(at, bytes, "a time such as 500us or 10ms, or off");
     }
@@ -348,8 +361,7 @@ int options_unknown(const struct loom_option *table, const char *key, struct err
         used = more > 0 && used + (size_t)more < sizeof known ? used + (size_t)more : used;
     }
     near = bytes_nearest(key, names, n);
-    if (near != NULL)
-        return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    if (near != NULL) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
     if (n == 0) return error_set(error, LOOM_E_CONFIG, "unknown key; this section has none");
     return error_set(error, LOOM_E_CONFIG, "unknown key; there are %s", known);
 }

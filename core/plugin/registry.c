@@ -26,9 +26,9 @@ struct file {
 };
 
 struct registry {
-    char *path;                            /* as given */
-    char *folders[REGISTRY_FOLDERS_MAX];   /* into split */
-    char *split;                           /* path with NUL for ':' */
+    char *path;                          /* as given */
+    char *folders[REGISTRY_FOLDERS_MAX]; /* into split */
+    char *split;                         /* path with NUL for ':' */
     size_t n_folders;
     struct file files[FILES_MAX];
     size_t n_files;
@@ -293,8 +293,8 @@ static int is_plugin_file(const struct dirent *entry)
 }
 
 /* What there is of a kind, for a sentence: loaded or lying in a folder. */
-static const char *nearest(const struct registry *registry, enum plugin_kind kind,
-                           const char *name, char *ret, size_t bytes)
+static const char *nearest(const struct registry *registry, enum plugin_kind kind, const char *name,
+                           char *ret, size_t bytes)
 {
     char found[NAMES_MAX][OPTION_KEY_MAX];
     const char *names[NAMES_MAX], *best;

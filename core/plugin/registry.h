@@ -30,8 +30,8 @@ enum plugin_kind {
 
 /* Bounds on what is believed. */
 #define REGISTRY_PLUGINS_MAX 256
-#define REGISTRY_OFFERS_MAX 64             /* in one file */
-#define REGISTRY_INSTANCE_MAX (16u << 20)  /* bytes of one instance */
+#define REGISTRY_OFFERS_MAX 64            /* in one file */
+#define REGISTRY_INSTANCE_MAX (16u << 20) /* bytes of one instance */
 #define REGISTRY_FOLDERS_MAX 16
 
 struct registry;

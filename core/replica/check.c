@@ -4,7 +4,7 @@
 #include "core/base/mem.h"
 
 /* How far members may be apart and still compare every entry: of all groups, and of each. */
-#define RING_ENTRIES     32768u
+#define RING_ENTRIES 32768u
 #define RING_ENTRIES_MIN 512u
 
 /* check_of - NULL for the metadata group. */

@@ -15,7 +15,7 @@
 #include "core/replica/cluster.h"
 #include "core/replica/pack.h"
 
-#define CHECK_EVIDENCE_MAX   32u /* the newest lines are kept */
+#define CHECK_EVIDENCE_MAX 32u /* the newest lines are kept */
 #define CHECK_EVIDENCE_BYTES 480u
 
 enum check_state { CHECK_SOUND, CHECK_DISPUTED, CHECK_QUARANTINED };

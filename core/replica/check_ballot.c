@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #define VOTES_WAIT_MS 5000u /* for a voter that is silent, before there is said to be no majority */
-#define WHAT_BYTES    240u
+#define WHAT_BYTES 240u
 
 enum verdict { VERDICT_OPEN, VERDICT_AGREED, VERDICT_OUTVOTED, VERDICT_SPLIT };
 
@@ -59,8 +59,8 @@ static void ballot_lost(struct check *check, const struct ballot *ballot, enum v
                         const char *what)
 {
     char why[CHECK_EVIDENCE_BYTES];
-    size_t n = (size_t)snprintf(why, sizeof why, "%s: %" PRIx64 " here", what,
-                                ballot->votes[0].value);
+    size_t n =
+        (size_t)snprintf(why, sizeof why, "%s: %" PRIx64 " here", what, ballot->votes[0].value);
 
     for (uint32_t i = 1; i < ballot->n && n < sizeof why; i++) {
         const struct peer *peer = peer_of_id(check->all->c, ballot->votes[i].id);

@@ -17,10 +17,10 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
-#define FILE_NAME     "divergence"
-#define FIRST_LINE    "version 1"
-#define EVIDENCE      "evidence "
-#define FILE_BYTES    (REPLICA_GROUPS_MAX * 48u + CHECK_EVIDENCE_MAX * (CHECK_EVIDENCE_BYTES + 16))
+#define FILE_NAME "divergence"
+#define FIRST_LINE "version 1"
+#define EVIDENCE "evidence "
+#define FILE_BYTES (REPLICA_GROUPS_MAX * 48u + CHECK_EVIDENCE_MAX * (CHECK_EVIDENCE_BYTES + 16))
 #define SAVE_AGAIN_MS 10000u
 
 static void evidence_keep(struct checks *all, const char *line)

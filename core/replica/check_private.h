@@ -30,10 +30,10 @@ struct check_voter {
     struct check_sums sums;
     enum check_state state;
     bool scrubbing, asks_scrub;
-    bool forced;              /* an operator has told it to take our copy */
-    uint64_t confirmed_index; /* see struct check */
-    uint64_t compared_end;    /* its entries before this one have been compared with ours */
-    uint64_t sent_end, sent_epoch;            /* our entries, and over which connection */
+    bool forced;                   /* an operator has told it to take our copy */
+    uint64_t confirmed_index;      /* see struct check */
+    uint64_t compared_end;         /* its entries before this one have been compared with ours */
+    uint64_t sent_end, sent_epoch; /* our entries, and over which connection */
     uint64_t sent_scrub_index, sent_scrub_ms; /* our digest */
 };
 

@@ -10,8 +10,8 @@
 #include "core/replica/check_private.h"
 
 #define CHECK_REPORT_VERSION 1
-#define GROUP_HEAD_BYTES     40u
-#define DIGEST_AGAIN_MS      5000u /* a report may be dropped by a link that is full */
+#define GROUP_HEAD_BYTES 40u
+#define DIGEST_AGAIN_MS 5000u /* a report may be dropped by a link that is full */
 
 enum {
     REPORT_SCRUBBING = 1,

@@ -9,9 +9,9 @@
 #include "core/replica/check_private.h"
 
 #define SCRUB_VERSION 1
-#define STEP_WORK     (2 << 20) /* two thousand small entries: about half a millisecond */
-#define PAUSE_MAX_MS  200u      /* between two steps: a small group is done soon */
-#define ASKED_MS      1000u     /* between two scrubs that members ask for */
+#define STEP_WORK (2 << 20) /* two thousand small entries: about half a millisecond */
+#define PAUSE_MAX_MS 200u   /* between two steps: a small group is done soon */
+#define ASKED_MS 1000u      /* between two scrubs that members ask for */
 
 static struct partition *scrub_partition(const struct check *check, uint32_t i)
 {

@@ -17,8 +17,8 @@
 #include "core/replica/link.h"
 #include "core/replica/replica.h"
 
-#define CLUSTER_NODES_MAX   64u
-#define CLUSTER_NAME_BYTES  128u   /* of a node's name or host, with its zero */
+#define CLUSTER_NODES_MAX 64u
+#define CLUSTER_NAME_BYTES 128u    /* of a node's name or host, with its zero */
 #define CLUSTER_PORT_OFFSET 10000u /* peers' port less clients' port, where none is configured */
 
 struct cluster;

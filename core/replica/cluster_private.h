@@ -39,10 +39,10 @@
 #include "core/replica/protocol.h"
 #include "core/replica/split.h"
 
-#define CLUSTER_GROUPS_MAX   (REPLICA_GROUPS_MAX + 1) /* data groups, and the metadata group */
-#define CLUSTER_FORWARDS_MAX 1024u                    /* batches under way to one peer */
+#define CLUSTER_GROUPS_MAX (REPLICA_GROUPS_MAX + 1) /* data groups, and the metadata group */
+#define CLUSTER_FORWARDS_MAX 1024u                  /* batches under way to one peer */
 
-struct members; /* members.h */
+struct members;                                            /* members.h */
 enum form_state { FORM_NONE, FORM_ACCEPTED, FORM_FORMED }; /* NONE: it is in no cluster */
 
 struct stand {
@@ -62,13 +62,13 @@ struct peer {
     /* relaxed.  connected: there is a connection; linked: and it has proven that it knows the
      * secret, where there is one; stopping: it said that it is going */
     bool connected, linked, stopping;
-    bool suspected; /* relaxed: its detector's opinion, at the last turn */
-    bool removed;   /* relaxed: from the cluster, the registry said when we heard of it last */
-    bool pristine;               /* it belongs to no cluster, and its folder is empty */
-    bool dialled;                /* by us */
-    uint16_t version;            /* of the peer protocol, that is spoken with it */
-    bool upgraded;               /* PROTOCOL_NEWEST is in force in its cluster, it says */
-    uint8_t form;                /* enum form_state */
+    bool suspected;   /* relaxed: its detector's opinion, at the last turn */
+    bool removed;     /* relaxed: from the cluster, the registry said when we heard of it last */
+    bool pristine;    /* it belongs to no cluster, and its folder is empty */
+    bool dialled;     /* by us */
+    uint16_t version; /* of the peer protocol, that is spoken with it */
+    bool upgraded;    /* PROTOCOL_NEWEST is in force in its cluster, it says */
+    uint8_t form;     /* enum form_state */
     uint8_t cluster_id[16];      /* FORM_FORMED: its cluster's */
     uint8_t nonce[16];           /* of its hello */
     uint32_t n_groups, replicas; /* as its folder and its configuration say */
@@ -80,7 +80,7 @@ struct peer {
     struct acked { /* regress.c: for each group, when the connection began */
         uint64_t term, index;
         uint64_t said; /* what we told it that our disk holds; UINT64_MAX: nothing */
-    } * acked;
+    } *acked;
     struct stand *stands; /* takeover.c: for each group, the last entry it has; cluster->lock */
     uint64_t stands_ms;
     struct detector detector;
@@ -124,8 +124,8 @@ struct cluster {
     struct checks *checks;     /* check.c */
     struct barrier *barrier;   /* barrier.c */
     struct cluster_time time;
-    uint64_t now_ms;           /* of the turn; relaxed */
-    uint32_t protocol;         /* atomic: protocol_in_force() */
+    uint64_t now_ms;   /* of the turn; relaxed */
+    uint32_t protocol; /* atomic: protocol_in_force() */
     uint64_t next_protocol_ms, next_gossip_ms;
     uint8_t nonces[128][16]; /* of our hellos, not answered yet: hello.c */
     uint32_t next_nonce;
@@ -136,14 +136,14 @@ struct cluster {
     struct group_set takeover; /* in which groups; none: the whole cluster */
     bool taking_over;          /* it is in the file */
     uint64_t next_stand_ms;
-    uint64_t leaderless_ms; /* relaxed: since when a group has had no leader; 0: all have */
-    uint64_t headless_ms;   /* the same, of the metadata group alone */
-    uint32_t stopping;      /* atomic: this node is going, and wants to lead nothing */
-    uint32_t gossip_soon;   /* atomic: something changed that others should know at once */
-    uint64_t next_batch;    /* atomic: numbers of forwarded batches */
-    uint64_t next_look_ms;  /* at those that are not answered */
+    uint64_t leaderless_ms;  /* relaxed: since when a group has had no leader; 0: all have */
+    uint64_t headless_ms;    /* the same, of the metadata group alone */
+    uint32_t stopping;       /* atomic: this node is going, and wants to lead nothing */
+    uint32_t gossip_soon;    /* atomic: something changed that others should know at once */
+    uint64_t next_batch;     /* atomic: numbers of forwarded batches */
+    uint64_t next_look_ms;   /* at those that are not answered */
     struct foreign *answers; /* forward_in.c: to batches of other nodes, not sent yet */
-    uint64_t looked_ms;     /* cluster_turn(): when it last did what need not be done every time */
+    uint64_t looked_ms;      /* cluster_turn(): when it last did what need not be done every time */
     uint64_t n_elections, n_forwards, n_transfers, n_reads_index, n_uncertain; /* atomic */
 };
 

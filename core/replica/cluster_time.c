@@ -7,10 +7,10 @@
 #include "core/replica/protocol.h"
 
 #define TELL_EVERY_MS 250
-#define WINDOW_MS     1000
-#define BEHIND_MAX_MS 750  /* left alone; over half of the second by which clocks are moved */
-#define AHEAD_MAX_MS  3000 /* left alone: a busy link looks the same */
-#define TIME_MAX_MS   (UINT64_C(1) << 50)
+#define WINDOW_MS 1000
+#define BEHIND_MAX_MS 750 /* left alone; over half of the second by which clocks are moved */
+#define AHEAD_MAX_MS 3000 /* left alone: a busy link looks the same */
+#define TIME_MAX_MS (UINT64_C(1) << 50)
 
 int cluster_time_heard(struct cluster *c, struct slice payload, uint64_t boot_ms,
                        struct error *error)

@@ -147,8 +147,8 @@ void cross_propose(struct lane *lane, struct task *task, const struct group_set 
         mem_free(MEM_CONN, cross);
         return;
     }
-    *cross = (struct cross){
-        .task = task, .groups = *groups, .n_groups = parts->n, .n_left = parts->n};
+    *cross =
+        (struct cross){.task = task, .groups = *groups, .n_groups = parts->n, .n_left = parts->n};
     lock_all(parts);
     rc = fill(lane, parts, cross, now_ms);
     if (rc == 0) {

@@ -29,7 +29,7 @@ static void learn(struct detector *detector, uint64_t interval_ms)
     } else {
         detector->n++;
     }
-    *place = (uint32_t) new;
+    *place = (uint32_t)new;
     detector->sum += new;
     detector->sum_squares += new *new;
     detector->next = (detector->next + 1) % DETECTOR_WINDOW;

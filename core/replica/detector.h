@@ -17,7 +17,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define DETECTOR_WINDOW  200
+#define DETECTOR_WINDOW 200
 #define DETECTOR_PHI_MAX 1000.0 /* surer than that nobody needs to be */
 
 struct detector_settings { /* 0: the default */

@@ -7,10 +7,10 @@
 
 enum { READ_ASK = 1, READ_INDEX = 2 };
 
-#define READS_MAX      4096u /* that wait; more are forwarded */
+#define READS_MAX 4096u /* that wait; more are forwarded */
 #define READ_BYTES_MAX (64u << 10)
-#define ASK_BYTES      (32u << 10) /* hits that do not fit are not told */
-#define PAUSE_MS       1000u
+#define ASK_BYTES (32u << 10) /* hits that do not fit are not told */
+#define PAUSE_MS 1000u
 
 /* ---- which reads ----------------------------------------------------------------------------- */
 
@@ -18,12 +18,11 @@ enum { READ_ASK = 1, READ_INDEX = 2 };
 static const struct local_read {
     const char *name;
     bool hits; /* it is an access for the policy */
-} local_reads[] = {{"get", true},         {"mget", true},         {"exists", false},
-                   {"ttl", false},        {"pttl", false},        {"type", false},
-                   {"strlen", true},      {"getrange", true},     {"substr", true},
-                   {"getbit", true},      {"bitcount", true},     {"bitpos", true},
-                   {"bitfield_ro", true}, {"pexpiretime", false}, {"expiretime", false},
-                   {"dump", true}};
+} local_reads[] = {
+    {"get", true},         {"mget", true},         {"exists", false},     {"ttl", false},
+    {"pttl", false},       {"type", false},        {"strlen", true},      {"getrange", true},
+    {"substr", true},      {"getbit", true},       {"bitcount", true},    {"bitpos", true},
+    {"bitfield_ro", true}, {"pexpiretime", false}, {"expiretime", false}, {"dump", true}};
 
 static const struct local_read *local_read_of(const struct task *task)
 {

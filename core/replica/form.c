@@ -31,11 +31,11 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 
-#define SAY_EVERY_MS  500u
+#define SAY_EVERY_MS 500u
 #define LOOK_EVERY_MS 50u
 #define WARN_EVERY_MS 30000u
-#define LISTEN_MS     1000u /* after the start: members of a cluster that is there call sooner */
-#define QUIET_MIN_MS  100u /* after a refusal, before the next proposal */
+#define LISTEN_MS 1000u    /* after the start: members of a cluster that is there call sooner */
+#define QUIET_MIN_MS 100u  /* after a refusal, before the next proposal */
 #define QUIET_MORE_MS 400u /* at most so much more */
 
 enum vote { VOTE_ACCEPTED = 1, VOTE_REFUSED, VOTE_FORMED };

@@ -19,7 +19,7 @@
 #include "core/replica/upload.h"
 
 #define ANSWER_MS 10000u /* a batch without an answer for so long is given up */
-#define LOOK_MS   20u    /* between two looks at what is not answered */
+#define LOOK_MS 20u      /* between two looks at what is not answered */
 
 /* What was sent and waits for its answer. */
 struct forward_batch {
@@ -27,7 +27,7 @@ struct forward_batch {
     uint64_t id, sent_ms;
     struct forward_way way;
     uint32_t group, n;
-    uint32_t n_answered;  /* many answers come in several messages */
+    uint32_t n_answered;     /* many answers come in several messages */
     struct loom_blob *large; /* the answer that is coming in chunks: whose, how much of it */
     uint32_t large_task, large_bytes;
     struct task *tasks[]; /* NULL: it did not wait for this answer */

@@ -13,11 +13,11 @@
 #include "core/replica/forward_frame.h"
 #include "core/replica/upload.h"
 
-#define TASKS_MAX    65536u
-#define IOVECS       16
-#define HEAD_BYTES   12u /* of an answer; each task's has another */
-#define SAID_BYTES   (5u + FORWARD_TIME_BYTES) /* at most */
-#define ANSWER_BYTES (16u << 20) /* of a message of several answers */
+#define TASKS_MAX 65536u
+#define IOVECS 16
+#define HEAD_BYTES 12u                       /* of an answer; each task's has another */
+#define SAID_BYTES (5u + FORWARD_TIME_BYTES) /* at most */
+#define ANSWER_BYTES (16u << 20)             /* of a message of several answers */
 #define CHUNK_IOVECS 64
 #define CHUNK_BACKLOG_BYTES (8u << 20) /* of the link: above it chunks wait */
 

@@ -10,7 +10,7 @@
 #include "core/base/mem.h"
 #include "core/journal/disk.h"
 
-#define FILE_NAME  "cluster"
+#define FILE_NAME "cluster"
 #define FILE_BYTES (FOUNDING_BYTES_MAX + 4096u + FOUNDING_REFUSED_MAX * 48u)
 #define PATH_BYTES 4096
 

@@ -21,7 +21,7 @@
 #include "core/replica/members.h"
 
 #define FOUNDING_REFUSED_MAX 64u /* the oldest is forgotten */
-#define FOUNDING_BYTES_MAX   (64u + CLUSTER_NODES_MAX * 300u)
+#define FOUNDING_BYTES_MAX (64u + CLUSTER_NODES_MAX * 300u)
 
 enum folder_state { FOLDER_NOTHING, FOLDER_ACCEPTED, FOLDER_FORMED, FOLDER_STARTED, FOLDER_ALONE };
 struct folder {

@@ -66,8 +66,8 @@ struct gate_boot {
     uint64_t snapshot_index, snapshot_term; /* 0: none */
     struct slice config;                    /* of the snapshot, as in the log */
     uint64_t config_index;
-    uint64_t n_entries;                     /* after the snapshot, contiguous */
-    const struct gate_entry *entries;       /* payloads needed for GATE_CONFIG only */
+    uint64_t n_entries;               /* after the snapshot, contiguous */
+    const struct gate_entry *entries; /* payloads needed for GATE_CONFIG only */
 };
 
 /* What members say to each other.  Links carry them in order, per peer and group; what an earlier

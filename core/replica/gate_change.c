@@ -8,7 +8,7 @@
 
 #include "core/replica/gate_private.h"
 
-#define VOTERS_MIN  3u
+#define VOTERS_MIN 3u
 #define PROMOTE_LAG 256u /* entries that a standby may lack when it becomes a voter */
 
 static int refuse(const struct gate *gate, int code, struct error *error, const char *why)

@@ -14,7 +14,7 @@
 #include "core/base/mem.h"
 #include "core/replica/gate_private.h"
 
-#define FORMAT     1
+#define FORMAT 1
 #define HEAD_BYTES 9u
 
 _Static_assert(GATE_STANDBY == (int)RAFT_STANDBY && GATE_VOTER == (int)RAFT_VOTER, "same numbers");

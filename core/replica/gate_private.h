@@ -24,8 +24,8 @@ behaves and on who frees what in it. Install libraft-dev 0.22.1, or go through e
 #endif
 #define GATE_RAFT_VERSION 2201
 
-#define GATE_INSTALL_MS   5000u    /* then the engine says again who needs a snapshot */
-#define GATE_CATCH_UP_MS  60000u   /* one round of a standby that is to become a voter */
+#define GATE_INSTALL_MS 5000u   /* then the engine says again who needs a snapshot */
+#define GATE_CATCH_UP_MS 60000u /* one round of a standby that is to become a voter */
 
 /* Every configuration in the log after the one of the last snapshot, and that one: what the engine
  * is told when a configuration is committed, and what a snapshot needs at its index.  A truncated
@@ -35,7 +35,7 @@ struct gate_history {
         uint64_t index;
         size_t bytes;
         char *payload;
-    } * items;
+    } *items;
     size_t n, room;
     size_t n_committed; /* so many of them, from the oldest: the engine knows */
 };

@@ -8,7 +8,7 @@
  */
 #include "core/replica/gate_private.h"
 
-#define TERM_MAX  (UINT64_C(1) << 56)
+#define TERM_MAX (UINT64_C(1) << 56)
 #define TERM_JUMP (UINT64_C(1) << 32) /* at once; more is no election, it is a broken number */
 
 /* Without it: a replayed grant of a pre-vote counts as a real vote, and a node leads without a

@@ -317,8 +317,9 @@ void group_propose(struct lane *lane, struct group *group, struct task *tasks, u
     if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(lane, more);
 }
 
-void group_leave(struct lane *lane, struct group *group, uint32_t (*fill)(void *arg, struct group *,
-                 struct entry *, uint64_t now_ms), void *arg, uint64_t now_ms)
+void group_leave(struct lane *lane, struct group *group,
+                 uint32_t (*fill)(void *arg, struct group *, struct entry *, uint64_t now_ms),
+                 void *arg, uint64_t now_ms)
 {
     struct group_set more = {{0}};
     struct entry *entry = entry_new();

@@ -25,15 +25,15 @@
 #include <openssl/hmac.h>
 #include <stdio.h>
 
-#define MAGIC       "LOOM"
+#define MAGIC "LOOM"
 #define FLAG_SECRET 1u
-#define FLAG_LEASE  2u
-#define FLAG_EMPTY  4u
-#define FLAG_GONE   8u
+#define FLAG_LEASE 2u
+#define FLAG_EMPTY 4u
+#define FLAG_GONE 8u
 #define PROOF_BYTES 32u
 #define PROOF_LABEL "loomcache peer 1"
-#define SETTLED_MS  3000u /* a connection so old is none of two that were begun at the same time */
-#define YOUNG_MS    1000u
+#define SETTLED_MS 3000u /* a connection so old is none of two that were begun at the same time */
+#define YOUNG_MS 1000u
 
 struct hello {
     uint16_t version, flags; /* version: the one to speak */

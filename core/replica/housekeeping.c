@@ -7,7 +7,7 @@
 #define KEYS_PER_US 2u /* that are removed, about */
 /* Clients' writes wait behind what is in flight. */
 #define KEYS_IN_FLIGHT_MAX 65536u
-#define ENTRY_BYTES_MAX    (4u << 20)
+#define ENTRY_BYTES_MAX (4u << 20)
 
 struct housekeeping {
     uint32_t budget_us;

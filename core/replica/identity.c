@@ -21,7 +21,7 @@
 #include "core/replica/remains.h"
 #include "core/replica/replica_private.h"
 
-#define FILE_NAME  "node"
+#define FILE_NAME "node"
 #define FILE_BYTES 1024
 #define PATH_BYTES 4096
 
@@ -215,8 +215,9 @@ static int look_below(void *arg, const char *name)
     fd = r->disk->ops->open(r->disk, path, DISK_READ);
     if (fd < 0) return 0;
     r->disk->ops->close(r->disk, fd);
-    LOG_WARN("replica", "this node begins without data, but there are some in %s/%s: is "
-                        "persistence.dir, now %s, meant to be that folder?",
+    LOG_WARN("replica",
+             "this node begins without data, but there are some in %s/%s: is "
+             "persistence.dir, now %s, meant to be that folder?",
              r->dir, name, r->dir);
     return 0;
 }

@@ -9,9 +9,9 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 
-#define FORMAT     1
+#define FORMAT 1
 #define PART_START "transfer-g"
-#define PART_END   ".part"
+#define PART_END ".part"
 
 /* ---- frames ---------------------------------------------------------------------------------- */
 

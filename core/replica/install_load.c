@@ -16,9 +16,9 @@
 
 #include "core/base/log.h"
 
-#define TOGETHER_MS 10000u  /* the first that is complete waits so long for the others */
-#define IDLE_MS     600000u /* a part file that nobody goes on with */
-#define AGAIN_MS    100u
+#define TOGETHER_MS 10000u /* the first that is complete waits so long for the others */
+#define IDLE_MS 600000u    /* a part file that nobody goes on with */
+#define AGAIN_MS 100u
 
 /* ---- accepting ------------------------------------------------------------------------------- */
 

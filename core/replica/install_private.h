@@ -39,11 +39,11 @@
 
 #include "core/replica/cluster_private.h"
 
-#define INSTALL_CHUNK_BYTES  (256u << 10)
+#define INSTALL_CHUNK_BYTES (256u << 10)
 #define INSTALL_WINDOW_BYTES (4u * INSTALL_CHUNK_BYTES) /* sent and not acknowledged */
-#define INSTALL_CONFIG_MAX   8192u
-#define INSTALL_HEAD_MAX     160u /* of any of them, without configuration and bytes */
-#define INSTALL_PATH_BYTES   4096u
+#define INSTALL_CONFIG_MAX 8192u
+#define INSTALL_HEAD_MAX 160u /* of any of them, without configuration and bytes */
+#define INSTALL_PATH_BYTES 4096u
 
 enum install_what {
     INSTALL_BEGIN = 1,

@@ -13,15 +13,15 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
-#define WANTED_MS     30000u  /* the engine says it with each heartbeat; then it wants it no more */
-#define SILENCE_MS    30000u  /* of the other side, while it is its turn */
-#define CHECK_MS      600000u /* it checks all of it, or loads it */
-#define AGAIN_MS      1000u
+#define WANTED_MS 30000u  /* the engine says it with each heartbeat; then it wants it no more */
+#define SILENCE_MS 30000u /* of the other side, while it is its turn */
+#define CHECK_MS 600000u  /* it checks all of it, or loads it */
+#define AGAIN_MS 1000u
 #define FULL_AGAIN_MS 10000u
-#define KEEP_MS       30000u /* entries behind a snapshot that has been installed */
-#define LEASE_MS      60000u
+#define KEEP_MS 30000u /* entries behind a snapshot that has been installed */
+#define LEASE_MS 60000u
 #define CHUNKS_A_TURN 8u
-#define LOOK_MS       50u
+#define LOOK_MS 50u
 
 /* ---- what is wanted -------------------------------------------------------------------------- */
 

@@ -14,7 +14,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
-#define ASK_EVERY_MS   500u
+#define ASK_EVERY_MS 500u
 #define SENTENCE_BYTES 400u
 
 /* ---- asking ---------------------------------------------------------------------------------- */

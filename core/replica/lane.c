@@ -100,8 +100,8 @@ void lane_groups_of(struct replica *r, const struct partition_set *set, struct g
     memset(ret, 0, sizeof *ret);
     for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
         for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
-            group_set_add(ret, group_of_partition(r, w * 64 + (uint32_t)__builtin_ctzll(bits))
-                                   ->index);
+            group_set_add(ret,
+                          group_of_partition(r, w * 64 + (uint32_t)__builtin_ctzll(bits))->index);
 }
 
 /* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
@@ -124,11 +124,10 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
         struct slice name = call->argv[arg];
 
         if (name.bytes > STORE_KEY_MAX) return false;
-        group_set_add(ret, group_of_partition(
-                               r, store_partition_of_slot(r->store,
-                                                          hash_slot(name.at, name.bytes))
-                                      ->index)
-                               ->index);
+        group_set_add(
+            ret, group_of_partition(
+                     r, store_partition_of_slot(r->store, hash_slot(name.at, name.bytes))->index)
+                     ->index);
     }
     return true;
 }
@@ -140,7 +139,8 @@ const char *lane_refusal(struct replica *r, char *room, size_t bytes)
     if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
     if (METRIC_READ(r->stopping)) return "MISCONF this node is shutting down: no more changes";
     pthread_mutex_lock(&r->status_lock);
-    snprintf(room, bytes, "MISCONF the log cannot grow (%s): changes are refused until it can, "
+    snprintf(room, bytes,
+             "MISCONF the log cannot grow (%s): changes are refused until it can, "
              "reads go on",
              r->status.refusal[0] != '\0' ? r->status.refusal : "the log of the node says why");
     pthread_mutex_unlock(&r->status_lock);
@@ -315,8 +315,7 @@ static enum execute_way propose_watch(struct lane *lane, struct call *call, uint
 
 /* propose_clustered - on a node of a cluster. */
 static enum execute_way propose_clustered(struct lane *lane, struct call *call,
-                                          const struct store_key *key, bool exec,
-                                          struct task **ret)
+                                          const struct store_key *key, bool exec, struct task **ret)
 {
     struct replica *r = lane->replica;
     bool strict = call->session->cluster_client || r->cluster->settings.redirect;

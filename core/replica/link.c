@@ -16,8 +16,8 @@
 #include "core/replica/link_frame.h"
 
 #define BUFFER_KEEP_BYTES (UINT64_C(4) << 20) /* a larger buffer is given back when it is empty */
-#define BUFFER_MIN_BYTES  (UINT64_C(16) << 10)
-#define NO_STREAM         LINK_STREAMS_MAX
+#define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
+#define NO_STREAM LINK_STREAMS_MAX
 
 struct buffer {
     char *at;

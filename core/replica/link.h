@@ -24,25 +24,25 @@
 #define LINK_PIECE_BYTES (64u << 10)
 #define LINK_MESSAGE_MAX (1100u << 20) /* the largest entry of the log, and its head */
 #define LINK_STREAMS_MAX 1024u
-#define LINK_PACK_MIN    4096u /* a piece at least so large is packed, if that saves an eighth */
-#define LINK_HEAD_BYTES  12u
-#define LINK_FRAME_MAX   (LINK_PIECE_BYTES + 64u) /* no frame is larger */
-#define LINK_HIGH_MAX    (UINT64_C(256) << 20)    /* of a watermark */
+#define LINK_PACK_MIN 4096u /* a piece at least so large is packed, if that saves an eighth */
+#define LINK_HEAD_BYTES 12u
+#define LINK_FRAME_MAX (LINK_PIECE_BYTES + 64u) /* no frame is larger */
+#define LINK_HIGH_MAX (UINT64_C(256) << 20)     /* of a watermark */
 /* What may wait, in watermarks.  Answers have room that nobody else gets: somebody waits for them,
  * and what they say is held until they are put. */
-#define LINK_TIMES       4u
+#define LINK_TIMES 4u
 #define LINK_TIMES_REPLY 8u
 /* What may be half arrived, of all streams of a connection: as much as a sender lets wait. */
 #define LINK_PARTS_MAX (LINK_TIMES_REPLY * LINK_HIGH_MAX + LINK_MESSAGE_MAX)
 
 /* Streams: a Raft group's messages in its own; everything else by what it is. */
 #define LINK_STREAM_CONTROL 0u   /* hello, gossip, joining */
-#define LINK_STREAM_READS   1u   /* read rounds */
-#define LINK_STREAM_CHUNKS  2u   /* large answers to forwarded commands */
-#define LINK_STREAM_GROUP   16u  /* + group: Raft */
+#define LINK_STREAM_READS 1u     /* read rounds */
+#define LINK_STREAM_CHUNKS 2u    /* large answers to forwarded commands */
+#define LINK_STREAM_GROUP 16u    /* + group: Raft */
 #define LINK_STREAM_FORWARD 300u /* + group: forwarded commands */
-#define LINK_STREAM_REPLY   600u /* + group: their answers */
-#define LINK_STREAM_BULK    900u /* snapshots: only when nothing else waits */
+#define LINK_STREAM_REPLY 600u   /* + group: their answers */
+#define LINK_STREAM_BULK 900u    /* snapshots: only when nothing else waits */
 
 /* What each means, and its payload: message.h.  A new one is agreed upon in the hello. */
 enum link_kind {

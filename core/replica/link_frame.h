@@ -15,7 +15,7 @@ struct link_head {
 };
 _Static_assert(sizeof(struct link_head) == LINK_HEAD_BYTES, "a frame's head has no holes");
 
-#define LINK_REST_AT  8u /* where the rest begins */
+#define LINK_REST_AT 8u /* where the rest begins */
 #define LINK_REST_MIN (LINK_HEAD_BYTES - LINK_REST_AT)
 #define LINK_REST_MAX (LINK_FRAME_MAX - LINK_REST_AT)
 

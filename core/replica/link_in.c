@@ -12,7 +12,7 @@
 #include "core/base/mem.h"
 #include "core/replica/link_frame.h"
 
-#define LENGTHS_BYTES    8u                  /* what a payload may have before it */
+#define LENGTHS_BYTES 8u                     /* what a payload may have before it */
 #define GROWS_FROM_BYTES (UINT64_C(1) << 20) /* of a message: believed, unseen */
 
 /* A message of which pieces have come. */

@@ -18,11 +18,11 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 
-#define CACHE_BYTES    (8u << 20) /* of payloads, per group; an only one has more */
-#define FRAMES_AT_ONCE 64u        /* in one bundle of the log */
-#define BUNDLE_BYTES   (1u << 20)
-#define IN_FLIGHT_MAX  1024u /* entries proposed and not committed */
-#define VOTERS_MIN     1u    /* operators may shrink a cluster; see loomctl cluster */
+#define CACHE_BYTES (8u << 20) /* of payloads, per group; an only one has more */
+#define FRAMES_AT_ONCE 64u     /* in one bundle of the log */
+#define BUNDLE_BYTES (1u << 20)
+#define IN_FLIGHT_MAX 1024u /* entries proposed and not committed */
+#define VOTERS_MIN 1u       /* operators may shrink a cluster; see loomctl cluster */
 
 static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
 

@@ -5,8 +5,8 @@
 #include "core/base/mem.h"
 #include "core/replica/cluster_private.h"
 
-#define APPLY_AT_ONCE 512u  /* entries, before others get the lock */
-#define HINT_EVERY    1024u /* entries, between two LOG_COMMIT */
+#define APPLY_AT_ONCE 512u /* entries, before others get the lock */
+#define HINT_EVERY 1024u   /* entries, between two LOG_COMMIT */
 
 static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
 

@@ -9,7 +9,7 @@
 #include "core/replica/cluster_private.h"
 
 /* Of one group, while term and vote cannot be made durable: the disk is full, say. */
-#define HELD_MAX       1024u
+#define HELD_MAX 1024u
 #define HELD_BYTES_MAX (4u << 20)
 
 static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
@@ -104,9 +104,9 @@ void member_release(struct group *group)
 }
 
 #define PIECE_ENTRIES 128u
-#define PIECE_BYTES   (256u << 10)
-#define AGAIN_MIN_MS  1000u
-#define AGAIN_MAX_MS  4000u
+#define PIECE_BYTES (256u << 10)
+#define AGAIN_MIN_MS 1000u
+#define AGAIN_MAX_MS 4000u
 
 /* post_piece - n entries after index (of term), all in the cache.  false: they are lost. */
 static bool post_piece(struct group *group, const struct gate_message *message, uint64_t index,

@@ -25,15 +25,15 @@
 #include "core/base/error.h"
 #include "core/replica/ring.h"
 
-#define MEMBERS_MAX           RING_NODES_MAX
-#define MEMBERS_REMOVED_MAX   1024 /* ids remembered; the one removed first is forgotten first */
-#define MEMBERS_AUDITS_MAX    64   /* lines kept */
-#define MEMBERS_UUID_BYTES    16
-#define MEMBERS_NAME_BYTES    128          /* with NUL, as a member of a group has it (gate.h) */
-#define MEMBERS_ADDRESS_BYTES 272          /* with NUL: "host:port" */
-#define MEMBERS_TEXT_BYTES    256          /* with NUL: a line of the audit */
-#define MEMBERS_COMMAND_BYTES 1024         /* no command is longer */
-#define MEMBERS_BYTES_MAX     (96u * 1024) /* nor a whole state */
+#define MEMBERS_MAX RING_NODES_MAX
+#define MEMBERS_REMOVED_MAX 1024 /* ids remembered; the one removed first is forgotten first */
+#define MEMBERS_AUDITS_MAX 64    /* lines kept */
+#define MEMBERS_UUID_BYTES 16
+#define MEMBERS_NAME_BYTES 128         /* with NUL, as a member of a group has it (gate.h) */
+#define MEMBERS_ADDRESS_BYTES 272      /* with NUL: "host:port" */
+#define MEMBERS_TEXT_BYTES 256         /* with NUL: a line of the audit */
+#define MEMBERS_COMMAND_BYTES 1024     /* no command is longer */
+#define MEMBERS_BYTES_MAX (96u * 1024) /* nor a whole state */
 
 enum member_state { MEMBER_UNKNOWN, MEMBER_JOINING, MEMBER_ACTIVE, MEMBER_LEAVING, MEMBER_REMOVED };
 

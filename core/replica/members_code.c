@@ -20,7 +20,7 @@
 #include "core/base/mem.h"
 #include "core/replica/members.h"
 
-#define FORMAT    1
+#define FORMAT 1
 #define EPOCH_MAX (UINT64_MAX / 2) /* it must be able to rise */
 
 /* ---- writing: counts on when there is no room, so that the caller learns it once, at the end - */
@@ -131,15 +131,15 @@ static void get_text(struct reader *r, char *ret, enum text_kind kind)
 /* ---- commands -------------------------------------------------------------------------------- */
 
 /* What stands in a command, in this order. */
-#define CLUSTER   1u
-#define GEOMETRY  2u
-#define OLD       4u
-#define ID        8u
-#define UUID      16u
-#define NAME      32u
+#define CLUSTER 1u
+#define GEOMETRY 2u
+#define OLD 4u
+#define ID 8u
+#define UUID 16u
+#define NAME 32u
 #define ADDRESSES 64u
-#define LINE      128u
-#define EPOCH     256u
+#define LINE 128u
+#define EPOCH 256u
 
 static unsigned parts_of(enum members_kind kind)
 {

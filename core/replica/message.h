@@ -17,7 +17,7 @@
 
 #include "core/replica/gate.h"
 
-#define MESSAGE_HEAD_MAX   64u
+#define MESSAGE_HEAD_MAX 64u
 #define MESSAGE_ENTRY_HEAD 13u
 
 /* message_head - everything but the entries' payloads (and the configuration's) into at, with room

@@ -8,11 +8,11 @@
 #include "core/base/random.h"
 
 #define CHUNK_BYTES (64u << 10)
-#define ENTRY_HEAD  11u
-#define ENTRY_MAX   (ENTRY_HEAD + ONCE_TOKEN_MAX + ONCE_REPLY_MAX)
-#define TOO_LONG    0xffffu
-#define SLOTS_MIN   256u
-#define VERSION     1
+#define ENTRY_HEAD 11u
+#define ENTRY_MAX (ENTRY_HEAD + ONCE_TOKEN_MAX + ONCE_REPLY_MAX)
+#define TOO_LONG 0xffffu
+#define SLOTS_MIN 256u
+#define VERSION 1
 
 /* Whoever has the first of a chain has all of it: each chunk holds the one behind it. */
 struct once_chunk {

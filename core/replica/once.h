@@ -24,11 +24,11 @@
 #include "core/base/error.h"
 #include "core/command/command.h"
 
-#define ONCE_TOKEN_MAX   64u
-#define ONCE_REPLY_MAX   1024u /* a longer one is not kept; that it was given is */
-#define ONCE_WINDOW_MS   60000u
+#define ONCE_TOKEN_MAX 64u
+#define ONCE_REPLY_MAX 1024u /* a longer one is not kept; that it was given is */
+#define ONCE_WINDOW_MS 60000u
 #define ONCE_ENTRIES_MAX 100000u
-#define ONCE_BYTES_MAX   (16u << 20) /* of entries as they lie in chunks */
+#define ONCE_BYTES_MAX (16u << 20) /* of entries as they lie in chunks */
 
 struct once_chunk;
 struct once { /* zeroed is empty */

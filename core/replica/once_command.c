@@ -14,8 +14,8 @@ static void run(struct call *call)
 }
 
 const struct command once_rows[] = {
-    {"loom.once", run, -4, COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED,
-     3, 3, 1, "cluster", "1.0.0", "token command key [argument ...]",
+    {"loom.once", run, -4, COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3,
+     3, 1, "cluster", "1.0.0", "token command key [argument ...]",
      "Carries out a change of one key unless the token has come before; then says what was said.",
      NULL},
     {0},

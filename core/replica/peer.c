@@ -20,15 +20,15 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
-#define HIGH_BYTES       (16u << 20) /* of what waits for one peer */
-#define FORGET_MS        60000u      /* a stranger's place is free after so long */
-#define REMEMBER_MS      600000u     /* and until then it is dialled, for so long */
-#define MEMBERS_EVERY_MS 1000u       /* the registry to one peer */
-#define FAREWELL_MS      3000u       /* for a removed node to learn that it was */
-#define FLAG_STOPPING    1u
-#define FLAG_EMPTY       2u
-#define FLAG_PROTOCOL_2  4u
-#define GOSSIP_BYTES     (64 + CLUSTER_GROUPS_MAX * 10)
+#define HIGH_BYTES (16u << 20) /* of what waits for one peer */
+#define FORGET_MS 60000u       /* a stranger's place is free after so long */
+#define REMEMBER_MS 600000u    /* and until then it is dialled, for so long */
+#define MEMBERS_EVERY_MS 1000u /* the registry to one peer */
+#define FAREWELL_MS 3000u      /* for a removed node to learn that it was */
+#define FLAG_STOPPING 1u
+#define FLAG_EMPTY 2u
+#define FLAG_PROTOCOL_2 4u
+#define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 

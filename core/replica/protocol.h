@@ -14,7 +14,7 @@
 
 enum protocol {
     PROTOCOL_1 = 1,
-    PROTOCOL_2 = 2, /* what it adds: README.md, "Upgrades" */
+    PROTOCOL_2 = 2,               /* what it adds: README.md, "Upgrades" */
     PROTOCOL_OLDEST = PROTOCOL_1, /* a release speaks that of the one before as well */
     PROTOCOL_NEWEST = PROTOCOL_2
 };

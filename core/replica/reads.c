@@ -48,8 +48,8 @@ struct rounds {
     uint64_t next;    /* number of the one that begins next */
     uint64_t began_ms;
     uint64_t peers, answered, quick; /* a bit each: asked, have answered, had answered last time */
-    struct group_set wanted; /* under lock: groups that wait for the next one */
-    struct group_set asked;  /* of the current one, not confirmed yet; the cluster's thread's */
+    struct group_set wanted;         /* under lock: groups that wait for the next one */
+    struct group_set asked; /* of the current one, not confirmed yet; the cluster's thread's */
     uint64_t terms[REPLICA_GROUPS_MAX]; /* of the groups asked about, when it began */
 };
 

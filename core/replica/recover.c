@@ -19,10 +19,10 @@
 
 /* What is known of a group while its log is read. */
 struct past {
-    uint64_t index, term;       /* of the newest entry applied, or of the snapshot */
+    uint64_t index, term; /* of the newest entry applied, or of the snapshot */
     uint64_t current_term, vote;
-    uint64_t skip;              /* entries up to here are in the snapshot */
-    bool config;                /* has its first configuration */
+    uint64_t skip; /* entries up to here are in the snapshot */
+    bool config;   /* has its first configuration */
 };
 
 struct recovery {
@@ -30,10 +30,10 @@ struct recovery {
     struct past past[CLUSTER_GROUPS_MAX];
     struct history *history; /* on a node of a cluster, instead of past */
     struct applier *applier;
-    uint64_t position;        /* to read the log from */
-    uint64_t snapshot_bytes;  /* of progress: loading comes first */
+    uint64_t position;       /* to read the log from */
+    uint64_t snapshot_bytes; /* of progress: loading comes first */
     uint64_t stamp_ms, sequence;
-    uint64_t used;     /* sequence of the snapshot that was loaded; 0: none */
+    uint64_t used;      /* sequence of the snapshot that was loaded; 0: none */
     struct error unfit; /* what is wrong with the first one that was passed over */
     uint64_t started_ns;
 };
@@ -120,8 +120,9 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     struct load load = {.recovery = recovery, .found = found};
     pthread_t threads[LOAD_THREADS_MAX];
     long n_cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    uint32_t n = 0, want = n_cpus < 1 ? 1 : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
-                                                                        : (uint32_t)n_cpus;
+    uint32_t n = 0, want = n_cpus < 1                  ? 1
+                           : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
+                                                       : (uint32_t)n_cpus;
 
     if (recovery->r->settings.inline_snapshots) want = 1; /* a simulation has one thread */
     pthread_mutex_init(&load.lock, NULL);
@@ -153,8 +154,7 @@ static bool is_foreign(const struct replica *r, const struct snapshot_found *fou
     return memcmp(found->cut.node_uuid, r->uuid, sizeof r->uuid) != 0;
 }
 
-static int adopt(struct recovery *recovery, const struct snapshot_found *found,
-                 struct error *error)
+static int adopt(struct recovery *recovery, const struct snapshot_found *found, struct error *error)
 {
     struct replica *r = recovery->r;
     int rc = 0;
@@ -238,8 +238,7 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     int rc = snapshot_list(r->disk, r->dir, found, &n, bad_manifest, recovery, error);
 
     for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
-        if (found[i].cut.sequence > recovery->sequence)
-            recovery->sequence = found[i].cut.sequence;
+        if (found[i].cut.sequence > recovery->sequence) recovery->sequence = found[i].cut.sequence;
         rc = try_snapshot(recovery, &found[i], error);
     }
     for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
@@ -260,8 +259,7 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     if (frame->index <= past->skip) return 0;
     if (frame->index > past->index + 1)
         return error_set(error, LOOM_E_CORRUPT,
-                         "group %u: entry %" PRIu64 " follows entry %" PRIu64
-                         ": some are missing",
+                         "group %u: entry %" PRIu64 " follows entry %" PRIu64 ": some are missing",
                          frame->group, frame->index, past->index);
     if (frame->index <= past->index)
         return error_set(error, LOOM_E_CORRUPT,
@@ -305,8 +303,10 @@ static int replay(void *arg, const struct log_frame *frame, uint64_t position, b
         return 0;
     case LOG_COMMIT: return 0;
     default:
-        return error_set(error, LOOM_E_CORRUPT, "a frame of kind %u, which a single node does not "
-                                                "write", frame->kind);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "a frame of kind %u, which a single node does not "
+                         "write",
+                         frame->kind);
     }
 }
 
@@ -331,8 +331,8 @@ static void on_space(void *arg, bool accepts, const struct error *why)
     struct replica *r = arg;
 
     pthread_mutex_lock(&r->status_lock);
-    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s",
-             (int)sizeof r->status.refusal - 1, accepts || why == NULL ? "" : why->text);
+    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+             accepts || why == NULL ? "" : why->text);
     pthread_mutex_unlock(&r->status_lock);
     __atomic_store_n(&r->space_news, 1, __ATOMIC_RELEASE);
     if (accepts) on_durable(arg, 0); /* answers may have been kept back */
@@ -392,8 +392,7 @@ static int encode_config(struct replica *r, struct error *error)
     return 0;
 }
 
-static int write_durably(struct replica *r, struct log_frame *frames, size_t n,
-                         struct error *error)
+static int write_durably(struct replica *r, struct log_frame *frames, size_t n, struct error *error)
 {
     int rc = log_append(r->log, frames, n) == 0 ? LOOM_E_IO : log_flush(r->log, 60000);
 
@@ -412,9 +411,13 @@ static int raise_terms(struct recovery *recovery, struct error *error)
         struct past *past = &recovery->past[i];
 
         if (!past->config) {
-            frames[n++] = (struct log_frame){
-                .kind = LOG_ENTRY, .type = GATE_CONFIG, .group = (uint16_t)i, .index = 1, .term = 1,
-                .payload = slice_of(r->config_payload, r->config_bytes)};
+            frames[n++] =
+                (struct log_frame){.kind = LOG_ENTRY,
+                                   .type = GATE_CONFIG,
+                                   .group = (uint16_t)i,
+                                   .index = 1,
+                                   .term = 1,
+                                   .payload = slice_of(r->config_payload, r->config_bytes)};
             past->index = past->term = 1;
         }
         if (past->current_term < past->term) past->current_term = past->term;

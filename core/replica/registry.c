@@ -17,11 +17,11 @@
 #include "core/journal/disk.h"
 #include "core/store/cut_record.h"
 
-#define FILE_NAME        "members"
-#define FILE_MAGIC       "LMEM"
-#define FILE_BYTES       (MEMBERS_BYTES_MAX + 8)
-#define PATH_BYTES       4096
-#define SAVE_EVERY_MS    1000u
+#define FILE_NAME "members"
+#define FILE_MAGIC "LMEM"
+#define FILE_BYTES (MEMBERS_BYTES_MAX + 8)
+#define PATH_BYTES 4096
+#define SAVE_EVERY_MS 1000u
 #define PROPOSE_EVERY_MS 20u
 #define REFUSED_PAUSE_MS 1000u /* what was proposed has changed nothing: do not fill the log */
 

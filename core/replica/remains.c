@@ -10,13 +10,13 @@
 #include "core/journal/segment.h"
 #include "core/journal/snapshot.h"
 
-#define START            "snapshot-"
-#define MANIFEST         ".manifest"
-#define QUARANTINE       "quarantine"
-#define PATH_BYTES       4096
-#define NAME_BYTES       64
-#define NAMES_MAX        512u /* moved in one reading of the folder */
-#define QUARANTINE_NAMES 100  /* of the same file, set aside again and again */
+#define START "snapshot-"
+#define MANIFEST ".manifest"
+#define QUARANTINE "quarantine"
+#define PATH_BYTES 4096
+#define NAME_BYTES 64
+#define NAMES_MAX 512u       /* moved in one reading of the folder */
+#define QUARANTINE_NAMES 100 /* of the same file, set aside again and again */
 
 static int failed(struct error *error, const char *path, const char *what, int rc)
 {

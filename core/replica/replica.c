@@ -14,8 +14,8 @@
 void replica_broken(struct replica *r, const struct error *error)
 {
     pthread_mutex_lock(&r->status_lock);
-    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s",
-             (int)sizeof r->status.refusal - 1, error->text);
+    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+             error->text);
     pthread_mutex_unlock(&r->status_lock);
     __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);
     r->settings.fatal(r->settings.arg, error);
@@ -75,8 +75,8 @@ static int lock_folder(struct replica *r, struct error *error)
     return 0;
 }
 
-int replica_open(const struct replica_settings *settings, struct store *store,
-                 struct replica **ret, struct error *error)
+int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
+                 struct error *error)
 {
     struct replica *r = mem_zalloc(MEM_OTHER, sizeof *r);
     uint32_t n_partitions = store_n_partitions(store);
@@ -130,8 +130,7 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->accepts_writes = log_accepts(r->log);
 }
 
-void replica_group_status(const struct replica *r, uint32_t group,
-                          struct replica_group_status *ret)
+void replica_group_status(const struct replica *r, uint32_t group, struct replica_group_status *ret)
 {
     struct group *g = &r->groups[group];
 

@@ -18,7 +18,7 @@
 #include "core/store/store.h"
 
 #define REPLICA_GROUPS_MAX 256u
-#define REPLICA_LANES_MAX  65u /* one for each I/O thread, and the cluster's */
+#define REPLICA_LANES_MAX 65u /* one for each I/O thread, and the cluster's */
 
 struct replica_settings {
     const char *dir;
@@ -76,7 +76,7 @@ struct replica_status {
      * locks at its beginning; how much of each was work, not waiting for a processor or a lock. */
     uint64_t snapshot_lock_max_ns, snapshot_lock_max_cpu_ns, snapshot_cut_ns, snapshot_cut_cpu_ns;
     uint64_t snapshot_memory_max_bytes;
-    uint64_t entries_since_snapshot;                          /* writes since then */
+    uint64_t entries_since_snapshot; /* writes since then */
 };
 struct replica_group_status {
     uint32_t group;

@@ -54,9 +54,9 @@ struct entry {
     struct task *tasks;
     struct cross *cross;
     uint32_t n_swaps; /* its part of swaps_under_way */
-    bool one_db;  /* a cluster's entry of version 1: see record.h */
-    bool arrived; /* at a cross: counted already */
-    bool voided;  /* in a cluster: another leader's entry has its place in the log, so far */
+    bool one_db;      /* a cluster's entry of version 1: see record.h */
+    bool arrived;     /* at a cross: counted already */
+    bool voided;      /* in a cluster: another leader's entry has its place in the log, so far */
     struct logged_debt debt;
     uint32_t n_keys;           /* keys that leave: victims, expired */
     struct record_buffer keys; /* those, as a payload of their own, for applying */
@@ -72,10 +72,10 @@ struct group {
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
     uint64_t stamp_ms;
-    uint64_t n_entries;   /* applied since the last snapshot */
-    uint32_t expire_next; /* partition whose expired keys are looked for next */
-    struct once once; /* part of the group's state, as the store's data are */
-    struct stage stage; /* and so is this */
+    uint64_t n_entries;       /* applied since the last snapshot */
+    uint32_t expire_next;     /* partition whose expired keys are looked for next */
+    struct once once;         /* part of the group's state, as the store's data are */
+    struct stage stage;       /* and so is this */
     struct versions versions; /* likewise */
     struct record_buffer buffer;
     uint64_t waiting;      /* atomic: 1 while head is not NULL; in a cluster: while anything is not
@@ -136,16 +136,16 @@ struct member {
     uint32_t n_voided; /* entries in the queue */
     /* route.c: tasks that wait, in their order; the last one, and the one that came last */
     struct task *parked, *parked_last, *parked_near;
-    uint64_t n_parked;   /* atomic */
+    uint64_t n_parked;        /* atomic */
     uint64_t parked_until_ms; /* atomic: when one of them has waited for too long; 0: none */
-    bool parked_foreign; /* some are other nodes' */
-    bool moving;         /* they are being sent on their way */
-    uint64_t last_order; /* of a task */
-    uint64_t retry_ms;   /* parked tasks are tried again then */
-    struct away {        /* tasks of this node's clients that were sent to other nodes */
-        uint64_t id, term; /* where the last ones went: to whom, as the leader of which term */
-        uint64_t way;      /* counts changes of that */
-        uint64_t n, n_there; /* not answered; those of them that went there */
+    bool parked_foreign;      /* some are other nodes' */
+    bool moving;              /* they are being sent on their way */
+    uint64_t last_order;      /* of a task */
+    uint64_t retry_ms;        /* parked tasks are tried again then */
+    struct away {             /* tasks of this node's clients that were sent to other nodes */
+        uint64_t id, term;    /* where the last ones went: to whom, as the leader of which term */
+        uint64_t way;         /* counts changes of that */
+        uint64_t n, n_there;  /* not answered; those of them that went there */
         /* by client: the last change that it sent behind other commands, answered or not */
         uint64_t changes[AWAY_CLIENTS];
     } away;
@@ -288,7 +288,7 @@ struct task *lane_task(struct lane *lane, struct call *call, const struct store_
  * reply has been written.  Returns EXECUTE_TAKEN. */
 enum execute_way lane_refuse(struct lane *lane, struct call *call, const char *error,
                              struct task **ret);
-void lane_deliver(struct lane *from, struct task *task); /* it is done: to its lane */
+void lane_deliver(struct lane *from, struct task *task);      /* it is done: to its lane */
 void lane_deliver_all(struct lane *from, struct task *tasks); /* a list of them */
 /* lane_wake - if it has tasks under way.  lane_free - with the replica: until then others may hold
  * its tasks, and what is durable may concern it. */

@@ -11,8 +11,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define RETRY_FIRST_MS     5000 /* after a failure, then twice as long each time */
-#define RETRY_MAX_MS       300000
+#define RETRY_FIRST_MS 5000 /* after a failure, then twice as long each time */
+#define RETRY_MAX_MS 300000
 #define RETRY_CANCELLED_MS 1000 /* it did not fail: something came in between */
 
 struct retry { /* zeroed: at once; so it is after a success */

@@ -8,7 +8,7 @@
 #include "core/base/mem.h"
 
 /* These make the ring what it is: a node that had others would place everything elsewhere. */
-#define NODE_SEED  UINT64_C(0x6c6f6f6d2d6e6f64) /* "loom-nod" */
+#define NODE_SEED UINT64_C(0x6c6f6f6d2d6e6f64)  /* "loom-nod" */
 #define GROUP_SEED UINT64_C(0x6c6f6f6d2d677270) /* "loom-grp" */
 
 /* How far it is from the point of a group on to the next point of a node. */

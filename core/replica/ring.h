@@ -20,11 +20,11 @@
 
 #include "core/base/error.h"
 
-#define RING_NODES_MAX    64
-#define RING_GROUPS_MAX   256
+#define RING_NODES_MAX 64
+#define RING_GROUPS_MAX 256
 #define RING_REPLICAS_MAX 7
-#define RING_VNODES       128 /* points of a node, unless said otherwise */
-#define RING_VNODES_MAX   1024
+#define RING_VNODES 128 /* points of a node, unless said otherwise */
+#define RING_VNODES_MAX 1024
 
 struct ring_node {
     uint64_t id;      /* not 0: what answers are given in, nothing else */

@@ -490,8 +490,7 @@ enum route_way route_look(struct lane *lane, const struct call *call, bool exec,
     if (group == NULL) return ROUTE_SPLIT;
     if (reads && call->session->waiting == SESSION_CLEAR &&
         (reads_lease(group, now_ms) || stale_read(lane, call, group, now_ms))) {
-        if (call->session->readonly == 0)
-            METRIC_ADD(lane->n_reads_lease, 1);
+        if (call->session->readonly == 0) METRIC_ADD(lane->n_reads_lease, 1);
         return ROUTE_NOW;
     }
     if (!exec && moved(lane, call, group, why, room)) return ROUTE_REFUSED;

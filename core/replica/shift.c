@@ -21,13 +21,13 @@
 
 #include "core/base/log.h"
 
-#define MOVING_MAX        2u    /* groups that catch up at once, of those led here */
-#define STEPS_MAX         4u    /* changes in one turn */
-#define HOME_AFTER_MS     2000u /* it has been possible for so long */
+#define MOVING_MAX 2u       /* groups that catch up at once, of those led here */
+#define STEPS_MAX 4u        /* changes in one turn */
+#define HOME_AFTER_MS 2000u /* it has been possible for so long */
 #define TRANSFER_EVERY_MS 200u
-#define HOME_LAG          100u /* entries that whoever takes over may lack */
-#define ASK_EVERY_MS      2000u
-#define SILENT_ELECTIONS  4u /* election timeouts without a leader's word */
+#define HOME_LAG 100u /* entries that whoever takes over may lack */
+#define ASK_EVERY_MS 2000u
+#define SILENT_ELECTIONS 4u /* election timeouts without a leader's word */
 
 /* A group as it is now. */
 struct look {
@@ -283,8 +283,7 @@ static bool remove_extra(struct turn *t, struct group *group, const struct look 
 
 /* ---- going home ------------------------------------------------------------------------------ */
 
-static bool may_go_home(struct cluster *c, const struct look *look, uint64_t home,
-                        uint64_t now_ms)
+static bool may_go_home(struct cluster *c, const struct look *look, uint64_t home, uint64_t now_ms)
 {
     enum member_state state;
 

@@ -33,11 +33,11 @@ struct snapshotter {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool wanted, running, stop;
-    struct error result; /* of the last one */
-    struct retry retry;  /* when one may begin by itself again */
+    struct error result;   /* of the last one */
+    struct retry retry;    /* when one may begin by itself again */
     struct taking *taking; /* the thread's, for the one under way */
     struct pins pins;
-    uint64_t newest; /* sequence, of those taken since the start; 0: none */
+    uint64_t newest;            /* sequence, of those taken since the start; 0: none */
     uint64_t log_bytes_at_last; /* position of the last cut */
     uint64_t applied_at_last;   /* and how many commands had been applied here */
     bool spare; /* there are, or may be, old ones that only stay while there is room */
@@ -253,8 +253,8 @@ static void finished(struct taking *t, const struct snapshot_totals *totals, int
     }
     pthread_mutex_unlock(&r->status_lock);
     if (rc == 0)
-        LOG_INFO("replica", "snapshot %" PRIu64 ": %" PRIu64 " entries, %" PRIu64
-                            " bytes in %" PRIu64 " ms",
+        LOG_INFO("replica",
+                 "snapshot %" PRIu64 ": %" PRIu64 " entries, %" PRIu64 " bytes in %" PRIu64 " ms",
                  t->cut.sequence, totals->n_records, totals->disk_bytes, took_ms);
     else if (rc == LOOM_E_CANCELLED) LOG_INFO("replica", "%s", error->text);
     else LOG_ERROR("replica", "snapshot failed: %s", error->text);

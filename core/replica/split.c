@@ -10,11 +10,11 @@
 
 /* Of a cluster's SCAN: see core/command/scan.c. */
 #define CURSOR_PLACE_SHIFT 40
-#define CURSOR_BITS        53
-#define SLOTS              16384u
-#define PLACES             256u
-#define COUNT_PRESET       10
-#define PAGE_BYTES         (1u << 20)
+#define CURSOR_BITS 53
+#define SLOTS 16384u
+#define PLACES 256u
+#define COUNT_PRESET 10
+#define PAGE_BYTES (1u << 20)
 
 struct split {
     struct task *parent;

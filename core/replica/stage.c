@@ -8,11 +8,11 @@
 #include "core/replica/pack.h"
 #include "core/store/cut.h"
 
-#define PIECE_HEAD_BYTES   12u
-#define SECTION_TAG        'S'
-#define SECTION_VERSION    1
+#define PIECE_HEAD_BYTES 12u
+#define SECTION_TAG 'S'
+#define SECTION_VERSION 1
 #define SECTION_HEAD_BYTES 10u
-#define SECTION_BYTES      (256u << 10)
+#define SECTION_BYTES (256u << 10)
 
 /* ---- the values of one command --------------------------------------------------------------- */
 

@@ -21,10 +21,10 @@
 
 #include "core/command/command.h"
 
-#define STAGE_BYTES_MAX   (UINT64_C(1) << 30) /* announced, of all uploads of a group */
+#define STAGE_BYTES_MAX (UINT64_C(1) << 30) /* announced, of all uploads of a group */
 #define STAGE_UPLOADS_MAX 1024u
-#define STAGE_IDLE_MS     60000u /* an upload without a chunk for so long is abandoned */
-#define STAGE_HEADS_BYTES 36u    /* of a chunk of one piece */
+#define STAGE_IDLE_MS 60000u  /* an upload without a chunk for so long is abandoned */
+#define STAGE_HEADS_BYTES 36u /* of a chunk of one piece */
 
 struct cut_records;
 struct queued;

@@ -12,8 +12,8 @@
 #include "core/base/mem.h"
 
 #define REMOVED_EVERY_MS 10000u
-#define HOLD_MS          600000u
-#define REPORT_BYTES     (16 + CLUSTER_GROUPS_MAX * (12 + 8 * STEER_MEMBERS_MAX))
+#define HOLD_MS 600000u
+#define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (12 + 8 * STEER_MEMBERS_MAX))
 
 int steer_open(struct cluster *c, struct error *error)
 {

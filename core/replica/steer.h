@@ -19,9 +19,9 @@
 
 #include "core/replica/founding.h"
 
-#define STEER_EVERY_MS    200u
-#define STEER_REPORT_MS   1000u
-#define STEER_FRESH_MS    5000u /* a report so old says nothing any more */
+#define STEER_EVERY_MS 200u
+#define STEER_REPORT_MS 1000u
+#define STEER_FRESH_MS 5000u /* a report so old says nothing any more */
 #define STEER_MEMBERS_MAX 16u
 
 enum steer_kind {

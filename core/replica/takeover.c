@@ -33,10 +33,10 @@
 #include "core/base/random.h"
 
 #define SAY_EVERY_MS 1000u
-#define SETTLE_TIMES 10u  /* election timeouts in which leaders are elected, or known to be gone */
-#define ANSWER_MS    500u /* between the answer to the operator and the end of the process */
-#define STAND_BYTES  (3 + CLUSTER_GROUPS_MAX * 16)
-#define BEING_ASKED  UINT64_MAX /* takeover_ms */
+#define SETTLE_TIMES 10u /* election timeouts in which leaders are elected, or known to be gone */
+#define ANSWER_MS 500u   /* between the answer to the operator and the end of the process */
+#define STAND_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
+#define BEING_ASKED UINT64_MAX /* takeover_ms */
 
 /* ---- the file -------------------------------------------------------------------------------- */
 

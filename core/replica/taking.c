@@ -10,10 +10,10 @@
 
 /* Entries before a snapshot that are kept for members that are a little behind, so that they need
  * not be sent all of it: as many as lie in so much of the log, and at most so many. */
-#define TRAILING_BYTES   (64ull << 20)
-#define TRAILING_ENTRIES 262144u    /* shared by the groups */
-#define TRAILING_SHARES  16u        /* at most: with more groups no share is smaller */
-#define KEPT_MAX         (1u << 20) /* for somebody who is sent a snapshot; 40 MiB of places */
+#define TRAILING_BYTES (64ull << 20)
+#define TRAILING_ENTRIES 262144u /* shared by the groups */
+#define TRAILING_SHARES 16u      /* at most: with more groups no share is smaller */
+#define KEPT_MAX (1u << 20)      /* for somebody who is sent a snapshot; 40 MiB of places */
 /* A group in which nothing happens keeps the log from being released, for it takes a new entry to
  * make a snapshot of it news to the engine.  Its leader adds one when the log has grown by that
  * much; others stop waiting for that when it has grown by so many times as much. */

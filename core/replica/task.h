@@ -27,21 +27,21 @@ struct task {
     struct slice *argv;       /* copies, behind the task */
     struct loom_blob **blobs; /* NULL: none; else held */
     struct store_key key;
-    size_t bytes;         /* of memory that it takes */
-    uint64_t took_ns;     /* to run, wherever that was */
-    bool hashed;          /* key is made: a command with one key */
-    bool logged;          /* changes something; else a read that keeps its place in the order */
-    bool swaps;           /* exchanges databases, see swaps_under_way */
-    bool concludes;       /* its outcome changes its session: task_conclude() */
+    size_t bytes;     /* of memory that it takes */
+    uint64_t took_ns; /* to run, wherever that was */
+    bool hashed;      /* key is made: a command with one key */
+    bool logged;      /* changes something; else a read that keeps its place in the order */
+    bool swaps;       /* exchanges databases, see swaps_under_way */
+    bool concludes;   /* its outcome changes its session: task_conclude() */
     bool done, silent, no_touch;
-    bool follows;      /* in a cluster: its client has others under way, before it */
-    bool foreign;      /* in a cluster: another node has forwarded it; owner is forward.c's */
-    bool bounced;      /* and gets it back: we do not lead */
-    bool timed;        /* and wants to be told took_ns */
-    bool part;         /* in a cluster: of a command over several groups; owner is split.c's */
-    bool uploads;      /* in a cluster: a chunk of an upload of this node; owner is upload.c's */
+    bool follows;         /* in a cluster: its client has others under way, before it */
+    bool foreign;         /* in a cluster: another node has forwarded it; owner is forward.c's */
+    bool bounced;         /* and gets it back: we do not lead */
+    bool timed;           /* and wants to be told took_ns */
+    bool part;            /* in a cluster: of a command over several groups; owner is split.c's */
+    bool uploads;         /* in a cluster: a chunk of an upload of this node; owner is upload.c's */
     uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
-    uint64_t upload;   /* in a cluster: its values have gone ahead under this id; 0: none have */
+    uint64_t upload;      /* in a cluster: its values have gone ahead under this id; 0: none have */
     uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
     uint64_t order;    /* in a cluster: of those for its group on this node; 0: not yet */
     uint64_t client;   /* session->id */

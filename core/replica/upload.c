@@ -7,10 +7,10 @@
 #include "core/replica/cluster_private.h"
 #include "core/replica/protocol.h"
 
-#define CHUNK_BYTES      (512u << 10)
-#define LARGE_CHUNKS     4u    /* less is not worth the round trips */
+#define CHUNK_BYTES (512u << 10)
+#define LARGE_CHUNKS 4u        /* less is not worth the round trips */
 #define VALUES_PER_CHUNK 1024u /* at most: smaller ones stay in their command */
-#define CHUNK_TRIES      3u
+#define CHUNK_TRIES 3u
 
 struct upload {
     struct task *task;

@@ -11,10 +11,10 @@
 #include "core/base/error.h"
 
 #define NAME_MAX_BYTES 253
-#define NAME_ROOM      (NAME_MAX_BYTES + 8) /* and a port */
-#define SHOWN_BYTES    72
-#define DIGITS         "0123456789"
-#define SAME_ADDRESS   "peer '%s' is at %s port %u, where '%s' is"
+#define NAME_ROOM (NAME_MAX_BYTES + 8) /* and a port */
+#define SHOWN_BYTES 72
+#define DIGITS "0123456789"
+#define SAME_ADDRESS "peer '%s' is at %s port %u, where '%s' is"
 
 /* ---- names and hosts ------------------------------------------------------------------------- */
 

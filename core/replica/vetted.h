@@ -18,7 +18,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define VETTED_MAX        1024 /* peers looked at; those after them are VETTED_TOO_MANY */
+#define VETTED_MAX 1024 /* peers looked at; those after them are VETTED_TOO_MANY */
 #define VETTED_TEXT_BYTES 256
 
 enum vetted_verdict {

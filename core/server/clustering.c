@@ -11,8 +11,8 @@
 #include "core/replica/vetted.h"
 #include "core/server/process.h"
 
-#define SILENT_ELECTIONS 5u    /* election timeouts; in them others have long been elected */
-#define SILENT_MIN_MS    1000u /* a busy machine may be silent for so long */
+#define SILENT_ELECTIONS 5u /* election timeouts; in them others have long been elected */
+#define SILENT_MIN_MS 1000u /* a busy machine may be silent for so long */
 
 _Static_assert(CLUSTER_PORT_OFFSET == 10000, "what config_cluster.c and the files say");
 _Static_assert(CONTROL_PEERS_MAX <= VETTED_MAX, "all of them are looked at");

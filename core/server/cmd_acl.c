@@ -5,10 +5,7 @@
 #include "core/command/introspect.h"
 #include "core/server/cmd_rows.h"
 
-static void run_whoami(struct call *call)
-{
-    reply_text(call->reply, "default");
-}
+static void run_whoami(struct call *call) { reply_text(call->reply, "default"); }
 
 static void run_users(struct call *call)
 {
@@ -98,10 +95,7 @@ const struct command cmd_rows_acl[] = {
 
 /* ---- MODULE ---------------------------------------------------------------------------------- */
 
-static void run_modules(struct call *call)
-{
-    reply_array(call->reply, 0);
-}
+static void run_modules(struct call *call) { reply_array(call->reply, 0); }
 
 const struct command cmd_rows_module[] = {
     CMD_ROW("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",

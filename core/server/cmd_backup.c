@@ -17,7 +17,7 @@
 
 #define NAME_MAX_BYTES 128
 #define PATH_MAX_BYTES 4096
-#define BARRIER_MS     30000u /* so long a cluster may take to say where it stands */
+#define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
 
 struct backup {
     uint64_t owner; /* client's id; 0: free */

@@ -22,7 +22,7 @@
 
 #define BACKUP_READ_MAX (1u << 20)
 #define BACKUP_LEASE_MS 300000u
-#define BACKUPS_MAX     4u /* under way at once */
+#define BACKUPS_MAX 4u /* under way at once */
 
 /* backup_client_gone - a connection has closed.  One relaxed load while there is no backup.
  * [any-thread] */

@@ -84,10 +84,7 @@ static void run_setinfo(struct call *call)
 
 /* ---- looking at oneself ---------------------------------------------------------------------- */
 
-static void run_id(struct call *call)
-{
-    reply_int(call->reply, (int64_t)call->session->id);
-}
+static void run_id(struct call *call) { reply_int(call->reply, (int64_t)call->session->id); }
 
 static void run_info(struct call *call)
 {
@@ -153,10 +150,7 @@ static void run_pause(struct call *call)
 }
 
 /* Nothing is ever paused, so nothing has to go on. */
-static void run_unpause(struct call *call)
-{
-    reply_ok(call->reply);
-}
+static void run_unpause(struct call *call) { reply_ok(call->reply); }
 
 /* No command blocks, so there is never a client to wake. */
 static void run_unblock(struct call *call)
@@ -188,10 +182,7 @@ static void run_caching(struct call *call)
                      "OPTIN or OPTOUT mode enabled");
 }
 
-static void run_getredir(struct call *call)
-{
-    reply_int(call->reply, -1);
-}
+static void run_getredir(struct call *call) { reply_int(call->reply, -1); }
 
 static void run_trackinginfo(struct call *call)
 {
@@ -232,8 +223,7 @@ const struct command cmd_rows_client[] = {
         "Noted; clients are not evicted here."),
     ROW("no-touch", run_no_touch, 3, 0, "7.2.0", "<ON | OFF>",
         "Whether commands of this connection count as accesses."),
-    ROW("pause", run_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]",
-        "Not supported."),
+    ROW("pause", run_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]", "Not supported."),
     ROW("reply", run_reply, 3, 0, "3.2.0", "<ON | OFF | SKIP>",
         "Whether commands of this connection are answered."),
     ROW("setinfo", run_setinfo, 4, 0, "7.2.0", "<LIB-NAME libname | LIB-VER libver>",

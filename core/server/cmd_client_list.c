@@ -122,9 +122,9 @@ void client_list(struct call *call)
 /* ---- KILL ------------------------------------------------------------------------------------ */
 
 struct kill {
-    uint64_t id; /* 0: any */
+    uint64_t id;                      /* 0: any */
     const struct slice *peer, *local; /* NULL: any */
-    uint64_t max_age_ms; /* 0: any; else only older ones */
+    uint64_t max_age_ms;              /* 0: any; else only older ones */
     bool none, skip_me;
     uint64_t me, now_ms;
     struct ids found;

@@ -245,8 +245,10 @@ static void run_by_itself(struct call *call)
     const char *name = strchr(call->command->name, '|') + 1;
 
     if (!clustered(call)) return;
-    call_error(call, "CLUSTER %s is not possible here: slots, members and leaders are moved by the "
-                     "cluster itself, and by operators with: loomctl cluster", name);
+    call_error(call,
+               "CLUSTER %s is not possible here: slots, members and leaders are moved by the "
+               "cluster itself, and by operators with: loomctl cluster",
+               name);
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
@@ -276,8 +278,8 @@ static void run_asking(struct call *call)
 #define ROW(name, run, arity, since, syntax, summary)                                              \
     CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, summary)
 #define REFUSED(name, since)                                                                       \
-    CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since,                   \
-            "[argument ...]", "Refused: see loomctl cluster.")
+    CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
+            "Refused: see loomctl cluster.")
 
 const struct command cmd_rows_cluster[] = {
     ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
@@ -323,8 +325,7 @@ const struct command command_rows_cluster[] = {
                   "Looks after the cluster, for loomctl cluster."),
     CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
             "Lets followers answer this connection's reads, with what they have."),
-    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "",
-            "Takes READONLY back."),
+    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back."),
     CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
             "Accepted, without effect: slots do not move key by key."),
     CMD_END,

@@ -142,8 +142,7 @@ static void write_progress(const struct topology *t, struct text *out)
         text_add(out, "%u %s\n", now.n_joining, now.n_joining > 1 ? "nodes join" : "node joins");
     if (now.n_leaving > 0)
         text_add(out, "%u %s\n", now.n_leaving, now.n_leaving > 1 ? "nodes leave" : "node leaves");
-    if (now.n_moving > 0)
-        text_add(out, "%u of the groups get other members\n", now.n_moving);
+    if (now.n_moving > 0) text_add(out, "%u of the groups get other members\n", now.n_moving);
     if (now.n_away > 0)
         text_add(out, "%u of the groups are led by another node than the one they should\n",
                  now.n_away);
@@ -264,11 +263,15 @@ static void look_at_groups(struct findings *f, const struct topology *t)
         if (g->n_voters == 2) troubled(&pairs, k);
     }
     if (no_leader.n > 0)
-        find(f, "bad %u groups have no leader, or no majority, that can be reached, the first is "
-                "%u: keys of theirs cannot be used", no_leader.n, no_leader.first);
+        find(f,
+             "bad %u groups have no leader, or no majority, that can be reached, the first is "
+             "%u: keys of theirs cannot be used",
+             no_leader.n, no_leader.first);
     if (thin.n > 0)
-        find(f, "warn %u groups, the first is %u, have no more members within reach than they "
-                "need: one more lost, and they stop", thin.n, thin.first);
+        find(f,
+             "warn %u groups, the first is %u, have no more members within reach than they "
+             "need: one more lost, and they stop",
+             thin.n, thin.first);
     if (pairs.n > 0)
         find(f, "warn %u groups, the first is %u, have two members: they stop when either is lost",
              pairs.n, pairs.first);
@@ -296,11 +299,15 @@ static void look_at_copies(struct findings *f, const struct check_view *view)
 {
     for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) {
         if (view->states[i] == CHECK_QUARANTINED)
-            find(f, "bad group %u differs here from the majority: this copy serves nobody until "
-                    "it is reinstalled, which needs a majority of equal members within reach", i);
+            find(f,
+                 "bad group %u differs here from the majority: this copy serves nobody until "
+                 "it is reinstalled, which needs a majority of equal members within reach",
+                 i);
         if (view->states[i] == CHECK_DISPUTED)
-            find(f, "bad the members of group %u differ and no majority agrees: nothing is "
-                    "overwritten; choose a copy with loomctl cluster reinstall", i);
+            find(f,
+                 "bad the members of group %u differ and no majority agrees: nothing is "
+                 "overwritten; choose a copy with loomctl cluster reinstall",
+                 i);
     }
 }
 
@@ -316,8 +323,10 @@ static void run_check(struct call *call)
     check_view(server_the->cluster, &view);
     look_at_copies(&f, &view);
     if (f.n == 0)
-        find(&f, "ok no group is known to differ here; %" PRIu64 " checksums of entries and %"
-                 PRIu64 " scrubs have agreed since the start", view.n_compared, view.n_scrubs);
+        find(&f,
+             "ok no group is known to differ here; %" PRIu64 " checksums of entries and %" PRIu64
+             " scrubs have agreed since the start",
+             view.n_compared, view.n_scrubs);
     for (uint32_t i = 0; check_evidence(server_the->cluster, i, line); i++)
         find(&f, "note %s", line);
     reply_array_at(call->reply, place, f.n);
@@ -341,8 +350,10 @@ static void run_doctor(struct call *call)
     if (checks.n_divergences > 0)
         find(&f, "warn this node has differed from others since the start: loomctl cluster check");
     if (t->view.uncertain > 0)
-        find(&f, "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
-                 "lost while they were under way", t->view.uncertain);
+        find(&f,
+             "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
+             "lost while they were under way",
+             t->view.uncertain);
     if (f.n == 0)
         find(&f, "ok %zu nodes, %u %s with a leader; nothing is wrong", t->n_nodes, t->n_groups,
              t->n_groups == 1 ? "group" : "groups, each");

@@ -81,7 +81,7 @@ static void run_auth(struct call *call)
 /* ---- HELLO ----------------------------------------------------------------------------------- */
 
 struct hello {
-    int64_t proto; /* 0: stays */
+    int64_t proto;            /* 0: stays */
     const struct slice *auth; /* user, password; NULL: not given */
     const struct slice *name; /* NULL: not given */
 };
@@ -181,8 +181,7 @@ static void run_hello(struct call *call)
     CMD_ROW(name, run, arity, flags, "connection", since, syntax, summary)
 
 const struct command command_rows_connection[] = {
-    ROW("ping", run_ping, -1, COMMAND_FAST, "1.0.0", "[message]",
-        "Replies PONG, or the message."),
+    ROW("ping", run_ping, -1, COMMAND_FAST, "1.0.0", "[message]", "Replies PONG, or the message."),
     ROW("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
         "Replies the message."),
     ROW("quit", run_quit, -1, OPEN | COMMAND_IN_MULTI, "1.0.0", "", "Closes the connection."),

@@ -116,7 +116,7 @@ static void run_reload(struct call *call)
 /* 160 bits that depend on what is stored and not on the order: sums of keyed hashes, by xor. */
 struct digest {
     uint64_t words[3];
-    int failed; /* LOOM_E_*: a value could not be read */
+    int failed;                /* LOOM_E_*: a value could not be read */
     int8_t logical[STORE_DBS]; /* of each physical database */
     struct partition *partition;
 };
@@ -238,11 +238,17 @@ static void run_protocol(struct call *call)
     CMD_ROW("debug|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",        \
             "1.0.0", syntax, summary)
 #define KEY_ROW(name_, run_, arity_, last_, syntax_, summary_)                                     \
-    {                                                                                              \
-        .name = "debug|" name_, .run = run_, .arity = arity_, .flags = COMMAND_ADMIN,              \
-        .first_key = 2, .last_key = last_, .key_step = 1, .group = "server", .since = "1.0.0",     \
-        .syntax = syntax_, .summary = summary_                                                     \
-    }
+    {.name = "debug|" name_,                                                                       \
+     .run = run_,                                                                                  \
+     .arity = arity_,                                                                              \
+     .flags = COMMAND_ADMIN,                                                                       \
+     .first_key = 2,                                                                               \
+     .last_key = last_,                                                                            \
+     .key_step = 1,                                                                                \
+     .group = "server",                                                                            \
+     .since = "1.0.0",                                                                             \
+     .syntax = syntax_,                                                                            \
+     .summary = summary_}
 
 const struct command cmd_rows_debug[] = {
     ROW("digest", run_digest, 2, COMMAND_OWN_LOCKS, "",

@@ -70,8 +70,8 @@ static void doctor_event(struct text *text, size_t i, const struct latency_event
     for (uint32_t k = 0; k < event->n; k++) sum += event->samples[k].ms;
     mean = sum / event->n;
     for (uint32_t k = 0; k < event->n; k++)
-        deviation += event->samples[k].ms > mean ? event->samples[k].ms - mean
-                                                 : mean - event->samples[k].ms;
+        deviation +=
+            event->samples[k].ms > mean ? event->samples[k].ms - mean : mean - event->samples[k].ms;
     text_add(text,
              "%zu. %s: %u latency spikes (average %" PRIu64 "ms, mean deviation %" PRIu64
              "ms, period %.2f sec). Worst all time event %" PRIu64 "ms.\n   %s\n",

@@ -19,10 +19,7 @@ extern void malloc_stats_print(void (*write)(void *arg, const char *text), void 
 
 /* ---- STATS ----------------------------------------------------------------------------------- */
 
-static double ratio(uint64_t a, uint64_t b)
-{
-    return b == 0 ? 0.0 : (double)a / (double)b;
-}
+static double ratio(uint64_t a, uint64_t b) { return b == 0 ? 0.0 : (double)a / (double)b; }
 
 static void stat_int(struct reply *reply, const char *name, uint64_t value)
 {
@@ -64,7 +61,8 @@ static void run_stats(struct call *call)
     stat_int(reply, "allocator.active", m.used - m.arena_used + m.arena_spans), n++;
     stat_int(reply, "allocator.resident", m.rss), n++;
     stat_double(reply, "allocator-fragmentation.ratio",
-                ratio(m.used - m.arena_used + m.arena_spans, m.used)), n++;
+                ratio(m.used - m.arena_used + m.arena_spans, m.used)),
+        n++;
     stat_int(reply, "allocator-fragmentation.bytes", m.arena_spans - m.arena_used), n++;
     stat_double(reply, "fragmentation", ratio(m.rss, m.used)), n++;
     stat_int(reply, "fragmentation.bytes", m.rss > m.used ? m.rss - m.used : 0), n++;
@@ -87,8 +85,9 @@ static void run_doctor(struct call *call)
     if (!store_can_write(server_the->store))
         text_add(&text, " * Writes are refused: the process is larger than storage.rss_max.\n");
     if (stats.oom > 0)
-        text_add(&text, " * %llu writes found no room under the memory limit, and the eviction "
-                        "policy gave none: raise maxmemory, or choose a policy that evicts.\n",
+        text_add(&text,
+                 " * %llu writes found no room under the memory limit, and the eviction "
+                 "policy gave none: raise maxmemory, or choose a policy that evicts.\n",
                  (unsigned long long)stats.oom);
     if (limit > 0 && stats.used_bytes > limit)
         text_add(&text, " * More is stored than maxmemory allows; writes are making room.\n");
@@ -124,10 +123,7 @@ static void run_purge(struct call *call)
     reply_ok(call->reply);
 }
 
-static void add_stats(void *arg, const char *line)
-{
-    text_add(arg, "%s", line);
-}
+static void add_stats(void *arg, const char *line) { text_add(arg, "%s", line); }
 
 static void run_malloc_stats(struct call *call)
 {

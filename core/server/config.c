@@ -192,8 +192,9 @@ static int stage(const struct config *config, const struct config_pair *pair,
     } else {
         rc = config_redis_read(config, name, now, &ret->key, ret->text, OPTION_TEXT_MAX, error);
         if (rc == LOOM_E_UNSUPPORTED && is_plugin_key(config, name))
-            return error_set(error, LOOM_E_CONFIG, "a plugin's key cannot change while the node "
-                                                   "runs: set it in the file and restart");
+            return error_set(error, LOOM_E_CONFIG,
+                             "a plugin's key cannot change while the node "
+                             "runs: set it in the file and restart");
         if (rc == LOOM_E_UNSUPPORTED) return unknown_name(name, error);
         if (rc != 0 || ret->key == CONFIG_KEYS) return rc;
     }

@@ -123,36 +123,36 @@ struct config {
         const char *id; /* never empty: the host name unless set */
     } node;
     struct {
-        bool enabled; /* false: no client listener */
+        bool enabled;     /* false: no client listener */
         const char *bind; /* see config_addresses() */
-        uint32_t port; /* 0: no client listener */
+        uint32_t port;    /* 0: no client listener */
         uint32_t threads; /* 0: one per core; see config_threads() */
         bool allow_open;
         const char *requirepass; /* * "": none */
         bool persistence_enabled;
         uint32_t databases;
-        uint32_t max_clients;           /* * */
-        uint64_t query_buffer_max_bytes; /* * */
-        uint64_t bulk_max_bytes;        /* * */
-        uint32_t args_max;              /* * */
-        uint64_t inline_max_bytes;      /* * */
+        uint32_t max_clients;             /* * */
+        uint64_t query_buffer_max_bytes;  /* * */
+        uint64_t bulk_max_bytes;          /* * */
+        uint32_t args_max;                /* * */
+        uint64_t inline_max_bytes;        /* * */
         uint64_t output_buffer_max_bytes; /* * */
-        uint32_t idle_timeout_ms;       /* * 0: never */
-        uint32_t tcp_keepalive_ms;      /* * 0: off; for connections accepted from now on */
+        uint32_t idle_timeout_ms;         /* * 0: never */
+        uint32_t tcp_keepalive_ms;        /* * 0: off; for connections accepted from now on */
         uint32_t backlog;
-        int64_t slowlog_threshold_us; /* * -1: off; 0: everything */
-        uint32_t slowlog_len;         /* * */
+        int64_t slowlog_threshold_us;  /* * -1: off; 0: everything */
+        uint32_t slowlog_len;          /* * */
         uint32_t latency_threshold_ms; /* * 0: off */
     } server;
     struct {
         const char *backend;
-        uint64_t max_memory_bytes; /* * 0: no limit */
-        uint32_t max_items;        /* * 0: no limit */
-        uint64_t rss_max_bytes;    /* * 0: no guard */
-        uint32_t partitions;       /* a power of two, 1 to 256 */
-        uint32_t compress;         /* * enum config_compress */
+        uint64_t max_memory_bytes;   /* * 0: no limit */
+        uint32_t max_items;          /* * 0: no limit */
+        uint64_t rss_max_bytes;      /* * 0: no guard */
+        uint32_t partitions;         /* a power of two, 1 to 256 */
+        uint32_t compress;           /* * enum config_compress */
         uint64_t compress_min_bytes; /* * */
-        uint64_t inline_max_bytes; /* larger values are blobs */
+        uint64_t inline_max_bytes;   /* larger values are blobs */
         uint32_t expire_interval_ms; /* * */
     } storage;
     struct {
@@ -205,8 +205,8 @@ struct config {
         const char *bind;
     } health;
     struct {
-        uint32_t level;  /* * enum loom_log_level */
-        uint32_t format; /* * enum log_format */
+        uint32_t level;   /* * enum loom_log_level */
+        uint32_t format;  /* * enum log_format */
         const char *file; /* * "": standard error */
     } log;
     struct {
@@ -243,8 +243,8 @@ enum config_mode {
  *           [--describe] [--json] [--commands] [--healthcheck] [--help] [--version] */
 struct config_args {
     enum config_mode mode;
-    bool json;        /* --describe --json */
-    const char *file; /* NULL: none */
+    bool json;                         /* --describe --json */
+    const char *file;                  /* NULL: none */
     const char *sets[CONFIG_ARGS_MAX]; /* "section.key=value"; the last of one key wins */
     size_t n_sets;
     char port_set[32]; /* --port N as a set */
@@ -339,7 +339,7 @@ struct config_row {
     const char *section;
     struct loom_option option; /* offset in struct config */
     uint32_t flags;
-    const char *redis; /* Redis' name of the key, NULL: none */
+    const char *redis;          /* Redis' name of the key, NULL: none */
     const char *const *choices; /* words, NULL at the end: a U32 field holds the index.  Or NULL */
     /* What type and range cannot say; NULL: nothing.  The sentence starts with "expected ...". */
     int (*verify)(const struct option_value *value, struct error *error);

@@ -70,8 +70,7 @@ static int add_word(struct list *list, const char *word, struct error *error)
     return add_numeric(list, word, error);
 }
 
-int config_addresses(const char *bind, struct config_address *ret, size_t room,
-                     struct error *error)
+int config_addresses(const char *bind, struct config_address *ret, size_t room, struct error *error)
 {
     struct list list = {.at = ret, .room = room};
     struct slice rest = slice_of(bind, strlen(bind)), word;

@@ -21,8 +21,7 @@ static const struct flag {
     const char *name, *value, *help; /* value: what it is called, NULL: takes none */
     enum what what;
 } flags[] = {
-    {"--config", "FILE", "read this configuration file (the same as naming it alone)",
-     WHAT_CONFIG},
+    {"--config", "FILE", "read this configuration file (the same as naming it alone)", WHAT_CONFIG},
     {"--set", "SECTION.KEY=VALUE", "override a key; may be repeated, outranks file and environment",
      WHAT_SET},
     {"--port", "N", "the same as --set server.port=N", WHAT_PORT},
@@ -136,8 +135,8 @@ int config_args_parse(int argc, char *const *argv, struct config_args *ret, stru
             return error_set(error, LOOM_E_CONFIG, "command line: %s takes no value", flag->name);
         if (flag->value != NULL && value == NULL && ++i < argc) value = argv[i];
         if (flag->value != NULL && value == NULL)
-            return error_set(error, LOOM_E_CONFIG, "command line: %s needs a value: %s",
-                             flag->name, flag->value);
+            return error_set(error, LOOM_E_CONFIG, "command line: %s needs a value: %s", flag->name,
+                             flag->value);
         rc = take_flag(ret, flag, value, error);
     }
     return rc;

@@ -103,7 +103,7 @@ static size_t all_env_names(const struct config *config, char (*ret)[ENV_NAME_MA
 
 static void warn_unknown(struct config *config, const struct layer *aside)
 {
-    char (*texts)[ENV_NAME_MAX] = mem_alloc(MEM_CONFIG, PLUGIN_NAMES_MAX * sizeof *texts);
+    char(*texts)[ENV_NAME_MAX] = mem_alloc(MEM_CONFIG, PLUGIN_NAMES_MAX * sizeof *texts);
     const char **names = mem_alloc(MEM_CONFIG, PLUGIN_NAMES_MAX * sizeof *names);
     char full[ENV_NAME_MAX];
     const char *near = NULL;
@@ -252,8 +252,7 @@ static int load_core(struct config *config, struct error *error)
 static int blame(const struct config *config, enum config_key key, int rc, struct error *error)
 {
     const struct config_row *row = config_row(key);
-    const struct layer *layer =
-        layers_find(&config->plan->layers, row->section, row->option.key);
+    const struct layer *layer = layers_find(&config->plan->layers, row->section, row->option.key);
     char value[OPTION_TEXT_MAX];
 
     option_wrap(error, layer ? layer->place : "default", row->section, row->option.key,
@@ -294,8 +293,7 @@ static int choose_exporters(struct config *config, struct error *error)
         if (config->n_exporters == CONFIG_EXPORTERS_MAX)
             rc = error_set(error, LOOM_E_CONFIG, "expected at most %d exporters",
                            CONFIG_EXPORTERS_MAX);
-        else
-            rc = registry_find(config->registry, PLUGIN_EXPORTER, name, &plugin, error);
+        else rc = registry_find(config->registry, PLUGIN_EXPORTER, name, &plugin, error);
         for (size_t i = 0; i < config->n_exporters && rc == 0; i++)
             if (config->exporter_plugins[i] == plugin)
                 rc = error_set(error, LOOM_E_CONFIG, "expected each exporter once");
@@ -356,12 +354,10 @@ static int gather_sections(struct config *config, struct error *error)
             continue;
         section = section_named(plan, layer->section);
         if (section == NULL) return no_memory(error);
-        settings = mem_realloc(MEM_CONFIG, section->settings,
-                               (section->n + 1) * sizeof *settings);
+        settings = mem_realloc(MEM_CONFIG, section->settings, (section->n + 1) * sizeof *settings);
         if (settings == NULL) return no_memory(error);
         section->settings = settings;
-        settings[section->n++] =
-            (struct option_setting){layer->key, layer->value, layer->place};
+        settings[section->n++] = (struct option_setting){layer->key, layer->value, layer->place};
     }
     return 0;
 }
@@ -463,8 +459,7 @@ int config_load(const struct config_args *args, char *const *environment, struct
     pthread_mutex_init(&plan->lock, NULL);
     rc = remember(plan, args->file, error);
     if (rc == 0 && args->file != NULL) rc = layers_add_file(&plan->layers, args->file, error);
-    if (rc == 0)
-        rc = layers_add_environment(&plan->layers, environment, put_aside, &aside, error);
+    if (rc == 0) rc = layers_add_environment(&plan->layers, environment, put_aside, &aside, error);
     if (rc == 0) rc = layers_add_sets(&plan->layers, args, error);
     if (rc == 0 && n_nodes > 0) rc = imply_cluster(&plan->layers, n_nodes, error);
     if (rc == 0) rc = load_core(config, error);
@@ -484,8 +479,7 @@ void config_free(struct config *config)
     if (config == NULL) return;
     registry_destroy(config->registry);
     for (size_t i = 0; i < config->n_warnings; i++) mem_free(MEM_CONFIG, config->warnings[i]);
-    for (size_t i = 0; i < plan->n_sections; i++)
-        mem_free(MEM_CONFIG, plan->sections[i].settings);
+    for (size_t i = 0; i < plan->n_sections; i++) mem_free(MEM_CONFIG, plan->sections[i].settings);
     mem_free(MEM_CONFIG, plan->sections);
     for (int i = 0; i < CONFIG_KEYS; i++) {
         mem_free(MEM_CONFIG, plan->strings[i]);

@@ -26,8 +26,7 @@ int layers_add(struct layers *layers, enum config_origin origin, const char *sec
                const char *key, const char *value, const char *place);
 void layers_free(struct layers *layers);
 /* layers_find - what outranks: the highest origin, and of one origin the last.  NULL: nobody. */
-const struct layer *layers_find(const struct layers *layers, const char *section,
-                                const char *key);
+const struct layer *layers_find(const struct layers *layers, const char *section, const char *key);
 
 /* layers_add_file, layers_add_sets - collect; every error has its place. */
 int layers_add_file(struct layers *layers, const char *path, struct error *error);
@@ -40,20 +39,20 @@ int layers_add_environment(struct layers *layers, char *const *environment,
 
 /* The settings of one plugin, as plugin_instance_create() wants them. */
 struct config_section {
-    char name[SECTION_MAX]; /* "eviction.s3fifo" */
+    char name[SECTION_MAX];          /* "eviction.s3fifo" */
     struct option_setting *settings; /* texts borrowed from the layers */
     size_t n;
 };
 
 struct config_plan {
     pthread_mutex_t lock;
-    struct layers layers;                   /* as they were when the node started */
-    struct config_section *sections;        /* made from them */
+    struct layers layers;            /* as they were when the node started */
+    struct config_section *sections; /* made from them */
     size_t n_sections;
     enum config_origin origins[CONFIG_KEYS];
-    char *strings[CONFIG_KEYS];             /* behind the STR fields */
-    char *layered[CONFIG_KEYS];             /* what the layers said when last read: see reload */
-    char *file, *folder;                    /* NULL: none; working directory at start */
+    char *strings[CONFIG_KEYS]; /* behind the STR fields */
+    char *layered[CONFIG_KEYS]; /* what the layers said when last read: see reload */
+    char *file, *folder;        /* NULL: none; working directory at start */
     int (*on_change)(void *arg, enum config_key key, struct error *error);
     void *arg;
 };
@@ -79,13 +78,12 @@ int config_verify(const struct config *config, struct error *error);
 /* config_verify_cluster - those of [cluster]; config_warn_cluster - what is odd there, though it
  * can be meant. */
 int config_verify_cluster(const struct config *config, struct error *error);
-void config_warn_cluster(const struct config *config,
-                         void (*warn)(void *arg, const char *sentence), void *arg);
+void config_warn_cluster(const struct config *config, void (*warn)(void *arg, const char *sentence),
+                         void *arg);
 /* config_change_all - check the changes together, put them in force and announce them.  All or
  * none.  *ret_at: the one that an error is about, n_changes: all of them together.  Lock held. */
-int config_change_all(struct config *config, const struct config_change *changes,
-                      size_t n_changes, enum config_origin origin, size_t *ret_at,
-                      struct error *error);
+int config_change_all(struct config *config, const struct config_change *changes, size_t n_changes,
+                      enum config_origin origin, size_t *ret_at, struct error *error);
 
 /* config_check_core - core sections have only keys that exist, with good values, and every other
  * section could be a plugin's. */

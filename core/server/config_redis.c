@@ -21,7 +21,7 @@ static const struct pair policies[] = {{"noeviction", "none"},
                                        {"allkeys-random", "random"},
                                        {NULL, NULL}};
 /* The first of several that mean the same is the one shown. */
-static const struct pair levels[] = {{"debug", "debug"},  {"notice", "info"},  {"verbose", "info"},
+static const struct pair levels[] = {{"debug", "debug"},  {"notice", "info"},   {"verbose", "info"},
                                      {"warning", "warn"}, {"nothing", "error"}, {NULL, NULL}};
 
 /* --- keys of ours in another dress ------------------------------------------------------------ */
@@ -134,8 +134,9 @@ static int read_output(const char *value, char *ret, size_t bytes, struct error 
     while (sscanf(value, " %15s %31s %31s %31s%n", class, hard, soft, seconds, &used) == 4) {
         value += used;
         if (strcmp(soft, "0") != 0)
-            return error_set(error, LOOM_E_CONFIG, "expected a soft limit of 0: there is only the "
-                                                   "hard limit here");
+            return error_set(error, LOOM_E_CONFIG,
+                             "expected a soft limit of 0: there is only the "
+                             "hard limit here");
         if (strcasecmp(class, "normal") == 0) snprintf(ret, bytes, "%s", hard);
         else if (strcasecmp(class, "slave") != 0 && strcasecmp(class, "replica") != 0 &&
                  strcasecmp(class, "pubsub") != 0)
@@ -181,8 +182,7 @@ static void show_folder(const struct config *config, enum config_key key, char *
     else snprintf(at, bytes, "%s/%s", config->plan->folder, dir);
 }
 
-static void show_protected(const struct config *config, enum config_key key, char *at,
-                           size_t bytes)
+static void show_protected(const struct config *config, enum config_key key, char *at, size_t bytes)
 {
     (void)key;
     snprintf(at, bytes, "%s", config->server.allow_open ? "no" : "yes");
@@ -312,8 +312,7 @@ static const struct name names[] = {
     {"latency-monitor-threshold", CONFIG_SERVER_LATENCY_THRESHOLD, show_plain, NULL, NULL},
     {"proto-max-bulk-len", CONFIG_SERVER_BULK_MAX, show_plain, NULL, NULL},
     {"client-query-buffer-limit", CONFIG_SERVER_QUERY_BUFFER_MAX, show_plain, NULL, NULL},
-    {"client-output-buffer-limit", CONFIG_SERVER_OUTPUT_BUFFER_MAX, show_output, read_output,
-     NULL},
+    {"client-output-buffer-limit", CONFIG_SERVER_OUTPUT_BUFFER_MAX, show_output, read_output, NULL},
     {"save", CONFIG_SNAPSHOT_ENTRIES, show_save, read_save, NULL},
     {"appendonly", NONE, show_appendonly, NULL, NULL},
     {"appendfsync", CONFIG_PERSISTENCE_SYNC, show_fsync, read_fsync, NULL},
@@ -365,8 +364,8 @@ size_t config_redis_names(const char **ret, size_t room)
 static bool is_fixed(const struct config *config, const struct name *name)
 {
     return name->key == NONE ||
-           (!config->server.persistence_enabled && (name->key == CONFIG_PERSISTENCE_SYNC ||
-                                                    name->key == CONFIG_SNAPSHOT_ENTRIES));
+           (!config->server.persistence_enabled &&
+            (name->key == CONFIG_PERSISTENCE_SYNC || name->key == CONFIG_SNAPSHOT_ENTRIES));
 }
 
 int config_redis_read(const struct config *config, const char *name, const char *value,

@@ -76,8 +76,8 @@ static const char *shown(enum config_key key, const char *text)
 }
 
 /* LOOM_E_NOMEM only: a refusal is said, and the file is asked again next time. */
-static int apply(struct reloading *r, const struct config_change *change,
-                 enum config_origin origin, const char *text, struct error *error)
+static int apply(struct reloading *r, const struct config_change *change, enum config_origin origin,
+                 const char *text, struct error *error)
 {
     const struct config_row *row = config_row(change->key);
     struct config_plan *plan = r->config->plan;
@@ -114,8 +114,8 @@ static int apply_all(struct reloading *r, struct error *error)
         if (strcmp(text, r->config->plan->layered[change.key]) == 0) continue;
         if (is_live(change.key)) rc = apply(r, &change, origin, text, error);
         else
-            say(r, LOOM_LOG_WARN, "[%s] %s = %.200s needs a restart", row->section,
-                row->option.key, text);
+            say(r, LOOM_LOG_WARN, "[%s] %s = %.200s needs a restart", row->section, row->option.key,
+                text);
         if (rc != 0) return rc;
     }
     return 0;

@@ -83,8 +83,8 @@ static struct line parse_line(struct slice all)
 
 /* A key's place: its own line, else the end of its section, else the end of the file. */
 struct place {
-    struct line line;  /* of the key; all.at is NULL if there is none */
-    size_t offset;     /* of that line, or where a new one goes */
+    struct line line; /* of the key; all.at is NULL if there is none */
+    size_t offset;    /* of that line, or where a new one goes */
     bool has_section;
 };
 
@@ -131,11 +131,10 @@ static void write_key(struct text *text, const struct config_row *row, const cha
         replace(text, place.offset, 0, "\n");
         place.offset++;
     }
-    if (place.has_section)
-        snprintf(new, sizeof new, "%s =%s%s\n", row->option.key, blank, value);
+    if (place.has_section) snprintf(new, sizeof new, "%s =%s%s\n", row->option.key, blank, value);
     else
-        snprintf(new, sizeof new, "%s[%s]\n%s =%s%s\n", place.offset > 0 ? "\n" : "",
-                 row->section, row->option.key, blank, value);
+        snprintf(new, sizeof new, "%s[%s]\n%s =%s%s\n", place.offset > 0 ? "\n" : "", row->section,
+                 row->option.key, blank, value);
     replace(text, place.offset, 0, new);
 }
 
@@ -253,8 +252,8 @@ static int settle(struct config *config, struct error *error)
         const struct layer *layer = layers_find(&plan->layers, row->section, row->option.key);
         if (plan->origins[i] != CONFIG_FROM_CLIENT) continue;
         if (layer == NULL || layer->origin == CONFIG_FROM_FILE) {
-            char *copy = mem_strdup(MEM_CONFIG, config_show(config, (enum config_key)i, value,
-                                                            sizeof value));
+            char *copy = mem_strdup(MEM_CONFIG,
+                                    config_show(config, (enum config_key)i, value, sizeof value));
             if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
             mem_free(MEM_CONFIG, plan->layered[i]);
             plan->layered[i] = copy;

@@ -201,9 +201,8 @@ static int announce(struct config *config, const struct config_change *changes,
     return 0;
 }
 
-int config_change_all(struct config *config, const struct config_change *changes,
-                      size_t n_changes, enum config_origin origin, size_t *ret_at,
-                      struct error *error)
+int config_change_all(struct config *config, const struct config_change *changes, size_t n_changes,
+                      enum config_origin origin, size_t *ret_at, struct error *error)
 {
     struct swap swaps[CHANGES_MAX] = {0};
     size_t at = n_changes;
@@ -245,10 +244,8 @@ static int unknown_key(const struct layer *layer, struct error *error)
         if (strcmp(config_row((enum config_key)i)->section, layer->section) == 0)
             names[n++] = config_row((enum config_key)i)->option.key;
     near = bytes_nearest(layer->key, names, n);
-    if (near != NULL)
-        error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
-    else
-        error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all of them");
+    if (near != NULL) error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    else error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all of them");
     return LOOM_E_CONFIG;
 }
 
@@ -258,8 +255,7 @@ static int unknown_section(const struct layer *layer, struct error *error)
     char shown[64];
     size_t n = 0;
 
-    for (int i = 0; i < CONFIG_KEYS; i++)
-        names[n++] = config_row((enum config_key)i)->section;
+    for (int i = 0; i < CONFIG_KEYS; i++) names[n++] = config_row((enum config_key)i)->section;
     near = bytes_nearest(layer->section, names, n);
     option_printable(layer->section, shown, sizeof shown);
     if (near != NULL)

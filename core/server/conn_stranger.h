@@ -15,7 +15,7 @@
 #include "core/server/conn.h"
 
 #define STRANGER_COMMANDS_MAX 256u
-#define STRANGER_BYTES_MAX    (8u << 20)
+#define STRANGER_BYTES_MAX (8u << 20)
 
 /* stranger_add - a new connection.  stranger_remove - it closes; nothing if it is no stranger. */
 void stranger_add(struct conn *conn);

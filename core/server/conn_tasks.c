@@ -29,10 +29,10 @@ struct conn_tasks {
     struct held *held_first, **held_last;
     uint32_t n;
     size_t bytes;
-    bool ready;      /* in the loop's list of those with something to answer */
-    bool paused;     /* not read until less is under way */
-    bool resuming;   /* a held command is being looked at: it may have to go back */
-    bool returned;   /* and did */
+    bool ready;    /* in the loop's list of those with something to answer */
+    bool paused;   /* not read until less is under way */
+    bool resuming; /* a held command is being looked at: it may have to go back */
+    bool returned; /* and did */
 };
 
 /* ---- held commands --------------------------------------------------------------------------- */

@@ -92,8 +92,10 @@ static void on_rss(uv_timer_t *timer)
     if (refuse == guarded) return;
     store_set_write_guard(store, refuse);
     if (refuse)
-        LOG_WARN("control", "the resident memory is %" PRIu64 " bytes, over storage.rss_max = "
-                            "%" PRIu64 ": writes that need memory are refused", rss, max);
+        LOG_WARN("control",
+                 "the resident memory is %" PRIu64 " bytes, over storage.rss_max = "
+                 "%" PRIu64 ": writes that need memory are refused",
+                 rss, max);
     else LOG_INFO("control", "the resident memory is under its guard again: writes are taken");
 }
 
@@ -164,8 +166,8 @@ static int open_discovery(struct control *control, const struct guest_house *hou
     settings = config_settings(control->server->config, PLUGIN_DISCOVERY, plugin->name, &n);
     rc = guest_open(guest, house, plugin, settings, n, error);
     if (rc != 0) return rc;
-    rc = discovery_ops(control)->init(guest->instance->self, &guest->instance->host,
-                                      &control->sink);
+    rc =
+        discovery_ops(control)->init(guest->instance->self, &guest->instance->host, &control->sink);
     return rc == 0 ? 0 : guest_failed(guest, rc, error);
 }
 
@@ -213,10 +215,7 @@ int control_open(struct server *server, struct control **ret, struct error *erro
     return 0;
 }
 
-static void on_closed(uv_handle_t *handle)
-{
-    mem_free(MEM_OTHER, handle->data);
-}
+static void on_closed(uv_handle_t *handle) { mem_free(MEM_OTHER, handle->data); }
 
 void control_close(struct control *control)
 {

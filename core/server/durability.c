@@ -24,7 +24,7 @@ struct durability {
     uv_timer_t progress;
     int n_closing;
     pthread_t thread;
-    bool recovering; /* the thread has not been joined */
+    bool recovering;                /* the thread has not been joined */
     uint64_t seen_entries, seen_ns; /* when progress was said last */
     void (*over)(struct server *server, int rc, const struct error *error);
     int rc; /* the thread's, until it is joined */
@@ -47,21 +47,21 @@ static void on_fatal(void *arg, const struct error *error)
 static int open_replica(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    const struct replica_settings settings = {
-        .dir = config->persistence.dir,
-        .node_id = config->node.id,
-        .n_groups = config->cluster.groups,
-        .sync = (enum log_sync)config->persistence.sync,
-        .interval_ms = config->persistence.interval_ms,
-        .segment_bytes = config->persistence.segment_bytes,
-        .reserve_bytes = config->persistence.reserve_bytes,
-        .retain_ms = config->persistence.retain_ms,
-        .retain_bytes = config->persistence.retain_bytes,
-        .snapshot_entries = config->snapshot.entries,
-        .snapshot_memory_bytes = config->snapshot.memory_bytes,
-        .snapshot_rate_bytes = config->snapshot.rate_bytes,
-        .fatal = on_fatal,
-        .arg = server};
+    const struct replica_settings settings = {.dir = config->persistence.dir,
+                                              .node_id = config->node.id,
+                                              .n_groups = config->cluster.groups,
+                                              .sync = (enum log_sync)config->persistence.sync,
+                                              .interval_ms = config->persistence.interval_ms,
+                                              .segment_bytes = config->persistence.segment_bytes,
+                                              .reserve_bytes = config->persistence.reserve_bytes,
+                                              .retain_ms = config->persistence.retain_ms,
+                                              .retain_bytes = config->persistence.retain_bytes,
+                                              .snapshot_entries = config->snapshot.entries,
+                                              .snapshot_memory_bytes =
+                                                  config->snapshot.memory_bytes,
+                                              .snapshot_rate_bytes = config->snapshot.rate_bytes,
+                                              .fatal = on_fatal,
+                                              .arg = server};
 
     return replica_open(&settings, server->store, &server->replica, error);
 }

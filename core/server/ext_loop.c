@@ -119,10 +119,7 @@ static void on_waiter_closed(uv_handle_t *handle)
     release(ext);
 }
 
-static uint32_t slot_of(uint64_t id)
-{
-    return (uint32_t)(id & (EXT_LOOP_WAITERS_MAX - 1));
-}
+static uint32_t slot_of(uint64_t id) { return (uint32_t)(id & (EXT_LOOP_WAITERS_MAX - 1)); }
 
 static void waiter_end(struct waiter *waiter)
 {
@@ -281,10 +278,7 @@ int ext_loop_open(uv_loop_t *uv, uint64_t *now_ms, struct ext_loop **ret, struct
     return 0;
 }
 
-static void on_wake_closed(uv_handle_t *handle)
-{
-    release(handle->data);
-}
+static void on_wake_closed(uv_handle_t *handle) { release(handle->data); }
 
 void ext_loop_close(struct ext_loop *ext)
 {

@@ -36,8 +36,12 @@ static int host_serve(const struct loom_host *host, const char *bind, uint32_t p
                       int (*body)(void *arg, const struct loom_sink *out), void *arg)
 {
     const struct guest *guest = plugin_host_arg(host);
-    const struct httpd_route route = {.bind = bind, .port = port, .path = path,
-                                      .content_type = content_type, .body = body, .arg = arg,
+    const struct httpd_route route = {.bind = bind,
+                                      .port = port,
+                                      .path = path,
+                                      .content_type = content_type,
+                                      .body = body,
+                                      .arg = arg,
                                       .owner = guest};
     struct error error;
     int rc = httpd_serve(guest->httpd, &route, &error);
@@ -47,8 +51,10 @@ static int host_serve(const struct loom_host *host, const char *bind, uint32_t p
 
 static const void *extension(void *arg, const char *id)
 {
-    static const struct loom_loop loop = {.struct_size = sizeof loop, .timer = host_timer,
-                                          .watch = host_watch, .cancel = host_cancel,
+    static const struct loom_loop loop = {.struct_size = sizeof loop,
+                                          .timer = host_timer,
+                                          .watch = host_watch,
+                                          .cancel = host_cancel,
                                           .post = host_post};
     static const struct loom_http http = {.struct_size = sizeof http, .serve = host_serve};
 
@@ -68,8 +74,8 @@ static void take_back(struct guest *guest)
 int guest_open(struct guest *guest, const struct guest_house *house, const struct plugin *plugin,
                const struct option_setting *settings, size_t n_settings, struct error *error)
 {
-    const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = house->now_ms,
-                                   .extension = extension, .arg = guest};
+    const struct plugin_env env = {
+        .partition = LOOM_NODE_WIDE, .now_ms = house->now_ms, .extension = extension, .arg = guest};
     int rc;
 
     *guest = (struct guest){.httpd = house->httpd};

@@ -104,8 +104,10 @@ static void say_reasons(struct text *text, const struct server *server,
         comma = ",";
     }
     if (server->store != NULL && !store_can_write(server->store)) {
-        say(text, "%s\"the resident memory is over storage.rss_max: writes that need memory are "
-                  "refused\"", comma);
+        say(text,
+            "%s\"the resident memory is over storage.rss_max: writes that need memory are "
+            "refused\"",
+            comma);
         comma = ",";
     }
     if (max_clients > 0 && METRIC_READ(server->n_clients) >= max_clients)

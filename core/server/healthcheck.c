@@ -23,8 +23,10 @@ struct probe {
 
 static int failed(const struct probe *probe, struct error *error, const char *what, int code)
 {
-    return error_set(error, LOOM_E_IO, "health check: %s: %s: %s; is the node running, with this "
-                     "configuration?", probe->where, what, strerror(code));
+    return error_set(error, LOOM_E_IO,
+                     "health check: %s: %s: %s; is the node running, with this "
+                     "configuration?",
+                     probe->where, what, strerror(code));
 }
 
 /* Any address means all of them, loopback included; "::" may be IPv4 on a machine without IPv6. */

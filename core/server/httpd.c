@@ -71,7 +71,7 @@ static void listener_close(struct listener *listener)
 void listener_refuse(struct listener *listener)
 {
     listener->held = listener->spare_busy;
-    if (listener->spare_busy) return; /* on_closed() comes back to it */
+    if (listener->spare_busy) return;                            /* on_closed() comes back to it */
     uv_tcp_init(listener->httpd->settings.uv, &listener->spare); /* no socket yet: cannot fail */
     listener->spare.data = listener;
     listener->spare_busy = true;

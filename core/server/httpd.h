@@ -34,10 +34,12 @@ struct httpd_settings {
     uint64_t body_max_bytes; /* a longer body is answered 500 */
 };
 #define HTTPD_SETTINGS                                                                             \
-    {                                                                                              \
-        .clients_max = 64, .request_ms = 5000, .idle_ms = 30000, .write_ms = 10000,                \
-        .linger_ms = 1000, .body_max_bytes = 16u << 20                                             \
-    }
+    {.clients_max = 64,                                                                            \
+     .request_ms = 5000,                                                                           \
+     .idle_ms = 30000,                                                                             \
+     .write_ms = 10000,                                                                            \
+     .linger_ms = 1000,                                                                            \
+     .body_max_bytes = 16u << 20}
 
 /* httpd_open - settings are copied.  No port is opened yet. */
 int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct error *error);
@@ -49,9 +51,9 @@ void httpd_close(struct httpd *httpd);
 
 /* One path on one bind:port. */
 struct httpd_route {
-    const char *bind; /* as config_addresses() takes it */
-    uint32_t port;    /* 0: nothing is served, and that is no error */
-    const char *path; /* "/metrics"; copied */
+    const char *bind;         /* as config_addresses() takes it */
+    uint32_t port;            /* 0: nothing is served, and that is no error */
+    const char *path;         /* "/metrics"; copied */
     const char *content_type; /* borrowed as long as the route */
     /* Write the whole body, return the status.  A negative number, or what a sink refused, is
      * answered 500. */

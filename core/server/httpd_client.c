@@ -190,11 +190,11 @@ static void send_answer(struct client *client, int status, const char *content_t
 /* answer_plain - a status and its name, without any memory. */
 static void answer_plain(struct client *client, int status, bool head_only)
 {
-    int n = snprintf(client->sentence, sizeof client->sentence, "%d %s\n", status,
-                     http_reason(status));
+    int n =
+        snprintf(client->sentence, sizeof client->sentence, "%d %s\n", status, http_reason(status));
 
-    send_answer(client, status, "text/plain; charset=utf-8",
-                slice_of(client->sentence, (size_t)n), head_only);
+    send_answer(client, status, "text/plain; charset=utf-8", slice_of(client->sentence, (size_t)n),
+                head_only);
 }
 
 /* answer - the last one of this connection. */

@@ -31,10 +31,10 @@ struct route {
 
 struct listener {
     uv_tcp_t tcp;
-    uv_tcp_t spare;  /* to accept and close when there is no memory for a client */
-    uint8_t n_open;  /* of these two handles, open or closing */
+    uv_tcp_t spare; /* to accept and close when there is no memory for a client */
+    uint8_t n_open; /* of these two handles, open or closing */
     bool spare_busy;
-    bool held;       /* the loop holds an accepted connection back until the spare is free */
+    bool held; /* the loop holds an accepted connection back until the spare is free */
     bool closing;
     struct httpd *httpd;
     struct listener *next;

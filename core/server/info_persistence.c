@@ -55,9 +55,8 @@ static void add_loading(const struct picture *p, const struct info_view *view, s
     add_count(out, "loading_loaded_bytes", s->done_bytes);
     text_add(out, "loading_loaded_perc:%u.00\r\n", s->percent);
     text_add(out, "loading_eta_seconds:%.0f\r\n",
-             s->done_bytes == 0
-                 ? 1.0
-                 : (double)spent_s * (double)left_bytes / (double)s->done_bytes);
+             s->done_bytes == 0 ? 1.0
+                                : (double)spent_s * (double)left_bytes / (double)s->done_bytes);
 }
 
 static void add_rdb(const struct picture *p, const struct info_view *view, struct text *out)
@@ -82,8 +81,7 @@ static void add_aof(const struct picture *p, struct text *out)
     const struct replica_status *s = &p->status;
 
     add_count(out, "aof_enabled", p->durable);
-    text_add(out, "aof_rewrite_in_progress:%d\r\naof_rewrite_scheduled:0\r\n",
-             s->snapshot_running);
+    text_add(out, "aof_rewrite_in_progress:%d\r\naof_rewrite_scheduled:0\r\n", s->snapshot_running);
     add_seconds(out, "aof_last_rewrite_time_sec", s->snapshot_last_ms != 0,
                 s->snapshot_last_took_ms);
     add_seconds(out, "aof_current_rewrite_time_sec", s->snapshot_running, s->snapshot_running_ms);

@@ -10,10 +10,7 @@
 #include "core/server/info.h"
 #include "core/server/topology.h"
 
-static double ratio(uint64_t a, uint64_t b)
-{
-    return b == 0 ? 0.0 : (double)a / (double)b;
-}
+static double ratio(uint64_t a, uint64_t b) { return b == 0 ? 0.0 : (double)a / (double)b; }
 
 /* name:bytes, and name_human:1.50M */
 static void add_bytes(struct text *out, const char *name, uint64_t bytes)
@@ -131,8 +128,9 @@ static uint64_t add_roles(struct server *server, struct text *out)
     uint64_t offset = t != NULL ? topology_offset(t) : 0;
 
     if (t != NULL) topology_write_replication(t, out);
-    else text_add(out, "role:master\r\nconnected_slaves:0\r\n"
-                       "master_failover_state:no-failover\r\n");
+    else
+        text_add(out, "role:master\r\nconnected_slaves:0\r\n"
+                      "master_failover_state:no-failover\r\n");
     topology_free(t);
     return offset;
 }

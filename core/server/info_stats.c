@@ -96,10 +96,7 @@ void info_section_latencystats(const struct info_view *view, struct text *out)
 
 /* ---- LoomCache ------------------------------------------------------------------------------- */
 
-static double ratio(uint64_t a, uint64_t b)
-{
-    return b == 0 ? 1.0 : (double)a / (double)b;
-}
+static double ratio(uint64_t a, uint64_t b) { return b == 0 ? 1.0 : (double)a / (double)b; }
 
 void info_section_loomcache(const struct info_view *view, struct text *out)
 {

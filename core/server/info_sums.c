@@ -22,7 +22,7 @@ static struct {
     struct sample samples[SAMPLES];
     uint32_t n, next;
     uint64_t peak, startup;
-    uint64_t tick_ms; /* atomic */
+    uint64_t tick_ms;                          /* atomic */
     uint64_t received_before, rejected_before; /* the last reset */
 } state = {.lock = PTHREAD_MUTEX_INITIALIZER};
 

@@ -105,8 +105,7 @@ static void history_copy(const struct history *h, struct latency_event *ret)
     ret->name = h->name;
     ret->max_ms = h->max_ms;
     ret->n = h->n;
-    for (uint32_t i = 0; i < h->n; i++)
-        ret->samples[i] = h->samples[(first + i) % LATENCY_SAMPLES];
+    for (uint32_t i = 0; i < h->n; i++) ret->samples[i] = h->samples[(first + i) % LATENCY_SAMPLES];
 }
 
 bool latency_read(struct latency *latency, size_t i, struct latency_event *ret)

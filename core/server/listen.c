@@ -20,8 +20,8 @@
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_TURN 128
-#define NEWCOMERS_MAX    8   /* on their way to a loop: each has a descriptor beyond the limit */
-#define NEWCOMER_TURNS   4
+#define NEWCOMERS_MAX 8 /* on their way to a loop: each has a descriptor beyond the limit */
+#define NEWCOMER_TURNS 4
 #define NEWCOMER_WAIT_US 100 /* for that loop; the listener stays readable and would spin */
 
 static const char no_place[] = "-ERR max number of clients reached\r\n";
@@ -272,9 +272,8 @@ static int open_one(struct listeners *all, struct config_address *address, struc
 
     if (fd < 0 && absent(errno) && optional) return 0;
     if (fd < 0)
-        return error_set(error, LOOM_E_IO,
-                         "cannot listen on %s port %u: %s%s", address->text, config->server.port,
-                         strerror(errno),
+        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", address->text,
+                         config->server.port, strerror(errno),
                          errno == EADDRINUSE
                              ? "; stop the other program, or choose another server.port"
                              : "; check server.bind and server.port");

@@ -11,9 +11,9 @@
 #include "core/server/waker.h"
 #include "core/wire/resp.h"
 
-#define LOOP_READ_BYTES 65536           /* room for one read */
+#define LOOP_READ_BYTES 65536                   /* room for one read */
 #define LOOP_BUFFER_BYTES (4 * LOOP_READ_BYTES) /* for the reads of one turn */
-#define LOOP_TURN 64                    /* connections served together */
+#define LOOP_TURN 64                            /* connections served together */
 
 struct conn;
 struct conn_tasks; /* conn_tasks.h */
@@ -23,7 +23,7 @@ struct loop_stats { /* written by the loop, read by anybody (METRIC_READ) */
     uint64_t bytes_in, bytes_out;
     uint64_t commands;
     uint64_t protocol_errors, output_overruns, idle_closed;
-    uint64_t turn_max_ns; /* longest batch or housekeeping step */
+    uint64_t turn_max_ns;        /* longest batch or housekeeping step */
     uint64_t query_buffer_bytes; /* held by unfinished commands */
 };
 
@@ -52,17 +52,17 @@ struct loop {
     struct pace pace;
     struct executor executor;
     struct resp_batch batch;
-    struct reply reply;  /* scratch of the turn */
+    struct reply reply; /* scratch of the turn */
     uv_check_t turn_end;
     char *read_buffer; /* LOOP_BUFFER_BYTES, of which read_used belong to the reads below */
     uint32_t read_used, n_reads;
     struct loop_read reads[LOOP_TURN];
-    uint64_t now_ms;     /* unix; one reading per turn */
+    uint64_t now_ms;            /* unix; one reading per turn */
     pthread_mutex_t conns_lock; /* guards the list, and what CLIENT LIST shows of a connection that
                                  * is not a plain number: names.  Held for moments. */
     struct conn *conns;         /* all of this loop, newest first */
-    uint32_t n_conns;    /* atomic for others: how the control thread balances */
-    struct conn *idle_cursor; /* where the next sweep for idle clients goes on */
+    uint32_t n_conns;           /* atomic for others: how the control thread balances */
+    struct conn *idle_cursor;   /* where the next sweep for idle clients goes on */
     struct loop_strangers strangers;
     struct loop_stats stats;
     struct lane *lane; /* NULL: a node without a log; the rest is conn_tasks.c's */

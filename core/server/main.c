@@ -31,9 +31,8 @@ static int run(const struct config_args *args)
         say(&error);
         return EXIT_CONFIG;
     }
-    const struct log_setup settings = {.level = config->log.level,
-                                          .format = config->log.format,
-                                          .file = config->log.file};
+    const struct log_setup settings = {
+        .level = config->log.level, .format = config->log.format, .file = config->log.file};
     int code = 0;
 
     if (log_setup(&settings, &error) != 0) {

@@ -15,10 +15,10 @@
 #include "core/server/mesh_private.h"
 #include "core/server/timekeeping.h"
 
-#define TRANSFER_MS    50   /* between two tries */
-#define STOP_MS        1000 /* for what waits to be written, at the end */
-#define GREETER_BYTES  65536
-#define CLOSE_TURNS    2000 /* of 1 ms, for a name that is still being resolved */
+#define TRANSFER_MS 50 /* between two tries */
+#define STOP_MS 1000   /* for what waits to be written, at the end */
+#define GREETER_BYTES 65536
+#define CLOSE_TURNS 2000 /* of 1 ms, for a name that is still being resolved */
 
 const struct mesh_calls mesh_calls_cluster = {.start = cluster_start,
                                               .hello = cluster_hello,
@@ -187,8 +187,7 @@ static bool all_written(const struct mesh *mesh)
         const struct mesh_conn *conn = mesh->links[i];
 
         if (conn == NULL) continue;
-        if (conn->n_writes > 0 || link_waiting(mesh->calls->out(mesh->cluster, i)))
-            return false;
+        if (conn->n_writes > 0 || link_waiting(mesh->calls->out(mesh->cluster, i))) return false;
     }
     return true;
 }
@@ -238,8 +237,8 @@ static void turn(void *arg)
     next_ms = mesh->calls->turn(mesh->cluster, mesh->now_ms);
     send_all(mesh);
     /* Under load there are many turns in a millisecond: the rest once in each. */
-    next_ms = min_of(next_ms, mesh->now_ms == mesh->turned_ms ? mesh->now_ms + 1
-                                                              : look_around(mesh));
+    next_ms =
+        min_of(next_ms, mesh->now_ms == mesh->turned_ms ? mesh->now_ms + 1 : look_around(mesh));
     if (mesh->pace.behind) next_ms = min_of(next_ms, mesh->next_tick_ms);
     next_ms = next_ms > mesh->now_ms ? min_of(next_ms - mesh->now_ms, MESH_LOOK_MS) : 1;
     uv_timer_start(&mesh->timer, on_timer, next_ms, 0);

@@ -7,11 +7,11 @@
 #include "core/base/mem.h"
 #include "core/server/mesh_private.h"
 
-#define KEEPALIVE_S     5
-#define USER_TIMEOUT_MS 5000        /* sent, and nothing of it acknowledged */
-#define UNSENT_BYTES    (512 << 10) /* in the kernel: what comes later should not wait long */
-#define YOUNG_MS        1000        /* a link of so short a life */
-#define ROUNDS_MAX      16          /* of writing to one peer in one turn */
+#define KEEPALIVE_S 5
+#define USER_TIMEOUT_MS 5000     /* sent, and nothing of it acknowledged */
+#define UNSENT_BYTES (512 << 10) /* in the kernel: what comes later should not wait long */
+#define YOUNG_MS 1000            /* a link of so short a life */
+#define ROUNDS_MAX 16            /* of writing to one peer in one turn */
 
 _Static_assert(MESH_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() has room");
 

@@ -7,13 +7,13 @@
 #include "core/base/mem.h"
 #include "core/server/mesh_private.h"
 
-#define BACKOFF_MIN_MS    50
-#define BACKOFF_MAX_MS    2000
+#define BACKOFF_MIN_MS 50
+#define BACKOFF_MAX_MS 2000
 #define BACKOFF_WANTED_MS 500 /* of a member */
-#define NEXT_ADDRESS_MS   250
-#define CONNECT_MS        2000
-#define YIELD_MS          500  /* for the other side to dial first */
-#define LIVED_MS          2000 /* a link that was good: its end is news, not one more failure */
+#define NEXT_ADDRESS_MS 250
+#define CONNECT_MS 2000
+#define YIELD_MS 500  /* for the other side to dial first */
+#define LIVED_MS 2000 /* a link that was good: its end is news, not one more failure */
 
 /* ---- attempts -------------------------------------------------------------------------------- */
 

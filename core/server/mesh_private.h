@@ -19,18 +19,18 @@
 #include "core/server/waker.h"
 
 #define MESH_STRANGERS_MAX (4 * CLUSTER_NODES_MAX) /* connections without a hello yet */
-#define MESH_HELLO_MS      3000
-#define MESH_HELLO_BYTES   4096
-#define MESH_READ_BYTES    (256u << 10)
-#define MESH_WRITE_BYTES   (256u << 10) /* of one write */
-#define MESH_WRITES_MAX    4u           /* of one peer, handed over and not taken yet */
-#define MESH_WRITES_KEPT   8u
+#define MESH_HELLO_MS 3000
+#define MESH_HELLO_BYTES 4096
+#define MESH_READ_BYTES (256u << 10)
+#define MESH_WRITE_BYTES (256u << 10) /* of one write */
+#define MESH_WRITES_MAX 4u            /* of one peer, handed over and not taken yet */
+#define MESH_WRITES_KEPT 8u
 #define MESH_ADDRESSES_MAX 8u /* of one name */
-#define MESH_DIALS_MAX     (2 * CLUSTER_NODES_MAX)
-#define MESH_LOOK_MS       100 /* at targets, and at strangers' time */
-#define MESH_SAID_MAX      64u
-#define MESH_SAID_MS       10000 /* a sentence is not said again before it was not meant so long */
-#define MESH_AT_BYTES      72
+#define MESH_DIALS_MAX (2 * CLUSTER_NODES_MAX)
+#define MESH_LOOK_MS 100 /* at targets, and at strangers' time */
+#define MESH_SAID_MAX 64u
+#define MESH_SAID_MS 10000 /* a sentence is not said again before it was not meant so long */
+#define MESH_AT_BYTES 72
 
 struct mesh_dial;
 

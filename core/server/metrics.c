@@ -285,8 +285,7 @@ static void gather_command(struct metrics *m, size_t index)
      * may hold more than the whole. */
     sum->count = histogram_up_to(&m->scratch, UINT64_MAX);
     sum->sum_ns = m->scratch.sum;
-    for (int k = 0; k < BOUNDS; k++)
-        sum->buckets[k] = histogram_up_to(&m->scratch, bounds_ns[k]);
+    for (int k = 0; k < BOUNDS; k++) sum->buckets[k] = histogram_up_to(&m->scratch, bounds_ns[k]);
 }
 
 static void put_durations(struct metrics *m)
@@ -295,8 +294,7 @@ static void put_durations(struct metrics *m)
         const struct command_sum *sum = &m->commands[i];
         struct loom_metric *metric;
         if (sum->count == 0) continue;
-        metric = metrics_push(m, METRICS_COMMAND_DURATION, sum->labels,
-                              (double)sum->sum_ns * 1e-9);
+        metric = metrics_push(m, METRICS_COMMAND_DURATION, sum->labels, (double)sum->sum_ns * 1e-9);
         if (metric == NULL) return;
         metric->count = sum->count;
         metric->bounds = bounds_s;

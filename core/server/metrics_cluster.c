@@ -9,7 +9,7 @@
 #include "core/server/metrics_durable.h"
 #include "core/server/topology.h"
 
-#define SERIES 14        /* beside those of groups and peers */
+#define SERIES 14 /* beside those of groups and peers */
 #define OF_EACH_PEER 4
 #define GROUP_BYTES 16
 #define PEER_BYTES (2 * CLUSTER_NAME_BYTES + 16)

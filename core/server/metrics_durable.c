@@ -11,14 +11,13 @@
 #define SERIES 16 /* beside those of groups */
 #define LABEL_BYTES 16
 
-static const uint64_t sync_bounds_ns[BOUNDS] = {
-    50000,   100000,   250000,   500000,    1000000,   2500000,
-    5000000, 10000000, 25000000, 100000000, 250000000, 1000000000};
-static const double sync_bounds_s[BOUNDS] = {5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3,  2.5e-3,
+static const uint64_t sync_bounds_ns[BOUNDS] = {50000,    100000,    250000,    500000,
+                                                1000000,  2500000,   5000000,   10000000,
+                                                25000000, 100000000, 250000000, 1000000000};
+static const double sync_bounds_s[BOUNDS] = {5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3,   2.5e-3,
                                              5e-3, 1e-2, 2.5e-2, 1e-1, 2.5e-1, 1};
 static const uint64_t batch_bounds[BOUNDS] = {1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096};
-static const double batch_bounds_n[BOUNDS] = {1,  2,   4,   8,   16,   32,
-                                              64, 128, 256, 512, 1024, 4096};
+static const double batch_bounds_n[BOUNDS] = {1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096};
 
 struct metrics_durable {
     const struct server *server;
@@ -130,6 +129,5 @@ void metrics_durable_put(struct metrics_durable *d, struct metrics *m)
     put_snapshots(&status, m);
     put(m, METRICS_RECOVERY_PROGRESS,
         status.phase == REPLICA_READY ? 1 : (double)status.percent * 1e-2);
-    if (status.phase == REPLICA_READY)
-        put(m, METRICS_RECOVERY, (double)status.recovery_ms * 1e-3);
+    if (status.phase == REPLICA_READY) put(m, METRICS_RECOVERY, (double)status.recovery_ms * 1e-3);
 }

@@ -12,7 +12,7 @@
 #define METRICS_PLUGINS_MAX 64
 
 struct metrics_counter {
-    char name[160];   /* loomcache_plugin_sieve_ghost_hits_total */
+    char name[160]; /* loomcache_plugin_sieve_ghost_hits_total */
     char counter[PLUGIN_COUNTER_NAME_MAX];
     char help[256];
     uint64_t value;

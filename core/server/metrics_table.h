@@ -107,8 +107,7 @@
     X(PEER_PHI, GAUGE, "loomcache_peer_phi", "peer",                                               \
       "How sure this node is that a peer is gone; from 8 on it is suspected.")                     \
     X(FORWARDS, COUNTER, "loomcache_forwards_total", "peer", "Commands forwarded to a peer.")      \
-    X(ELECTIONS, COUNTER, "loomcache_raft_elections_total", "",                                    \
-      "Elections begun by this node.")                                                             \
+    X(ELECTIONS, COUNTER, "loomcache_raft_elections_total", "", "Elections begun by this node.")   \
     X(CLUSTER_QUORUM, GAUGE, "loomcache_cluster_quorum", "",                                       \
       "1 while every Raft group has a leader that can be reached.")                                \
     X(CLUSTER_NODES, GAUGE, "loomcache_cluster_nodes", "",                                         \

@@ -7,7 +7,7 @@
 
 #include "core/base/error.h"
 
-#define NOTIFY_READY    "READY=1\nSTATUS=serving"
+#define NOTIFY_READY "READY=1\nSTATUS=serving"
 #define NOTIFY_STOPPING "STOPPING=1\nSTATUS=stopping"
 
 /* notify_send - hands over lines such as NOTIFY_READY; waits a second at most.  Without

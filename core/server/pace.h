@@ -11,9 +11,9 @@
 
 #include "core/base/clock.h"
 
-#define PACE_BUDGET_US     2000u
+#define PACE_BUDGET_US 2000u
 #define PACE_BUDGET_MAX_US 25000u
-#define PACE_BEHIND_MS     1u /* between two steps, while behind */
+#define PACE_BEHIND_MS 1u /* between two steps, while behind */
 
 struct pace {
     uint64_t ended_ns; /* the last step */

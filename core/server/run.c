@@ -100,8 +100,7 @@ static void on_closed(uv_handle_t *handle) { --*(int *)handle->data; }
 static void close_handles(struct runner *runner)
 {
     uv_handle_t *const handles[] = {(uv_handle_t *)&runner->term, (uv_handle_t *)&runner->interrupt,
-                                    (uv_handle_t *)&runner->hangup,
-                                    (uv_handle_t *)&stop_wake};
+                                    (uv_handle_t *)&runner->hangup, (uv_handle_t *)&stop_wake};
     int open = (int)(sizeof handles / sizeof *handles);
 
     for (size_t i = 0; i < sizeof handles / sizeof *handles; i++) {
@@ -150,8 +149,7 @@ static void on_recovered(struct server *server, int rc, const struct error *erro
     config_unlock(server->config);
     if (clustering_start(server, &why) != 0)
         cannot_serve(server, "the node cannot join the others", &why);
-    else
-        serve(server);
+    else serve(server);
 }
 
 static int begin(struct runner *runner, struct error *error)

@@ -12,6 +12,8 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/once.h"
+#include "core/replica/replica.h"
 #include "core/server/clustering.h"
 #include "core/server/control.h"
 #include "core/server/durability.h"
@@ -19,8 +21,6 @@
 #include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/metrics.h"
-#include "core/replica/once.h"
-#include "core/replica/replica.h"
 #include "core/server/run.h"
 #include "core/server/shutdown.h"
 #include "core/server/slowlog.h"
@@ -89,7 +89,8 @@ static void copy_limits(struct server *server)
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
 }
 
-#define FILES_OWN 256 /* descriptors of the node itself, beside two for each group: its file of a
+#define FILES_OWN                                                                                  \
+    256 /* descriptors of the node itself, beside two for each group: its file of a
                        * snapshot that is written, and the log where a member reads it */
 
 /* clients_max - as many as are wanted, or as leave the node itself enough descriptors: it must not
@@ -121,8 +122,10 @@ static void open_clients_max(struct server *server)
 
     METRIC_SET(server->limits.max_clients, most);
     if (most < wanted)
-        LOG_WARN("server", "the limit on open files is %" PRIu64 ": %u clients at once, not %u "
-                           "(server.max_clients)", files, most, wanted);
+        LOG_WARN("server",
+                 "the limit on open files is %" PRIu64 ": %u clients at once, not %u "
+                 "(server.max_clients)",
+                 files, most, wanted);
 }
 
 static int change_clients_max(struct server *server, struct error *error)
@@ -134,7 +137,8 @@ static int change_clients_max(struct server *server, struct error *error)
     if (most < wanted)
         return error_set(error, LOOM_E_LIMIT,
                          "the limit on open files is %" PRIu64 ", which allows %u clients: raise "
-                         "it (ulimit -n), or ask for no more", files, most);
+                         "it (ulimit -n), or ask for no more",
+                         files, most);
     METRIC_SET(server->limits.max_clients, wanted);
     return 0;
 }
@@ -157,9 +161,8 @@ static void set_slow(struct server *server)
 static int open_log(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    const struct log_setup settings = {.level = config->log.level,
-                                          .format = config->log.format,
-                                          .file = config->log.file};
+    const struct log_setup settings = {
+        .level = config->log.level, .format = config->log.format, .file = config->log.file};
 
     return log_setup(&settings, error);
 }
@@ -263,11 +266,11 @@ static int start_loops(struct server *server, struct error *error)
 int server_register_commands(struct error *error)
 {
     static const struct command *const tables[] = {
-        command_rows_string,      command_rows_counter, command_rows_bitmap,
-        command_rows_keys,        command_rows_expire,  command_rows_scan,
-        command_rows_dump,        command_rows_object,  command_rows_transaction,
-        command_rows_introspect,  command_rows_connection, command_rows_persistence,
-        command_rows_server,      command_rows_cluster,    once_rows};
+        command_rows_string,     command_rows_counter,    command_rows_bitmap,
+        command_rows_keys,       command_rows_expire,     command_rows_scan,
+        command_rows_dump,       command_rows_object,     command_rows_transaction,
+        command_rows_introspect, command_rows_connection, command_rows_persistence,
+        command_rows_server,     command_rows_cluster,    once_rows};
 
     if (command_count() > 0) return 0; /* a second server in one process: tests */
     for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
@@ -282,8 +285,7 @@ static void name_run(struct server *server)
     uint8_t bytes[20];
 
     random_entropy(bytes, sizeof bytes);
-    for (size_t i = 0; i < sizeof bytes; i++)
-        snprintf(server->run_id + 2 * i, 3, "%02x", bytes[i]);
+    for (size_t i = 0; i < sizeof bytes; i++) snprintf(server->run_id + 2 * i, 3, "%02x", bytes[i]);
 }
 
 int server_open(struct server *server, struct config *config, struct error *error)

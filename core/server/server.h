@@ -25,12 +25,12 @@ struct loop;
 struct slowlog;
 struct latency;
 struct listeners;
-struct control; /* control.h: health, exporters, discovery, host extensions */
-struct metrics; /* metrics.h: gathers a sample of everything */
-struct replica; /* core/replica/replica.h: the log, and what it brings back */
+struct control;    /* control.h: health, exporters, discovery, host extensions */
+struct metrics;    /* metrics.h: gathers a sample of everything */
+struct replica;    /* core/replica/replica.h: the log, and what it brings back */
 struct durability; /* durability.h: the recovery */
-struct mesh;    /* mesh.h: the sockets to the other nodes */
-struct cluster; /* core/replica/cluster.h: the other nodes */
+struct mesh;       /* mesh.h: the sockets to the other nodes */
+struct cluster;    /* core/replica/cluster.h: the other nodes */
 
 /* What hot code needs of the live configuration: relaxed atomics, written by on_change(). */
 struct server_limits {
@@ -52,13 +52,13 @@ struct server {
     struct loop *loops[SERVER_LOOPS_MAX];
     uint32_t n_loops; /* atomic while the threads start: how many have */
     struct server_limits limits;
-    struct server_stats stats; /* audit_events: atomic add, any thread */
-    uint64_t started_ms;       /* unix */
+    struct server_stats stats;     /* audit_events: atomic add, any thread */
+    uint64_t started_ms;           /* unix */
     struct clock_steady clocks[2]; /* the second one once the log has said how late it was */
-    int64_t known_skew_s[2];   /* of each, at the last look: timekeeping.h */
-    uint32_t clock;            /* atomic: which one */
-    uint64_t next_client_id;   /* atomic */
-    uint32_t n_clients;        /* atomic: connections alive */
+    int64_t known_skew_s[2];       /* of each, at the last look: timekeeping.h */
+    uint32_t clock;                /* atomic: which one */
+    uint64_t next_client_id;       /* atomic */
+    uint32_t n_clients;            /* atomic: connections alive */
     char run_id[41];
     struct slowlog *slowlog;
     struct latency *latency;
@@ -69,12 +69,12 @@ struct server {
     struct durability *durability; /* NULL: the same */
     struct mesh *mesh;             /* NULL: a node that is alone */
     struct cluster *cluster;       /* NULL: the same */
-    char *password;            /* NULL: none; swapped under password_lock */
+    char *password;                /* NULL: none; swapped under password_lock */
     pthread_mutex_t password_lock;
-    uint32_t expire_paused;    /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
-    uint32_t stopping;         /* atomic: a shutdown is under way */
-    uint32_t stop_save;        /* atomic: it was asked to take a snapshot */
-    uint32_t serving;          /* atomic: clients may come; see control_ready() */
+    uint32_t expire_paused; /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
+    uint32_t stopping;      /* atomic: a shutdown is under way */
+    uint32_t stop_save;     /* atomic: it was asked to take a snapshot */
+    uint32_t serving;       /* atomic: clients may come; see control_ready() */
 };
 
 /* server_of - every command of this room finds the server here; there is one per process. */
@@ -98,9 +98,9 @@ int server_log_reopen(struct server *server, struct error *error);
 void server_audit(struct server *server, const char *format, ...) LOOM_PRINTF(2, 3);
 
 /* Rows of this room's commands. */
-extern const struct command command_rows_connection[]; /* PING ECHO QUIT RESET HELLO AUTH CLIENT */
-extern const struct command command_rows_server[];     /* INFO CONFIG TIME SLOWLOG ... */
-extern const struct command command_rows_cluster[];    /* CLUSTER READONLY ... LOOM.CLUSTER */
+extern const struct command command_rows_connection[];  /* PING ECHO QUIT RESET HELLO AUTH CLIENT */
+extern const struct command command_rows_server[];      /* INFO CONFIG TIME SLOWLOG ... */
+extern const struct command command_rows_cluster[];     /* CLUSTER READONLY ... LOOM.CLUSTER */
 extern const struct command command_rows_persistence[]; /* LASTSAVE SAVE BGSAVE BGREWRITEAOF */
 
 #endif

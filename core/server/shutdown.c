@@ -18,13 +18,13 @@
 #include "core/server/mesh.h"
 
 #define PHASES 8
-#define LOOK_MS 5              /* how often a phase that waits looks whether it is over */
-#define ASK_MS 100             /* for clients to ask once more, and learn that we stop */
+#define LOOK_MS 5  /* how often a phase that waits looks whether it is over */
+#define ASK_MS 100 /* for clients to ask once more, and learn that we stop */
 #define TRANSFER_MS 2000
 #define FLUSH_MS 10000
-#define SNAPSHOT_MS 60000      /* of SHUTDOWN SAVE, before the flush */
-#define OWED_MS 100            /* for what the flush has answered, before connections are cut */
-#define CLIENTS_MS 10000       /* a command that runs now may be a long one */
+#define SNAPSHOT_MS 60000 /* of SHUTDOWN SAVE, before the flush */
+#define OWED_MS 100       /* for what the flush has answered, before connections are cut */
+#define CLIENTS_MS 10000  /* a command that runs now may be a long one */
 #define REPLICATION_MS 10000
 #define PEERS_MS 3000
 #define CLEANUP_S 10
@@ -35,11 +35,11 @@ struct shutdown {
     struct server *server;
     uv_timer_t timer;
     uv_work_t work;
-    int phase; /* index; -1: not begun */
+    int phase;                      /* index; -1: not begun */
     uint64_t begun_ns, deadline_ms; /* the latter by the loop's clock */
     uint64_t ask_until_ms;          /* likewise; 0: over */
-    uint32_t n_quiet;  /* atomic: loops that have ended their housekeeping */
-    uint32_t n_untold; /* no memory to tell them */
+    uint32_t n_quiet;               /* atomic: loops that have ended their housekeeping */
+    uint32_t n_untold;              /* no memory to tell them */
     bool working, cut;
     bool bad, failed; /* this phase, any */
     char outcome[600];
@@ -47,9 +47,9 @@ struct shutdown {
 
 struct phase {
     const char *name;
-    uint32_t (*begin)(struct shutdown *s);  /* returns its bound in ms */
-    bool (*over)(struct shutdown *s);       /* NULL: when begin() is, and its work */
-    void (*work)(struct shutdown *s);       /* on a thread of the pool; begin() asks for it */
+    uint32_t (*begin)(struct shutdown *s);      /* returns its bound in ms */
+    bool (*over)(struct shutdown *s);           /* NULL: when begin() is, and its work */
+    void (*work)(struct shutdown *s);           /* on a thread of the pool; begin() asks for it */
     void (*end)(struct shutdown *s, bool late); /* NULL: outcome stands */
 };
 

@@ -17,7 +17,7 @@
 
 #include "core/server/server.h"
 
-#define SHUTDOWN_EXIT_LATE 4    /* exit code: a phase did not end */
+#define SHUTDOWN_EXIT_LATE 4     /* exit code: a phase did not end */
 #define SHUTDOWN_EXIT_SIGNAL 130 /* exit code: a second signal */
 
 struct shutdown;

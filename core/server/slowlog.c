@@ -126,15 +126,14 @@ static struct slowlog_entry *entry_make(const struct call *call, uint64_t ns, co
 {
     uint32_t n_args = call->argc < SLOWLOG_ARGS ? call->argc : SLOWLOG_ARGS;
     size_t n_peer = strlen(peer), n_name = name ? strlen(name) : 0;
-    struct slowlog_entry *entry =
-        mem_alloc(MEM_OTHER, bytes_needed(call, n_args, n_peer + n_name));
+    struct slowlog_entry *entry = mem_alloc(MEM_OTHER, bytes_needed(call, n_args, n_peer + n_name));
     char *at;
 
     if (entry == NULL) return NULL;
-    *entry = (struct slowlog_entry){
-        .unix_s = call->now_ms / 1000 - (uint64_t)executor_clock_skew_s(call->executor),
-        .took_us = ns / 1000,
-        .n_args = n_args};
+    *entry = (struct slowlog_entry){.unix_s = call->now_ms / 1000 -
+                                              (uint64_t)executor_clock_skew_s(call->executor),
+                                    .took_us = ns / 1000,
+                                    .n_args = n_args};
     at = (char *)&entry->args[n_args];
     entry->peer = put(&at, peer, n_peer);
     entry->name = put(&at, name, n_name);

@@ -12,15 +12,15 @@
 #include "core/base/bytes.h"
 #include "core/command/command.h"
 
-#define SLOWLOG_ARGS 32      /* kept of one command; the last then says how many more there were */
+#define SLOWLOG_ARGS 32       /* kept of one command; the last then says how many more there were */
 #define SLOWLOG_ARG_BYTES 128 /* kept of one argument; then how many more */
 
 struct slowlog;
 
 struct slowlog_entry {
     struct slowlog_entry *newer, *older;
-    uint64_t id;      /* counts up from 0, also over a reset */
-    uint64_t unix_s;  /* when it had run */
+    uint64_t id;     /* counts up from 0, also over a reset */
+    uint64_t unix_s; /* when it had run */
     uint64_t took_us;
     struct slice peer, name; /* of the client */
     uint32_t n_args;

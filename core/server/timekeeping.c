@@ -15,8 +15,8 @@
 #define CLOCK_FILE "clock"
 #define CLOCK_HEAD "loomcache clock 1 skew_s "
 #define SKEW_MAX_S (INT64_C(1) << 40)
-#define AHEAD_MS   1000 /* of a log, that is worth a warning */
-#define READING_MS 50   /* between two clocks' readings that count as one moment */
+#define AHEAD_MS 1000 /* of a log, that is worth a warning */
+#define READING_MS 50 /* between two clocks' readings that count as one moment */
 
 struct moment {
     uint64_t wall_ms, boot_ms, loop_ms; /* the last as the event loops count */
@@ -63,8 +63,10 @@ static int64_t skew_load(const char *dir)
         bytes_to_i64(slice_of(line + head, strcspn(line + head, "\n")), &skew_s) &&
         skew_s > -SKEW_MAX_S && skew_s < SKEW_MAX_S)
         return skew_s;
-    LOG_WARN("persistence", "%s cannot be read, or is not of version 1: keys may end early or late "
-                            "by as much as this machine's clock was set", path);
+    LOG_WARN("persistence",
+             "%s cannot be read, or is not of version 1: keys may end early or late "
+             "by as much as this machine's clock was set",
+             path);
     return 0;
 }
 
@@ -75,9 +77,10 @@ static void skew_save(const char *dir, int64_t skew_s)
     int rc = disk_replace(disk_real(), dir, CLOCK_FILE, line, (size_t)n, NULL);
 
     if (rc != 0)
-        LOG_WARN("persistence", "cannot write %s/" CLOCK_FILE ": %s; after a restart keys may end "
-                                "early or late by as much as the clock was set", dir,
-                 strerror(-rc));
+        LOG_WARN("persistence",
+                 "cannot write %s/" CLOCK_FILE ": %s; after a restart keys may end "
+                 "early or late by as much as the clock was set",
+                 dir, strerror(-rc));
 }
 
 void timekeeping_resume(struct server *server)
@@ -109,8 +112,10 @@ void timekeeping_tick(struct server *server)
     if (skew_s == server->known_skew_s[which]) return;
     server->known_skew_s[which] = skew_s;
     if (which == 1) skew_save(server->config->persistence.dir, skew_s);
-    LOG_INFO("server", "a clock was set: the time of the data is now %+" PRId64 " s from this "
-                       "machine's; keys keep the time that they had left", skew_s);
+    LOG_INFO("server",
+             "a clock was set: the time of the data is now %+" PRId64 " s from this "
+             "machine's; keys keep the time that they had left",
+             skew_s);
 }
 
 void timekeeping_agree(struct server *server, struct cluster *cluster)

@@ -34,10 +34,10 @@ void topology_free(struct topology *topology);
 /* topology_choose - asked[], from the rest. */
 void topology_choose(struct topology *topology);
 
-const struct cluster_node *topology_node(const struct topology *t, uint64_t id);   /* NULL: none */
+const struct cluster_node *topology_node(const struct topology *t, uint64_t id); /* NULL: none */
 const struct cluster_node *topology_of_id(const struct topology *t, struct slice id_text);
 const struct cluster_node *topology_named(const struct topology *t, const char *name);
-const struct cluster_node *topology_self(const struct topology *t);                /* NULL: none */
+const struct cluster_node *topology_self(const struct topology *t); /* NULL: none */
 const struct cluster_node *topology_leader(const struct topology *t, uint32_t group);
 /* topology_leads - how many groups.  topology_serves - the same as clients are told. */
 uint32_t topology_leads(const struct topology *t, const struct cluster_node *node);
@@ -54,7 +54,7 @@ uint64_t topology_offset(const struct topology *t);
 
 /* ---- as Redis writes it -------------------------------------------------------------------- */
 
-void topology_write_info(const struct topology *t, struct text *out);  /* CLUSTER INFO */
+void topology_write_info(const struct topology *t, struct text *out); /* CLUSTER INFO */
 void topology_write_node(const struct topology *t, const struct cluster_node *node,
                          struct text *out); /* a line of CLUSTER NODES, without its end */
 void topology_write_nodes(const struct topology *t, struct text *out);

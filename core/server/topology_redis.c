@@ -62,8 +62,8 @@ static bool range_next(const struct topology *t, uint32_t *group, struct range *
 
     while (*group < t->n_groups && !range_of(t, *group, ret)) ++*group;
     if (*group >= t->n_groups) return false;
-    while (++*group < t->n_groups && range_of(t, *group, &next) &&
-           next.first == ret->last + 1 && same_nodes(ret, &next))
+    while (++*group < t->n_groups && range_of(t, *group, &next) && next.first == ret->last + 1 &&
+           same_nodes(ret, &next))
         ret->last = next.last;
     return true;
 }

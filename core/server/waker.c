@@ -41,8 +41,7 @@ static void on_behind(uv_check_t *behind)
     __atomic_store_n(&waker->asleep, 0, __ATOMIC_RELAXED);
 }
 
-int waker_open(uv_loop_t *loop, struct waker *waker, void (*run)(void *arg), void *arg,
-               bool always)
+int waker_open(uv_loop_t *loop, struct waker *waker, void (*run)(void *arg), void *arg, bool always)
 {
     int rc;
 

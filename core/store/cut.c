@@ -11,12 +11,12 @@
 #include "core/store/cut_record.h"
 #include "core/store/store_private.h"
 
-#define STEP_ROOM     (128u << 10) /* at least: any record that is copied under the lock fits */
-#define FOUND_MAX     64 /* entries looked at in one go, so that their cache misses overlap */
-#define CLOCK_ENTRIES 8  /* between two looks at the clock ... */
-#define CLOCK_BYTES   (32u << 10) /* ... or so many bytes, or ... */
-#define CLOCK_VISITS  8           /* ... steps of the scan */
-#define TIDY_US       500         /* of one hold, where a caller set no budget */
+#define STEP_ROOM (128u << 10) /* at least: any record that is copied under the lock fits */
+#define FOUND_MAX 64           /* entries looked at in one go, so that their cache misses overlap */
+#define CLOCK_ENTRIES 8        /* between two looks at the clock ... */
+#define CLOCK_BYTES (32u << 10) /* ... or so many bytes, or ... */
+#define CLOCK_VISITS 8          /* ... steps of the scan */
+#define TIDY_US 500             /* of one hold, where a caller set no budget */
 
 LOOM_STATIC_ASSERT(CUT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <= STEP_ROOM,
                    "whatever lies behind its key fits");

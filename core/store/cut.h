@@ -42,8 +42,8 @@ int cut_begin(struct store *store);
  * gathered or the lock was held for budget_us.  Takes the lock.
  * 1: there is more; 0: this partition is done; LOOM_E_CANCELLED: the cut was; LOOM_E_NOMEM: of
  * records, or of a pre-image: the cut is lost. */
-int cut_step(struct store *store, uint32_t partition, struct cut_records *records,
-             size_t max_bytes, uint32_t budget_us, uint64_t now_ms);
+int cut_step(struct store *store, uint32_t partition, struct cut_records *records, size_t max_bytes,
+             uint32_t budget_us, uint64_t now_ms);
 /* cut_end - finished or given up: forget pre-images, stop packing.  Entries need no visit now. */
 void cut_end(struct store *store);
 /* cut_tidy - [whoever begins cuts] after a cut that was given up half way, its traces have to be
@@ -55,7 +55,7 @@ bool cut_full(const struct store *store);
 void cut_set_bound(struct store *store, uint64_t bytes);
 struct cut_stats {
     uint64_t preimages, preimage_bytes, preimage_bytes_max; /* waiting now; at worst since begin */
-    uint64_t lock_max_ns; /* longest hold of cut_step() and cut_begin() since cut_begin() */
+    uint64_t lock_max_ns;     /* longest hold of cut_step() and cut_begin() since cut_begin() */
     uint64_t lock_max_cpu_ns; /* of it the thread ran; the rest it waited for a processor */
 };
 void cut_stats(const struct store *store, struct cut_stats *ret);

@@ -9,7 +9,7 @@
 #include "core/store/store_private.h"
 
 #define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
-#define TOUCH_BYTES 4096u /* a page, or a part of one */
+#define TOUCH_BYTES 4096u         /* a page, or a part of one */
 
 /* ---- one record ------------------------------------------------------------------------------ */
 

@@ -5,7 +5,7 @@
 
 #include "core/store/cut.h"
 
-#define CUT_RECORD_EXPIRES  1u /* flags; no other may be set */
+#define CUT_RECORD_EXPIRES 1u /* flags; no other may be set */
 #define CUT_RECORD_HEAD_MAX (3 + 3 + 5 + 8)
 
 /* A larger value is not copied under the partition's lock: its blob is held instead. */

@@ -9,10 +9,10 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define PIECE_BYTES   (256u << 10) /* of a value, hashed in one go */
-#define ENTRY_WORK    1024         /* finding an entry takes as long as hashing so many bytes */
-#define VISIT_WORK    64           /* a step of the scan: as the bucket's bytes in used_bytes */
-#define UNMARKED_MAX  64u
+#define PIECE_BYTES (256u << 10) /* of a value, hashed in one go */
+#define ENTRY_WORK 1024          /* finding an entry takes as long as hashing so many bytes */
+#define VISIT_WORK 64            /* a step of the scan: as the bucket's bytes in used_bytes */
+#define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
 
 /* ---- the checksum of changes ----------------------------------------------------------------- */

@@ -19,8 +19,8 @@
 #include "core/store/store.h"
 
 #define DIGEST_PREFIX_BYTES 128u
-#define DIGEST_RANGES       STORE_PARTITIONS_MAX /* so that each lies in one partition */
-#define DIGEST_RANGE_SLOTS  (HASH_SLOTS / DIGEST_RANGES)
+#define DIGEST_RANGES STORE_PARTITIONS_MAX /* so that each lies in one partition */
+#define DIGEST_RANGE_SLOTS (HASH_SLOTS / DIGEST_RANGES)
 
 /* digest_track_changes - from now on every change of these partitions is added to one checksum,
  * which lives as long as the store.  The caller lets one thread at a time change them.  [init] */

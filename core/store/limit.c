@@ -5,8 +5,8 @@
 #include "core/store/store_private.h"
 
 #define SETTLE_VICTIMS 128 /* under one hold of a lock; then another may be the richest */
-#define SETTLE_PARTS   16  /* for a large write: at most this part of its entries at once */
-#define DRAWS          64  /* for one that is not claimed */
+#define SETTLE_PARTS 16    /* for a large write: at most this part of its entries at once */
+#define DRAWS 64           /* for one that is not claimed */
 
 #define SETTLE_CALL_VICTIMS 8192 /* of one store_settle(): a few milliseconds */
 

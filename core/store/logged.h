@@ -83,8 +83,8 @@ int64_t logged_growth(const struct store *store, size_t key_bytes, uint64_t valu
  * Takes the lock.  The same key may be named again until the log has removed it. */
 #define LOGGED_EXPIRED_MAX 256
 uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms,
-                        uint32_t budget_us,
-                        void (*each)(void *arg, const struct loom_key *key), void *arg);
+                        uint32_t budget_us, void (*each)(void *arg, const struct loom_key *key),
+                        void *arg);
 /* logged_expire - [apply] remove this key if it has expired by the stamp.  true: removed. */
 bool logged_expire(const struct store_key *key);
 

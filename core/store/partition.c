@@ -301,7 +301,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
 
 struct collect {
     struct partition *p;
-    int db; /* < 0: any */
+    int db;                       /* < 0: any */
     struct expiry_sample *expiry; /* not NULL: only what has expired */
     uint32_t n;
     bool more; /* some did not fit: visit the same place again */

@@ -60,10 +60,10 @@ struct partition_stats {
     uint64_t evictions, evict_fallbacks, expired;
     uint64_t oom; /* writes refused for lack of room */
     uint64_t n_items, n_expiring;
-    uint64_t used_bytes;      /* entries, blobs and index, as the limit counts them */
-    uint64_t raw_bytes;       /* of compressed values: before ... */
-    uint64_t packed_bytes;    /* ... and after */
-    uint64_t lock_max_ns;     /* longest hold that was timed (housekeeping) */
+    uint64_t used_bytes;   /* entries, blobs and index, as the limit counts them */
+    uint64_t raw_bytes;    /* of compressed values: before ... */
+    uint64_t packed_bytes; /* ... and after */
+    uint64_t lock_max_ns;  /* longest hold that was timed (housekeeping) */
 };
 
 struct quota {
@@ -118,19 +118,19 @@ struct partition {
     bool logged; /* see logged.h */
     bool frozen; /* this hold of the lock changes nothing: a reader's, in a logged store */
     struct dry_run *dry_run; /* not NULL: this hold of the lock only pretends to write */
-    uint32_t digest_mark; /* what an entry carries that no digest has to add */
-    uint64_t *checksum;   /* of changes, in the first of those that share it; NULL: none is kept */
+    uint32_t digest_mark;    /* what an entry carries that no digest has to add */
+    uint64_t *checksum; /* of changes, in the first of those that share it; NULL: none is kept */
     struct partition_stats stats;
     struct quota bytes, items;
-    int64_t entry_bytes;      /* of bytes.used: what residents are charged; the rest is index */
-    loom_entry *pinned;       /* being overwritten: evicting it must be noticed */
+    int64_t entry_bytes; /* of bytes.used: what residents are charged; the rest is index */
+    loom_entry *pinned;  /* being overwritten: evicting it must be noticed */
     int64_t claimed_bytes, claimed_items; /* residents that are claimed now; logged stores only */
     uint64_t stamp_ms;                    /* the newest that was applied; logged stores only */
-    uint64_t db_items[STORE_DBS];     /* by physical database */
+    uint64_t db_items[STORE_DBS];         /* by physical database */
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
-    bool expire_behind; /* relaxed: the last step of expiry ended where many had expired */
-    struct watch **watches; /* PARTITION_WATCH_BUCKETS chains; NULL until somebody watches */
+    bool expire_behind;        /* relaxed: the last step of expiry ended where many had expired */
+    struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until somebody watches */
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct random random;
     struct arena arena;

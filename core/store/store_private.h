@@ -10,7 +10,7 @@
 /* The one cut there may be (cut.h).  Several threads write and read it: all but logical relaxed. */
 struct store_cut {
     uint32_t under_way;
-    int failed; /* LOOM_E_*: cancelled or lost */
+    int failed;                 /* LOOM_E_*: cancelled or lost */
     uint8_t logical[STORE_DBS]; /* physical -> logical, as it was at the beginning */
     uint64_t bound, waiting_bytes, waiting_bytes_max;
     uint64_t lock_max_ns, lock_max_cpu_ns;
@@ -46,8 +46,8 @@ struct store {
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum room_mode {
-    ROOM_EVICT,    /* evict here, overdraw where this partition is poor */
-    ROOM_OVERDRAW  /* never evict or refuse here: the entry at hand must stay (EXPIRE, RENAME) */
+    ROOM_EVICT,   /* evict here, overdraw where this partition is poor */
+    ROOM_OVERDRAW /* never evict or refuse here: the entry at hand must stay (EXPIRE, RENAME) */
 };
 /* room_make - let this partition grow by so much.  LOOM_E_NOSPACE: not even by eviction. */
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode);

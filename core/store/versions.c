@@ -7,9 +7,9 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 
-#define ROOM_MIN   16u
-#define DB_MASK    UINT64_C(15)
-#define EXISTS     UINT64_C(1)
+#define ROOM_MIN 16u
+#define DB_MASK UINT64_C(15)
+#define EXISTS UINT64_C(1)
 #define HEAD_BYTES 13u
 
 struct versions_slot {

@@ -10,9 +10,9 @@
 #include "core/base/mem.h"
 #include "core/wire/inline.h"
 
-#define ERROR_BYTES      sizeof(((struct resp_batch *)NULL)->error)
+#define ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
 #define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob)) /* believed, unseen */
-#define ROOM_MIN_BYTES   (16u << 10) /* less is not worth a read of its own */
+#define ROOM_MIN_BYTES (16u << 10) /* less is not worth a read of its own */
 
 struct resp_pending *pending_new(void)
 {

@@ -39,17 +39,19 @@ struct resp_limits {
     bool unauthenticated;       /* the words of the first two limits' errors */
 };
 #define RESP_LIMITS                                                                                \
-    {                                                                                              \
-        .max_args = 1024 * 1024, .max_inline_bytes = 64 << 10, .max_bulk_bytes = 512u << 20,       \
-        .max_command_bytes = UINT64_C(1) << 30, .big_bulk_bytes = 32 << 10                         \
-    }
+    {.max_args = 1024 * 1024,                                                                      \
+     .max_inline_bytes = 64 << 10,                                                                 \
+     .max_bulk_bytes = 512u << 20,                                                                 \
+     .max_command_bytes = UINT64_C(1) << 30,                                                       \
+     .big_bulk_bytes = 32 << 10}
 /* Before authentication, as Redis has it. */
 #define RESP_LIMITS_UNAUTHENTICATED                                                                \
-    {                                                                                              \
-        .max_args = 10, .max_inline_bytes = 64 << 10, .max_bulk_bytes = 16384,                     \
-        .max_command_bytes = UINT64_C(1) << 30, .big_bulk_bytes = 32 << 10,                        \
-        .unauthenticated = true                                                                    \
-    }
+    {.max_args = 10,                                                                               \
+     .max_inline_bytes = 64 << 10,                                                                 \
+     .max_bulk_bytes = 16384,                                                                      \
+     .max_command_bytes = UINT64_C(1) << 30,                                                       \
+     .big_bulk_bytes = 32 << 10,                                                                   \
+     .unauthenticated = true}
 
 struct resp_pending; /* the beginning of a command */
 

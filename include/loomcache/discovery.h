@@ -38,9 +38,6 @@ struct loom_discovery_ops {
     void (*refresh)(void *self); /* a peer was lost: look again soon; a hint */
     void (*fini)(void *self);
 };
-#define LOOM_OFFER_DISCOVERY(name, about, ops)                                                     \
-    {                                                                                              \
-        LOOM_KIND_DISCOVERY, name, about, ops                                                      \
-    }
+#define LOOM_OFFER_DISCOVERY(name, about, ops) {LOOM_KIND_DISCOVERY, name, about, ops}
 
 #endif

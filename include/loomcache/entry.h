@@ -42,7 +42,8 @@ LOOM_STATIC_ASSERT(sizeof(loom_entry) == 16, "the entry's head is part of the pl
 #define LOOM_ENTRY_EXPIRES 0x01000000u /* expires_ms follows the policy word */
 #define LOOM_ENTRY_OUTLINE 0x02000000u /* value part is the backend's locator: ask its value() */
 #define LOOM_ENTRY_CLAIMED 0x04000000u /* handed out by evict(), not yet gone */
-#define LOOM_ENTRY_MARK 0x08000000u    /* the core's own: policies and storages leave it as it is,
+#define LOOM_ENTRY_MARK                                                                            \
+    0x08000000u /* the core's own: policies and storages leave it as it is,
                                         * and whoever copies a head copies it too */
 
 /* Types and forms (loom_entry.kind, low 4 bits). */

@@ -47,10 +47,10 @@ enum loom_removal {
 struct loom_eviction_env {
     uint32_t struct_size;
     struct loom_space space;
-    const uint32_t *clock;    /* [owner] counts the partition's accesses; wraps */
-    const uint64_t *n_items;  /* [owner] resident entries, claimed ones included */
-    uint64_t capacity_bytes;  /* the partition's share; 0: unlimited */
-    uint64_t capacity_items;  /* 0: unlimited */
+    const uint32_t *clock;   /* [owner] counts the partition's accesses; wraps */
+    const uint64_t *n_items; /* [owner] resident entries, claimed ones included */
+    uint64_t capacity_bytes; /* the partition's share; 0: unlimited */
+    uint64_t capacity_items; /* 0: unlimited */
     /* [owner] Up to n residents drawn at random, not claimed, possibly the same one twice. */
     size_t (*sample)(const struct loom_host *host, loom_entry **ret, size_t n);
     /* [owner] The hash of a resident's key (ghost lists want it; costs a hash of the key). */
@@ -71,7 +71,7 @@ struct loom_eviction_ops {
     void (*fini)(void *self); /* entries may still exist; they are not touched again */
     void (*inserted)(void *self, loom_entry *e, uint64_t hash);
     void (*removed)(void *self, loom_entry *e, uint64_t hash, enum loom_removal why);
-                              /* e is readable until this returns */
+    /* e is readable until this returns */
 
     /* Optional from here on: NULL is fine. */
     loom_entry *(*evict)(void *self); /* claim the next victim; NULL: none to give.  A policy
@@ -84,15 +84,12 @@ struct loom_eviction_ops {
     void (*moved)(void *self, loom_ref from, loom_entry *to); /* to holds the word and the touch;
                                        * from is unreadable.  Needed if other entries or the
                                        * instance refer to an entry by reference. */
-    void (*cleared)(void *self);       /* every entry is gone at once, claimed ones too; NULL:
+    void (*cleared)(void *self); /* every entry is gone at once, claimed ones too; NULL:
                                         * removed() for each */
     void (*set_capacity)(void *self, uint64_t bytes, uint64_t items);
     bool (*verify)(void *self, size_t n_resident); /* conformance kit, debug builds: O(n);
                                        * n_resident does not include what is claimed */
 };
-#define LOOM_OFFER_EVICTION(name, about, ops)                                                      \
-    {                                                                                              \
-        LOOM_KIND_EVICTION, name, about, ops                                                       \
-    }
+#define LOOM_OFFER_EVICTION(name, about, ops) {LOOM_KIND_EVICTION, name, about, ops}
 
 #endif

@@ -17,12 +17,12 @@ enum loom_metric_kind { LOOM_COUNTER = 1, LOOM_GAUGE, LOOM_HISTOGRAM };
 /* One series.  Series of one name stand next to each other, and share help, unit and kind. */
 struct loom_metric {
     uint32_t struct_size;
-    uint32_t kind;      /* enum loom_metric_kind */
-    const char *name;   /* loomcache_commands_total: [a-z0-9_]+, counters end in _total */
-    const char *help;   /* one sentence */
-    const char *labels; /* rendered: policy="sieve",partition="3"; "" when there are none */
-    double value;       /* counter, gauge; a histogram's sum */
-    uint64_t count;     /* histogram: observations */
+    uint32_t kind;           /* enum loom_metric_kind */
+    const char *name;        /* loomcache_commands_total: [a-z0-9_]+, counters end in _total */
+    const char *help;        /* one sentence */
+    const char *labels;      /* rendered: policy="sieve",partition="3"; "" when there are none */
+    double value;            /* counter, gauge; a histogram's sum */
+    uint64_t count;          /* histogram: observations */
     const double *bounds;    /* histogram: n_buckets upper bounds, ascending */
     const uint64_t *buckets; /* histogram: observations up to each bound, cumulative */
     size_t n_buckets;
@@ -42,9 +42,6 @@ struct loom_exporter_ops {
     int (*init)(void *self, const struct loom_host *host, const struct loom_metrics_source *source);
     void (*fini)(void *self);
 };
-#define LOOM_OFFER_EXPORTER(name, about, ops)                                                      \
-    {                                                                                              \
-        LOOM_KIND_EXPORTER, name, about, ops                                                       \
-    }
+#define LOOM_OFFER_EXPORTER(name, about, ops) {LOOM_KIND_EXPORTER, name, about, ops}
 
 #endif

@@ -79,8 +79,7 @@ struct loom_option {
 };
 #define LOOM_OPTION(T, key_, s, field, preset_, min_, max_, help_)                                 \
     {key_, LOOM_OPT_##T, (uint32_t)offsetof(s, field), preset_, help_, min_, max_}
-#define LOOM_OPTION_END                                                                            \
-    {NULL, 0, 0, NULL, NULL, 0, 0}
+#define LOOM_OPTION_END {NULL, 0, 0, NULL, NULL, 0, 0}
 
 #define LOOM_NODE_WIDE UINT32_MAX
 
@@ -145,12 +144,9 @@ LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void);
     LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void)                   \
     {                                                                                              \
         static const struct loom_offer offers[] = {__VA_ARGS__};                                   \
-        static const struct loom_plugin plugin = {(uint32_t)sizeof(struct loom_plugin),            \
-                                                  vendor_,                                         \
-                                                  version_,                                        \
-                                                  license_,                                        \
-                                                  offers,                                          \
-                                                  sizeof offers / sizeof offers[0]};               \
+        static const struct loom_plugin plugin = {                                                 \
+            (uint32_t)sizeof(struct loom_plugin), vendor_, version_, license_, offers,             \
+            sizeof offers / sizeof offers[0]};                                                     \
         return &plugin;                                                                            \
     }
 

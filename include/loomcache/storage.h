@@ -49,7 +49,7 @@ struct loom_key {
 
 /* A value on its way in (create) or out (value). */
 struct loom_value {
-    const void *at;         /* create(): NULL leaves the value part unwritten, to be filled in */
+    const void *at; /* create(): NULL leaves the value part unwritten, to be filled in */
     uint64_t bytes;
     struct loom_blob *blob; /* when set, at lies inside it; create() takes a hold of its own */
     uint8_t type;           /* LOOM_TYPE_STRING ... */
@@ -105,13 +105,10 @@ struct loom_storage_ops {
     void (*prefetch)(void *self, uint64_t hash, int stage);
     /* [any-thread], without the lock: stage 0 fetches the index line, stage 1 the entry it seems
      * to name.  A hint: it may read stale memory that the instance keeps mapped, writes nothing. */
-    void (*tick)(void *self);    /* bounded housekeeping, about ten times a second */
+    void (*tick)(void *self);                   /* bounded housekeeping, about ten times a second */
     void (*written)(void *self, loom_entry *e); /* the core changed e in place */
     bool (*verify)(void *self, size_t n_resident); /* conformance kit, debug builds: O(n) */
 };
-#define LOOM_OFFER_STORAGE(name, about, ops)                                                       \
-    {                                                                                              \
-        LOOM_KIND_STORAGE, name, about, ops                                                        \
-    }
+#define LOOM_OFFER_STORAGE(name, about, ops) {LOOM_KIND_STORAGE, name, about, ops}
 
 #endif

@@ -103,8 +103,8 @@ static bool is_blank(char c) { return c == ' ' || c == '\t'; }
 
 static bool is_label_byte(char c)
 {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-           c == '-' || c == '_';
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+           c == '_';
 }
 
 bool peer_is_host_name(const char *text)
@@ -158,8 +158,7 @@ static void show(struct element *e, const char *at, size_t bytes)
 {
     size_t n = bytes < sizeof e->shown ? bytes : sizeof e->shown - 4;
 
-    for (size_t i = 0; i < n; i++)
-        e->shown[i] = at[i] >= ' ' && at[i] < 127 ? at[i] : '?';
+    for (size_t i = 0; i < n; i++) e->shown[i] = at[i] >= ' ' && at[i] < 127 ? at[i] : '?';
     memcpy(e->shown + n, bytes > n ? "..." : "", bytes > n ? 4 : 1);
 }
 

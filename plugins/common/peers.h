@@ -15,10 +15,10 @@
 
 #include <loomcache/discovery.h>
 
-#define PEERS_MAX 1024     /* peers in one set */
-#define PEER_TEXT_MAX 264  /* bytes of a name or a host, NUL included: "[v6]:65535", 253 of DNS */
-#define PEER_DNS_MAX 253   /* bytes of a DNS name written out (RFC 1035, 2.3.4), without NUL */
-#define PEERS_WHY_MAX 320  /* bytes of a sentence from peers_parse(), NUL included */
+#define PEERS_MAX 1024    /* peers in one set */
+#define PEER_TEXT_MAX 264 /* bytes of a name or a host, NUL included: "[v6]:65535", 253 of DNS */
+#define PEER_DNS_MAX 253  /* bytes of a DNS name written out (RFC 1035, 2.3.4), without NUL */
+#define PEERS_WHY_MAX 320 /* bytes of a sentence from peers_parse(), NUL included */
 #define PEER_PORT_PRESET 7654
 
 struct peer_slot {

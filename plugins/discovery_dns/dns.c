@@ -39,7 +39,7 @@ struct dns {
     const struct loom_loop *loop;
     struct loom_discovery_sink sink;
     uint64_t *n_lookups, *n_failed;
-    char domain[PEER_DNS_MAX + 1];   /* name without a dot at the end */
+    char domain[PEER_DNS_MAX + 1]; /* name without a dot at the end */
     char question[2 * PEER_TEXT_MAX + 2];
     char servers[SERVERS_MAX * 64];
     bool ipv4, ipv6;
@@ -47,10 +47,10 @@ struct dns {
     struct resolver resolver;
     struct peers peers; /* of the look-up under way */
     enum step step;
-    uint32_t ttl_s;     /* least seen in this look-up */
+    uint32_t ttl_s; /* least seen in this look-up */
     uint64_t began_ms;
 
-    bool has_srv;       /* SRV has answered once: its absence is a failure from then on */
+    bool has_srv;        /* SRV has answered once: its absence is a failure from then on */
     uint32_t n_failures; /* in a row */
     uint64_t timer, due_ms, random;
 };
@@ -165,7 +165,8 @@ static void go_on(struct dns *dns)
     if (dns->step == STEP_SRV && dns->has_srv) {
         fail_look(dns, LOOM_E_IO,
                   "SRV %s: no records now, though there were some before: nothing behind the name "
-                  "is ready, or the name is gone", dns->question);
+                  "is ready, or the name is gone",
+                  dns->question);
         return;
     }
     if (dns->step == STEP_AAAA || (dns->step == STEP_A && !dns->ipv6)) {
@@ -174,7 +175,9 @@ static void go_on(struct dns *dns)
             fail_look(dns, LOOM_E_IO,
                       "%s: no %s%s records: the name is unknown, or nothing behind it is ready",
                       dns->name, dns->service[0] != '\0' ? "SRV or " : "",
-                      !dns->ipv6 ? "A" : dns->ipv4 ? "A or AAAA" : "AAAA");
+                      !dns->ipv6  ? "A"
+                      : dns->ipv4 ? "A or AAAA"
+                                  : "AAAA");
         return;
     }
     dns->step = dns->step == STEP_SRV && dns->ipv4 ? STEP_A : STEP_AAAA;
@@ -208,13 +211,9 @@ static void answered(void *arg, const struct resolver_reply *reply)
     struct dns *dns = arg;
 
     switch (reply->status) {
-    case ARES_SUCCESS:
-        take(dns, reply);
-        break;
+    case ARES_SUCCESS: take(dns, reply); break;
     case ARES_ENODATA:
-    case ARES_ENOTFOUND:
-        go_on(dns);
-        break;
+    case ARES_ENOTFOUND: go_on(dns); break;
     case ARES_ETIMEOUT:
         fail_look(dns, LOOM_E_IO, "%s %s: no answer within %u ms", steps[dns->step].name,
                   dns->question, (unsigned)dns->timeout_ms);
@@ -229,8 +228,8 @@ static void ask(struct dns *dns)
 {
     bool srv = dns->step == STEP_SRV;
 
-    snprintf(dns->question, sizeof dns->question, "%s%s%s", srv ? dns->service : "",
-             srv ? "." : "", dns->name);
+    snprintf(dns->question, sizeof dns->question, "%s%s%s", srv ? dns->service : "", srv ? "." : "",
+             dns->name);
     resolver_ask(&dns->resolver, dns->question, steps[dns->step].type, answered, dns);
 }
 
@@ -288,13 +287,16 @@ static int check(struct dns *dns)
     size_t bytes = strlen(dns->name);
 
     if (bytes == 0)
-        return host->fail(host, LOOM_E_CONFIG, "name is not set: the DNS name to look up, such as "
+        return host->fail(host, LOOM_E_CONFIG,
+                          "name is not set: the DNS name to look up, such as "
                           "loomcache-headless.default.svc.cluster.local");
     if (!peer_is_host_name(dns->name))
         return host->fail(host, LOOM_E_CONFIG, "name = %s is not a DNS name", dns->name);
     if (dns->service[0] != '\0' && !peer_is_host_name(dns->service))
-        return host->fail(host, LOOM_E_CONFIG, "service = %s: expected _service._protocol, such "
-                          "as _cache._tcp, or nothing for no SRV", dns->service);
+        return host->fail(host, LOOM_E_CONFIG,
+                          "service = %s: expected _service._protocol, such "
+                          "as _cache._tcp, or nothing for no SRV",
+                          dns->service);
     if (dns->min_refresh_ms > dns->max_refresh_ms)
         return host->fail(host, LOOM_E_CONFIG, "min_refresh is longer than max_refresh");
     dns->ipv4 = strcmp(dns->family, "ipv6") != 0;

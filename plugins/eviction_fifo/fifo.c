@@ -17,10 +17,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self)
-{
-    (void)self;
-}
+static void fini(void *self) { (void)self; }
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {

@@ -32,10 +32,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self)
-{
-    (void)self;
-}
+static void fini(void *self) { (void)self; }
 
 /* What the count is worth now: halvings, and a straight line between them. */
 static uint32_t worth(const struct lfu *l, const loom_entry *e, uint32_t age)
@@ -96,15 +93,9 @@ static loom_entry *evict(void *self)
     return least;
 }
 
-static void restored(void *self, loom_entry *e)
-{
-    (void)self, (void)e;
-}
+static void restored(void *self, loom_entry *e) { (void)self, (void)e; }
 
-static void cleared(void *self)
-{
-    (void)self;
-}
+static void cleared(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "samples", struct lfu, samples, "5", 1, 64,

@@ -13,25 +13,16 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self)
-{
-    (void)self;
-}
+static void fini(void *self) { (void)self; }
 
-static void inserted(void *self, loom_entry *e, uint64_t hash)
-{
-    (void)self, (void)e, (void)hash;
-}
+static void inserted(void *self, loom_entry *e, uint64_t hash) { (void)self, (void)e, (void)hash; }
 
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     (void)self, (void)e, (void)hash, (void)why;
 }
 
-static void cleared(void *self)
-{
-    (void)self;
-}
+static void cleared(void *self) { (void)self; }
 
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,

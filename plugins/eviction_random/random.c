@@ -17,15 +17,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self)
-{
-    (void)self;
-}
+static void fini(void *self) { (void)self; }
 
-static void inserted(void *self, loom_entry *e, uint64_t hash)
-{
-    (void)self, (void)e, (void)hash;
-}
+static void inserted(void *self, loom_entry *e, uint64_t hash) { (void)self, (void)e, (void)hash; }
 
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
@@ -39,15 +33,9 @@ static loom_entry *evict(void *self)
     return u->env->sample(u->host, &e, 1) == 1 ? e : NULL;
 }
 
-static void restored(void *self, loom_entry *e)
-{
-    (void)self, (void)e;
-}
+static void restored(void *self, loom_entry *e) { (void)self, (void)e; }
 
-static void cleared(void *self)
-{
-    (void)self;
-}
+static void cleared(void *self) { (void)self; }
 
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,

@@ -25,10 +25,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self)
-{
-    (void)self;
-}
+static void fini(void *self) { (void)self; }
 
 /* Out of the list, and not under the hand: that moves on to the next newer entry. */
 static void unlink_entry(struct sieve *s, loom_entry *e)

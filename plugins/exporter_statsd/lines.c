@@ -25,10 +25,7 @@ static void put_bytes(struct text *text, const char *at, size_t bytes)
     text->n += bytes;
 }
 
-static void put(struct text *text, const char *string)
-{
-    put_bytes(text, string, strlen(string));
-}
+static void put(struct text *text, const char *string) { put_bytes(text, string, strlen(string)); }
 
 /* A label's value between its quotes, with what the protocol would misread made '_'.  Returns what
  * follows the closing quote. */
@@ -175,14 +172,9 @@ void lines_write(struct lines *lines, const struct loom_metric *m)
         added = delta(lines, m, PART_VALUE, m->value);
         if (added > 0) write_one(lines, m, "", added, "|c");
         break;
-    case LOOM_GAUGE:
-        write_one(lines, m, "", m->value, "|g");
-        break;
-    case LOOM_HISTOGRAM:
-        write_histogram(lines, m);
-        break;
-    default: /* of a host newer than this plugin */
-        break;
+    case LOOM_GAUGE: write_one(lines, m, "", m->value, "|g"); break;
+    case LOOM_HISTOGRAM: write_histogram(lines, m); break;
+    default: /* of a host newer than this plugin */ break;
     }
 }
 

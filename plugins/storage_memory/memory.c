@@ -113,8 +113,8 @@ static int value_of(void *self, loom_entry *e, struct loom_value *ret)
     struct loom_blob *blob = blob_of(e);
 
     (void)self;
-    *ret = (struct loom_value){.at = loom_blob_at(blob), .bytes = blob->bytes, .blob = blob,
-                               .type = loom_entry_type(e)};
+    *ret = (struct loom_value){
+        .at = loom_blob_at(blob), .bytes = blob->bytes, .blob = blob, .type = loom_entry_type(e)};
     return 0;
 }
 

@@ -7,12 +7,12 @@
 #include <emmintrin.h>
 #endif
 
-#define SLOT_MASK 0xfffu        /* one bit per slot */
-#define GROW_PCT 80             /* of all slots; more would chain too many buckets */
+#define SLOT_MASK 0xfffu /* one bit per slot */
+#define GROW_PCT 80      /* of all slots; more would chain too many buckets */
 #define SHRINK_PCT 10
-#define MOVE_PER_INSERT 2       /* buckets; a doubling is done before the next one is due */
-#define PREFETCH_BYTES 2048     /* of one entry; beyond, the hardware's own streams are ahead */
-#define CHAIN_MAX 4096          /* buckets in one chain; far beyond what a seeded hash can do */
+#define MOVE_PER_INSERT 2   /* buckets; a doubling is done before the next one is due */
+#define PREFETCH_BYTES 2048 /* of one entry; beyond, the hardware's own streams are ahead */
+#define CHAIN_MAX 4096      /* buckets in one chain; far beyond what a seeded hash can do */
 
 #define PAGE_BUCKETS (4096u / sizeof(struct bucket))
 #define DROP_BUCKETS (16 * PAGE_BUCKETS) /* given back at once: each time interrupts others */

@@ -33,8 +33,8 @@ LOOM_STATIC_ASSERT(sizeof(struct bucket) == 64, "one cache line");
 struct table {
     const struct loom_host *host;
     struct loom_storage_env env;
-    struct bucket *at;  /* the array; while rehashing, the old one */
-    struct bucket *to;  /* the new one while rehashing, else NULL */
+    struct bucket *at; /* the array; while rehashing, the old one */
+    struct bucket *to; /* the new one while rehashing, else NULL */
     uint32_t bits, to_bits;
     uint32_t moved; /* old buckets already in the new array */
     uintptr_t hint; /* at | bits, in one word: what prefetching without the lock reads */

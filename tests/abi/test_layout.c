@@ -206,8 +206,7 @@ Test(layout, every_public_struct_is_where_it_was)
 {
     cr_assert(eq(sz, sizeof(void *), 8));
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
-        cr_expect(all[i].is == all[i].was, "%s is %zu, was %zu", all[i].what, all[i].is,
-                  all[i].was);
+        cr_expect(all[i].is == all[i].was, "%s is %zu, was %zu", all[i].what, all[i].is, all[i].was);
 }
 
 /* Numbers that plugins have compiled into them. */
@@ -257,6 +256,5 @@ Test(layout, every_public_number_is_what_it_was)
     };
 
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++)
-        cr_expect(numbers[i][0] == numbers[i][1], "number %zu is %ld, was %ld", i, numbers[i][0],
-                  numbers[i][1]);
+        cr_expect(numbers[i][0] == numbers[i][1], "number %zu is %ld, was %ld", i, numbers[i][0], numbers[i][1]);
 }

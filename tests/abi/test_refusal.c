@@ -39,8 +39,7 @@ static void refused(const char *path, const char *words)
 
     cr_expect(rc < 0, "%s was loaded", path);
     cr_expect(rc == error.code);
-    cr_expect(strstr(error.text, words) != NULL, "%s: got \"%s\", want \"%s\"", path, error.text,
-              words);
+    cr_expect(strstr(error.text, words) != NULL, "%s: got \"%s\", want \"%s\"", path, error.text, words);
     cr_expect(strstr(error.text, path) != NULL, "no file name: %s", error.text);
     cr_expect(strchr(error.text, '\n') == NULL);
     cr_expect(eq(sz, registry_count(registry), n));
@@ -92,8 +91,7 @@ static const struct {
 
 Test(refusal, odd_plugins)
 {
-    for (size_t i = 0; i < sizeof odd / sizeof odd[0]; i++)
-        refused(fixture_path(odd[i].file), odd[i].words);
+    for (size_t i = 0; i < sizeof odd / sizeof odd[0]; i++) refused(fixture_path(odd[i].file), odd[i].words);
 }
 
 Test(refusal, a_name_that_another_file_has_already)
@@ -111,11 +109,12 @@ Test(refusal, files_that_are_no_shared_objects)
 {
     static const char zeros[4096];
 
-    refused(scratch_text("text.so", "this is not a plugin\n"),
-            "is not a shared object (no ELF header)");
+    refused(scratch_text("text.so", "this is not a plugin\n"), "is not a shared object (no ELF header)");
     refused(scratch_text("empty.so", ""), "is empty");
     refused(scratch_write("zeros.so", zeros, sizeof zeros), "is not a shared object");
-    refused(scratch_text("short.so", "\x7f" "ELF"), "is truncated: the ELF header is not whole");
+    refused(scratch_text("short.so", "\x7f"
+                                     "ELF"),
+            "is truncated: the ELF header is not whole");
     refused(scratch_path("absent.so"), "cannot be opened: No such file");
     refused(scratch_folder(), "is a folder");
     refused("/dev/null", "is not a regular file");

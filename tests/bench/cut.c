@@ -27,10 +27,8 @@ static struct store *open_store(const char *path, const char *policy)
     struct store *store;
 
     if (registry == NULL && registry_create(path, &registry, &error) != 0) die(error.text);
-    if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0)
-        die(error.text);
-    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, &error) != 0)
-        die(error.text);
+    if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0) die(error.text);
+    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, &error) != 0) die(error.text);
     store = store_open(&settings, &plugins, &error);
     if (store == NULL) die(error.text);
     return store;
@@ -52,8 +50,7 @@ static double put_all(struct store *store, uint64_t items, int key_bytes, int va
         key[n] = '0';
         store_key_make(store, slice_of(key, (size_t)key_bytes), 0, &k);
         partition_lock(k.partition, 1);
-        struct store_put put = {.value = slice_of(value, (size_t)value_bytes),
-                                .old = partition_find(&k, STORE_WRITE)};
+        struct store_put put = {.value = slice_of(value, (size_t)value_bytes), .old = partition_find(&k, STORE_WRITE)};
 
         if (partition_put(&k, &put, NULL) != 0) die("out of memory");
         partition_unlock(k.partition);
@@ -100,9 +97,8 @@ int main(int argc, char **argv)
 
     if (n != items) die("records are missing");
     cut_stats(store, &stats);
-    printf("cut %.2f M records/s, %.0f MB/s, longest hold %lu us\n",
-           (double)n * 1e3 / (double)cut_ns, (double)bytes * 1e3 / (double)cut_ns,
-           stats.lock_max_ns / 1000);
+    printf("cut %.2f M records/s, %.0f MB/s, longest hold %lu us\n", (double)n * 1e3 / (double)cut_ns,
+           (double)bytes * 1e3 / (double)cut_ns, stats.lock_max_ns / 1000);
     printf("load %.2f M records/s, %.0f MB/s\n", (double)n * 1e3 / (double)load_ns,
            (double)bytes * 1e3 / (double)load_ns);
     cut_records_free(&records);

@@ -79,8 +79,8 @@ int main(int argc, char **argv)
     }
     qsort(us, n, sizeof us[0], by_size);
     printf("{\"ops\":%lu,\"seconds\":%.4f,\"rps\":%.1f,\"p50\":%u,\"p99\":%u,\"max\":%u}\n", n,
-           (double)(ns - start_ns) / 1e9, (double)n * 1e9 / (double)(ns - start_ns), us[n / 2],
-           us[n * 99 / 100], us[n - 1]);
+           (double)(ns - start_ns) / 1e9, (double)n * 1e9 / (double)(ns - start_ns), us[n / 2], us[n * 99 / 100],
+           us[n - 1]);
     close(fd);
     return unlink(argv[1]) == 0 ? 0 : 3;
 }

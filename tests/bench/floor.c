@@ -145,10 +145,8 @@ static void serve(struct connection *c, char *in, char *out)
     while (sent < written) {
         long n = write(c->fd, out + sent, (size_t)(written - sent));
 
-        if (n > 0)
-            sent += n;
-        else if (errno != EAGAIN)
-            break;
+        if (n > 0) sent += n;
+        else if (errno != EAGAIN) break;
     }
 }
 
@@ -162,10 +160,8 @@ static void *loop(void *arg)
         int n = epoll_wait(epolls[me], events, EVENTS, -1);
 
         for (int i = 0; i < n; i++) {
-            if (events[i].data.ptr == NULL)
-                accept_one(&next);
-            else
-                serve(events[i].data.ptr, in, out);
+            if (events[i].data.ptr == NULL) accept_one(&next);
+            else serve(events[i].data.ptr, in, out);
         }
     }
     return NULL;
@@ -173,8 +169,8 @@ static void *loop(void *arg)
 
 static int listen_on(int port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port),
-                                  .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = NULL};
     int on = 1;
 
@@ -194,8 +190,7 @@ int main(int argc, char **argv)
     int value_bytes = argc > 3 ? atoi(argv[3]) : 64;
 
     if (argc > 2) n_threads = atoi(argv[2]);
-    if (argc < 2 || n_threads < 1 || n_threads > MAX_THREADS || value_bytes < 0 ||
-        value_bytes > MAX_VALUE) {
+    if (argc < 2 || n_threads < 1 || n_threads > MAX_THREADS || value_bytes < 0 || value_bytes > MAX_VALUE) {
         fprintf(stderr, "usage: floor PORT [THREADS 1-64] [VALUE_BYTES 0-65536]\n");
         return 2;
     }

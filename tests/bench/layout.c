@@ -42,10 +42,8 @@ static struct store *open_store(const char *path, const char *policy)
     struct store *store;
 
     if (registry_create(path, &registry, &error) != 0) die(error.text);
-    if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0)
-        die(error.text);
-    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, &error) != 0)
-        die(error.text);
+    if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0) die(error.text);
+    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, &error) != 0) die(error.text);
     store = store_open(&settings, &plugins, &error);
     if (store == NULL) die(error.text);
     return store;
@@ -62,8 +60,7 @@ static size_t make_key(char *at, int bytes, uint64_t i)
     return (size_t)bytes;
 }
 
-static void measure(const char *path, uint64_t items, int key_bytes, int value_bytes,
-                    const char *policy)
+static void measure(const char *path, uint64_t items, int key_bytes, int value_bytes, const char *policy)
 {
     struct store *store = open_store(path, policy);
     char key[256], *value = malloc((size_t)value_bytes + 65536);
@@ -93,8 +90,8 @@ static void measure(const char *path, uint64_t items, int key_bytes, int value_b
     hit_ns = (clock_monotonic_ns() - start) / 2000000;
     double payload = key_bytes + value_bytes;
 
-    printf("| %s | %lu | %d+%d | %.1f | %.1f | %lu | %lu |\n", policy, items, key_bytes,
-           value_bytes, (double)(rss_bytes() - before) / (double)items - payload,
+    printf("| %s | %lu | %d+%d | %.1f | %.1f | %lu | %lu |\n", policy, items, key_bytes, value_bytes,
+           (double)(rss_bytes() - before) / (double)items - payload,
            (double)store_used_bytes(store) / (double)items - payload, insert_ns, hit_ns);
 }
 

@@ -27,8 +27,7 @@
 #define DEFAULT_POLICY "s3fifo"
 #define HIT_LIMIT_NS 20.0
 
-static const char *const names[] = {"none", "fifo",        "random", "sieve",
-                                    "lfu",  "lru_sampled", "lru",    "s3fifo"};
+static const char *const names[] = {"none", "fifo", "random", "sieve", "lfu", "lru_sampled", "lru", "s3fifo"};
 #define N_NAMES (sizeof names / sizeof names[0])
 
 struct bench {
@@ -67,14 +66,9 @@ static inline void record_hit(const struct bench *b, loom_entry *e)
     case LOOM_TOUCH_COUNT:
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) < b->ops->touch.max) e->touch++;
         break;
-    case LOOM_TOUCH_STAMP:
-        e->word.mark.stamp = *b->clock;
-        break;
-    case LOOM_TOUCH_CALL:
-        b->ops->accessed(b->self, e);
-        break;
-    default:
-        break;
+    case LOOM_TOUCH_STAMP: e->word.mark.stamp = *b->clock; break;
+    case LOOM_TOUCH_CALL: b->ops->accessed(b->self, e); break;
+    default: break;
     }
 }
 
@@ -121,10 +115,7 @@ static double once(struct bench *b, void (*run)(struct bench *b))
     return (now_ns() - start) / BATCH;
 }
 
-static double least(double a, double b)
-{
-    return a < b ? a : b;
-}
+static double least(double a, double b) { return a < b ? a : b; }
 
 static int by_size(const void *a, const void *b)
 {
@@ -219,11 +210,8 @@ int main(int argc, char **argv)
         char path[4096];
         snprintf(path, sizeof path, "%s/plugins/eviction_%s.so", argv[1], names[i]);
         struct cost a = measure(path, near, false), z = measure(path, far, true);
-        if (strcmp(names[i], "none") == 0)
-            printf("| %s | %.1f | %.1f | - | - |\n", names[i], a.hit, z.hit);
-        else
-            printf("| %s | %.1f | %.1f | %.0f | %.0f |\n", names[i], a.hit, z.hit, a.insert,
-                   z.insert);
+        if (strcmp(names[i], "none") == 0) printf("| %s | %.1f | %.1f | - | - |\n", names[i], a.hit, z.hit);
+        else printf("| %s | %.1f | %.1f | %.0f | %.0f |\n", names[i], a.hit, z.hit, a.insert, z.insert);
         fflush(stdout);
         if (a.lookup < lookup[0]) lookup[0] = a.lookup;
         if (z.lookup < lookup[1]) lookup[1] = z.lookup;

@@ -63,7 +63,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     must(early == status);
     if (status == HTTP_OK)
         must(part.bytes == whole.bytes && part.path.bytes == whole.path.bytes &&
-             part.query.bytes == whole.query.bytes && part.head == whole.head &&
-             part.keep_alive == whole.keep_alive);
+             part.query.bytes == whole.query.bytes && part.head == whole.head && part.keep_alive == whole.keep_alive);
     return 0;
 }

@@ -11,12 +11,15 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct loom_option any[] = {
-    {"u32", LOOM_OPT_U32, 0, "0", "", 0, 0},   {"size", LOOM_OPT_SIZE, 0, "0", "", 0, 0},
-    {"ms", LOOM_OPT_MS, 0, "0", "", 0, 0},     {"bool", LOOM_OPT_BOOL, 0, "0", "", 0, 0},
-    {"str", LOOM_OPT_STR, 0, "", "", 0, 0},    {"float", LOOM_OPT_FLOAT, 0, "0", "", 0, 0},
-    {"ranged", LOOM_OPT_SIZE, 0, "1", "", 1, 4096}, {"us", OPTION_US, 0, "off", "", 0, 0},
-    LOOM_OPTION_END};
+static const struct loom_option any[] = {{"u32", LOOM_OPT_U32, 0, "0", "", 0, 0},
+                                         {"size", LOOM_OPT_SIZE, 0, "0", "", 0, 0},
+                                         {"ms", LOOM_OPT_MS, 0, "0", "", 0, 0},
+                                         {"bool", LOOM_OPT_BOOL, 0, "0", "", 0, 0},
+                                         {"str", LOOM_OPT_STR, 0, "", "", 0, 0},
+                                         {"float", LOOM_OPT_FLOAT, 0, "0", "", 0, 0},
+                                         {"ranged", LOOM_OPT_SIZE, 0, "1", "", 1, 4096},
+                                         {"us", OPTION_US, 0, "off", "", 0, 0},
+                                         LOOM_OPTION_END};
 
 static void check_values(const struct ini_entry *entry)
 {
@@ -48,9 +51,8 @@ static void check_again(const struct ini *ini, size_t size)
 
     LOOM_ASSERT(text != NULL);
     for (size_t i = 0; i < ini->n; i++)
-        used += (size_t)snprintf(text + used, room - used, "[%s]\n%s=%s\n",
-                                 ini->entries[i].section, ini->entries[i].key,
-                                 ini->entries[i].value);
+        used += (size_t)snprintf(text + used, room - used, "[%s]\n%s=%s\n", ini->entries[i].section,
+                                 ini->entries[i].key, ini->entries[i].value);
     LOOM_ASSERT(used < room);
     LOOM_ASSERT(ini_load_text("again.ini", text, used, &again, &error) == 0);
     LOOM_ASSERT(again.n == ini->n);

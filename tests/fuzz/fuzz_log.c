@@ -25,8 +25,7 @@ struct sum {
     uint32_t crc;
 };
 
-static int each(void *arg, const struct log_frame *frame, uint64_t position, bool last,
-                struct error *error)
+static int each(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
 {
     struct sum *sum = arg;
 
@@ -64,14 +63,13 @@ static void put_right(char *at, size_t size, const struct segment *segment, bool
             memcpy(at + offset + 4, &crc, 4);
         }
         uint64_t position = segment_position(segment, offset);
-        frame_finish(at + offset, segment->seed, position,
-                     position - (unsynced < position ? unsynced : position));
+        frame_finish(at + offset, segment->seed, position, position - (unsynced < position ? unsynced : position));
         offset += frame_bytes(stored);
     }
 }
 
-static void put_segment(struct disk_sim *sim, uint64_t number, uint64_t first, const uint8_t *data,
-                        size_t size, unsigned flags)
+static void put_segment(struct disk_sim *sim, uint64_t number, uint64_t first, const uint8_t *data, size_t size,
+                        unsigned flags)
 {
     const char *path = number == 1 ? ONE : TWO;
     struct segment segment = {.number = number, .first = first, .synced = first};
@@ -97,8 +95,8 @@ static void put_segment(struct disk_sim *sim, uint64_t number, uint64_t first, c
 
 static int open_once(struct disk_sim *sim, struct log **ret, struct sum *ret_sum)
 {
-    struct log_settings settings = {.disk = disk_sim_disk(sim), .dir = "/wal",
-                                    .segment_bytes = SEGMENT_BYTES, .fatal = fatal};
+    struct log_settings settings = {
+        .disk = disk_sim_disk(sim), .dir = "/wal", .segment_bytes = SEGMENT_BYTES, .fatal = fatal};
     struct log_recovery recovery = {.each = each, .arg = ret_sum};
     struct log_report report;
     struct error error = {0};
@@ -124,8 +122,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     sim = disk_sim_new();
     data++, size--;
     put_segment(sim, 1, 0, data, flags & 4 ? size / 2 : size, flags);
-    if (flags & 4)
-        put_segment(sim, 2, size > 0 ? data[0] * 8u : 0, data + size / 2, size - size / 2, flags);
+    if (flags & 4) put_segment(sim, 2, size > 0 ? data[0] * 8u : 0, data + size / 2, size - size / 2, flags);
     judged = log_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL);
     int rc = open_once(sim, &log, &before);
     LOOM_ASSERT((rc == 0) == (judged == 0));

@@ -33,13 +33,13 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerInitialize(int *argc, char ***argv);
 
-#define SORTS      1024 /* kind of a message, and its first byte where that says what it is */
-#define KEPT       16   /* of each sort, the newest */
+#define SORTS 1024 /* kind of a message, and its first byte where that says what it is */
+#define KEPT 16    /* of each sort, the newest */
 #define KEPT_BYTES 20000
-#define APPENDS    (LINK_RAFT << 6 | GATE_APPEND) /* such a sort */
-#define BEAT_BYTES 45u                            /* of a GATE_APPEND without entries */
-#define TURNS_MAX  64
-#define PEERS      4
+#define APPENDS (LINK_RAFT << 6 | GATE_APPEND) /* such a sort */
+#define BEAT_BYTES 45u                         /* of a GATE_APPEND without entries */
+#define TURNS_MAX 64
+#define PEERS 4
 
 struct message {
     uint8_t kind;
@@ -110,8 +110,7 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
     /* A node that was killed at the last moment stays down for up to 4 s. */
     if (picture == NULL && sim->now_us > sim->calm_us + 6000000) take_picture(sim);
     /* Of these the first ones, which follow each other; and not too many heartbeats. */
-    if (picture != NULL && which == APPENDS && (sort->n == KEPT || (bytes <= BEAT_BYTES && sort->n % 4 != 0)))
-        return;
+    if (picture != NULL && which == APPENDS && (sort->n == KEPT || (bytes <= BEAT_BYTES && sort->n % 4 != 0))) return;
     if (m->at == NULL && sort->n == 0) known[n_known++] = (uint16_t)which;
     free(m->at);
     *m = (struct message){kind, from - 1, stream, bytes, malloc(bytes + 1)};
@@ -122,11 +121,17 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
 static void prepare(void)
 {
     static const struct command *const tables[] = {command_rows_string, command_rows_counter, command_rows_keys,
-                                                    once_rows};
+                                                   once_rows};
     static struct sim_result result;
-    struct sim_setup setup = {.seed = 1, .n_nodes = 1 + PEERS, .n_groups = 4, .replicas = 3,
-                              .n_clients = 3, .n_keys = 12,
-                              .run_ms = 12000, .calm_ms = 10000, .heard = heard};
+    struct sim_setup setup = {.seed = 1,
+                              .n_nodes = 1 + PEERS,
+                              .n_groups = 4,
+                              .replicas = 3,
+                              .n_clients = 3,
+                              .n_keys = 12,
+                              .run_ms = 12000,
+                              .calm_ms = 10000,
+                              .heard = heard};
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     setup.faults = (struct sim_faults){.kill = 10, .isolate = 20, .flap = 30, .snapshot = 60, .repeat = 50};
@@ -146,7 +151,7 @@ struct run {
     struct sim_result result;
     const uint8_t *at, *end;
     struct sim_node *node;
-    uint32_t peers[PEERS]; /* what they are to the node */
+    uint32_t peers[PEERS];      /* what they are to the node */
     struct session sessions[3]; /* of its own clients */
     bool helpful;
 };
@@ -226,8 +231,7 @@ static int answer(void *arg, uint8_t kind, uint16_t stream, struct slice payload
         reply.append_result.last_index = in.message.append.prev_index + in.message.append.n;
     }
     if (reply.kind != 0)
-        say(l->run, l->from, LINK_RAFT, stream, at,
-            message_head(&reply, 0, in.message.term, in.sent_ms, at));
+        say(l->run, l->from, LINK_RAFT, stream, at, message_head(&reply, 0, in.message.term, in.sent_ms, at));
     message_in_free(&in);
     return 0;
 }
@@ -240,8 +244,7 @@ static void listen_to(struct run *run, uint32_t i)
     struct error error = {0};
     size_t bytes;
 
-    while (!run->node->broken &&
-           (bytes = link_take(cluster_out(run->node->cluster, run->peers[i]), at, sizeof at)) > 0)
+    while (!run->node->broken && (bytes = link_take(cluster_out(run->node->cluster, run->peers[i]), at, sizeof at)) > 0)
         must(link_feed(in, slice_of(at, bytes), LINK_MESSAGE_MAX, answer, &l, &error) == 0, "what it says is whole",
              error.text);
     link_in_free(in);
@@ -285,7 +288,10 @@ static void spoil(struct run *run, struct message *m)
     case 2: m->kind = what % (LINK_KINDS + 1); break;
     case 3: m->stream = (uint16_t)(m->stream + what - 128); break;
     case 4: memset(m->at + where, what, width); break;
-    case 5: width = 4 < left ? 4 : left; memset(m->at + where, what, width); break;
+    case 5:
+        width = 4 < left ? 4 : left;
+        memset(m->at + where, what, width);
+        break;
     case 6: /* the same number, a little more or less */
         value = number_at(m->at + where, width) + what - 128;
         memcpy(m->at + where, &value, width);
@@ -294,8 +300,10 @@ static void spoil(struct run *run, struct message *m)
         value = (UINT64_C(1) << what % 64) - (what >> 6 & 1);
         memcpy(m->at + where, &value, width);
         break;
-    case 8: memmove(m->at + where, m->at + where + (what % 16 < left ? what % 16 : 0),
-                    left - (what % 16 < left ? what % 16 : 0)); break;
+    case 8:
+        memmove(m->at + where, m->at + where + (what % 16 < left ? what % 16 : 0),
+                left - (what % 16 < left ? what % 16 : 0));
+        break;
     case 9: /* a small number */
         value = what;
         memcpy(m->at + where, &value, width);
@@ -398,8 +406,7 @@ static void stop(struct run *run)
     free(run->sim.heap);
     random_pretend(NULL);
     clock_pretend(NULL, NULL, 0);
-    must(run->result.wrong[0] == 0 || known_end(run->result.wrong), "nonsense does not end a node",
-         run->result.wrong);
+    must(run->result.wrong[0] == 0 || known_end(run->result.wrong), "nonsense does not end a node", run->result.wrong);
 }
 
 /* Before the time of the first input begins. */

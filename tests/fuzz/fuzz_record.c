@@ -21,8 +21,8 @@ static struct store_plugins plugins;
 static void prepare(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string, command_rows_counter, command_rows_bitmap,      command_rows_keys,
-        command_rows_expire, command_rows_scan,    command_rows_dump,        command_rows_object,
+        command_rows_string,      command_rows_counter,    command_rows_bitmap, command_rows_keys,
+        command_rows_expire,      command_rows_scan,       command_rows_dump,   command_rows_object,
         command_rows_transaction, command_rows_introspect,
     };
     struct registry *registry;
@@ -40,8 +40,7 @@ static void prepare(void)
         fprintf(stderr, "fuzz_record: %s\n", error.text);
         exit(1);
     }
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
-        LOOM_ASSERT(command_register(tables[i]) == 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
 }
 
 /* write_first - an entry of keys that the input may name: numbers, text, one that expires. */
@@ -77,8 +76,7 @@ static void node_open(struct node *node, uint32_t n_partitions)
     LOOM_ASSERT(node->applier != NULL);
     record_begin(&first, STAMP_MS);
     write_first(&first);
-    LOOM_ASSERT(applier_run(node->applier, slice_of(first.at, first.bytes), &stamp_ms, &n,
-                            &error) == 0);
+    LOOM_ASSERT(applier_run(node->applier, slice_of(first.at, first.bytes), &stamp_ms, &n, &error) == 0);
     LOOM_ASSERT(n == 24 && stamp_ms == STAMP_MS);
     record_free(&first);
 }

@@ -15,8 +15,7 @@ static int replay(const char *path)
     struct stat st;
     if (!file || fstat(fileno(file), &st) != 0) {
         perror(path);
-        if (file)
-            fclose(file);
+        if (file) fclose(file);
         return -1;
     }
     size_t size = (size_t)st.st_size;
@@ -33,10 +32,7 @@ static int replay(const char *path)
     return rc;
 }
 
-static int is_input(const struct dirent *e)
-{
-    return e->d_name[0] != '.';
-}
+static int is_input(const struct dirent *e) { return e->d_name[0] != '.'; }
 
 int main(int argc, char **argv)
 {

@@ -67,10 +67,7 @@ static struct name *names_find(struct names *names, const char *path)
     return NULL;
 }
 
-static void names_drop(struct names *names, struct name *name)
-{
-    *name = names->at[--names->n];
-}
+static void names_drop(struct names *names, struct name *name) { *name = names->at[--names->n]; }
 
 static void names_add(struct names *names, const char *path, int file)
 {
@@ -99,10 +96,7 @@ static void forget(struct disk_sim *sim)
 
 /* ---- calls -------------------------------------------------------------------------------------- */
 
-static bool changes(enum disk_sim_call call)
-{
-    return call != SIM_OPEN && call != SIM_READ && call != SIM_LIST;
-}
+static bool changes(enum disk_sim_call call) { return call != SIM_OPEN && call != SIM_READ && call != SIM_LIST; }
 
 static bool hits(struct disk_sim *sim, enum disk_sim_call call, int *rc)
 {
@@ -154,8 +148,7 @@ static int file_new(struct disk_sim *sim)
     static uint64_t identities; /* of all disks: a copy on another one is a copy too */
 
     LOOM_ASSERT(sim->n_files < FILES_MAX);
-    sim->files[sim->n_files] =
-        (struct file){.identity = __atomic_add_fetch(&identities, 1, __ATOMIC_RELAXED)};
+    sim->files[sim->n_files] = (struct file){.identity = __atomic_add_fetch(&identities, 1, __ATOMIC_RELAXED)};
     return sim->n_files++;
 }
 
@@ -254,8 +247,7 @@ static ssize_t sim_write(struct disk *disk, int fd, uint64_t at, const void *fro
     file = file_of(sim, fd);
     if (rc == SIM_SHORT && bytes > 1) bytes /= 2;
     if (at + bytes > file->written_to) {
-        if (used(sim) + (at + bytes - file->written_to) > sim->capacity)
-            return unlocked(sim, -ENOSPC);
+        if (used(sim) + (at + bytes - file->written_to) > sim->capacity) return unlocked(sim, -ENOSPC);
         file->written_to = at + bytes;
     }
     grow(file, at + bytes);
@@ -277,8 +269,7 @@ static int sim_sync(struct disk *disk, int fd)
     if (rc < 0) return unlocked(sim, rc);
     file = file_of(sim, fd);
     if (file->dirty_to > 0)
-        memcpy(file->safe + file->dirty_from, file->now + file->dirty_from,
-               file->dirty_to - file->dirty_from);
+        memcpy(file->safe + file->dirty_from, file->now + file->dirty_from, file->dirty_to - file->dirty_from);
     file->dirty_from = file->dirty_to = 0;
     file->n_safe = file->n_now;
     return unlocked(sim, 0);
@@ -371,8 +362,7 @@ static int sim_make_dir(struct disk *disk, const char *dir)
     return unlocked(sim, 0);
 }
 
-static int sim_list(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name),
-                    void *arg)
+static int sim_list(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name), void *arg)
 {
     struct disk_sim *sim = locked(disk);
     size_t prefix = strlen(dir);
@@ -384,8 +374,7 @@ static int sim_list(struct disk *disk, const char *dir, int (*each)(void *arg, c
     unlocked(sim, 0);
     for (size_t i = 0; i < copy.n && rc == 0; i++) {
         const char *path = copy.at[i].path;
-        if (strncmp(path, dir, prefix) == 0 && path[prefix] == '/' &&
-            strchr(path + prefix + 1, '/') == NULL)
+        if (strncmp(path, dir, prefix) == 0 && path[prefix] == '/' && strchr(path + prefix + 1, '/') == NULL)
             rc = each(arg, path + prefix + 1);
     }
     free(copy.at);
@@ -637,8 +626,7 @@ const char *disk_sim_find(struct disk_sim *sim, const char *part, size_t i)
         next = NULL;
         for (size_t j = 0; j < sim->now.n; j++) {
             const char *path = sim->now.at[j].path;
-            if (strstr(path, part) != NULL && strcmp(path, last) > 0 &&
-                (next == NULL || strcmp(path, next) < 0))
+            if (strstr(path, part) != NULL && strcmp(path, last) > 0 && (next == NULL || strcmp(path, next) < 0))
                 next = path;
         }
         if (next == NULL || i == 0) break;

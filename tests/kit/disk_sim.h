@@ -14,8 +14,16 @@
 #include "core/journal/disk.h"
 
 enum disk_sim_call {
-    SIM_OPEN, SIM_READ, SIM_WRITE, SIM_SYNC, SIM_SYNC_DIR, SIM_RESIZE, SIM_RENAME, SIM_UNLINK,
-    SIM_MAKE_DIR, SIM_LIST,
+    SIM_OPEN,
+    SIM_READ,
+    SIM_WRITE,
+    SIM_SYNC,
+    SIM_SYNC_DIR,
+    SIM_RESIZE,
+    SIM_RENAME,
+    SIM_UNLINK,
+    SIM_MAKE_DIR,
+    SIM_LIST,
     SIM_ANY /* of those that change something */
 };
 #define SIM_SHORT 1 /* a result: the call does half of what it should */
@@ -29,8 +37,7 @@ struct disk_sim *disk_sim_clone(struct disk_sim *sim);
 
 /* disk_sim_fail - the k-th such call from now on (1: the next) returns rc, a negative errno or
  * SIM_SHORT; times of them in a row. */
-void disk_sim_fail(struct disk_sim *sim, enum disk_sim_call call, uint64_t k, uint64_t times,
-                   int rc);
+void disk_sim_fail(struct disk_sim *sim, enum disk_sim_call call, uint64_t k, uint64_t times, int rc);
 uint64_t disk_sim_calls(struct disk_sim *sim, enum disk_sim_call call); /* so far */
 /* disk_sim_hold - every sync() waits until it is let go. */
 void disk_sim_hold(struct disk_sim *sim, bool held);

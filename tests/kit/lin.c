@@ -94,8 +94,7 @@ static uint32_t increased(struct lin_values *values, uint32_t before, int64_t by
     int64_t number = 0;
     char text[24];
 
-    if (before != LIN_ABSENT && !bytes_to_i64(slice_of(value->at, value->bytes), &number))
-        return LIN_ILLEGAL;
+    if (before != LIN_ABSENT && !bytes_to_i64(slice_of(value->at, value->bytes), &number)) return LIN_ILLEGAL;
     if (__builtin_add_overflow(number, by, &number)) return LIN_ILLEGAL;
     return lin_value_of(values, slice_of(text, bytes_from_i64(text, number)));
 }
@@ -209,13 +208,11 @@ enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits, str
         int bytes = key->bytes < 100 ? (int)key->bytes : 100;
         if (verdict == LIN_VIOLATION) {
             int n = snprintf(ret->text, sizeof ret->text, "key '%.*s': ", bytes, key->at);
-            lin_explain(&lin->values, lin->items + from, to - from, &own, ret->text + n,
-                        sizeof ret->text - (size_t)n);
+            lin_explain(&lin->values, lin->items + from, to - from, &own, ret->text + n, sizeof ret->text - (size_t)n);
             return LIN_VIOLATION;
         }
         if (ret->n_undecided++ == 0)
-            snprintf(ret->text, sizeof ret->text,
-                     "key '%.*s': undecided after %llu operations tried", bytes, key->at,
+            snprintf(ret->text, sizeof ret->text, "key '%.*s': undecided after %llu operations tried", bytes, key->at,
                      (unsigned long long)(own.steps - steps));
     }
     return ret->n_undecided > 0 ? LIN_UNDECIDED : LIN_OK;

@@ -41,7 +41,7 @@ struct lin_op { /* slices are copied.  .at == NULL: absent, which is not the emp
     struct slice result;    /* READ: the value, or absent.  INCR: the number */
     enum lin_answer answer; /* DELETE: was it there?  SETNX, CAS: done? */
     uint64_t invoke, ret;   /* ret: not looked at when UNKNOWN; not before invoke */
-    uint64_t order; /* 0: none.  Of a client's operations that have one, the call of a later one is
+    uint64_t order;         /* 0: none.  Of a client's operations that have one, the call of a later one is
                      * not before that of an earlier one */
 };
 
@@ -55,7 +55,7 @@ struct lin_limits { /* 0: the default; of each key */
 struct lin_report {
     uint64_t n_ops, n_keys, n_steps; /* what was looked at */
     uint64_t n_undecided;            /* keys for which a limit was reached */
-    char text[LIN_TEXT_BYTES]; /* VIOLATION: as few operations of one key as contradict each other,
+    char text[LIN_TEXT_BYTES];       /* VIOLATION: as few operations of one key as contradict each other,
                                 * a line each, time from left to right.  UNDECIDED: the key */
 };
 
@@ -66,7 +66,6 @@ void lin_close(struct lin *lin);
  */
 bool lin_add(struct lin *lin, const struct lin_op *op);
 /* lin_check - a violation is one, whatever else is undecided. */
-enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits,
-                           struct lin_report *ret);
+enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits, struct lin_report *ret);
 
 #endif

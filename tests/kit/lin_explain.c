@@ -13,8 +13,8 @@
 #include "core/base/error.h"
 #include "tests/kit/lin_private.h"
 
-#define SHOWN_MAX  24
-#define WORK_MAX   400000000u /* operations looked at while making it shorter: about a second */
+#define SHOWN_MAX 24
+#define WORK_MAX 400000000u /* operations looked at while making it shorter: about a second */
 #define LABEL_SIZE 96
 
 struct shrink {
@@ -87,8 +87,7 @@ static uint64_t first_moment(struct shrink *s, const struct lin_item *items, uin
         uint32_t middle = low + (high - low) / 2;
         uint64_t steps = s->steps < 1000000 ? s->steps : 1000000;
         uint32_t n_cut = cut(items, n, answers[middle], s->tried);
-        if (lin_search(s->values, s->tried, n_cut, &steps, s->bytes) == LIN_VIOLATION)
-            high = middle;
+        if (lin_search(s->values, s->tried, n_cut, &steps, s->bytes) == LIN_VIOLATION) high = middle;
         else low = middle + 1;
     }
     moment = answers[low];
@@ -221,8 +220,7 @@ static int column(const struct lin_item *items, uint32_t n, uint64_t time)
     return 3 * before;
 }
 
-static void draw(struct out *out, const struct lin_values *values, const struct lin_item *items,
-                 uint32_t n)
+static void draw(struct out *out, const struct lin_values *values, const struct lin_item *items, uint32_t n)
 {
     int end = column(items, n, LIN_NEVER);
 
@@ -277,8 +275,8 @@ static void say_all(struct shrink *s, struct out *out)
     draw(out, s->values, shown + skipped, n - skipped);
 }
 
-void lin_explain(struct lin_values *values, const struct lin_item *items, uint32_t n,
-                 const struct lin_limits *limits, char *ret, size_t room)
+void lin_explain(struct lin_values *values, const struct lin_item *items, uint32_t n, const struct lin_limits *limits,
+                 char *ret, size_t room)
 {
     struct shrink s = {.values = values, .work = WORK_MAX, .bytes = limits->bytes};
     struct out out = {ret, room};
@@ -296,14 +294,13 @@ void lin_explain(struct lin_values *values, const struct lin_item *items, uint32
     s.steps = limits->steps / 8 < 100000 ? limits->steps / 8 : 100000;
     shrink(&s);
     say_all(&s, &out);
-    if (s.n_open < s.n)
-        say(&out, "  Whatever is not shown: it is so even if that happened at another time.\n");
+    if (s.n_open < s.n) say(&out, "  Whatever is not shown: it is so even if that happened at another time.\n");
     for (uint32_t i = 0; i < s.n; i++) {
         if (s.items[i].unknown || s.items[i].ret != moment) continue;
         struct out words = {label, sizeof label};
         say_item(&words, values, &s.items[i]);
-        say(&out, "  Up to %llu all was possible; then came the answer of client %u, %s.\n",
-            (unsigned long long)moment, s.items[i].client, label);
+        say(&out, "  Up to %llu all was possible; then came the answer of client %u, %s.\n", (unsigned long long)moment,
+            s.items[i].client, label);
         break;
     }
     free(s.items);

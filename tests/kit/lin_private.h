@@ -4,8 +4,8 @@
 
 #include "tests/kit/lin.h"
 
-#define LIN_ABSENT  0u /* the value of a key that is not there */
-#define LIN_NEVER   UINT64_MAX
+#define LIN_ABSENT 0u /* the value of a key that is not there */
+#define LIN_NEVER UINT64_MAX
 #define LIN_ILLEGAL UINT32_MAX
 
 /* One operation.  UNKNOWN: ret is LIN_NEVER. */
@@ -41,12 +41,12 @@ bool lin_only_looks(const struct lin_item *item);
 
 /* lin_search - items of one key, in any order; they are sorted.  *steps, *bytes: what may be spent;
  * steps is lowered by what was. */
-enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, uint32_t n,
-                            uint64_t *steps, uint64_t bytes);
+enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, uint32_t n, uint64_t *steps,
+                            uint64_t bytes);
 
 /* lin_explain - items are a violation: say which few of them are. */
-void lin_explain(struct lin_values *values, const struct lin_item *items, uint32_t n,
-                 const struct lin_limits *limits, char *ret, size_t room);
+void lin_explain(struct lin_values *values, const struct lin_item *items, uint32_t n, const struct lin_limits *limits,
+                 char *ret, size_t room);
 
 void *lin_alloc(void *at, size_t bytes); /* realloc that does not fail */
 

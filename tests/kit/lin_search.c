@@ -73,8 +73,7 @@ static int remember(struct memory *m, const uint32_t *key, uint32_t n)
     at = hash & (m->n_places - 1);
     for (; m->places[at] != 0; at = (at + 1) & (m->n_places - 1)) {
         const uint32_t *words = m->words + m->places[at];
-        if (m->hashes[at] == hash && words[0] == n && !memcmp(words + 1, key, n * sizeof *key))
-            return 0;
+        if (m->hashes[at] == hash && words[0] == n && !memcmp(words + 1, key, n * sizeof *key)) return 0;
     }
     if ((m->n_words + n + 1) * sizeof *m->words + m->n_places * 16 > m->bytes_max) return -1;
     if (m->n_words + n + 1 > m->room) {
@@ -118,10 +117,7 @@ static void count(struct search *s, const struct lin_item *item, uint32_t by)
     if (make != LIN_ILLEGAL) s->values->all[make].makers += by;
 }
 
-static bool is_needed(const struct search *s, uint32_t value)
-{
-    return s->values->all[value].needs > 0;
-}
+static bool is_needed(const struct search *s, uint32_t value) { return s->values->all[value].needs > 0; }
 
 /* Somebody needs a value that nobody will make any more. */
 static bool is_lost(const struct search *s, uint32_t value)
@@ -178,10 +174,7 @@ static uint64_t earliest_answer(const struct search *s)
 }
 
 /* Has all happened that its client wants before it? */
-static bool in_order(const struct search *s, uint32_t i)
-{
-    return s->after[i] == i || s->happened[s->after[i]];
-}
+static bool in_order(const struct search *s, uint32_t i) { return s->after[i] == i || s->happened[s->after[i]]; }
 
 /* May this happen at once, without another way being tried?
  * Whoever only looks, and sees what was answered: it changes nothing, neither here nor where it
@@ -328,8 +321,7 @@ static uint32_t leave_out(struct lin_item *items, uint32_t n, bool plain)
     for (uint32_t i = 0; i < n; i++) {
         struct lin_item item = items[i];
         uint32_t value = item.kind == LIN_WRITE ? item.value : LIN_ABSENT;
-        if (item.unknown && (item.kind == LIN_READ || (plain && !was_seen(items, n, value))))
-            continue;
+        if (item.unknown && (item.kind == LIN_READ || (plain && !was_seen(items, n, value)))) continue;
         items[i] = items[n_kept];
         items[n_kept++] = item;
     }
@@ -360,14 +352,13 @@ static void find_orders(struct search *s)
 
         s->after[i] = i;
         while (item->order != 0 && k > 0 && s->after[i] == i)
-            if (s->items[--k].client == item->client && s->items[k].order != 0 &&
-                s->items[k].order < item->order)
+            if (s->items[--k].client == item->client && s->items[k].order != 0 && s->items[k].order < item->order)
                 s->after[i] = k;
     }
 }
 
-enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, uint32_t n,
-                            uint64_t *steps, uint64_t bytes)
+enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, uint32_t n, uint64_t *steps,
+                            uint64_t bytes)
 {
     struct search s = {.values = values, .items = items, .memory.bytes_max = bytes};
     enum lin_verdict verdict;

@@ -27,8 +27,7 @@ bool node_must_fail(struct node_host *h) { return ++h->n_asked == h->fail_at; }
 
 /* --- struct loom_host ------------------------------------------------------------------------ */
 
-static void host_log(const struct loom_host *host, enum loom_log_level level, const char *format,
-                     ...)
+static void host_log(const struct loom_host *host, enum loom_log_level level, const char *format, ...)
 {
     struct node_host *h = node_host_of(host);
     va_list args;
@@ -88,10 +87,7 @@ static void host_free(const struct loom_host *host, void *at, size_t bytes)
     free(block);
 }
 
-static void host_charge(const struct loom_host *host, int64_t bytes)
-{
-    node_host_of(host)->live_bytes += bytes;
-}
+static void host_charge(const struct loom_host *host, int64_t bytes) { node_host_of(host)->live_bytes += bytes; }
 
 static uint64_t *host_counter(const struct loom_host *host, const char *name, const char *help)
 {
@@ -107,9 +103,8 @@ static uint64_t *host_counter(const struct loom_host *host, const char *name, co
 
 /* --- the http extension ---------------------------------------------------------------------- */
 
-static int http_serve(const struct loom_host *host, const char *bind, uint32_t port,
-                      const char *path, const char *content_type,
-                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+static int http_serve(const struct loom_host *host, const char *bind, uint32_t port, const char *path,
+                      const char *content_type, int (*body)(void *arg, const struct loom_sink *out), void *arg)
 {
     struct node_host *h = node_host_of(host);
     struct node_served *served;
@@ -203,9 +198,12 @@ static const struct {
     uint32_t type;
     double times;
 } units[] = {{"", 0, 1},
-             {"ms", LOOM_OPT_MS, 1},          {"s", LOOM_OPT_MS, 1000},
-             {"min", LOOM_OPT_MS, 60000},     {"k", LOOM_OPT_SIZE, 1024},
-             {"KiB", LOOM_OPT_SIZE, 1024},    {"MiB", LOOM_OPT_SIZE, 1048576}};
+             {"ms", LOOM_OPT_MS, 1},
+             {"s", LOOM_OPT_MS, 1000},
+             {"min", LOOM_OPT_MS, 60000},
+             {"k", LOOM_OPT_SIZE, 1024},
+             {"KiB", LOOM_OPT_SIZE, 1024},
+             {"MiB", LOOM_OPT_SIZE, 1048576}};
 
 static double number(const struct loom_option *o, const char *value)
 {
@@ -216,8 +214,7 @@ static double number(const struct loom_option *o, const char *value)
         if (strcmp(end, units[i].unit) != 0) continue;
         if (units[i].type != 0 && units[i].type != o->type) continue;
         n *= units[i].times;
-        if (o->min != o->max && (n < o->min || n > o->max))
-            node_die("%s = %s is out of range", o->key, value);
+        if (o->min != o->max && (n < o->min || n > o->max)) node_die("%s = %s is out of range", o->key, value);
         return n;
     }
     node_die("%s = %s is not a value", o->key, value);
@@ -232,22 +229,14 @@ static void set(struct node_host *h, void *self, const struct loom_option *o, co
         if (h->n_strings == NODE_STRINGS_MAX) node_die("too many strings");
         *(const char **)field = h->strings[h->n_strings++] = strdup(value);
         break;
-    case LOOM_OPT_BOOL:
-        *(bool *)field = strcmp(value, "true") == 0 || strcmp(value, "yes") == 0;
-        break;
-    case LOOM_OPT_SIZE:
-        *(uint64_t *)field = (uint64_t)number(o, value);
-        break;
-    case LOOM_OPT_FLOAT:
-        *(double *)field = number(o, value);
-        break;
-    default:
-        *(uint32_t *)field = (uint32_t)number(o, value);
+    case LOOM_OPT_BOOL: *(bool *)field = strcmp(value, "true") == 0 || strcmp(value, "yes") == 0; break;
+    case LOOM_OPT_SIZE: *(uint64_t *)field = (uint64_t)number(o, value); break;
+    case LOOM_OPT_FLOAT: *(double *)field = number(o, value); break;
+    default: *(uint32_t *)field = (uint32_t)number(o, value);
     }
 }
 
-static void fill(struct node_host *h, void *self, const struct loom_option *options,
-                 const char *settings)
+static void fill(struct node_host *h, void *self, const struct loom_option *options, const char *settings)
 {
     static const struct loom_option none[] = {LOOM_OPTION_END};
     char line[8192], key[64];
@@ -262,8 +251,7 @@ static void fill(struct node_host *h, void *self, const struct loom_option *opti
         int bytes = (int)strcspn(settings, "\n"), value = 0;
         if ((size_t)bytes >= sizeof line) node_die("a setting is too long");
         snprintf(line, sizeof line, "%.*s", bytes, settings);
-        if (sscanf(line, " %63[a-z_0-9] = %n", key, &value) != 1 || value == 0)
-            node_die("not a setting: %s", line);
+        if (sscanf(line, " %63[a-z_0-9] = %n", key, &value) != 1 || value == 0) node_die("not a setting: %s", line);
         while (o->key != NULL && strcmp(o->key, key) != 0) o++;
         if (o->key == NULL) node_die("no option %s", key);
         set(h, self, o, line + value);
@@ -303,8 +291,7 @@ static void forget(struct node_host *h)
     node_loop_check_empty(h);
 }
 
-static void begin(struct node_host *h, uint32_t bytes, const struct loom_option *options,
-                  const char *settings)
+static void begin(struct node_host *h, uint32_t bytes, const struct loom_option *options, const char *settings)
 {
     h->self = calloc(1, bytes);
     if (h->self == NULL) node_die("the machine is out of memory");
@@ -351,10 +338,7 @@ static void sink_failed(void *to, int code, const char *sentence)
 int node_discovery_start(struct node_host *h, const char *file, const char *settings)
 {
     const struct loom_discovery_ops *ops = load(h, file, LOOM_KIND_DISCOVERY);
-    struct loom_discovery_sink sink = {.struct_size = sizeof sink,
-                                       .found = sink_found,
-                                       .failed = sink_failed,
-                                       .to = h};
+    struct loom_discovery_sink sink = {.struct_size = sizeof sink, .found = sink_found, .failed = sink_failed, .to = h};
 
     begin(h, ops->instance_size, ops->options, settings);
     h->fini = ops->fini;
@@ -406,8 +390,7 @@ bool node_has_peer(const struct node_host *h, const char *name, const char *host
 {
     for (size_t i = 0; i < h->answers.n_peers; i++) {
         const struct node_peer *peer = &h->answers.peers[i];
-        if (strcmp(peer->name, name) == 0 && strcmp(peer->host, host) == 0 && peer->port == port)
-            return true;
+        if (strcmp(peer->name, name) == 0 && strcmp(peer->host, host) == 0 && peer->port == port) return true;
     }
     return false;
 }

@@ -121,8 +121,7 @@ bool node_has_peer(const struct node_host *h, const char *name, const char *host
 /* node_host_turn - wait for what comes next, at most wait_ms of real time, and run it. */
 void node_host_turn(struct node_host *h, uint32_t wait_ms);
 /* node_host_watch - the test's own socket (a server the plugin talks to) takes part in turns. */
-uint64_t node_host_watch(struct node_host *h, int fd,
-                         void (*ready)(void *arg, int fd, bool readable, bool writable),
+uint64_t node_host_watch(struct node_host *h, int fd, void (*ready)(void *arg, int fd, bool readable, bool writable),
                          void *arg);
 /* node_host_until - turn until done(arg); false when deadline_ms of real time have passed. */
 bool node_host_until(struct node_host *h, uint32_t deadline_ms, bool (*done)(void *arg), void *arg);

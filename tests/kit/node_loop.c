@@ -32,19 +32,16 @@ void node_loop_check_empty(const struct node_host *h)
             node_die("a watch of fd %d was left behind", h->watches[i].fd);
 }
 
-static uint64_t loop_timer(const struct loom_host *host, uint32_t first_ms, uint32_t repeat_ms,
-                           void (*fire)(void *arg), void *arg)
+static uint64_t loop_timer(const struct loom_host *host, uint32_t first_ms, uint32_t repeat_ms, void (*fire)(void *arg),
+                           void *arg)
 {
     struct node_host *h = node_host_of(host);
 
     if (node_must_fail(h)) return 0;
     for (size_t i = 0; i < NODE_TIMERS_MAX; i++) {
         if (h->timers[i].id != 0) continue;
-        h->timers[i] = (struct node_timer){.id = h->next_id++,
-                                           .due_ms = h->now_ms + first_ms,
-                                           .repeat_ms = repeat_ms,
-                                           .fire = fire,
-                                           .arg = arg};
+        h->timers[i] = (struct node_timer){
+            .id = h->next_id++, .due_ms = h->now_ms + first_ms, .repeat_ms = repeat_ms, .fire = fire, .arg = arg};
         return h->timers[i].id;
     }
     node_die("too many timers");
@@ -60,26 +57,21 @@ static uint64_t watch(struct node_host *h, int fd, bool readable, bool writable,
         if (h->watches[i].id == 0 && at == NODE_WATCHES_MAX) at = i;
     }
     if (at == NODE_WATCHES_MAX) node_die("too many watches");
-    h->watches[at] = (struct node_watch){.id = h->next_id++,
-                                         .fd = fd,
-                                         .readable = readable,
-                                         .writable = writable,
-                                         .ready = ready,
-                                         .arg = arg};
+    h->watches[at] = (struct node_watch){
+        .id = h->next_id++, .fd = fd, .readable = readable, .writable = writable, .ready = ready, .arg = arg};
     return h->watches[at].id;
 }
 
 static uint64_t loop_watch(const struct loom_host *host, int fd, bool readable, bool writable,
-                           void (*ready)(void *arg, int fd, bool readable, bool writable),
-                           void *arg)
+                           void (*ready)(void *arg, int fd, bool readable, bool writable), void *arg)
 {
     struct node_host *h = node_host_of(host);
 
     return node_must_fail(h) ? 0 : watch(h, fd, readable, writable, ready, arg);
 }
 
-uint64_t node_host_watch(struct node_host *h, int fd,
-                         void (*ready)(void *arg, int fd, bool readable, bool writable), void *arg)
+uint64_t node_host_watch(struct node_host *h, int fd, void (*ready)(void *arg, int fd, bool readable, bool writable),
+                         void *arg)
 {
     uint64_t id = watch(h, fd, true, false, ready, arg);
 
@@ -110,8 +102,7 @@ static int loop_post(const struct loom_host *host, void (*run)(void *arg), void 
     return 0;
 }
 
-const struct loom_loop node_loop = {sizeof node_loop, loop_timer, loop_watch, loop_cancel,
-                                    loop_post};
+const struct loom_loop node_loop = {sizeof node_loop, loop_timer, loop_watch, loop_cancel, loop_post};
 
 static void run_posts(struct node_host *h)
 {
@@ -188,9 +179,8 @@ void node_host_turn(struct node_host *h, uint32_t wait_ms)
         const struct node_watch *w = &h->watches[i];
         if (w->id == 0) continue;
         ids[n] = w->id;
-        fds[n++] = (struct pollfd){
-            .fd = w->fd,
-            .events = (short)((w->readable ? POLLIN : 0) | (w->writable ? POLLOUT : 0))};
+        fds[n++] =
+            (struct pollfd){.fd = w->fd, .events = (short)((w->readable ? POLLIN : 0) | (w->writable ? POLLOUT : 0))};
     }
     read_clock(h);
     next = node_host_next_ms(h);

@@ -22,7 +22,6 @@
 
 #define GONE 0xDD /* what an entry that left is filled with */
 
-
 void policy_kit_blame(struct policy_kit *kit, const char *format, ...)
 {
     va_list args;
@@ -34,10 +33,7 @@ void policy_kit_blame(struct policy_kit *kit, const char *format, ...)
 
 /* --- entries in their space --------------------------------------------------------------- */
 
-static size_t class_of(size_t bytes)
-{
-    return (bytes + 7) / 8;
-}
+static size_t class_of(size_t bytes) { return (bytes + 7) / 8; }
 
 static loom_entry *entry_alloc(struct policy_kit *kit, size_t bytes)
 {
@@ -96,10 +92,7 @@ uint64_t policy_kit_key(const loom_entry *e)
 
 /* --- the table ---------------------------------------------------------------------------- */
 
-uint64_t policy_kit_hash(const struct policy_kit *kit, uint64_t key)
-{
-    return policy_kit_mix(key + kit->setup.seed);
-}
+uint64_t policy_kit_hash(const struct policy_kit *kit, uint64_t key) { return policy_kit_mix(key + kit->setup.seed); }
 
 /* The slot that holds the key, or the empty one where it belongs. */
 static struct policy_kit_slot *slot_of(const struct policy_kit *kit, uint64_t key)
@@ -108,16 +101,14 @@ static struct policy_kit_slot *slot_of(const struct policy_kit *kit, uint64_t ke
     for (size_t at = tag & (kit->n_slots - 1);; at = (at + 1) & (kit->n_slots - 1)) {
         struct policy_kit_slot *slot = &kit->table[at];
         if (slot->ref == 0) return slot;
-        if (slot->tag == tag && policy_kit_key(loom_at(&kit->env.space, slot->ref)) == key)
-            return slot;
+        if (slot->tag == tag && policy_kit_key(loom_at(&kit->env.space, slot->ref)) == key) return slot;
     }
 }
 
 static void slot_fill(struct policy_kit *kit, const loom_entry *e)
 {
     uint64_t key = policy_kit_key(e);
-    *slot_of(kit, key) = (struct policy_kit_slot){loom_ref_of(&kit->env.space, e),
-                                                  (uint32_t)policy_kit_hash(kit, key)};
+    *slot_of(kit, key) = (struct policy_kit_slot){loom_ref_of(&kit->env.space, e), (uint32_t)policy_kit_hash(kit, key)};
 }
 
 static void table_grow(struct policy_kit *kit)
@@ -169,14 +160,11 @@ void policy_kit_hit(struct policy_kit *kit, loom_entry *e)
     case LOOM_TOUCH_COUNT:
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) < ops->touch.max) e->touch++;
         break;
-    case LOOM_TOUCH_STAMP:
-        e->word.mark.stamp = kit->clock;
-        break;
+    case LOOM_TOUCH_STAMP: e->word.mark.stamp = kit->clock; break;
     case LOOM_TOUCH_CALL:
         if (!is_claimed(e)) ops->accessed(kit->self, e);
         break;
-    default:
-        break;
+    default: break;
     }
 }
 
@@ -200,10 +188,8 @@ static bool acceptable(struct policy_kit *kit, const loom_entry *e)
         policy_kit_blame(kit, "evict() gave %p, no entry of this partition", (const void *)e);
     else if (e->key_bytes != sizeof(uint64_t) || policy_kit_find(kit, policy_kit_key(e)) != e)
         policy_kit_blame(kit, "evict() gave an entry that is not resident");
-    else if (is_claimed(e))
-        policy_kit_blame(kit, "evict() gave key %llu twice", (unsigned long long)policy_kit_key(e));
-    else
-        return true;
+    else if (is_claimed(e)) policy_kit_blame(kit, "evict() gave key %llu twice", (unsigned long long)policy_kit_key(e));
+    else return true;
     return false;
 }
 
@@ -364,39 +350,12 @@ void policy_kit_verify(struct policy_kit *kit)
         policy_kit_blame(kit, "verify() is false with %zu residents, %zu claimed", found, claimed);
 }
 
-uint64_t policy_kit_items(const struct policy_kit *kit)
-{
-    return kit->n_items;
-}
-uint64_t policy_kit_bytes(const struct policy_kit *kit)
-{
-    return kit->bytes;
-}
-uint64_t policy_kit_allocs(const struct policy_kit *kit)
-{
-    return kit->n_allocs;
-}
-uint64_t policy_kit_held_bytes(const struct policy_kit *kit)
-{
-    return kit->held_bytes;
-}
-uint64_t policy_kit_none_given(const struct policy_kit *kit)
-{
-    return kit->none_given;
-}
-const struct loom_space *policy_kit_space(const struct policy_kit *kit)
-{
-    return &kit->env.space;
-}
-void *policy_kit_self(struct policy_kit *kit)
-{
-    return kit->self;
-}
-uint32_t *policy_kit_clock(struct policy_kit *kit)
-{
-    return &kit->clock;
-}
-const char *policy_kit_fault(const struct policy_kit *kit)
-{
-    return kit->fault[0] != '\0' ? kit->fault : NULL;
-}
+uint64_t policy_kit_items(const struct policy_kit *kit) { return kit->n_items; }
+uint64_t policy_kit_bytes(const struct policy_kit *kit) { return kit->bytes; }
+uint64_t policy_kit_allocs(const struct policy_kit *kit) { return kit->n_allocs; }
+uint64_t policy_kit_held_bytes(const struct policy_kit *kit) { return kit->held_bytes; }
+uint64_t policy_kit_none_given(const struct policy_kit *kit) { return kit->none_given; }
+const struct loom_space *policy_kit_space(const struct policy_kit *kit) { return &kit->env.space; }
+void *policy_kit_self(struct policy_kit *kit) { return kit->self; }
+uint32_t *policy_kit_clock(struct policy_kit *kit) { return &kit->clock; }
+const char *policy_kit_fault(const struct policy_kit *kit) { return kit->fault[0] != '\0' ? kit->fault : NULL; }

@@ -33,11 +33,10 @@ struct policy_kit_setup {
 
 /* policy_kit_load - the eviction policy that a shared object offers.  NULL: ret_why says why not
  * (a static buffer).  The object stays loaded.  ret_name, ret_why may be NULL. */
-const struct loom_eviction_ops *policy_kit_load(const char *path, const char **ret_name,
-                                                const char **ret_why);
+const struct loom_eviction_ops *policy_kit_load(const char *path, const char **ret_name, const char **ret_why);
 /* policy_kit_open - NULL: init() refused, or an option is unknown; ret_why says which. */
-struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops,
-                                   const struct policy_kit_setup *setup, const char **ret_why);
+struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const struct policy_kit_setup *setup,
+                                   const char **ret_why);
 /* policy_kit_close - fini() and all.  The first broken promise, NULL when there was none. */
 const char *policy_kit_close(struct policy_kit *kit);
 /* policy_kit_fault - the first broken promise so far, NULL when there was none. */
@@ -57,8 +56,7 @@ void policy_kit_settle(struct policy_kit *kit, loom_entry *e, bool evicted);
 void policy_kit_move(struct policy_kit *kit, uint64_t key); /* to another address */
 void policy_kit_resize(struct policy_kit *kit, uint64_t bytes, uint64_t items);
 /* policy_kit_swap - another policy takes over the residents where they lie; options are presets. */
-int policy_kit_swap(struct policy_kit *kit, const struct loom_eviction_ops *ops,
-                    const char **ret_why);
+int policy_kit_swap(struct policy_kit *kit, const struct loom_eviction_ops *ops, const char **ret_why);
 void policy_kit_verify(struct policy_kit *kit); /* the policy's and the kit's own state: O(n) */
 
 /* What there is to see. */
@@ -66,9 +64,9 @@ loom_entry *policy_kit_find(struct policy_kit *kit, uint64_t key); /* leaves no 
 uint64_t policy_kit_key(const loom_entry *e);
 uint64_t policy_kit_items(const struct policy_kit *kit); /* claimed ones included */
 uint64_t policy_kit_bytes(const struct policy_kit *kit);
-uint64_t policy_kit_allocs(const struct policy_kit *kit);      /* asked for by the policy so far */
-uint64_t policy_kit_held_bytes(const struct policy_kit *kit);  /* held by the policy now */
-uint64_t policy_kit_none_given(const struct policy_kit *kit);  /* evict() gave none, but could */
+uint64_t policy_kit_allocs(const struct policy_kit *kit);     /* asked for by the policy so far */
+uint64_t policy_kit_held_bytes(const struct policy_kit *kit); /* held by the policy now */
+uint64_t policy_kit_none_given(const struct policy_kit *kit); /* evict() gave none, but could */
 const struct loom_space *policy_kit_space(const struct policy_kit *kit);
 /* For a bench, which calls the policy itself: the instance, and the clock that it sees. */
 void *policy_kit_self(struct policy_kit *kit);

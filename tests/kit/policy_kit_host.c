@@ -12,13 +12,9 @@
 
 static char sentence[300]; /* what ret_why points at */
 
-static struct policy_kit *kit_of(const struct loom_host *host)
-{
-    return (struct policy_kit *)(uintptr_t)host;
-}
+static struct policy_kit *kit_of(const struct loom_host *host) { return (struct policy_kit *)(uintptr_t)host; }
 
-static void host_log(const struct loom_host *host, enum loom_log_level level, const char *format,
-                     ...)
+static void host_log(const struct loom_host *host, enum loom_log_level level, const char *format, ...)
 {
     (void)host, (void)level, (void)format;
 }
@@ -50,16 +46,12 @@ static void host_free(const struct loom_host *host, void *at, size_t bytes)
     struct policy_kit *kit = kit_of(host);
     uint64_t *block = (uint64_t *)at - 2;
     if (block[0] != bytes)
-        policy_kit_blame(kit, "free() with %zu bytes of what was %llu", bytes,
-                         (unsigned long long)block[0]);
+        policy_kit_blame(kit, "free() with %zu bytes of what was %llu", bytes, (unsigned long long)block[0]);
     kit->held_bytes -= block[0];
     free(block);
 }
 
-static void host_charge(const struct loom_host *host, int64_t bytes)
-{
-    (void)host, (void)bytes;
-}
+static void host_charge(const struct loom_host *host, int64_t bytes) { (void)host, (void)bytes; }
 
 /* There is none for the second name: policies must bear that. */
 static uint64_t *host_counter(const struct loom_host *host, const char *name, const char *help)
@@ -92,8 +84,7 @@ static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t
     if (kit->n_items == kit->n_claimed) return 0;
     for (size_t tries = 64 * n; found < n && tries > 0; tries--) {
         loom_ref ref = kit->table[random_next(kit) & (kit->n_slots - 1)].ref;
-        if (ref != 0 && !is_claimed(loom_at(&kit->env.space, ref)))
-            ret[found++] = loom_at(&kit->env.space, ref);
+        if (ref != 0 && !is_claimed(loom_at(&kit->env.space, ref))) ret[found++] = loom_at(&kit->env.space, ref);
     }
     for (size_t i = 0; found == 0; i++)
         if (kit->table[i].ref != 0 && !is_claimed(loom_at(&kit->env.space, kit->table[i].ref)))
@@ -108,8 +99,7 @@ static uint64_t host_hash(const struct loom_host *host, const loom_entry *e)
 
 /* --- loading ------------------------------------------------------------------------------- */
 
-const struct loom_eviction_ops *policy_kit_load(const char *path, const char **ret_name,
-                                                const char **ret_why)
+const struct loom_eviction_ops *policy_kit_load(const char *path, const char **ret_name, const char **ret_why)
 {
     const struct loom_plugin *(*entry)(void);
     void *object = dlopen(path, RTLD_NOW | RTLD_LOCAL);
@@ -139,27 +129,17 @@ static int option_store(const struct loom_option *option, char *field, const cha
     char *end = NULL;
     double number = strtod(text, &end);
     bool is_number = end != text && *end == '\0';
-    if (is_number && option->min < option->max && (number < option->min || number > option->max))
-        return LOOM_E_CONFIG;
+    if (is_number && option->min < option->max && (number < option->min || number > option->max)) return LOOM_E_CONFIG;
     switch (option->type) {
     case LOOM_OPT_U32:
-    case LOOM_OPT_MS:
-        *(uint32_t *)(void *)field = (uint32_t)number;
-        return is_number ? 0 : LOOM_E_CONFIG;
-    case LOOM_OPT_SIZE:
-        *(uint64_t *)(void *)field = (uint64_t)number;
-        return is_number ? 0 : LOOM_E_CONFIG;
-    case LOOM_OPT_FLOAT:
-        *(double *)(void *)field = number;
-        return is_number ? 0 : LOOM_E_CONFIG;
+    case LOOM_OPT_MS: *(uint32_t *)(void *)field = (uint32_t)number; return is_number ? 0 : LOOM_E_CONFIG;
+    case LOOM_OPT_SIZE: *(uint64_t *)(void *)field = (uint64_t)number; return is_number ? 0 : LOOM_E_CONFIG;
+    case LOOM_OPT_FLOAT: *(double *)(void *)field = number; return is_number ? 0 : LOOM_E_CONFIG;
     case LOOM_OPT_BOOL:
         *(bool *)field = strcmp(text, "true") == 0;
         return strcmp(text, "true") == 0 || strcmp(text, "false") == 0 ? 0 : LOOM_E_CONFIG;
-    case LOOM_OPT_STR:
-        *(const char **)(void *)field = text;
-        return 0;
-    default:
-        return LOOM_E_CONFIG;
+    case LOOM_OPT_STR: *(const char **)(void *)field = text; return 0;
+    default: return LOOM_E_CONFIG;
     }
 }
 
@@ -178,16 +158,15 @@ static int options_store(struct policy_kit *kit)
         char *value = strchr(word, '=');
         if (value != NULL) *value++ = '\0';
         for (o = all; o->key != NULL && strcmp(o->key, word) != 0;) o++;
-        if (value == NULL || o->key == NULL ||
-            option_store(o, (char *)kit->self + o->offset, value) < 0)
+        if (value == NULL || o->key == NULL || option_store(o, (char *)kit->self + o->offset, value) < 0)
             return kit->host.fail(&kit->host, LOOM_E_CONFIG, "no such option or value: %s", word);
     }
     return 0;
 }
 
 /* An instance of ops, or the reason why not. */
-static int instance_start(struct policy_kit *kit, const struct loom_eviction_ops *ops,
-                          const char *options, const char **ret_why)
+static int instance_start(struct policy_kit *kit, const struct loom_eviction_ops *ops, const char *options,
+                          const char **ret_why)
 {
     kit->ops = ops;
     kit->self = calloc(1, ops->instance_size);
@@ -203,8 +182,7 @@ static int instance_start(struct policy_kit *kit, const struct loom_eviction_ops
 static void instance_stop(struct policy_kit *kit)
 {
     kit->ops->fini(kit->self);
-    if (kit->held_bytes != 0)
-        policy_kit_blame(kit, "fini() left %llu bytes", (unsigned long long)kit->held_bytes);
+    if (kit->held_bytes != 0) policy_kit_blame(kit, "fini() left %llu bytes", (unsigned long long)kit->held_bytes);
     free(kit->texts);
     free(kit->self);
     kit->self = NULL;
@@ -220,8 +198,8 @@ static void dispose(struct policy_kit *kit)
     free(kit);
 }
 
-struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops,
-                                   const struct policy_kit_setup *setup, const char **ret_why)
+struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const struct policy_kit_setup *setup,
+                                   const char **ret_why)
 {
     struct policy_kit *kit = calloc(1, sizeof *kit);
     if (kit == NULL) abort();
@@ -231,15 +209,13 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops,
     kit->capacity_bytes = setup->capacity_bytes;
     kit->random = setup->seed;
     kit->space_used = 64; /* reference 0 is nobody */
-    kit->host = (struct loom_host){sizeof kit->host, 0,          host_log,     host_fail,
-                                   host_alloc,       host_free,  host_charge,  host_counter,
-                                   &kit->now_ms,     host_extension};
-    void *base = mmap(NULL, kit->setup.space_bytes, PROT_READ | PROT_WRITE,
-                      MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    kit->env = (struct loom_eviction_env){sizeof kit->env,    {base},
-                                          &kit->clock,        &kit->n_items,
-                                          setup->capacity_bytes, setup->capacity_items,
-                                          host_sample,        host_hash};
+    kit->host = (struct loom_host){sizeof kit->host, 0,           host_log,     host_fail,    host_alloc,
+                                   host_free,        host_charge, host_counter, &kit->now_ms, host_extension};
+    void *base =
+        mmap(NULL, kit->setup.space_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    kit->env = (struct loom_eviction_env){
+        sizeof kit->env,       {base},      &kit->clock, &kit->n_items, setup->capacity_bytes,
+        setup->capacity_items, host_sample, host_hash};
     if (base == MAP_FAILED) abort();
     if (instance_start(kit, ops, setup->options, ret_why) < 0) {
         dispose(kit);
@@ -248,8 +224,7 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops,
     return kit;
 }
 
-int policy_kit_swap(struct policy_kit *kit, const struct loom_eviction_ops *ops,
-                    const char **ret_why)
+int policy_kit_swap(struct policy_kit *kit, const struct loom_eviction_ops *ops, const char **ret_why)
 {
     if (kit->n_claimed > 0) abort(); /* the test's mistake */
     instance_stop(kit);

@@ -25,8 +25,7 @@ static void register_commands(void)
     };
 
     if (command_count() != 0) return;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
-        LOOM_ASSERT(command_register(tables[i]) == 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
 }
 
 static void on_fatal(void *arg, const struct error *error)
@@ -71,8 +70,7 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
         .reserve_bytes = setup->reserve_bytes,
         .retain_ms = setup->retain_ms,
         .snapshot_entries = setup->snapshot_entries,
-        .snapshot_memory_bytes = setup->snapshot_memory_bytes ? setup->snapshot_memory_bytes
-                                                              : 16u << 20,
+        .snapshot_memory_bytes = setup->snapshot_memory_bytes ? setup->snapshot_memory_bytes : 16u << 20,
         .fatal = on_fatal,
         .arg = kit};
     for (uint32_t i = 0; i < REPLICA_KIT_LANES; i++) {
@@ -140,10 +138,7 @@ static void on_wake(void *arg)
     pthread_mutex_unlock(&lane->lock);
 }
 
-static bool on_alone(void *arg)
-{
-    return ((struct replica_kit_lane *)arg)->kit->setup.alone;
-}
+static bool on_alone(void *arg) { return ((struct replica_kit_lane *)arg)->kit->setup.alone; }
 
 static void on_done(void *arg, struct task *task)
 {
@@ -157,15 +152,13 @@ static int lanes_open(struct replica_kit *kit)
 {
     for (uint32_t i = 0; i < kit->setup.n_lanes; i++) {
         struct replica_kit_lane *lane = &kit->lanes[i];
-        const struct lane_hooks hooks = {
-            .wake = on_wake, .done = on_done, .alone = on_alone, .arg = lane};
+        const struct lane_hooks hooks = {.wake = on_wake, .done = on_done, .alone = on_alone, .arg = lane};
         int rc = executor_open(&lane->executor, kit->store, &kit->error);
 
         if (rc != 0) return rc;
         session_init(&lane->session, i + 1);
         lane->session.authenticated = true;
-        lane->executor.hooks =
-            (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = lane};
+        lane->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = lane};
         lane->woken = false;
         lane->lane = lane_open(kit->replica, &lane->executor, &hooks, &kit->error);
         if (lane->lane == NULL) return LOOM_E_NOMEM;
@@ -190,8 +183,7 @@ int replica_kit_start(struct replica_kit *kit)
     if (rc == 0) rc = replica_recover(kit->replica, &kit->error);
     if (rc == 0) rc = lanes_open(kit);
     if (rc != 0) replica_kit_stop(kit);
-    else if (kit->now_ms < replica_newest_stamp_ms(kit->replica))
-        kit->now_ms = replica_newest_stamp_ms(kit->replica);
+    else if (kit->now_ms < replica_newest_stamp_ms(kit->replica)) kit->now_ms = replica_newest_stamp_ms(kit->replica);
     return rc;
 }
 
@@ -357,10 +349,7 @@ static void wait_for_wake(struct replica_kit_lane *lane)
     abort();
 }
 
-void replica_kit_turn(struct replica_kit *kit, uint32_t lane)
-{
-    lane_turn(kit->lanes[lane].lane, kit->now_ms);
-}
+void replica_kit_turn(struct replica_kit *kit, uint32_t lane) { lane_turn(kit->lanes[lane].lane, kit->now_ms); }
 
 void replica_kit_run(struct replica_kit *kit, uint32_t lane_index)
 {
@@ -374,10 +363,7 @@ void replica_kit_run(struct replica_kit *kit, uint32_t lane_index)
     if (woken) lane_run(lane->lane);
 }
 
-void replica_kit_tick(struct replica_kit *kit, uint32_t lane)
-{
-    lane_tick(kit->lanes[lane].lane, kit->now_ms, 100000);
-}
+void replica_kit_tick(struct replica_kit *kit, uint32_t lane) { lane_tick(kit->lanes[lane].lane, kit->now_ms, 100000); }
 
 const char *replica_kit_wait(struct replica_kit *kit, uint32_t lane_index)
 {
@@ -456,8 +442,7 @@ static void add_entry(void *arg, loom_entry *e)
     struct value_view view;
 
     LOOM_ASSERT(value_read(digest->p, e, &view) == 0);
-    uint64_t key = hash_key(loom_entry_key(e), e->key_bytes,
-                            store_db_logical(digest->p->store, loom_entry_db(e)), 7);
+    uint64_t key = hash_key(loom_entry_key(e), e->key_bytes, store_db_logical(digest->p->store, loom_entry_db(e)), 7);
 
     digest->sum += hash_key(view.at, view.bytes, 0, key + loom_entry_expires_ms(e) * 31) | 1;
     digest->n++;
@@ -490,8 +475,7 @@ uint64_t replica_kit_items(struct replica_kit *kit)
 {
     struct digest digest = {0};
 
-    for (uint32_t i = 0; i < store_n_partitions(kit->store); i++)
-        add_partition(kit, i, &digest);
+    for (uint32_t i = 0; i < store_n_partitions(kit->store); i++) add_partition(kit, i, &digest);
     return digest.n;
 }
 

@@ -34,8 +34,8 @@ struct replica_kit_setup {
     const char *policy; /* NULL: fifo */
     uint64_t max_memory, segment_bytes, reserve_bytes, snapshot_entries, snapshot_memory_bytes;
     uint64_t retain_ms;
-    bool alone;     /* a lane says that it is alone: it syncs by itself */
-    bool real_disk; /* in the folder, instead of in memory */
+    bool alone;          /* a lane says that it is alone: it syncs by itself */
+    bool real_disk;      /* in the folder, instead of in memory */
     const char *node_id; /* NULL: "kit" */
     /* In between open and recover, and before close: what makes it a node of a cluster.  May be NULL. */
     int (*opened)(struct replica_kit *kit);
@@ -97,8 +97,7 @@ int replica_kit_reboot(struct replica_kit *kit, uint64_t seed);
 /* replica_kit_send - a line of a lane's client; nothing is proposed before the turn.
  * replica_kit_sendf - as printf says it. */
 void replica_kit_send(struct replica_kit *kit, uint32_t lane, const char *line);
-void replica_kit_sendf(struct replica_kit *kit, uint32_t lane, const char *format, ...)
-    LOOM_PRINTF(3, 4);
+void replica_kit_sendf(struct replica_kit *kit, uint32_t lane, const char *format, ...) LOOM_PRINTF(3, 4);
 void replica_kit_turn(struct replica_kit *kit, uint32_t lane);
 /* replica_kit_run - if it was woken. */
 void replica_kit_run(struct replica_kit *kit, uint32_t lane);
@@ -110,8 +109,7 @@ const char *replica_kit_wait(struct replica_kit *kit, uint32_t lane);
 /* replica_kit_answered - replies that are there, from the first on: as many as are in order. */
 uint32_t replica_kit_answered(struct replica_kit *kit, uint32_t lane);
 const char *replica_kit_say(struct replica_kit *kit, uint32_t lane, const char *line);
-const char *replica_kit_sayf(struct replica_kit *kit, uint32_t lane, const char *format, ...)
-    LOOM_PRINTF(3, 4);
+const char *replica_kit_sayf(struct replica_kit *kit, uint32_t lane, const char *format, ...) LOOM_PRINTF(3, 4);
 
 /* replica_kit_snapshot - take one and wait for its end. */
 int replica_kit_snapshot(struct replica_kit *kit);

@@ -57,8 +57,7 @@ static inline void said_command(struct said *said, const struct resp_command *co
     if (command->argc == 0) abort();
     for (uint32_t i = 0; i < command->argc; i++) {
         struct loom_blob *blob = resp_blob(command, i);
-        if (blob != NULL &&
-            (blob->bytes != command->argv[i].bytes || loom_blob_at(blob) != command->argv[i].at))
+        if (blob != NULL && (blob->bytes != command->argv[i].bytes || loom_blob_at(blob) != command->argv[i].at))
             abort();
         said_print(said, "[%zu:", command->argv[i].bytes);
         said_add(said, command->argv[i].at, command->argv[i].bytes);
@@ -68,9 +67,8 @@ static inline void said_command(struct said *said, const struct resp_command *co
 }
 
 /* All that one read brought.  false: the connection ends here. */
-static inline bool said_read(struct said *said, struct resp_batch *batch,
-                             struct resp_pending **pending, const struct resp_limits *limits,
-                             struct slice input, size_t behind)
+static inline bool said_read(struct said *said, struct resp_batch *batch, struct resp_pending **pending,
+                             const struct resp_limits *limits, struct slice input, size_t behind)
 {
     struct resp_command *commands = NULL, command;
     size_t n = 0, room = 0;
@@ -99,8 +97,8 @@ static inline bool said_read(struct said *said, struct resp_batch *batch,
     return r == RESP_MORE;
 }
 
-static inline void said_stream(struct said *said, const struct resp_limits *limits,
-                               struct slice stream, struct said_cut cut)
+static inline void said_stream(struct said *said, const struct resp_limits *limits, struct slice stream,
+                               struct said_cut cut)
 {
     struct resp_batch batch = {0};
     struct resp_pending *pending = NULL;
@@ -122,8 +120,7 @@ static inline void said_stream(struct said *said, const struct resp_limits *limi
         stream.at += n;
         stream.bytes -= n;
         if (room > 0) resp_filled(pending, n);
-        open =
-            said_read(said, &batch, &pending, limits, slice_of(at, buffer ? n : 0), stream.bytes);
+        open = said_read(said, &batch, &pending, limits, slice_of(at, buffer ? n : 0), stream.bytes);
         free(buffer);
     }
     if (open) said_print(said, pending != NULL ? "unfinished\n" : "end\n");

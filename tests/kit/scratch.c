@@ -69,8 +69,7 @@ const char *scratch_write(const char *name, const void *at, size_t bytes)
     FILE *file = fopen(path, "wb");
 
     if (bytes == SIZE_MAX) bytes = strlen(at);
-    if (file == NULL || fwrite(at, 1, bytes, file) != bytes || fclose(file) != 0)
-        die("write", path);
+    if (file == NULL || fwrite(at, 1, bytes, file) != bytes || fclose(file) != 0) die("write", path);
     return path;
 }
 

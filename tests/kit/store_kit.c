@@ -6,11 +6,10 @@
 
 #include "core/plugin/registry.h"
 
-const char *const store_kit_policies[] = {"s3fifo", "sieve", "lru",    "lru_sampled", "lfu",
+const char *const store_kit_policies[] = {"s3fifo", "sieve",  "lru",  "lru_sampled", "lfu",
                                           "fifo",   "random", "none", NULL};
 
-struct store *store_kit_open(const char *policy, const struct store_settings *settings,
-                             struct error *error)
+struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error)
 {
     static struct registry *registry;
     struct store_plugins plugins = {0};
@@ -53,9 +52,8 @@ static bool claims_agree(struct partition *p)
     do cursor = p->storage_ops->scan(p->storage, cursor, add_claim, &claims);
     while (cursor != 0);
     if (claims.bytes == p->claimed_bytes && claims.items == p->claimed_items) return true;
-    fprintf(stderr, "partition %u: %ld items of %ld bytes are claimed, %ld of %ld are counted\n",
-            p->index, (long)claims.items, (long)claims.bytes, (long)p->claimed_items,
-            (long)p->claimed_bytes);
+    fprintf(stderr, "partition %u: %ld items of %ld bytes are claimed, %ld of %ld are counted\n", p->index,
+            (long)claims.items, (long)claims.bytes, (long)p->claimed_items, (long)p->claimed_bytes);
     return false;
 }
 
@@ -76,8 +74,7 @@ bool store_kit_verify(struct store *store)
 
         if (!claims_agree(p)) good = false;
         if (LOOM_HAS(p->policy_ops, verify) && !p->policy_ops->verify(p->policy, n - n_claimed)) {
-            fprintf(stderr, "partition %u: the policy does not order its %zu items, %zu claimed\n",
-                    i, n, n_claimed);
+            fprintf(stderr, "partition %u: the policy does not order its %zu items, %zu claimed\n", i, n, n_claimed);
             good = false;
         }
         if (!arena_verify(&p->arena)) {
@@ -85,8 +82,7 @@ bool store_kit_verify(struct store *store)
             good = false;
         }
         if (p->items.used != (int64_t)n) {
-            fprintf(stderr, "partition %u: quota of %ld items, %zu are there\n", i, p->items.used,
-                    n);
+            fprintf(stderr, "partition %u: quota of %ld items, %zu are there\n", i, p->items.used, n);
             good = false;
         }
         partition_unlock(p);

@@ -14,14 +14,14 @@
 #include "core/wire/inline.h"
 #include "tests/sim/sim_private.h"
 
-#define THINK_US    20000
-#define PAUSE_US    200000 /* between two bursts of a pipeline, at most */
-#define BURST_US    1500   /* between two commands of a pipeline, at most */
+#define THINK_US 20000
+#define PAUSE_US 200000 /* between two bursts of a pipeline, at most */
+#define BURST_US 1500   /* between two commands of a pipeline, at most */
 #define PATIENCE_US 5000000
-#define LOST_US     4000000 /* so long after an answer the same is asked again, at most */
-#define PIPE_MAX    5
-#define KEYS_MAX    3
-#define BRIEF_KEYS  200 /* with a short life */
+#define LOST_US 4000000 /* so long after an answer the same is asked again, at most */
+#define PIPE_MAX 5
+#define KEYS_MAX 3
+#define BRIEF_KEYS 200 /* with a short life */
 
 /* One command, until it is known how it ended. */
 struct asked {
@@ -42,10 +42,7 @@ struct asked {
     bool once, said;
 };
 
-static uint32_t n_clients(const struct sim *sim)
-{
-    return sim->setup.n_nodes * sim->setup.n_clients;
-}
+static uint32_t n_clients(const struct sim *sim) { return sim->setup.n_nodes * sim->setup.n_clients; }
 
 /* patience_of - in microseconds.  Each chunk of a value may wait for a leader anew. */
 static uint32_t patience_of(const struct sim *sim)
@@ -63,9 +60,8 @@ static void begin_session(struct sim_client *client)
 /* come_again - after so long; what was planned before is not done. */
 static void come_again(struct sim_client *client, uint64_t delay_us)
 {
-    sim_at(
-        client->sim, delay_us,
-        (struct sim_event){.kind = EVENT_CLIENT, .node = client->index, .life = ++client->number});
+    sim_at(client->sim, delay_us,
+           (struct sim_event){.kind = EVENT_CLIENT, .node = client->index, .life = ++client->number});
 }
 
 void clients_init(struct sim *sim)
@@ -107,9 +103,8 @@ static void add_to_history(struct asked *a, enum lin_outcome outcome)
     struct sim *sim = a->client->sim;
 
     if (sim->setup.verbose)
-        fprintf(stderr, "%8.3f s: client %u at %s asked: %s: %.*s\n", (double)sim->now_us / 1e6,
-                a->client->index, sim->nodes[a->client->node].name, a->line,
-                (int)strcspn(a->text, "\r"), a->text);
+        fprintf(stderr, "%8.3f s: client %u at %s asked: %s: %.*s\n", (double)sim->now_us / 1e6, a->client->index,
+                sim->nodes[a->client->node].name, a->line, (int)strcspn(a->text, "\r"), a->text);
     for (uint32_t i = 0; i < a->n; i++) {
         a->of[i].op.outcome = outcome;
         a->of[i].op.ret = sim->now_us;
@@ -144,10 +139,7 @@ static void record(struct asked *a, enum lin_outcome outcome)
     else free(a);
 }
 
-static bool is(const char *text, const char *with)
-{
-    return strncmp(text, with, strlen(with)) == 0;
-}
+static bool is(const char *text, const char *with) { return strncmp(text, with, strlen(with)) == 0; }
 
 /* read_value - of a reply, at *at: a bulk string, or none. */
 static struct slice read_value(const char **at, char *room, size_t bytes)
@@ -195,15 +187,14 @@ static void answered(struct asked *a)
     const char *text = a->text;
 
     sim_note(sim, a->client->index, strlen(text));
-    if (is(text, "-CLUSTERDOWN") || is(text, "-TRYAGAIN") || is(text, "-MISCONF") ||
-        is(text, "-MOVED") || (sim->setup.max_items > 0 && is(text, "-OOM"))) {
+    if (is(text, "-CLUSTERDOWN") || is(text, "-TRYAGAIN") || is(text, "-MISCONF") || is(text, "-MOVED") ||
+        (sim->setup.max_items > 0 && is(text, "-OOM"))) {
         /* Of several keys some may have been changed. */
         record(a, a->n > 1 && changes(a) ? LIN_UNKNOWN : LIN_FAILED);
     } else if (is(text, "-UNCERTAIN")) {
         record(a, LIN_UNKNOWN);
     } else if (a->once && a->said && atoi(text + 1) != atoi(a->of[0].result)) {
-        sim_wrong(sim, "client %u: %s was answered %s, and then %s", a->client->index, a->line,
-                  a->of[0].result, text);
+        sim_wrong(sim, "client %u: %s was answered %s, and then %s", a->client->index, a->line, a->of[0].result, text);
         record(a, LIN_DONE);
     } else if (text[0] == '-') {
         sim_wrong(sim, "client %u: %s: %s", a->client->index, a->line, text);
@@ -231,9 +222,7 @@ static const char *add_key(struct asked *a, enum lin_kind kind, char family, uin
     uint32_t i = a->n++;
     struct lin_op *op = &a->of[i].op;
 
-    do
-        snprintf(a->of[i].key, sizeof a->of[i].key, "%c%u", family,
-                 (unsigned)sim_below(sim, n_keys));
+    do snprintf(a->of[i].key, sizeof a->of[i].key, "%c%u", family, (unsigned)sim_below(sim, n_keys));
     while (has_key(a, i, a->of[i].key));
     snprintf(a->of[i].value, sizeof a->of[i].value, "%llu", (unsigned long long)++sim->next_value);
     *op = (struct lin_op){.client = a->client->index + a->client->connection * n_clients(sim),
@@ -241,8 +230,7 @@ static const char *add_key(struct asked *a, enum lin_kind kind, char family, uin
                           .key = slice_of(a->of[i].key, strlen(a->of[i].key)),
                           .invoke = sim->now_us,
                           .order = sim->next_value};
-    if (kind == LIN_WRITE || kind == LIN_SETNX)
-        op->value = slice_of(a->of[i].value, strlen(a->of[i].value));
+    if (kind == LIN_WRITE || kind == LIN_SETNX) op->value = slice_of(a->of[i].value, strlen(a->of[i].value));
     return a->of[i].key;
 }
 
@@ -266,8 +254,7 @@ static void ask_one(struct asked *a, enum lin_kind kind, const char *name)
     const char *key = add_key(a, kind, 'k', a->client->sim->setup.n_keys);
     bool value = a->of[0].op.value.at != NULL;
 
-    snprintf(a->line, sizeof a->line, "%s %s%s%s", name, key, value ? " " : "",
-             value ? a->of[0].value : "");
+    snprintf(a->line, sizeof a->line, "%s %s%s%s", name, key, value ? " " : "", value ? a->of[0].value : "");
 }
 
 /* ask_several - keys of any groups. */
@@ -279,9 +266,8 @@ static void ask_several(struct asked *a, enum lin_kind kind, const char *name)
     for (uint32_t i = 0; i < n; i++) {
         const char *key = add_key(a, kind, 'k', a->client->sim->setup.n_keys);
 
-        at +=
-            (size_t)snprintf(a->line + at, sizeof a->line - at, " %s%s%s", key,
-                             kind == LIN_WRITE ? " " : "", kind == LIN_WRITE ? a->of[i].value : "");
+        at += (size_t)snprintf(a->line + at, sizeof a->line - at, " %s%s%s", key, kind == LIN_WRITE ? " " : "",
+                               kind == LIN_WRITE ? a->of[i].value : "");
     }
 }
 
@@ -293,8 +279,8 @@ static void ask_brief(struct asked *a)
 
     if (sim_below(sim, 3) == 0) snprintf(a->line, sizeof a->line, "GET e%u", key);
     else
-        snprintf(a->line, sizeof a->line, "SET e%u %llu PX %u", key,
-                 (unsigned long long)++sim->next_value, 1 + (unsigned)sim_below(sim, 500));
+        snprintf(a->line, sizeof a->line, "SET e%u %llu PX %u", key, (unsigned long long)++sim->next_value,
+                 1 + (unsigned)sim_below(sim, 500));
 }
 
 static struct asked *think_of(struct sim_client *client)
@@ -378,8 +364,7 @@ static void execute(struct asked *a)
 
     reply_begin(&node->reply, 2, 0);
     node->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = a};
-    execute_batch(&node->executor, &client->session, &node->reply, &item, 1,
-                  SIM_UNIX_MS + client->sim->now_us / 1000);
+    execute_batch(&node->executor, &client->session, &node->reply, &item, 1, SIM_UNIX_MS + client->sim->now_us / 1000);
     node->executor.hooks = (struct execute_hooks){0};
     if (a->task != NULL && a->task->done) take_reply(node, a);
     else if (a->task == NULL && !a->held) keep_reply(a, &node->reply);
@@ -390,8 +375,7 @@ static void ask(struct sim_client *client)
 {
     struct asked *a = client->again != NULL ? client->again : think_of(client);
 
-    if (client->first == NULL)
-        client->n_burst = client->pipelines ? 1 + (uint32_t)sim_below(client->sim, PIPE_MAX) : 1;
+    if (client->first == NULL) client->n_burst = client->pipelines ? 1 + (uint32_t)sim_below(client->sim, PIPE_MAX) : 1;
     client->n_burst--;
     client->again = NULL;
     a->next = NULL;
@@ -424,7 +408,7 @@ static void go_on(struct sim_client *client)
     uint64_t patience_us = client->since_us + patience_of(sim) - sim->now_us;
 
     if (client->first == NULL)
-        come_again(client, sim_below(sim, client->again != NULL ? LOST_US
+        come_again(client, sim_below(sim, client->again != NULL            ? LOST_US
                                           : client->pipelines || sim->calm ? PAUSE_US
                                                                            : THINK_US));
     else if (client->first->held) come_again(client, 1);
@@ -525,8 +509,7 @@ void clients_check(struct sim *sim)
         struct sim_client *client = &sim->clients[i];
 
         hang_up(client);
-        if (client->again != NULL && !client->again->said)
-            add_to_history(client->again, LIN_UNKNOWN);
+        if (client->again != NULL && !client->again->said) add_to_history(client->again, LIN_UNKNOWN);
     }
     switch (lin_check(sim->history, NULL, &report)) {
     case LIN_OK: break;

@@ -13,9 +13,8 @@
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string, command_rows_counter, command_rows_bitmap, command_rows_keys,
-        command_rows_expire, command_rows_scan,    command_rows_dump,   command_rows_transaction,
-        command_rows_object, once_rows,
+        command_rows_string, command_rows_counter, command_rows_bitmap,      command_rows_keys,   command_rows_expire,
+        command_rows_scan,   command_rows_dump,    command_rows_transaction, command_rows_object, once_rows,
     };
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
@@ -23,15 +22,13 @@ static void register_commands(void)
 
 static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_result *r)
 {
-    printf("%s seed %" PRIu64 ": %u nodes, %u groups%s; %" PRIu64 " operations, %" PRIu64
-           " answered, %" PRIu64 " unknown, %" PRIu64 " failed, %" PRIu64 " tried again; %" PRIu64
-           " elections, %" PRIu64
-           " crashes, %" PRIu64 " kills, %" PRIu64 " pauses, %" PRIu64 " cuts, %" PRIu64
-           " snapshots, %" PRIu64 " moves, %" PRIu64 " transfers, %" PRIu64 " forwards; digest %016" PRIx64 "\n",
-           r->wrong[0] ? "not ok" : "ok    ", seed, setup->n_nodes, setup->n_groups,
-           setup->lease ? ", lease" : "", r->operations, r->answered, r->unknown, r->failed, r->retries,
-           r->elections, r->crashes, r->kills, r->pauses, r->cuts, r->snapshots, r->moves, r->transfers,
-           r->forwards, r->digest);
+    printf("%s seed %" PRIu64 ": %u nodes, %u groups%s; %" PRIu64 " operations, %" PRIu64 " answered, %" PRIu64
+           " unknown, %" PRIu64 " failed, %" PRIu64 " tried again; %" PRIu64 " elections, %" PRIu64 " crashes, %" PRIu64
+           " kills, %" PRIu64 " pauses, %" PRIu64 " cuts, %" PRIu64 " snapshots, %" PRIu64 " moves, %" PRIu64
+           " transfers, %" PRIu64 " forwards; digest %016" PRIx64 "\n",
+           r->wrong[0] ? "not ok" : "ok    ", seed, setup->n_nodes, setup->n_groups, setup->lease ? ", lease" : "",
+           r->operations, r->answered, r->unknown, r->failed, r->retries, r->elections, r->crashes, r->kills, r->pauses,
+           r->cuts, r->snapshots, r->moves, r->transfers, r->forwards, r->digest);
     if (r->wrong[0]) printf("       %s\n", r->wrong);
     fflush(stdout);
 }
@@ -57,8 +54,8 @@ int main(int argc, char **argv)
         if (seed == from && result.wrong[0] == 0) {
             sim_run(&setup, &again);
             if (again.digest != result.digest)
-                snprintf(result.wrong, sizeof result.wrong,
-                         "the same seed went another way: digest %016" PRIx64, again.digest);
+                snprintf(result.wrong, sizeof result.wrong, "the same seed went another way: digest %016" PRIx64,
+                         again.digest);
         }
         say(seed, &setup, &result);
         n_bad += result.wrong[0] != 0;

@@ -9,10 +9,7 @@
 
 #define LOOK_US 250000
 
-static void look_later(struct sim *sim)
-{
-    sim_at(sim, LOOK_US, (struct sim_event){.kind = EVENT_MOVE});
-}
+static void look_later(struct sim *sim) { sim_at(sim, LOOK_US, (struct sim_event){.kind = EVENT_MOVE}); }
 
 void moves_init(struct sim *sim)
 {
@@ -64,8 +61,7 @@ static bool may_lose_one(struct sim *sim)
         if (leader == NULL) return false;
         gate_config_now(leader->gate, &now);
         if (gate_config_committed(leader->gate, leader->commit, &payload) == 0 ||
-            gate_config_decode(payload, &committed, NULL) != 0 || !is_whole(sim, &now) ||
-            !is_whole(sim, &committed))
+            gate_config_decode(payload, &committed, NULL) != 0 || !is_whole(sim, &now) || !is_whole(sim, &committed))
             return false;
     }
     return true;
@@ -121,8 +117,7 @@ void moves_event(struct sim *sim)
         if (node->leaving && is_removed(sim, node)) wipe(sim, node);
         n_leaving += node->leaving;
     }
-    if (!sim->calm && n_leaving == 0 &&
-        sim_below(sim, 60000000) < (uint64_t)sim->setup.faults.move * LOOK_US)
+    if (!sim->calm && n_leaving == 0 && sim_below(sim, 60000000) < (uint64_t)sim->setup.faults.move * LOOK_US)
         begin(sim);
     look_later(sim);
 }

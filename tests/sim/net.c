@@ -48,12 +48,11 @@ void net_lose_all(struct sim_node *node)
 }
 
 /* meet - a dials b: each hears the other's hello. */
-static bool meet(struct sim *sim, struct sim_node *me, struct sim_node *other, bool dialled,
-                 const struct slice hello, uint32_t *ret_peer)
+static bool meet(struct sim *sim, struct sim_node *me, struct sim_node *other, bool dialled, const struct slice hello,
+                 uint32_t *ret_peer)
 {
     struct error error = {0};
-    enum cluster_meeting met =
-        cluster_meet(me->cluster, hello, dialled, clock_boot_ms(), ret_peer, &error);
+    enum cluster_meeting met = cluster_meet(me->cluster, hello, dialled, clock_boot_ms(), ret_peer, &error);
 
     if (met == CLUSTER_MEET_REFUSED && sim->setup.verbose)
         fprintf(stderr, "%s refuses %s: %s\n", me->name, other->name, error.text);
@@ -73,9 +72,7 @@ static void dial(struct sim *sim, uint32_t a, uint32_t b)
         bytes[i] = cluster_hello(nodes[i]->cluster, nonce, hellos[i], sizeof hellos[i]);
     }
     for (int i = 0; i < 2; i++)
-        if (!meet(sim, nodes[i], nodes[1 - i], i == 0, slice_of(hellos[1 - i], bytes[1 - i]),
-                  &conn->peer[i]))
-            return;
+        if (!meet(sim, nodes[i], nodes[1 - i], i == 0, slice_of(hellos[1 - i], bytes[1 - i]), &conn->peer[i])) return;
     conn->open = true;
     conn->life++;
     for (int i = 0; i < 2; i++) {
@@ -94,8 +91,8 @@ void net_dial(struct sim *sim)
     for (uint32_t a = 0; a < n; a++)
         for (uint32_t b = a + 1; b < n; b++) {
             struct sim_node *x = &sim->nodes[a], *y = &sim->nodes[b];
-            bool can = x->up && y->up && !x->broken && !y->broken && !x->paused && !y->paused &&
-                       net_hears(sim, a, b) && net_hears(sim, b, a);
+            bool can = x->up && y->up && !x->broken && !y->broken && !x->paused && !y->paused && net_hears(sim, a, b) &&
+                       net_hears(sim, b, a);
 
             if (can && !conn_of(sim, a, b)->open) dial(sim, a, b);
         }
@@ -124,8 +121,12 @@ static void send_to(struct sim_node *node, uint32_t other)
         if (now_us + delay_us < conn->free_us[to]) delay_us = conn->free_us[to] - now_us;
         conn->free_us[to] = now_us + delay_us;
         sim_at(sim, delay_us,
-               (struct sim_event){.kind = EVENT_BYTES, .node = other, .other = node->index,
-                                  .life = conn->life, .data = at, .bytes = bytes,
+               (struct sim_event){.kind = EVENT_BYTES,
+                                  .node = other,
+                                  .other = node->index,
+                                  .life = conn->life,
+                                  .data = at,
+                                  .bytes = bytes,
                                   .number = conn->sent[to]++});
     }
 }
@@ -149,33 +150,34 @@ static bool strange(struct arriving *a, uint8_t kind, uint16_t stream, struct sl
     uint64_t dice;
     char *copy;
 
-    if (sim->calm || sim->setup.faults.repeat == 0 || (kind != LINK_RAFT && kind != LINK_ECHO))
-        return false;
+    if (sim->calm || sim->setup.faults.repeat == 0 || (kind != LINK_RAFT && kind != LINK_ECHO)) return false;
     dice = sim_below(sim, 10000);
     if (dice >= 3 * sim->setup.faults.repeat) return false;
     if (dice < sim->setup.faults.repeat) return true; /* lost */
     copy = malloc(payload.bytes + 1);
     memcpy(copy, payload.at, payload.bytes);
     sim_at(sim, sim_below(sim, 200000),
-           (struct sim_event){.kind = EVENT_FRAME, .node = a->node->index, .other = a->from,
-                              .life = conn_of(sim, a->node->index, a->from)->life, .data = copy,
-                              .bytes = payload.bytes, .frame_kind = kind, .stream = stream});
+           (struct sim_event){.kind = EVENT_FRAME,
+                              .node = a->node->index,
+                              .other = a->from,
+                              .life = conn_of(sim, a->node->index, a->from)->life,
+                              .data = copy,
+                              .bytes = payload.bytes,
+                              .frame_kind = kind,
+                              .stream = stream});
     return dice < 2 * sim->setup.faults.repeat; /* late; else twice */
 }
 
-static int deliver(struct arriving *a, uint8_t kind, uint16_t stream, struct slice payload,
-                   struct error *error)
+static int deliver(struct arriving *a, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     const struct sim_setup *setup = &a->sim->setup;
 
     sim_note(a->sim, (uint64_t)kind << 32 | stream, payload.bytes);
-    if (setup->heard != NULL)
-        setup->heard(a->sim, a->node->index, a->from, kind, stream, payload.at, payload.bytes);
+    if (setup->heard != NULL) setup->heard(a->sim, a->node->index, a->from, kind, stream, payload.at, payload.bytes);
     return cluster_frame(a->node->cluster, a->peer, kind, stream, payload, clock_boot_ms(), error);
 }
 
-static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
-                      struct error *error)
+static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     struct arriving *a = arg;
 
@@ -217,15 +219,13 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
     }
     if (postponed(sim, event)) return;
     lane_time(node->mesh_lane, SIM_UNIX_MS + sim->now_us / 1000);
-    rc = link_feed(conn->in[side], slice_of(event->data, event->bytes), MESSAGE_LIMIT, on_message,
-                   &a, &error);
+    rc = link_feed(conn->in[side], slice_of(event->data, event->bytes), MESSAGE_LIMIT, on_message, &a, &error);
     free(event->data);
     ((struct sim_event *)(uintptr_t)event)->data = NULL;
     if (rc != 0 && !node->broken) {
         /* Who was removed is not spoken to any more. */
         if (!node->leaving && !sim->nodes[event->other].leaving)
-            sim_wrong(sim, "%s closes its link to %s: %s", node->name, sim->nodes[event->other].name,
-                      error.text);
+            sim_wrong(sim, "%s closes its link to %s: %s", node->name, sim->nodes[event->other].name, error.text);
         net_lose(sim, event->node, event->other);
     }
     node_turn_soon(node, 5);

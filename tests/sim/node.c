@@ -93,8 +93,8 @@ static int open_cluster(struct sim_node *node, struct error *error)
     const struct cluster_settings settings = {.host = node->name,
                                               .peer_port = 17654,
                                               .client_port = 7654,
-                                              .expect = setup->n_nodes < setup->replicas ? setup->n_nodes
-                                                                                      : setup->replicas,
+                                              .expect =
+                                                  setup->n_nodes < setup->replicas ? setup->n_nodes : setup->replicas,
                                               .replicas = setup->replicas,
                                               .election_ms = 300,
                                               .heartbeat_ms = 100,
@@ -143,10 +143,7 @@ static int open_lanes(struct sim_node *node, struct error *error)
     return node->mesh_lane != NULL ? 0 : LOOM_E_NOMEM;
 }
 
-static void on_mesh_done(void *arg, struct task *task)
-{
-    cluster_done(((struct sim_node *)arg)->cluster, task);
-}
+static void on_mesh_done(void *arg, struct task *task) { cluster_done(((struct sim_node *)arg)->cluster, task); }
 
 void node_start(struct sim_node *node)
 {
@@ -193,8 +190,7 @@ void node_turn_soon(struct sim_node *node, uint64_t delay_us)
     if (node->turn_due && node->turn_at_us <= at_us) return;
     node->turn_due = true;
     node->turn_at_us = at_us;
-    sim_at(node->sim, delay_us,
-           (struct sim_event){.kind = EVENT_TURN, .node = node->index, .life = node->life});
+    sim_at(node->sim, delay_us, (struct sim_event){.kind = EVENT_TURN, .node = node->index, .life = node->life});
 }
 
 static void sync_soon(struct sim_node *node)
@@ -202,13 +198,10 @@ static void sync_soon(struct sim_node *node)
     struct sim *sim = node->sim;
     uint64_t delay_us = 100 + sim_below(sim, 2000);
 
-    if (node->sync_due || log_position(node->replica->log) ==
-                              log_durable_position(node->replica->log))
-        return;
+    if (node->sync_due || log_position(node->replica->log) == log_durable_position(node->replica->log)) return;
     if (node->stalled_until_us > sim->now_us) delay_us += node->stalled_until_us - sim->now_us;
     node->sync_due = true;
-    sim_at(sim, delay_us,
-           (struct sim_event){.kind = EVENT_SYNC, .node = node->index, .life = node->life});
+    sim_at(sim, delay_us, (struct sim_event){.kind = EVENT_SYNC, .node = node->index, .life = node->life});
 }
 
 void node_sync(struct sim_node *node)

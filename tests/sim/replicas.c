@@ -37,8 +37,7 @@ static uint64_t digest_of_once(const struct once *once)
 
     once_take_picture(once, &picture);
     while (once_picture_next(&picture, head, &body))
-        for (size_t i = 0; i < body.bytes; i++)
-            sum = (sum ^ (uint8_t)body.at[i]) * UINT64_C(0x100000001b3);
+        for (size_t i = 0; i < body.bytes; i++) sum = (sum ^ (uint8_t)body.at[i]) * UINT64_C(0x100000001b3);
     return sum;
 }
 

@@ -12,7 +12,7 @@
 #include "tests/sim/sim_private.h"
 
 #define DIAL_US 50000
-#define GRACE_US  500000
+#define GRACE_US 500000
 #define SETTLE_MS 3000 /* of the calm time: until then things may still go wrong for clients */
 
 void sim_wrong(struct sim *sim, const char *format, ...)
@@ -50,8 +50,7 @@ void sim_at(struct sim *sim, uint64_t delay_us, struct sim_event event)
         sim->heap_room = sim->heap_room ? sim->heap_room * 2 : 1024;
         sim->heap = realloc(sim->heap, sim->heap_room * sizeof *sim->heap);
     }
-    for (; i > 0 && before(&event, &sim->heap[(i - 1) / 2]); i = (i - 1) / 2)
-        sim->heap[i] = sim->heap[(i - 1) / 2];
+    for (; i > 0 && before(&event, &sim->heap[(i - 1) / 2]); i = (i - 1) / 2) sim->heap[i] = sim->heap[(i - 1) / 2];
     sim->heap[i] = event;
 }
 
@@ -82,8 +81,8 @@ enum fault { CRASH, KILL, CUT, ONE_WAY, ISOLATE, FLAP, STALL, PAUSE, FULL, SNAPS
 static uint32_t rate_of(const struct sim_setup *setup, enum fault fault)
 {
     const struct sim_faults *f = &setup->faults;
-    const uint32_t rates[N_FAULTS] = {f->crash, f->kill, f->cut, f->one_way, f->isolate,
-                                      f->flap, f->stall, f->pause, f->full, f->snapshot, f->transfer};
+    const uint32_t rates[N_FAULTS] = {f->crash, f->kill,  f->cut,  f->one_way,  f->isolate, f->flap,
+                                      f->stall, f->pause, f->full, f->snapshot, f->transfer};
 
     return rates[fault];
 }
@@ -93,8 +92,7 @@ static void plan(struct sim *sim, enum fault fault)
     uint32_t rate = rate_of(&sim->setup, fault);
 
     if (rate == 0) return;
-    sim_at(sim, 1 + sim_below(sim, 2 * 60000000ull / rate),
-           (struct sim_event){.kind = EVENT_FAULT, .other = fault});
+    sim_at(sim, 1 + sim_below(sim, 2 * 60000000ull / rate), (struct sim_event){.kind = EVENT_FAULT, .other = fault});
 }
 
 static void heal_later(struct sim *sim, enum fault fault, uint32_t a, uint32_t b, uint64_t within_us)
@@ -113,8 +111,7 @@ static void stop(struct sim *sim, struct sim_node *node, bool power)
 
 static void fault(struct sim *sim, enum fault what)
 {
-    uint32_t n = sim->setup.n_nodes, a = (uint32_t)sim_below(sim, n),
-             b = (a + 1 + (uint32_t)sim_below(sim, n - 1)) % n;
+    uint32_t n = sim->setup.n_nodes, a = (uint32_t)sim_below(sim, n), b = (a + 1 + (uint32_t)sim_below(sim, n - 1)) % n;
     struct sim_node *node = &sim->nodes[a];
 
     plan(sim, what);
@@ -148,8 +145,8 @@ static void fault(struct sim *sim, enum fault what)
         break;
     case TRANSFER:
         if (node->up && !node->broken)
-            cluster_transfer(node->cluster, (uint32_t)sim_below(sim, sim->setup.n_groups),
-                             sim->nodes[b].name, &(struct error){0});
+            cluster_transfer(node->cluster, (uint32_t)sim_below(sim, sim->setup.n_groups), sim->nodes[b].name,
+                             &(struct error){0});
         break;
     default: break;
     }
@@ -186,8 +183,7 @@ static void silence(struct sim *sim)
 {
     for (uint32_t a = 0; a < sim->setup.n_nodes; a++)
         for (uint32_t b = a + 1; b < sim->setup.n_nodes; b++)
-            if ((sim->deaf[a][b] || sim->deaf[b][a]) && sim_below(sim, 40) == 0)
-                net_lose(sim, a, b);
+            if ((sim->deaf[a][b] || sim->deaf[b][a]) && sim_below(sim, 40) == 0) net_lose(sim, a, b);
 }
 
 static void calm(struct sim *sim)
@@ -217,8 +213,7 @@ static bool caught_up(struct sim *sim, uint32_t group, uint64_t *ret_applied)
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++) {
         struct cluster_group g;
 
-        if (!sim->nodes[i].up || !cluster_group(sim->nodes[i].cluster, group, &g) || !g.member)
-            continue;
+        if (!sim->nodes[i].up || !cluster_group(sim->nodes[i].cluster, group, &g) || !g.member) continue;
         if (g.applied != g.last || (any && g.applied != *ret_applied)) return false;
         *ret_applied = g.applied;
         any = true;
@@ -238,9 +233,11 @@ static void say_behind(struct sim *sim, uint32_t group)
         if (sim->nodes[i].up) cluster_group(sim->nodes[i].cluster, group, &g);
         at += (size_t)snprintf(text + at, sizeof text - at, "; %s %s, term %llu, applied %llu of %llu",
                                sim->nodes[i].name,
-                               g.leads ? "leads" : g.installing ? "installs" : g.member ? "follows" : "is none",
-                               (unsigned long long)g.term, (unsigned long long)g.applied,
-                               (unsigned long long)g.last);
+                               g.leads        ? "leads"
+                               : g.installing ? "installs"
+                               : g.member     ? "follows"
+                                              : "is none",
+                               (unsigned long long)g.term, (unsigned long long)g.applied, (unsigned long long)g.last);
     }
     sim_wrong(sim, "group %u: its members have not caught up in calm weather%s", group, text);
 }
@@ -258,13 +255,12 @@ static void check_groups(struct sim *sim)
         for (uint32_t i = 0; i < sim->setup.n_nodes; i++) {
             struct cluster_group view;
 
-            if (!sim->nodes[i].up || !cluster_group(sim->nodes[i].cluster, g, &view) || !view.member)
-                continue;
+            if (!sim->nodes[i].up || !cluster_group(sim->nodes[i].cluster, g, &view) || !view.member) continue;
             uint64_t d = replicas_digest(&sim->nodes[i], g);
 
             if (any && d != digest)
-                sim_wrong(sim, "group %u: %s holds other data than the others, at entry %llu", g,
-                          sim->nodes[i].name, (unsigned long long)applied);
+                sim_wrong(sim, "group %u: %s holds other data than the others, at entry %llu", g, sim->nodes[i].name,
+                          (unsigned long long)applied);
             digest = d;
             any = true;
         }
@@ -279,8 +275,7 @@ static void do_event(struct sim *sim, struct sim_event *event)
 
     switch (event->kind) {
     case EVENT_TURN:
-        if (node->up && event->life == node->life && node->turn_due &&
-            event->at_us == node->turn_at_us)
+        if (node->up && event->life == node->life && node->turn_due && event->at_us == node->turn_at_us)
             node_turn(node);
         break;
     case EVENT_SYNC:
@@ -347,8 +342,7 @@ static void check_answers(struct sim *sim, uint64_t answered_when_calm)
     struct cluster_view view;
     const struct sim_node *node = who_misses_a_leader(sim, &view);
 
-    if (sim->result->answered <= answered_when_calm)
-        sim_wrong(sim, "nobody is answered in calm weather");
+    if (sim->result->answered <= answered_when_calm) sim_wrong(sim, "nobody is answered in calm weather");
     if (node != NULL) sim_wrong(sim, "%s in calm weather: %s", node->name, view.why);
 }
 
@@ -411,8 +405,8 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     ret->now_ms = (sim->now_us - SIM_START_US) / 1000;
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_free(&sim->nodes[i]);
     if (ret->expired == 0 || (ret->evicted == 0) != (setup->max_items == 0))
-        sim_wrong(sim, "%llu keys have expired, %llu were evicted: that is no test",
-                  (unsigned long long)ret->expired, (unsigned long long)ret->evicted);
+        sim_wrong(sim, "%llu keys have expired, %llu were evicted: that is no test", (unsigned long long)ret->expired,
+                  (unsigned long long)ret->evicted);
     for (size_t i = 0; i < sim->n_heap; i++) free(sim->heap[i].data);
     clients_free(sim);
     free(sim->states);
@@ -425,8 +419,14 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
 struct sim_setup sim_setup_of(uint64_t seed)
 {
     struct random random;
-    struct sim_setup setup = {.seed = seed, .n_nodes = 3, .n_clients = 3, .n_keys = 12,
-                              .replicas = 3, .run_ms = 30000, .calm_ms = 12000, .mixers = true};
+    struct sim_setup setup = {.seed = seed,
+                              .n_nodes = 3,
+                              .n_clients = 3,
+                              .n_keys = 12,
+                              .replicas = 3,
+                              .run_ms = 30000,
+                              .calm_ms = 12000,
+                              .mixers = true};
     static const uint32_t groups[] = {1, 2, 4, 4, 16};
 
     random_seed(&random, seed ^ UINT64_C(0xfa0175));
@@ -437,11 +437,18 @@ struct sim_setup sim_setup_of(uint64_t seed)
     }
     setup.lease = random_below(&random, 3) == 0;
 #define SOMETIMES(n, rate) (random_below(&random, n) == 0 ? (rate) : 0)
-    setup.faults = (struct sim_faults){
-        .crash = SOMETIMES(2, 8), .kill = SOMETIMES(2, 8), .cut = SOMETIMES(2, 20),
-        .one_way = SOMETIMES(3, 15), .isolate = SOMETIMES(2, 10), .flap = SOMETIMES(2, 60),
-        .stall = SOMETIMES(2, 15), .pause = SOMETIMES(3, 12), .full = SOMETIMES(4, 4),
-        .snapshot = SOMETIMES(2, 60), .repeat = SOMETIMES(2, 50), .transfer = SOMETIMES(3, 60)};
+    setup.faults = (struct sim_faults){.crash = SOMETIMES(2, 8),
+                                       .kill = SOMETIMES(2, 8),
+                                       .cut = SOMETIMES(2, 20),
+                                       .one_way = SOMETIMES(3, 15),
+                                       .isolate = SOMETIMES(2, 10),
+                                       .flap = SOMETIMES(2, 60),
+                                       .stall = SOMETIMES(2, 15),
+                                       .pause = SOMETIMES(3, 12),
+                                       .full = SOMETIMES(4, 4),
+                                       .snapshot = SOMETIMES(2, 60),
+                                       .repeat = SOMETIMES(2, 50),
+                                       .transfer = SOMETIMES(3, 60)};
     setup.max_items = SOMETIMES(6, 30);
     if (random_below(&random, 3) == 0) {
         setup.faults.move = 10;

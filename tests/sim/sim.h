@@ -20,32 +20,32 @@
 
 #define SIM_NODES_MAX 7
 
-struct sim_faults { /* how often each happens, in events per virtual minute; 0: never */
-    uint32_t crash;      /* the power goes: what was not synced may be lost */
-    uint32_t kill;       /* the process ends: the kernel keeps what it has */
-    uint32_t cut;        /* two nodes do not hear each other for a while */
-    uint32_t one_way;    /* one does not hear the other */
-    uint32_t isolate;    /* a node hears nobody */
-    uint32_t flap;       /* connections break */
-    uint32_t stall;      /* a disk's syncs take long */
-    uint32_t pause;      /* a node stands still, its clock goes on (SIGSTOP) */
-    uint32_t full;       /* a disk is full for a while */
-    uint32_t snapshot;   /* one is taken now */
-    uint32_t transfer;   /* an operator wants a group to be led elsewhere */
-    uint32_t move;       /* a node leaves, or loses its disk, and an empty one takes its place */
-    uint32_t repeat;     /* of 10,000 Raft messages: so many come twice, so many late */
+struct sim_faults {    /* how often each happens, in events per virtual minute; 0: never */
+    uint32_t crash;    /* the power goes: what was not synced may be lost */
+    uint32_t kill;     /* the process ends: the kernel keeps what it has */
+    uint32_t cut;      /* two nodes do not hear each other for a while */
+    uint32_t one_way;  /* one does not hear the other */
+    uint32_t isolate;  /* a node hears nobody */
+    uint32_t flap;     /* connections break */
+    uint32_t stall;    /* a disk's syncs take long */
+    uint32_t pause;    /* a node stands still, its clock goes on (SIGSTOP) */
+    uint32_t full;     /* a disk is full for a while */
+    uint32_t snapshot; /* one is taken now */
+    uint32_t transfer; /* an operator wants a group to be led elsewhere */
+    uint32_t move;     /* a node leaves, or loses its disk, and an empty one takes its place */
+    uint32_t repeat;   /* of 10,000 Raft messages: so many come twice, so many late */
 };
 
 struct sim;
 struct sim_setup {
     uint64_t seed;
     uint32_t n_nodes, n_groups, n_clients; /* clients per node */
-    uint32_t replicas; /* of each group */
+    uint32_t replicas;                     /* of each group */
     uint32_t n_keys;
-    uint32_t max_items; /* of a node, then keys are evicted; 0: no limit */
+    uint32_t max_items;       /* of a node, then keys are evicted; 0: no limit */
     uint64_t run_ms, calm_ms; /* with faults; without, at the end */
-    uint32_t chunk_bytes; /* so few that short values count as large; 0: the default */
-    bool mixers; /* every command is sent, and the nodes' stores are set up differently */
+    uint32_t chunk_bytes;     /* so few that short values count as large; 0: the default */
+    bool mixers;              /* every command is sent, and the nodes' stores are set up differently */
     bool lease;
     bool verbose;
     struct sim_faults faults;
@@ -59,11 +59,11 @@ struct sim_result {
     char wrong[2000]; /* "": nothing */
     uint64_t events, now_ms;
     uint64_t operations, answered, unknown, failed; /* of clients */
-    uint64_t retries; /* of those, the tries of a LOOM.ONCE that came to nothing */
+    uint64_t retries;                               /* of those, the tries of a LOOM.ONCE that came to nothing */
     uint64_t starts, crashes, kills, pauses, cuts, elections, forwards, transfers, reads_index, reads_lease;
     uint64_t snapshots, uncertain, moves;
     uint64_t evicted, expired; /* keys, on all nodes */
-    uint64_t digest; /* of everything that happened: equal for equal seeds */
+    uint64_t digest;           /* of everything that happened: equal for equal seeds */
 };
 
 void sim_run(const struct sim_setup *setup, struct sim_result *ret);

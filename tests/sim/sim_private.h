@@ -12,18 +12,18 @@
 #define SIM_START_US UINT64_C(1000000000)
 
 enum sim_event_kind {
-    EVENT_TURN,    /* of a node */
-    EVENT_SYNC,    /* a node's disk has done it */
-    EVENT_BYTES,   /* arrive at a node */
-    EVENT_FRAME,   /* a late or repeated message */
-    EVENT_DIAL,    /* everybody looks for whom they are not connected to */
-    EVENT_CLIENT,  /* one sends, or gives up waiting */
-    EVENT_MIXER,   /* a node's sends */
+    EVENT_TURN,   /* of a node */
+    EVENT_SYNC,   /* a node's disk has done it */
+    EVENT_BYTES,  /* arrive at a node */
+    EVENT_FRAME,  /* a late or repeated message */
+    EVENT_DIAL,   /* everybody looks for whom they are not connected to */
+    EVENT_CLIENT, /* one sends, or gives up waiting */
+    EVENT_MIXER,  /* a node's sends */
     EVENT_FAULT,
     EVENT_HEAL,
-    EVENT_START,   /* a node comes back */
+    EVENT_START, /* a node comes back */
     EVENT_CALM,
-    EVENT_MOVE     /* see moves.c */
+    EVENT_MOVE /* see moves.c */
 };
 
 struct sim_event {
@@ -44,13 +44,13 @@ struct sim_client { /* client.c */
     struct sim *sim;
     uint32_t index, node;
     struct session session;
-    uint32_t connection;   /* so many it has had */
-    uint64_t number;       /* of the event that it waits for; others are stale */
+    uint32_t connection; /* so many it has had */
+    uint64_t number;     /* of the event that it waits for; others are stale */
     bool pipelines;
-    uint32_t n_burst;      /* commands more that it sends without waiting */
-    uint64_t since_us;     /* so long it has waited for the first answer that is missing */
+    uint32_t n_burst;            /* commands more that it sends without waiting */
+    uint64_t since_us;           /* so long it has waited for the first answer that is missing */
     struct asked *first, **last; /* not answered, or not in their order */
-    struct asked *again;   /* to be asked once more */
+    struct asked *again;         /* to be asked once more */
 };
 
 struct sim_mixer { /* mixer.c */
@@ -91,9 +91,9 @@ struct sim_node {
 struct sim_conn {
     bool open;
     uint64_t life;
-    struct link_in *in[2]; /* of a, of b */
-    uint32_t peer[2];      /* what b is to a, what a is to b */
-    uint64_t free_us[2];   /* bytes stay in order: when the last ones arrive at a, at b */
+    struct link_in *in[2];     /* of a, of b */
+    uint32_t peer[2];          /* what b is to a, what a is to b */
+    uint64_t free_us[2];       /* bytes stay in order: when the last ones arrive at a, at b */
     uint64_t sent[2], come[2]; /* numbers of bytes to a, to b */
 };
 
@@ -108,7 +108,7 @@ struct sim {
     struct sim_node nodes[SIM_NODES_MAX];
     struct sim_conn conns[SIM_NODES_MAX][SIM_NODES_MAX];
     bool deaf[SIM_NODES_MAX][SIM_NODES_MAX]; /* [a][b]: a does not hear b */
-    struct sim_node *current; /* whose hooks are being called */
+    struct sim_node *current;                /* whose hooks are being called */
     struct sim_client *clients;
     struct lin *history;
     uint64_t next_value;

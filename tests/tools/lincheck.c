@@ -26,7 +26,7 @@
 
 #define LINE_BYTES 65536
 #define FIELDS_MAX 8
-#define BLANKS     " \t\r\n"
+#define BLANKS " \t\r\n"
 
 static struct slice text_of(char *field) { return slice_of(field, strlen(field)); }
 
@@ -109,8 +109,7 @@ static const char *take(char **fields, int n, struct lin_op *op)
 
     *op = (struct lin_op){.answer = LIN_NOT_TOLD};
     if (n < 3) return "too few fields";
-    if (!bytes_to_u64(text_of(fields[0]), &client) || client > UINT32_MAX)
-        return "the client is no number";
+    if (!bytes_to_u64(text_of(fields[0]), &client) || client > UINT32_MAX) return "the client is no number";
     op->client = (uint32_t)client;
     if (!value_of(fields[1], &op->key)) return "a key with a broken %XX";
     while (kind < N_KINDS && strcmp(kinds[kind].name, fields[2]) != 0) kind++;
@@ -119,8 +118,7 @@ static const char *take(char **fields, int n, struct lin_op *op)
     op->kind = kinds[kind].kind;
     fields += 3;
     if (op->kind == LIN_CAS && !value_of(*fields++, &op->old)) return "a value with a broken %XX";
-    if (kinds[kind].n_args > 0 && !value_of(*fields++, &op->value))
-        return "a value with a broken %XX";
+    if (kinds[kind].n_args > 0 && !value_of(*fields++, &op->value)) return "a value with a broken %XX";
     if (kinds[kind].n_args > 0 && op->value.at == NULL) return "nil is no value to write";
     why = take_result(fields[0], op);
     return why ? why : take_times(fields[1], fields[2], op);
@@ -133,8 +131,7 @@ static const char *take_line(struct lin *lin, char *line)
     struct lin_op op;
     const char *why;
 
-    for (char *at = strtok_r(line, BLANKS, &rest); at != NULL && n < FIELDS_MAX + 2;
-         at = strtok_r(NULL, BLANKS, &rest))
+    for (char *at = strtok_r(line, BLANKS, &rest); at != NULL && n < FIELDS_MAX + 2; at = strtok_r(NULL, BLANKS, &rest))
         fields[n++] = at;
     if (n == 0 || fields[0][0] == '#') return NULL;
     why = take(fields, n, &op);
@@ -184,8 +181,8 @@ int main(int argc, char **argv)
             printf("%lu operations, %lu keys: linearizable\n", (unsigned long)report.n_ops,
                    (unsigned long)report.n_keys);
         else
-            printf("%s: %s%s", verdict == LIN_VIOLATION ? "not linearizable" : "undecided",
-                   report.text, verdict == LIN_VIOLATION ? "" : "\n");
+            printf("%s: %s%s", verdict == LIN_VIOLATION ? "not linearizable" : "undecided", report.text,
+                   verdict == LIN_VIOLATION ? "" : "\n");
         rc = verdict == LIN_OK ? 0 : verdict == LIN_VIOLATION ? 1 : 3;
     }
     lin_close(lin);

@@ -13,9 +13,9 @@
 #include <sys/types.h>
 #include <unistd.h>
 
-#define ARENA_LOW  0x200000000000u
+#define ARENA_LOW 0x200000000000u
 #define ARENA_HIGH 0x600000000000u
-#define TSAN_LOW   0x7e8000000000u
+#define TSAN_LOW 0x7e8000000000u
 #define OFFSET_MASK 0x7fffffffffu
 
 #define NOT_INSTRUMENTED __attribute__((no_sanitize("thread")))

@@ -43,16 +43,12 @@ static int is(redisReply *reply, int type, const char *bytes, size_t n)
 
 static void test_basics(redisContext *c)
 {
-    static const char key[] = {'a', '\0', '\r', '\n', (char)0xff},
-                      value[] = {'\0', '\r', '\n', '$'};
+    static const char key[] = {'a', '\0', '\r', '\n', (char)0xff}, value[] = {'\0', '\r', '\n', '$'};
     redisReply *reply;
 
     check(is(ask(c, "PING"), REDIS_REPLY_STATUS, "PONG", 4), "ping");
-    check(
-        is(ask(c, "SET %b %b", key, sizeof key, value, sizeof value), REDIS_REPLY_STATUS, "OK", 2),
-        "set of bytes");
-    check(is(ask(c, "GET %b", key, sizeof key), REDIS_REPLY_STRING, value, sizeof value),
-          "get of bytes");
+    check(is(ask(c, "SET %b %b", key, sizeof key, value, sizeof value), REDIS_REPLY_STATUS, "OK", 2), "set of bytes");
+    check(is(ask(c, "GET %b", key, sizeof key), REDIS_REPLY_STRING, value, sizeof value), "get of bytes");
     reply = ask(c, "GET absent");
     check(reply->type == REDIS_REPLY_NIL, "nil");
     freeReplyObject(reply);
@@ -89,8 +85,7 @@ static void test_big(redisContext *c)
 
     if (value == NULL) exit(1);
     for (unsigned i = 0; i < BIG_BYTES; i++) value[i] = (char)(i * 2654435761u >> 24);
-    check(is(ask(c, "SET big %b", value, (size_t)BIG_BYTES), REDIS_REPLY_STATUS, "OK", 2),
-          "big set");
+    check(is(ask(c, "SET big %b", value, (size_t)BIG_BYTES), REDIS_REPLY_STATUS, "OK", 2), "big set");
     check(is(ask(c, "GET big"), REDIS_REPLY_STRING, value, BIG_BYTES), "big get");
     free(value);
 }

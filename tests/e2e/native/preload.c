@@ -40,14 +40,14 @@ static int open_or_not(const char *name, const char *path, int flags, mode_t mod
     return ((int (*)(const char *, int, ...))dlsym(RTLD_NEXT, name))(path, flags, mode);
 }
 
-#define OPEN(name)                                                                                 \
-    int name(const char *path, int flags, ...)                                                     \
-    {                                                                                              \
-        va_list args;                                                                              \
-        va_start(args, flags);                                                                     \
-        mode_t mode = (flags & (O_CREAT | O_TMPFILE)) != 0 ? va_arg(args, mode_t) : 0;             \
-        va_end(args);                                                                              \
-        return open_or_not(#name, path, flags, mode);                                              \
+#define OPEN(name)                                                                                                     \
+    int name(const char *path, int flags, ...)                                                                         \
+    {                                                                                                                  \
+        va_list args;                                                                                                  \
+        va_start(args, flags);                                                                                         \
+        mode_t mode = (flags & (O_CREAT | O_TMPFILE)) != 0 ? va_arg(args, mode_t) : 0;                                 \
+        va_end(args);                                                                                                  \
+        return open_or_not(#name, path, flags, mode);                                                                  \
     }
 OPEN(open)
 OPEN(open64)

@@ -52,8 +52,8 @@ static void run(struct steady *s, uint64_t ms, uint64_t tick_ms)
         if (s->boot_ms % tick_ms == 0) clock_steady_slew(&s->clock, s->wall_ms, s->boot_ms);
         uint64_t now_ms = clock_steady_ms(&s->clock, s->boot_ms);
 
-        cr_assert(now_ms >= s->last_ms && now_ms <= s->last_ms + 2, "from %lu to %lu",
-                  (unsigned long)s->last_ms, (unsigned long)now_ms);
+        cr_assert(now_ms >= s->last_ms && now_ms <= s->last_ms + 2, "from %lu to %lu", (unsigned long)s->last_ms,
+                  (unsigned long)now_ms);
         s->last_ms = now_ms;
     }
 }

@@ -37,8 +37,7 @@ Test(error, every_code_has_a_sentence)
     cr_assert_str_eq(error_name(0), "success");
     cr_assert_str_eq(error_name(LOOM_E_NOMEM), "out of memory");
     cr_assert_str_eq(error_name(12345), "unknown error");
-    for (int code = LOOM_E_LIMIT; code < 0; code++)
-        cr_assert_str_neq(error_name(code), "unknown error");
+    for (int code = LOOM_E_LIMIT; code < 0; code++) cr_assert_str_neq(error_name(code), "unknown error");
 }
 
 Test(error, assert_holds) { LOOM_ASSERT(1 + 1 == 2); }

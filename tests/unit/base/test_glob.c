@@ -71,8 +71,8 @@ Test(glob, globs)
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
-        cr_assert_eq(matches(text(cases[i].pattern), text(cases[i].text), false),
-                     cases[i].match, "%s on %s", cases[i].pattern, cases[i].text);
+        cr_assert_eq(matches(text(cases[i].pattern), text(cases[i].text), false), cases[i].match, "%s on %s",
+                     cases[i].pattern, cases[i].text);
     cr_assert(matches(text("aB[X-Z]\\q"), text("AbyQ"), true));
     cr_assert_not(matches(text("aB[^X-Z]"), text("Aby"), true));
     cr_assert(matches(slice_of("*\0?", 3), slice_of("xy\0z", 4), false));

@@ -61,6 +61,5 @@ Test(hash, key_depends_on_bytes_database_and_seed)
     cr_assert_neq(hash_key("key", 3, 0, 1), hash_key("key", 3, 0, 2));
     cr_assert_neq(hash_key("key", 3, 0, 1), hash_key("kex", 3, 0, 1));
     for (int a = 0; a < 16; a++)
-        for (int b = 0; b < a; b++)
-            cr_assert_neq(hash_key("key", 3, (uint8_t)a, 1), hash_key("key", 3, (uint8_t)b, 1));
+        for (int b = 0; b < a; b++) cr_assert_neq(hash_key("key", 3, (uint8_t)a, 1), hash_key("key", 3, (uint8_t)b, 1));
 }

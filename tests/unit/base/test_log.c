@@ -84,9 +84,8 @@ Test(log, json_line)
     cr_assert(matches(content, "^\\{\"time\":\"20[^\"]*Z\",\"level\":\"warn\",\"from\":\"plugin\","
                                "\"message\":\""),
               "%s", content);
-    cr_assert_not_null(strstr(content,
-                              "say \\\"x\\\" \\\\ \\r\\n\\t\\u0001\\u007f \xc3\xa9 \\ufffd "
-                              "\\ufffd\\ufffd\\ufffd end\"}\n"),
+    cr_assert_not_null(strstr(content, "say \\\"x\\\" \\\\ \\r\\n\\t\\u0001\\u007f \xc3\xa9 \\ufffd "
+                                       "\\ufffd\\ufffd\\ufffd end\"}\n"),
                        "%s", content);
 }
 
@@ -210,8 +209,7 @@ Test(log, threads_do_not_mix_lines_while_the_file_is_reopened)
     size_t n = 0;
 
     open_log(LOG_TEXT);
-    for (int i = 0; i < 3; i++)
-        cr_assert_eq(pthread_create(&threads[i], NULL, write_many, names[i]), 0);
+    for (int i = 0; i < 3; i++) cr_assert_eq(pthread_create(&threads[i], NULL, write_many, names[i]), 0);
     for (int i = 0; i < 50; i++) open_log(LOG_TEXT);
     for (int i = 0; i < 3; i++) pthread_join(threads[i], NULL);
     cr_assert_eq(n_lines(path), 1500u);

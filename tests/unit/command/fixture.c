@@ -11,28 +11,25 @@
 void fixture_register(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string, command_rows_counter, command_rows_bitmap,
-        command_rows_keys,   command_rows_expire,  command_rows_scan,
-        command_rows_dump,   command_rows_object,  command_rows_transaction,
-        command_rows_introspect,
+        command_rows_string,      command_rows_counter,    command_rows_bitmap, command_rows_keys,
+        command_rows_expire,      command_rows_scan,       command_rows_dump,   command_rows_object,
+        command_rows_transaction, command_rows_introspect,
     };
 
     if (command_count() != 0) return;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
-        cr_assert_eq(command_register(tables[i]), 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 
 void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
 {
     struct fixture_setup setup = wanted ? *wanted : (struct fixture_setup){0};
-    struct store_settings settings = {
-        .n_partitions = setup.n_partitions ? setup.n_partitions : 4,
-        .max_memory = setup.max_memory,
-        .max_items = setup.max_items,
-        .inline_max = setup.inline_max ? setup.inline_max : 4096,
-        .compress = setup.compress_min ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
-        .compress_min = setup.compress_min,
-        .hash_seed = 1};
+    struct store_settings settings = {.n_partitions = setup.n_partitions ? setup.n_partitions : 4,
+                                      .max_memory = setup.max_memory,
+                                      .max_items = setup.max_items,
+                                      .inline_max = setup.inline_max ? setup.inline_max : 4096,
+                                      .compress = setup.compress_min ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
+                                      .compress_min = setup.compress_min,
+                                      .hash_seed = 1};
     struct store_plugins plugins = {0};
     struct error error = {0};
     const char *build = getenv("LOOM_BUILD_DIR");
@@ -43,10 +40,10 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
     cr_assert_not_null(build, "LOOM_BUILD_DIR is not set: run the tests with ctest");
     snprintf(path, sizeof path, "%s/plugins", build);
     cr_assert_eq(registry_create(path, &f->registry, &error), 0, "%s", error.text);
-    cr_assert_eq(registry_find(f->registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error), 0,
-                 "%s", error.text);
-    cr_assert_eq(registry_find(f->registry, PLUGIN_EVICTION, setup.policy ? setup.policy : "lru",
-                               &plugins.policy, &error), 0, "%s", error.text);
+    cr_assert_eq(registry_find(f->registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error), 0, "%s", error.text);
+    cr_assert_eq(
+        registry_find(f->registry, PLUGIN_EVICTION, setup.policy ? setup.policy : "lru", &plugins.policy, &error), 0,
+        "%s", error.text);
     f->store = store_open(&settings, &plugins, &error);
     cr_assert_not_null(f->store, "%s", error.text);
     cr_assert_eq(executor_open(&f->executor, f->store, &error), 0, "%s", error.text);
@@ -86,8 +83,7 @@ static const char *reply_shown(struct fixture *f)
     return f->text;
 }
 
-static void execute(struct fixture *f, uint32_t argc, const struct slice *argv,
-                    struct loom_blob *const *blobs)
+static void execute(struct fixture *f, uint32_t argc, const struct slice *argv, struct loom_blob *const *blobs)
 {
     struct execute_item item = {argc, argv, blobs};
 
@@ -95,8 +91,7 @@ static void execute(struct fixture *f, uint32_t argc, const struct slice *argv,
     cr_assert_eq(execute_batch(&f->executor, &f->session, &f->reply, &item, 1, f->now_ms), 1);
 }
 
-const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *argv,
-                        struct loom_blob *const *blobs)
+const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *argv, struct loom_blob *const *blobs)
 {
     const char *shown;
 
@@ -148,7 +143,7 @@ void fixture_steps(struct fixture *f, const struct fixture_step *steps, size_t n
 {
     for (size_t i = 0; i < n; i++) {
         const char *reply = fixture_say(f, steps[i].line);
-        cr_expect_str_eq(reply, steps[i].reply, "step %zu: %s\ngot:\n%s\nexpected:\n%s", i + 1,
-                         steps[i].line, reply, steps[i].reply);
+        cr_expect_str_eq(reply, steps[i].reply, "step %zu: %s\ngot:\n%s\nexpected:\n%s", i + 1, steps[i].line, reply,
+                         steps[i].reply);
     }
 }

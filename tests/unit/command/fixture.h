@@ -33,7 +33,7 @@ struct fixture_setup {
     uint32_t n_partitions; /* 0: 4 */
     uint64_t max_memory;
     uint64_t max_items;
-    uint32_t inline_max; /* 0: 4096 */
+    uint32_t inline_max;   /* 0: 4096 */
     uint64_t compress_min; /* not 0: with LZ4 from this length on */
 };
 
@@ -60,18 +60,17 @@ const char *fixture_say(struct fixture *f, const char *line);
  * not be written is none. */
 bool fixture_refused(struct fixture *f, const char *line);
 /* fixture_run - one command of arguments; blobs: NULL, or as in struct execute_item. */
-const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *argv,
-                        struct loom_blob *const *blobs);
+const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *argv, struct loom_blob *const *blobs);
 
 struct fixture_step {
     const char *line, *reply;
 };
 /* fixture_steps - say each line; the test fails with the lines whose reply is another. */
 void fixture_steps(struct fixture *f, const struct fixture_step *steps, size_t n);
-#define FIXTURE_STEPS(f, ...)                                                                      \
-    do {                                                                                           \
-        static const struct fixture_step steps_[] = {__VA_ARGS__};                                 \
-        fixture_steps(f, steps_, sizeof steps_ / sizeof steps_[0]);                                \
+#define FIXTURE_STEPS(f, ...)                                                                                          \
+    do {                                                                                                               \
+        static const struct fixture_step steps_[] = {__VA_ARGS__};                                                     \
+        fixture_steps(f, steps_, sizeof steps_ / sizeof steps_[0]);                                                    \
     } while (0)
 
 #endif

@@ -40,15 +40,14 @@ static struct slice payload_of(char *at, size_t n, unsigned version)
     at[n] = (char)version;
     at[n + 1] = (char)(version >> 8);
     crc = rdb_crc64(0, at, n + 2);
-    for (int i = 0; i < 8; i++)
-        at[n + 2 + (size_t)i] = (char)(crc >> (8 * i));
+    for (int i = 0; i < 8; i++) at[n + 2 + (size_t)i] = (char)(crc >> (8 * i));
     return slice_of(at, n + RDB_TAIL_BYTES);
 }
 
 static const char *restore(const char *key, struct slice payload, const char *option)
 {
-    struct slice argv[] = {slice_of("RESTORE", 7), slice_of(key, strlen(key)), slice_of("0", 1),
-                           payload, slice_of(option, option ? strlen(option) : 0)};
+    struct slice argv[] = {slice_of("RESTORE", 7), slice_of(key, strlen(key)), slice_of("0", 1), payload,
+                           slice_of(option, option ? strlen(option) : 0)};
 
     return fixture_run(&f, option ? 5 : 4, argv, NULL);
 }
@@ -87,8 +86,7 @@ static const struct {
     {"-2147483649", "000b2d323134373438333634390a00c261377908f2028c"},
     {"012", "00033031320a008f5463e9547eeb0c"},
     {"bbbbbbbbbbbbbbbbbbbb", "001462626262626262626262626262626262626262620a00331847ceaf7b8a0e"},
-    {"hello world hello world hello world",
-     "00c314230c68656c6c6f20776f726c642068e00b0b016c640a00778390696934acb7"},
+    {"hello world hello world hello world", "00c314230c68656c6c6f20776f726c642068e00b0b016c640a00778390696934acb7"},
     {"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
      "00c3093f016161e032000161610a00c7b454c16b8866cb"},
 };
@@ -100,18 +98,17 @@ Test(dump, what_redis_wrote_is_restored)
 
     for (size_t i = 0; i < sizeof from_redis / sizeof from_redis[0]; i++) {
         n = from_hex(from_redis[i].payload, bytes);
-        cr_expect_str_eq(restore("k", slice_of(bytes, n), "REPLACE"), OK, "%s",
-                         from_redis[i].payload);
+        cr_expect_str_eq(restore("k", slice_of(bytes, n), "REPLACE"), OK, "%s", from_redis[i].payload);
         expect_value("k", slice_of(from_redis[i].value, strlen(from_redis[i].value)));
     }
     /* Long references, an overlapping one at distance 1 and one at distance 3. */
     n = from_hex("00c31c4144016161e05900036278797ae0c6020c74686520656e64206f66206974"
-                 "0a00583da721ef14da09", bytes);
+                 "0a00583da721ef14da09",
+                 bytes);
     cr_expect_str_eq(restore("k", slice_of(bytes, n), "REPLACE"), OK);
     memset(value, 'a', 100);
     value[100] = 'b';
-    for (int i = 0; i < 70; i++)
-        memcpy(value + 101 + 3 * i, "xyz", 3);
+    for (int i = 0; i < 70; i++) memcpy(value + 101 + 3 * i, "xyz", 3);
     memcpy(value + 311, "the end of it", 13);
     expect_value("k", slice_of(value, 324));
 }
@@ -155,8 +152,7 @@ Test(dump, every_length_comes_back)
     struct random random;
 
     random_seed(&random, 3);
-    for (size_t i = 0; i < sizeof value; i++)
-        value[i] = (char)random_next(&random);
+    for (size_t i = 0; i < sizeof value; i++) value[i] = (char)random_next(&random);
     for (size_t i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
         struct slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, lengths[i])};
         struct slice dump[] = {slice_of("DUMP", 4), slice_of("a", 1)};
@@ -180,8 +176,8 @@ Test(dump, every_length_comes_back)
 
 Test(dump, of_what_is_not_there)
 {
-    FIXTURE_STEPS(&f, {"DUMP no", NIL}, {"DUMP", WRONG_ARGS("dump")},
-                  {"DUMP a b", WRONG_ARGS("dump")}, {"SET k v PX 10", OK});
+    FIXTURE_STEPS(&f, {"DUMP no", NIL}, {"DUMP", WRONG_ARGS("dump")}, {"DUMP a b", WRONG_ARGS("dump")},
+                  {"SET k v PX 10", OK});
     f.now_ms += 10;
     FIXTURE_STEPS(&f, {"DUMP k", NIL});
 }
@@ -209,41 +205,25 @@ Test(dump, compressed_here_is_plain_there)
 
 Test(dump, restore_options)
 {
-    FIXTURE_STEPS(&f,
-        {"RESTORE k 0 " V, OK},
-        {"GET k", BULK("1", "a")},
-        {"PTTL k", INT("-1")},
-        {"RESTORE k 0 " V, BUSY},
-        {"RESTORE k x nonsense", BUSY}, /* in Redis' order */
-        {"RESTORE k 5000 " V " REPLACE", OK},
-        {"PTTL k", INT("5000")},
-        {"RESTORE k 1700000007000 " V " replace absttl", OK},
-        {"PTTL k", INT("7000")},
-        {"RESTORE k 0 " V " ABSTTL REPLACE IDLETIME 1000", OK},
-        {"PTTL k", INT("-1")},
-        {"RESTORE k 0 " V " REPLACE FREQ 255", OK},
-        {"RESTORE k 9223372036854775807 " V " REPLACE", OK},
-        {"PEXPIRETIME k", INT("9223372036854775807")},
-        {"RESTORE n 0 " V " IDLETIME", SYNTAX},
-        {"RESTORE n 0 " V " FREQ", SYNTAX},
-        {"RESTORE n 0 " V " FREQ 1 IDLETIME 1", SYNTAX},
-        {"RESTORE n 0 " V " IDLETIME 1 FREQ 1", SYNTAX},
-        {"RESTORE n 0 " V " FOO", SYNTAX},
-        {"RESTORE n 0 " V " IDLETIME x", NOT_INTEGER},
-        {"RESTORE n 0 " V " IDLETIME -1", ERROR("ERR Invalid IDLETIME value, must be >= 0")},
-        {"RESTORE n 0 " V " FREQ -1", ERROR("ERR Invalid FREQ value, must be >= 0 and <= 255")},
-        {"RESTORE n 0 " V " FREQ 256", ERROR("ERR Invalid FREQ value, must be >= 0 and <= 255")},
-        {"RESTORE n -1 " V, ERROR("ERR Invalid TTL value, must be >= 0")},
-        {"RESTORE n -1 nonsense", ERROR("ERR Invalid TTL value, must be >= 0")},
-        {"RESTORE n x " V, NOT_INTEGER},
-        {"RESTORE n 0", WRONG_ARGS("restore")},
-        {"EXISTS n", INT("0")},
-        {"RESTORE n 1 " V " ABSTTL", OK}, /* long gone */
-        {"EXISTS n", INT("0")},
-        {"RESTORE k 1 " V " ABSTTL", BUSY},
-        {"RESTORE k 1 " V " ABSTTL REPLACE", OK},
-        {"EXISTS k", INT("0")},
-        {"DBSIZE", INT("0")});
+    FIXTURE_STEPS(&f, {"RESTORE k 0 " V, OK}, {"GET k", BULK("1", "a")}, {"PTTL k", INT("-1")},
+                  {"RESTORE k 0 " V, BUSY}, {"RESTORE k x nonsense", BUSY}, /* in Redis' order */
+                  {"RESTORE k 5000 " V " REPLACE", OK}, {"PTTL k", INT("5000")},
+                  {"RESTORE k 1700000007000 " V " replace absttl", OK}, {"PTTL k", INT("7000")},
+                  {"RESTORE k 0 " V " ABSTTL REPLACE IDLETIME 1000", OK}, {"PTTL k", INT("-1")},
+                  {"RESTORE k 0 " V " REPLACE FREQ 255", OK}, {"RESTORE k 9223372036854775807 " V " REPLACE", OK},
+                  {"PEXPIRETIME k", INT("9223372036854775807")}, {"RESTORE n 0 " V " IDLETIME", SYNTAX},
+                  {"RESTORE n 0 " V " FREQ", SYNTAX}, {"RESTORE n 0 " V " FREQ 1 IDLETIME 1", SYNTAX},
+                  {"RESTORE n 0 " V " IDLETIME 1 FREQ 1", SYNTAX}, {"RESTORE n 0 " V " FOO", SYNTAX},
+                  {"RESTORE n 0 " V " IDLETIME x", NOT_INTEGER},
+                  {"RESTORE n 0 " V " IDLETIME -1", ERROR("ERR Invalid IDLETIME value, must be >= 0")},
+                  {"RESTORE n 0 " V " FREQ -1", ERROR("ERR Invalid FREQ value, must be >= 0 and <= 255")},
+                  {"RESTORE n 0 " V " FREQ 256", ERROR("ERR Invalid FREQ value, must be >= 0 and <= 255")},
+                  {"RESTORE n -1 " V, ERROR("ERR Invalid TTL value, must be >= 0")},
+                  {"RESTORE n -1 nonsense", ERROR("ERR Invalid TTL value, must be >= 0")},
+                  {"RESTORE n x " V, NOT_INTEGER}, {"RESTORE n 0", WRONG_ARGS("restore")}, {"EXISTS n", INT("0")},
+                  {"RESTORE n 1 " V " ABSTTL", OK}, /* long gone */
+                  {"EXISTS n", INT("0")}, {"RESTORE k 1 " V " ABSTTL", BUSY}, {"RESTORE k 1 " V " ABSTTL REPLACE", OK},
+                  {"EXISTS k", INT("0")}, {"DBSIZE", INT("0")});
 }
 
 /* ---- what is not a payload ------------------------------------------------------------------ */
@@ -267,8 +247,7 @@ Test(dump, versions_and_checksums)
         bytes[bit / 8] ^= (char)(1 << bit % 8);
         cr_expect_str_eq(restore("k", payload, "REPLACE"), BAD_SUM, "bit %zu", bit);
     }
-    for (size_t n = 0; n < RDB_TAIL_BYTES; n++)
-        cr_expect_str_eq(restore("k", slice_of(bytes, n), "REPLACE"), BAD_SUM);
+    for (size_t n = 0; n < RDB_TAIL_BYTES; n++) cr_expect_str_eq(restore("k", slice_of(bytes, n), "REPLACE"), BAD_SUM);
 }
 
 Test(dump, bad_formats)
@@ -277,18 +256,18 @@ Test(dump, bad_formats)
         size_t n;
         const char *bytes;
     } bad[] = {
-        {0, ""},                                  /* a version and a checksum of nothing */
-        {1, "\0"},                                /* a type and no string */
-        {2, "\0\1"},                              /* one byte is missing */
-        {4, "\0\1ab"},                            /* one is too many */
-        {2, "\0\x40"},                            /* half a length */
+        {0, ""},       /* a version and a checksum of nothing */
+        {1, "\0"},     /* a type and no string */
+        {2, "\0\1"},   /* one byte is missing */
+        {4, "\0\1ab"}, /* one is too many */
+        {2, "\0\x40"}, /* half a length */
         {3, "\0\x40\3"},
         {6, "\0\x80\0\0\0\1"},
         {5, "\0\x80\0\0\0"},
         {10, "\0\x81\0\0\0\0\0\0\0\1"},
         {10, "\0\x81\xff\xff\xff\xff\xff\xff\xff\xff"},
-        {10, "\0\x81\0\0\0\0\x20\0\0\1"},         /* more than 512 MiB */
-        {3, "\0\x82\1"},                          /* no such form */
+        {10, "\0\x81\0\0\0\0\x20\0\0\1"}, /* more than 512 MiB */
+        {3, "\0\x82\1"},                  /* no such form */
         {2, "\0\xbf"},
         {2, "\0\xc0"},
         {4, "\0\xc0\1\1"},
@@ -296,29 +275,28 @@ Test(dump, bad_formats)
         {5, "\0\xc2\1\1\1"},
         {3, "\0\xc4\1"},
         {2, "\0\xff"},
-        {2, "\0\xc3"},                            /* LZF without lengths */
+        {2, "\0\xc3"}, /* LZF without lengths */
         {3, "\0\xc3\2"},
-        {5, "\0\xc3\2\1\0"},                      /* shorter than it says */
-        {6, "\0\xc3\2\2\0a"},                     /* makes one byte, not two */
-        {6, "\0\xc3\2\0\0a"},                     /* makes none */
-        {7, "\0\xc3\3\3\2a\0"},                   /* a literal run that is cut off */
-        {6, "\0\xc3\1\1\0a"},                    /* longer than it says */
-        {6, "\0\xc3\2\3\x20\0"},                 /* a reference before the start */
+        {5, "\0\xc3\2\1\0"},     /* shorter than it says */
+        {6, "\0\xc3\2\2\0a"},    /* makes one byte, not two */
+        {6, "\0\xc3\2\0\0a"},    /* makes none */
+        {7, "\0\xc3\3\3\2a\0"},  /* a literal run that is cut off */
+        {6, "\0\xc3\1\1\0a"},    /* longer than it says */
+        {6, "\0\xc3\2\3\x20\0"}, /* a reference before the start */
         {8, "\0\xc3\4\4\0a\x20\1"},
-        {7, "\0\xc3\3\5\0a\x20"},                 /* a reference that is cut off */
+        {7, "\0\xc3\3\5\0a\x20"}, /* a reference that is cut off */
         {8, "\0\xc3\4\x40\0a\xe0\x20"},
-        {8, "\0\xc3\4\3\0a\x20\0"},               /* makes more than it says */
-        {7, "\0\xc3\2\x80\x10\0\0"},              /* claims a megabyte for two bytes */
-        {10, "\0\xc3\2\x80\x20\0\0\0\0a"},        /* claims 512 MiB */
-        {4, "\0\xc3\xc0\1"},                      /* a length that is a number */
+        {8, "\0\xc3\4\3\0a\x20\0"},        /* makes more than it says */
+        {7, "\0\xc3\2\x80\x10\0\0"},       /* claims a megabyte for two bytes */
+        {10, "\0\xc3\2\x80\x20\0\0\0\0a"}, /* claims 512 MiB */
+        {4, "\0\xc3\xc0\1"},               /* a length that is a number */
     };
     char bytes[64];
     uint64_t used = mem_used(MEM_BLOB);
 
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         memcpy(bytes, bad[i].bytes, bad[i].n);
-        cr_expect_str_eq(restore("k", payload_of(bytes, bad[i].n, 9), NULL), BAD_FORMAT,
-                         "case %zu", i);
+        cr_expect_str_eq(restore("k", payload_of(bytes, bad[i].n, 9), NULL), BAD_FORMAT, "case %zu", i);
     }
     cr_assert_eq(mem_used(MEM_BLOB), used);
     cr_assert_str_eq(fixture_say(&f, "DBSIZE"), INT("0"));
@@ -335,9 +313,9 @@ Test(dump, lengths_in_every_form)
     static const struct {
         size_t n;
         const char *bytes;
-    } good[] = {{3, "\0\1a"}, {4, "\0\x40\1a"}, {7, "\0\x80\0\0\0\1a"},
-                {11, "\0\x81\0\0\0\0\0\0\0\1a"}, {6, "\0\xc3\2\1\0a"},
-                {8, "\0\xc3\x40\2\x40\1\0a"}};
+    } good[] = {{3, "\0\1a"},           {4, "\0\x40\1a"},
+                {7, "\0\x80\0\0\0\1a"}, {11, "\0\x81\0\0\0\0\0\0\0\1a"},
+                {6, "\0\xc3\2\1\0a"},   {8, "\0\xc3\x40\2\x40\1\0a"}};
     char bytes[64];
 
     for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) {
@@ -360,8 +338,7 @@ Test(rdb, random_payloads)
         size_t n = random_below(&random, 64);
         char *exact;
 
-        for (size_t i = 0; i < n; i++)
-            at[i] = (char)(random_next(&random) & (random_below(&random, 2) ? 0xff : 7));
+        for (size_t i = 0; i < n; i++) at[i] = (char)(random_next(&random) & (random_below(&random, 2) ? 0xff : 7));
         if (n > 0) at[0] = 0;
         if (n > 1 && round % 2) at[1] = (char)0xc3;
         if (n > 3 && round % 4 == 1) at[2] = (char)(n - 4);
@@ -384,8 +361,7 @@ Test(rdb, checksum)
     uint64_t whole;
 
     cr_assert_eq(rdb_crc64(0, "123456789", 9), 0xe9c6d914c4b8d9caull);
-    for (size_t i = 0; i < sizeof bytes; i++)
-        bytes[i] = (char)(i * 7);
+    for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (char)(i * 7);
     whole = rdb_crc64(0, bytes, sizeof bytes);
     for (size_t cut = 0; cut < 40; cut++)
         cr_assert_eq(rdb_crc64(rdb_crc64(0, bytes, cut), bytes + cut, sizeof bytes - cut), whole);
@@ -400,8 +376,7 @@ Test(dump_limit, restore_on_a_full_node)
 
     memset(value, 'x', sizeof value);
     n = rdb_dump(payload, slice_of(value, sizeof value));
-    fixture_open(&f, &(struct fixture_setup){.max_memory = 100000, .n_partitions = 1,
-                                             .policy = "none"});
+    fixture_open(&f, &(struct fixture_setup){.max_memory = 100000, .n_partitions = 1, .policy = "none"});
     cr_assert_str_eq(restore("a", slice_of(payload, n), NULL), OK);
     cr_assert_str_eq(restore("b", slice_of(payload, n), NULL), OOM);
     cr_assert_str_eq(restore("a", slice_of(payload, n), "REPLACE"), OK);

@@ -15,49 +15,48 @@ static void close_node(void) { fixture_close(&f); }
 TestSuite(introspect, .init = open_node, .fini = close_node);
 
 #define TEXT(s) "+" s "\r\n"
-#define RANGE_SPEC(flags, index, last, step)                                                       \
-    ARRAY("6") BULK("5", "flags") flags BULK("12", "begin_search") ARRAY("4") BULK("4", "type")    \
-    BULK("5", "index") BULK("4", "spec") ARRAY("2") BULK("5", "index") INT(index)                  \
-    BULK("9", "find_keys") ARRAY("4") BULK("4", "type") BULK("5", "range") BULK("4", "spec")       \
-    ARRAY("6") BULK("7", "lastkey") INT(last) BULK("7", "keystep") INT(step) BULK("5", "limit")    \
-    INT("0")
+#define RANGE_SPEC(flags, index, last, step)                                                                           \
+    ARRAY("6")                                                                                                         \
+    BULK("5", "flags")                                                                                                 \
+    flags BULK("12", "begin_search") ARRAY("4") BULK("4", "type") BULK("5", "index") BULK("4", "spec") ARRAY("2")      \
+        BULK("5", "index") INT(index) BULK("9", "find_keys") ARRAY("4") BULK("4", "type") BULK("5", "range")           \
+            BULK("4", "spec") ARRAY("6") BULK("7", "lastkey") INT(last) BULK("7", "keystep") INT(step)                 \
+                BULK("5", "limit") INT("0")
 #define READS ARRAY("2") TEXT("RO") TEXT("access")
 #define WRITES ARRAY("3") TEXT("RW") TEXT("access") TEXT("update")
 
 Test(introspect, info)
 {
-    FIXTURE_STEPS(&f,
-        {"COMMAND INFO get", ARRAY("1") ARRAY("10") BULK("3", "get") INT("2")
-            ARRAY("2") TEXT("readonly") TEXT("fast") INT("1") INT("1") INT("1")
-            ARRAY("3") TEXT("@read") TEXT("@string") TEXT("@fast") ARRAY("0")
-            ARRAY("1") RANGE_SPEC(READS, "1", "0", "1") ARRAY("0")},
-        {"COMMAND INFO nosuch MSET", ARRAY("2") NIL ARRAY("10") BULK("4", "mset") INT("-3")
-            ARRAY("2") TEXT("write") TEXT("denyoom") INT("1") INT("-1") INT("2")
-            ARRAY("3") TEXT("@write") TEXT("@string") TEXT("@slow") ARRAY("0")
-            ARRAY("1") RANGE_SPEC(WRITES, "1", "-1", "2") ARRAY("0")},
-        {"COMMAND INFO lcs", ARRAY("1") ARRAY("10") BULK("3", "lcs") INT("-3")
-            ARRAY("1") TEXT("readonly") INT("1") INT("2") INT("1")
-            ARRAY("3") TEXT("@read") TEXT("@string") TEXT("@slow") ARRAY("0")
-            ARRAY("1") RANGE_SPEC(READS, "1", "1", "1") ARRAY("0")},
-        {"COMMAND INFO command|count command|nosuch nosuch|x \"\"", ARRAY("4")
-            ARRAY("10") BULK("13", "command|count") INT("2")
-            ARRAY("2") TEXT("loading") TEXT("stale") INT("0") INT("0") INT("0")
-            ARRAY("1") TEXT("@slow") ARRAY("0") ARRAY("0") ARRAY("0") NIL NIL NIL});
+    FIXTURE_STEPS(
+        &f,
+        {"COMMAND INFO get", ARRAY("1") ARRAY("10") BULK("3", "get") INT("2") ARRAY("2") TEXT("readonly") TEXT("fast")
+                                 INT("1") INT("1") INT("1") ARRAY("3") TEXT("@read") TEXT("@string") TEXT("@fast")
+                                     ARRAY("0") ARRAY("1") RANGE_SPEC(READS, "1", "0", "1") ARRAY("0")},
+        {"COMMAND INFO nosuch MSET",
+         ARRAY("2") NIL ARRAY("10") BULK("4", "mset") INT("-3") ARRAY("2") TEXT("write") TEXT("denyoom") INT("1")
+             INT("-1") INT("2") ARRAY("3") TEXT("@write") TEXT("@string") TEXT("@slow") ARRAY("0") ARRAY("1")
+                 RANGE_SPEC(WRITES, "1", "-1", "2") ARRAY("0")},
+        {"COMMAND INFO lcs", ARRAY("1") ARRAY("10") BULK("3", "lcs") INT("-3") ARRAY("1") TEXT("readonly") INT("1")
+                                 INT("2") INT("1") ARRAY("3") TEXT("@read") TEXT("@string") TEXT("@slow") ARRAY("0")
+                                     ARRAY("1") RANGE_SPEC(READS, "1", "1", "1") ARRAY("0")},
+        {"COMMAND INFO command|count command|nosuch nosuch|x \"\"",
+         ARRAY("4") ARRAY("10") BULK("13", "command|count") INT("2") ARRAY("2") TEXT("loading") TEXT("stale") INT("0")
+             INT("0") INT("0") ARRAY("1") TEXT("@slow") ARRAY("0") ARRAY("0") ARRAY("0") NIL NIL NIL});
 }
 
 Test(introspect, info_in_resp3)
 {
     f.session.proto = 3;
     cr_expect_str_eq(fixture_say(&f, "COMMAND INFO strlen nosuch"),
-        ARRAY("2") ARRAY("10") BULK("6", "strlen") INT("2")
-        "~2\r\n" TEXT("readonly") TEXT("fast") INT("1") INT("1") INT("1")
-        "~3\r\n" TEXT("@read") TEXT("@string") TEXT("@fast") ARRAY("0")
-        ARRAY("1") "%3\r\n" BULK("5", "flags") "~2\r\n" TEXT("RO") TEXT("access")
-        BULK("12", "begin_search") "%2\r\n" BULK("4", "type") BULK("5", "index")
-        BULK("4", "spec") "%1\r\n" BULK("5", "index") INT("1")
-        BULK("9", "find_keys") "%2\r\n" BULK("4", "type") BULK("5", "range")
-        BULK("4", "spec") "%3\r\n" BULK("7", "lastkey") INT("0") BULK("7", "keystep") INT("1")
-        BULK("5", "limit") INT("0") ARRAY("0") "_\r\n");
+                     ARRAY("2") ARRAY("10") BULK("6", "strlen") INT("2") "~2\r\n" TEXT("readonly") TEXT("fast") INT("1")
+                         INT("1") INT("1") "~3\r\n" TEXT("@read") TEXT("@string") TEXT("@fast") ARRAY("0")
+                             ARRAY("1") "%3\r\n" BULK("5", "flags") "~2\r\n" TEXT("RO") TEXT("access")
+                                 BULK("12", "begin_search") "%2\r\n" BULK("4", "type") BULK("5", "index")
+                                     BULK("4", "spec") "%1\r\n" BULK("5", "index") INT("1")
+                                         BULK("9", "find_keys") "%2\r\n" BULK("4", "type") BULK("5", "range")
+                                             BULK("4", "spec") "%3\r\n" BULK("7", "lastkey") INT("0")
+                                                 BULK("7", "keystep") INT("1") BULK("5", "limit") INT("0")
+                                                     ARRAY("0") "_\r\n");
 }
 
 /* ---- whole replies are valid ----------------------------------------------------------------- */
@@ -119,8 +118,8 @@ Test(introspect, every_syntax_line_can_be_parsed)
 
         cr_expect(syntax_parse(row->syntax, &syntax), "%s: %s", row->name, row->syntax);
         for (size_t j = 0; j < introspect_n_children(row); j++)
-            cr_expect(syntax_parse(row->children[j].syntax, &syntax), "%s: %s",
-                      row->children[j].name, row->children[j].syntax);
+            cr_expect(syntax_parse(row->children[j].syntax, &syntax), "%s: %s", row->children[j].name,
+                      row->children[j].syntax);
     }
 }
 
@@ -133,9 +132,8 @@ static void show(const struct syntax *s, uint8_t i, char *to)
 
         if (to[0] != '\0' && to[strlen(to) - 1] != '(') strcat(to, " ");
         sprintf(to + strlen(to), "%s%.*s%s%.*s", kinds[node->kind], (int)node->token.bytes,
-                node->token.bytes ? node->token.at : "",
-                node->token.bytes && node->name.bytes ? "=" : "", (int)node->name.bytes,
-                node->name.bytes ? node->name.at : "");
+                node->token.bytes ? node->token.at : "", node->token.bytes && node->name.bytes ? "=" : "",
+                (int)node->name.bytes, node->name.bytes ? node->name.at : "");
         if (node->child != 0) {
             strcat(to, "(");
             show(s, node->child, to);
@@ -170,12 +168,9 @@ Test(introspect, syntax_becomes_a_tree)
     cr_expect_str_eq(tree("key [NX | XX] [EX seconds | KEEPTTL] [GET]"),
                      "key one(NX XX)? one(EX=seconds KEEPTTL)? GET?");
     cr_expect_str_eq(tree("<AND | OR> destkey key [key ...]"), "one(AND OR) destkey key*");
-    cr_expect_str_eq(tree("key [start [end [BYTE | BIT]]]"),
-                     "key block(start block(end one(BYTE BIT)?)?)?");
-    cr_expect_str_eq(tree("key [GET encoding offset [GET encoding offset ...]]"),
-                     "key blockGET(encoding offset)?*");
-    cr_expect_str_eq(tree("k [A x | <B y | C> [A x | <B y | C> ...]]"),
-                     "k one(A=x one(B=y C))?*");
+    cr_expect_str_eq(tree("key [start [end [BYTE | BIT]]]"), "key block(start block(end one(BYTE BIT)?)?)?");
+    cr_expect_str_eq(tree("key [GET encoding offset [GET encoding offset ...]]"), "key blockGET(encoding offset)?*");
+    cr_expect_str_eq(tree("k [A x | <B y | C> [A x | <B y | C> ...]]"), "k one(A=x one(B=y C))?*");
     cr_expect_str_eq(tree("key ]"), "bad");
     cr_expect_str_eq(tree("key [a"), "bad");
     cr_expect_str_eq(tree("key [a>"), "bad");
@@ -188,72 +183,64 @@ Test(introspect, syntax_becomes_a_tree)
 
 Test(introspect, docs)
 {
-    FIXTURE_STEPS(&f,
-        {"COMMAND DOCS getex nosuch getdel", ARRAY("4") BULK("5", "getex") ARRAY("8")
-            BULK("7", "summary")
-            BULK("64", "Returns the value of a key and sets or removes its time to live.")
-            BULK("5", "since") BULK("5", "6.2.0") BULK("5", "group") BULK("6", "string")
-            BULK("9", "arguments") ARRAY("2")
-            ARRAY("6") BULK("4", "name") BULK("3", "key") BULK("4", "type") BULK("3", "key")
-            BULK("14", "key_spec_index") INT("0")
-            ARRAY("8") BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("5", "oneof")
-            BULK("5", "flags") ARRAY("1") TEXT("optional")
-            BULK("9", "arguments") ARRAY("5")
-            ARRAY("6") BULK("4", "name") BULK("7", "seconds") BULK("4", "type")
-            BULK("7", "integer") BULK("5", "token") BULK("2", "EX")
-            ARRAY("6") BULK("4", "name") BULK("12", "milliseconds") BULK("4", "type")
-            BULK("7", "integer") BULK("5", "token") BULK("2", "PX")
-            ARRAY("6") BULK("4", "name") BULK("17", "unix-time-seconds") BULK("4", "type")
-            BULK("9", "unix-time") BULK("5", "token") BULK("4", "EXAT")
-            ARRAY("6") BULK("4", "name") BULK("22", "unix-time-milliseconds") BULK("4", "type")
-            BULK("9", "unix-time") BULK("5", "token") BULK("4", "PXAT")
-            ARRAY("6") BULK("4", "name") BULK("7", "persist") BULK("4", "type")
-            BULK("10", "pure-token") BULK("5", "token") BULK("7", "PERSIST")
-            BULK("6", "getdel") ARRAY("8")
-            BULK("7", "summary") BULK("42", "Returns the value of a key and deletes it.")
-            BULK("5", "since") BULK("5", "6.2.0") BULK("5", "group") BULK("6", "string")
-            BULK("9", "arguments") ARRAY("1")
-            ARRAY("6") BULK("4", "name") BULK("3", "key") BULK("4", "type") BULK("3", "key")
-            BULK("14", "key_spec_index") INT("0")},
+    FIXTURE_STEPS(
+        &f,
+        {"COMMAND DOCS getex nosuch getdel",
+         ARRAY("4") BULK("5", "getex") ARRAY("8") BULK("7", "summary")
+             BULK("64", "Returns the value of a key and sets or removes its time to live.") BULK("5", "since") BULK(
+                 "5", "6.2.0") BULK("5", "group") BULK("6", "string") BULK("9", "arguments") ARRAY("2") ARRAY("6")
+                 BULK("4", "name") BULK("3", "key") BULK("4", "type") BULK("3", "key") BULK("14", "key_spec_index")
+                     INT("0") ARRAY("8") BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("5", "oneof")
+                         BULK("5", "flags") ARRAY("1") TEXT("optional") BULK("9", "arguments") ARRAY("5") ARRAY("6")
+                             BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("7", "integer") BULK(
+                                 "5", "token") BULK("2", "EX") ARRAY("6") BULK("4", "name") BULK("12", "milliseconds")
+                                 BULK("4", "type") BULK("7", "integer") BULK("5", "token") BULK("2", "PX") ARRAY("6")
+                                     BULK("4", "name") BULK("17", "unix-time-seconds") BULK("4", "type")
+                                         BULK("9", "unix-time") BULK("5", "token") BULK("4", "EXAT") ARRAY("6")
+                                             BULK("4", "name") BULK("22", "unix-time-milliseconds") BULK("4", "type")
+                                                 BULK("9", "unix-time") BULK("5", "token") BULK("4", "PXAT") ARRAY("6")
+                                                     BULK("4", "name") BULK("7", "persist") BULK("4", "type") BULK(
+                                                         "10", "pure-token") BULK("5", "token") BULK("7", "PERSIST")
+                                                         BULK("6", "getdel") ARRAY("8") BULK("7", "summary") BULK(
+                                                             "42", "Returns the value of a key and deletes it.")
+                                                             BULK("5", "since") BULK("5", "6.2.0") BULK("5", "group")
+                                                                 BULK("6", "string") BULK("9", "arguments") ARRAY("1")
+                                                                     ARRAY("6") BULK("4", "name") BULK("3", "key")
+                                                                         BULK("4", "type") BULK("3", "key")
+                                                                             BULK("14", "key_spec_index") INT("0")},
         {"COMMAND DOCS nosuch", ARRAY("0")});
 }
 
 Test(introspect, list)
 {
-    FIXTURE_STEPS(&f,
-        {"COMMAND LIST FILTERBY PATTERN bitf*", ARRAY("2") BULK("8", "bitfield")
-            BULK("11", "bitfield_ro")},
+    FIXTURE_STEPS(
+        &f, {"COMMAND LIST FILTERBY PATTERN bitf*", ARRAY("2") BULK("8", "bitfield") BULK("11", "bitfield_ro")},
         {"COMMAND LIST filterby pattern *|GetKeys", ARRAY("1") BULK("15", "command|getkeys")},
-        {"COMMAND LIST FILTERBY ACLCAT bitmap", ARRAY("7") BULK("8", "bitcount")
-            BULK("8", "bitfield") BULK("11", "bitfield_ro") BULK("5", "bitop") BULK("6", "bitpos")
-            BULK("6", "getbit") BULK("6", "setbit")},
-        {"COMMAND LIST FILTERBY ACLCAT nosuch", ARRAY("0")},
-        {"COMMAND LIST FILTERBY ACLCAT \"\"", ARRAY("0")},
-        {"COMMAND LIST FILTERBY MODULE m", ARRAY("0")},
-        {"COMMAND LIST FILTERBY FOO m", SYNTAX},
-        {"COMMAND LIST FILTERBY PATTERN", SYNTAX},
-        {"COMMAND LIST FOO", SYNTAX});
+        {"COMMAND LIST FILTERBY ACLCAT bitmap",
+         ARRAY("7") BULK("8", "bitcount") BULK("8", "bitfield") BULK("11", "bitfield_ro") BULK("5", "bitop")
+             BULK("6", "bitpos") BULK("6", "getbit") BULK("6", "setbit")},
+        {"COMMAND LIST FILTERBY ACLCAT nosuch", ARRAY("0")}, {"COMMAND LIST FILTERBY ACLCAT \"\"", ARRAY("0")},
+        {"COMMAND LIST FILTERBY MODULE m", ARRAY("0")}, {"COMMAND LIST FILTERBY FOO m", SYNTAX},
+        {"COMMAND LIST FILTERBY PATTERN", SYNTAX}, {"COMMAND LIST FOO", SYNTAX});
     cr_expect_not_null(strstr(fixture_say(&f, "COMMAND LIST"), "$13\r\ncommand|count\r\n"));
 }
 
 Test(introspect, getkeys)
 {
-    FIXTURE_STEPS(&f,
-        {"COMMAND GETKEYS GET a", ARRAY("1") BULK("1", "a")},
-        {"COMMAND GETKEYS MSET a 1 b 2", ARRAY("2") BULK("1", "a") BULK("1", "b")},
-        {"COMMAND GETKEYS BITOP and d a b", ARRAY("3") BULK("1", "d") BULK("1", "a")
-            BULK("1", "b")},
-        {"COMMAND GETKEYS LCS a b LEN", ARRAY("2") BULK("1", "a") BULK("1", "b")},
-        {"COMMAND GETKEYSANDFLAGS STRLEN a", ARRAY("1") ARRAY("2") BULK("1", "a") READS},
-        {"COMMAND GETKEYSANDFLAGS SET a 1", ARRAY("1") ARRAY("2") BULK("1", "a") WRITES},
-        {"COMMAND GETKEYS nosuch a", ERROR("ERR Invalid command specified")},
-        {"COMMAND GETKEYS COMMAND nosuch", ERROR("ERR Invalid command specified")},
-        {"COMMAND GETKEYS COMMAND COUNT", ERROR("ERR The command has no key arguments")},
-        {"COMMAND GETKEYS GET a b", ERROR("ERR Invalid number of arguments specified for command")},
-        {"COMMAND GETKEYS SET a", ERROR("ERR Invalid number of arguments specified for command")},
-        {"COMMAND GETKEYS", WRONG_ARGS("command|getkeys")},
-        {"COMMAND NOSUCH", ERROR("ERR unknown subcommand 'NOSUCH'. Try COMMAND HELP.")},
-        {"COMMAND COUNT 1", WRONG_ARGS("command|count")});
+    FIXTURE_STEPS(&f, {"COMMAND GETKEYS GET a", ARRAY("1") BULK("1", "a")},
+                  {"COMMAND GETKEYS MSET a 1 b 2", ARRAY("2") BULK("1", "a") BULK("1", "b")},
+                  {"COMMAND GETKEYS BITOP and d a b", ARRAY("3") BULK("1", "d") BULK("1", "a") BULK("1", "b")},
+                  {"COMMAND GETKEYS LCS a b LEN", ARRAY("2") BULK("1", "a") BULK("1", "b")},
+                  {"COMMAND GETKEYSANDFLAGS STRLEN a", ARRAY("1") ARRAY("2") BULK("1", "a") READS},
+                  {"COMMAND GETKEYSANDFLAGS SET a 1", ARRAY("1") ARRAY("2") BULK("1", "a") WRITES},
+                  {"COMMAND GETKEYS nosuch a", ERROR("ERR Invalid command specified")},
+                  {"COMMAND GETKEYS COMMAND nosuch", ERROR("ERR Invalid command specified")},
+                  {"COMMAND GETKEYS COMMAND COUNT", ERROR("ERR The command has no key arguments")},
+                  {"COMMAND GETKEYS GET a b", ERROR("ERR Invalid number of arguments specified for command")},
+                  {"COMMAND GETKEYS SET a", ERROR("ERR Invalid number of arguments specified for command")},
+                  {"COMMAND GETKEYS", WRONG_ARGS("command|getkeys")},
+                  {"COMMAND NOSUCH", ERROR("ERR unknown subcommand 'NOSUCH'. Try COMMAND HELP.")},
+                  {"COMMAND COUNT 1", WRONG_ARGS("command|count")});
 }
 
 Test(introspect, the_document_has_every_command)

@@ -14,34 +14,25 @@ TestSuite(lcs, .init = open_node, .fini = close_node);
 
 Test(lcs, answers)
 {
-    FIXTURE_STEPS(&f,
-        {"MSET a ohmytext b mynewtext e \"\"", OK},
-        {"LCS a b", BULK("6", "mytext")},
-        {"LCS a b LEN", INT("6")},
-        {"LCS a b IDX", ARRAY("4") BULK("7", "matches") ARRAY("2")
-            ARRAY("2") ARRAY("2") INT("4") INT("7") ARRAY("2") INT("5") INT("8")
-            ARRAY("2") ARRAY("2") INT("2") INT("3") ARRAY("2") INT("0") INT("1")
-            BULK("3", "len") INT("6")},
-        {"LCS a b IDX MINMATCHLEN 4", ARRAY("4") BULK("7", "matches") ARRAY("1")
-            ARRAY("2") ARRAY("2") INT("4") INT("7") ARRAY("2") INT("5") INT("8")
-            BULK("3", "len") INT("6")},
-        {"LCS a b IDX MINMATCHLEN 4 WITHMATCHLEN", ARRAY("4") BULK("7", "matches") ARRAY("1")
-            ARRAY("3") ARRAY("2") INT("4") INT("7") ARRAY("2") INT("5") INT("8") INT("4")
-            BULK("3", "len") INT("6")},
-        {"LCS a b IDX MINMATCHLEN 9", ARRAY("4") BULK("7", "matches") ARRAY("0")
-            BULK("3", "len") INT("6")},
-        {"LCS a b IDX MINMATCHLEN -9 MINMATCHLEN 5", ARRAY("4") BULK("7", "matches") ARRAY("0")
-            BULK("3", "len") INT("6")},
-        {"LCS a e", BULK("0", "")},
-        {"LCS a absent LEN", INT("0")},
-        {"LCS absent gone IDX", ARRAY("4") BULK("7", "matches") ARRAY("0") BULK("3", "len")
-            INT("0")},
+    FIXTURE_STEPS(
+        &f, {"MSET a ohmytext b mynewtext e \"\"", OK}, {"LCS a b", BULK("6", "mytext")}, {"LCS a b LEN", INT("6")},
+        {"LCS a b IDX",
+         ARRAY("4") BULK("7", "matches") ARRAY("2") ARRAY("2") ARRAY("2") INT("4") INT("7") ARRAY("2") INT("5") INT("8")
+             ARRAY("2") ARRAY("2") INT("2") INT("3") ARRAY("2") INT("0") INT("1") BULK("3", "len") INT("6")},
+        {"LCS a b IDX MINMATCHLEN 4", ARRAY("4") BULK("7", "matches") ARRAY("1") ARRAY("2") ARRAY("2") INT("4") INT("7")
+                                          ARRAY("2") INT("5") INT("8") BULK("3", "len") INT("6")},
+        {"LCS a b IDX MINMATCHLEN 4 WITHMATCHLEN",
+         ARRAY("4") BULK("7", "matches") ARRAY("1") ARRAY("3") ARRAY("2") INT("4") INT("7") ARRAY("2") INT("5") INT("8")
+             INT("4") BULK("3", "len") INT("6")},
+        {"LCS a b IDX MINMATCHLEN 9", ARRAY("4") BULK("7", "matches") ARRAY("0") BULK("3", "len") INT("6")},
+        {"LCS a b IDX MINMATCHLEN -9 MINMATCHLEN 5",
+         ARRAY("4") BULK("7", "matches") ARRAY("0") BULK("3", "len") INT("6")},
+        {"LCS a e", BULK("0", "")}, {"LCS a absent LEN", INT("0")},
+        {"LCS absent gone IDX", ARRAY("4") BULK("7", "matches") ARRAY("0") BULK("3", "len") INT("0")},
         {"LCS a a", BULK("8", "ohmytext")},
         {"LCS a b LEN IDX", ERROR("ERR If you want both the length and indexes, please just use "
-            "IDX.")},
-        {"LCS a b MINMATCHLEN", SYNTAX},
-        {"LCS a b MINMATCHLEN x", NOT_INTEGER},
-        {"LCS a b FOO", SYNTAX},
+                                  "IDX.")},
+        {"LCS a b MINMATCHLEN", SYNTAX}, {"LCS a b MINMATCHLEN x", NOT_INTEGER}, {"LCS a b FOO", SYNTAX},
         {"LCS a", WRONG_ARGS("lcs")});
     f.session.proto = 3;
     cr_expect_str_eq(fixture_say(&f, "LCS a e IDX"),
@@ -50,13 +41,10 @@ Test(lcs, answers)
 
 Test(lcs, is_bounded)
 {
-    FIXTURE_STEPS(&f,
-        {"SETRANGE a 32768 x", INT("32769")},
-        {"SETRANGE b 32767 x", INT("32768")},
-        {"LCS a b LEN", ERROR("ERR Insufficient memory, transient memory for LCS exceeds "
-            "proto-max-bulk-len")},
-        {"LCS a c LEN", INT("0")},
-        {"LCS b b LEN", INT("32768")});
+    FIXTURE_STEPS(&f, {"SETRANGE a 32768 x", INT("32769")}, {"SETRANGE b 32767 x", INT("32768")},
+                  {"LCS a b LEN", ERROR("ERR Insufficient memory, transient memory for LCS exceeds "
+                                        "proto-max-bulk-len")},
+                  {"LCS a c LEN", INT("0")}, {"LCS b b LEN", INT("32768")});
 }
 
 /* The classic table, and Redis' way back through it. */
@@ -71,8 +59,7 @@ static void lcs_model_fill(struct lcs_model *m, struct slice a, struct slice b)
         for (size_t j = 0; j <= b.bytes; j++) {
             if (i == 0 || j == 0) m->length[i][j] = 0;
             else if (a.at[i - 1] == b.at[j - 1]) m->length[i][j] = m->length[i - 1][j - 1] + 1;
-            else if (m->length[i - 1][j] > m->length[i][j - 1])
-                m->length[i][j] = m->length[i - 1][j];
+            else if (m->length[i - 1][j] > m->length[i][j - 1]) m->length[i][j] = m->length[i - 1][j];
             else m->length[i][j] = m->length[i][j - 1];
         }
 }

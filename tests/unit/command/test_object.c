@@ -42,38 +42,26 @@ TestSuite(object, .init = open_node, .fini = close_node);
 
 Test(object, encoding)
 {
-    FIXTURE_STEPS(&f,
-        {"OBJECT ENCODING no", NIL},
-        {"SET k 1", OK}, {"OBJECT ENCODING k", INTEGER},
-        {"SET k -9223372036854775808", OK}, {"OBJECT ENCODING k", INTEGER},
-        {"SET k 9223372036854775807", OK}, {"OBJECT ENCODING k", INTEGER},
-        {"SET k 9223372036854775808", OK}, {"OBJECT ENCODING k", EMBSTR},
-        {"SET k 01", OK}, {"object encoding k", EMBSTR},
-        {"SET k \"\"", OK}, {"OBJECT ENCODING k", EMBSTR},
-        {"SET k " FORTY_FOUR, OK}, {"OBJECT ENCODING k", EMBSTR},
-        {"SET k " FORTY_FOUR "5", OK}, {"OBJECT ENCODING k", RAW});
+    FIXTURE_STEPS(&f, {"OBJECT ENCODING no", NIL}, {"SET k 1", OK}, {"OBJECT ENCODING k", INTEGER},
+                  {"SET k -9223372036854775808", OK}, {"OBJECT ENCODING k", INTEGER}, {"SET k 9223372036854775807", OK},
+                  {"OBJECT ENCODING k", INTEGER}, {"SET k 9223372036854775808", OK}, {"OBJECT ENCODING k", EMBSTR},
+                  {"SET k 01", OK}, {"object encoding k", EMBSTR}, {"SET k \"\"", OK}, {"OBJECT ENCODING k", EMBSTR},
+                  {"SET k " FORTY_FOUR, OK}, {"OBJECT ENCODING k", EMBSTR}, {"SET k " FORTY_FOUR "5", OK},
+                  {"OBJECT ENCODING k", RAW});
 }
 
 Test(object, subcommands)
 {
-    FIXTURE_STEPS(&f,
-        {"OBJECT", WRONG_ARGS("object")},
-        {"OBJECT FOO", ERROR("ERR unknown subcommand 'FOO'. Try OBJECT HELP.")},
-        {"OBJECT ENCODING", WRONG_ARGS("object|encoding")},
-        {"OBJECT ENCODING a b", WRONG_ARGS("object|encoding")},
-        {"OBJECT HELP me", WRONG_ARGS("object|help")},
-        {"OBJECT REFCOUNT no", NIL},
-        {"OBJECT IDLETIME no", NIL},
-        {"OBJECT FREQ no", NIL},
-        {"SET k v", OK},
-        {"OBJECT REFCOUNT k", INT("1")},
+    FIXTURE_STEPS(
+        &f, {"OBJECT", WRONG_ARGS("object")}, {"OBJECT FOO", ERROR("ERR unknown subcommand 'FOO'. Try OBJECT HELP.")},
+        {"OBJECT ENCODING", WRONG_ARGS("object|encoding")}, {"OBJECT ENCODING a b", WRONG_ARGS("object|encoding")},
+        {"OBJECT HELP me", WRONG_ARGS("object|help")}, {"OBJECT REFCOUNT no", NIL}, {"OBJECT IDLETIME no", NIL},
+        {"OBJECT FREQ no", NIL}, {"SET k v", OK}, {"OBJECT REFCOUNT k", INT("1")},
         {"OBJECT IDLETIME k",
          ERROR("ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that "
                "when switching between policies at runtime LRU and LFU data will take some time to "
                "adjust.")},
-        {"OBJECT FREQ k", INT("0")},
-        {"TOUCH k", INT("1")},
-        {"OBJECT FREQ k", INT("1")});
+        {"OBJECT FREQ k", INT("0")}, {"TOUCH k", INT("1")}, {"OBJECT FREQ k", INT("1")});
     cr_assert_eq(strncmp(fixture_say(&f, "OBJECT HELP"), "*11\r\n+OBJECT ", 13), 0);
 }
 

@@ -246,7 +246,9 @@ Test(record, sentences)
         CASE(HEAD "\x01\0\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "an argument"),
         CASE(HEAD "\x02", "a key without its database"),
         CASE(HEAD "\x03\0\x02x", "a key reaches over the end"),
-        CASE(HEAD "\x04\x05" "abc", "an impossible count"),
+        CASE(HEAD "\x04\x05"
+                  "abc",
+             "an impossible count"),
         CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key without its print"),
         CASE(HEAD "\x05\0", "a part without its group"),
     };

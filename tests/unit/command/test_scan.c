@@ -19,37 +19,19 @@ TestSuite(scan, .init = open_node, .fini = close_node);
 
 Test(scan, options)
 {
-    FIXTURE_STEPS(&f,
-        {"SCAN 0", EMPTY},
-        {"SET key v", OK},
-        {"SCAN 0", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
-        {"SCAN 0 MATCH k?y", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
-        {"SCAN 0 MATCH K*", EMPTY},
-        {"scan 0 match * count 1000 type STRING",
-         ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
-        {"SCAN 0 TYPE hash", EMPTY},
-        {"SCAN 0 TYPE nonsense", EMPTY},
+    FIXTURE_STEPS(
+        &f, {"SCAN 0", EMPTY}, {"SET key v", OK}, {"SCAN 0", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
+        {"SCAN 0 MATCH k?y", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")}, {"SCAN 0 MATCH K*", EMPTY},
+        {"scan 0 match * count 1000 type STRING", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
+        {"SCAN 0 TYPE hash", EMPTY}, {"SCAN 0 TYPE nonsense", EMPTY},
         {"SCAN 0 MATCH a* MATCH k*", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
         {"SCAN 0 COUNT 9223372036854775807", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("3", "key")},
-        {"SCAN 0 COUNT 0", SYNTAX},
-        {"SCAN 0 COUNT -5", SYNTAX},
-        {"SCAN 0 COUNT x", NOT_INTEGER},
-        {"SCAN 0 COUNT", SYNTAX},
-        {"SCAN 0 MATCH", SYNTAX},
-        {"SCAN 0 TYPE", SYNTAX},
-        {"SCAN 0 MATCH * FOO 1", SYNTAX},
-        {"SCAN 0 FOO", SYNTAX},
-        {"SCAN x", BAD_CURSOR},
-        {"SCAN \"\"", BAD_CURSOR},
-        {"SCAN -1", BAD_CURSOR},
-        {"SCAN \" 0\"", BAD_CURSOR},
-        {"SCAN 18446744073709551616", BAD_CURSOR},
-        {"SCAN 18446744073709551615", BAD_CURSOR},
-        {"SCAN 4398046511104", BAD_CURSOR}, /* partition 4 of 4 */
-        {"SCAN x COUNT 0", BAD_CURSOR},
-        {"SCAN", WRONG_ARGS("scan")},
-        {"SELECT 1", OK},
-        {"SCAN 0", EMPTY});
+        {"SCAN 0 COUNT 0", SYNTAX}, {"SCAN 0 COUNT -5", SYNTAX}, {"SCAN 0 COUNT x", NOT_INTEGER},
+        {"SCAN 0 COUNT", SYNTAX}, {"SCAN 0 MATCH", SYNTAX}, {"SCAN 0 TYPE", SYNTAX}, {"SCAN 0 MATCH * FOO 1", SYNTAX},
+        {"SCAN 0 FOO", SYNTAX}, {"SCAN x", BAD_CURSOR}, {"SCAN \"\"", BAD_CURSOR}, {"SCAN -1", BAD_CURSOR},
+        {"SCAN \" 0\"", BAD_CURSOR}, {"SCAN 18446744073709551616", BAD_CURSOR},
+        {"SCAN 18446744073709551615", BAD_CURSOR}, {"SCAN 4398046511104", BAD_CURSOR}, /* partition 4 of 4 */
+        {"SCAN x COUNT 0", BAD_CURSOR}, {"SCAN", WRONG_ARGS("scan")}, {"SELECT 1", OK}, {"SCAN 0", EMPTY});
 }
 
 Test(scan, any_cursor_in_range_is_harmless)
@@ -89,8 +71,7 @@ struct walk {
     int n_calls;
 };
 
-static void say_number(struct walk *w, const char *verb, unsigned number, const char *rest,
-                       const char *expected)
+static void say_number(struct walk *w, const char *verb, unsigned number, const char *rest, const char *expected)
 {
     char line[64];
 
@@ -159,11 +140,9 @@ static void scan_while_it_changes(uint32_t n_partitions, uint32_t seed, int from
     snprintf(what, sizeof what, "%u partitions, seed %u, trend %d", n_partitions, seed, trend);
     random_seed(&random, seed);
     fixture_open(&w->f, &(struct fixture_setup){.n_partitions = n_partitions});
-    for (int i = 0; i < from; i++)
-        set(w, (unsigned)random_below(&random, NUMBERS));
+    for (int i = 0; i < from; i++) set(w, (unsigned)random_below(&random, NUMBERS));
     memcpy(w->stayed, w->resident, sizeof w->stayed);
-    while (scan_on(w, 1 + (int)random_below(&random, 30)))
-        churn(w, &random, trend);
+    while (scan_on(w, 1 + (int)random_below(&random, 30))) churn(w, &random, trend);
     check_all_seen(w, what);
     fixture_close(&w->f);
     free(w);
@@ -188,16 +167,13 @@ Test(scan_guarantee, with_housekeeping)
     struct walk *w = calloc(1, sizeof *w);
 
     fixture_open(&w->f, &(struct fixture_setup){.n_partitions = 1});
-    for (unsigned i = 0; i < 8000; i++)
-        set(w, i);
+    for (unsigned i = 0; i < 8000; i++) set(w, i);
     memcpy(w->stayed, w->resident, sizeof w->stayed);
     for (unsigned i = 100; scan_on(w, 10) && i < 8000;) {
-        for (int n = 0; n < 100 && i < 8000; n++)
-            del(w, i++);
+        for (int n = 0; n < 100 && i < 8000; n++) del(w, i++);
         store_tick(w->f.store, 0, w->f.now_ms, 1000);
     }
-    while (w->cursor != 0 && scan_on(w, 10))
-        store_tick(w->f.store, 0, w->f.now_ms, 1000);
+    while (w->cursor != 0 && scan_on(w, 10)) store_tick(w->f.store, 0, w->f.now_ms, 1000);
     check_all_seen(w, "shrinking with ticks");
     fixture_close(&w->f);
     free(w);
@@ -209,12 +185,9 @@ Test(scan_guarantee, nothing_twice_when_nothing_changes)
     int n_seen = 0;
 
     fixture_open(&w->f, &(struct fixture_setup){.n_partitions = 16});
-    for (unsigned i = 0; i < 5000; i++)
-        set(w, i);
-    while (scan_on(w, 100))
-        ;
-    for (unsigned i = 0; i < NUMBERS; i++)
-        n_seen += w->seen[i];
+    for (unsigned i = 0; i < 5000; i++) set(w, i);
+    while (scan_on(w, 100));
+    for (unsigned i = 0; i < NUMBERS; i++) n_seen += w->seen[i];
     cr_assert_eq(n_seen, 5000);
     /* COUNT is about what a call does, so that many calls are needed and not many more. */
     cr_assert(w->n_calls >= 25 && w->n_calls <= 80, "%d calls", w->n_calls);
@@ -227,12 +200,10 @@ Test(scan_guarantee, a_huge_count_is_bounded)
     struct walk *w = calloc(1, sizeof *w);
 
     fixture_open(&w->f, &(struct fixture_setup){.n_partitions = 1});
-    for (unsigned i = 0; i < NUMBERS; i++)
-        set(w, i);
+    for (unsigned i = 0; i < NUMBERS; i++) set(w, i);
     memcpy(w->stayed, w->resident, sizeof w->stayed);
     cr_assert(scan_on(w, 1000000000), "all 20,000 keys in one call");
-    while (scan_on(w, 1000000000))
-        ;
+    while (scan_on(w, 1000000000));
     check_all_seen(w, "huge count");
     fixture_close(&w->f);
     free(w);
@@ -245,17 +216,10 @@ Test(scan, keys)
     char line[64];
     const char *reply;
 
-    FIXTURE_STEPS(&f,
-        {"KEYS *", ARRAY("0")},
-        {"SET hello 1", OK},
-        {"KEYS h*llo", ARRAY("1") BULK("5", "hello")},
-        {"KEYS h[a-e]llo", ARRAY("1") BULK("5", "hello")},
-        {"KEYS h[^e]llo", ARRAY("0")},
-        {"KEYS Hello", ARRAY("0")},
-        {"KEYS", WRONG_ARGS("keys")},
-        {"KEYS a b", WRONG_ARGS("keys")},
-        {"SELECT 2", OK},
-        {"KEYS *", ARRAY("0")});
+    FIXTURE_STEPS(&f, {"KEYS *", ARRAY("0")}, {"SET hello 1", OK}, {"KEYS h*llo", ARRAY("1") BULK("5", "hello")},
+                  {"KEYS h[a-e]llo", ARRAY("1") BULK("5", "hello")}, {"KEYS h[^e]llo", ARRAY("0")},
+                  {"KEYS Hello", ARRAY("0")}, {"KEYS", WRONG_ARGS("keys")}, {"KEYS a b", WRONG_ARGS("keys")},
+                  {"SELECT 2", OK}, {"KEYS *", ARRAY("0")});
     for (int i = 0; i < 3000; i++) {
         snprintf(line, sizeof line, "SET key:%d v", i);
         cr_assert_str_eq(fixture_say(&f, line), OK);
@@ -318,8 +282,7 @@ Test(scan, randomkey_never_one_that_has_expired)
     }
     cr_assert_str_eq(fixture_say(&f, "SET here v"), OK);
     f.now_ms += 5;
-    for (int i = 0; i < 20; i++)
-        cr_assert_str_eq(fixture_say(&f, "RANDOMKEY"), BULK("4", "here"));
+    for (int i = 0; i < 20; i++) cr_assert_str_eq(fixture_say(&f, "RANDOMKEY"), BULK("4", "here"));
     FIXTURE_STEPS(&f, {"DEL here", INT("1")}, {"RANDOMKEY", NIL});
 }
 
@@ -340,16 +303,13 @@ Test(scan, randomkey_is_fair)
         cr_assert_eq(sscanf(fixture_say(&f, "RANDOMKEY"), "$4\r\nk:%d", &n), 1);
         drawn[n]++;
     }
-    for (int i = 0; i < 100; i++)
-        cr_expect(drawn[i] > 60 && drawn[i] < 500, "k:%02d was drawn %d times", i, drawn[i]);
+    for (int i = 0; i < 100; i++) cr_expect(drawn[i] > 60 && drawn[i] < 500, "k:%02d was drawn %d times", i, drawn[i]);
 }
 
 Test(scan, dbsize)
 {
-    FIXTURE_STEPS(&f,
-        {"DBSIZE", INT("0")}, {"MSET a 1 b 2 c 3 d 4 e 5", OK}, {"DBSIZE", INT("5")},
-        {"DEL a", INT("1")}, {"DBSIZE", INT("4")}, {"SELECT 1", OK}, {"DBSIZE", INT("0")},
-        {"DBSIZE x", WRONG_ARGS("dbsize")});
+    FIXTURE_STEPS(&f, {"DBSIZE", INT("0")}, {"MSET a 1 b 2 c 3 d 4 e 5", OK}, {"DBSIZE", INT("5")}, {"DEL a", INT("1")},
+                  {"DBSIZE", INT("4")}, {"SELECT 1", OK}, {"DBSIZE", INT("0")}, {"DBSIZE x", WRONG_ARGS("dbsize")});
 }
 
 Test(scan, allocation_failures)

@@ -104,13 +104,12 @@ static void large_strings(const struct fixture_setup *setup)
 
     fixture_open(&big, setup);
     cr_expect_str_eq(set_blob(&big, "k", blob), OK);
-    FIXTURE_STEPS(&big,
-        {"STRLEN k", INT("20000")}, {"APPEND k \"-end\"", INT("20004")},
-        {"GETRANGE k -6 -1", BULK("6", "cj-end")}, {"SETRANGE k 1 XY", INT("20004")},
-        {"GETRANGE k 0 4", BULK("5", "aXYvc")}, {"PEXPIRE k 99", INT("1")},
-        {"SETRANGE k 20010 !", INT("20011")}, {"PTTL k", INT("99")},
-        {"GETRANGE k -8 -1", BULK("8", "d\\0\\0\\0\\0\\0\\0!")},
-        {"SET k2 x IFEQ y", NIL}, {"INCR k", NOT_INTEGER}, {"LCS k k LEN", INT("20011")});
+    FIXTURE_STEPS(&big, {"STRLEN k", INT("20000")}, {"APPEND k \"-end\"", INT("20004")},
+                  {"GETRANGE k -6 -1", BULK("6", "cj-end")}, {"SETRANGE k 1 XY", INT("20004")},
+                  {"GETRANGE k 0 4", BULK("5", "aXYvc")}, {"PEXPIRE k 99", INT("1")},
+                  {"SETRANGE k 20010 !", INT("20011")}, {"PTTL k", INT("99")},
+                  {"GETRANGE k -8 -1", BULK("8", "d\\0\\0\\0\\0\\0\\0!")}, {"SET k2 x IFEQ y", NIL},
+                  {"INCR k", NOT_INTEGER}, {"LCS k k LEN", INT("20011")});
     cr_expect_str_eq(set_blob(&big, "k", blob), OK);
     reply = fixture_say(&big, "GETSET k short");
     cr_expect_eq(strncmp(reply, "$20000\r\n", 8), 0);
@@ -122,26 +121,15 @@ static void large_strings(const struct fixture_setup *setup)
 
 Test(string_large, large_values_are_blobs) { large_strings(NULL); }
 
-Test(string_large, large_values_are_inline)
-{
-    large_strings(&(struct fixture_setup){.inline_max = 30000});
-}
+Test(string_large, large_values_are_inline) { large_strings(&(struct fixture_setup){.inline_max = 30000}); }
 
-Test(string_large, large_values_are_compressed)
-{
-    large_strings(&(struct fixture_setup){.compress_min = 64});
-}
+Test(string_large, large_values_are_compressed) { large_strings(&(struct fixture_setup){.compress_min = 64}); }
 
 Test(string_large, a_value_may_reach_the_limit_and_not_pass_it)
 {
-    FIXTURE_STEPS(&f,
-        {"SETRANGE k 536870911 x", INT("536870912")},
-        {"APPEND k x", TOO_LONG},
-        {"APPEND k \"\"", INT("536870912")},
-        {"STRLEN k", INT("536870912")},
-        {"GETBIT k 4294967295", INT("0")},
-        {"GETRANGE k -2 -1", BULK("2", "\\0x")},
-        {"DEL k", INT("1")});
+    FIXTURE_STEPS(&f, {"SETRANGE k 536870911 x", INT("536870912")}, {"APPEND k x", TOO_LONG},
+                  {"APPEND k \"\"", INT("536870912")}, {"STRLEN k", INT("536870912")},
+                  {"GETBIT k 4294967295", INT("0")}, {"GETRANGE k -2 -1", BULK("2", "\\0x")}, {"DEL k", INT("1")});
 }
 
 /* ---- no room, no memory ---------------------------------------------------------------------- */
@@ -152,8 +140,7 @@ Test(string_large, without_room_nothing_changes)
     char line[2048];
     int i = 0;
 
-    fixture_open(&full, &(struct fixture_setup){.policy = "none", .max_memory = 256 << 10,
-                                                .n_partitions = 1});
+    fixture_open(&full, &(struct fixture_setup){.policy = "none", .max_memory = 256 << 10, .n_partitions = 1});
     fixture_say(&full, "SET k 1");
     do snprintf(line, sizeof line, "SET fill%d %01000d", i, 0);
     while (strcmp(fixture_say(&full, line), OK) == 0 && ++i < 1000);
@@ -168,9 +155,8 @@ Test(string_large, without_room_nothing_changes)
     cr_expect_str_eq(fixture_say(&full, line), OOM);
     snprintf(line, sizeof line, "MSETNX m1 %01000d m2 2", 0);
     cr_expect_str_eq(fixture_say(&full, line), OOM);
-    FIXTURE_STEPS(&full,
-        {"EXISTS m1 m2", INT("0")}, {"SETRANGE k 2000 x", OOM}, {"SETBIT k 20000 1", OOM},
-        {"BITFIELD k SET u8 20000 1", OOM}, {"GET k", BULK("1", "1")}, {"INCR k", INT("2")});
+    FIXTURE_STEPS(&full, {"EXISTS m1 m2", INT("0")}, {"SETRANGE k 2000 x", OOM}, {"SETBIT k 20000 1", OOM},
+                  {"BITFIELD k SET u8 20000 1", OOM}, {"GET k", BULK("1", "1")}, {"INCR k", INT("2")});
     fixture_close(&full);
 }
 
@@ -223,9 +209,9 @@ Test(string_large, msetnx_without_memory_leaves_nothing)
 
 Test(string_large, survives_every_failed_allocation)
 {
-    static const char *const lines[] = {
-        "SET k other", "SET k other GET", "GETSET k other", "APPEND k more", "SETRANGE k 30000 x",
-        "GET k", "GETEX k EX 9", "LCS k k", "LCS k k IDX", "SET l x IFEQ y", "GETDEL k"};
+    static const char *const lines[] = {"SET k other",        "SET k other GET", "GETSET k other", "APPEND k more",
+                                        "SETRANGE k 30000 x", "GET k",           "GETEX k EX 9",   "LCS k k",
+                                        "LCS k k IDX",        "SET l x IFEQ y",  "GETDEL k"};
 
     for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
         for (uint64_t k = 1, asked = k; asked >= k; k++) {
@@ -241,8 +227,7 @@ Test(string_large, survives_every_failed_allocation)
             mem_fail_at(0);
             /* Either it was done, or the value is as it was. */
             if (refused)
-                cr_expect_eq(strncmp(fixture_say(&f, "GET k"), "$20000\r\nfmt", 11), 0, "%s, %d",
-                             lines[i], (int)k);
+                cr_expect_eq(strncmp(fixture_say(&f, "GET k"), "$20000\r\nfmt", 11), 0, "%s, %d", lines[i], (int)k);
             cr_assert_lt(k, 200);
         }
     }

@@ -37,8 +37,8 @@ Test(table, finds_every_row_in_any_case)
 
 Test(table, does_not_find_what_is_not_there)
 {
-    static const char *const names[] = {"", "g", "ge", "gett", "tge", "g\xc5t", "get ", "[et",
-                                        "a-name-of-16-byt", "a-name-of-17-byte"};
+    static const char *const names[] = {
+        "", "g", "ge", "gett", "tge", "g\xc5t", "get ", "[et", "a-name-of-16-byt", "a-name-of-17-byte"};
 
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
         cr_expect_null(command_find(text(names[i])), "%s", names[i]);
@@ -48,8 +48,7 @@ static void run_nothing(struct call *call) { reply_ok(call->reply); }
 
 Test(table, refuses_a_second_row_and_a_long_name)
 {
-    struct command rows[2] = {
-        {"get", run_nothing, 2, 0, 0, 0, 0, "server", "1.0.0", "", "", NULL}, {0}};
+    struct command rows[2] = {{"get", run_nothing, 2, 0, 0, 0, 0, "server", "1.0.0", "", "", NULL}, {0}};
     size_t before = command_count();
 
     cr_expect_eq(command_register(rows), LOOM_E_INVALID);
@@ -69,14 +68,12 @@ Test(table, is_full_one_day)
     int rc = 0;
 
     for (int i = 0; rc == 0 && i < 400; i++) {
-        struct command rows[2] = {
-            {names[i], run_nothing, 1, 0, 0, 0, 0, "server", "1.0.0", "", "", NULL}, {0}};
+        struct command rows[2] = {{names[i], run_nothing, 1, 0, 0, 0, 0, "server", "1.0.0", "", "", NULL}, {0}};
         snprintf(names[i], sizeof names[i], "x%d", i);
         rc = command_register(rows);
     }
     cr_expect_eq(rc, LOOM_E_LIMIT);
-    for (size_t i = 0; i < command_count(); i++)
-        cr_expect_eq(command_find(text(command_at(i)->name)), command_at(i));
+    for (size_t i = 0; i < command_count(); i++) cr_expect_eq(command_find(text(command_at(i)->name)), command_at(i));
 }
 
 Test(table, finds_children)
@@ -102,13 +99,11 @@ static const char *keys(const char *line)
     int n;
 
     strcpy(copy, line);
-    for (char *w = strtok_r(copy, " ", &save); w; w = strtok_r(NULL, " ", &save))
-        argv[argc++] = text(w);
+    for (char *w = strtok_r(copy, " ", &save); w; w = strtok_r(NULL, " ", &save)) argv[argc++] = text(w);
     n = command_keys(command_find(argv[0]), argc, argv, at, 16);
     if (n <= 0) return n == 0 ? "-" : "bad";
     shown[0] = '\0';
-    for (int i = 0; i < n; i++)
-        sprintf(shown + strlen(shown), i ? ",%u" : "%u", at[i]);
+    for (int i = 0; i < n; i++) sprintf(shown + strlen(shown), i ? ",%u" : "%u", at[i]);
     return shown;
 }
 
@@ -163,8 +158,8 @@ Test(table, every_row_is_complete)
         cr_expect(!(reads && writes), "%s", row->name);
         cr_expect(writes || !(row->flags & COMMAND_GROWS), "%s", row->name);
         cr_expect(row->first_key == 0 || reads || writes || (row->flags & COMMAND_NO_MULTI) ||
-                      (row->flags & COMMAND_IN_MULTI), "%s", row->name); /* WATCH does neither */
-        cr_expect_eq(row->children != NULL, (row->flags & COMMAND_SUBCOMMANDS) != 0, "%s",
-                     row->name);
+                      (row->flags & COMMAND_IN_MULTI),
+                  "%s", row->name); /* WATCH does neither */
+        cr_expect_eq(row->children != NULL, (row->flags & COMMAND_SUBCOMMANDS) != 0, "%s", row->name);
     }
 }

@@ -24,40 +24,20 @@ TestSuite(transaction, .init = open_node, .fini = close_node);
 
 Test(transaction, runs_what_was_queued)
 {
-    FIXTURE_STEPS(&f,
-        {"MULTI", OK},
-        {"SET a 1", QUEUED},
-        {"INCR a", QUEUED},
-        {"GET a", QUEUED},
-        {"LPUSH", ERROR("ERR unknown command 'LPUSH', with args beginning with: ")},
-        {"EXEC", ABORTED},
-        {"GET a", NIL},
-        {"MULTI", OK},
-        {"SET a 1", QUEUED},
-        {"INCR a", QUEUED},
-        {"MSET b x c y", QUEUED},
-        {"DEL a b", QUEUED},
-        {"GET no", QUEUED},
-        {"EXEC", ARRAY("5") OK INT("2") OK INT("2") NIL},
-        {"MGET a b c", ARRAY("3") NIL NIL BULK("1", "y")},
-        {"MULTI", OK},
-        {"EXEC", ARRAY("0")},
-        {"EXEC", ERROR("ERR EXEC without MULTI")},
-        {"DISCARD", ERROR("ERR DISCARD without MULTI")},
-        {"MULTI x", WRONG_ARGS("multi")},
-        {"WATCH", WRONG_ARGS("watch")});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED}, {"INCR a", QUEUED}, {"GET a", QUEUED},
+                  {"LPUSH", ERROR("ERR unknown command 'LPUSH', with args beginning with: ")}, {"EXEC", ABORTED},
+                  {"GET a", NIL}, {"MULTI", OK}, {"SET a 1", QUEUED}, {"INCR a", QUEUED}, {"MSET b x c y", QUEUED},
+                  {"DEL a b", QUEUED}, {"GET no", QUEUED}, {"EXEC", ARRAY("5") OK INT("2") OK INT("2") NIL},
+                  {"MGET a b c", ARRAY("3") NIL NIL BULK("1", "y")}, {"MULTI", OK}, {"EXEC", ARRAY("0")},
+                  {"EXEC", ERROR("ERR EXEC without MULTI")}, {"DISCARD", ERROR("ERR DISCARD without MULTI")},
+                  {"MULTI x", WRONG_ARGS("multi")}, {"WATCH", WRONG_ARGS("watch")});
 }
 
 Test(transaction, errors_while_running_are_single)
 {
-    FIXTURE_STEPS(&f,
-        {"MULTI", OK},
-        {"SET a text", QUEUED},
-        {"INCR a", QUEUED},
-        {"SELECT 99", QUEUED},
-        {"SET b 1", QUEUED},
-        {"EXEC", ARRAY("4") OK NOT_INTEGER ERROR("ERR DB index is out of range") OK},
-        {"GET b", BULK("1", "1")});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a text", QUEUED}, {"INCR a", QUEUED}, {"SELECT 99", QUEUED},
+                  {"SET b 1", QUEUED}, {"EXEC", ARRAY("4") OK NOT_INTEGER ERROR("ERR DB index is out of range") OK},
+                  {"GET b", BULK("1", "1")});
 }
 
 Test(transaction, errors_while_queueing_spoil_it)
@@ -76,80 +56,42 @@ Test(transaction, errors_while_queueing_spoil_it)
         FIXTURE_STEPS(&f, {"SET l v", QUEUED}, {"EXEC", ABORTED}, {"EXISTS k l", INT("0")});
     }
     /* These are errors, but not of the transaction. */
-    FIXTURE_STEPS(&f,
-        {"MULTI", OK},
-        {"MULTI", ERROR("ERR MULTI calls can not be nested")},
-        {"WATCH a", NO_WATCH},
-        {"SET k v", QUEUED},
-        {"EXEC", ARRAY("1") OK});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"MULTI", ERROR("ERR MULTI calls can not be nested")}, {"WATCH a", NO_WATCH},
+                  {"SET k v", QUEUED}, {"EXEC", ARRAY("1") OK});
 }
 
 Test(transaction, discard)
 {
-    FIXTURE_STEPS(&f,
-        {"WATCH a", OK},
-        {"MULTI", OK},
-        {"SET a 1", QUEUED},
-        {"DISCARD", OK},
-        {"GET a", NIL},
-        {"SET a 1", OK},
-        {"MULTI", OK},
-        {"PERSIST a", QUEUED}, /* the watch went with the transaction */
-        {"EXEC", ARRAY("1") INT("0")},
-        {"MULTI", OK},
-        {"SET a", WRONG_ARGS("set")},
-        {"DISCARD", OK},
-        {"MULTI", OK},
-        {"GET a", QUEUED}, /* and so did the error */
-        {"EXEC", ARRAY("1") BULK("1", "1")});
+    FIXTURE_STEPS(&f, {"WATCH a", OK}, {"MULTI", OK}, {"SET a 1", QUEUED}, {"DISCARD", OK}, {"GET a", NIL},
+                  {"SET a 1", OK}, {"MULTI", OK}, {"PERSIST a", QUEUED}, /* the watch went with the transaction */
+                  {"EXEC", ARRAY("1") INT("0")}, {"MULTI", OK}, {"SET a", WRONG_ARGS("set")}, {"DISCARD", OK},
+                  {"MULTI", OK}, {"GET a", QUEUED}, /* and so did the error */
+                  {"EXEC", ARRAY("1") BULK("1", "1")});
     cr_assert_null(f.session.transaction);
 }
 
 Test(transaction, databases)
 {
-    FIXTURE_STEPS(&f,
-        {"SET a zero", OK},
-        {"MULTI", OK},
-        {"SELECT 3", QUEUED},
-        {"SET a three", QUEUED},
-        {"GET a", QUEUED},
-        {"SWAPDB 0 3", QUEUED},
-        {"GET a", QUEUED},
-        {"MOVE a 5", QUEUED},
-        {"SELECT 5", QUEUED},
-        {"GET a", QUEUED},
-        {"EXEC", ARRAY("8") OK OK BULK("5", "three") OK BULK("4", "zero") INT("1") OK
-                     BULK("4", "zero")},
-        {"GET a", BULK("4", "zero")},
-        {"SELECT 0", OK},
-        {"GET a", BULK("5", "three")});
+    FIXTURE_STEPS(&f, {"SET a zero", OK}, {"MULTI", OK}, {"SELECT 3", QUEUED}, {"SET a three", QUEUED},
+                  {"GET a", QUEUED}, {"SWAPDB 0 3", QUEUED}, {"GET a", QUEUED}, {"MOVE a 5", QUEUED},
+                  {"SELECT 5", QUEUED}, {"GET a", QUEUED},
+                  {"EXEC", ARRAY("8") OK OK BULK("5", "three") OK BULK("4", "zero") INT("1") OK BULK("4", "zero")},
+                  {"GET a", BULK("4", "zero")}, {"SELECT 0", OK}, {"GET a", BULK("5", "three")});
 }
 
 /* Commands that lock by themselves, or want everything. */
 Test(transaction, commands_over_all_partitions)
 {
-    FIXTURE_STEPS(&f,
-        {"MULTI", OK},
-        {"SET a 1", QUEUED},
-        {"DBSIZE", QUEUED},
-        {"KEYS *", QUEUED},
-        {"SCAN 0 COUNT 100", QUEUED},
-        {"RANDOMKEY", QUEUED},
-        {"UNWATCH", QUEUED},
-        {"FLUSHALL", QUEUED},
-        {"RANDOMKEY", QUEUED},
-        {"SET b 1", QUEUED},
-        {"FLUSHDB", QUEUED},
-        {"DBSIZE", QUEUED},
-        {"EXEC", ARRAY("11") OK INT("1") ARRAY("1") BULK("1", "a")
-                     ARRAY("2") BULK("1", "0") ARRAY("1") BULK("1", "a") BULK("1", "a") OK OK NIL OK
-                     OK INT("0")});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED}, {"DBSIZE", QUEUED}, {"KEYS *", QUEUED},
+                  {"SCAN 0 COUNT 100", QUEUED}, {"RANDOMKEY", QUEUED}, {"UNWATCH", QUEUED}, {"FLUSHALL", QUEUED},
+                  {"RANDOMKEY", QUEUED}, {"SET b 1", QUEUED}, {"FLUSHDB", QUEUED}, {"DBSIZE", QUEUED},
+                  {"EXEC", ARRAY("11") OK INT("1") ARRAY("1") BULK("1", "a") ARRAY("2") BULK("1", "0") ARRAY("1")
+                               BULK("1", "a") BULK("1", "a") OK OK NIL OK OK INT("0")});
 }
 
 Test(transaction, one_batch)
 {
-    static const char *const words[][4] = {{"MULTI"}, {"SET", "a", "1"}, {"GET", "a"}, {"EXEC"},
-                                           {"GET", "a"}};
+    static const char *const words[][4] = {{"MULTI"}, {"SET", "a", "1"}, {"GET", "a"}, {"EXEC"}, {"GET", "a"}};
     struct slice argv[5][4];
     struct execute_item items[5];
     struct iovec piece;
@@ -175,8 +117,7 @@ Test(transaction, arguments_are_copied_and_blobs_held)
     struct loom_blob *blob = blob_new(100000), *blobs[3] = {NULL, NULL, blob};
     char key[] = "key", small[] = "small";
     struct slice set[] = {slice_of("SET", 3), slice_of(key, 3), slice_of(small, 5)};
-    struct slice large[] = {slice_of("SET", 3), slice_of("large", 5),
-                            slice_of(loom_blob_at(blob), 100000)};
+    struct slice large[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(loom_blob_at(blob), 100000)};
     uint64_t used = mem_used(MEM_BLOB);
 
     memset(loom_blob_at(blob), 'x', 100000);
@@ -196,18 +137,13 @@ Test(transaction, arguments_are_copied_and_blobs_held)
 Test(transaction, no_multi_commands_are_refused)
 {
     static const struct command rows[] = {
-        {.name = "alone", .run = NULL, .arity = 1, .flags = COMMAND_NO_MULTI, .group = "server"},
-        {.name = NULL}};
+        {.name = "alone", .run = NULL, .arity = 1, .flags = COMMAND_NO_MULTI, .group = "server"}, {.name = NULL}};
 
     fixture_close(&f);
     cr_assert_eq(command_register(rows), 0);
     fixture_open(&f, NULL);
-    FIXTURE_STEPS(&f,
-        {"MULTI", OK},
-        {"ALONE", ERROR("ERR Command not allowed inside a transaction")},
-        {"SET a 1", QUEUED},
-        {"EXEC", ABORTED},
-        {"EXISTS a", INT("0")});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"ALONE", ERROR("ERR Command not allowed inside a transaction")},
+                  {"SET a 1", QUEUED}, {"EXEC", ABORTED}, {"EXISTS a", INT("0")});
 }
 
 /* How many partitions are locked while a command of a transaction runs. */
@@ -228,27 +164,20 @@ Test(transaction, holds_every_lock_it_needs)
 {
     static const struct command rows[] = {
         {.name = "held", .run = run_held, .arity = 1, .group = "server"},
-        {.name = "heldall", .run = run_held, .arity = 1, .flags = COMMAND_ALL_KEYS,
-         .group = "server"},
-        {.name = "heldown", .run = run_held, .arity = 1, .flags = COMMAND_OWN_LOCKS,
-         .group = "server"},
+        {.name = "heldall", .run = run_held, .arity = 1, .flags = COMMAND_ALL_KEYS, .group = "server"},
+        {.name = "heldown", .run = run_held, .arity = 1, .flags = COMMAND_OWN_LOCKS, .group = "server"},
         {.name = NULL}};
 
     fixture_close(&f);
     cr_assert_eq(command_register(rows), 0);
     fixture_open(&f, &(struct fixture_setup){.n_partitions = 16});
     /* Slots of a, b, c, d: 15495, 3300, 7365, 11298, in 16 partitions of 1024 all apart. */
-    FIXTURE_STEPS(&f,
-        {"MULTI", OK}, {"HELD", QUEUED}, {"EXEC", ARRAY("1") INT("0")},
-        {"MULTI", OK}, {"GET a", QUEUED}, {"HELD", QUEUED}, {"GET a", QUEUED},
-        {"EXEC", ARRAY("3") NIL INT("1") NIL},
-        {"WATCH b c", OK}, {"HELD", INT("0")},
-        {"MULTI", OK}, {"HELD", QUEUED}, {"MGET a b d", QUEUED}, {"SELECT 3", QUEUED},
-        {"EXEC", ARRAY("3") INT("4") ARRAY("3") NIL NIL NIL OK},
-        {"MULTI", OK}, {"GET a", QUEUED}, {"HELDALL", QUEUED},
-        {"EXEC", ARRAY("2") NIL INT("16")},
-        {"MULTI", OK}, {"HELDOWN", QUEUED}, {"EXEC", ARRAY("1") INT("16")},
-        {"HELD", INT("0")}, {"HELDALL", INT("16")}, {"HELDOWN", INT("0")});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"HELD", QUEUED}, {"EXEC", ARRAY("1") INT("0")}, {"MULTI", OK}, {"GET a", QUEUED},
+                  {"HELD", QUEUED}, {"GET a", QUEUED}, {"EXEC", ARRAY("3") NIL INT("1") NIL}, {"WATCH b c", OK},
+                  {"HELD", INT("0")}, {"MULTI", OK}, {"HELD", QUEUED}, {"MGET a b d", QUEUED}, {"SELECT 3", QUEUED},
+                  {"EXEC", ARRAY("3") INT("4") ARRAY("3") NIL NIL NIL OK}, {"MULTI", OK}, {"GET a", QUEUED},
+                  {"HELDALL", QUEUED}, {"EXEC", ARRAY("2") NIL INT("16")}, {"MULTI", OK}, {"HELDOWN", QUEUED},
+                  {"EXEC", ARRAY("1") INT("16")}, {"HELD", INT("0")}, {"HELDALL", INT("16")}, {"HELDOWN", INT("0")});
 }
 
 /* ---- what is counted, what is refused ------------------------------------------------------- */
@@ -291,21 +220,20 @@ Test(transaction, of_a_session)
 Test(transaction, growth_is_refused_when_the_machine_is_full)
 {
     store_set_write_guard(f.store, true);
-    FIXTURE_STEPS(&f, {"MULTI", OK}, {"GET a", QUEUED}, {"DEL a", QUEUED},
-                  {"EXEC", ARRAY("2") NIL INT("0")}, {"MULTI", OK}, {"SET a 1", OOM},
-                  {"EXEC", ABORTED});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"GET a", QUEUED}, {"DEL a", QUEUED}, {"EXEC", ARRAY("2") NIL INT("0")},
+                  {"MULTI", OK}, {"SET a 1", OOM}, {"EXEC", ABORTED});
     store_set_write_guard(f.store, false);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED});
     store_set_write_guard(f.store, true);
-    FIXTURE_STEPS(&f, {"EXEC", ERROR("EXECABORT Transaction discarded because of: OOM command not "
-                                     "allowed when used memory > 'maxmemory'.")},
+    FIXTURE_STEPS(&f,
+                  {"EXEC", ERROR("EXECABORT Transaction discarded because of: OOM command not "
+                                 "allowed when used memory > 'maxmemory'.")},
                   {"MULTI", OK}, {"EXEC", ARRAY("0")});
     store_set_write_guard(f.store, false);
     FIXTURE_STEPS(&f, {"EXISTS a", INT("0")});
 }
 
-#define TOO_LARGE                                                                                  \
-    ERROR("ERR transaction is too large (the limits are 1000000 commands and 67108864 bytes)")
+#define TOO_LARGE ERROR("ERR transaction is too large (the limits are 1000000 commands and 67108864 bytes)")
 
 Test(transaction_limits, bytes, .init = open_node, .fini = close_node)
 {
@@ -315,8 +243,7 @@ Test(transaction_limits, bytes, .init = open_node, .fini = close_node)
     uint64_t before = mem_used(MEM_CONN) + mem_used(MEM_BUFFER);
 
     FIXTURE_STEPS(&f, {"MULTI", OK});
-    for (int i = 0; i < 63; i++)
-        cr_assert_str_eq(fixture_run(&f, 3, set, NULL), QUEUED);
+    for (int i = 0; i < 63; i++) cr_assert_str_eq(fixture_run(&f, 3, set, NULL), QUEUED);
     cr_assert_str_eq(fixture_run(&f, 3, set, NULL), TOO_LARGE);
     cr_assert_str_eq(fixture_run(&f, 3, set, NULL), QUEUED, "as Redis says, but it is not kept");
     FIXTURE_STEPS(&f, {"EXEC", ABORTED}, {"EXISTS k", INT("0")});
@@ -327,8 +254,7 @@ Test(transaction_limits, bytes, .init = open_node, .fini = close_node)
 Test(transaction_limits, held_blobs, .init = open_node, .fini = close_node)
 {
     struct loom_blob *blob = blob_new(200 << 20), *blobs[3] = {NULL, NULL, blob};
-    struct slice set[] = {slice_of("SET", 3), slice_of("k", 1),
-                          slice_of(loom_blob_at(blob), 200 << 20)};
+    struct slice set[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(loom_blob_at(blob), 200 << 20)};
 
     FIXTURE_STEPS(&f, {"MULTI", OK});
     cr_assert_str_eq(fixture_run(&f, 3, set, blobs), QUEUED);
@@ -345,8 +271,7 @@ Test(transaction_limits, commands, .init = open_node, .fini = close_node)
     struct slice dbsize = slice_of("DBSIZE", 6);
     struct execute_item items[1000];
 
-    for (int i = 0; i < 1000; i++)
-        items[i] = (struct execute_item){1, &dbsize, NULL};
+    for (int i = 0; i < 1000; i++) items[i] = (struct execute_item){1, &dbsize, NULL};
     FIXTURE_STEPS(&f, {"MULTI", OK});
     for (int i = 0; i < 1000; i++) {
         reply_begin(&f.reply, 2, 0);
@@ -370,8 +295,9 @@ Test(transaction_limits, watches, .init = open_node, .fini = close_node)
         snprintf(line, sizeof line, "WATCH name:%d", i);
         cr_assert_str_eq(fixture_say(&f, line), OK);
     }
-    FIXTURE_STEPS(&f, {"WATCH name:5", OK}, {"WATCH one:more",
-        ERROR("ERR too many watched keys (the limits are 65536 keys and 16777216 bytes of names)")},
+    FIXTURE_STEPS(
+        &f, {"WATCH name:5", OK},
+        {"WATCH one:more", ERROR("ERR too many watched keys (the limits are 65536 keys and 16777216 bytes of names)")},
         {"UNWATCH", OK});
     cr_assert_eq(mem_used(MEM_CONN), before);
     for (int i = 0; i < 279; i++) {
@@ -404,14 +330,13 @@ Test(transaction, memory_is_given_back)
     static const char *const ends[] = {"EXEC", "DISCARD", NULL};
     uint64_t conn, buffer;
 
-    FIXTURE_STEPS(&f, {"WATCH a b c d e f g h i j k l m n o p", OK}, {"UNWATCH", OK},
-                  {"MULTI", OK}, {"EXEC", ARRAY("0")},
-                  {"MULTI", OK}, {"DISCARD", OK}, {"SET a 1", OK}, {"GET a", BULK("1", "1")});
+    FIXTURE_STEPS(&f, {"WATCH a b c d e f g h i j k l m n o p", OK}, {"UNWATCH", OK}, {"MULTI", OK},
+                  {"EXEC", ARRAY("0")}, {"MULTI", OK}, {"DISCARD", OK}, {"SET a 1", OK}, {"GET a", BULK("1", "1")});
     conn = mem_used(MEM_CONN);
     buffer = mem_used(MEM_BUFFER);
     for (int i = 0; i < 3; i++) {
-        FIXTURE_STEPS(&f, {"WATCH a b c d e f g h i j k l m n o p", OK}, {"MULTI", OK},
-                      {"SET a 1", QUEUED}, {"MGET a b c d e f g h i j k l m n o p", QUEUED});
+        FIXTURE_STEPS(&f, {"WATCH a b c d e f g h i j k l m n o p", OK}, {"MULTI", OK}, {"SET a 1", QUEUED},
+                      {"MGET a b c d e f g h i j k l m n o p", QUEUED});
         if (ends[i] != NULL) {
             fixture_say(&f, ends[i]);
         } else {
@@ -429,9 +354,8 @@ Test(transaction, memory_is_given_back)
  * whole is not run at all; nothing is kept afterwards. */
 static bool transaction_fails(uint64_t k)
 {
-    static const struct fixture_step steps[] = {
-        {"WATCH a b", OK}, {"MULTI", OK}, {"SET a text", QUEUED}, {"RENAME a c", QUEUED},
-        {"MSET " MANY, QUEUED}, {"COPY c d", QUEUED}};
+    static const struct fixture_step steps[] = {{"WATCH a b", OK},      {"MULTI", OK},          {"SET a text", QUEUED},
+                                                {"RENAME a c", QUEUED}, {"MSET " MANY, QUEUED}, {"COPY c d", QUEUED}};
     const char *reply;
     bool spoiled = false, no_multi = false, failed;
 
@@ -466,7 +390,6 @@ Test(transaction, allocation_failures)
     FIXTURE_STEPS(&f, {"WATCH a b", OK}, {"UNWATCH", OK});
     fixture_say(&f, "COMMAND"); /* the reply has its room from now on */
     conn = mem_used(MEM_CONN);
-    for (; transaction_fails(k); k++)
-        cr_expect_eq(mem_used(MEM_CONN), conn, "k %lu", k);
+    for (; transaction_fails(k); k++) cr_expect_eq(mem_used(MEM_CONN), conn, "k %lu", k);
     cr_assert_gt(k, 8);
 }

@@ -63,10 +63,15 @@ static void run_whoami(struct call *call)
     call_error(call, "session %u database %u%s", (unsigned)call->session->id, call->session->db,
                call->detached ? " detached" : "");
 }
-static const struct command rows[] = {
-    {.name = "whoami", .run = run_whoami, .arity = -1, .flags = COMMAND_FAST, .group = "connection",
-     .since = "1.0.0", .syntax = "", .summary = "Says so."},
-    {.name = NULL}};
+static const struct command rows[] = {{.name = "whoami",
+                                       .run = run_whoami,
+                                       .arity = -1,
+                                       .flags = COMMAND_FAST,
+                                       .group = "connection",
+                                       .since = "1.0.0",
+                                       .syntax = "",
+                                       .summary = "Says so."},
+                                      {.name = NULL}};
 
 static void open_nodes(void)
 {
@@ -125,8 +130,7 @@ static const char *apply_here(void)
     return shown(&here);
 }
 
-static int decode(struct record_reader *r, struct call *exec, struct transaction **ret,
-                  struct error *error)
+static int decode(struct record_reader *r, struct call *exec, struct transaction **ret, struct error *error)
 {
     struct record head;
     int rc = record_read_begin(r, slice_of(entry.at, entry.bytes), error);
@@ -194,8 +198,7 @@ static void same_data(void)
 
 static const char *const scripts[][16] = {
     {"SET a 1", "INCR a", "GET a", "DEL no"},
-    {"WHOAMI", "SELECT 1", "SET a 1", "WHOAMI", "SELECT 2", "INCR a", "WHOAMI", "GET a", "SELECT 99",
-     "SET b 2"},
+    {"WHOAMI", "SELECT 1", "SET a 1", "WHOAMI", "SELECT 2", "INCR a", "WHOAMI", "GET a", "SELECT 99", "SET b 2"},
     {"SET a 1 PX 5000", "PEXPIRE a 7000", "GETEX a PERSIST", "EXPIRE a 9", "PTTL a"},
     {"MSET a 1 b 2 c 3 d 4", "RENAME a e", "COPY b f", "DEL d", "MGET a b c d e f", "KEYS *", "DBSIZE"},
     {"SET a text", "INCR a", "APPEND a s", "SETRANGE a 2 xx", "GETDEL a", "GET a"},
@@ -228,8 +231,7 @@ Test(transaction_log, both_nodes_and_a_plain_one_agree)
             cr_assert(!session_in_multi(&here.session));
             fixture_say(&there, "DISCARD");
             cr_expect(apply_there());
-            cr_expect_str_eq(apply_here(), expected, "script %zu: got\n%s\nexpected\n%s", i, here.text,
-                             expected);
+            cr_expect_str_eq(apply_here(), expected, "script %zu: got\n%s\nexpected\n%s", i, here.text, expected);
             cr_expect_eq(here.session.db, plain.session.db);
         }
         free(expected);
@@ -244,9 +246,8 @@ Test(transaction_log, what_the_entry_holds)
     struct record record;
     uint32_t n;
 
-    FIXTURE_STEPS(&here, {"MULTI", OK}, {"GET a", QUEUED}, {"EXEC", ARRAY("1") NIL}, {"MULTI", OK},
-                  {"GET a", QUEUED}, {"SELECT 3", QUEUED}, {"SET a 1", QUEUED}, {"WHOAMI", QUEUED},
-                  {"EXEC", ""});
+    FIXTURE_STEPS(&here, {"MULTI", OK}, {"GET a", QUEUED}, {"EXEC", ARRAY("1") NIL}, {"MULTI", OK}, {"GET a", QUEUED},
+                  {"SELECT 3", QUEUED}, {"SET a 1", QUEUED}, {"WHOAMI", QUEUED}, {"EXEC", ""});
     cr_assert_eq(record_read_begin(&r, slice_of(entry.at, entry.bytes), NULL), 0);
     cr_assert_eq(record_read(&r, &record, NULL), 1);
     cr_expect_eq(record.n_watched, 0);
@@ -261,13 +262,13 @@ Test(transaction_log, what_the_entry_holds)
 /* Side commands run when EXEC comes, on the client's session, even if its client is gone later. */
 Test(transaction_log, side_commands_run_on_their_session)
 {
-    FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"MULTI", OK}, {"WHOAMI", QUEUED}, {"SET a 1", QUEUED},
-                  {"SELECT 5", QUEUED}, {"WHOAMI", QUEUED}, {"SET b 1", QUEUED}, {"EXEC", ""});
+    FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"MULTI", OK}, {"WHOAMI", QUEUED}, {"SET a 1", QUEUED}, {"SELECT 5", QUEUED},
+                  {"WHOAMI", QUEUED}, {"SET b 1", QUEUED}, {"EXEC", ""});
     here.session.db = 9;
-    cr_expect_str_eq(apply_here(), ARRAY("5") ERROR("ERR session 1 database 2") OK OK
-                                       ERROR("ERR session 1 database 5") OK);
-    FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"EXISTS a b", INT("1")}, {"SELECT 5", OK},
-                  {"EXISTS a b", INT("1")}, {"SELECT 9", OK}, {"DBSIZE", INT("0")});
+    cr_expect_str_eq(apply_here(),
+                     ARRAY("5") ERROR("ERR session 1 database 2") OK OK ERROR("ERR session 1 database 5") OK);
+    FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"EXISTS a b", INT("1")}, {"SELECT 5", OK}, {"EXISTS a b", INT("1")},
+                  {"SELECT 9", OK}, {"DBSIZE", INT("0")});
 }
 
 /* ---- WATCH --------------------------------------------------------------------------------------- */
@@ -350,8 +351,7 @@ Test(transaction_log, prints_of_watched_keys)
 {
     session_init(&other, 2);
     other.authenticated = true;
-    for (size_t i = 0; i < sizeof watch_cases / sizeof watch_cases[0]; i++)
-        run_watch_case(i, &watch_cases[i]);
+    for (size_t i = 0; i < sizeof watch_cases / sizeof watch_cases[0]; i++) run_watch_case(i, &watch_cases[i]);
 }
 
 /* An expired key that nobody has removed yet is absent: for WATCH, for the print, for its turn. */
@@ -394,8 +394,11 @@ Test(transaction_log, impossible_entries_are_refused)
         uint32_t argc;
         const struct slice *argv;
         const char *sentence;
-    } cases[] = {{0, 2, odd, "'NOSUCH'"},     {16, 3, set, "'SET'"},     {0, 1, set, "'SET'"},
-                 {0, 2, read, "'GET'"},       {0, 3, far, "a transaction that cannot be queued"}};
+    } cases[] = {{0, 2, odd, "'NOSUCH'"},
+                 {16, 3, set, "'SET'"},
+                 {0, 1, set, "'SET'"},
+                 {0, 2, read, "'GET'"},
+                 {0, 3, far, "a transaction that cannot be queued"}};
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         record_begin(&entry, 1);
@@ -444,8 +447,8 @@ Test(transaction_log, memory_fails_while_decoding)
 {
     struct call exec = detached(&there, NULL);
 
-    FIXTURE_STEPS(&here, {"WATCH a b", OK}, {"MULTI", OK}, {"MSET a 1 b 2 c 3 d 4 e 5", QUEUED},
-                  {"SET a 1", QUEUED}, {"EXEC", ""});
+    FIXTURE_STEPS(&here, {"WATCH a b", OK}, {"MULTI", OK}, {"MSET a 1 b 2 c 3 d 4 e 5", QUEUED}, {"SET a 1", QUEUED},
+                  {"EXEC", ""});
     for (uint64_t k = 1;; k++) {
         struct record_reader r = {0};
         struct transaction *t = NULL;
@@ -479,8 +482,8 @@ static enum execute_way refuse(void *arg, struct call *call, const struct store_
 Test(transaction_log, a_refused_exec_ends_the_transaction)
 {
     here.executor.hooks.propose = refuse;
-    FIXTURE_STEPS(&here, {"WATCH a", OK}, {"MULTI", OK}, {"SET a 1", QUEUED},
-                  {"EXEC", ERROR("MISCONF no room")}, {"GET a", NIL}, {"EXEC", ERROR("ERR EXEC without MULTI")});
+    FIXTURE_STEPS(&here, {"WATCH a", OK}, {"MULTI", OK}, {"SET a 1", QUEUED}, {"EXEC", ERROR("MISCONF no room")},
+                  {"GET a", NIL}, {"EXEC", ERROR("ERR EXEC without MULTI")});
     cr_expect(!session_in_multi(&here.session) && session_watched(&here.session) == 0);
 }
 
@@ -506,8 +509,8 @@ static void count_held(void *arg, struct call *call)
 /* What would be answered at once is held while tasks are under way: a reply must not overtake. */
 Test(transaction_log, nothing_is_answered_before_tasks)
 {
-    static const char *const at_once[] = {"SET a", "GET a b", "NOSUCH", "MULTI", "EXEC", "SELECT 1", "OBJECT HELP",
-                                          "SET a 1", "APPEND a 1", "WATCH a"};
+    static const char *const at_once[] = {"SET a",    "GET a b",     "NOSUCH",  "MULTI",      "EXEC",
+                                          "SELECT 1", "OBJECT HELP", "SET a 1", "APPEND a 1", "WATCH a"};
 
     here.executor.hooks = (struct execute_hooks){.propose = count_proposed, .hold = count_held};
     store_set_write_guard(here.store, true);

@@ -43,10 +43,7 @@ static const char *say(struct client *c, const char *line)
     return c->text;
 }
 
-static long number_in(const char *reply)
-{
-    return reply[1] == '-' ? 0 : atol(strchr(reply, '\n') + 1);
-}
+static long number_in(const char *reply) { return reply[1] == '-' ? 0 : atol(strchr(reply, '\n') + 1); }
 
 /* n and m are always raised together, whichever way. */
 static void raise_watched(struct client *c)
@@ -89,8 +86,7 @@ static void look(struct client *c, int round)
     say(c, "KEYS nothing");
     say(c, "GET m");
     reply = say(c, "EXEC");
-    if (sscanf(reply, "*3\r\n$%*d\r\n%ld\r\n*0\r\n$%*d\r\n%ld", &n, &m) == 2 && n != m)
-        c->n_errors++;
+    if (sscanf(reply, "*3\r\n$%*d\r\n%ld\r\n*0\r\n$%*d\r\n%ld", &n, &m) == 2 && n != m) c->n_errors++;
     say(c, "KEYS nothing");
     say(c, "RANDOMKEY");
     say(c, "SWAPDB 8 9");
@@ -131,12 +127,10 @@ Test(transaction_threads, sums_are_exact, .timeout = 250)
         session_init(&c->session, (uint64_t)i + 10);
         c->session.authenticated = true;
     }
-    for (int i = 0; i < THREADS; i++)
-        cr_assert_eq(pthread_create(&threads[i], NULL, run_client, &clients[i]), 0);
-    for (int i = 0; i < THREADS; i++)
-        pthread_join(threads[i], NULL);
-    FIXTURE_STEPS(&f, {"GET n", BULK("5", "12000")}, {"GET m", BULK("5", "12000")},
-                  {"GET plain", BULK("5", "12000")}, {"EXISTS here there", INT("1")});
+    for (int i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, run_client, &clients[i]), 0);
+    for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
+    FIXTURE_STEPS(&f, {"GET n", BULK("5", "12000")}, {"GET m", BULK("5", "12000")}, {"GET plain", BULK("5", "12000")},
+                  {"EXISTS here there", INT("1")});
     for (int i = 0; i < THREADS; i++) {
         cr_expect_eq(clients[i].n_errors, 0, "thread %d: %d errors", i, clients[i].n_errors);
         n_retries += clients[i].n_retries;

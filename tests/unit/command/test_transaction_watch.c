@@ -71,8 +71,7 @@ Test(transaction_watch, what_counts_as_a_change)
         {"DEL k", "SET k v", true},
         {"DEL k", "INCR k", true},
         {"SET k v", "MSET l 1 k 2", true},
-        {"SET k v", "RESTORE k 0 \"\\x00\\xc0\\x00\\n\\x00\\x98@\\xa7x\\xf8P\\x03\\x08\" REPLACE",
-         true},
+        {"SET k v", "RESTORE k 0 \"\\x00\\xc0\\x00\\n\\x00\\x98@\\xa7x\\xf8P\\x03\\x08\" REPLACE", true},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -80,8 +79,7 @@ Test(transaction_watch, what_counts_as_a_change)
         fixture_say(&f, cases[i].before);
         FIXTURE_STEPS(&f, {"WATCH other k", OK}, {"MULTI", OK}, {"EXISTS z", QUEUED});
         cr_assert_neq(other_says(cases[i].meanwhile)[0], '-', "%s", cases[i].meanwhile);
-        cr_expect_str_eq(fixture_say(&f, "EXEC"),
-                         cases[i].changes ? NULL_ARRAY : ARRAY("1") INT("0"), "%s; %s",
+        cr_expect_str_eq(fixture_say(&f, "EXEC"), cases[i].changes ? NULL_ARRAY : ARRAY("1") INT("0"), "%s; %s",
                          cases[i].before, cases[i].meanwhile);
     }
     session_close(&other);
@@ -89,68 +87,28 @@ Test(transaction_watch, what_counts_as_a_change)
 
 Test(transaction_watch, own_changes_count_too)
 {
-    FIXTURE_STEPS(&f,
-        {"WATCH k", OK},
-        {"SET k 1", OK},
-        {"MULTI", OK},
-        {"SET k 2", QUEUED},
-        {"EXEC", NULL_ARRAY},
-        {"GET k", BULK("1", "1")},
-        {"MULTI", OK}, /* EXEC has forgotten the watch */
-        {"SET k 2", QUEUED},
-        {"EXEC", ARRAY("1") OK},
-        {"WATCH k", OK},
-        {"MULTI", OK},
-        {"SET k 3", QUEUED}, /* what the transaction does itself does not */
-        {"SET k 4", QUEUED},
-        {"EXEC", ARRAY("2") OK OK},
-        {"WATCH k", OK},
-        {"SET k 5", OK},
-        {"UNWATCH", OK},
-        {"MULTI", OK},
-        {"GET k", QUEUED},
-        {"EXEC", ARRAY("1") BULK("1", "5")},
-        {"WATCH k k", OK},
-        {"SET k 6", OK},
-        {"WATCH k", OK}, /* as it was at the first */
-        {"MULTI", OK},
-        {"GET k", QUEUED},
-        {"EXEC", NULL_ARRAY},
-        {"WATCH k", OK},
-        {"SET k 7", OK},
-        {"MULTI", OK},
-        {"UNWATCH", QUEUED}, /* too late */
-        {"EXEC", NULL_ARRAY},
-        {"UNWATCH", OK},
-        {"WATCH k", OK},
-        {"SET k 8", OK},
-        {"MULTI", OK},
-        {"SET k", WRONG_ARGS("set")},
-        {"EXEC", ABORTED}, /* weighs more than the change */
-        {"SELECT 1", OK},
-        {"WATCH k", OK}, /* per database */
-        {"SELECT 0", OK},
-        {"SET k 9", OK},
-        {"MULTI", OK},
-        {"GET k", QUEUED},
-        {"EXEC", ARRAY("1") BULK("1", "9")},
-        {"SELECT 1", OK},
-        {"WATCH k", OK},
-        {"SELECT 0", OK},
-        {"MOVE k 1", INT("1")},
-        {"MULTI", OK},
-        {"GET k", QUEUED},
-        {"EXEC", NULL_ARRAY});
+    FIXTURE_STEPS(&f, {"WATCH k", OK}, {"SET k 1", OK}, {"MULTI", OK}, {"SET k 2", QUEUED}, {"EXEC", NULL_ARRAY},
+                  {"GET k", BULK("1", "1")}, {"MULTI", OK}, /* EXEC has forgotten the watch */
+                  {"SET k 2", QUEUED}, {"EXEC", ARRAY("1") OK}, {"WATCH k", OK}, {"MULTI", OK},
+                  {"SET k 3", QUEUED}, /* what the transaction does itself does not */
+                  {"SET k 4", QUEUED}, {"EXEC", ARRAY("2") OK OK}, {"WATCH k", OK}, {"SET k 5", OK}, {"UNWATCH", OK},
+                  {"MULTI", OK}, {"GET k", QUEUED}, {"EXEC", ARRAY("1") BULK("1", "5")}, {"WATCH k k", OK},
+                  {"SET k 6", OK}, {"WATCH k", OK}, /* as it was at the first */
+                  {"MULTI", OK}, {"GET k", QUEUED}, {"EXEC", NULL_ARRAY}, {"WATCH k", OK}, {"SET k 7", OK},
+                  {"MULTI", OK}, {"UNWATCH", QUEUED}, /* too late */
+                  {"EXEC", NULL_ARRAY}, {"UNWATCH", OK}, {"WATCH k", OK}, {"SET k 8", OK}, {"MULTI", OK},
+                  {"SET k", WRONG_ARGS("set")}, {"EXEC", ABORTED}, /* weighs more than the change */
+                  {"SELECT 1", OK}, {"WATCH k", OK},               /* per database */
+                  {"SELECT 0", OK}, {"SET k 9", OK}, {"MULTI", OK}, {"GET k", QUEUED},
+                  {"EXEC", ARRAY("1") BULK("1", "9")}, {"SELECT 1", OK}, {"WATCH k", OK}, {"SELECT 0", OK},
+                  {"MOVE k 1", INT("1")}, {"MULTI", OK}, {"GET k", QUEUED}, {"EXEC", NULL_ARRAY});
 }
 
 Test(transaction_watch, expiry_is_a_change)
 {
-    FIXTURE_STEPS(&f,
-        {"SET k v PX 10", OK}, {"SET l v PX 5", OK}, {"WATCH k", OK}, {"MULTI", OK},
-        {"GET k", QUEUED});
+    FIXTURE_STEPS(&f, {"SET k v PX 10", OK}, {"SET l v PX 5", OK}, {"WATCH k", OK}, {"MULTI", OK}, {"GET k", QUEUED});
     f.now_ms += 9;
-    FIXTURE_STEPS(&f, {"EXEC", ARRAY("1") BULK("1", "v")}, {"WATCH k", OK}, {"MULTI", OK},
-                  {"SET k w", QUEUED});
+    FIXTURE_STEPS(&f, {"EXEC", ARRAY("1") BULK("1", "v")}, {"WATCH k", OK}, {"MULTI", OK}, {"SET k w", QUEUED});
     f.now_ms += 1; /* nobody has touched it */
     FIXTURE_STEPS(&f, {"EXEC", NULL_ARRAY}, {"GET k", NIL},
                   {"WATCH l", OK}, /* which expired before: absent, and so it stays */
@@ -158,8 +116,7 @@ Test(transaction_watch, expiry_is_a_change)
     /* Housekeeping that removes it is the same. */
     FIXTURE_STEPS(&f, {"SET k v PX 10", OK}, {"WATCH k", OK}, {"MULTI", OK}, {"GET k", QUEUED});
     f.now_ms += 10;
-    for (uint32_t i = 0; i < store_n_partitions(f.store); i++)
-        store_tick(f.store, i, f.now_ms, 100000);
+    for (uint32_t i = 0; i < store_n_partitions(f.store); i++) store_tick(f.store, i, f.now_ms, 100000);
     f.now_ms -= 10;
     FIXTURE_STEPS(&f, {"EXEC", NULL_ARRAY});
 }
@@ -182,7 +139,6 @@ Test(transaction_watch, eviction_is_a_change)
 Test(transaction_watch, resp3)
 {
     f.session.proto = 3;
-    FIXTURE_STEPS(&f, {"WATCH k", OK}, {"SET k v", OK}, {"MULTI", OK}, {"GET k", QUEUED},
-                  {"EXEC", "_\r\n"}, {"MULTI", OK}, {"GET no", QUEUED},
-                  {"EXEC", ARRAY("1") "_\r\n"});
+    FIXTURE_STEPS(&f, {"WATCH k", OK}, {"SET k v", OK}, {"MULTI", OK}, {"GET k", QUEUED}, {"EXEC", "_\r\n"},
+                  {"MULTI", OK}, {"GET no", QUEUED}, {"EXEC", ARRAY("1") "_\r\n"});
 }

@@ -39,8 +39,8 @@ Test(args, files_commands)
     cr_assert(args.yes);
     cr_assert_eq(parse("wal show", &args, &error), 0, "%s", error.text);
     cr_assert(args.group == -1 && args.from == 0 && args.limit == 0, "nothing was asked for");
-    cr_assert_eq(parse("wal show d --group 0 --from 18446744073709551615 --limit 1000000", &args,
-                       &error), 0, "%s", error.text);
+    cr_assert_eq(parse("wal show d --group 0 --from 18446744073709551615 --limit 1000000", &args, &error), 0, "%s",
+                 error.text);
     cr_assert(args.group == 0 && args.from == UINT64_MAX && args.limit == 1000000);
     cr_assert_eq(parse("restore backup.loom /data", &args, &error), 0, "%s", error.text);
     cr_assert(args.command->offline && args.n_words == 2);
@@ -131,16 +131,26 @@ Test(args, folder)
 
 Test(args, place)
 {
-    static const char *const bad[] = {"",      ":",    "4",    "4:",     ":4",   "4:x", "x:4",
-                                      "4:4:4", "4:-1", "-4:1", "4.da:1", ".dat:1",
-                                      "11111111111111111:1", "4:99999999999999999999"};
+    static const char *const bad[] = {"",
+                                      ":",
+                                      "4",
+                                      "4:",
+                                      ":4",
+                                      "4:x",
+                                      "x:4",
+                                      "4:4:4",
+                                      "4:-1",
+                                      "-4:1",
+                                      "4.da:1",
+                                      ".dat:1",
+                                      "11111111111111111:1",
+                                      "4:99999999999999999999"};
     uint64_t segment = 0, offset = 0;
     struct error error;
 
     cr_assert_eq(files_place("4:8192", &segment, &offset, &error), 0, "%s", error.text);
     cr_assert(segment == 4 && offset == 8192);
-    cr_assert_eq(files_place("000000000000001f.dat:0", &segment, &offset, &error), 0, "%s",
-                 error.text);
+    cr_assert_eq(files_place("000000000000001f.dat:0", &segment, &offset, &error), 0, "%s", error.text);
     cr_assert(segment == 31 && offset == 0);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         cr_expect_eq(files_place(bad[i], &segment, &offset, &error), LOOM_E_CONFIG, "%s", bad[i]);

@@ -18,8 +18,8 @@ TestSuite(backup_check, .init = scratch_open, .fini = scratch_close);
 static void make_snapshot(const char *dir, uint64_t sequence)
 {
     struct snapshot_group groups[GROUPS];
-    struct snapshot_cut cut = {.sequence = sequence, .position = 5, .stamp_ms = 1, .n_groups = GROUPS,
-                               .groups = groups};
+    struct snapshot_cut cut = {
+        .sequence = sequence, .position = 5, .stamp_ms = 1, .n_groups = GROUPS, .groups = groups};
     struct snapshot_writer *writer;
     struct snapshot_totals totals;
     struct error error;
@@ -53,8 +53,7 @@ static int take_name(void *arg, const char *name)
 {
     struct names *names = arg;
 
-    if (names->without == NULL || strstr(name, names->without) == NULL)
-        snprintf(names->at[names->n++], 80, "%s", name);
+    if (names->without == NULL || strstr(name, names->without) == NULL) snprintf(names->at[names->n++], 80, "%s", name);
     return 0;
 }
 

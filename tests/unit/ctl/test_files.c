@@ -21,17 +21,13 @@ TestSuite(files, .init = scratch_open, .fini = scratch_close, .timeout = 120);
 
 static uint64_t positions[N_FRAMES + 1]; /* of frame i; the last: the end */
 
-static void durable(void *arg, uint64_t position)
-{
-    (void)arg, (void)position;
-}
+static void durable(void *arg, uint64_t position) { (void)arg, (void)position; }
 static void fatal(void *arg, const struct error *error)
 {
     (void)arg;
     cr_assert_fail("%s", error->text);
 }
-static int take(void *arg, const struct log_frame *frame, uint64_t position, bool last,
-                struct error *error)
+static int take(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
 {
     (void)frame, (void)position, (void)last, (void)error;
     ++*(uint64_t *)arg;
@@ -39,13 +35,17 @@ static int take(void *arg, const struct log_frame *frame, uint64_t position, boo
 }
 
 /* Opens the folder's log from a position on as a node would; how many frames there are. */
-static int open_log(const char *dir, uint64_t from, struct log **ret, uint64_t *ret_n,
-                    struct error *error)
+static int open_log(const char *dir, uint64_t from, struct log **ret, uint64_t *ret_n, struct error *error)
 {
-    const struct log_settings settings = {.disk = disk_real(), .dir = dir, .sync = LOG_SYNC_NEVER,
-                                          .interval_ms = 1000, .segment_bytes = SEGMENT_BYTES,
-                                          .retain_ms = 3600000, .retain_bytes = 1 << 30,
-                                          .node_uuid = "a node's uuid...", .durable = durable,
+    const struct log_settings settings = {.disk = disk_real(),
+                                          .dir = dir,
+                                          .sync = LOG_SYNC_NEVER,
+                                          .interval_ms = 1000,
+                                          .segment_bytes = SEGMENT_BYTES,
+                                          .retain_ms = 3600000,
+                                          .retain_bytes = 1 << 30,
+                                          .node_uuid = "a node's uuid...",
+                                          .durable = durable,
                                           .fatal = fatal};
     const struct log_recovery recovery = {.from = from, .each = take, .arg = ret_n};
     struct log_report report;
@@ -72,10 +72,15 @@ static const char *make_log(void)
         record_command(&buffer, 0, 3, argv);
         cr_assert(!buffer.failed);
         positions[i] = log_position(log);
-        cr_assert_neq(log_append(log, &(struct log_frame){.kind = LOG_ENTRY, .type = 1, .group = i % 3,
-                                                          .index = 1 + i / 3, .term = 2,
-                                                          .payload = slice_of(buffer.at, buffer.bytes)},
-                                 1), 0);
+        cr_assert_neq(log_append(log,
+                                 &(struct log_frame){.kind = LOG_ENTRY,
+                                                     .type = 1,
+                                                     .group = i % 3,
+                                                     .index = 1 + i / 3,
+                                                     .term = 2,
+                                                     .payload = slice_of(buffer.at, buffer.bytes)},
+                                 1),
+                      0);
         cr_assert_eq(log_write(log), 0);
     }
     positions[N_FRAMES] = log_position(log);
@@ -89,8 +94,12 @@ static const char *make_log(void)
 static void make_snapshot(const char *dir, uint64_t sequence, uint64_t position)
 {
     const struct snapshot_group group = {.group = 0, .index = 1, .term = 1, .current_term = 1};
-    const struct snapshot_cut cut = {.sequence = sequence, .position = position, .stamp_ms = 1,
-                                     .node_uuid = "a node's uuid...", .n_groups = 1, .groups = &group};
+    const struct snapshot_cut cut = {.sequence = sequence,
+                                     .position = position,
+                                     .stamp_ms = 1,
+                                     .node_uuid = "a node's uuid...",
+                                     .n_groups = 1,
+                                     .groups = &group};
     struct snapshot_writer *writer;
     struct snapshot_totals totals;
     struct error error;

@@ -26,8 +26,7 @@ static int call(struct fake_disk *fake)
 struct fake_file *fake_disk_file(struct fake_disk *fake, const char *path)
 {
     for (size_t i = 0; i < FAKE_FILES_MAX; i++)
-        if (fake->files[i].name[0] != '\0' && strcmp(fake->files[i].name, path) == 0)
-            return &fake->files[i];
+        if (fake->files[i].name[0] != '\0' && strcmp(fake->files[i].name, path) == 0) return &fake->files[i];
     return NULL;
 }
 
@@ -154,8 +153,7 @@ static int do_rename(struct disk *disk, const char *from, const char *to)
 
     if (rc < 0) return rc;
     if (file == NULL) return -ENOENT;
-    if (file->unsynced_bytes != 0 || (strstr(to, ".manifest") != NULL && !fake->folder_synced))
-        fake->n_early++;
+    if (file->unsynced_bytes != 0 || (strstr(to, ".manifest") != NULL && !fake->folder_synced)) fake->n_early++;
     fake_disk_remove(fake, to);
     strcpy(file->name, to);
     if (strstr(to, ".manifest") == NULL) fake->folder_synced = false;

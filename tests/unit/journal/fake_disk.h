@@ -17,11 +17,11 @@ struct fake_file {
 struct fake_disk {
     struct disk disk; /* first */
     struct fake_file files[FAKE_FILES_MAX];
-    uint64_t n_calls;  /* every operation but close() */
-    uint64_t fail_at;  /* this call fails, 0: none */
-    bool fail_on;      /* and all after it */
-    int fail_errno;    /* positive; 0: a read or write stops short instead, others succeed */
-    bool failed;       /* it came to that */
+    uint64_t n_calls;   /* every operation but close() */
+    uint64_t fail_at;   /* this call fails, 0: none */
+    bool fail_on;       /* and all after it */
+    int fail_errno;     /* positive; 0: a read or write stops short instead, others succeed */
+    bool failed;        /* it came to that */
     bool folder_synced; /* since the last rename of anything but a manifest */
     int n_early;        /* renames of what had not been synced, or to a manifest before folder_synced */
     size_t unsynced_max, unsynced_all_max; /* of one file, of all */
@@ -33,8 +33,7 @@ void fake_disk_free(struct fake_disk *fake);
 /* fake_disk_file - NULL when there is none. */
 struct fake_file *fake_disk_file(struct fake_disk *fake, const char *path);
 /* fake_disk_put - make or replace one, synced. */
-struct fake_file *fake_disk_put(struct fake_disk *fake, const char *path, const void *at,
-                                size_t bytes);
+struct fake_file *fake_disk_put(struct fake_disk *fake, const char *path, const void *at, size_t bytes);
 void fake_disk_remove(struct fake_disk *fake, const char *path);
 /* fake_disk_count - files whose names contain part. */
 int fake_disk_count(const struct fake_disk *fake, const char *part);

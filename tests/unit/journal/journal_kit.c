@@ -38,8 +38,7 @@ size_t kit_payload_bytes(uint64_t index)
 /* Every second entry is noise, the others repeat themselves. */
 static void fill(uint64_t index, char *at, size_t bytes)
 {
-    for (size_t i = 0; i < bytes; i++)
-        at[i] = (char)mix(index * 1000003 + (index % 2 ? i : i % 7));
+    for (size_t i = 0; i < bytes; i++) at[i] = (char)mix(index * 1000003 + (index % 2 ? i : i % 7));
 }
 
 static uint8_t kind_of(uint64_t index) { return index % 11 == 0 ? LOG_META : LOG_ENTRY; }
@@ -97,16 +96,13 @@ static bool right(const struct log_frame *frame)
            frame->kind == kind_of(frame->index) && frame->type == frame->index % 3;
 }
 
-static int each(void *arg, const struct log_frame *frame, uint64_t position, bool last,
-                struct error *error)
+static int each(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
 {
     struct kit_found *found = &((struct kit *)arg)->found;
 
     (void)error;
-    if (found->n_frames == 0)
-        found->first_index = frame->index;
-    else if (frame->index != found->last_index + (found->step ? found->step : 1))
-        found->wrong++;
+    if (found->n_frames == 0) found->first_index = frame->index;
+    else if (frame->index != found->last_index + (found->step ? found->step : 1)) found->wrong++;
     if (!right(frame) || position <= found->position) found->wrong++;
     found->last_index = frame->index;
     found->position = position;
@@ -177,11 +173,9 @@ void kit_await_durable(struct kit *kit, uint64_t position)
 static bool over(int rc) { return rc != 0 && rc != LOOM_E_NOSPACE; }
 
 /* One bundle, and what is due after it.  false: the log has failed. */
-static bool live_on(struct kit *kit, uint64_t next, struct kit_released *before,
-                    struct kit_released *released)
+static bool live_on(struct kit *kit, uint64_t next, struct kit_released *before, struct kit_released *released)
 {
-    if (kit->settings.sync != LOG_SYNC_ALWAYS && next % 5 == 0 && over(log_write(kit->log)))
-        return false;
+    if (kit->settings.sync != LOG_SYNC_ALWAYS && next % 5 == 0 && over(log_write(kit->log))) return false;
     if (next % 17 == 0 && log_flush(kit->log, KIT_DEADLINE_MS) != 0) return false;
     if (next % 51 == 0 && log_durable_position(kit->log) >= before->position) {
         *released = *before;
@@ -191,8 +185,7 @@ static bool live_on(struct kit *kit, uint64_t next, struct kit_released *before,
     return next % 131 != 0 || !over(log_seal(kit->log, NULL));
 }
 
-uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index,
-                  struct kit_released *released)
+uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index, struct kit_released *released)
 {
     struct kit_released before = {UINT64_MAX, 0};
     uint64_t position_of[300] = {0}, first = next, durable;

@@ -50,16 +50,15 @@ struct kit_released {
 /* kit_live - what a node does with its log, over a few segments: bundles of 1 to 3 in bursts, flushes,
  * releases, seals.  Ends early when the log fails.  Returns the index after the last one appended;
  * *durable_index: of the newest frame known to be on disk then. */
-uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index,
-                  struct kit_released *released);
+uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index, struct kit_released *released);
 /* kit_until - wait for a condition, failing the test after KIT_DEADLINE_MS. */
-#define kit_until(condition)                                                                       \
-    do {                                                                                           \
-        uint64_t kit_end_ = kit_now_ms() + KIT_DEADLINE_MS;                                        \
-        while (!(condition)) {                                                                     \
-            cr_assert(kit_now_ms() < kit_end_, "waited too long for " #condition);                 \
-            kit_pause();                                                                           \
-        }                                                                                          \
+#define kit_until(condition)                                                                                           \
+    do {                                                                                                               \
+        uint64_t kit_end_ = kit_now_ms() + KIT_DEADLINE_MS;                                                            \
+        while (!(condition)) {                                                                                         \
+            cr_assert(kit_now_ms() < kit_end_, "waited too long for " #condition);                                     \
+            kit_pause();                                                                                               \
+        }                                                                                                              \
     } while (0)
 uint64_t kit_now_ms(void);
 void kit_pause(void);

@@ -74,7 +74,10 @@ const struct snapshot_cut *cut_of(uint64_t sequence, uint32_t n_groups)
                                 .stamp_ms = 1700000000000u + sequence,
                                 .n_groups = n_groups,
                                 .groups = groups};
-    memcpy(cut.node_uuid, "\xab""0123456789abcde", 16);
+    memcpy(cut.node_uuid,
+           "\xab"
+           "0123456789abcde",
+           16);
     return &cut;
 }
 
@@ -123,8 +126,8 @@ static int compare(void *arg, uint16_t group, struct slice records, uint64_t n, 
     return 0;
 }
 
-int content_load(const struct content *content, struct disk *disk, const char *dir,
-                 const struct snapshot_found *found, struct error *error)
+int content_load(const struct content *content, struct disk *disk, const char *dir, const struct snapshot_found *found,
+                 struct error *error)
 {
     for (uint32_t g = 0; g < content->n_groups; g++) {
         struct comparison c = {content, 0, 0};

@@ -27,7 +27,7 @@ int content_write(const struct content *content, struct disk *disk, const char *
                   size_t piece_bytes, struct snapshot_totals *ret, struct error *error);
 /* content_load - load every group and compare: 0, the code of loading, or 1: loaded and different.
  * A piece that was handed over must be part of what was written, even when a later one is bad. */
-int content_load(const struct content *content, struct disk *disk, const char *dir,
-                 const struct snapshot_found *found, struct error *error);
+int content_load(const struct content *content, struct disk *disk, const char *dir, const struct snapshot_found *found,
+                 struct error *error);
 
 #endif

@@ -22,7 +22,10 @@ static struct member {
     const char *name;
     size_t bytes;
 } members[] = {
-    {"snapshot-00000001.manifest", 300}, {"00000001.dat", 1000}, {"node.id", 0}, {"snapshot-00000001-g000.snap", 77},
+    {"snapshot-00000001.manifest", 300},
+    {"00000001.dat", 1000},
+    {"node.id", 0},
+    {"snapshot-00000001-g000.snap", 77},
 };
 #define N_MEMBERS (sizeof members / sizeof members[0])
 
@@ -115,11 +118,12 @@ static int check_buffer(struct error *error)
 
 Test(archive, names)
 {
-    static const char *const good[] = {"00000001.dat", "snapshot-00000001-g000.snap", "snapshot-1.manifest",
-                                       "node.id",      "loomcache.ini",               "a_b.c.dat"};
-    static const char *const bad[] = {"", ".dat", "..dat", "a..dat", "../a.dat", "a/b.dat", "/a.dat", "-a.dat", "lock",
-                                      "a.dat/", "a.DAT", "a b.dat", "a.part", "a.dat.part", "a\n.dat", "a\xc3\xa4.dat",
-                                      "quarantine", "a.dat ", "_.dat"};
+    static const char *const good[] = {
+        "00000001.dat", "snapshot-00000001-g000.snap", "snapshot-1.manifest", "node.id", "loomcache.ini", "a_b.c.dat"};
+    static const char *const bad[] = {"",       ".dat",       "..dat",   "a..dat",        "../a.dat",   "a/b.dat",
+                                      "/a.dat", "-a.dat",     "lock",    "a.dat/",        "a.DAT",      "a b.dat",
+                                      "a.part", "a.dat.part", "a\n.dat", "a\xc3\xa4.dat", "quarantine", "a.dat ",
+                                      "_.dat"};
     char name[ARCHIVE_NAME_BYTES + 2];
 
     for (size_t i = 0; i < sizeof good / sizeof good[0]; i++)

@@ -270,8 +270,8 @@ static void *append_many(void *arg)
     for (uint64_t i = 0; i < EACH; i++) {
         char text[64];
         int n = snprintf(text, sizeof text, "%u/%lu", group, i);
-        struct log_frame frames[2] = {{.kind = LOG_ENTRY, .group = group, .index = i, .term = 0,
-                                       .payload = slice_of(text, (size_t)n)}};
+        struct log_frame frames[2] = {
+            {.kind = LOG_ENTRY, .group = group, .index = i, .term = 0, .payload = slice_of(text, (size_t)n)}};
         frames[1] = frames[0];
         frames[1].term = 1;
         cr_assert_neq(log_append(kit.log, frames, 2), 0);
@@ -281,8 +281,7 @@ static void *append_many(void *arg)
     return NULL;
 }
 
-static int see(void *arg, const struct log_frame *frame, uint64_t position, bool last,
-               struct error *error)
+static int see(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
 {
     struct seen *seen = arg;
     char text[64];
@@ -290,12 +289,10 @@ static int see(void *arg, const struct log_frame *frame, uint64_t position, bool
 
     (void)position;
     (void)error;
-    if (frame->group >= THREADS || frame->index != seen->next[frame->group] ||
-        last != (frame->term == 1) || (size_t)n != frame->payload.bytes ||
-        memcmp(text, frame->payload.at, (size_t)n) != 0)
+    if (frame->group >= THREADS || frame->index != seen->next[frame->group] || last != (frame->term == 1) ||
+        (size_t)n != frame->payload.bytes || memcmp(text, frame->payload.at, (size_t)n) != 0)
         seen->wrong++;
-    else if (last)
-        seen->next[frame->group]++;
+    else if (last) seen->next[frame->group]++;
     return 0;
 }
 
@@ -308,12 +305,10 @@ static void threads_with(enum log_sync sync)
     kit_init(&kit, NULL, scratch_folder());
     kit.settings.sync = sync;
     kit_start(&kit);
-    for (uintptr_t i = 0; i < THREADS; i++)
-        cr_assert_eq(pthread_create(&threads[i], NULL, append_many, (void *)i), 0);
+    for (uintptr_t i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, append_many, (void *)i), 0);
     for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
     kit_stop(&kit);
-    cr_assert_eq(log_open(&kit.settings, &recovery, &kit.log, &kit.report, &kit.error), 0, "%s",
-                 kit.error.text);
+    cr_assert_eq(log_open(&kit.settings, &recovery, &kit.log, &kit.report, &kit.error), 0, "%s", kit.error.text);
     cr_assert_eq(seen.wrong, 0);
     for (int i = 0; i < THREADS; i++) cr_assert_eq(seen.next[i], EACH);
     kit_stop(&kit);

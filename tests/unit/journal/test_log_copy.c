@@ -86,16 +86,14 @@ Test(log_copy, every_copy_of_a_log_in_use_opens)
         log_release(kit.log, first);
         cr_assert_eq(disk->ops->list(disk, from, add, &listing), 0);
         for (size_t i = 0; i < listing.n; i++)
-            if (strstr(listing.names[i], ".dat") && strcmp(listing.names[i], newest) > 0)
-                newest = listing.names[i];
-        for (size_t i = 0; i < listing.n; i++)
-            copy_file(listing.names[i], strcmp(listing.names[i], newest) == 0);
+            if (strstr(listing.names[i], ".dat") && strcmp(listing.names[i], newest) > 0) newest = listing.names[i];
+        for (size_t i = 0; i < listing.n; i++) copy_file(listing.names[i], strcmp(listing.names[i], newest) == 0);
         kit_init(&copied, NULL, to);
         copied.settings.segment_bytes = 1u << 20;
         cr_assert_eq(kit_open(&copied, first), 0, "round %d: %s", round, copied.error.text);
         cr_assert_eq(copied.found.wrong, 0);
         cr_assert(copied.found.n_frames == 0 || copied.found.last_index >= least, "round %d: %lu of %lu, %s", round,
-                      copied.found.last_index, least, copied.report.note);
+                  copied.found.last_index, least, copied.report.note);
         n_passed_by += strstr(copied.report.note, "copied") != NULL;
         kit_stop(&copied);
     }

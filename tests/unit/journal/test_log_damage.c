@@ -411,7 +411,8 @@ Test(log_damage, an_unsealed_segment_with_a_successor)
     char *data;
 
     memcpy(&second, disk_sim_data(sim, path_of(2), &bytes) + 24, sizeof second);
-    for (kept = 1; after[kept + 1] < second; kept++) {}
+    for (kept = 1; after[kept + 1] < second; kept++) {
+    }
     end = after[kept] + SEGMENT_HEADER_BYTES;
 
     copy = copy_of(sim); /* as it was before the last frame and the seal were written */

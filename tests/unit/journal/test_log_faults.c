@@ -25,8 +25,8 @@ static void check_end(const struct fault *fault, uint64_t k)
     cr_assert_eq(kit.n_fatal, 1, "told once");
     cr_assert(!fault->harmless, "k %lu: %s", k, kit.why.text);
     cr_assert_eq(kit.why.code, LOOM_E_IO);
-    cr_assert(strstr(kit.why.text, "/wal") != NULL && strstr(kit.why.text, strerror(-fault->rc)) != NULL,
-              "k %lu: %s", k, kit.why.text);
+    cr_assert(strstr(kit.why.text, "/wal") != NULL && strstr(kit.why.text, strerror(-fault->rc)) != NULL, "k %lu: %s",
+              k, kit.why.text);
 }
 
 /* The power goes now, if it has not gone. */
@@ -39,14 +39,13 @@ static void cut_now(struct disk_sim *sim, uint64_t seed)
 }
 
 /* What a start finds: everything durable, nothing that nobody appended. */
-static void check_start(uint64_t durable_index, uint64_t next, const struct kit_released *released,
-                        uint64_t k)
+static void check_start(uint64_t durable_index, uint64_t next, const struct kit_released *released, uint64_t k)
 {
     cr_assert_eq(kit_open(&kit, released->position), 0, "k %lu: %s", k, kit.error.text);
     if (kit.found.n_frames == 0) kit.found.last_index = released->index;
     cr_assert_eq(kit.found.wrong, 0, "k %lu", k);
-    cr_assert_geq(kit.found.last_index, durable_index, "k %lu: %lu, not %lu %s", k, kit.found.last_index,
-                  durable_index, kit.report.note);
+    cr_assert_geq(kit.found.last_index, durable_index, "k %lu: %lu, not %lu %s", k, kit.found.last_index, durable_index,
+                  kit.report.note);
     cr_assert_lt(kit.found.last_index, next, "k %lu", k);
     kit_stop(&kit);
 }

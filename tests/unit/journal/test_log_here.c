@@ -25,8 +25,8 @@ static uint64_t gather(uint16_t group, uint64_t index)
                      "................................................................................"
                      "................................................................................"
                      "............................................................");
-    struct log_frame frame = {.kind = LOG_ENTRY, .group = group, .index = index, .term = 1,
-                              .payload = slice_of(text, (size_t)n)};
+    struct log_frame frame = {
+        .kind = LOG_ENTRY, .group = group, .index = index, .term = 1, .payload = slice_of(text, (size_t)n)};
 
     return log_gather(kit.log, &frame, 1);
 }
@@ -35,8 +35,7 @@ struct seen {
     uint64_t next[THREADS], wrong;
 };
 
-static int see(void *arg, const struct log_frame *frame, uint64_t position, bool last,
-               struct error *error)
+static int see(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
 {
     struct seen *seen = arg;
 
@@ -71,8 +70,7 @@ static void check_all(void)
     struct seen seen = {{0}, 0};
     struct log_recovery recovery = {.each = see, .arg = &seen};
 
-    cr_assert_eq(log_open(&kit.settings, &recovery, &kit.log, &kit.report, &kit.error), 0, "%s",
-                 kit.error.text);
+    cr_assert_eq(log_open(&kit.settings, &recovery, &kit.log, &kit.report, &kit.error), 0, "%s", kit.error.text);
     cr_assert_eq(seen.wrong, 0);
     for (uint32_t i = 0; i < THREADS; i++) cr_assert_eq(seen.next[i], EACH);
     log_close(kit.log);
@@ -98,8 +96,7 @@ Test(log_here, two_and_the_logs_own_thread)
 
     kit_init(&kit, NULL, scratch_folder());
     kit_start(&kit);
-    for (uintptr_t i = 0; i < THREADS; i++)
-        cr_assert_eq(pthread_create(&threads[i], NULL, push_many, (void *)i), 0);
+    for (uintptr_t i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, push_many, (void *)i), 0);
     for (uint32_t i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
     kit_stop(&kit);
     check_all();
@@ -185,7 +182,7 @@ static int full_resize(struct disk *disk, int fd, uint64_t bytes)
 {
     (void)disk;
     if (!__atomic_load_n(&full, __ATOMIC_ACQUIRE)) return disk_real()->ops->resize(disk_real(), fd, bytes);
-    log_release(kit.log, 1); /* wakes the log's thread, which has to wait for the work done here */
+    log_release(kit.log, 1);                  /* wakes the log's thread, which has to wait for the work done here */
     for (int i = 0; i < 50; i++) kit_pause(); /* time for it to look, no more: asking would hide a race */
     return -ENOSPC;
 }

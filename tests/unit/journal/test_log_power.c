@@ -32,8 +32,8 @@ static bool one_life(enum log_sync sync, uint64_t k, uint64_t seed, bool killed)
         if (rc == 0) {
             cr_assert_eq(kit.found.wrong, 0, "k %lu seed %lu", k, seed);
             if (kit.found.n_frames == 0) kit.found.last_index = released.index;
-            cr_assert_geq(kit.found.last_index, durable_index, "k %lu seed %lu life %d sync %d: %lu, not %lu %s",
-                          k, seed, life, sync, kit.found.last_index, durable_index, kit.report.note);
+            cr_assert_geq(kit.found.last_index, durable_index, "k %lu seed %lu life %d sync %d: %lu, not %lu %s", k,
+                          seed, life, sync, kit.found.last_index, durable_index, kit.report.note);
             cr_assert_leq(kit.found.last_index, next, "k %lu seed %lu", k, seed);
             cr_assert_eq(kit.report.n_quarantined > 0 && sync == LOG_SYNC_ALWAYS, 0);
             next = kit.found.last_index + 1;

@@ -7,8 +7,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "core/journal/segment.h"
 #include "core/journal/log_private.h"
+#include "core/journal/segment.h"
 #include "journal_kit.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/scratch.h"
@@ -36,10 +36,8 @@ static uint64_t append_while_accepted(uint64_t next, uint64_t n_max)
     for (; n < n_max && log_accepts(kit.log); n++, next++) {
         uint64_t position = kit_append_sized(&kit, next, 491);
         cr_assert_neq(position, 0);
-        if (kit.settings.sync == LOG_SYNC_ALWAYS)
-            kit_await_durable(&kit, position);
-        else
-            cr_assert_eq(log_write(kit.log), 0);
+        if (kit.settings.sync == LOG_SYNC_ALWAYS) kit_await_durable(&kit, position);
+        else cr_assert_eq(log_write(kit.log), 0);
     }
     return n;
 }

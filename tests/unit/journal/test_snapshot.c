@@ -77,8 +77,8 @@ static const struct {
     uint32_t n_groups;
     size_t bytes_each, piece_bytes;
 } shapes[] = {
-    {1, 40, 40},          {1, 900000, 200},         {1, 900000, 200000},      {1, 900000, 300000},
-    {16, 700000, 10000},  {16, 700000, 262144 + 8}, {257, 40, 40},            {257, 120000, 4000},
+    {1, 40, 40},           {1, 900000, 200},         {1, 900000, 200000}, {1, 900000, 300000},
+    {16, 700000, 10000},   {16, 700000, 262144 + 8}, {257, 40, 40},       {257, 120000, 4000},
     {3, 3000000, 1500000}, {1, 4 << 20, 262144},
 };
 
@@ -246,8 +246,7 @@ struct stepped {
     int code; /* what each() says */
 };
 
-static int stepped_each(void *arg, uint16_t group, struct slice records, uint64_t n,
-                        struct error *error)
+static int stepped_each(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error)
 {
     struct stepped *s = arg;
 
@@ -259,8 +258,8 @@ static int stepped_each(void *arg, uint16_t group, struct slice records, uint64_
     return s->code;
 }
 
-static int step_through(const char *dir, const struct snapshot_file *file, struct stepped *s,
-                        uint32_t *ret_steps, struct error *error)
+static int step_through(const char *dir, const struct snapshot_file *file, struct stepped *s, uint32_t *ret_steps,
+                        struct error *error)
 {
     struct snapshot_reader *reader;
     char name[SNAPSHOT_FILE_NAME_BYTES], path[4200];
@@ -291,8 +290,8 @@ Test(snapshot, one_file_in_steps)
     size_t n = 0;
     uint32_t steps = 0;
 
-    cr_assert_eq(content_write(content, disk_real(), scratch_folder(), 5, 1u << 20, &totals, &error),
-                 0, "%s", error.text);
+    cr_assert_eq(content_write(content, disk_real(), scratch_folder(), 5, 1u << 20, &totals, &error), 0, "%s",
+                 error.text);
     cr_assert_eq(snapshot_list(disk_real(), scratch_folder(), found, &n, is_silent, NULL, &error), 0);
     cr_assert_eq(n, 1);
     cr_assert_null(snapshot_manifest_file(&found[0], 3));

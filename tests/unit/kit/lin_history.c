@@ -21,8 +21,7 @@ void history_add(struct lin *lin, const char *key, const struct step *step)
     op.old = number(step->old, old);
     op.result = number(step->result, result);
     op.answer = (enum lin_answer)step->result;
-    if (step->kind == LIN_READ || step->kind == LIN_WRITE || step->kind == LIN_INCR)
-        op.answer = LIN_NOT_TOLD;
+    if (step->kind == LIN_READ || step->kind == LIN_WRITE || step->kind == LIN_INCR) op.answer = LIN_NOT_TOLD;
     op.outcome = step->ret == 0 ? LIN_UNKNOWN : LIN_DONE;
     op.invoke = (uint64_t)step->invoke;
     op.ret = (uint64_t)step->ret;
@@ -38,9 +37,7 @@ static int obey(struct step *step, int value)
     case LIN_DELETE: step->result = value != NONE; return NONE;
     case LIN_INCR: return step->result = (value == NONE ? 0 : value) + step->value;
     case LIN_SETNX: step->result = value == NONE; return value == NONE ? step->value : value;
-    case LIN_CAS:
-        step->result = value == step->old;
-        return value == step->old ? step->value : value;
+    case LIN_CAS: step->result = value == step->old; return value == step->old ? step->value : value;
     }
     return value;
 }
@@ -55,8 +52,7 @@ static int by_time(const void *a, const void *b)
     return ((const struct moment *)a)->at - ((const struct moment *)b)->at;
 }
 
-static void choose(const struct history_plan *plan, struct random *random, struct step *step,
-                   int unique)
+static void choose(const struct history_plan *plan, struct random *random, struct step *step, int unique)
 {
     if (plan->registers) {
         step->kind = random_below(random, 2) ? LIN_READ : LIN_WRITE;
@@ -71,8 +67,7 @@ static void choose(const struct history_plan *plan, struct random *random, struc
 
 /* Each client calls, is answered and calls again; in between its operation happens, or, without an
  * answer, perhaps never: then another client goes on. */
-void history_make(const struct history_plan *plan, struct random *random, struct step *ret,
-                  uint32_t *ret_keys)
+void history_make(const struct history_plan *plan, struct random *random, struct step *ret, uint32_t *ret_keys)
 {
     int *free_at = calloc(plan->clients, sizeof *free_at), *values;
     struct moment *moments = calloc(plan->n, sizeof *moments);

@@ -22,8 +22,7 @@ struct history_plan {
     bool registers; /* reads and writes of values that come once; else all kinds, few values */
 };
 /* history_make - n operations; into ret[n] with their keys' numbers in ret_keys[n]. */
-void history_make(const struct history_plan *plan, struct random *random, struct step *ret,
-                  uint32_t *ret_keys);
+void history_make(const struct history_plan *plan, struct random *random, struct step *ret, uint32_t *ret_keys);
 void history_add_all(struct lin *lin, const struct step *steps, const uint32_t *keys, uint32_t n);
 
 #endif

@@ -13,9 +13,9 @@ static struct lin_report report;
 static void begin(void) { lin = lin_open(); }
 static void end(void) { lin_close(lin); }
 /* Asserted very often: what Criterion tells its parent about each would take most of the time. */
-#define MUST(condition, ...)                                                                       \
-    do {                                                                                           \
-        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                        \
+#define MUST(condition, ...)                                                                                           \
+    do {                                                                                                               \
+        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                                            \
     } while (0)
 
 TestSuite(lin, .init = begin, .fini = end);
@@ -32,34 +32,15 @@ static enum lin_verdict check(const struct step *steps, size_t n)
     for (size_t i = 0; i < n; i++) history_add(lin, "x", &steps[i]);
     return lin_check(lin, NULL, &report);
 }
-#define CHECK(...)                                                                                 \
-    check((const struct step[]){__VA_ARGS__},                                                      \
-          sizeof((const struct step[]){__VA_ARGS__}) / sizeof(struct step))
+#define CHECK(...)                                                                                                     \
+    check((const struct step[]){__VA_ARGS__}, sizeof((const struct step[]){__VA_ARGS__}) / sizeof(struct step))
 
-#define READ(client, result, invoke, ret)                                                          \
-    {                                                                                              \
-        LIN_READ, client, NONE, NONE, result, invoke, ret                                          \
-    }
-#define WRITE(client, value, invoke, ret)                                                          \
-    {                                                                                              \
-        LIN_WRITE, client, value, NONE, NONE, invoke, ret                                          \
-    }
-#define DELETE(client, answer, invoke, ret)                                                        \
-    {                                                                                              \
-        LIN_DELETE, client, NONE, NONE, answer, invoke, ret                                        \
-    }
-#define INCR(client, by, result, invoke, ret)                                                      \
-    {                                                                                              \
-        LIN_INCR, client, by, NONE, result, invoke, ret                                            \
-    }
-#define SETNX(client, value, answer, invoke, ret)                                                  \
-    {                                                                                              \
-        LIN_SETNX, client, value, NONE, answer, invoke, ret                                        \
-    }
-#define CAS(client, old, value, answer, invoke, ret)                                               \
-    {                                                                                              \
-        LIN_CAS, client, value, old, answer, invoke, ret                                           \
-    }
+#define READ(client, result, invoke, ret) {LIN_READ, client, NONE, NONE, result, invoke, ret}
+#define WRITE(client, value, invoke, ret) {LIN_WRITE, client, value, NONE, NONE, invoke, ret}
+#define DELETE(client, answer, invoke, ret) {LIN_DELETE, client, NONE, NONE, answer, invoke, ret}
+#define INCR(client, by, result, invoke, ret) {LIN_INCR, client, by, NONE, result, invoke, ret}
+#define SETNX(client, value, answer, invoke, ret) {LIN_SETNX, client, value, NONE, answer, invoke, ret}
+#define CAS(client, old, value, answer, invoke, ret) {LIN_CAS, client, value, old, answer, invoke, ret}
 
 Test(lin, registers)
 {
@@ -67,14 +48,11 @@ Test(lin, registers)
     cr_assert_eq(CHECK(READ(1, NONE, 1, 2), WRITE(1, 1, 3, 4), READ(1, 1, 5, 6)), LIN_OK);
     cr_assert_eq(CHECK(READ(1, 1, 1, 2)), LIN_VIOLATION, "nobody wrote it");
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 2), READ(1, NONE, 3, 4)), LIN_VIOLATION);
-    cr_assert_eq(CHECK(WRITE(1, 1, 1, 10), READ(2, 1, 2, 3), READ(3, NONE, 4, 5)), LIN_VIOLATION,
-                 "seen, and then not");
+    cr_assert_eq(CHECK(WRITE(1, 1, 1, 10), READ(2, 1, 2, 3), READ(3, NONE, 4, 5)), LIN_VIOLATION, "seen, and then not");
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 10), READ(2, NONE, 2, 3), READ(3, 1, 4, 5)), LIN_OK);
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 2), WRITE(2, 2, 3, 4), READ(3, 1, 5, 6)), LIN_VIOLATION);
-    cr_assert_eq(CHECK(WRITE(1, 1, 1, 4), WRITE(2, 2, 3, 5), READ(3, 1, 6, 7)), LIN_OK,
-                 "they overlap");
-    cr_assert_eq(CHECK(WRITE(1, 1, 1, 4), WRITE(2, 2, 3, 5), READ(3, 1, 6, 7), READ(3, 2, 8, 9)),
-                 LIN_VIOLATION);
+    cr_assert_eq(CHECK(WRITE(1, 1, 1, 4), WRITE(2, 2, 3, 5), READ(3, 1, 6, 7)), LIN_OK, "they overlap");
+    cr_assert_eq(CHECK(WRITE(1, 1, 1, 4), WRITE(2, 2, 3, 5), READ(3, 1, 6, 7), READ(3, 2, 8, 9)), LIN_VIOLATION);
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 2), READ(2, NONE, 2, 3)), LIN_OK, "equal times overlap");
 }
 
@@ -111,10 +89,8 @@ static enum lin_verdict in_order(struct ordered a, struct ordered b, const char 
 
 Test(lin, what_a_client_sends_at_once_has_an_order)
 {
-    const struct ordered write1 = {LIN_WRITE, "1", LIN_DONE, 1},
-                         write2 = {LIN_WRITE, "2", LIN_DONE, 2};
-    const struct ordered early = {LIN_READ, "2", LIN_DONE, 1},
-                         lost = {LIN_WRITE, "2", LIN_UNKNOWN, 2};
+    const struct ordered write1 = {LIN_WRITE, "1", LIN_DONE, 1}, write2 = {LIN_WRITE, "2", LIN_DONE, 2};
+    const struct ordered early = {LIN_READ, "2", LIN_DONE, 1}, lost = {LIN_WRITE, "2", LIN_UNKNOWN, 2};
     struct ordered free1 = write1, free2 = write2;
 
     cr_assert_eq(in_order(write1, write2, "2"), LIN_OK);
@@ -130,17 +106,13 @@ Test(lin, what_a_client_sends_at_once_has_an_order)
 Test(lin, without_an_answer)
 {
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 0), READ(2, NONE, 2, 3)), LIN_OK, "it may never happen");
-    cr_assert_eq(CHECK(WRITE(1, 1, 1, 0), READ(2, NONE, 2, 3), READ(2, 1, 90, 91)), LIN_OK,
-                 "or late");
-    cr_assert_eq(CHECK(WRITE(1, 1, 1, 0), READ(2, 1, 2, 3), READ(2, NONE, 4, 5)), LIN_VIOLATION,
-                 "but once");
+    cr_assert_eq(CHECK(WRITE(1, 1, 1, 0), READ(2, NONE, 2, 3), READ(2, 1, 90, 91)), LIN_OK, "or late");
+    cr_assert_eq(CHECK(WRITE(1, 1, 1, 0), READ(2, 1, 2, 3), READ(2, NONE, 4, 5)), LIN_VIOLATION, "but once");
     cr_assert_eq(CHECK(WRITE(1, 1, 5, 0), READ(2, 1, 2, 3)), LIN_VIOLATION, "and not before");
     cr_assert_eq(CHECK(INCR(1, 1, 1, 1, 0), INCR(1, 1, 1, 1, 0), INCR(2, 1, 3, 4, 5)), LIN_OK);
-    cr_assert_eq(CHECK(INCR(1, 1, 1, 1, 0), INCR(1, 1, 1, 1, 0), INCR(2, 1, 4, 4, 5)),
-                 LIN_VIOLATION);
-    cr_assert_eq(
-        CHECK(INCR(1, 1, 1, 1, 0), READ(2, 1, 3, 4), INCR(1, 1, 1, 5, 0), READ(2, 2, 6, 7)), LIN_OK,
-        "first the one, then the other");
+    cr_assert_eq(CHECK(INCR(1, 1, 1, 1, 0), INCR(1, 1, 1, 1, 0), INCR(2, 1, 4, 4, 5)), LIN_VIOLATION);
+    cr_assert_eq(CHECK(INCR(1, 1, 1, 1, 0), READ(2, 1, 3, 4), INCR(1, 1, 1, 5, 0), READ(2, 2, 6, 7)), LIN_OK,
+                 "first the one, then the other");
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 2), DELETE(3, 0, 3, 0), SETNX(2, 7, LIN_YES, 4, 5)), LIN_OK);
     cr_assert_eq(CHECK(WRITE(1, 1, 1, 2), SETNX(2, 7, LIN_YES, 4, 5)), LIN_VIOLATION);
 }
@@ -154,13 +126,11 @@ Test(lin, kinds)
     cr_assert_eq(CHECK(SETNX(1, 1, LIN_NO, 1, 9), SETNX(2, 2, LIN_YES, 1, 9)), LIN_OK);
     cr_assert_eq(CHECK(DELETE(1, LIN_NO, 1, 9), WRITE(2, 1, 1, 9)), LIN_OK);
     cr_assert_eq(CHECK(WRITE(2, 1, 1, 2), DELETE(1, LIN_NO, 3, 4)), LIN_VIOLATION);
-    cr_assert_eq(CHECK(WRITE(2, 1, 1, 2), DELETE(1, LIN_NOT_TOLD, 3, 4), READ(1, NONE, 5, 6)),
+    cr_assert_eq(CHECK(WRITE(2, 1, 1, 2), DELETE(1, LIN_NOT_TOLD, 3, 4), READ(1, NONE, 5, 6)), LIN_OK);
+    cr_assert_eq(CHECK(CAS(1, NONE, 3, LIN_YES, 1, 2), CAS(2, 3, 4, LIN_YES, 3, 4), CAS(1, 3, 5, LIN_NO, 5, 6),
+                       READ(1, 4, 7, 8)),
                  LIN_OK);
-    cr_assert_eq(CHECK(CAS(1, NONE, 3, LIN_YES, 1, 2), CAS(2, 3, 4, LIN_YES, 3, 4),
-                       CAS(1, 3, 5, LIN_NO, 5, 6), READ(1, 4, 7, 8)),
-                 LIN_OK);
-    cr_assert_eq(CHECK(WRITE(1, 3, 1, 2), CAS(1, 3, 4, LIN_YES, 3, 9), CAS(2, 3, 5, LIN_YES, 3, 9)),
-                 LIN_VIOLATION);
+    cr_assert_eq(CHECK(WRITE(1, 3, 1, 2), CAS(1, 3, 4, LIN_YES, 3, 9), CAS(2, 3, 5, LIN_YES, 3, 9)), LIN_VIOLATION);
 }
 
 Test(lin, bytes_failures_and_nonsense)
@@ -188,10 +158,9 @@ Test(lin, bytes_failures_and_nonsense)
 
 Test(lin, says_which_operations_contradict_each_other)
 {
-    struct step steps[] = {WRITE(1, 1, 10, 11), READ(2, 1, 12, 13),  WRITE(1, 2, 14, 15),
-                           READ(2, 2, 16, 17),  WRITE(3, 3, 16, 20), READ(2, 2, 21, 22),
-                           WRITE(4, 4, 18, 0),  READ(1, 3, 23, 24),  WRITE(1, 5, 25, 26),
-                           READ(2, 5, 27, 28)};
+    struct step steps[] = {WRITE(1, 1, 10, 11), READ(2, 1, 12, 13), WRITE(1, 2, 14, 15), READ(2, 2, 16, 17),
+                           WRITE(3, 3, 16, 20), READ(2, 2, 21, 22), WRITE(4, 4, 18, 0),  READ(1, 3, 23, 24),
+                           WRITE(1, 5, 25, 26), READ(2, 5, 27, 28)};
 
     cr_assert_eq(check(steps, 10), LIN_VIOLATION);
     cr_assert_str_eq(report.text,
@@ -215,9 +184,7 @@ static int after(const struct step *s, int value)
     case LIN_READ: return told && s->result != value ? -2 : value;
     case LIN_WRITE: return s->value;
     case LIN_DELETE: return told && s->result != (value != NONE) ? -2 : NONE;
-    case LIN_INCR:
-        value = (value == NONE ? 0 : value) + s->value;
-        return told && s->result != value ? -2 : value;
+    case LIN_INCR: value = (value == NONE ? 0 : value) + s->value; return told && s->result != value ? -2 : value;
     case LIN_SETNX:
         if (told && s->result != (value == NONE)) return -2;
         return value == NONE ? s->value : value;
@@ -237,8 +204,7 @@ static bool some_order(const struct step *steps, uint32_t n, uint32_t happened, 
         if (happened >> i & 1) continue;
         if (steps[i].ret != 0) all = false;
         for (uint32_t k = 0; k < n; k++)
-            if (!(happened >> k & 1) && steps[k].ret != 0 && steps[k].ret < steps[i].invoke)
-                first = false;
+            if (!(happened >> k & 1) && steps[k].ret != 0 && steps[k].ret < steps[i].invoke) first = false;
         int next = first ? after(&steps[i], value) : -2;
         if (next != -2 && some_order(steps, n, happened | 1u << i, next)) return true;
     }
@@ -299,9 +265,8 @@ static enum lin_verdict check_long(double *ret_s)
 }
 
 static const struct history_plan plans[] = {
-    {LONG, 1, 1, 0, true},     {LONG, 10, 1, 0, true}, {LONG, 16, 1, 1, true},
-    {LONG, 10, 50, 5, true},   {LONG, 5, 1, 0, false}, {LONG, 10, 20, 0, false},
-    {LONG, 10, 100, 2, false},
+    {LONG, 1, 1, 0, true},  {LONG, 10, 1, 0, true},   {LONG, 16, 1, 1, true},    {LONG, 10, 50, 5, true},
+    {LONG, 5, 1, 0, false}, {LONG, 10, 20, 0, false}, {LONG, 10, 100, 2, false},
 };
 
 Test(lin, long_histories_in_less_than_a_second)
@@ -329,9 +294,7 @@ Test(lin, long_histories_with_one_wrong_answer)
         for (uint32_t k = LONG * 3 / 4; k < LONG; k++) {
             if (steps[k].kind != LIN_READ || steps[k].ret == 0 || steps[k].result == NONE) continue;
             for (uint32_t old = 0; old < LONG / 2; old++) {
-                if (steps[old].kind != LIN_WRITE || step_keys[old] != step_keys[k] ||
-                    steps[old].ret == 0)
-                    continue;
+                if (steps[old].kind != LIN_WRITE || step_keys[old] != step_keys[k] || steps[old].ret == 0) continue;
                 steps[k].result = steps[old].value;
                 break;
             }

@@ -20,8 +20,7 @@ static int lincheck(const char *args, const char *history)
 
     cr_assert(fd >= 0 && write(fd, history, n) == (ssize_t)n);
     close(fd);
-    snprintf(command, sizeof command, "%s/tests/lincheck %s < %s 2>&1", getenv("LOOM_BUILD_DIR"),
-             args, name);
+    snprintf(command, sizeof command, "%s/tests/lincheck %s < %s 2>&1", getenv("LOOM_BUILD_DIR"), args, name);
     out = popen(command, "r");
     cr_assert_not_null(out);
     n = fread(said, 1, sizeof said - 1, out);
@@ -68,8 +67,7 @@ Test(lincheck, violation)
 
 Test(lincheck, undecided)
 {
-    cr_assert_eq(lincheck("--steps 1", "1 x incr 1 1 1 9\n2 x incr 1 2 1 9\n3 x incr 1 3 1 9\n"), 3,
-                 "%s", said);
+    cr_assert_eq(lincheck("--steps 1", "1 x incr 1 1 1 9\n2 x incr 1 2 1 9\n3 x incr 1 3 1 9\n"), 3, "%s", said);
     cr_assert_eq(lincheck("--steps 9 --mib 1", "1 x incr 1 1 1 9\n2 x incr 1 2 1 9\n"), 0);
 }
 

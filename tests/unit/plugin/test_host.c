@@ -50,16 +50,14 @@ static const void *extension(void *arg, const char *id)
     return NULL;
 }
 
-static struct plugin_instance *make(const struct option_setting *settings, size_t n,
-                                    struct heard *heard)
+static struct plugin_instance *make(const struct option_setting *settings, size_t n, struct heard *heard)
 {
-    struct plugin_env env = {.partition = 5, .now_ms = &now_ms, .charge = charge,
-                             .extension = extension, .arg = heard, .quiet = true};
+    struct plugin_env env = {
+        .partition = 5, .now_ms = &now_ms, .charge = charge, .extension = extension, .arg = heard, .quiet = true};
     struct plugin_instance *instance = NULL;
     struct error error = {0};
 
-    cr_assert(plugin_instance_create(toy, settings, n, &env, &instance, &error) == 0, "%s",
-              error.text);
+    cr_assert(plugin_instance_create(toy, settings, n, &env, &instance, &error) == 0, "%s", error.text);
     return instance;
 }
 
@@ -124,8 +122,7 @@ static void count_each(void *arg, const struct plugin_instance *instance)
 {
     uint32_t n = plugin_instance_counters(instance);
 
-    for (uint32_t i = 0; i < n; i++)
-        *(uint64_t *)arg += METRIC_READ(instance->counters[i]->value);
+    for (uint32_t i = 0; i < n; i++) *(uint64_t *)arg += METRIC_READ(instance->counters[i]->value);
 }
 
 Test(host, counters_are_bounded_named_and_listed)
@@ -174,8 +171,7 @@ Test(host, a_reason_to_fail_reaches_the_operator)
     cr_expect(heard.bytes == 0);
     instance = make(NULL, 0, &heard); /* a plugin that gives no reason, or a strange code */
     cr_assert(eq(int, plugin_instance_failed(instance, 7, &error), LOOM_E_CONFIG));
-    cr_expect(eq(str, error.text,
-                 "eviction policy toy does not start: configuration not acceptable"));
+    cr_expect(eq(str, error.text, "eviction policy toy does not start: configuration not acceptable"));
 }
 
 Test(host, a_bad_setting_has_its_place)
@@ -186,8 +182,9 @@ Test(host, a_bad_setting_has_its_place)
     struct error error = {0};
 
     cr_assert(plugin_instance_create(toy, &bad, 1, &env, &instance, &error) == LOOM_E_CONFIG);
-    cr_expect(eq(str, error.text, "loomcache.ini:9: [eviction.toy] n = 65: expected a whole number "
-                                  "from 1 to 64"));
+    cr_expect(eq(str, error.text,
+                 "loomcache.ini:9: [eviction.toy] n = 65: expected a whole number "
+                 "from 1 to 64"));
     cr_expect(instance == NULL);
 }
 
@@ -199,8 +196,15 @@ Test(host, memory_that_a_plugin_keeps_is_noticed)
 
     cr_assert(start(instance) == 0);
     const struct loom_host *host = &instance->host;
-    struct { uint32_t n, wait; uint64_t bytes; bool fail, leak; double ratio; const char *name;
-             const struct loom_host *host; void *memory; } *self = instance->self;
+    struct {
+        uint32_t n, wait;
+        uint64_t bytes;
+        bool fail, leak;
+        double ratio;
+        const char *name;
+        const struct loom_host *host;
+        void *memory;
+    } *self = instance->self;
     void *memory = self->memory;
     cr_assert(self->host == host);
     ops->fini(instance->self);
@@ -246,8 +250,7 @@ static char *describe(enum describe_format format)
     struct error error = {0};
 
     for (size_t i = 0; i < registry_count(registry); i++)
-        cr_assert(describe_plugin(out, format, registry_at(registry, i), &error) == 0, "%s",
-                  error.text);
+        cr_assert(describe_plugin(out, format, registry_at(registry, i), &error) == 0, "%s", error.text);
     fclose(out);
     cr_expect(eq(u64, mem_used(MEM_PLUGIN), used));
     return at;
@@ -259,8 +262,8 @@ Test(host, describe_lists_options_and_counters_as_text)
 
     cr_expect(strstr(at, "plugin eviction toy 1.2 (Tests, Apache-2.0)") != NULL);
     cr_expect(strstr(at, "[eviction.toy] wait = 250ms\n    A time.\n    Accepts a time from 1ms to "
-                         "1min, such as 250ms.\n    LOOMCACHE_EVICTION_TOY_WAIT, at start\n") !=
-              NULL, "%s", at);
+                         "1min, such as 250ms.\n    LOOMCACHE_EVICTION_TOY_WAIT, at start\n") != NULL,
+              "%s", at);
     cr_expect(strstr(at, "loomcache_plugin_toy_hits_total{kind}  counter\n") != NULL, "%s", at);
     cr_expect(strstr(at, "loomcache_plugin_toy_samples_total{kind}  counter\n") != NULL);
 }
@@ -272,8 +275,7 @@ Test(host, describe_lists_them_as_json_lines)
 
     cr_expect(strstr(at, "\"help\":\"A \\\"quoted\\\" text.\"") != NULL);
     for (char *line = strtok_r(at, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
-        cr_expect(strncmp(line, "{\"type\":\"", 9) == 0 && line[strlen(line) - 1] == '}', "%s",
-                  line);
+        cr_expect(strncmp(line, "{\"type\":\"", 9) == 0 && line[strlen(line) - 1] == '}', "%s", line);
         n++;
     }
     cr_expect(eq(sz, n, 3 + 7 + 2)); /* plugins, options, counters */

@@ -27,9 +27,8 @@ static const char *parse(const char *text, size_t bytes)
     }
     at[0] = '\0';
     for (size_t i = 0; i < ini.n; i++)
-        used += (size_t)snprintf(at + used, sizeof at - used, "%s/%s=%s@%u;",
-                                 ini.entries[i].section, ini.entries[i].key, ini.entries[i].value,
-                                 ini.entries[i].line);
+        used += (size_t)snprintf(at + used, sizeof at - used, "%s/%s=%s@%u;", ini.entries[i].section,
+                                 ini.entries[i].key, ini.entries[i].value, ini.entries[i].line);
     ini_free(&ini);
     return at;
 }
@@ -71,15 +70,13 @@ Test(ini, indentation_does_not_continue_the_line_before)
 Test(ini, refusals_name_file_and_line)
 {
     expect("port = 1\n", "t.ini:1: \"port\": a key belongs under a [section]");
-    expect("[a]\nx = 1\n[b]\n[a]\nx = 2\n",
-           "t.ini:5: \"x\": is set in line 2 already; keep one of them");
+    expect("[a]\nx = 1\n[b]\n[a]\nx = 2\n", "t.ini:5: \"x\": is set in line 2 already; keep one of them");
     expect("[a\n", "t.ini:1: \"[a\": a section ends with ]");
     expect("[]\n", "t.ini:1: \"[]\": a section has a name");
     expect("[a] x = 1\n", "t.ini:1: \"[a] x = 1\": nothing may follow a section's ]");
     expect("\n[a]\nfoo\n", "t.ini:3: \"foo\": expected \"key = value\" or \"[section]\"");
     expect("[a]\n= 1\n", "t.ini:2: \"\": expected \"key = value\"");
-    expect("[a]\nx = 1\nfoo bar\ny = 2\nbaz\n",
-           "t.ini:3: \"foo bar\": expected \"key = value\" or \"[section]\"");
+    expect("[a]\nx = 1\nfoo bar\ny = 2\nbaz\n", "t.ini:3: \"foo bar\": expected \"key = value\" or \"[section]\"");
 }
 
 Test(ini, binary_files_are_refused_and_shown_tame)
@@ -143,8 +140,7 @@ Test(ini, files_are_bounded)
     memset(text + used, '\n', INI_FILE_MAX + 1 - used);
     cr_expect(eq(str, (char *)parse(text, INI_FILE_MAX), ""));
     cr_expect(strstr(parse(text, INI_FILE_MAX + 1), "over 1 MiB") != NULL);
-    for (int i = 0; i < INI_ENTRIES_MAX + 1; i++)
-        used += (size_t)sprintf(text + used, "k%d = 1\n", i);
+    for (int i = 0; i < INI_ENTRIES_MAX + 1; i++) used += (size_t)sprintf(text + used, "k%d = 1\n", i);
     cr_expect(strstr(parse(text, used), "t.ini:1026: \"k1024\": the file has more") != NULL);
     free(text);
 }

@@ -54,76 +54,111 @@ static void expect(const char *key, const char *const (*cases)[2])
 {
     for (; (*cases)[0] != NULL; cases++) {
         const char *got = through(key, (*cases)[0]);
-        cr_expect(strcmp(got, (*cases)[1]) == 0, "%s \"%s\": got %s, want %s", key, (*cases)[0],
-                  got, (*cases)[1]);
+        cr_expect(strcmp(got, (*cases)[1]) == 0, "%s \"%s\": got %s, want %s", key, (*cases)[0], got, (*cases)[1]);
     }
 }
 
 Test(options, sizes_take_powers_of_1024)
 {
-    static const char *const cases[][2] = {
-        {"0", "0"}, {"1", "1"}, {"1023", "1023"}, {"1024", "1KiB"}, {"64k", "64KiB"},
-        {"64K", "64KiB"}, {"64kb", "64KiB"}, {"64KiB", "64KiB"}, {"64kib", "64KiB"},
-        {"64mb", "64MiB"}, {"64MiB", "64MiB"}, {"1g", "1GiB"}, {"1 GiB", "1GiB"},
-        {"1024MiB", "1GiB"}, {"1025MiB", "1025MiB"}, {"3t", "3TiB"}, {"5b", "5"},
-        {"18446744073709551615", "18446744073709551615"}, {"16777215TiB", "16777215TiB"},
-        {"16777216TiB", "!"}, {"18446744073709551616", "!"}, {"", "!"}, {" 1", "!"}, {"-1", "!"},
-        {"+1", "!"}, {"1.5g", "!"}, {"1x", "!"}, {"1mm", "!"}, {"g", "!"}, {"0x10", "!"},
-        {"1ms", "!"}, {NULL, NULL}};
+    static const char *const cases[][2] = {{"0", "0"},
+                                           {"1", "1"},
+                                           {"1023", "1023"},
+                                           {"1024", "1KiB"},
+                                           {"64k", "64KiB"},
+                                           {"64K", "64KiB"},
+                                           {"64kb", "64KiB"},
+                                           {"64KiB", "64KiB"},
+                                           {"64kib", "64KiB"},
+                                           {"64mb", "64MiB"},
+                                           {"64MiB", "64MiB"},
+                                           {"1g", "1GiB"},
+                                           {"1 GiB", "1GiB"},
+                                           {"1024MiB", "1GiB"},
+                                           {"1025MiB", "1025MiB"},
+                                           {"3t", "3TiB"},
+                                           {"5b", "5"},
+                                           {"18446744073709551615", "18446744073709551615"},
+                                           {"16777215TiB", "16777215TiB"},
+                                           {"16777216TiB", "!"},
+                                           {"18446744073709551616", "!"},
+                                           {"", "!"},
+                                           {" 1", "!"},
+                                           {"-1", "!"},
+                                           {"+1", "!"},
+                                           {"1.5g", "!"},
+                                           {"1x", "!"},
+                                           {"1mm", "!"},
+                                           {"g", "!"},
+                                           {"0x10", "!"},
+                                           {"1ms", "!"},
+                                           {NULL, NULL}};
     expect("size", cases);
 }
 
 Test(options, times_take_units_up_to_days)
 {
-    static const char *const cases[][2] = {
-        {"0", "0"}, {"250", "250ms"}, {"250ms", "250ms"}, {"2s", "2s"}, {"2000", "2s"},
-        {"90s", "90s"}, {"5min", "5min"}, {"300s", "5min"}, {"1h", "1h"}, {"7d", "7d"},
-        {"49d", "49d"}, {"50d", "!"}, {"5m", "!"}, {"5us", "!"}, {"1.5s", "!"}, {"s", "!"},
-        {"4294967295", "4294967295ms"}, {"4294967296", "!"}, {NULL, NULL}};
+    static const char *const cases[][2] = {{"0", "0"},
+                                           {"250", "250ms"},
+                                           {"250ms", "250ms"},
+                                           {"2s", "2s"},
+                                           {"2000", "2s"},
+                                           {"90s", "90s"},
+                                           {"5min", "5min"},
+                                           {"300s", "5min"},
+                                           {"1h", "1h"},
+                                           {"7d", "7d"},
+                                           {"49d", "49d"},
+                                           {"50d", "!"},
+                                           {"5m", "!"},
+                                           {"5us", "!"},
+                                           {"1.5s", "!"},
+                                           {"s", "!"},
+                                           {"4294967295", "4294967295ms"},
+                                           {"4294967296", "!"},
+                                           {NULL, NULL}};
     expect("ms", cases);
 }
 
 Test(options, microseconds_need_a_unit_or_off)
 {
     static const char *const cases[][2] = {
-        {"0", "0"}, {"500us", "500us"}, {"10ms", "10ms"}, {"10000us", "10ms"}, {"2s", "2s"},
-        {"off", "off"}, {"OFF", "off"}, {"5", "!"}, {"-1", "!"}, {"9223372036854775808us", "!"},
+        {"0", "0"},     {"500us", "500us"}, {"10ms", "10ms"}, {"10000us", "10ms"}, {"2s", "2s"},
+        {"off", "off"}, {"OFF", "off"},     {"5", "!"},       {"-1", "!"},         {"9223372036854775808us", "!"},
         {NULL, NULL}};
     expect("us", cases);
 }
 
 Test(options, counts_are_plain_numbers)
 {
-    static const char *const cases[][2] = {
-        {"0", "0"}, {"16", "16"}, {"4294967295", "4294967295"}, {"4294967296", "!"}, {"16k", "!"},
-        {"1e3", "!"}, {"-0", "!"}, {"", "!"}, {NULL, NULL}};
+    static const char *const cases[][2] = {{"0", "0"},          {"16", "16"}, {"4294967295", "4294967295"},
+                                           {"4294967296", "!"}, {"16k", "!"}, {"1e3", "!"},
+                                           {"-0", "!"},         {"", "!"},    {NULL, NULL}};
     expect("u32", cases);
 }
 
 Test(options, switches_have_eight_words)
 {
-    static const char *const cases[][2] = {
-        {"true", "true"}, {"YES", "true"}, {"on", "true"}, {"1", "true"}, {"false", "false"},
-        {"No", "false"}, {"off", "false"}, {"0", "false"}, {"2", "!"}, {"", "!"}, {"t", "!"},
-        {NULL, NULL}};
+    static const char *const cases[][2] = {{"true", "true"},   {"YES", "true"}, {"on", "true"},   {"1", "true"},
+                                           {"false", "false"}, {"No", "false"}, {"off", "false"}, {"0", "false"},
+                                           {"2", "!"},         {"", "!"},       {"t", "!"},       {NULL, NULL}};
     expect("bool", cases);
 }
 
 Test(options, numbers_are_decimal_and_finite)
 {
     static const char *const cases[][2] = {
-        {"0.9", "0.9"}, {"1", "1"}, {"-2.5", "-2.5"}, {"1e-3", "0.001"},
-        {"0.1", "0.1"}, {"3.0000000000000004", "3.0000000000000004"}, {"inf", "!"}, {"nan", "!"},
-        {"0x1p3", "!"}, {"1e999", "!"}, {" 1", "!"}, {"1 ", "!"}, {"", "!"}, {"1.2.3", "!"},
-        {NULL, NULL}};
+        {"0.9", "0.9"},    {"1", "1"},     {"-2.5", "-2.5"},
+        {"1e-3", "0.001"}, {"0.1", "0.1"}, {"3.0000000000000004", "3.0000000000000004"},
+        {"inf", "!"},      {"nan", "!"},   {"0x1p3", "!"},
+        {"1e999", "!"},    {" 1", "!"},    {"1 ", "!"},
+        {"", "!"},         {"1.2.3", "!"}, {NULL, NULL}};
     expect("float", cases);
 }
 
 Test(options, texts_have_no_control_characters_and_an_end)
 {
-    static const char *const cases[][2] = {
-        {"", ""}, {"a b", "a b"}, {"\xc3\xa9", "\xc3\xa9"}, {"a\tb", "!"}, {"a\x7f", "!"},
-        {NULL, NULL}};
+    static const char *const cases[][2] = {{"", ""},      {"a b", "a b"}, {"\xc3\xa9", "\xc3\xa9"},
+                                           {"a\tb", "!"}, {"a\x7f", "!"}, {NULL, NULL}};
     char longest[OPTION_TEXT_MAX + 1];
 
     expect("str", cases);
@@ -152,16 +187,12 @@ Test(options, ranges_are_inclusive_and_named)
     cr_expect(eq(str, (char *)sentence("n", "64"), ""));
     cr_expect(eq(str, (char *)sentence("n", "65"), "expected a whole number from 1 to 64"));
     cr_expect(eq(str, (char *)sentence("n", "0"), "expected a whole number from 1 to 64"));
-    cr_expect(eq(str, (char *)sentence("wait", "2h"),
-                 "expected a time from 1ms to 1h, such as 250ms"));
-    cr_expect(eq(str, (char *)sentence("bytes", "5g"),
-                 "expected a size from 1KiB to 4GiB, such as 4KiB"));
+    cr_expect(eq(str, (char *)sentence("wait", "2h"), "expected a time from 1ms to 1h, such as 250ms"));
+    cr_expect(eq(str, (char *)sentence("bytes", "5g"), "expected a size from 1KiB to 4GiB, such as 4KiB"));
     cr_expect(eq(str, (char *)sentence("small_ratio", "7"), "expected a number from 0.01 to 0.9"));
     cr_expect(eq(str, (char *)sentence("small_ratio", "0.9"), ""));
-    cr_expect(eq(str, (char *)sentence("on", "maybe"),
-                 "expected true or false (or yes, no, on, off, 1, 0)"));
-    cr_expect(eq(str, (char *)sentence("name", "sixsix"),
-                 "expected text of 0 to 5 bytes without control characters"));
+    cr_expect(eq(str, (char *)sentence("on", "maybe"), "expected true or false (or yes, no, on, off, 1, 0)"));
+    cr_expect(eq(str, (char *)sentence("name", "sixsix"), "expected text of 0 to 5 bytes without control characters"));
 }
 
 Test(options, every_size_and_time_survives_the_way_through_text)
@@ -175,17 +206,14 @@ Test(options, every_size_and_time_survives_the_way_through_text)
         value.as.whole = (seed >> (i % 60)) << (i % 41);
         if (value.type == LOOM_OPT_MS) value.as.whole &= UINT32_MAX;
         option_format(&value, at, sizeof at);
-        cr_assert(option_parse(options_find(any, i & 1 ? "size" : "ms"), at, &parsed, NULL) == 0,
-                  "%s", at);
-        cr_assert(option_equal(&value, &parsed), "%s became %s", at,
-                  option_format(&parsed, again, sizeof again));
+        cr_assert(option_parse(options_find(any, i & 1 ? "size" : "ms"), at, &parsed, NULL) == 0, "%s", at);
+        cr_assert(option_equal(&value, &parsed), "%s became %s", at, option_format(&parsed, again, sizeof again));
     }
 }
 
 Test(options, presets_then_settings)
 {
-    static const struct option_setting settings[] = {{"n", "5", "f.ini:1"},
-                                                     {"name", "abc", "f.ini:2"}};
+    static const struct option_setting settings[] = {{"n", "5", "f.ini:1"}, {"name", "abc", "f.ini:2"}};
     struct fields f = {0};
 
     cr_assert(options_apply(table, "s", settings, 2, &f, NULL) == 0);
@@ -200,12 +228,14 @@ Test(options, errors_name_the_place)
     struct option_setting s = {"small_ratio", "7", "loomcache.ini:42"};
 
     cr_assert(options_apply(table, "eviction.s3fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
-    cr_expect(eq(str, error.text, "loomcache.ini:42: [eviction.s3fifo] small_ratio = 7: expected a "
-                                  "number from 0.01 to 0.9"));
+    cr_expect(eq(str, error.text,
+                 "loomcache.ini:42: [eviction.s3fifo] small_ratio = 7: expected a "
+                 "number from 0.01 to 0.9"));
     s.key = "smal_ratio";
     cr_assert(options_apply(table, "eviction.s3fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
-    cr_expect(eq(str, error.text, "loomcache.ini:42: [eviction.s3fifo] smal_ratio = 7: unknown "
-                                  "key; did you mean small_ratio?"));
+    cr_expect(eq(str, error.text,
+                 "loomcache.ini:42: [eviction.s3fifo] smal_ratio = 7: unknown "
+                 "key; did you mean small_ratio?"));
     s.key = "zzzzzz";
     s.value = "\x1b[31m";
     cr_assert(options_apply(table, "eviction.s3fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
@@ -230,8 +260,8 @@ Test(options, environment_names)
 {
     char at[80];
 
-    cr_expect(eq(str, option_env_name("exporter.prometheus", "port", at, sizeof at),
-                 "LOOMCACHE_EXPORTER_PROMETHEUS_PORT"));
+    cr_expect(
+        eq(str, option_env_name("exporter.prometheus", "port", at, sizeof at), "LOOMCACHE_EXPORTER_PROMETHEUS_PORT"));
 }
 
 Test(options, verify_accepts_a_good_table_and_none)

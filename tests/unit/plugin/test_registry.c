@@ -47,8 +47,7 @@ Test(registry, loads_on_demand_and_once)
 
     cr_assert(eq(sz, registry_count(registry), 0));
     cr_assert(registry_has(registry, PLUGIN_EVICTION, "toy"));
-    cr_assert(registry_find(registry, PLUGIN_EVICTION, "toy", &plugin, &error) == 0, "%s",
-              error.text);
+    cr_assert(registry_find(registry, PLUGIN_EVICTION, "toy", &plugin, &error) == 0, "%s", error.text);
     cr_expect(eq(str, (char *)plugin->name, "toy"));
     cr_expect(eq(str, (char *)plugin->vendor, "Tests"));
     cr_expect(eq(str, (char *)plugin->version, "1.2"));
@@ -66,12 +65,10 @@ Test(registry, says_what_is_near)
 {
     char want[600];
 
-    snprintf(want, sizeof want,
-             "no eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
+    snprintf(want, sizeof want, "no eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
              scratch_folder());
     cr_expect(eq(str, (char *)absent(PLUGIN_EVICTION, "toi"), want));
-    snprintf(want, sizeof want, "no storage backend \"memory\" (storage_memory.so) in %s",
-             scratch_folder());
+    snprintf(want, sizeof want, "no storage backend \"memory\" (storage_memory.so) in %s", scratch_folder());
     cr_expect(eq(str, (char *)absent(PLUGIN_STORAGE, "memory"), want));
     cr_expect(registry_has(registry, PLUGIN_STORAGE, "memory") == false);
 }
@@ -92,8 +89,7 @@ Test(registry, a_file_by_the_wrong_name)
     scratch_copy(fixture_path("toy.so"), "eviction_other.so");
     const char *got = absent(PLUGIN_EVICTION, "other");
 
-    cr_expect(strstr(got, "eviction_other.so does not offer eviction policy other") != NULL, "%s",
-              got);
+    cr_expect(strstr(got, "eviction_other.so does not offer eviction policy other") != NULL, "%s", got);
 }
 
 Test(registry, the_first_folder_wins)

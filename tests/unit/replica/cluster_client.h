@@ -25,8 +25,7 @@ static inline void keep(struct asked *asked, struct reply *reply)
     asked->n++;
     asked->bytes = reply_waiting(reply);
     if (reply_iovecs(reply, 0, &piece, 1) == 1)
-        snprintf(asked->said, sizeof asked->said, "%.*s", (int)piece.iov_len,
-                 (const char *)piece.iov_base);
+        snprintf(asked->said, sizeof asked->said, "%.*s", (int)piece.iov_len, (const char *)piece.iov_base);
 }
 
 static inline void on_done(void *arg, struct task *task)
@@ -79,8 +78,7 @@ static inline void say(struct asked *asked, const char *line)
     struct kit_node *node = asked->node;
 
     snprintf(words, sizeof words, "%s", line);
-    const struct execute_item item = {(uint32_t)inline_split(words, strlen(words), argv), argv,
-                                      NULL};
+    const struct execute_item item = {(uint32_t)inline_split(words, strlen(words), argv), argv, NULL};
 
     node->executor.propose_reads = true;
     node->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = asked};
@@ -109,8 +107,7 @@ static inline struct kit_node *open_reading(struct kit *kit, bool lease)
 {
     struct kit_node *leader = NULL;
 
-    kit_open(kit, 3,
-             (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3, .lease = lease});
+    kit_open(kit, 3, (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3, .lease = lease});
     command_register(command_rows_keys);
     command_register(command_rows_transaction);
     kit_start_all(kit);

@@ -97,9 +97,8 @@ static void dial(struct kit *kit, uint32_t a, uint32_t b)
         cr_assert_gt(bytes[i], 0);
     }
     for (int i = 0; i < 2; i++) {
-        enum cluster_meeting met =
-            cluster_meet(nodes[i]->cluster, slice_of(hello[1 - i], bytes[1 - i]), i == 0,
-                         now_ms(kit), &link->peer[i], &error);
+        enum cluster_meeting met = cluster_meet(nodes[i]->cluster, slice_of(hello[1 - i], bytes[1 - i]), i == 0,
+                                                now_ms(kit), &link->peer[i], &error);
 
         if (met == CLUSTER_MEET_REFUSED) snprintf(kit->refused, sizeof kit->refused, "%s", error.text);
         if (met != CLUSTER_MEET_KEEP) return;
@@ -115,8 +114,7 @@ static void dial_all(struct kit *kit)
 {
     for (uint32_t a = 0; a < kit->n; a++)
         for (uint32_t b = a + 1; b < kit->n; b++)
-            if (kit->nodes[a].up && kit->nodes[b].up && !kit->cut[a][b] && !kit->links[a][b].open)
-                dial(kit, a, b);
+            if (kit->nodes[a].up && kit->nodes[b].up && !kit->cut[a][b] && !kit->links[a][b].open) dial(kit, a, b);
 }
 
 struct carried {
@@ -124,14 +122,12 @@ struct carried {
     uint32_t peer;
 };
 
-static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
-                      struct error *error)
+static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     struct carried *to = arg;
 
     to->node->heard_bytes += payload.bytes;
-    return cluster_frame(to->node->cluster, to->peer, kind, stream, payload,
-                         now_ms(to->node->kit), error);
+    return cluster_frame(to->node->cluster, to->peer, kind, stream, payload, now_ms(to->node->kit), error);
 }
 
 /* carry - what a has for b. */
@@ -148,8 +144,7 @@ static void carry(struct kit *kit, uint32_t a, uint32_t b)
         size_t bytes = link_take(out, at, sizeof at);
 
         if (bytes == 0) return;
-        if (link_feed(link->in[to], slice_of(at, bytes), 64u << 20, on_message, &carried, &error) == 0)
-            continue;
+        if (link_feed(link->in[to], slice_of(at, bytes), 64u << 20, on_message, &carried, &error) == 0) continue;
         snprintf(kit->refused, sizeof kit->refused, "%s", error.text);
         lose(kit, a, b);
     }
@@ -178,10 +173,7 @@ static void on_fatal(void *arg, const struct error *error)
 }
 
 static void on_wake(void *arg) { (void)arg; } /* there is a turn every step */
-static void on_done(void *arg, struct task *task)
-{
-    cluster_done(((struct kit_node *)arg)->cluster, task);
-}
+static void on_done(void *arg, struct task *task) { cluster_done(((struct kit_node *)arg)->cluster, task); }
 
 static int open_node(struct kit_node *node, struct error *error)
 {
@@ -359,8 +351,8 @@ static void describe(struct kit *kit)
                 "%s%s: form %d, cluster %.8s, epoch %llu, moving %u unknown %u away %u joining %u leaving %u; "
                 "%s%s\n",
                 node->name, node->dead ? " (dead)" : "", form_state(node->cluster), view.id_text,
-                (unsigned long long)view.epoch, p.n_moving, p.n_unknown, p.n_away, p.n_joining,
-                p.n_leaving, view.why, node->fatal);
+                (unsigned long long)view.epoch, p.n_moving, p.n_unknown, p.n_away, p.n_joining, p.n_leaving, view.why,
+                node->fatal);
     }
     fprintf(stderr, "refused: %s\n", kit->refused);
 }

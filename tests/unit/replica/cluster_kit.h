@@ -23,7 +23,7 @@ struct kit_setup {
     uint64_t replace_after_ms;
     uint32_t scrub_interval_ms;
     uint64_t reserve_bytes, trailing_bytes; /* of the disk; of the log, for those who lag */
-    bool lazy; /* sync = interval */
+    bool lazy;                              /* sync = interval */
     bool lease;
 };
 struct kit;
@@ -39,9 +39,9 @@ struct kit_node {
     struct cluster *cluster;
     struct executor executor;
     struct lane *lane;
-    bool up, dead; /* dead: it has said that it cannot go on */
+    bool up, dead;        /* dead: it has said that it cannot go on */
     uint64_t heard_bytes; /* of all messages */
-    bool kept_back; /* not to be started by kit_start_all() */
+    bool kept_back;       /* not to be started by kit_start_all() */
 };
 struct kit_link {
     bool open;
@@ -52,7 +52,7 @@ struct kit {
     uint32_t n;
     uint64_t now_us;
     struct kit_node nodes[KIT_NODES];
-    bool cut[KIT_NODES][KIT_NODES]; /* they do not see each other */
+    bool cut[KIT_NODES][KIT_NODES];              /* they do not see each other */
     struct kit_link links[KIT_NODES][KIT_NODES]; /* [smaller][greater] */
     char refused[512]; /* the last sentence of a meeting that came to nothing, or of a link closed */
 };
@@ -75,8 +75,8 @@ bool kit_becomes(struct kit *kit, bool (*is_so)(struct kit *kit), uint64_t ms);
 
 /* Of the nodes that are up: */
 bool kit_all_formed(struct kit *kit);
-bool kit_all_led(struct kit *kit);  /* formed, in one cluster, and each group has a leader */
-bool kit_settled(struct kit *kit);  /* and every group is where the ring wants it, and led from there */
+bool kit_all_led(struct kit *kit); /* formed, in one cluster, and each group has a leader */
+bool kit_settled(struct kit *kit); /* and every group is where the ring wants it, and led from there */
 /* kit_same_cluster - all of them belong to one, and it is the same. */
 void kit_same_cluster(struct kit *kit);
 /* kit_change - a command that changes something, on the node that leads its group; true: done. */

@@ -8,7 +8,7 @@
 
 #include "core/replica/gate.h"
 
-#define ONE_ELECTION_MS  1000
+#define ONE_ELECTION_MS 1000
 #define ONE_HEARTBEAT_MS 100
 
 struct one {

@@ -8,11 +8,11 @@
 
 #include "core/base/random.h"
 
-#define NODES       5
+#define NODES 5
 #define ELECTION_MS 150
-#define HEARTBEAT   40
+#define HEARTBEAT 40
 #define COMMITS_MAX 65536
-#define QUIET_MS    3000 /* at the end: no faults, so that there must be progress */
+#define QUIET_MS 3000 /* at the end: no faults, so that there must be progress */
 
 /* A payload lives as long as the run: nothing here frees one. */
 struct entry {
@@ -83,13 +83,13 @@ struct sim {
     uint64_t drop; /* of 10000 */
     struct {
         uint64_t term, hash;
-    } * commits;
+    } *commits;
     uint64_t n_commits, commits_when_quiet;
     uint64_t leader_of[100000]; /* by term */
     struct blob {
         struct blob *next;
         char bytes[];
-    } * blobs;
+    } *blobs;
     struct gate_sim_result *result;
 };
 

@@ -17,13 +17,12 @@
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string, command_rows_counter, command_rows_bitmap, command_rows_keys,
-        command_rows_expire, command_rows_scan, command_rows_transaction, once_rows,
+        command_rows_string, command_rows_counter, command_rows_bitmap,      command_rows_keys,
+        command_rows_expire, command_rows_scan,    command_rows_transaction, once_rows,
     };
 
     if (command_count() != 0) return;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
-        cr_assert_eq(command_register(tables[i]), 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 
 static void on_fatal(void *arg, const struct error *error)
@@ -71,8 +70,7 @@ static int recover(struct node *node, struct disk_sim *sim, struct error *error)
 
 int node_start(struct node *node, struct disk_sim *sim, struct error *error)
 {
-    const struct store_settings settings = {
-        .n_partitions = NODE_PARTITIONS, .inline_max = 1024, .hash_seed = 1};
+    const struct store_settings settings = {.n_partitions = NODE_PARTITIONS, .inline_max = 1024, .hash_seed = 1};
     int rc;
 
     register_commands();
@@ -157,8 +155,7 @@ static void add_entry(void *arg, loom_entry *e)
 {
     struct picture *picture = arg;
     struct value_view view;
-    uint64_t more[4] = {store_db_logical(picture->node->store, loom_entry_db(e)),
-                        loom_entry_expires_ms(e)};
+    uint64_t more[4] = {store_db_logical(picture->node->store, loom_entry_db(e)), loom_entry_expires_ms(e)};
 
     if (entry_expired(e, clock_unix_ms())) return;
     cr_assert_eq(value_read(picture->partition, e, &view), 0);

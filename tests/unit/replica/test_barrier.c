@@ -71,8 +71,7 @@ Test(barrier, a_node_that_lacks_groups_names_one_that_holds_all)
     uint32_t n_refused = 0;
 
     open_three(&kit);
-    for (uint32_t i = 0; i < 3; i++)
-        cr_assert_eq(cluster_holds_all(kit.nodes[i].cluster, &error), 0, "%s", error.text);
+    for (uint32_t i = 0; i < 3; i++) cr_assert_eq(cluster_holds_all(kit.nodes[i].cluster, &error), 0, "%s", error.text);
     kit_close(&kit);
     kit_open(&kit, 5, (struct kit_setup){.n_groups = 4, .expect = 5, .replicas = 2});
     kit_start_all(&kit);

@@ -72,8 +72,7 @@ static uint32_t group_of(const char *name)
 Test(cross, the_keys_of_these_tests_lie_apart)
 {
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
-    cr_assert(group_of("a") != group_of("b") && group_of("b") != group_of("c") &&
-              group_of("a") != group_of("c"));
+    cr_assert(group_of("a") != group_of("b") && group_of("b") != group_of("c") && group_of("a") != group_of("c"));
     replica_kit_free(&kit);
 }
 
@@ -110,11 +109,11 @@ Test(cross, chained)
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_lanes = 2});
     says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
     hold();
-    sends(0, "RENAME a b");        /* b: 1 */
-    sends(1, "RENAME b c");        /* c: 1 */
-    sends(0, "RENAME c a");        /* a: 1 */
-    sends(1, "COPY a b");          /* a: 1, b: 1 */
-    sends(1, "MSETNX b 7 c 7");    /* no: b is there */
+    sends(0, "RENAME a b");     /* b: 1 */
+    sends(1, "RENAME b c");     /* c: 1 */
+    sends(0, "RENAME c a");     /* a: 1 */
+    sends(1, "COPY a b");       /* a: 1, b: 1 */
+    sends(1, "MSETNX b 7 c 7"); /* no: b is there */
     sends(0, "DEL a b c");
     sends(1, "MSETNX b 7 c 7");
     let_go();
@@ -327,8 +326,8 @@ Test(cross, makes_room)
 /* While databases are being exchanged no victim is named: its name would mean another key then. */
 static void swap_and_grow(uint32_t n_groups, bool exec)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .max_memory = 256u << 10, .n_groups = n_groups,
-                                        .n_lanes = 2});
+    open_kit((struct replica_kit_setup){
+        .sync = LOG_SYNC_ALWAYS, .max_memory = 256u << 10, .n_groups = n_groups, .n_lanes = 2});
     says(1, "SELECT 1", "+OK\r\n");
     for (int i = 0; i < 40; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 1, "SET key:%d small", i), "+OK\r\n");
     for (int i = 0; i < 230; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 0, "SET key:%d %0800d", i, i), "+OK\r\n");

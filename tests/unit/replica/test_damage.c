@@ -31,12 +31,12 @@ struct folder {
 };
 
 static const char *const first[] = {
-    "SET a 1", "SET b two EX 100000", "MSET c 1 d 2 e 3 f 4 g 5", "INCR a", "SELECT 2", "SET a other",
+    "SET a 1",  "SET b two EX 100000", "MSET c 1 d 2 e 3 f 4 g 5", "INCR a", "SELECT 2", "SET a other",
     "SELECT 0", "APPEND b more"};
-static const char *const second[] = {"DEL c", "RENAME d moved", "MULTI", "INCR a", "SET x 1", "EXEC",
-                                     "PEXPIRE e 10000000"};
-static const char *const third[] = {"SWAPDB 1 2", "SET h \"\"", "SETRANGE i 20 tail", "WATCH a", "MULTI",
-                                    "INCRBY a 5", "EXEC", "GETDEL f"};
+static const char *const second[] = {"DEL c", "RENAME d moved",    "MULTI", "INCR a", "SET x 1",
+                                     "EXEC",  "PEXPIRE e 10000000"};
+static const char *const third[] = {"SWAPDB 1 2", "SET h \"\"", "SETRANGE i 20 tail", "WATCH a", "MULTI", "INCRBY a 5",
+                                    "EXEC",       "GETDEL f"};
 
 /* Each durable before the next, as for one client of a node with sync = always. */
 static void say_all(struct node *node, const char *const *lines, size_t n)
@@ -77,8 +77,8 @@ struct outcomes {
     uint64_t exact, refused, cut;
 };
 
-static void start_spoilt(const struct folder *folder, struct disk_sim *spoilt, const char *path,
-                         const char *what, bool may_cut, struct outcomes *ret)
+static void start_spoilt(const struct folder *folder, struct disk_sim *spoilt, const char *path, const char *what,
+                         bool may_cut, struct outcomes *ret)
 {
     struct node node;
     struct error error = {0};
@@ -136,8 +136,8 @@ static void flip_all(const struct folder *folder, const char *part, bool may_cut
         snprintf(path, sizeof path, "%s", disk_sim_find(folder->sim, part, i));
         flip_file(folder, path, may_cut, ret);
     }
-    fprintf(stderr, "%s: %lu exact, %lu refused, %lu without the last write\n", part,
-            (unsigned long)ret->exact, (unsigned long)ret->refused, (unsigned long)ret->cut);
+    fprintf(stderr, "%s: %lu exact, %lu refused, %lu without the last write\n", part, (unsigned long)ret->exact,
+            (unsigned long)ret->refused, (unsigned long)ret->cut);
 }
 
 /* The file that says who we are has a CRC: a spoilt one is refused. */

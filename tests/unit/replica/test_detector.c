@@ -6,9 +6,9 @@
 #include "core/replica/detector.h"
 
 /* Asserted very often: what Criterion tells its parent about each would take most of the time. */
-#define MUST(condition, ...)                                                                       \
-    do {                                                                                           \
-        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                        \
+#define MUST(condition, ...)                                                                                           \
+    do {                                                                                                               \
+        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                                            \
     } while (0)
 
 TestSuite(detector);
@@ -75,8 +75,7 @@ Test(detector, is_the_tail_of_the_normal_distribution)
 
     for (uint64_t silence_ms = 50; silence_ms <= 250; silence_ms += 10) {
         double later = 0.5 * erfc(((double)silence_ms - 100) / 50 / sqrt(2));
-        cr_assert_float_eq(detector_phi(&detector, now_ms + silence_ms), -log10(later), 0.05,
-                           "after %lu", silence_ms);
+        cr_assert_float_eq(detector_phi(&detector, now_ms + silence_ms), -log10(later), 0.05, "after %lu", silence_ms);
     }
 }
 

@@ -10,10 +10,7 @@ TestSuite(form, .init = scratch_open, .fini = scratch_close);
 
 static const struct kit_setup three = {.n_groups = 4, .expect = 3, .replicas = 3};
 
-static enum form_state state_of(struct kit *kit, uint32_t i)
-{
-    return form_state(kit->nodes[i].cluster);
-}
+static enum form_state state_of(struct kit *kit, uint32_t i) { return form_state(kit->nodes[i].cluster); }
 
 static void check_active(struct kit *kit, uint32_t n)
 {
@@ -406,8 +403,8 @@ Test(form, a_damaged_file_is_named)
     at = disk_sim_data(kit.nodes[0].disk, path, &bytes);
     for (size_t i = 0; i + 1 < bytes; i++) { /* the last one ends the line */
         at[i] ^= 1;
-        cr_assert_eq(folder_read(disk_sim_disk(kit.nodes[0].disk), kit.nodes[0].dir, &folder, &error),
-                     LOOM_E_CORRUPT, "byte %zu", i);
+        cr_assert_eq(folder_read(disk_sim_disk(kit.nodes[0].disk), kit.nodes[0].dir, &folder, &error), LOOM_E_CORRUPT,
+                     "byte %zu", i);
         at[i] ^= 1;
     }
     kit_close(&kit);
@@ -452,8 +449,7 @@ Test(form, a_disk_that_has_lost_something_is_found_out)
     kit_open(&kit, 3, three);
     victim = put_back_an_old_disk(&kit);
     cr_assert(kit.nodes[victim].dead);
-    cr_assert(strstr(kit.nodes[victim].fatal, "move the folder away") != NULL, "%s",
-              kit.nodes[victim].fatal);
+    cr_assert(strstr(kit.nodes[victim].fatal, "move the folder away") != NULL, "%s", kit.nodes[victim].fatal);
     kit_stop(&kit, victim);
     kit_wipe(&kit, victim);
     kit_start(&kit, victim);

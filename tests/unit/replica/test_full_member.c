@@ -9,7 +9,7 @@
 TestSuite(full_member, .init = scratch_open, .fini = scratch_close, .timeout = 60);
 
 #define VALUE_BYTES 50000
-#define VALUES      40
+#define VALUES 40
 
 static uint32_t n_led_by_c(struct kit *kit)
 {
@@ -65,8 +65,9 @@ Test(full_member, it_keeps_the_reserve_and_makes_room_by_itself)
     struct disk_sim *disk;
     int n_full = 0;
 
-    kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3,
-                                         .reserve_bytes = reserve, .trailing_bytes = 64u << 10});
+    kit_open(&kit, 3,
+             (struct kit_setup){
+                 .n_groups = 4, .expect = 3, .replicas = 3, .reserve_bytes = reserve, .trailing_bytes = 64u << 10});
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 30000);
     disk = kit.nodes[2].disk;

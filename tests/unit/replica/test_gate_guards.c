@@ -527,9 +527,9 @@ Test(gate_guards, who_is_refused_a_pre_vote_learns_of_a_newer_term)
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
     cr_assert_eq(one_said(&one, GATE_VOTE, 1)->term, 2);
-    cr_assert_eq(one_receive(&one, (struct gate_message){.kind = GATE_VOTE_RESULT, .peer = 1,
-                                                         .term = 3, .vote_result = {0, 1}}),
-                 0);
+    cr_assert_eq(
+        one_receive(&one, (struct gate_message){.kind = GATE_VOTE_RESULT, .peer = 1, .term = 3, .vote_result = {0, 1}}),
+        0);
     cr_assert_eq(gate_term(one.gate), 3);
     gate_close(one.gate);
 }

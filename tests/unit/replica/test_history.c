@@ -35,8 +35,12 @@ static void on_fatal(void *arg, const struct error *error)
 
 static struct log *open_log(struct kit_node *node, const uint8_t uuid[16])
 {
-    struct log_settings settings = {.disk = disk_sim_disk(node->disk), .dir = node->dir, .inline_only = true,
-                                    .segment_bytes = 256u << 10, .durable = on_durable, .fatal = on_fatal};
+    struct log_settings settings = {.disk = disk_sim_disk(node->disk),
+                                    .dir = node->dir,
+                                    .inline_only = true,
+                                    .segment_bytes = 256u << 10,
+                                    .durable = on_durable,
+                                    .fatal = on_fatal};
     const struct log_recovery all = {.each = keep};
     struct log_report report;
     struct error error;

@@ -66,8 +66,7 @@ static int opened(struct replica_kit *kit)
     c->replica = kit->replica;
     c->replica->cluster = c;
     c->n_all = kit->replica->n_groups + 1;
-    c->settings = (struct cluster_settings){
-        .election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
+    c->settings = (struct cluster_settings){.election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
     cr_assert_eq(steer_open(c, &kit->error), 0);
     pthread_mutex_init(&c->lock, NULL);
     belong(c, &kit->error);
@@ -124,8 +123,7 @@ static void make(uint32_t i)
 /* begin - the first leads every group, alone; the second is a standby of each, and has nothing. */
 static void begin(void)
 {
-    struct gate_config config = {.n = 2,
-                                 .members = {{1, GATE_VOTER, "one"}, {2, GATE_STANDBY, "two"}}};
+    struct gate_config config = {.n = 2, .members = {{1, GATE_VOTER, "one"}, {2, GATE_STANDBY, "two"}}};
     struct error error;
 
     memset(nodes, 0, sizeof nodes);
@@ -133,8 +131,7 @@ static void begin(void)
     make(0);
     make(1);
     for (uint32_t i = 0; i <= GROUPS; i++)
-        cr_assert_eq(member_bootstrap(cluster_group_at(&nodes[0].cluster, i), &config, &error), 0,
-                     "%s", error.text);
+        cr_assert_eq(member_bootstrap(cluster_group_at(&nodes[0].cluster, i), &config, &error), 0, "%s", error.text);
 }
 
 static void end(void)
@@ -153,8 +150,7 @@ static void end(void)
 
 /* ---- time and frames ------------------------------------------------------------------------- */
 
-static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
-                   struct error *error)
+static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     struct node *from = arg, *to = &nodes[from == &nodes[0]];
     struct cluster *c = &to->cluster;
@@ -163,13 +159,12 @@ static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payloa
     if (kind == LINK_SNAPSHOT) {
         from->n_frames[(uint8_t)bytes[0]]++;
         if (bytes[0] == INSTALL_CHUNK) from->bytes += payload.bytes - 21;
-        if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil)
-            bytes[payload.bytes / 2] ^= 1;
+        if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil) bytes[payload.bytes / 2] ^= 1;
         return install_heard(c, &c->peers[0], payload, group_now_ms(), error);
     }
     cr_assert_eq(kind, LINK_RAFT);
-    return member_receive(c->lane, cluster_group_at(c, stream - LINK_STREAM_GROUP), &c->peers[0],
-                          payload, group_now_ms(), error);
+    return member_receive(c->lane, cluster_group_at(c, stream - LINK_STREAM_GROUP), &c->peers[0], payload,
+                          group_now_ms(), error);
 }
 
 /* carry - at most so many bytes of frames from a node; false: there was nothing. */
@@ -180,8 +175,7 @@ static bool carry(struct node *from, struct link_in *in)
     size_t bytes = link_take(from->cluster.peers[0].out, room, sizeof room);
 
     if (bytes == 0) return false;
-    cr_assert_eq(link_feed(in, slice_of(room, bytes), LINK_MESSAGE_MAX, deliver, from, &error), 0,
-                 "%s", error.text);
+    cr_assert_eq(link_feed(in, slice_of(room, bytes), LINK_MESSAGE_MAX, deliver, from, &error), 0, "%s", error.text);
     return true;
 }
 
@@ -192,8 +186,7 @@ static void turn(struct node *node)
     struct cluster *c = &node->cluster;
 
     cr_assert_eq(log_flush(node->kit.replica->log, 20000), 0);
-    for (uint32_t i = 0; i < c->n_all; i++)
-        member_tick(c->lane, cluster_group_at(c, i), group_now_ms());
+    for (uint32_t i = 0; i < c->n_all; i++) member_tick(c->lane, cluster_group_at(c, i), group_now_ms());
     installs_turn(c, group_now_ms());
     replica_snapshot_step(node->kit.replica);
     cr_assert_eq(node->kit.n_fatal, 0, "%s", node->kit.fatal.text);
@@ -257,8 +250,7 @@ static void set(uint32_t group, uint32_t i, uint32_t bytes)
 
     random_seed(&random, i);
     for (uint32_t k = 0; k < bytes; k++) value[k] = (char)random_below(&random, 256);
-    const struct slice argv[3] = {slice_of("SET", 3), slice_of(name, strlen(name)),
-                                  slice_of(value, bytes)};
+    const struct slice argv[3] = {slice_of("SET", 3), slice_of(name, strlen(name)), slice_of(value, bytes)};
 
     pthread_mutex_lock(&g->lock);
     record_begin(&g->buffer, group_stamp(g, clock_unix_ms()));
@@ -291,11 +283,9 @@ static bool applied(void)
 static void same(void)
 {
     for (uint32_t i = 0; i < GROUPS; i++)
-        cr_assert_eq(replica_kit_digest(&nodes[0].kit, i), replica_kit_digest(&nodes[1].kit, i),
-                     "group %u", i);
+        cr_assert_eq(replica_kit_digest(&nodes[0].kit, i), replica_kit_digest(&nodes[1].kit, i), "group %u", i);
     cr_assert_eq(replica_kit_items(&nodes[0].kit), replica_kit_items(&nodes[1].kit));
-    cr_assert_eq(memcmp(nodes[1].cluster.members, nodes[0].cluster.members, sizeof(struct members)),
-                 0);
+    cr_assert_eq(memcmp(nodes[1].cluster.members, nodes[0].cluster.members, sizeof(struct members)), 0);
     cr_assert_eq(nodes[1].cluster.members->epoch, 1);
 }
 
@@ -323,8 +313,7 @@ static void submit(struct group *group, enum gate_type type, struct slice payloa
 /* found - a registry with something in it. */
 static void found(void)
 {
-    struct members_command command = {
-        .kind = MEMBERS_FOUND, .n_groups = GROUPS, .replicas = 2, .cluster = {1, 2, 3}};
+    struct members_command command = {.kind = MEMBERS_FOUND, .n_groups = GROUPS, .replicas = 2, .cluster = {1, 2, 3}};
     char bytes[MEMBERS_COMMAND_BYTES];
     struct error error;
     int n = members_command_encode(&command, bytes, &error);
@@ -460,8 +449,7 @@ Test(install, begins_again_after_a_crash)
         start(&nodes[1]);
         cr_assert_eq(n_parts(&nodes[1]), 0, "swept");
         cr_assert_eq(replica_kit_items(&nodes[1].kit), 0);
-        for (uint32_t i = 0; i < 2; i++)
-            cr_assert_eq(cluster_group_at(&nodes[1].cluster, i)->applied, 0);
+        for (uint32_t i = 0; i < 2; i++) cr_assert_eq(cluster_group_at(&nodes[1].cluster, i)->applied, 0);
         join_link();
         cr_assert(pass(20000, applied));
         same();
@@ -537,14 +525,13 @@ Test(install, keeps_the_entries_behind_it)
     nodes[0].cluster.settings.transfer_rate_bytes = 500000;
     join_link();
     cr_assert(pass(20000, some_chunks));
-    cr_assert_neq(install_keeps(&nodes[0].cluster, 0) == UINT64_MAX,
-                  install_keeps(&nodes[0].cluster, 1) == UINT64_MAX, "one at a time");
+    cr_assert_neq(install_keeps(&nodes[0].cluster, 0) == UINT64_MAX, install_keeps(&nodes[0].cluster, 1) == UINT64_MAX,
+                  "one at a time");
     for (uint32_t i = 0; i < 3; i++) {
         for (uint32_t g = 0; g < 2; g++) fill(g, 2000 + 100 * i, 50, 100);
         snapshot(&nodes[0]);
     }
-    if (install_keeps(&nodes[0].cluster, 0) != UINT64_MAX)
-        cr_assert_leq(gate_first_index(group->gate), index + 1);
+    if (install_keeps(&nodes[0].cluster, 0) != UINT64_MAX) cr_assert_leq(gate_first_index(group->gate), index + 1);
     cr_assert(pass(60000, applied));
     same();
     cut_link();

@@ -112,9 +112,8 @@ Test(lane, reads_join_what_their_client_has_under_way)
     cr_assert_eq(kit.lanes[0].n_held, 3);
     says(1, "GET a", "$-1\r\n");
     let_go();
-    cr_assert_str_eq(replica_kit_wait(&kit, 0),
-                     "+OK\r\n$1\r\n1\r\n:2\r\n$2\r\n12\r\n:2\r\n:3\r\n$-1\r\n"
-                     "*2\r\n$3\r\n123\r\n$-1\r\n+OK\r\n$1\r\n9\r\n");
+    cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n$1\r\n1\r\n:2\r\n$2\r\n12\r\n:2\r\n:3\r\n$-1\r\n"
+                                                "*2\r\n$3\r\n123\r\n$-1\r\n+OK\r\n$1\r\n9\r\n");
     same_after_restart();
     replica_kit_free(&kit);
 }
@@ -169,9 +168,13 @@ Test(lane, is_congested_by_what_is_under_way)
     hold();
     while (!lane_congested(kit.lanes[0].lane) && n < REPLICA_KIT_SENT * 2ull) {
         struct call call = {.command = command_find(slice_of("SET", 3)),
-                            .session = &kit.lanes[0].session, .executor = &kit.lanes[0].executor,
-                            .reply = &kit.lanes[0].reply, .store = kit.store, .argc = 3,
-                            .now_ms = kit.now_ms, .silent = true};
+                            .session = &kit.lanes[0].session,
+                            .executor = &kit.lanes[0].executor,
+                            .reply = &kit.lanes[0].reply,
+                            .store = kit.store,
+                            .argc = 3,
+                            .now_ms = kit.now_ms,
+                            .silent = true};
         struct slice argv[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(value, 20000)};
         struct store_key key;
         struct task *task;

@@ -11,7 +11,7 @@
 #include "core/base/random.h"
 #include "core/replica/link.h"
 
-#define HIGH  (UINT64_C(64) << 20)
+#define HIGH (UINT64_C(64) << 20)
 #define GROUP (LINK_STREAM_GROUP + 3)
 
 /* What arrived: a list of (kind, stream, bytes, checksum), and the last payload. */
@@ -516,7 +516,7 @@ Test(link, without_memory_nothing_is_half_done)
 
 /* ---- threads ------------------------------------------------------------------------------ */
 
-#define PUTTERS   3
+#define PUTTERS 3
 #define EACH_PUTS 3000u
 
 struct putter {

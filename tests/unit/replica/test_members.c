@@ -56,8 +56,7 @@ static struct members_command replace(uint64_t old, uint64_t id)
 
 static struct members_command found(void)
 {
-    return (struct members_command){
-        .kind = MEMBERS_FOUND, .n_groups = 16, .replicas = 3, .cluster = {1, 2, 3}};
+    return (struct members_command){.kind = MEMBERS_FOUND, .n_groups = 16, .replicas = 3, .cluster = {1, 2, 3}};
 }
 
 static void begin(void)
@@ -132,20 +131,17 @@ Test(members, refusals)
     done(add(1, "a"), 0);
     done(add(2, "b"), 1);
     refused(add(1, "x"), LOOM_E_STATE, "node 1 is a member already, as 'a'");
-    refused(add(3, "a"), LOOM_E_STATE,
-            "the name 'a' is that of node 1: replace that one, or remove it");
+    refused(add(3, "a"), LOOM_E_STATE, "the name 'a' is that of node 1: replace that one, or remove it");
     copy.uuid[0] = 2;
     refused(copy, LOOM_E_STATE, "node 9 has the disk of node 2 ('b'): a folder was copied");
     refused(command(MEMBERS_ACTIVATE, 7), LOOM_E_STATE, "node 7 is not a member");
     refused(command(MEMBERS_LEAVE, 7), LOOM_E_STATE, "node 7 is not a member");
     refused(command(MEMBERS_REMOVE, 7), LOOM_E_STATE, "node 7 is not a member");
     done(command(MEMBERS_ACTIVATE, 2), 1);
-    refused(command(MEMBERS_REMOVE, 2), LOOM_E_STATE,
-            "node 2 ('b') is active: it must leave before it is removed");
+    refused(command(MEMBERS_REMOVE, 2), LOOM_E_STATE, "node 2 ('b') is active: it must leave before it is removed");
     done(command(MEMBERS_LEAVE, 2), 1);
     refused(command(MEMBERS_ACTIVATE, 2), LOOM_E_STATE, "node 2 ('b') is leaving");
-    refused(add(4, "b"), LOOM_E_STATE,
-            "the name 'b' is that of node 2: replace that one, or remove it");
+    refused(add(4, "b"), LOOM_E_STATE, "the name 'b' is that of node 2: replace that one, or remove it");
     refused(command(MEMBERS_LEAVE, 1), LOOM_E_STATE, "node 1 ('a') is the last one");
     refused(command(MEMBERS_REMOVE, 1), LOOM_E_STATE, "node 1 ('a') is the last one");
     done(command(MEMBERS_REMOVE, 2), 1);

@@ -9,9 +9,9 @@
 #include "core/replica/members.h"
 
 /* Asserted very often: what Criterion tells its parent about each would take most of the time. */
-#define MUST(condition, ...)                                                                       \
-    do {                                                                                           \
-        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                        \
+#define MUST(condition, ...)                                                                                           \
+    do {                                                                                                               \
+        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                                            \
     } while (0)
 
 TestSuite(members_code);
@@ -62,8 +62,7 @@ static void decode_all(const char *at, size_t n)
     for (size_t length = 0; length < n; length++) {
         char *copy = exact(at, length);
         error.text[0] = '\0';
-        MUST(members_decode(slice_of(copy, length), &other, &error) == LOOM_E_CORRUPT, "%zu of %zu",
-             length, n);
+        MUST(members_decode(slice_of(copy, length), &other, &error) == LOOM_E_CORRUPT, "%zu of %zu", length, n);
         MUST(error.text[0] != '\0');
         free(copy);
     }
@@ -82,19 +81,16 @@ Test(members_code, commands_there_and_back)
         MUST(n > 0, "%s", error.text);
         for (int length = 0; length < n; length++) {
             char *copy = exact(payload, (size_t)length);
-            MUST(members_command_decode(slice_of(copy, (size_t)length), &back, &error) ==
-                 LOOM_E_CORRUPT);
+            MUST(members_command_decode(slice_of(copy, (size_t)length), &back, &error) == LOOM_E_CORRUPT);
             free(copy);
         }
-        MUST(members_command_decode(slice_of(payload, (size_t)n), &back, &error) == 0, "%s",
-             error.text);
+        MUST(members_command_decode(slice_of(payload, (size_t)n), &back, &error) == 0, "%s", error.text);
         MUST(back.kind == c.kind);
         MUST(members_command_encode(&back, again, &error) == n);
         cr_assert_arr_eq(payload, again, (size_t)n);
         if (n < MEMBERS_COMMAND_BYTES) {
             payload[n] = 0;
-            MUST(members_command_decode(slice_of(payload, (size_t)n + 1), &back, &error) ==
-                 LOOM_E_CORRUPT);
+            MUST(members_command_decode(slice_of(payload, (size_t)n + 1), &back, &error) == LOOM_E_CORRUPT);
         }
     }
 }
@@ -258,9 +254,7 @@ Test(members_code, what_no_log_makes)
     members = good, strcpy(members.all[1].name, "a");
     not_a_state("has a name twice");
     members.all[0].state = MEMBER_LEAVING;
-    cr_assert_eq(members_decode(slice_of(bytes, members_encode(&members, bytes, sizeof bytes)),
-                                &other, &error),
-                 0);
+    cr_assert_eq(members_decode(slice_of(bytes, members_encode(&members, bytes, sizeof bytes)), &other, &error), 0);
     members = good, members.removed[0] = 2;
     not_a_state("has a removed id that is a member, or there twice");
     members = good, members.epoch = 0;
@@ -284,11 +278,9 @@ Test(members_code, no_cluster_yet)
 /* Nodes of other versions read these. */
 Test(members_code, bytes_are_the_same_in_every_version)
 {
-    static const unsigned char expected[] = {1, 2, 5, 0, 0,   0, 0, 0, 0, 0,   9,   0,
-                                             0, 0, 0, 0, 0,   0, 0, 0, 0, 0,   0,   0,
-                                             0, 8, 1, 0, 'n', 0, 0, 3, 0, 'p', ':', '1'};
-    struct members_command c = {
-        .kind = MEMBERS_ADD, .id = 5, .uuid = {9, [15] = 8}, .name = "n", .peer = "p:1"};
+    static const unsigned char expected[] = {1, 2, 5, 0, 0, 0, 0, 0, 0, 0, 9,   0, 0, 0, 0, 0,   0,   0,
+                                             0, 0, 0, 0, 0, 0, 0, 8, 1, 0, 'n', 0, 0, 3, 0, 'p', ':', '1'};
+    struct members_command c = {.kind = MEMBERS_ADD, .id = 5, .uuid = {9, [15] = 8}, .name = "n", .peer = "p:1"};
     char payload[MEMBERS_COMMAND_BYTES];
 
     cr_assert_eq(members_command_encode(&c, payload, NULL), sizeof expected);

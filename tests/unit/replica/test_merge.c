@@ -45,8 +45,7 @@ static const char *merged(struct merge m, int proto, const char *const *texts)
     reply_free(&to);
     return copy + 9;
 }
-#define MERGED(kind_, proto, ...)                                                                  \
-    merged((struct merge){.kind = kind_}, proto, (const char *const[]){__VA_ARGS__, NULL})
+#define MERGED(kind_, proto, ...) merged((struct merge){.kind = kind_}, proto, (const char *const[]){__VA_ARGS__, NULL})
 
 #define NO_ANSWER "-ERR a part of this command was answered with what is no answer to it\r\n"
 
@@ -54,17 +53,14 @@ Test(merge, numbers_are_added)
 {
     cr_assert_str_eq(MERGED(MERGE_NUMBERS, 2, ":1\r\n", ":0\r\n", ":41\r\n"), ":42\r\n");
     cr_assert_str_eq(MERGED(MERGE_NUMBERS, 2, ":7\r\n"), ":7\r\n");
-    cr_assert_str_eq(merged((struct merge){.kind = MERGE_NUMBERS}, 2, (const char *const[]){NULL}),
-                     ":0\r\n");
+    cr_assert_str_eq(merged((struct merge){.kind = MERGE_NUMBERS}, 2, (const char *const[]){NULL}), ":0\r\n");
 }
 
 Test(merge, the_first_error_wins)
 {
     cr_assert_str_eq(MERGED(MERGE_OK, 2, "+OK\r\n", "+OK\r\n"), "+OK\r\n");
-    cr_assert_str_eq(MERGED(MERGE_OK, 2, "+OK\r\n", "-OOM full\r\n", "-ERR later\r\n"),
-                     "-OOM full\r\n");
-    cr_assert_str_eq(MERGED(MERGE_NUMBERS, 2, ":1\r\n", "-CLUSTERDOWN no\r\n"),
-                     "-CLUSTERDOWN no\r\n");
+    cr_assert_str_eq(MERGED(MERGE_OK, 2, "+OK\r\n", "-OOM full\r\n", "-ERR later\r\n"), "-OOM full\r\n");
+    cr_assert_str_eq(MERGED(MERGE_NUMBERS, 2, ":1\r\n", "-CLUSTERDOWN no\r\n"), "-CLUSTERDOWN no\r\n");
     cr_assert_str_eq(MERGED(MERGE_LISTS, 3, "*1\r\n$1\r\na\r\n", "-ERR x\r\n"), "-ERR x\r\n");
 }
 
@@ -74,20 +70,17 @@ Test(merge, values_come_in_the_order_of_the_keys)
     struct merge m = {.kind = MERGE_VALUES, .order = order, .n_order = 5};
 
     cr_assert_str_eq(merged(m, 2,
-                            (const char *const[]){"*2\r\n$1\r\na\r\n$-1\r\n",
-                                                  "*2\r\n$0\r\n\r\n$4\r\n\r\n$1\r\n",
+                            (const char *const[]){"*2\r\n$1\r\na\r\n$-1\r\n", "*2\r\n$0\r\n\r\n$4\r\n\r\n$1\r\n",
                                                   "*1\r\n$12\r\ntwelve bytes\r\n", NULL}),
                      "*5\r\n$0\r\n\r\n$1\r\na\r\n$12\r\ntwelve bytes\r\n$-1\r\n$4\r\n\r\n$1\r\n");
-    cr_assert_str_eq(merged(m, 3,
-                            (const char *const[]){"*2\r\n_\r\n$1\r\nb\r\n", "*2\r\n_\r\n_\r\n",
-                                                  "*1\r\n_\r\n", NULL}),
-                     "*5\r\n_\r\n_\r\n_\r\n$1\r\nb\r\n_\r\n");
+    cr_assert_str_eq(
+        merged(m, 3, (const char *const[]){"*2\r\n_\r\n$1\r\nb\r\n", "*2\r\n_\r\n_\r\n", "*1\r\n_\r\n", NULL}),
+        "*5\r\n_\r\n_\r\n_\r\n$1\r\nb\r\n_\r\n");
 }
 
 Test(merge, lists_follow_each_other)
 {
-    cr_assert_str_eq(MERGED(MERGE_LISTS, 2, "*0\r\n", "*2\r\n$1\r\na\r\n$1\r\nb\r\n",
-                            "*1\r\n$1\r\nc\r\n"),
+    cr_assert_str_eq(MERGED(MERGE_LISTS, 2, "*0\r\n", "*2\r\n$1\r\na\r\n$1\r\nb\r\n", "*1\r\n$1\r\nc\r\n"),
                      "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n");
 }
 
@@ -98,9 +91,9 @@ Test(merge, any_is_one_that_is_there_by_its_weight)
     cr_assert_str_eq(MERGED(MERGE_ANY, 2, "$-1\r\n", ":5\r\n"), "$-1\r\n");
     cr_assert_str_eq(MERGED(MERGE_ANY, 3, "_\r\n", ":0\r\n"), "_\r\n");
     for (uint64_t draw = 0; draw < 10; draw++) {
-        const char *text = merged((struct merge){.kind = MERGE_ANY, .draw = draw}, 2,
-                                  (const char *const[]){"$1\r\na\r\n", ":0\r\n", "$-1\r\n", ":7\r\n",
-                                                        "$1\r\nb\r\n", ":9\r\n", NULL});
+        const char *text =
+            merged((struct merge){.kind = MERGE_ANY, .draw = draw}, 2,
+                   (const char *const[]){"$1\r\na\r\n", ":0\r\n", "$-1\r\n", ":7\r\n", "$1\r\nb\r\n", ":9\r\n", NULL});
 
         cr_assert(strcmp(text, "$1\r\na\r\n") == 0 || strcmp(text, "$1\r\nb\r\n") == 0, "%s", text);
         seen[text[4] - 'a']++;
@@ -141,8 +134,7 @@ Test(merge, blobs_change_hands)
     static const uint16_t order[] = {0, 1, 0};
     struct loom_blob *blob = blob_new(5000);
     struct reply parts[2] = {0}, to = {0};
-    struct merge m = {.kind = MERGE_VALUES, .parts = parts, .n_parts = 2, .order = order,
-                      .n_order = 3};
+    struct merge m = {.kind = MERGE_VALUES, .parts = parts, .n_parts = 2, .order = order, .n_order = 3};
     struct iovec pieces[16];
 
     memset(loom_blob_at(blob), 'x', 5000);

@@ -59,8 +59,7 @@ Test(once, is_forgotten_by_the_logs_own_time)
     come(&once, "a", T0, ":1\r\n");
     come(&once, "b", T0 + 10, ":2\r\n");
     cr_expect(come(&once, "a", T0 + ONCE_WINDOW_MS - 1, ":1\r\n"));
-    cr_expect(!come(&once, "a", T0 + ONCE_WINDOW_MS, ":3\r\n"),
-              "it was the first coming that counts");
+    cr_expect(!come(&once, "a", T0 + ONCE_WINDOW_MS, ":3\r\n"), "it was the first coming that counts");
     cr_expect(come(&once, "b", T0 + ONCE_WINDOW_MS, ":2\r\n"));
     cr_expect(come(&once, "b", T0, ":2\r\n"), "a stamp that goes back is no reason to forget");
     come(&once, "c", T0, ":4\r\n");
@@ -136,8 +135,7 @@ static void load(struct once *once, const struct pieces *pieces)
 {
     struct error error = {0};
 
-    for (size_t i = 0; i < pieces->n; i++)
-        cr_assert_eq(once_load(once, pieces->of[i], &error), 0, "%s", error.text);
+    for (size_t i = 0; i < pieces->n; i++) cr_assert_eq(once_load(once, pieces->of[i], &error), 0, "%s", error.text);
 }
 
 /* same - what they do from here on, and say now. */
@@ -152,8 +150,7 @@ static void same(struct once *a, struct once *b)
         once_take_picture(k == 0 ? a : b, &picture);
         picture_pieces(&picture, &of[k]);
         for (size_t i = 0; i < of[k].n; i++) {
-            struct slice body =
-                slice_of(of[k].of[i].at + ONCE_HEAD_BYTES, of[k].of[i].bytes - ONCE_HEAD_BYTES);
+            struct slice body = slice_of(of[k].of[i].at + ONCE_HEAD_BYTES, of[k].of[i].bytes - ONCE_HEAD_BYTES);
 
             all[k] = mem_realloc(MEM_OTHER, all[k], bytes[k] + body.bytes + 1);
             memcpy(all[k] + bytes[k], body.at, body.bytes);
@@ -361,12 +358,10 @@ Test(once, a_long_reply_is_not_kept)
     snprintf(line, sizeof line, "APPEND k %0300d", 7);
     for (int i = 0; i < 5; i++) node_say(&node, line);
     cr_expect_eq(strlen(node_say(&node, "LOOM.ONCE t GETDEL k")), 1500 + 9);
-    says(&node, "LOOM.ONCE t GETDEL k",
-         "-DUPLICATE applied before, its reply was too long to keep\r\n");
+    says(&node, "LOOM.ONCE t GETDEL k", "-DUPLICATE applied before, its reply was too long to keep\r\n");
     node_stop(&node);
     starts(&node, sim);
-    says(&node, "LOOM.ONCE t GETDEL k",
-         "-DUPLICATE applied before, its reply was too long to keep\r\n");
+    says(&node, "LOOM.ONCE t GETDEL k", "-DUPLICATE applied before, its reply was too long to keep\r\n");
     node_stop(&node);
     disk_sim_free(sim);
     scratch_close();
@@ -382,11 +377,9 @@ Test(once, what_it_does_not_carry_is_refused)
     starts(&node, sim);
     says(&node, "LOOM.ONCE t INCR", "-ERR wrong number of arguments for 'loom.once' command\r\n");
     says(&node, "LOOM.ONCE t SET k", "-ERR wrong number of arguments for 'set' command\r\n");
-    says(&node, "LOOM.ONCE t NONSENSE k",
-         "-ERR LOOM.ONCE carries an unknown command 'NONSENSE'\r\n");
-    static const char *const others[] = {"get k",          "mset a 1 b 2",       "del a b",
-                                         "rename a b",     "loom.once u incr k", "scan 0",
-                                         "flushall async", "bitop not a b"};
+    says(&node, "LOOM.ONCE t NONSENSE k", "-ERR LOOM.ONCE carries an unknown command 'NONSENSE'\r\n");
+    static const char *const others[] = {"get k",  "mset a 1 b 2",   "del a b",      "rename a b", "loom.once u incr k",
+                                         "scan 0", "flushall async", "bitop not a b"};
 
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         snprintf(line, sizeof line, "LOOM.ONCE t %s", others[i]);
@@ -422,8 +415,7 @@ Test(once, an_entry_that_carries_something_else_is_refused)
     record_begin(&b, T0);
     record_command(&b, 0, 4, argv);
     applier_set_once(applier, &once);
-    cr_expect_eq(applier_run(applier, slice_of(b.at, b.bytes), &stamp_ms, &n, &error),
-                 LOOM_E_CORRUPT);
+    cr_expect_eq(applier_run(applier, slice_of(b.at, b.bytes), &stamp_ms, &n, &error), LOOM_E_CORRUPT);
     record_free(&b);
     applier_close(applier);
     node_stop(&node);

@@ -21,8 +21,8 @@ static enum cluster_meeting meet(struct kit *kit, uint32_t i, uint32_t k, bool d
     struct error error = {0};
     char at[4096];
     size_t bytes = hello_of(kit, k, 9, at, sizeof at);
-    enum cluster_meeting met = cluster_meet(kit->nodes[i].cluster, slice_of(at, bytes), dialled,
-                                            kit->now_us / 1000, ret_peer, &error);
+    enum cluster_meeting met =
+        cluster_meet(kit->nodes[i].cluster, slice_of(at, bytes), dialled, kit->now_us / 1000, ret_peer, &error);
 
     snprintf(kit->refused, sizeof kit->refused, "%s", error.text);
     return met;
@@ -53,8 +53,7 @@ Test(peer, of_two_connections_both_sides_keep_the_same)
                 uint32_t by = (order >> i & 1) ? 1 - turn : turn;
 
                 met[i][by] = meet(&kit, i, 1 - i, by == i, &peers[i]);
-                if (met[i][by] == CLUSTER_MEET_KEEP)
-                    cluster_link_up(kit.nodes[i].cluster, peers[i], ms_of(&kit));
+                if (met[i][by] == CLUSTER_MEET_KEEP) cluster_link_up(kit.nodes[i].cluster, peers[i], ms_of(&kit));
             }
         for (uint32_t i = 0; i < 2; i++) {
             const struct peer *peer = &kit.nodes[i].cluster->peers[peers[i]];
@@ -96,15 +95,13 @@ Test(peer, damaged_and_foreign_hellos_are_refused)
     open_apart(&kit);
     bytes = hello_of(&kit, 1, 1, at, sizeof at);
     for (size_t n = 0; n < bytes; n++)
-        cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, n), true, 1, &peer, &error),
-                     CLUSTER_MEET_REFUSED, "%zu bytes", n);
+        cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, n), true, 1, &peer, &error), CLUSTER_MEET_REFUSED,
+                     "%zu bytes", n);
     at[4] = at[6] = 9; /* the versions */
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
-                 CLUSTER_MEET_REFUSED);
+    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
     cr_assert(strstr(error.text, "versions 9 to 9") != NULL, "%s", error.text);
     at[4] = at[6] = 0;
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
-                 CLUSTER_MEET_REFUSED);
+    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
     cr_assert_eq(meet(&kit, 0, 0, true, &peer), CLUSTER_MEET_REFUSED);
     cr_assert_str_eq(kit.refused, "this is the node itself");
     kit_close(&kit);
@@ -121,14 +118,13 @@ Test(peer, the_newest_version_that_both_speak)
 
     open_apart(&kit);
     bytes = hello_of(&kit, 1, 1, at, sizeof at);
-    at[4]++; /* the newest that it speaks, not the oldest */
+    at[4]++;                       /* the newest that it speaks, not the oldest */
     memcpy(at + bytes, "news", 4); /* behind what we know */
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes + 4), true, 1, &peer, &error),
-                 CLUSTER_MEET_KEEP, "%s", error.text);
+    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes + 4), true, 1, &peer, &error), CLUSTER_MEET_KEEP,
+                 "%s", error.text);
     cr_assert_eq(kit.nodes[0].cluster->peers[peer].version, at[4] - 1);
     at[6] = at[4]; /* of the release after that */
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
-                 CLUSTER_MEET_REFUSED);
+    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
     cr_assert(strstr(error.text, "one release at a time") != NULL, "%s", error.text);
     kit_close(&kit);
 }
@@ -278,8 +274,7 @@ Test(peer, leaders_and_targets_are_known_everywhere)
     kit_stop(&kit, 3);
     n = cluster_targets(kit.nodes[0].cluster, targets, 16);
     cr_assert_eq(n, 3);
-    for (size_t k = 0; k < n; k++)
-        cr_assert_eq(targets[k].linked, strcmp(targets[k].name, "node-d") != 0);
+    for (size_t k = 0; k < n; k++) cr_assert_eq(targets[k].linked, strcmp(targets[k].name, "node-d") != 0);
     kit_isolate(&kit, 3, true);
     kit_start(&kit, 3); /* it remembers whom to look for */
     cr_assert_eq(cluster_targets(kit.nodes[3].cluster, targets, 16), 3);

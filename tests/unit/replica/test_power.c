@@ -17,15 +17,40 @@ static struct replica_kit kit;
 /* One after the other, each in a turn of its own: so the log is in their order, over all groups, and the
  * state after a crash is that after one of them.  Values differ, so that no state comes twice. */
 static const char *const lines[] = {
-    "SET a 1",           "MSET a 2 b 2 c 2 d 2", "APPEND a 3",       "RENAME a e",
-    "SET f 4 PX 100000", "INCR n",               "DEL b c",          "SET big %b5",
-    "SWAPDB 0 1",        "MSET b 6 c 6 a 6",     "INCR n",           "COPY a g",
-    "SNAPSHOT",          "SET a 7",              "RENAME g h",       "MSETNX x 1 y 1 z 1",
-    "SET big %b8",       "APPEND big 9",         "PEXPIRE a 90000",  "DEL x y nothing",
-    "INCR n",            "SET a 10 KEEPTTL",     "MSET z 11 a 11 q 11", "SNAPSHOT",
-    "INCR n",            "FLUSHALL",             "SET a 12",         "MSET a 13 b 13 c 13 d 13",
-    "INCR n",            "RENAME a e",           "SNAPSHOT",         "SET last 14",
-    "SET big %b15",      "INCR n",
+    "SET a 1",
+    "MSET a 2 b 2 c 2 d 2",
+    "APPEND a 3",
+    "RENAME a e",
+    "SET f 4 PX 100000",
+    "INCR n",
+    "DEL b c",
+    "SET big %b5",
+    "SWAPDB 0 1",
+    "MSET b 6 c 6 a 6",
+    "INCR n",
+    "COPY a g",
+    "SNAPSHOT",
+    "SET a 7",
+    "RENAME g h",
+    "MSETNX x 1 y 1 z 1",
+    "SET big %b8",
+    "APPEND big 9",
+    "PEXPIRE a 90000",
+    "DEL x y nothing",
+    "INCR n",
+    "SET a 10 KEEPTTL",
+    "MSET z 11 a 11 q 11",
+    "SNAPSHOT",
+    "INCR n",
+    "FLUSHALL",
+    "SET a 12",
+    "MSET a 13 b 13 c 13 d 13",
+    "INCR n",
+    "RENAME a e",
+    "SNAPSHOT",
+    "SET last 14",
+    "SET big %b15",
+    "INCR n",
 };
 #define N_LINES (sizeof lines / sizeof lines[0])
 
@@ -48,8 +73,9 @@ static bool alone; /* the lane syncs by itself */
 
 static void open_kit(enum log_sync sync, uint32_t n_groups)
 {
-    replica_kit_init(&kit, &(struct replica_kit_setup){.sync = sync, .n_groups = n_groups, .n_partitions = 16,
-                                                       .segment_bytes = 16u << 10, .alone = alone});
+    replica_kit_init(
+        &kit, &(struct replica_kit_setup){
+                  .sync = sync, .n_groups = n_groups, .n_partitions = 16, .segment_bytes = 16u << 10, .alone = alone});
     kit.settings.interval_ms = 1;
 }
 
@@ -172,8 +198,7 @@ static bool one_life(enum log_sync sync, uint32_t n_groups, bool many, uint64_t 
         int rc = replica_kit_start(&kit);
 
         if (rc == 0) {
-            if (life > 0)
-                acknowledged = check(many, acknowledged, sync == LOG_SYNC_ALWAYS ? acknowledged : 0, k, seed);
+            if (life > 0) acknowledged = check(many, acknowledged, sync == LOG_SYNC_ALWAYS ? acknowledged : 0, k, seed);
             acknowledged = many ? run_many(acknowledged) : run(acknowledged, false);
         } else {
             cr_assert(disk_sim_dark(kit.sim), "k %lu, seed %lu, life %d: %s", k, seed, life, kit.error.text);

@@ -136,11 +136,15 @@ static void lives(enum log_sync sync, uint32_t n_groups, uint64_t max_memory)
 
     for (uint64_t seed = 1; seed <= 4; seed++) {
         random_seed(&dice, seed);
-        open_kit((struct replica_kit_setup){.sync = sync, .n_groups = n_groups, .n_partitions = 16, .n_lanes = 3,
+        open_kit((struct replica_kit_setup){.sync = sync,
+                                            .n_groups = n_groups,
+                                            .n_partitions = 16,
+                                            .n_lanes = 3,
                                             .alone = alone,
                                             .max_memory = max_memory,
                                             .policy = policies[seed % 3],
-                                            .segment_bytes = 256u << 10, .snapshot_entries = seed % 2 ? 300 : 0});
+                                            .segment_bytes = 256u << 10,
+                                            .snapshot_entries = seed % 2 ? 300 : 0});
         for (unsigned round = 0; round < 8; round++) {
             work(20 + roll(400));
             same_again(seed, round);
@@ -299,8 +303,7 @@ Test(recover, a_snapshot_alone_without_its_manifest)
     open_restored(16);
     remove_file(disk_sim_find(kit.sim, ".manifest", 0));
     cr_assert_eq(replica_kit_start(&kit), LOOM_E_CORRUPT, "%s", kit.error.text);
-    cr_assert(strstr(kit.error.text, "g000.snap: the manifest of this file is missing") != NULL, "%s",
-              kit.error.text);
+    cr_assert(strstr(kit.error.text, "g000.snap: the manifest of this file is missing") != NULL, "%s", kit.error.text);
     cr_assert_not_null(disk_sim_find(kit.sim, "g015.snap", 0), "nothing was swept away");
     cr_assert_null(disk_sim_find(kit.sim, "/node", 0));
     replica_kit_free(&kit);
@@ -472,8 +475,7 @@ static void keeps_the_good_one(const char *part)
 
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int round = 1; round <= 3; round++) {
-        for (int k = 0; k < 400; k++)
-            cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", round, k, k));
+        for (int k = 0; k < 400; k++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", round, k, k));
         cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
         uint64_t digest = replica_kit_digest(&kit, UINT32_MAX);
 
@@ -538,8 +540,7 @@ Test(recover, no_snapshot_and_not_enough_log)
 
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int round = 0; round < 4; round++) {
-        for (int k = 0; k < 400; k++)
-            cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", round, k, k));
+        for (int k = 0; k < 400; k++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", round, k, k));
         cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     }
     for (int i = 0; i < 20000 && log_oldest(kit.replica->log) == 0; i++)

@@ -16,8 +16,7 @@ static struct replica_kit kit;
 
 /* Each is of keys of its own, so that one that failed changes nothing for the others. */
 static const char *const lines[] = {
-    "SET a:%d 1",       "MSET b:%d 2 c:%d 2 d:%d 2", "SET e:%d %03000d", "RENAME a:%d f:%d",
-    "SET g:%d 4 PX 100000",
+    "SET a:%d 1", "MSET b:%d 2 c:%d 2 d:%d 2", "SET e:%d %03000d", "RENAME a:%d f:%d", "SET g:%d 4 PX 100000",
 };
 #define N_LINES (sizeof lines / sizeof lines[0])
 #define N_ROUNDS 3
@@ -92,8 +91,8 @@ static bool one_life(enum log_sync sync, uint64_t k)
     struct acknowledged acknowledged = {0};
     bool reached;
 
-    replica_kit_init(&kit, &(struct replica_kit_setup){.sync = sync, .n_groups = 4, .n_partitions = 4,
-                                                       .segment_bytes = 16u << 10});
+    replica_kit_init(
+        &kit, &(struct replica_kit_setup){.sync = sync, .n_groups = 4, .n_partitions = 4, .segment_bytes = 16u << 10});
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
     mem_fail_at(k);
     run(&acknowledged);

@@ -7,9 +7,9 @@
 #include "core/replica/ring.h"
 
 /* Asserted very often: what Criterion tells its parent about each would take most of the time. */
-#define MUST(condition, ...)                                                                       \
-    do {                                                                                           \
-        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                        \
+#define MUST(condition, ...)                                                                                           \
+    do {                                                                                                               \
+        if (!(condition)) cr_assert(false, "" __VA_ARGS__);                                                            \
     } while (0)
 
 TestSuite(ring);
@@ -24,8 +24,8 @@ static struct ring before, after;
 /* Names as people give them; the ids are anything. */
 static void name_nodes(uint32_t n, uint32_t set)
 {
-    static const char *const formats[] = {
-        "loomcache-%u", "node-%u", "n%u", "%u", "cache%u.example.internal", "loomcache-node%u"};
+    static const char *const formats[] = {"loomcache-%u",    "node-%u", "n%u", "%u", "cache%u.example.internal",
+                                          "loomcache-node%u"};
     for (uint32_t i = 0; i < n; i++) {
         snprintf(names[i], sizeof names[i], formats[set % 6], i + set / 6 * 17);
         nodes[i] = (struct ring_node){(i * 7919 + 13) % 100003, names[i]};
@@ -49,8 +49,7 @@ static bool has(const struct ring *ring, uint32_t group, uint64_t id)
 }
 
 /* Memberships that are new, and how many of them are not of the node called id. */
-static uint32_t moved(const struct ring *old, const struct ring *new, uint64_t id,
-                      uint32_t *ret_others)
+static uint32_t moved(const struct ring *old, const struct ring *new, uint64_t id, uint32_t *ret_others)
 {
     uint32_t n = 0;
 
@@ -76,8 +75,7 @@ Test(ring, members_are_different_nodes)
                     uint32_t known = 0;
                     for (uint32_t k = 0; k < n; k++) known += nodes[k].id == before.members[g][i];
                     MUST(known == 1);
-                    for (uint32_t k = 0; k < i; k++)
-                        MUST(before.members[g][i] != before.members[g][k]);
+                    for (uint32_t k = 0; k < i; k++) MUST(before.members[g][i] != before.members[g][k]);
                 }
         }
 }
@@ -94,8 +92,8 @@ Test(ring, loads_are_bounded)
                 for (uint32_t g = 0; g < n_groups; g++)
                     for (uint32_t i = 0; i < n; i++) load[i] += has(&before, g, nodes[i].id);
                 for (uint32_t i = 0; i < n; i++) most = load[i] > most ? load[i] : most;
-                MUST(most * 4 * n <= 5 * 3 * n_groups + 4 * n - 1,
-                     "%u nodes, %u groups: one has %u", n, n_groups, most);
+                MUST(most * 4 * n <= 5 * 3 * n_groups + 4 * n - 1, "%u nodes, %u groups: one has %u", n, n_groups,
+                     most);
             }
 }
 
@@ -112,8 +110,7 @@ Test(ring, finds_room_where_only_full_nodes_are_left)
                 MUST(ring_place(nodes, n, &settings, &before, NULL) == 0);
                 for (uint32_t g = 0; g < 16; g++)
                     for (uint32_t i = 0; i < replicas; i++)
-                        for (uint32_t k = 0; k < i; k++)
-                            MUST(before.members[g][i] != before.members[g][k]);
+                        for (uint32_t k = 0; k < i; k++) MUST(before.members[g][i] != before.members[g][k]);
                 for (uint32_t i = 0; i < n; i++) {
                     uint32_t load = 0;
                     for (uint32_t g = 0; g < 16; g++) load += has(&before, g, nodes[i].id);
@@ -141,9 +138,8 @@ Test(ring, leaders_are_spread)
                         least += has(&before, g, nodes[i].id);
                     }
                     if (least > n_groups / n) least = n_groups / n;
-                    MUST(leads >= least && leads <= (n_groups + n - 1) / n,
-                         "%u nodes, %u groups, set %u: %s leads %u", n, n_groups, set, names[i],
-                         leads);
+                    MUST(leads >= least && leads <= (n_groups + n - 1) / n, "%u nodes, %u groups, set %u: %s leads %u",
+                         n, n_groups, set, names[i], leads);
                 }
             }
 }
@@ -161,8 +157,7 @@ Test(ring, little_moves)
                 place(n, n_groups, 3, &before);
                 place(n + 1, n_groups, 3, &after);
                 uint32_t came = moved(&before, &after, nodes[n].id, &others);
-                MUST(came <= share * 8 / 5 + 4, "%u nodes and one more, %u groups, set %u", n,
-                     n_groups, set);
+                MUST(came <= share * 8 / 5 + 4, "%u nodes and one more, %u groups, set %u", n, n_groups, set);
                 MUST(others <= share / 3 + 4, "%u moved among the others", others);
                 MUST(moved(&after, &before, nodes[n].id, &others) == came);
             }
@@ -182,28 +177,24 @@ Test(ring, order_and_ids_do_not_matter)
     for (uint32_t i = 0; i < 9; i++) nodes[i].id += 1000000;
     place(9, 64, 3, &after);
     for (uint32_t g = 0; g < 64; g++)
-        for (uint32_t i = 0; i < 3; i++)
-            cr_assert_eq(before.members[g][i] + 1000000, after.members[g][i]);
+        for (uint32_t i = 0; i < 3; i++) cr_assert_eq(before.members[g][i] + 1000000, after.members[g][i]);
 }
 
 /* These must never change: a node that placed otherwise would look for data where none are. */
 Test(ring, is_the_same_in_every_version)
 {
-    static const uint8_t expected[16][3] = {
-        {5, 2, 3}, {2, 1, 3}, {3, 1, 5}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1}, {5, 4, 1}, {3, 5, 4},
-        {1, 4, 5}, {4, 3, 2}, {1, 4, 5}, {2, 5, 4}, {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}};
-    struct ring_node five[] = {{1, "loomcache-0"},
-                               {2, "loomcache-1"},
-                               {3, "loomcache-2"},
-                               {4, "loomcache-3"},
-                               {5, "loomcache-4"}};
+    static const uint8_t expected[16][3] = {{5, 2, 3}, {2, 1, 3}, {3, 1, 5}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1},
+                                            {5, 4, 1}, {3, 5, 4}, {1, 4, 5}, {4, 3, 2}, {1, 4, 5}, {2, 5, 4},
+                                            {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}};
+    struct ring_node five[] = {
+        {1, "loomcache-0"}, {2, "loomcache-1"}, {3, "loomcache-2"}, {4, "loomcache-3"}, {5, "loomcache-4"}};
     struct ring_settings settings = {16, 3, 0};
 
     cr_assert_eq(ring_place(five, 5, &settings, &before, NULL), 0);
     for (uint32_t g = 0; g < 16; g++)
         for (uint32_t i = 0; i < 3; i++)
-            cr_assert_eq(before.members[g][i], expected[g][i], "group %u: %lu %lu %lu", g,
-                         before.members[g][0], before.members[g][1], before.members[g][2]);
+            cr_assert_eq(before.members[g][i], expected[g][i], "group %u: %lu %lu %lu", g, before.members[g][0],
+                         before.members[g][1], before.members[g][2]);
 }
 
 Test(ring, walks_without_looking_at_loads)
@@ -240,8 +231,7 @@ Test(ring, says_what_it_cannot_place)
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
     two[1] = (struct ring_node){2, "b"};
     for (uint32_t i = 0; i < 5; i++) {
-        struct ring_settings wrong[] = {
-            {0, 3, 0}, {257, 3, 0}, {16, 0, 0}, {16, 8, 0}, {16, 3, 1025}};
+        struct ring_settings wrong[] = {{0, 3, 0}, {257, 3, 0}, {16, 0, 0}, {16, 8, 0}, {16, 3, 1025}};
         cr_assert_eq(ring_place(two, 2, &wrong[i], &before, &error), LOOM_E_INVALID);
     }
     name_nodes(RING_NODES_MAX + 1, 0);

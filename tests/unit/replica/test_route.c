@@ -20,8 +20,8 @@ Test(route, a_read_outlives_a_transfer_that_fails)
 
     kit_isolate(&kit, to->index, true);
     ask(leader, &asked, "GET key");
-    cr_assert_eq(member_transfer(leader->lane, group, to->replica->self, kit.now_us / 1000, &error),
-                 0, "%s", error.text);
+    cr_assert_eq(member_transfer(leader->lane, group, to->replica->self, kit.now_us / 1000, &error), 0, "%s",
+                 error.text);
     cr_assert(!member_leads(group));
     for (int i = 0; i < 100 && asked.said[0] == '\0'; i++) kit_run(&kit, 20);
     cr_assert_str_eq(asked.said, "$-1\r\n");
@@ -47,30 +47,26 @@ Test(route, who_leaves_a_group_does_not_know_what_became_of_its_entries)
 }
 
 /* append - as the leader of this term: entries after prev. */
-static void append(struct kit_node *node, const struct kit_node *from, uint64_t term,
-                   const struct gate_entry *entries, uint32_t n, uint64_t prev_term,
-                   uint64_t commit)
+static void append(struct kit_node *node, const struct kit_node *from, uint64_t term, const struct gate_entry *entries,
+                   uint32_t n, uint64_t prev_term, uint64_t commit)
 {
     const struct gate_message message = {
         .kind = GATE_APPEND,
         .term = term,
-        .append = {
-            .prev_index = entries[0].index - 1, .prev_term = prev_term, .commit = commit, .n = n}};
+        .append = {.prev_index = entries[0].index - 1, .prev_term = prev_term, .commit = commit, .n = n}};
     char bytes[2000];
     size_t at = message_head(&message, clock_boot_ms(), 0, 0, bytes);
     struct error error = {0};
 
     for (uint32_t i = 0; i < n; i++) {
-        message_entry_head(entries[i].term, (uint8_t)entries[i].type, entries[i].payload.bytes,
-                           bytes + at);
+        message_entry_head(entries[i].term, (uint8_t)entries[i].type, entries[i].payload.bytes, bytes + at);
         at += MESSAGE_ENTRY_HEAD;
-        if (entries[i].payload.bytes > 0)
-            memcpy(bytes + at, entries[i].payload.at, entries[i].payload.bytes);
+        if (entries[i].payload.bytes > 0) memcpy(bytes + at, entries[i].payload.at, entries[i].payload.bytes);
         at += entries[i].payload.bytes;
     }
     cr_assert_eq(member_receive(node->lane, cluster_group_at(node->cluster, 0),
-                                peer_of_id(node->cluster, from->replica->self), slice_of(bytes, at),
-                                clock_boot_ms(), &error),
+                                peer_of_id(node->cluster, from->replica->self), slice_of(bytes, at), clock_boot_ms(),
+                                &error),
                  0, "%s", error.text);
 }
 
@@ -90,24 +86,20 @@ static void replaced(bool comes_back, const char *answer, uint64_t n_parked)
     uint64_t index = group->last_index, term = gate_term(group->gate);
     uint64_t before = cache_at(&group->member->cache, index - 1)->term;
 
-    cr_assert_eq(
-        cache_payload(&group->member->cache, leader->replica->log, 0, index, &payload, NULL), 0);
+    cr_assert_eq(cache_payload(&group->member->cache, leader->replica->log, 0, index, &payload, NULL), 0);
     memcpy(copy, payload.at, payload.bytes);
     payload.at = copy;
-    append(leader, b, term + 1,
-           &(struct gate_entry){index, term + 1, GATE_BARRIER, slice_of(NULL, 0)}, 1, before,
+    append(leader, b, term + 1, &(struct gate_entry){index, term + 1, GATE_BARRIER, slice_of(NULL, 0)}, 1, before,
            index - 1);
     cr_assert_eq(cache_at(&group->member->cache, index)->term, term + 1, "it is replaced");
     cr_assert_eq(group->member->n_parked, 0, "too early to try again");
     if (comes_back) {
-        const struct gate_entry entries[] = {
-            {index, term, GATE_COMMAND, payload},
-            {index + 1, term + 2, GATE_BARRIER, slice_of(NULL, 0)}};
+        const struct gate_entry entries[] = {{index, term, GATE_COMMAND, payload},
+                                             {index + 1, term + 2, GATE_BARRIER, slice_of(NULL, 0)}};
 
         append(leader, c, term + 2, entries, 2, before, index + 1);
     } else {
-        append(leader, b, term + 1,
-               &(struct gate_entry){index + 1, term + 1, GATE_BARRIER, slice_of(NULL, 0)}, 1,
+        append(leader, b, term + 1, &(struct gate_entry){index + 1, term + 1, GATE_BARRIER, slice_of(NULL, 0)}, 1,
                term + 1, index + 1);
     }
     for (int i = 0; i < 10 && group->applied <= index; i++) kit_run(&kit, 2);
@@ -313,8 +305,7 @@ static void fill(struct peer *peer)
     char *block = calloc(1, 1 << 20);
     const struct slice part = slice_of(block, 1 << 20);
 
-    while (link_accepts(peer->out, LINK_REPLY))
-        cr_assert(peer_send(peer, LINK_REPLY, LINK_STREAM_REPLY, &part, 1));
+    while (link_accepts(peer->out, LINK_REPLY)) cr_assert(peer_send(peer, LINK_REPLY, LINK_STREAM_REPLY, &part, 1));
     free(block);
 }
 
@@ -411,10 +402,9 @@ Test(route, what_is_heard_late_is_not_fresh)
 
     kit_run(&kit, 300); /* it has applied everything, and been told so */
     uint64_t now_ms = clock_boot_ms(), last = group->last_index;
-    const struct gate_message message = {
-        .kind = GATE_APPEND,
-        .term = gate_term(group->gate),
-        .append = {.prev_index = last, .prev_term = m->applied_term, .commit = last}};
+    const struct gate_message message = {.kind = GATE_APPEND,
+                                         .term = gate_term(group->gate),
+                                         .append = {.prev_index = last, .prev_term = m->applied_term, .commit = last}};
     char bytes[MESSAGE_HEAD_MAX];
     struct error error = {0};
 
@@ -425,8 +415,8 @@ Test(route, what_is_heard_late_is_not_fresh)
     struct slice said = slice_of(bytes, message_head(&message, now_ms, 0, 0, bytes));
 
     kit.now_us += 60000000;
-    cr_assert_eq(member_receive(node->lane, group, peer_of_id(node->cluster, leader->replica->self),
-                                said, clock_boot_ms(), &error),
+    cr_assert_eq(member_receive(node->lane, group, peer_of_id(node->cluster, leader->replica->self), said,
+                                clock_boot_ms(), &error),
                  0, "%s", error.text);
     cr_assert(m->fresh_ms >= now_ms && m->fresh_ms < now_ms + 100, "%lu, %lu", m->fresh_ms, now_ms);
     kit_close(&kit);

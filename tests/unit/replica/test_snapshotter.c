@@ -83,11 +83,11 @@ static size_t n_files(const char *part)
 static void pause_ms(uint64_t ms) { nanosleep(&(struct timespec){.tv_nsec = (long)ms * 1000000}, NULL); }
 
 /* condition, within the time that a test has. */
-#define UNTIL(condition)                                                                            \
-    do {                                                                                            \
-        int rounds_ = 0;                                                                            \
-        while (!(condition) && rounds_++ < 20000) pause_ms(1);                                       \
-        cr_assert(condition);                                                                       \
+#define UNTIL(condition)                                                                                               \
+    do {                                                                                                               \
+        int rounds_ = 0;                                                                                               \
+        while (!(condition) && rounds_++ < 20000) pause_ms(1);                                                         \
+        cr_assert(condition);                                                                                          \
     } while (0)
 
 /* ---- one moment ----------------------------------------------------------------------------------- */
@@ -179,7 +179,7 @@ Test(snapshotter, while_data_change)
             if (i % 50 == 0) cr_assert_not_null(replica_kit_wait(&kit, 0));
         }
         cr_assert_not_null(replica_kit_wait(&kit, 0));
-            cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), 0, "%s", kit.error.text);
+        cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), 0, "%s", kit.error.text);
         cr_assert_eq(status().snapshot_last_records, 1500, "as at its beginning");
         same_after_restart();
         replica_kit_free(&kit);
@@ -251,8 +251,8 @@ Test(snapshotter, begins_by_itself)
 /* Small changes to large data: not before the log has grown by as much as the last one has. */
 Test(snapshotter, does_not_begin_for_little)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50,
-                                        .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){
+        .sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50, .segment_bytes = 1u << 20});
     fill_noise(100);
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     uint64_t position = log_position(kit.replica->log), bytes = status().snapshot_last_bytes;
@@ -348,8 +348,8 @@ Test(snapshotter, may_fail_before_it_has_begun)
 /* A snapshot that cannot be written is not tried at every tick; who asks for one need not wait. */
 Test(snapshotter, waits_after_a_failure)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50,
-                                        .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){
+        .sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50, .segment_bytes = 1u << 20});
     for (int i = 0; i < 60; i++) says(0, "SET a 1", "+OK\r\n");
     disk_sim_fail(kit.sim, SIM_RENAME, 1, UINT32_MAX, -ENOSPC);
     for (int i = 0; i < 500; i++) {
@@ -541,8 +541,11 @@ Test(snapshotter, keeps_what_may_be_being_copied)
  * for another snapshot. */
 Test(snapshotter, what_was_replaced_goes_when_the_disk_is_full)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50,
-                                        .reserve_bytes = 512u << 10, .retain_ms = 3600000});
+    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS,
+                                        .n_groups = 4,
+                                        .snapshot_entries = 50,
+                                        .reserve_bytes = 512u << 10,
+                                        .retain_ms = 3600000});
     fill_noise(200);
     for (int i = 0; i < 8; i++) cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     cr_assert_eq(n_files(".manifest"), 8);
@@ -580,8 +583,8 @@ Test(snapshotter, does_not_wait_for_what_waits_for_room)
 
 Test(snapshotter, holds_writers_back_when_much_waits)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20,
-                                        .snapshot_memory_bytes = 300u << 10});
+    open_kit((struct replica_kit_setup){
+        .sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20, .snapshot_memory_bytes = 300u << 10});
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);

@@ -21,8 +21,7 @@ static struct member members[NODE_PARTITIONS]; /* which groups are led here: for
 
 static void show_members(bool shown)
 {
-    for (uint32_t i = 0; i < NODE_PARTITIONS; i++)
-        node.replica->groups[i].member = shown ? &members[i] : NULL;
+    for (uint32_t i = 0; i < NODE_PARTITIONS; i++) node.replica->groups[i].member = shown ? &members[i] : NULL;
 }
 
 /* What lane_propose() does on a node of a cluster, whose groups are all led here. */
@@ -79,10 +78,7 @@ static void lead(uint32_t mask)
 }
 
 /* Group 0 has slots 0 to 4095, and so on. */
-static uint32_t group_of(const char *key)
-{
-    return hash_slot(key, strlen(key)) / (16384 / NODE_PARTITIONS);
-}
+static uint32_t group_of(const char *key) { return hash_slot(key, strlen(key)) / (16384 / NODE_PARTITIONS); }
 
 /* key_in - the n-th of key:0, key:1 ... that is in the group. */
 static const char *key_in(uint32_t group, int n)
@@ -171,8 +167,7 @@ Test(split, large_values)
     memset(large, 'v', 400);
     large[400] = '\0';
     for (uint32_t g = 0; g < NODE_PARTITIONS; g++) {
-        snprintf(line, sizeof line, "MSET %s %s %s small", key_in(g, 0), large,
-                 key_in((g + 1) % NODE_PARTITIONS, 1));
+        snprintf(line, sizeof line, "MSET %s %s %s small", key_in(g, 0), large, key_in((g + 1) % NODE_PARTITIONS, 1));
         says(line, "+OK\r\n");
     }
     snprintf(line, sizeof line, "MGET %s %s %s", key_in(2, 0), key_in(1, 1), key_in(0, 0));
@@ -200,8 +195,8 @@ Test(split, a_random_key_is_one_of_them)
 
 Test(split, what_wants_one_group)
 {
-    static const char *const wide[] = {"RENAME a b", "RENAMENX a b", "COPY a b", "MSETNX a 1 b 2",
-                                       "BITOP AND a b c", "LCS a b"};
+    static const char *const wide[] = {"RENAME a b",     "RENAMENX a b",    "COPY a b",
+                                       "MSETNX a 1 b 2", "BITOP AND a b c", "LCS a b"};
 
     start(true);
     for (size_t i = 0; i < sizeof wide / sizeof wide[0]; i++) says(wide[i], CROSSSLOT);
@@ -216,8 +211,7 @@ Test(split, two_slots_of_one_group_go_together)
 
     start(true);
     snprintf(line, sizeof line, "RENAME %s %s", key_in(1, 0), key_in(1, 1));
-    cr_assert_neq(hash_slot(key_in(1, 0), strlen(key_in(1, 0))),
-                  hash_slot(key_in(1, 1), strlen(key_in(1, 1))));
+    cr_assert_neq(hash_slot(key_in(1, 0), strlen(key_in(1, 0))), hash_slot(key_in(1, 1), strlen(key_in(1, 1))));
     says(line, "-ERR no such key\r\n");
     snprintf(line, sizeof line, "MSET %s 1 %s 2", key_in(1, 0), key_in(1, 1));
     says(line, "+OK\r\n");
@@ -287,8 +281,7 @@ static void walk(uint8_t *seen, int n)
         cursor = strtoull(strchr(at + 5, '\n') + 1, NULL, 10);
         cr_assert_lt(cursor, 1ull << 53);
         cr_assert(cursor == 0 || atoi(strchr(at + 1, '*') + 1) >= 7, "a short page: %s", at);
-        for (at = strstr(at, "\nkey:"); at != NULL; at = strstr(at + 1, "\nkey:"))
-            seen[atoi(at + 5)]++;
+        for (at = strstr(at, "\nkey:"); at != NULL; at = strstr(at + 1, "\nkey:")) seen[atoi(at + 5)]++;
         cr_assert_lt(calls++, 10000);
     } while (cursor != 0);
 }
@@ -436,8 +429,7 @@ Test(split, every_command_on_data_has_its_way)
         call.argc = c->arity > 0 ? (uint32_t)c->arity : (uint32_t)-c->arity;
         for (uint32_t a = 1; a < call.argc; a++) argv[a] = slice_of("1", 1);
         if (!(c->flags & (COMMAND_READ | COMMAND_WRITE)) || c->first_key != 0) continue;
-        cr_assert_neq(split_look(node.replica, &call, false, &group, &error), SPLIT_NOWHERE, "%s",
-                      c->name);
+        cr_assert_neq(split_look(node.replica, &call, false, &group, &error), SPLIT_NOWHERE, "%s", c->name);
     }
     stop();
 }
@@ -451,12 +443,16 @@ Test(split, memory_may_fail_anywhere)
     for (uint64_t k = 1; !went; k++) {
         start(true);
         says("MSET a 1 b 2 c 3", "+OK\r\n");
-        struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1),
-                               slice_of("c", 1)};
+        struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};
         struct reply reply = {0};
-        struct call call = {.command = command_find(argv[0]), .executor = &node.executor,
-                            .store = node.store, .session = &node.session, .reply = &reply,
-                            .argc = 4, .argv = argv, .now_ms = clock_unix_ms()};
+        struct call call = {.command = command_find(argv[0]),
+                            .executor = &node.executor,
+                            .store = node.store,
+                            .session = &node.session,
+                            .reply = &reply,
+                            .argc = 4,
+                            .argv = argv,
+                            .now_ms = clock_unix_ms()};
         struct task *task;
 
         cr_assert_lt(k, 100);
@@ -483,15 +479,19 @@ Test(split, memory_may_fail_anywhere)
 /* The node stops while parts are under way: nothing is left behind, and nobody is answered. */
 Test(split, parts_may_be_forgotten)
 {
-    struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1),
-                           slice_of("c", 1)};
+    struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};
     struct reply reply = {0};
     struct task *task;
 
     start(true);
-    struct call call = {.command = command_find(argv[0]), .executor = &node.executor,
-                        .store = node.store, .session = &node.session, .reply = &reply, .argc = 4,
-                        .argv = argv, .now_ms = clock_unix_ms()};
+    struct call call = {.command = command_find(argv[0]),
+                        .executor = &node.executor,
+                        .store = node.store,
+                        .session = &node.session,
+                        .reply = &reply,
+                        .argc = 4,
+                        .argv = argv,
+                        .now_ms = clock_unix_ms()};
 
     cr_assert_eq(split_propose(node.lane, &call, false, &task), EXECUTE_TAKEN);
     cr_assert_not_null(task);

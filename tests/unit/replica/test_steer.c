@@ -10,8 +10,8 @@ TestSuite(steer, .init = scratch_open, .fini = scratch_close);
 
 static void open_settled(struct kit *kit, uint32_t n, uint64_t replace_after_ms)
 {
-    kit_open(kit, n, (struct kit_setup){.n_groups = 4, .expect = n, .replicas = 3,
-                                        .replace_after_ms = replace_after_ms});
+    kit_open(kit, n,
+             (struct kit_setup){.n_groups = 4, .expect = n, .replicas = 3, .replace_after_ms = replace_after_ms});
     kit_start_all(kit);
     kit_until(kit, kit_settled, 30000);
 }
@@ -46,8 +46,7 @@ Test(steer, a_node_that_is_to_go_is_emptied_then_removed)
     kit_run(&kit, 15000);
     cr_assert_eq(members_state(kit.nodes[1].cluster->members, id), MEMBER_REMOVED);
     for (uint32_t g = 0; g <= 4; g++)
-        for (uint32_t i = 0; i < 3; i++)
-            cr_assert(cluster_group_at(kit.nodes[i].cluster, g)->member->belongs);
+        for (uint32_t i = 0; i < 3; i++) cr_assert(cluster_group_at(kit.nodes[i].cluster, g)->member->belongs);
     cr_assert(strstr(kit.refused, "removed") != NULL, "%s", kit.refused);
     kit_stop(&kit, 3);
     kit_until(&kit, kit_settled, 10000);
@@ -136,8 +135,7 @@ Test(steer, a_group_is_led_by_whom_an_operator_wants)
 
     open_settled(&kit, 3, 0);
     for (uint32_t i = 0; i < 3; i++) {
-        cr_assert_eq(cluster_transfer(kit.nodes[0].cluster, 2, kit.nodes[i].name, &error), 0, "%s",
-                     error.text);
+        cr_assert_eq(cluster_transfer(kit.nodes[0].cluster, 2, kit.nodes[i].name, &error), 0, "%s", error.text);
         kit_run(&kit, 6000);
         cr_assert_eq(leader_of(kit.nodes[2].cluster, 2), kit.nodes[i].replica->self);
     }

@@ -27,8 +27,7 @@ static void set_keys(struct kit *kit, int from, int to)
 
 static void check_keys(struct kit *kit, uint32_t node, int n)
 {
-    for (int i = 0; i < n; i++)
-        cr_assert(kit_has(kit, node, key_of(i)), "%s on %s", key_of(i), kit->nodes[node].name);
+    for (int i = 0; i < n; i++) cr_assert(kit_has(kit, node, key_of(i)), "%s on %s", key_of(i), kit->nodes[node].name);
 }
 
 static void lose_disk(struct kit *kit, uint32_t i)
@@ -52,8 +51,7 @@ static void survivor(struct kit *kit)
     lose_disk(kit, 1);
     lose_disk(kit, 2);
     kit_run(kit, 1000);
-    cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY, "%s",
-                 error.text);
+    cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY, "%s", error.text);
     kit_run(kit, 5000);
     kit->nodes[0].cluster->takeover_ms = UINT64_MAX; /* another operator is being answered */
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY);
@@ -193,8 +191,8 @@ static void choose_pair(struct kit *kit, uint32_t ret[2])
     for (ret[0] = 0; ret[0] < 5; ret[0]++)
         for (ret[1] = ret[0] + 1; ret[1] < 5; ret[1]++)
             for (uint32_t g = 0; g < metadata; g++)
-                if (!(wants(kit, metadata, ret[0]) && wants(kit, metadata, ret[1])) &&
-                    wants(kit, g, ret[0]) && wants(kit, g, ret[1]))
+                if (!(wants(kit, metadata, ret[0]) && wants(kit, metadata, ret[1])) && wants(kit, g, ret[0]) &&
+                    wants(kit, g, ret[1]))
                     return;
     cr_assert_fail("there are no such two");
 }
@@ -209,8 +207,7 @@ static void force(struct kit *kit)
             struct error error;
 
             kit_run(kit, 500); /* "ask again in a few seconds" */
-            if (!kit->nodes[i].up || cluster_recover_unsafe(kit->nodes[i].cluster, false, &error) != 0)
-                continue;
+            if (!kit->nodes[i].up || cluster_recover_unsafe(kit->nodes[i].cluster, false, &error) != 0) continue;
             n_forced++;
             kit_run(kit, 1000);
             cr_assert(kit->nodes[i].dead);
@@ -246,8 +243,7 @@ static uint32_t n_led(const struct kit_node *node)
 {
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < node->cluster->n_all; i++)
-        n += member_leads(cluster_group_at(node->cluster, i));
+    for (uint32_t i = 0; i < node->cluster->n_all; i++) n += member_leads(cluster_group_at(node->cluster, i));
     return n;
 }
 
@@ -266,8 +262,7 @@ Test(takeover, two_that_were_removed_while_down_serve_nobody)
     for (int i = 0; i < 2; i++) kit_crash(&kit, lost[i]);
     kit_run(&kit, 3000);
     for (int i = 0; i < 2; i++)
-        cr_assert_eq(cluster_leave(kit.nodes[other].cluster, kit.nodes[lost[i]].name, &error), 0, "%s",
-                     error.text);
+        cr_assert_eq(cluster_leave(kit.nodes[other].cluster, kit.nodes[lost[i]].name, &error), 0, "%s", error.text);
     force(&kit);
     kit_until(&kit, kit_settled, 60000);
     for (int i = 0; i < 2; i++) kit_start(&kit, lost[i]);
@@ -307,8 +302,7 @@ Test(takeover, an_election_of_the_registry_is_waited_for)
     while (!kit.nodes[other].up || other == leader) other++;
     kit_crash(&kit, leader);
     kit_run(&kit, 10);
-    cr_assert_eq(cluster_recover_unsafe(kit.nodes[other].cluster, true, &error), LOOM_E_BUSY, "%s",
-                 error.text);
+    cr_assert_eq(cluster_recover_unsafe(kit.nodes[other].cluster, true, &error), LOOM_E_BUSY, "%s", error.text);
     cr_assert(strstr(error.text, "the registry has no leader") != NULL, "%s", error.text);
     cr_assert(strstr(error.text, kit.nodes[leader].name) != NULL, "%s", error.text);
     kit_close(&kit);

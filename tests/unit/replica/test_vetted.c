@@ -38,15 +38,12 @@ Test(vetted, names)
                                        "[::1]",
                                        "10.0.0.1:7654",
                                        "x--y.Z9"};
-    static const char *const bad[] = {
-        "",       "-a",  "a-",      "a..b",     ".a",   "a.",       "a b",
-        "a/b",    "a:0", "a:65536", "a:b",      "a:",   "[fd00::3", "[a]:1",
-        "[::1]x", ":1",  "a\n",     "\xc3\xa4", "a.-b", "[]",       "fd00::g"};
+    static const char *const bad[] = {"",       "-a",  "a-",      "a..b",     ".a",   "a.",       "a b",
+                                      "a/b",    "a:0", "a:65536", "a:b",      "a:",   "[fd00::3", "[a]:1",
+                                      "[::1]x", ":1",  "a\n",     "\xc3\xa4", "a.-b", "[]",       "fd00::g"};
 
-    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++)
-        cr_assert_null(vetted_name_why(good[i]), "'%s'", good[i]);
-    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
-        cr_assert_not_null(vetted_name_why(bad[i]), "'%s'", bad[i]);
+    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) cr_assert_null(vetted_name_why(good[i]), "'%s'", good[i]);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) cr_assert_not_null(vetted_name_why(bad[i]), "'%s'", bad[i]);
     cr_assert_not_null(vetted_name_why(NULL));
     cr_assert_null(vetted_name_why(letters(63)));
     cr_assert_str_eq(vetted_name_why(letters(64)), "has a label longer than 63 bytes");
@@ -57,17 +54,13 @@ Test(vetted, names)
 
 Test(vetted, hosts)
 {
-    static const char *const good[] = {"localhost", "a.b.",        "node_1",  "1a",
-                                       "10.0.0.1",  "::",          "fd00::1", "::ffff:10.0.0.1",
-                                       "x-1.y-2",   "4you.example"};
-    static const char *const bad[] = {"",      ".",        "a..",   "10.0.0.256", "10.0.0",
-                                      "1",     "1.2.3.4.", "[::1]", "a:1",        "fd00::1%eth0",
-                                      "a.b.7", "*",        "a b",   "-"};
+    static const char *const good[] = {"localhost", "a.b.",    "node_1",          "1a",      "10.0.0.1",
+                                       "::",        "fd00::1", "::ffff:10.0.0.1", "x-1.y-2", "4you.example"};
+    static const char *const bad[] = {"",      ".",   "a..",          "10.0.0.256", "10.0.0", "1",   "1.2.3.4.",
+                                      "[::1]", "a:1", "fd00::1%eth0", "a.b.7",      "*",      "a b", "-"};
 
-    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++)
-        cr_assert_null(vetted_host_why(good[i]), "'%s'", good[i]);
-    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
-        cr_assert_not_null(vetted_host_why(bad[i]), "'%s'", bad[i]);
+    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) cr_assert_null(vetted_host_why(good[i]), "'%s'", good[i]);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) cr_assert_not_null(vetted_host_why(bad[i]), "'%s'", bad[i]);
     cr_assert_not_null(vetted_host_why(NULL));
     cr_assert_null(vetted_host_why(labels(253)));
     cr_assert_not_null(vetted_host_why(labels(254)));
@@ -76,8 +69,7 @@ Test(vetted, hosts)
 
 Test(vetted, a_good_list)
 {
-    struct vetted_peer peers[] = {
-        {"a", "10.0.0.1", 7654}, {"b", "cache-b", 7654}, {"c", "cache-b", 7655}};
+    struct vetted_peer peers[] = {{"a", "10.0.0.1", 7654}, {"b", "cache-b", 7654}, {"c", "cache-b", 7655}};
     struct vetted ret[3];
 
     cr_assert_eq(vetted_check(peers, 3, "b", ret), 3);
@@ -103,8 +95,7 @@ Test(vetted, a_sentence_for_each_problem)
         {VETTED_FINE, ""},
         {VETTED_BAD_NAME, "peer 'a?[2J' at 'host': its name has bytes other than letters, digits, "
                           "'-', '_' and '.'"},
-        {VETTED_BAD_HOST,
-         "peer 'b': its host '10.0.0.300' is no address, and no name ends in digits"},
+        {VETTED_BAD_HOST, "peer 'b': its host '10.0.0.300' is no address, and no name ends in digits"},
         {VETTED_BAD_PORT, "peer 'c' at 'host': port 0 is none"},
         {VETTED_SAME_ADDRESS, "peer 'd' is at HOST port 7654, where 'a' is"},
         {VETTED_REPEATED, "peer 'a' is there twice"},
@@ -142,8 +133,7 @@ Test(vetted, one_name_at_several_addresses)
 
 Test(vetted, a_bad_one_takes_no_place_from_a_good_one)
 {
-    struct vetted_peer peers[] = {
-        {"a b", "host", 7654}, {"a", "host", 7654}, {"b", "HOST", 7654}, {"a", "host", 7654}};
+    struct vetted_peer peers[] = {{"a b", "host", 7654}, {"a", "host", 7654}, {"b", "HOST", 7654}, {"a", "host", 7654}};
     struct vetted ret[4];
 
     cr_assert_eq(vetted_check(peers, 4, "b", ret), 1);

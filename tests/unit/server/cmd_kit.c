@@ -27,8 +27,7 @@ static void register_all(void)
     };
 
     if (command_count() != 0) return;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
-        cr_assert_eq(command_register(tables[i]), 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 
 static void open_config(struct cmd_kit *kit, const char *set)
@@ -49,13 +48,11 @@ static void open_config(struct cmd_kit *kit, const char *set)
 static void open_store(struct cmd_kit *kit)
 {
     const struct config *config = kit->server.config;
-    const struct store_settings settings = {
-        .n_partitions = config->storage.partitions,
-        .max_memory = config->storage.max_memory_bytes,
-        .inline_max = (uint32_t)config->storage.inline_max_bytes,
-        .hash_seed = 1};
-    const struct store_plugins plugins = {.storage = config->storage_plugin,
-                                          .policy = config->eviction_plugin};
+    const struct store_settings settings = {.n_partitions = config->storage.partitions,
+                                            .max_memory = config->storage.max_memory_bytes,
+                                            .inline_max = (uint32_t)config->storage.inline_max_bytes,
+                                            .hash_seed = 1};
+    const struct store_plugins plugins = {.storage = config->storage_plugin, .policy = config->eviction_plugin};
     struct error error = {0};
 
     kit->server.store = store_open(&settings, &plugins, &error);
@@ -196,8 +193,7 @@ uint64_t cmd_failures(struct cmd_kit *kit, const char *line)
         mem_fail_at(0);
         if (!failed) break;
         if (kit->reply.failed == REPLY_WELL && strcmp(shown(kit), whole) != 0)
-            cr_expect_eq(*kit->text, '-', "%s, allocation %llu: %s", line, (unsigned long long)k,
-                         kit->text);
+            cr_expect_eq(*kit->text, '-', "%s, allocation %llu: %s", line, (unsigned long long)k, kit->text);
     }
     cr_expect_lt(k, FAILURES_MAX);
     free(whole);
@@ -209,7 +205,7 @@ void cmd_steps(struct cmd_kit *kit, const struct cmd_step *steps, size_t n)
     for (size_t i = 0; i < n; i++) {
         const char *reply = cmd_say(kit, steps[i].line);
 
-        cr_expect_str_eq(reply, steps[i].reply, "step %zu: %s\ngot:\n%s\nexpected:\n%s", i + 1,
-                         steps[i].line, reply, steps[i].reply);
+        cr_expect_str_eq(reply, steps[i].reply, "step %zu: %s\ngot:\n%s\nexpected:\n%s", i + 1, steps[i].line, reply,
+                         steps[i].reply);
     }
 }

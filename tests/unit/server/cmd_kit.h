@@ -38,10 +38,10 @@ struct cmd_step {
 };
 /* cmd_steps - say each line; the test fails with the lines whose reply is another. */
 void cmd_steps(struct cmd_kit *kit, const struct cmd_step *steps, size_t n);
-#define CMD_STEPS(kit, ...)                                                                        \
-    do {                                                                                           \
-        static const struct cmd_step steps_[] = {__VA_ARGS__};                                     \
-        cmd_steps(kit, steps_, sizeof steps_ / sizeof steps_[0]);                                  \
+#define CMD_STEPS(kit, ...)                                                                                            \
+    do {                                                                                                               \
+        static const struct cmd_step steps_[] = {__VA_ARGS__};                                                         \
+        cmd_steps(kit, steps_, sizeof steps_ / sizeof steps_[0]);                                                      \
     } while (0)
 
 #define OK "+OK\r\n"

@@ -25,8 +25,7 @@ void base_args(struct config_args *ret, const char *path, const char *more)
     if (more != NULL) ret->sets[ret->n_sets++] = more;
 }
 
-int load(const char *path, char *const *environment, const char *more, struct config **ret,
-         struct error *error)
+int load(const char *path, char *const *environment, const char *more, struct config **ret, struct error *error)
 {
     struct config_args args;
 
@@ -53,8 +52,7 @@ const char *refusal(const char *file, char *const *environment, const char *more
 
     memset(&error, 0, sizeof error);
     rc = load(path, environment, more, &config, &error);
-    cr_expect(rc == LOOM_E_CONFIG && error.code == rc && config == NULL, "loaded: %s",
-              file ? file : more);
+    cr_expect(rc == LOOM_E_CONFIG && error.code == rc && config == NULL, "loaded: %s", file ? file : more);
     config_free(config);
     return error.text;
 }

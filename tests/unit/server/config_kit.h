@@ -6,8 +6,7 @@
 
 /* base_args - a command line that chooses the toy plugins, and one more --set (NULL: none). */
 void base_args(struct config_args *ret, const char *path, const char *set);
-int load(const char *path, char *const *environment, const char *set, struct config **ret,
-         struct error *error);
+int load(const char *path, char *const *environment, const char *set, struct config **ret, struct error *error);
 /* load_good - file: its text, written to t.ini (NULL: none).  Must succeed. */
 struct config *load_good(const char *file, char *const *environment, const char *set);
 /* refusal - must fail: the sentence. */

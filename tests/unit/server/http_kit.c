@@ -22,10 +22,7 @@ uint64_t used_bytes(void)
     return sum;
 }
 
-static uint64_t deadline(void)
-{
-    return clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;
-}
+static uint64_t deadline(void) { return clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull; }
 
 uint32_t free_port(void)
 {
@@ -58,12 +55,15 @@ void kit_start(struct http_kit *kit)
     cr_assert_eq(httpd_open(&kit->settings, &kit->httpd, &error), 0, "%s", error.text);
 }
 
-void kit_serve(struct http_kit *kit, const char *path,
-               int (*body)(void *arg, const struct loom_sink *out), void *arg)
+void kit_serve(struct http_kit *kit, const char *path, int (*body)(void *arg, const struct loom_sink *out), void *arg)
 {
     struct error error = {0};
-    struct httpd_route route = {.bind = "127.0.0.1", .port = kit->port, .path = path,
-                                .content_type = "text/plain", .body = body, .arg = arg,
+    struct httpd_route route = {.bind = "127.0.0.1",
+                                .port = kit->port,
+                                .path = path,
+                                .content_type = "text/plain",
+                                .body = body,
+                                .arg = arg,
                                 .owner = kit};
 
     cr_assert_eq(httpd_serve(kit->httpd, &route, &error), 0, "%s", error.text);
@@ -80,8 +80,7 @@ void kit_close(struct http_kit *kit)
 
 void kit_turn(uv_loop_t *uv, int fd)
 {
-    struct pollfd fds[2] = {{.fd = uv_backend_fd(uv), .events = POLLIN},
-                            {.fd = fd, .events = POLLIN}};
+    struct pollfd fds[2] = {{.fd = uv_backend_fd(uv), .events = POLLIN}, {.fd = fd, .events = POLLIN}};
     int wait_ms;
 
     uv_run(uv, UV_RUN_NOWAIT);
@@ -106,8 +105,7 @@ bool client_open(struct http_client *client, const char *address, uint32_t port)
     client->fd = socket(six ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (client->fd < 0) return false;
     /* The listener's backlog takes it; nobody has to accept. */
-    rc = connect(client->fd, six ? (struct sockaddr *)&at6 : (struct sockaddr *)&at4,
-                 six ? sizeof at6 : sizeof at4);
+    rc = connect(client->fd, six ? (struct sockaddr *)&at6 : (struct sockaddr *)&at4, six ? sizeof at6 : sizeof at4);
     if (rc != 0) {
         client_end(client);
         return false;

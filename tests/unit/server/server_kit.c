@@ -11,17 +11,19 @@
 static void open_config(struct server *server, const char *const *sets)
 {
     static char path[4096];
-    static const char *const always[] = {"exporter.plugins=",       "health.port=0",
-                                         "discovery.plugin=static", "discovery.static.nodes=a,b",
-                                         "storage.partitions=4",    "storage.max_memory=64MiB",
+    static const char *const always[] = {"exporter.plugins=",
+                                         "health.port=0",
+                                         "discovery.plugin=static",
+                                         "discovery.static.nodes=a,b",
+                                         "storage.partitions=4",
+                                         "storage.max_memory=64MiB",
                                          "node.id=kit"};
     struct config_args args = {.mode = CONFIG_RUN};
     struct error error = {0};
 
     snprintf(path, sizeof path, "plugins.path=%s/plugins", getenv("LOOM_BUILD_DIR"));
     args.sets[args.n_sets++] = path;
-    for (size_t i = 0; i < sizeof always / sizeof *always; i++)
-        args.sets[args.n_sets++] = always[i];
+    for (size_t i = 0; i < sizeof always / sizeof *always; i++) args.sets[args.n_sets++] = always[i];
     for (; sets != NULL && *sets != NULL; sets++) args.sets[args.n_sets++] = *sets;
     cr_assert_eq(config_load(&args, NULL, &server->config, &error), 0, "%s", error.text);
 }
@@ -40,11 +42,9 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     pthread_mutex_init(&server->password_lock, NULL);
     cr_assert_eq(uv_loop_init(&server->uv), 0);
     if (command_count() == 0) cr_assert_eq(command_register(command_rows_string), 0);
-    const struct store_settings settings = {.n_partitions = config->storage.partitions,
-                                            .max_memory = config->storage.max_memory_bytes,
-                                            .inline_max = 4096};
-    const struct store_plugins plugins = {.storage = config->storage_plugin,
-                                          .policy = config->eviction_plugin};
+    const struct store_settings settings = {
+        .n_partitions = config->storage.partitions, .max_memory = config->storage.max_memory_bytes, .inline_max = 4096};
+    const struct store_plugins plugins = {.storage = config->storage_plugin, .policy = config->eviction_plugin};
     server->store = store_open(&settings, &plugins, &error);
     cr_assert_not_null(server->store, "%s", error.text);
     for (int i = 0; i < 2; i++) {

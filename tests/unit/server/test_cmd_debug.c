@@ -20,8 +20,8 @@ static char *digest(struct cmd_kit *kit)
 Test(cmd_debug, digest)
 {
     static const char *const changes[][2] = {
-        {"SET a 2", "SET a 1"}, {"DEL b", "SET b 2"}, {"RENAME a c", "RENAME c a"},
-        {"EXPIRE a 100", "PERSIST a"}, {"MOVE a 1", ""}, {"SWAPDB 0 2", "SWAPDB 0 2"},
+        {"SET a 2", "SET a 1"},        {"DEL b", "SET b 2"}, {"RENAME a c", "RENAME c a"},
+        {"EXPIRE a 100", "PERSIST a"}, {"MOVE a 1", ""},     {"SWAPDB 0 2", "SWAPDB 0 2"},
     };
     struct cmd_kit kit;
     char *empty, *before, *after;
@@ -81,8 +81,7 @@ Test(cmd_debug, object)
 
     cmd_kit_open(&kit, NULL);
     cmd_say(&kit, "MSET i 123 s short");
-    cr_expect_not_null(strstr(cmd_say(&kit, "DEBUG OBJECT i"),
-                              " refcount:1 encoding:int serializedlength:3\r\n"));
+    cr_expect_not_null(strstr(cmd_say(&kit, "DEBUG OBJECT i"), " refcount:1 encoding:int serializedlength:3\r\n"));
     cr_expect_not_null(strstr(cmd_say(&kit, "DEBUG OBJECT s"), " encoding:embstr "));
     CMD_STEPS(&kit, {"DEBUG OBJECT nosuch", "-ERR no such key\r\n"});
     cmd_kit_close(&kit);
@@ -100,8 +99,7 @@ Test(cmd_debug, switches_and_patterns)
     cr_expect_eq(kit.server.stats.audit_events, 2);
     CMD_STEPS(&kit, {"DEBUG STRINGMATCH-LEN 10 a*", ":1\r\n"},
               {"DEBUG STRINGMATCH-LEN 100000 a*a*a*a*a*a*a*a*a*a*a*b", ":0\r\n"},
-              {"DEBUG STRINGMATCH-LEN 99999999 a",
-               "-ERR DEBUG STRINGMATCH-LEN takes a length of at most 16777216\r\n"},
+              {"DEBUG STRINGMATCH-LEN 99999999 a", "-ERR DEBUG STRINGMATCH-LEN takes a length of at most 16777216\r\n"},
               {"DEBUG STRINGMATCH-LEN 0 *", ":1\r\n"}, {"DEBUG ERROR \"FOO bar\"", "-FOO bar\r\n"},
               {"DEBUG ERROR \"a\\r\\nb\"", "-a  b\r\n"},
               {"DEBUG RELOAD", "-ERR DEBUG RELOAD is not supported: persistence is off in this "
@@ -121,8 +119,7 @@ Test(cmd_debug, sleep)
     cr_expect_geq(clock_monotonic_ns() - start_ns, 60000000u);
     kit.server.stopping = 1;
     start_ns = clock_monotonic_ns();
-    CMD_STEPS(&kit, {"DEBUG SLEEP 30", OK},
-              {"DEBUG SLEEP 61", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"},
+    CMD_STEPS(&kit, {"DEBUG SLEEP 30", OK}, {"DEBUG SLEEP 61", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"},
               {"DEBUG SLEEP x", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"},
               {"DEBUG SLEEP -1", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"});
     cr_expect_lt(clock_monotonic_ns() - start_ns, 10000000000u, "a shutdown ends it");
@@ -135,17 +132,14 @@ Test(cmd_debug, protocol)
 
     cmd_kit_open(&kit, NULL);
     CMD_STEPS(&kit, {"DEBUG PROTOCOL integer", ":12345\r\n"},
-              {"DEBUG PROTOCOL map", "*6\r\n:0\r\n:0\r\n:1\r\n:1\r\n:2\r\n:0\r\n"},
-              {"DEBUG PROTOCOL null", "$-1\r\n"});
+              {"DEBUG PROTOCOL map", "*6\r\n:0\r\n:0\r\n:1\r\n:1\r\n:2\r\n:0\r\n"}, {"DEBUG PROTOCOL null", "$-1\r\n"});
     cmd_say(&kit, "HELLO 3");
-    CMD_STEPS(&kit, {"DEBUG PROTOCOL string", "$11\r\nHello World\r\n"},
-              {"DEBUG PROTOCOL double", ",3.141\r\n"}, {"DEBUG PROTOCOL null", "_\r\n"},
-              {"DEBUG PROTOCOL bignum", "(1234567999999999999999999999999999999\r\n"},
+    CMD_STEPS(&kit, {"DEBUG PROTOCOL string", "$11\r\nHello World\r\n"}, {"DEBUG PROTOCOL double", ",3.141\r\n"},
+              {"DEBUG PROTOCOL null", "_\r\n"}, {"DEBUG PROTOCOL bignum", "(1234567999999999999999999999999999999\r\n"},
               {"DEBUG PROTOCOL verbatim", "=29\r\ntxt:This is a verbatim\nstring\r\n"},
               {"DEBUG PROTOCOL set", "~3\r\n:0\r\n:1\r\n:2\r\n"},
-              {"DEBUG PROTOCOL map", "%3\r\n:0\r\n#f\r\n:1\r\n#t\r\n:2\r\n#f\r\n"},
-              {"DEBUG PROTOCOL true", "#t\r\n"}, {"DEBUG PROTOCOL false", "#f\r\n"});
-    cr_expect_eq(strncmp(cmd_say(&kit, "DEBUG PROTOCOL foo"), "-ERR Wrong protocol type name", 29),
-                 0);
+              {"DEBUG PROTOCOL map", "%3\r\n:0\r\n#f\r\n:1\r\n#t\r\n:2\r\n#f\r\n"}, {"DEBUG PROTOCOL true", "#t\r\n"},
+              {"DEBUG PROTOCOL false", "#f\r\n"});
+    cr_expect_eq(strncmp(cmd_say(&kit, "DEBUG PROTOCOL foo"), "-ERR Wrong protocol type name", 29), 0);
     cmd_kit_close(&kit);
 }

@@ -10,8 +10,7 @@
 #define WRONG_ARGS(name) "-ERR wrong number of arguments for '" name "' command\r\n"
 #define NOT_INTEGER "-ERR value is not an integer or out of range\r\n"
 #define NO_CLUSTER "-ERR This instance has cluster support disabled\r\n"
-#define NO_BACKUP \
-    "-ERR there is nothing to back up: persistence is off (server.persistence_enabled)\r\n"
+#define NO_BACKUP "-ERR there is nothing to back up: persistence is off (server.persistence_enabled)\r\n"
 #define NO_SAVE "-ERR nothing can be saved: persistence is off (server.persistence_enabled)\r\n"
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -29,18 +28,14 @@ static void check_row(const struct command *row, const char *parent)
     cr_assert_not_null(row->summary, "%s", row->name);
     cr_expect_eq(row->summary[strlen(row->summary) - 1], '.', "%s", row->name);
     cr_expect_eq(row->children != NULL, (row->flags & COMMAND_SUBCOMMANDS) != 0, "%s", row->name);
-    if (parent != NULL)
-        cr_expect(strncmp(row->name, parent, n) == 0 && row->name[n] == '|', "%s", row->name);
-    for (const struct command *c = row->children; c != NULL && c->name != NULL; c++)
-        check_row(c, row->name);
+    if (parent != NULL) cr_expect(strncmp(row->name, parent, n) == 0 && row->name[n] == '|', "%s", row->name);
+    for (const struct command *c = row->children; c != NULL && c->name != NULL; c++) check_row(c, row->name);
 }
 
 Test(cmd_server, rows)
 {
-    for (const struct command *c = command_rows_connection; c->name != NULL; c++)
-        check_row(c, NULL);
-    for (const struct command *c = command_rows_persistence; c->name != NULL; c++)
-        check_row(c, NULL);
+    for (const struct command *c = command_rows_connection; c->name != NULL; c++) check_row(c, NULL);
+    for (const struct command *c = command_rows_persistence; c->name != NULL; c++) check_row(c, NULL);
     for (const struct command *c = command_rows_server; c->name != NULL; c++) check_row(c, NULL);
     for (const struct command *c = command_rows_cluster; c->name != NULL; c++) check_row(c, NULL);
 }
@@ -59,17 +54,14 @@ Test(cmd_server, help)
         const struct command *row = command_at(i);
         size_t n = 0;
 
-        if (row->children == NULL || strcmp(row->name, "object") == 0 ||
-            strcmp(row->name, "command") == 0)
-            continue;
+        if (row->children == NULL || strcmp(row->name, "object") == 0 || strcmp(row->name, "command") == 0) continue;
         while (row->children[n].name != NULL) n++;
         snprintf(line, sizeof line, "%s HELP", row->name);
         snprintf(head, sizeof head, "*%zu\r\n+", 1 + 2 * n);
         const char *reply = cmd_say(&kit, line);
 
         cr_expect_eq(strncmp(reply, head, strlen(head)), 0, "%s: %.40s", line, reply);
-        cr_expect_not_null(strstr(reply, "\r\n+HELP\r\n+    Lists the subcommands.\r\n"), "%s",
-                           line);
+        cr_expect_not_null(strstr(reply, "\r\n+HELP\r\n+    Lists the subcommands.\r\n"), "%s", line);
         n_containers++;
     }
     cr_expect_eq(n_containers, 12);
@@ -102,22 +94,17 @@ Test(cmd_server, no_replicas_no_disk_no_cluster)
     cmd_kit_open(&kit, NULL);
     CMD_STEPS(&kit, {"WAIT 1 100000", ":0\r\n"}, {"WAIT a 1", NOT_INTEGER},
               {"WAIT 0 a", "-ERR timeout is not an integer or out of range\r\n"},
-              {"WAIT 0 -1", "-ERR timeout is negative\r\n"},
-              {"WAITAOF 0 1 0", "*2\r\n:0\r\n:0\r\n"},
+              {"WAIT 0 -1", "-ERR timeout is negative\r\n"}, {"WAITAOF 0 1 0", "*2\r\n:0\r\n:0\r\n"},
               {"WAITAOF 1 0 0", "-ERR WAITAOF cannot be used when numlocal is set but appendonly "
                                 "is disabled.\r\n"},
-              {"WAITAOF 2 0 0", "-ERR value is out of range, value must between 0 and 1\r\n"},
-              {"REPLICAOF NO ONE", OK}, {"SLAVEOF no one", OK},
-              {"REPLICAOF host 6379",
-               "-ERR REPLICAOF is not supported: this node is always a master\r\n"},
-              {"SAVE", NO_SAVE}, {"BGSAVE", NO_SAVE}, {"BGREWRITEAOF", NO_SAVE},
-              {"LOOM.BACKUP BEGIN", NO_BACKUP}, {"LOOM.BACKUP READ x 0 1", NO_BACKUP},
-              {"LOOM.BACKUP END", NO_BACKUP},
-              {"BGSAVE SCHEDULE", NO_SAVE}, {"BGSAVE now", SYNTAX},
-              {"BGSAVE SCHEDULE now", SYNTAX},
-              {"CLUSTER INFO", NO_CLUSTER}, {"CLUSTER MYID", NO_CLUSTER}, {"READONLY", NO_CLUSTER},
-              {"READWRITE", NO_CLUSTER}, {"MODULE LIST", "*0\r\n"},
-              {"ACL WHOAMI", "$7\r\ndefault\r\n"}, {"ACL USERS", "*1\r\n$7\r\ndefault\r\n"},
+              {"WAITAOF 2 0 0", "-ERR value is out of range, value must between 0 and 1\r\n"}, {"REPLICAOF NO ONE", OK},
+              {"SLAVEOF no one", OK},
+              {"REPLICAOF host 6379", "-ERR REPLICAOF is not supported: this node is always a master\r\n"},
+              {"SAVE", NO_SAVE}, {"BGSAVE", NO_SAVE}, {"BGREWRITEAOF", NO_SAVE}, {"LOOM.BACKUP BEGIN", NO_BACKUP},
+              {"LOOM.BACKUP READ x 0 1", NO_BACKUP}, {"LOOM.BACKUP END", NO_BACKUP}, {"BGSAVE SCHEDULE", NO_SAVE},
+              {"BGSAVE now", SYNTAX}, {"BGSAVE SCHEDULE now", SYNTAX}, {"CLUSTER INFO", NO_CLUSTER},
+              {"CLUSTER MYID", NO_CLUSTER}, {"READONLY", NO_CLUSTER}, {"READWRITE", NO_CLUSTER},
+              {"MODULE LIST", "*0\r\n"}, {"ACL WHOAMI", "$7\r\ndefault\r\n"}, {"ACL USERS", "*1\r\n$7\r\ndefault\r\n"},
               {"ACL CAT nosuch", "-ERR Unknown category 'nosuch'\r\n"},
               {"ACL SETUSER bob", "-ERR unknown subcommand 'SETUSER'. Try ACL HELP.\r\n"},
               {"SUBSCRIBE x", "-ERR unknown command 'SUBSCRIBE', with args beginning with: 'x' "
@@ -135,15 +122,35 @@ Test(cmd_server, no_replicas_no_disk_no_cluster)
 /* The flags are Redis': what it refuses while loading is refused here, and what it answers. */
 Test(cmd_server, refused_while_loading)
 {
-    static const char *const refused[] = {
-        "PING", "GET a", "SET a 1", "DEL a", "MGET a b", "DBSIZE", "KEYS *", "SCAN 0", "FLUSHALL",
-        "EXISTS a", "MEMORY USAGE a", "MEMORY STATS", "MEMORY DOCTOR", "OBJECT ENCODING a",
-        "RANDOMKEY", "SWAPDB 0 1", "SAVE", "BGSAVE", "BGREWRITEAOF", "WAIT 0 0", "LOLWUT",
-        "REPLICAOF NO ONE"};
-    static const char *const answered[] = {
-        "INFO", "CONFIG GET port", "CONFIG SET maxclients 99", "COMMAND COUNT", "CLIENT ID",
-        "CLIENT LIST", "CLIENT SETNAME x", "TIME", "LASTSAVE", "ROLE", "ECHO x", "SELECT 1",
-        "SLOWLOG LEN", "LATENCY LATEST", "MEMORY HELP", "ACL WHOAMI", "HELLO 2", "RESET"};
+    static const char *const refused[] = {"PING",           "GET a",
+                                          "SET a 1",        "DEL a",
+                                          "MGET a b",       "DBSIZE",
+                                          "KEYS *",         "SCAN 0",
+                                          "FLUSHALL",       "EXISTS a",
+                                          "MEMORY USAGE a", "MEMORY STATS",
+                                          "MEMORY DOCTOR",  "OBJECT ENCODING a",
+                                          "RANDOMKEY",      "SWAPDB 0 1",
+                                          "SAVE",           "BGSAVE",
+                                          "BGREWRITEAOF",   "WAIT 0 0",
+                                          "LOLWUT",         "REPLICAOF NO ONE"};
+    static const char *const answered[] = {"INFO",
+                                           "CONFIG GET port",
+                                           "CONFIG SET maxclients 99",
+                                           "COMMAND COUNT",
+                                           "CLIENT ID",
+                                           "CLIENT LIST",
+                                           "CLIENT SETNAME x",
+                                           "TIME",
+                                           "LASTSAVE",
+                                           "ROLE",
+                                           "ECHO x",
+                                           "SELECT 1",
+                                           "SLOWLOG LEN",
+                                           "LATENCY LATEST",
+                                           "MEMORY HELP",
+                                           "ACL WHOAMI",
+                                           "HELLO 2",
+                                           "RESET"};
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
@@ -154,9 +161,8 @@ Test(cmd_server, refused_while_loading)
         cr_expect_neq(*cmd_say(&kit, answered[i]), '-', "%s: %s", answered[i], kit.text);
     /* Names and numbers of arguments are looked at before. */
     CMD_STEPS(&kit, {"GET", WRONG_ARGS("get")},
-              {"NOSUCH", "-ERR unknown command 'NOSUCH', with args beginning with: \r\n"},
-              {"MULTI", OK}, {"GET a", LOADING},
-              {"EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n"});
+              {"NOSUCH", "-ERR unknown command 'NOSUCH', with args beginning with: \r\n"}, {"MULTI", OK},
+              {"GET a", LOADING}, {"EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n"});
     METRIC_SET(kit.loop.executor.loading, 0);
     CMD_STEPS(&kit, {"PING", "+PONG\r\n"}, {"SET a 1", OK}, {"GET a", "$1\r\n1\r\n"});
     cmd_kit_close(&kit);
@@ -168,8 +174,7 @@ Test(cmd_server, loading_is_said_after_authentication)
 
     cmd_kit_open(&kit, "server.requirepass=secret");
     METRIC_SET(kit.loop.executor.loading, 1);
-    CMD_STEPS(&kit, {"GET a", "-NOAUTH Authentication required.\r\n"},
-              {"AUTH secret", OK}, {"GET a", LOADING});
+    CMD_STEPS(&kit, {"GET a", "-NOAUTH Authentication required.\r\n"}, {"AUTH secret", OK}, {"GET a", LOADING});
     cmd_kit_close(&kit);
 }
 
@@ -179,8 +184,7 @@ Test(cmd_server, shutdown_refused)
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
-    CMD_STEPS(&kit, {"SHUTDOWN foo", SYNTAX}, {"SHUTDOWN SAVE NOSAVE", SYNTAX},
-              {"SHUTDOWN ABORT NOW", SYNTAX},
+    CMD_STEPS(&kit, {"SHUTDOWN foo", SYNTAX}, {"SHUTDOWN SAVE NOSAVE", SYNTAX}, {"SHUTDOWN ABORT NOW", SYNTAX},
               {"SHUTDOWN ABORT", "-ERR No shutdown in progress.\r\n"},
               {"SHUTDOWN SAVE", "-ERR SHUTDOWN SAVE is not possible: persistence is off "
                                 "(server.persistence_enabled)\r\n"});
@@ -199,7 +203,8 @@ Test(cmd_server, plugins)
     cmd_kit_open(&kit, "eviction.policy=s3fifo");
     reply = cmd_say(&kit, "PLUGIN LIST");
     cr_expect_not_null(strstr(reply, "$4\r\nname\r\n$6\r\ns3fifo\r\n$4\r\nkind\r\n$8\r\neviction"
-                                     "\r\n"), "%s", reply);
+                                     "\r\n"),
+                       "%s", reply);
     reply = cmd_say(&kit, "PLUGIN INFO eviction.s3fifo");
     cr_expect_not_null(strstr(reply, "$9\r\ninstances\r\n:4\r\n"), "%s", reply);
     cr_expect_not_null(strstr(reply, "$11\r\nsmall_ratio\r\n$3\r\n0.1\r\n"), "%s", reply);

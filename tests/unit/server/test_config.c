@@ -58,8 +58,7 @@ Test(config, defaults)
 
 Test(config, precedence)
 {
-    static char *const environment[] = {"LOOMCACHE_SERVER_PORT=2", "LOOMCACHE_SERVER_BACKLOG=20",
-                                        NULL};
+    static char *const environment[] = {"LOOMCACHE_SERVER_PORT=2", "LOOMCACHE_SERVER_BACKLOG=20", NULL};
     const char *file = "[server]\nport = 1\nbacklog = 10\nmax_clients = 100\n";
     struct config *c = load_good(file, environment, "server.port=3");
 
@@ -100,8 +99,7 @@ Test(config, every_key_has_an_environment_name)
         struct config *c = NULL;
         option_env_name(row->section, row->option.key, name, sizeof name);
         /* The choice of plugins and their folder is fixed by the command line in these tests. */
-        snprintf(env, sizeof env, "%s=%s", name,
-                 i == CONFIG_NODE_ID ? "n1" : row->option.preset);
+        snprintf(env, sizeof env, "%s=%s", name, i == CONFIG_NODE_ID ? "n1" : row->option.preset);
         c = load_good(NULL, environment, NULL);
         cr_expect(config_origin(c, (enum config_key)i) >= CONFIG_FROM_ENVIRONMENT, "%s", env);
         cr_expect(c->n_warnings == 0, "%s", env);
@@ -111,11 +109,16 @@ Test(config, every_key_has_an_environment_name)
 
 Test(config, names_from_the_handbook)
 {
-    static char *const environment[] = {
-        "LOOMCACHE_NODE_ID=n7", "LOOMCACHE_HEALTH_PORT=1", "LOOMCACHE_SERVER_THREADS=3",
-        "LOOMCACHE_STORAGE_MAX_MEMORY=5m", "LOOMCACHE_STORAGE_MAX_ITEMS=7",
-        "LOOMCACHE_SERVER_PERSISTENCE_ENABLED=false", "LOOMCACHE_SERVER_ENABLED=false",
-        "LOOMCACHE_EXPORTER_TOY_NAME=x", "LOOMCACHE_EVICTION_TOY_SMALL_RATIO=0.5", NULL};
+    static char *const environment[] = {"LOOMCACHE_NODE_ID=n7",
+                                        "LOOMCACHE_HEALTH_PORT=1",
+                                        "LOOMCACHE_SERVER_THREADS=3",
+                                        "LOOMCACHE_STORAGE_MAX_MEMORY=5m",
+                                        "LOOMCACHE_STORAGE_MAX_ITEMS=7",
+                                        "LOOMCACHE_SERVER_PERSISTENCE_ENABLED=false",
+                                        "LOOMCACHE_SERVER_ENABLED=false",
+                                        "LOOMCACHE_EXPORTER_TOY_NAME=x",
+                                        "LOOMCACHE_EVICTION_TOY_SMALL_RATIO=0.5",
+                                        NULL};
     struct config *c;
     struct error error = {0};
     size_t n;
@@ -153,11 +156,16 @@ Test(config, plugins_with_underscores)
 
 Test(config, variables_of_others_are_left_alone)
 {
-    static char *const environment[] = {
-        "LOOMCACHE_SERVICE_HOST=10.0.0.1", "LOOMCACHE_SERVICE_PORT=7654",
-        "LOOMCACHE_PORT=tcp://10.0.0.1:7654", "LOOMCACHE_PORT_7654_TCP_ADDR=10.0.0.1",
-        "LOOMCACHE_NODES=a,b,c", "LOOMCACHE_SEEDS=a:1", "LOOMCACHER=1", "PATH=/bin",
-        "LOOMCACHE_WITHOUT_VALUE", NULL};
+    static char *const environment[] = {"LOOMCACHE_SERVICE_HOST=10.0.0.1",
+                                        "LOOMCACHE_SERVICE_PORT=7654",
+                                        "LOOMCACHE_PORT=tcp://10.0.0.1:7654",
+                                        "LOOMCACHE_PORT_7654_TCP_ADDR=10.0.0.1",
+                                        "LOOMCACHE_NODES=a,b,c",
+                                        "LOOMCACHE_SEEDS=a:1",
+                                        "LOOMCACHER=1",
+                                        "PATH=/bin",
+                                        "LOOMCACHE_WITHOUT_VALUE",
+                                        NULL};
     struct config *c = load_good(NULL, environment, NULL);
 
     cr_expect(c->n_warnings == 0, "%s", c->warnings[0]);
@@ -168,9 +176,8 @@ Test(config, variables_of_others_are_left_alone)
 Test(config, unknown_variables_are_warned_of_with_the_nearest_name)
 {
     static char *const environment[] = {
-        "LOOMCACHE_SERVER_PROT=1", "LOOMCACHE_EVICTION_TOY_SMAL_RATIO=1",
-        "LOOMCACHE_NODS=a", "LOOMCACHE_QQQQQQQQQQQQQQQQQQQ=1",
-        "LOOMCACHE_SERVER_PORT=tcp://10.0.0.1:7654", NULL};
+        "LOOMCACHE_SERVER_PROT=1",         "LOOMCACHE_EVICTION_TOY_SMAL_RATIO=1",       "LOOMCACHE_NODS=a",
+        "LOOMCACHE_QQQQQQQQQQQQQQQQQQQ=1", "LOOMCACHE_SERVER_PORT=tcp://10.0.0.1:7654", NULL};
     static const char *const want[] = {
         "the environment variable LOOMCACHE_SERVER_PROT is not known and is ignored; did you mean "
         "LOOMCACHE_SERVER_PORT?",
@@ -194,8 +201,7 @@ Test(config, unknown_variables_are_warned_of_with_the_nearest_name)
 static const struct {
     const char *file, *want; /* want: %s stands for the file's path */
 } bad_files[] = {
-    {"[server]\nport = 70000\n",
-     "%s:2: [server] port = 70000: expected a whole number from 0 to 65535"},
+    {"[server]\nport = 70000\n", "%s:2: [server] port = 70000: expected a whole number from 0 to 65535"},
     {"[server]\n\nprot = 1\n", "%s:3: [server] prot = 1: unknown key; did you mean port?"},
     {"[server]\nzzzzzzzzzzz = 1\n",
      "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all of them"},
@@ -207,20 +213,16 @@ static const struct {
                                       "1024TiB, such as 1GiB"},
     {"[storage]\npartitions = 3\n", "%s:2: [storage] partitions = 3: expected a power of two: 1, "
                                     "2, 4, 8, 16, 32, 64, 128 or 256"},
-    {"[storage]\npartitions = 512\n",
-     "%s:2: [storage] partitions = 512: expected a whole number from 1 to 256"},
+    {"[storage]\npartitions = 512\n", "%s:2: [storage] partitions = 512: expected a whole number from 1 to 256"},
     {"[storage]\ninline_max = 32KiB\n",
      "%s:2: [storage] inline_max = 32KiB: expected a size from 1KiB to 31KiB, such as 16KiB"},
     {"[storage]\ncompress = zip\n", "%s:2: [storage] compress = zip: expected none or lz4"},
-    {"[server]\ndatabases = 8\n",
-     "%s:2: [server] databases = 8: expected 16: the number of databases is fixed"},
+    {"[server]\ndatabases = 8\n", "%s:2: [server] databases = 8: expected 16: the number of databases is fixed"},
     {"[server]\npersistence_enabled = perhaps\n",
      "%s:2: [server] persistence_enabled = perhaps: expected true or false (or yes, no, on, "
      "off, 1, 0)"},
-    {"[persistence]\ndir =\n",
-     "%s:2: [persistence] dir = : expected a folder; ./ is the working directory"},
-    {"[persistence]\nsync = maybe\n",
-     "%s:2: [persistence] sync = maybe: expected always or interval or never"},
+    {"[persistence]\ndir =\n", "%s:2: [persistence] dir = : expected a folder; ./ is the working directory"},
+    {"[persistence]\nsync = maybe\n", "%s:2: [persistence] sync = maybe: expected always or interval or never"},
     {"[persistence]\ninterval = 0\n",
      "%s:2: [persistence] interval = 0: expected a time from 1ms to 1min, such as 1000ms"},
     {"[persistence]\nsegment_size = 512KiB\n",
@@ -249,34 +251,26 @@ static const struct {
      "port"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nport = 8080\n",
      "[cluster] port and [health] port are both 8080: change one"},
-    {"[cluster]\nexpect = 0\n",
-     "%s:2: [cluster] expect = 0: expected a whole number from 1 to 64"},
+    {"[cluster]\nexpect = 0\n", "%s:2: [cluster] expect = 0: expected a whole number from 1 to 64"},
     {"[cluster]\nelection_timeout = 49ms\n",
      "%s:2: [cluster] election_timeout = 49ms: expected a time from 50ms to 1min, such as 300ms"},
     {"[cluster]\nheartbeat = 9ms\n",
      "%s:2: [cluster] heartbeat = 9ms: expected a time from 10ms to 1min, such as 100ms"},
-    {"[cluster]\nrouting = guess\n",
-     "%s:2: [cluster] routing = guess: expected forward or redirect"},
-    {"[cluster]\nhost = a b\n",
-     "%s:2: [cluster] host = a b: expected one name or address, without a port"},
-    {"[node]\nid = a b\n",
-     "%s:2: [node] id = a b: expected letters, digits, dots, dashes and underscores only"},
+    {"[cluster]\nrouting = guess\n", "%s:2: [cluster] routing = guess: expected forward or redirect"},
+    {"[cluster]\nhost = a b\n", "%s:2: [cluster] host = a b: expected one name or address, without a port"},
+    {"[node]\nid = a b\n", "%s:2: [node] id = a b: expected letters, digits, dots, dashes and underscores only"},
     {"[server]\nbind = example.org\n",
      "%s:2: [server] bind = example.org: expected numeric addresses, localhost or *, separated by "
      "commas; \"example.org\" is none of these"},
-    {"[server]\nbind = *\n",
-     "[server] bind = * would let other machines in without a password: set requirepass, or "
-     "allow_open = true if everybody on that network may read and write"},
+    {"[server]\nbind = *\n", "[server] bind = * would let other machines in without a password: set requirepass, or "
+                             "allow_open = true if everybody on that network may read and write"},
     {"[server]\nport = 8080\n",
      "[server] port and [health] port are both 8080 on 127.0.0.1: change one, or set the health "
      "port to 0 (the client port answers GET /health too)"},
-    {"[eviction.toy]\nn = 65\n",
-     "%s:2: [eviction.toy] n = 65: expected a whole number from 1 to 64"},
-    {"[eviction.toy]\nsmal_ratio = 1\n",
-     "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
+    {"[eviction.toy]\nn = 65\n", "%s:2: [eviction.toy] n = 65: expected a whole number from 1 to 64"},
+    {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
     {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has none"},
-    {"[server]\nport = 1\nport = 2\n",
-     "%s:3: \"port\": is set in line 2 already; keep one of them"},
+    {"[server]\nport = 1\nport = 2\n", "%s:3: \"port\": is set in line 2 already; keep one of them"},
     {"[log]\nlevel = loud\n", "%s:2: [log] level = loud: expected debug or info or warn or error"},
     {"[server]\nslowlog_threshold = 5\n",
      "%s:2: [server] slowlog_threshold = 5: expected a time such as 500us or 10ms, or off"},
@@ -326,19 +320,17 @@ Test(config, plugins_that_are_not_there)
     const char *got = refusal("[eviction]\npolicy = toi\n", NULL, "eviction.policy=toi");
 
     cr_expect(strstr(got, "command line: [eviction] policy = toi: no eviction policy \"toi\" "
-                          "(eviction_toi.so) in /") == got, "%s", got);
+                          "(eviction_toi.so) in /") == got,
+              "%s", got);
     cr_expect(strstr(got, "did you mean toy?") != NULL);
     got = refusal("[eviction.absent]\nx = 1\n", NULL, NULL);
-    cr_expect(strstr(got, "t.ini:2: [eviction.absent]: no eviction policy \"absent\"") != NULL,
-              "%s", got);
+    cr_expect(strstr(got, "t.ini:2: [eviction.absent]: no eviction policy \"absent\"") != NULL, "%s", got);
     got = refusal(NULL, NULL, "plugins.load=absent.so");
-    cr_expect(strstr(got, "[plugins] load = absent.so: no plugin file \"absent.so\" in /") != NULL,
-              "%s", got);
+    cr_expect(strstr(got, "[plugins] load = absent.so: no plugin file \"absent.so\" in /") != NULL, "%s", got);
     got = refusal(NULL, NULL, "exporter.plugins=toy, toy");
     cr_expect(strstr(got, "expected each exporter once") != NULL, "%s", got);
     got = refusal(NULL, NULL, "exporter.plugins=toy,absent");
-    cr_expect(strstr(got, "[exporter] plugins = toy,absent: no exporter \"absent\"") != NULL, "%s",
-              got);
+    cr_expect(strstr(got, "[exporter] plugins = toy,absent: no exporter \"absent\"") != NULL, "%s", got);
 }
 
 Test(config, secrets_stay_out_of_sentences)
@@ -435,8 +427,7 @@ Test(config, addresses)
     cr_expect(config_addresses("127.0.0.1,localhost", a, 4, &error) == LOOM_E_CONFIG);
     cr_expect(eq(str, error.text, "expected each address once, 127.0.0.1 is there twice"));
     cr_expect(config_addresses("::1,0::1", a, 4, &error) == LOOM_E_CONFIG);
-    cr_expect(config_addresses("1.1.1.1,1.1.1.2,1.1.1.3,1.1.1.4,1.1.1.5", a, 4, &error) ==
-              LOOM_E_CONFIG);
+    cr_expect(config_addresses("1.1.1.1,1.1.1.2,1.1.1.3,1.1.1.4,1.1.1.5", a, 4, &error) == LOOM_E_CONFIG);
 }
 
 /* --- the command line ------------------------------------------------------------------------- */
@@ -457,8 +448,8 @@ static const char *usage_error(char *const *argv)
 Test(config, command_line)
 {
     struct config_args args;
-    char *const argv[] = {"loomcache", "a.ini", "--port", "1", "--set=x.y=z", "--set", "a.b=c",
-                          "--describe", "--json", NULL};
+    char *const argv[] = {"loomcache", "a.ini", "--port",     "1",      "--set=x.y=z",
+                          "--set",     "a.b=c", "--describe", "--json", NULL};
 
     cr_assert(config_args_parse(9, argv, &args, NULL) == 0);
     cr_expect(eq(str, (char *)args.file, "a.ini"));
@@ -476,26 +467,22 @@ Test(config, command_line)
 
     cr_expect(eq(str, (char *)usage_error(ARGS("--confg", "x")),
                  "command line: unknown option --confg; did you mean --config?"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")),
-                 "command line: unknown option --zzzzzzzzzz; see --help"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--port")),
-                 "command line: --port needs a value: N"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")),
-                 "command line: --help takes no value"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")),
-                 "command line: two configuration files, a.ini and b.ini"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--port", "1", "--port", "2")),
-                 "command line: --port is there twice"));
+    cr_expect(
+        eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")), "command line: unknown option --zzzzzzzzzz; see --help"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "command line: --port needs a value: N"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "command line: --help takes no value"));
+    cr_expect(
+        eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")), "command line: two configuration files, a.ini and b.ini"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--port", "1", "--port", "2")), "command line: --port is there twice"));
 }
 
 /* --- memory ----------------------------------------------------------------------------------- */
 
 Test(config, every_allocation_may_fail, .timeout = 120)
 {
-    static char *const environment[] = {"LOOMCACHE_EVICTION_TOY_N=7", "LOOMCACHE_NODS=1",
-                                        "LOOMCACHE_SERVER_BACKLOG=9", NULL};
-    const char *path =
-        scratch_text("t.ini", "[server]\nmax_clients = 5\n[eviction.toy]\nwait = 1s\n");
+    static char *const environment[] = {"LOOMCACHE_EVICTION_TOY_N=7", "LOOMCACHE_NODS=1", "LOOMCACHE_SERVER_BACKLOG=9",
+                                        NULL};
+    const char *path = scratch_text("t.ini", "[server]\nmax_clients = 5\n[eviction.toy]\nwait = 1s\n");
     uint64_t k = 0, asked, used = mem_used(MEM_CONFIG);
     int rc;
 
@@ -555,8 +542,9 @@ Test(config, describe_names_everything)
     fclose(out);
     for (int i = 0; i < CONFIG_KEYS; i++) {
         const struct config_row *row = config_row((enum config_key)i);
-        snprintf(want, sizeof want, "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
-                                    "\"default\":\"%s\"",
+        snprintf(want, sizeof want,
+                 "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
+                 "\"default\":\"%s\"",
                  row->section, row->option.key, row->option.preset);
         cr_expect(strstr(said, want) != NULL, "%s", want);
     }

@@ -64,22 +64,19 @@ static void expect_key(const char *section, const struct loom_option *option)
 {
     const struct ini_entry *entry = ini_find(&ini, section, option->key);
 
-    cr_expect(entry != NULL, "config/loomcache.ini lacks, in [%s]:\n# %s\n%s = %s\n", section,
-              option->help, option->key, option->preset);
+    cr_expect(entry != NULL, "config/loomcache.ini lacks, in [%s]:\n# %s\n%s = %s\n", section, option->help,
+              option->key, option->preset);
     if (entry == NULL) return;
-    cr_expect(strcmp(entry->value, option->preset) == 0,
-              "config/loomcache.ini:%u: [%s] %s = %s, but the default is %s", entry->line, section,
-              option->key, entry->value, option->preset);
-    cr_expect(strstr(words, option->help) != NULL,
-              "config/loomcache.ini:%u: above [%s] %s should stand: # %s", entry->line, section,
-              option->key, option->help);
+    cr_expect(strcmp(entry->value, option->preset) == 0, "config/loomcache.ini:%u: [%s] %s = %s, but the default is %s",
+              entry->line, section, option->key, entry->value, option->preset);
+    cr_expect(strstr(words, option->help) != NULL, "config/loomcache.ini:%u: above [%s] %s should stand: # %s",
+              entry->line, section, option->key, option->help);
 }
 
 Test(config_file, has_every_key_of_the_core_with_default_and_help)
 {
     for (int i = 0; i < CONFIG_KEYS; i++)
-        expect_key(config_row((enum config_key)i)->section,
-                   &config_row((enum config_key)i)->option);
+        expect_key(config_row((enum config_key)i)->section, &config_row((enum config_key)i)->option);
 }
 
 static void section_of(const struct plugin *plugin, char *ret, size_t bytes)
@@ -106,9 +103,7 @@ static bool is_plugin_key(const struct ini_entry *entry)
     for (size_t i = 0; i < registry_count(registry); i++) {
         const struct plugin *plugin = registry_at(registry, i);
         section_of(plugin, section, sizeof section);
-        if (strcmp(section, entry->section) == 0 &&
-            options_find(plugin->options, entry->key) != NULL)
-            return true;
+        if (strcmp(section, entry->section) == 0 && options_find(plugin->options, entry->key) != NULL) return true;
     }
     return false;
 }
@@ -118,9 +113,8 @@ Test(config_file, has_no_key_that_nobody_knows)
     for (size_t i = 0; i < ini.n; i++)
         cr_expect(config_row_find(ini.entries[i].section, ini.entries[i].key) != CONFIG_KEYS ||
                       is_plugin_key(&ini.entries[i]),
-                  "config/loomcache.ini:%u: [%s] %s is no key of the core or of a plugin in %s",
-                  ini.entries[i].line, ini.entries[i].section, ini.entries[i].key,
-                  plugins_path());
+                  "config/loomcache.ini:%u: [%s] %s is no key of the core or of a plugin in %s", ini.entries[i].line,
+                  ini.entries[i].section, ini.entries[i].key, plugins_path());
 }
 
 static void load_real(const char *name, struct config **ret)
@@ -175,8 +169,8 @@ Test(config_file, rows_are_complete)
         struct error error = {0};
         cr_assert(row->section != NULL && row->option.key != NULL, "row %d is missing", i);
         cr_expect(config_row_find(row->section, row->option.key) == (enum config_key)i);
-        cr_assert(config_row_parse(row, row->option.preset, &value, &error) == 0, "%s: %s",
-                  row->option.key, error.text);
+        cr_assert(config_row_parse(row, row->option.preset, &value, &error) == 0, "%s: %s", row->option.key,
+                  error.text);
         config_row_format(row, &value, at, sizeof at);
         cr_assert(config_row_parse(row, at, &again, &error) == 0);
         cr_expect(option_equal(&value, &again), "%s: %s", row->option.key, at);

@@ -29,8 +29,7 @@ static int hear(void *arg, enum config_key key, struct error *error)
     cr_assert(arg == &heard);
     heard.keys[heard.n++] = key;
     if (key == CONFIG_STORAGE_MAX_MEMORY)
-        snprintf(heard.seen, sizeof heard.seen, "%llu",
-                 (unsigned long long)heard.config->storage.max_memory_bytes);
+        snprintf(heard.seen, sizeof heard.seen, "%llu", (unsigned long long)heard.config->storage.max_memory_bytes);
     if (key == heard.refuse) return error_set(error, LOOM_E_BUSY, "not now");
     return 0;
 }
@@ -49,20 +48,43 @@ static struct config *live(const char *file)
 /* --- CONFIG GET ------------------------------------------------------------------------------- */
 
 static const char *const names_and_values[][2] = {
-    {"server.port", "7654"}, {"SERVER.PORT", "7654"}, {"storage.max_memory", "1GiB"},
-    {"storage.compress", "none"}, {"log.level", "info"}, {"server.slowlog_threshold", "10ms"},
-    {"eviction.policy", "toy"}, {"eviction.toy.n", "3"}, {"eviction.toy.wait", "250ms"},
+    {"server.port", "7654"},
+    {"SERVER.PORT", "7654"},
+    {"storage.max_memory", "1GiB"},
+    {"storage.compress", "none"},
+    {"log.level", "info"},
+    {"server.slowlog_threshold", "10ms"},
+    {"eviction.policy", "toy"},
+    {"eviction.toy.n", "3"},
+    {"eviction.toy.wait", "250ms"},
     /* Redis' */
-    {"maxmemory", "1073741824"}, {"maxmemory-policy", "toy"}, {"maxmemory-samples", "0"},
-    {"maxclients", "10000"}, {"timeout", "0"}, {"tcp-keepalive", "300"}, {"databases", "16"},
-    {"save", ""}, {"appendonly", "no"}, {"appendfsync", "no"}, {"requirepass", ""},
-    {"port", "7654"}, {"bind", "127.0.0.1 ::1"}, {"slowlog-log-slower-than", "10000"},
-    {"slowlog-max-len", "128"}, {"proto-max-bulk-len", "536870912"},
+    {"maxmemory", "1073741824"},
+    {"maxmemory-policy", "toy"},
+    {"maxmemory-samples", "0"},
+    {"maxclients", "10000"},
+    {"timeout", "0"},
+    {"tcp-keepalive", "300"},
+    {"databases", "16"},
+    {"save", ""},
+    {"appendonly", "no"},
+    {"appendfsync", "no"},
+    {"requirepass", ""},
+    {"port", "7654"},
+    {"bind", "127.0.0.1 ::1"},
+    {"slowlog-log-slower-than", "10000"},
+    {"slowlog-max-len", "128"},
+    {"proto-max-bulk-len", "536870912"},
     {"client-query-buffer-limit", "1073741824"},
     {"client-output-buffer-limit", "normal 1073741824 0 0 slave 0 0 0 pubsub 1073741824 0 0"},
-    {"loglevel", "notice"}, {"latency-monitor-threshold", "0"}, {"hz", "10"},
-    {"notify-keyspace-events", ""}, {"lazyfree-lazy-expire", "no"}, {"protected-mode", "yes"},
-    {"MaxMemory", "1073741824"}, {"tcp-backlog", "511"}, {"logfile", ""},
+    {"loglevel", "notice"},
+    {"latency-monitor-threshold", "0"},
+    {"hz", "10"},
+    {"notify-keyspace-events", ""},
+    {"lazyfree-lazy-expire", "no"},
+    {"protected-mode", "yes"},
+    {"MaxMemory", "1073741824"},
+    {"tcp-backlog", "511"},
+    {"logfile", ""},
 };
 
 Test(config_live, get_by_either_name)
@@ -72,8 +94,8 @@ Test(config_live, get_by_either_name)
 
     for (size_t i = 0; i < sizeof names_and_values / sizeof names_and_values[0]; i++) {
         const char *got = get(c, names_and_values[i][0]);
-        cr_expect(got != NULL && strcmp(got, names_and_values[i][1]) == 0, "%s is %s, not %s",
-                  names_and_values[i][0], got, names_and_values[i][1]);
+        cr_expect(got != NULL && strcmp(got, names_and_values[i][1]) == 0, "%s is %s, not %s", names_and_values[i][0],
+                  got, names_and_values[i][1]);
     }
     cr_expect(eq(str, (char *)get(c, "io-threads"), "3"));
     cr_expect(eq(str, (char *)get(c, "dir"), getcwd(here, sizeof here)));
@@ -120,8 +142,7 @@ static const struct {
     {"proto-max-bulk-len", "1mb", "server.bulk_max", "1MiB"},
     {"client-query-buffer-limit", "4mb", "server.query_buffer_max", "4MiB"},
     {"client-output-buffer-limit", "normal 2097152 0 0", "server.output_buffer_max", "2MiB"},
-    {"client-output-buffer-limit", "slave 0 0 0 normal 4mb 0 60", "server.output_buffer_max",
-     "4MiB"},
+    {"client-output-buffer-limit", "slave 0 0 0 normal 4mb 0 60", "server.output_buffer_max", "4MiB"},
     {"loglevel", "verbose", "log.level", "info"},
     {"loglevel", "warning", "log.level", "warn"},
     {"log.level", "error", "loglevel", "nothing"},
@@ -145,8 +166,8 @@ Test(config_live, set_by_either_name)
         int rc = set(c, settings[i].name, settings[i].value);
         cr_expect(rc == 0, "%s = %s: %s", settings[i].name, settings[i].value, set_error.text);
         const char *got = get(c, settings[i].read_name);
-        cr_expect(strcmp(got, settings[i].want) == 0, "%s = %s: %s is %s", settings[i].name,
-                  settings[i].value, settings[i].read_name, got);
+        cr_expect(strcmp(got, settings[i].want) == 0, "%s = %s: %s is %s", settings[i].name, settings[i].value,
+                  settings[i].read_name, got);
     }
     config_free(c);
 }
@@ -160,14 +181,11 @@ static const struct {
     {"server.max_clients", "0", LOOM_E_CONFIG, "expected a whole number from 1 to 1000000"},
     {"timeout", "5s", LOOM_E_CONFIG, "expected a whole number of seconds"},
     {"timeout", "-1", LOOM_E_CONFIG, "expected a whole number of seconds"},
-    {"slowlog-log-slower-than", "x", LOOM_E_CONFIG,
-     "expected a whole number of microseconds, or -1 for none"},
-    {"appendonly", "yes", LOOM_E_CONFIG,
-     "it is \"no\" on this server and cannot be changed while it runs"},
+    {"slowlog-log-slower-than", "x", LOOM_E_CONFIG, "expected a whole number of microseconds, or -1 for none"},
+    {"appendonly", "yes", LOOM_E_CONFIG, "it is \"no\" on this server and cannot be changed while it runs"},
     {"save", "900 1", LOOM_E_CONFIG, "it is \"\" on this server"},
     {"io-threads", "77", LOOM_E_CONFIG, "on this server and cannot be changed while it runs"},
-    {"port", "1", LOOM_E_CONFIG,
-     "[server] port cannot change while the node runs: set it in the file and restart"},
+    {"port", "1", LOOM_E_CONFIG, "[server] port cannot change while the node runs: set it in the file and restart"},
     {"maxmemory-policy", "allkeys-lru", LOOM_E_CONFIG, "[eviction] policy cannot change"},
     {"maxmemory-policy", "volatile-lru", LOOM_E_CONFIG, "policies here see all keys"},
     {"server.persistence_enabled", "yes", LOOM_E_CONFIG,
@@ -182,8 +200,7 @@ static const struct {
     {"client-output-buffer-limit", "normal 1 0 0", LOOM_E_CONFIG, "expected a size from 1MiB"},
     {"eviction.toy.n", "4", LOOM_E_CONFIG, "a plugin's key cannot change while the node runs"},
     {"maxmemry", "1", LOOM_E_UNSUPPORTED, "there is no key 'maxmemry'; did you mean maxmemory?"},
-    {"server.prt", "1", LOOM_E_UNSUPPORTED,
-     "there is no key 'server.prt'; did you mean server.port?"},
+    {"server.prt", "1", LOOM_E_UNSUPPORTED, "there is no key 'server.prt'; did you mean server.port?"},
     {"", "1", LOOM_E_UNSUPPORTED, "there is no key ''"},
     {"requirepass", "a\nb", LOOM_E_CONFIG, "without control characters"},
 };
@@ -223,8 +240,8 @@ Test(config_live, redis_names_of_the_disk)
         int rc = set(c, durable[i].name, durable[i].value);
         cr_expect(rc == 0, "%s = %s: %s", durable[i].name, durable[i].value, set_error.text);
         const char *got = get(c, durable[i].read_name);
-        cr_expect(strcmp(got, durable[i].want) == 0, "%s = %s: %s is %s", durable[i].name,
-                  durable[i].value, durable[i].read_name, got);
+        cr_expect(strcmp(got, durable[i].want) == 0, "%s = %s: %s is %s", durable[i].name, durable[i].value,
+                  durable[i].read_name, got);
     }
     cr_assert(getcwd(folder, sizeof folder - 8) != NULL);
     strcat(folder, "/here");
@@ -252,8 +269,7 @@ Test(config_live, everysec_is_two_settings)
     pairs[1] = pair("maxclients", "8");
     cr_expect(config_set(c, pairs, 2, &at, &error) == 0, "%s", error.text);
     cr_expect(c->persistence.interval_ms == 1000 && c->server.max_clients == 8);
-    cr_expect(heard.n == 3 && heard.keys[0] == CONFIG_PERSISTENCE_SYNC &&
-              heard.keys[1] == CONFIG_PERSISTENCE_INTERVAL);
+    cr_expect(heard.n == 3 && heard.keys[0] == CONFIG_PERSISTENCE_SYNC && heard.keys[1] == CONFIG_PERSISTENCE_INTERVAL);
     config_free(c);
 }
 
@@ -264,20 +280,18 @@ Test(config_live, refused_sets_change_nothing)
     for (size_t i = 0; i < sizeof refusals / sizeof refusals[0]; i++) {
         int rc = set(c, refusals[i].name, refusals[i].value);
         cr_expect(rc == refusals[i].code, "%s = %s: %d", refusals[i].name, refusals[i].value, rc);
-        cr_expect(strstr(set_error.text, refusals[i].want) != NULL, "got %s\nwant %s",
-                  set_error.text, refusals[i].want);
+        cr_expect(strstr(set_error.text, refusals[i].want) != NULL, "got %s\nwant %s", set_error.text,
+                  refusals[i].want);
     }
     cr_expect(heard.n == 0);
-    for (int i = 0; i < CONFIG_KEYS; i++)
-        cr_expect(config_origin(c, (enum config_key)i) != CONFIG_FROM_CLIENT);
+    for (int i = 0; i < CONFIG_KEYS; i++) cr_expect(config_origin(c, (enum config_key)i) != CONFIG_FROM_CLIENT);
     config_free(c);
 }
 
 Test(config_live, several_at_once_or_none)
 {
     struct config *c = live(NULL);
-    struct config_pair pairs[] = {pair("maxmemory", "5mb"), pair("maxclients", "7"),
-                                  pair("timeout", "x")};
+    struct config_pair pairs[] = {pair("maxmemory", "5mb"), pair("maxclients", "7"), pair("timeout", "x")};
     struct error error = {0};
     size_t at = 9;
 
@@ -289,8 +303,7 @@ Test(config_live, several_at_once_or_none)
     pairs[2] = pair("save", "");
     cr_expect(config_set(c, pairs, 3, &at, &error) == 0);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->server.max_clients == 7);
-    cr_expect(heard.n == 2 && heard.keys[0] == CONFIG_STORAGE_MAX_MEMORY &&
-              heard.keys[1] == CONFIG_SERVER_MAX_CLIENTS);
+    cr_expect(heard.n == 2 && heard.keys[0] == CONFIG_STORAGE_MAX_MEMORY && heard.keys[1] == CONFIG_SERVER_MAX_CLIENTS);
     cr_expect(eq(str, heard.seen, "5242880"));
     cr_expect(config_origin(c, CONFIG_STORAGE_MAX_MEMORY) == CONFIG_FROM_CLIENT);
     config_free(c);
@@ -308,8 +321,7 @@ Test(config_live, what_does_not_change_is_not_announced)
 Test(config_live, a_listener_may_refuse)
 {
     struct config *c = live("[log]\nfile = /tmp/first\n");
-    struct config_pair pairs[] = {pair("maxmemory", "5mb"), pair("logfile", "/tmp/second"),
-                                  pair("maxclients", "7")};
+    struct config_pair pairs[] = {pair("maxmemory", "5mb"), pair("logfile", "/tmp/second"), pair("maxclients", "7")};
     struct error error = {0};
     size_t at = 9;
 
@@ -414,8 +426,7 @@ Test(config_live, reload_applies_what_changed_in_the_file)
 {
     struct config *c = live("[server]\nmax_clients = 5\nport = 1\nslowlog_len = 9\n");
 
-    cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 5\nport = 1\nslowlog_len = 9\n"),
-                 ""));
+    cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 5\nport = 1\nslowlog_len = 9\n"), ""));
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\nport = 2\nrequirepass = s\n"),
                  "2 [server] port = 2 needs a restart\n"
                  "1 [server] requirepass = *** is applied\n"
@@ -458,10 +469,8 @@ Test(config_live, reload_of_a_bad_file_applies_nothing)
 
     cr_expect(strstr(reload(c, "[server]\nbind = *\nrequirepass = x\nmax_clients = 6\nprt = 1\n"),
                      "t.ini:5: [server] prt = 1: unknown key") != NULL);
-    cr_expect(strstr(reload(c, "[server]\nbind = *\nmax_clients = 6\n"),
-                     "would let other machines in") != NULL);
-    cr_expect(strstr(reload(c, "[eviction.toy]\nn = 99\n"), "t.ini:2: [eviction.toy] n = 99") !=
-              NULL);
+    cr_expect(strstr(reload(c, "[server]\nbind = *\nmax_clients = 6\n"), "would let other machines in") != NULL);
+    cr_expect(strstr(reload(c, "[eviction.toy]\nn = 99\n"), "t.ini:2: [eviction.toy] n = 99") != NULL);
     cr_expect(strstr(reload(c, "[eviction.absent]\nn = 99\n"), "no eviction policy") != NULL);
     unlink(scratch_path("t.ini"));
     struct error error = {0};
@@ -491,8 +500,7 @@ Test(config_live, reload_says_what_a_listener_refused_and_asks_again)
                  "3 [server] max_clients = 6 is not applied: not now\n"));
     cr_expect(c->server.max_clients == 5);
     heard.refuse = CONFIG_KEYS;
-    cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"),
-                 "1 [server] max_clients = 6 is applied\n"));
+    cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"), "1 [server] max_clients = 6 is applied\n"));
     config_free(c);
 }
 
@@ -572,8 +580,7 @@ Test(config_live, rewrite_keeps_line_ends_of_windows)
     struct config *c = live("[server]\r\nmax_clients = 5 ; few\r\nslowlog_len = 1\r\n");
 
     cr_assert(set(c, "maxclients", "50") == 0 && set(c, "slowlog-max-len", "2") == 0);
-    cr_expect(eq(str, (char *)rewritten(c),
-                 "[server]\r\nmax_clients = 50 ; few\r\nslowlog_len = 2\r\n"));
+    cr_expect(eq(str, (char *)rewritten(c), "[server]\r\nmax_clients = 50 ; few\r\nslowlog_len = 2\r\n"));
     config_free(c);
 }
 
@@ -587,8 +594,7 @@ Test(config_live, rewrite_refuses_what_would_not_come_back)
     for (size_t i = 0; i < sizeof values / sizeof values[0]; i++) {
         cr_assert(set(c, "requirepass", values[i]) == 0);
         cr_expect(config_rewrite(c, &error) == LOOM_E_CONFIG, "%s", values[i]);
-        cr_expect(strstr(error.text, "[server] requirepass cannot be written") != NULL, "%s",
-                  error.text);
+        cr_expect(strstr(error.text, "[server] requirepass cannot be written") != NULL, "%s", error.text);
         cr_expect(eq(str, scratch_read(scratch_path("t.ini"), NULL), (char *)before));
     }
     cr_assert(set(c, "requirepass", "x;y=#z") == 0);

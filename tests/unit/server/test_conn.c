@@ -11,14 +11,11 @@
 #include "tests/unit/server/server_kit.h"
 
 #define VALUE_BYTES 4000
-#define N_VALUES    2000
-#define OUTPUT_MAX  ((N_VALUES - 10) * (uint64_t)VALUE_BYTES)
-#define WAIT_MS     10000
+#define N_VALUES 2000
+#define OUTPUT_MAX ((N_VALUES - 10) * (uint64_t)VALUE_BYTES)
+#define WAIT_MS 10000
 
-static void say(int fd, const char *bytes, size_t n)
-{
-    cr_assert_eq(write(fd, bytes, n), (ssize_t)n);
-}
+static void say(int fd, const char *bytes, size_t n) { cr_assert_eq(write(fd, bytes, n), (ssize_t)n); }
 
 /* SET k <value>, MGET k k k ...: a reply that is just too long. */
 static void ask_too_much(int fd)
@@ -53,8 +50,7 @@ static void open_loop(void)
     struct error error = {0};
 
     server_kit_open(&kit, NULL);
-    if (command_find(slice_of("MGET", 4)) == NULL)
-        cr_assert_eq(command_register(command_rows_string), 0);
+    if (command_find(slice_of("MGET", 4)) == NULL) cr_assert_eq(command_register(command_rows_string), 0);
     kit.server.limits.args_max = kit.server.limits.max_clients = 100000;
     kit.server.limits.bulk_max = kit.server.limits.query_buffer_max = 1 << 20;
     kit.server.limits.output_buffer_max = OUTPUT_MAX;
@@ -81,8 +77,7 @@ Test(conn, a_reply_beyond_the_limit_is_not_kept_when_it_is_closed)
     read_to_end(fds[1]);
     close(fds[1]);
     until_ms = clock_unix_ms() + WAIT_MS;
-    while (mem_used(MEM_BUFFER) > before + OUTPUT_MAX / 8 && clock_unix_ms() < until_ms)
-        usleep(1000);
+    while (mem_used(MEM_BUFFER) > before + OUTPUT_MAX / 8 && clock_unix_ms() < until_ms) usleep(1000);
     cr_expect_leq(mem_used(MEM_BUFFER), before + OUTPUT_MAX / 8, "%lu bytes are still held",
                   (unsigned long)(mem_used(MEM_BUFFER) - before));
     cr_expect_eq(METRIC_READ(loop->stats.output_overruns), 1);
@@ -133,8 +128,7 @@ Test(conn, a_peer_that_lingers_is_not_waited_for_for_ever)
     say(fds[1], "*1\r\n$4\r\nMGET\r\n", 14); /* nobody minds */
     cr_expect_eq(state_after(CONN_LINGER_MS + 1), CONN_CLOSED);
     cr_assert_gt(read(fds[1], said, sizeof said - 1), 0);
-    cr_expect(strncmp(said, "-ERR wrong number", 17) == 0 && strstr(said, "Protocol error"), "%s",
-              said);
+    cr_expect(strncmp(said, "-ERR wrong number", 17) == 0 && strstr(said, "Protocol error"), "%s", said);
     close(fds[1]);
 }
 
@@ -186,8 +180,7 @@ static void leave(struct loop *on, void *arg)
  * both are found at once, in this order. */
 Test(conn, it_does_not_leave_while_a_command_is_read_and_not_served)
 {
-    static const char get[] = "*2\r\n$3\r\nGET\r\n$1\r\nx\r\n",
-                      set[] = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n";
+    static const char get[] = "*2\r\n$3\r\nGET\r\n$1\r\nx\r\n", set[] = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n";
     char said[256] = "";
     ssize_t bytes;
     size_t n = 0;

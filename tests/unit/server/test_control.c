@@ -28,10 +28,7 @@ static uint64_t used_before;
 
 static char story[256]; /* who came and went, in order */
 
-static void tell(const char *what)
-{
-    strncat(story, what, sizeof story - strlen(story) - 1);
-}
+static void tell(const char *what) { strncat(story, what, sizeof story - strlen(story) - 1); }
 
 struct toy {
     const struct loom_host *host;
@@ -43,8 +40,8 @@ struct toy {
 };
 
 static struct {
-    uint32_t port;  /* where toy exporters serve; 0: nowhere */
-    int refuse;     /* the init() of exporter b returns this */
+    uint32_t port; /* where toy exporters serve; 0: nowhere */
+    int refuse;    /* the init() of exporter b returns this */
     struct toy *discovery;
     const struct loom_peer *peers; /* what discovery finds at once */
     size_t n_peers;
@@ -67,9 +64,8 @@ static int page(void *arg, const struct loom_sink *out)
     return out->write(out->to, text, (size_t)sprintf(text, "%s %zu", toy->name, n)) ? 500 : 200;
 }
 
-static int start_exporter(struct toy *toy, const struct loom_host *host,
-                          const struct loom_metrics_source *source, const char *name,
-                          const char *path)
+static int start_exporter(struct toy *toy, const struct loom_host *host, const struct loom_metrics_source *source,
+                          const char *name, const char *path)
 {
     const struct loom_http *door = host->extension(host, LOOM_EXT_HTTP);
     char what[8];
@@ -87,13 +83,11 @@ static int start_exporter(struct toy *toy, const struct loom_host *host,
     return door->serve(host, "127.0.0.1", world.port, path, "text/plain", page, toy);
 }
 
-static int init_a(void *self, const struct loom_host *host,
-                  const struct loom_metrics_source *source)
+static int init_a(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
 {
     return start_exporter(self, host, source, "a", "/a");
 }
-static int init_b(void *self, const struct loom_host *host,
-                  const struct loom_metrics_source *source)
+static int init_b(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
 {
     int rc = start_exporter(self, host, source, "b", "/b");
 
@@ -130,18 +124,22 @@ static void fini_d(void *self)
     tell("-d");
 }
 
-static const struct loom_exporter_ops ops_a = {sizeof ops_a, sizeof(struct toy), NULL, init_a,
-                                               fini_a};
-static const struct loom_exporter_ops ops_b = {sizeof ops_b, sizeof(struct toy), NULL, init_b,
-                                               fini_b};
-static const struct loom_discovery_ops ops_d = {sizeof ops_d, sizeof(struct toy), NULL, init_d,
-                                                refresh_d, fini_d};
+static const struct loom_exporter_ops ops_a = {sizeof ops_a, sizeof(struct toy), NULL, init_a, fini_a};
+static const struct loom_exporter_ops ops_b = {sizeof ops_b, sizeof(struct toy), NULL, init_b, fini_b};
+static const struct loom_discovery_ops ops_d = {sizeof ops_d, sizeof(struct toy), NULL, init_d, refresh_d, fini_d};
 
 static struct plugin toy_plugin(enum plugin_kind kind, const char *name, const void *ops)
 {
-    return (struct plugin){.registry = kit.server.config->registry, .kind = kind, .name = name,
-                           .about = "a toy", .ops = ops, .instance_bytes = sizeof(struct toy),
-                           .vendor = "", .version = "", .license = "", .file = "toy.so"};
+    return (struct plugin){.registry = kit.server.config->registry,
+                           .kind = kind,
+                           .name = name,
+                           .about = "a toy",
+                           .ops = ops,
+                           .instance_bytes = sizeof(struct toy),
+                           .vendor = "",
+                           .version = "",
+                           .license = "",
+                           .file = "toy.so"};
 }
 
 static struct plugin plugin_a, plugin_b, plugin_d;
@@ -215,11 +213,11 @@ static int get(uint32_t port, const char *request)
 }
 
 /* Turn the loop until the condition holds. */
-#define UNTIL(condition)                                                                           \
-    do {                                                                                           \
-        uint64_t until_ = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;                \
-        while (!(condition) && clock_monotonic_ns() < until_) kit_turn(&kit.server.uv, -1);        \
-        cr_assert(condition);                                                                      \
+#define UNTIL(condition)                                                                                               \
+    do {                                                                                                               \
+        uint64_t until_ = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;                                    \
+        while (!(condition) && clock_monotonic_ns() < until_) kit_turn(&kit.server.uv, -1);                            \
+        cr_assert(condition);                                                                                          \
     } while (0)
 
 /* ---- guests --------------------------------------------------------------------------------- */
@@ -354,8 +352,7 @@ Test(control, peers_are_the_last_good_answer)
 {
     static char long_name[300];
     const struct loom_peer first[] = {{"b", "hb", 0}, {"a", "ha", 7000}, {"b", "hb", 7654}};
-    const struct loom_peer bad[] = {{"", "h", 1}, {NULL, "h", 1}, {"x", NULL, 1},
-                                    {long_name, "h", 1}, {"c", "hc", 1}};
+    const struct loom_peer bad[] = {{"", "h", 1}, {NULL, "h", 1}, {"x", NULL, 1}, {long_name, "h", 1}, {"c", "hc", 1}};
 
     world.peers = first;
     world.n_peers = 2;
@@ -379,17 +376,16 @@ Test(control, peers_are_the_last_good_answer)
 /* As with Docker's DNS: one name, an address for each node. */
 Test(control, peers_may_share_a_name)
 {
-    const struct loom_peer three[] = {{"all", "10.0.0.3", 7654}, {"all", "10.0.0.1", 7654},
-                                      {"all", "10.0.0.2", 7654}, {"one", "h", 1}};
-    const struct loom_peer later[] = {{"all", "10.0.0.2", 7654}, {"all", "10.0.0.9", 7654},
-                                      {"one", "other", 1}, {"all", "10.0.0.2", 7655}};
+    const struct loom_peer three[] = {
+        {"all", "10.0.0.3", 7654}, {"all", "10.0.0.1", 7654}, {"all", "10.0.0.2", 7654}, {"one", "h", 1}};
+    const struct loom_peer later[] = {
+        {"all", "10.0.0.2", 7654}, {"all", "10.0.0.9", 7654}, {"one", "other", 1}, {"all", "10.0.0.2", 7655}};
 
     must_start();
     found(three, 4);
     cr_assert_str_eq(peers_now(), "all=10.0.0.1:7654 all=10.0.0.2:7654 all=10.0.0.3:7654 one=h:1 ");
     found(later, 4);
-    cr_assert_str_eq(peers_now(),
-                     "all=10.0.0.2:7654 all=10.0.0.2:7655 all=10.0.0.9:7654 one=other:1 ");
+    cr_assert_str_eq(peers_now(), "all=10.0.0.2:7654 all=10.0.0.2:7655 all=10.0.0.9:7654 one=other:1 ");
 }
 
 Test(control, peers_are_bounded)
@@ -449,8 +445,7 @@ Test(health, follows_the_life_of_the_node)
     cr_assert_eq(get(health_port, GET("/readyz")), 200);
     cr_assert_eq(get(health_port, GET("/health")), 200);
     cr_assert_not_null(strstr(client.in, "Content-Type: application/json\r\n"));
-    cr_assert_eq(strncmp(body(), "{\"status\":\"ok\",\"node\":\"kit\",\"version\":\"", 35), 0, "%s",
-                 body());
+    cr_assert_eq(strncmp(body(), "{\"status\":\"ok\",\"node\":\"kit\",\"version\":\"", 35), 0, "%s", body());
     cr_assert_not_null(strstr(body(), ",\"uptime_seconds\":"), "%s", body());
     cr_assert_not_null(strstr(body(), ",\"reasons\":[]}"), "%s", body());
     METRIC_SET(kit.server.stopping, 1);
@@ -529,10 +524,7 @@ Test(health_open, is_fine_with_one)
 
 /* ---- the guard on memory -------------------------------------------------------------------- */
 
-static void open_guarded(void)
-{
-    open_with((const char *const[]){"storage.rss_max=1MiB", NULL});
-}
+static void open_guarded(void) { open_with((const char *const[]){"storage.rss_max=1MiB", NULL}); }
 TestSuite(rss, .init = open_guarded, .fini = close_all);
 
 Test(rss, writes_are_refused_while_the_process_is_too_large)

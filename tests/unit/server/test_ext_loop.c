@@ -52,10 +52,7 @@ static void turns(int n)
 
 /* ---- timers --------------------------------------------------------------------------------- */
 
-static void count(void *arg)
-{
-    ++*(int *)arg;
-}
+static void count(void *arg) { ++*(int *)arg; }
 
 Test(ext_loop, a_timer_fires_once_or_again_and_again)
 {
@@ -269,8 +266,8 @@ Test(ext_loop, a_file_descriptor_may_be_closed_after_cancel)
  * for ever.  A datagram to a port where nobody listens comes back as an error. */
 Test(ext_loop, a_socket_error_is_ready_but_not_for_ever)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-                             .sin_port = htons((uint16_t)free_port())};
+    struct sockaddr_in at = {
+        .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons((uint16_t)free_port())};
     int fd = socket(AF_INET, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     struct watcher w = {0};
 
@@ -314,8 +311,7 @@ Test(ext_loop, every_post_of_any_thread_runs_once)
     pthread_t threads[THREADS];
     int n = 0;
 
-    for (int i = 0; i < THREADS; i++)
-        cr_assert_eq(pthread_create(&threads[i], NULL, post_many, &n), 0);
+    for (int i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, post_many, &n), 0);
     cr_assert(until(&n, THREADS * POSTS));
     for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
     turns(5);
@@ -326,8 +322,7 @@ Test(ext_loop, posts_are_bounded)
 {
     int n = 0;
 
-    for (int i = 0; i < EXT_LOOP_POSTS_MAX; i++)
-        cr_assert_eq(ext_loop_post(ext, count, &n), 0);
+    for (int i = 0; i < EXT_LOOP_POSTS_MAX; i++) cr_assert_eq(ext_loop_post(ext, count, &n), 0);
     cr_assert_eq(ext_loop_post(ext, count, &n), LOOM_E_NOMEM);
     cr_assert(until(&n, EXT_LOOP_POSTS_MAX));
     cr_assert_eq(ext_loop_post(ext, count, &n), 0);

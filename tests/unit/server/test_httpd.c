@@ -89,8 +89,7 @@ Test(httpd, pipelined_requests_wait_their_turn)
         client_send(&kit, &client, all, cut);
         client_send(&kit, &client, all + cut, n - cut);
         cr_assert(client_answers(&kit, &client, 5, false), "cut at %zu", cut);
-        for (const char *const *want = (const char *const[]){"<a>", "<b>", "404 Not Found\n", "<b>",
-                                                             "<a>", NULL};
+        for (const char *const *want = (const char *const[]){"<a>", "<b>", "404 Not Found\n", "<b>", "<a>", NULL};
              *want != NULL; want++) {
             at = strstr(at, "\r\n\r\n");
             cr_assert_not_null(at);
@@ -185,11 +184,14 @@ Test(httpd, bodies_are_whole_or_not_at_all)
 
 /* ---- routes and listeners ------------------------------------------------------------------- */
 
-static int serve(const char *bind, uint32_t port, const char *path, const void *owner,
-                 struct error *error)
+static int serve(const char *bind, uint32_t port, const char *path, const void *owner, struct error *error)
 {
-    const struct httpd_route route = {.bind = bind, .port = port, .path = path,
-                                      .content_type = "text/plain", .body = say_text, .arg = "a",
+    const struct httpd_route route = {.bind = bind,
+                                      .port = port,
+                                      .path = path,
+                                      .content_type = "text/plain",
+                                      .body = say_text,
+                                      .arg = "a",
                                       .owner = owner};
 
     error->text[0] = '\0';
@@ -305,6 +307,5 @@ Test(httpd, an_open_address_may_be_allowed)
     if (!client_open(&client, "::1", kit.port)) return; /* IPv4 is all there is */
     client_end(&client);
     kit.port = free_port();
-    cr_assert_eq(serve("::, 0.0.0.0", kit.port, "/a", &kit, &error), 0, "one family each: %s",
-                 error.text);
+    cr_assert_eq(serve("::, 0.0.0.0", kit.port, "/a", &kit, &error), 0, "one family each: %s", error.text);
 }

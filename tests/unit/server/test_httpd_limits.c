@@ -265,8 +265,12 @@ Test(httpd_limits, a_crowd_shares_a_rendering)
  * client gets a whole answer or the end of the connection, and nothing is lost. */
 static int all_of_it(void)
 {
-    struct httpd_route route = {.bind = "127.0.0.1", .port = kit.port, .path = "/a",
-                                .content_type = "text/plain", .body = say_text, .arg = "a",
+    struct httpd_route route = {.bind = "127.0.0.1",
+                                .port = kit.port,
+                                .path = "/a",
+                                .content_type = "text/plain",
+                                .body = say_text,
+                                .arg = "a",
                                 .owner = &kit};
     struct error error = {0};
     int rc = httpd_open(&kit.settings, &kit.httpd, &error), status = 0;

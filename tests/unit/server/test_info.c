@@ -35,10 +35,7 @@ static uint64_t number(struct cmd_kit *kit, const char *section, const char *nam
 
 /* ---- shape ----------------------------------------------------------------------------------- */
 
-static bool is_title(const char *line)
-{
-    return line[0] == '#' && line[1] == ' ' && line[2] >= 'A' && line[2] <= 'Z';
-}
+static bool is_title(const char *line) { return line[0] == '#' && line[1] == ' ' && line[2] >= 'A' && line[2] <= 'Z'; }
 
 static bool is_field(const char *line)
 {
@@ -91,8 +88,7 @@ Test(info, shape)
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 13);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO Server CPU server")), 2);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO keyspace")), 1);
-    cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"),
-                     "# Keyspace\r\ndb0:keys=1,expires=1,avg_ttl=0\r\n");
+    cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"), "# Keyspace\r\ndb0:keys=1,expires=1,avg_ttl=0\r\n");
     cr_expect_str_eq(cmd_say(&kit, "INFO nosuch"), "$0\r\n\r\n");
     cmd_say(&kit, "HELLO 3");
     cr_expect_eq(strncmp(cmd_say(&kit, "INFO cluster"), "=34\r\ntxt:# Cluster\r\n", 20), 0);
@@ -103,37 +99,70 @@ Test(info, shape)
 Test(info, fields_that_tools_read)
 {
     static const char *const fields[][2] = {
-        {"server", "redis_version"}, {"server", "loomcache_version"}, {"server", "redis_mode"},
-        {"server", "os"}, {"server", "arch_bits"}, {"server", "process_id"}, {"server", "run_id"},
-        {"server", "tcp_port"}, {"server", "uptime_in_seconds"}, {"server", "uptime_in_days"},
-        {"server", "hz"}, {"server", "executable"}, {"server", "config_file"},
-        {"server", "io_threads_active"}, {"clients", "connected_clients"},
-        {"clients", "maxclients"}, {"clients", "blocked_clients"}, {"memory", "used_memory"},
-        {"memory", "used_memory_human"}, {"memory", "used_memory_rss"},
-        {"memory", "used_memory_peak"}, {"memory", "used_memory_dataset"}, {"memory", "maxmemory"},
-        {"memory", "maxmemory_human"}, {"memory", "maxmemory_policy"},
-        {"memory", "mem_fragmentation_ratio"}, {"memory", "mem_allocator"},
-        {"persistence", "loading"}, {"persistence", "rdb_last_save_time"},
-        {"persistence", "aof_enabled"}, {"persistence", "async_loading"},
-        {"persistence", "rdb_changes_since_last_save"}, {"persistence", "rdb_bgsave_in_progress"},
-        {"persistence", "rdb_last_bgsave_status"}, {"persistence", "rdb_last_bgsave_time_sec"},
-        {"persistence", "rdb_current_bgsave_time_sec"}, {"persistence", "rdb_saves"},
-        {"persistence", "aof_rewrite_in_progress"}, {"persistence", "aof_last_write_status"},
-        {"persistence", "aof_last_bgrewrite_status"}, {"stats", "total_connections_received"},
-        {"stats", "total_commands_processed"}, {"stats", "instantaneous_ops_per_sec"},
-        {"stats", "total_net_input_bytes"}, {"stats", "rejected_connections"},
-        {"stats", "expired_keys"}, {"stats", "evicted_keys"}, {"stats", "keyspace_hits"},
-        {"stats", "keyspace_misses"}, {"replication", "role"}, {"replication", "connected_slaves"},
-        {"replication", "master_replid"}, {"cpu", "used_cpu_sys"}, {"cluster", "cluster_enabled"},
-        {"loomcache", "eviction_policy"}, {"loomcache", "partitions"},
-        {"loomcache", "arena_fragmentation_ratio"}, {"loomcache", "compression_ratio"},
+        {"server", "redis_version"},
+        {"server", "loomcache_version"},
+        {"server", "redis_mode"},
+        {"server", "os"},
+        {"server", "arch_bits"},
+        {"server", "process_id"},
+        {"server", "run_id"},
+        {"server", "tcp_port"},
+        {"server", "uptime_in_seconds"},
+        {"server", "uptime_in_days"},
+        {"server", "hz"},
+        {"server", "executable"},
+        {"server", "config_file"},
+        {"server", "io_threads_active"},
+        {"clients", "connected_clients"},
+        {"clients", "maxclients"},
+        {"clients", "blocked_clients"},
+        {"memory", "used_memory"},
+        {"memory", "used_memory_human"},
+        {"memory", "used_memory_rss"},
+        {"memory", "used_memory_peak"},
+        {"memory", "used_memory_dataset"},
+        {"memory", "maxmemory"},
+        {"memory", "maxmemory_human"},
+        {"memory", "maxmemory_policy"},
+        {"memory", "mem_fragmentation_ratio"},
+        {"memory", "mem_allocator"},
+        {"persistence", "loading"},
+        {"persistence", "rdb_last_save_time"},
+        {"persistence", "aof_enabled"},
+        {"persistence", "async_loading"},
+        {"persistence", "rdb_changes_since_last_save"},
+        {"persistence", "rdb_bgsave_in_progress"},
+        {"persistence", "rdb_last_bgsave_status"},
+        {"persistence", "rdb_last_bgsave_time_sec"},
+        {"persistence", "rdb_current_bgsave_time_sec"},
+        {"persistence", "rdb_saves"},
+        {"persistence", "aof_rewrite_in_progress"},
+        {"persistence", "aof_last_write_status"},
+        {"persistence", "aof_last_bgrewrite_status"},
+        {"stats", "total_connections_received"},
+        {"stats", "total_commands_processed"},
+        {"stats", "instantaneous_ops_per_sec"},
+        {"stats", "total_net_input_bytes"},
+        {"stats", "rejected_connections"},
+        {"stats", "expired_keys"},
+        {"stats", "evicted_keys"},
+        {"stats", "keyspace_hits"},
+        {"stats", "keyspace_misses"},
+        {"replication", "role"},
+        {"replication", "connected_slaves"},
+        {"replication", "master_replid"},
+        {"cpu", "used_cpu_sys"},
+        {"cluster", "cluster_enabled"},
+        {"loomcache", "eviction_policy"},
+        {"loomcache", "partitions"},
+        {"loomcache", "arena_fragmentation_ratio"},
+        {"loomcache", "compression_ratio"},
     };
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
-        cr_expect_not_null(field(&kit, fields[i][0], fields[i][1]), "no %s in %s", fields[i][1],
-                           fields[i][0]);
+        cr_expect_not_null(field(&kit, fields[i][0], fields[i][1]), "no %s in %s", fields[i][1], fields[i][0]);
     cmd_kit_close(&kit);
 }
 
@@ -174,9 +203,8 @@ Test(info, numbers_are_the_nodes)
     cr_expect_str_eq(field(&kit, "loomcache", "eviction_policy"), "lru");
     cmd_say(&kit, "SELECT 3");
     cmd_say(&kit, "SET c 3");
-    cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"),
-                     "# Keyspace\r\ndb0:keys=2,expires=1,avg_ttl=0\r\n"
-                     "db3:keys=1,expires=0,avg_ttl=0\r\n");
+    cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"), "# Keyspace\r\ndb0:keys=2,expires=1,avg_ttl=0\r\n"
+                                                      "db3:keys=1,expires=0,avg_ttl=0\r\n");
     cmd_kit_close(&kit);
 }
 
@@ -212,8 +240,7 @@ Test(info, policy_is_named_as_config_names_it)
         cmd_kit_open(&kit, sets[i]);
         const char *policy = field(&kit, "memory", "maxmemory_policy");
 
-        snprintf(wanted, sizeof wanted, "*2\r\n$16\r\nmaxmemory-policy\r\n$%zu\r\n%s\r\n",
-                 strlen(policy), policy);
+        snprintf(wanted, sizeof wanted, "*2\r\n$16\r\nmaxmemory-policy\r\n$%zu\r\n%s\r\n", strlen(policy), policy);
         cr_expect_str_eq(cmd_say(&kit, "CONFIG GET maxmemory-policy"), wanted);
         cmd_kit_close(&kit);
     }

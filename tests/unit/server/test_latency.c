@@ -49,8 +49,7 @@ Test(latency, history_is_bounded)
         latency_add_at(latency, "command", s == 5 ? 1000 * MS : 2 * MS, s);
     event = event_of(latency, "command");
     cr_assert_eq(event.n, LATENCY_SAMPLES);
-    for (uint32_t i = 0; i < event.n; i++)
-        cr_expect_eq(event.samples[i].unix_s, 2 * LATENCY_SAMPLES + 8 + i);
+    for (uint32_t i = 0; i < event.n; i++) cr_expect_eq(event.samples[i].unix_s, 2 * LATENCY_SAMPLES + 8 + i);
     cr_expect_eq(event.max_ms, 1000, "the worst is remembered longer");
     latency_free(latency);
 }
@@ -84,8 +83,8 @@ Test(latency, command)
 
     cmd_kit_open(&kit, NULL);
     cr_expect_not_null(strstr(cmd_body(&kit, "LATENCY DOCTOR"), "latency-monitor-threshold"));
-    CMD_STEPS(&kit, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY HISTORY command", "*0\r\n"},
-              {"LATENCY RESET", ":0\r\n"}, {"LATENCY HISTOGRAM nosuch", "*0\r\n"});
+    CMD_STEPS(&kit, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY HISTORY command", "*0\r\n"}, {"LATENCY RESET", ":0\r\n"},
+              {"LATENCY HISTOGRAM nosuch", "*0\r\n"});
     latency_configure(kit.server.latency, 10);
     cr_expect_not_null(strstr(cmd_body(&kit, "LATENCY DOCTOR"), "10 ms"));
     latency_add_at(kit.server.latency, "command", 20 * MS, 100);
@@ -97,8 +96,8 @@ Test(latency, command)
               {"LATENCY HISTORY command", "*2\r\n*2\r\n:100\r\n:20\r\n*2\r\n:110\r\n:40\r\n"});
     text = cmd_body(&kit, "LATENCY DOCTOR");
     cr_expect_not_null(strstr(text, "1. command: 2 latency spikes (average 30ms, mean deviation "
-                                    "10ms, period 10.00 sec). Worst all time event 40ms."), "%s",
-                       text);
+                                    "10ms, period 10.00 sec). Worst all time event 40ms."),
+                       "%s", text);
     cr_expect_not_null(strstr(text, "2. expire-cycle: 1 latency spikes"), "%s", text);
     CMD_STEPS(&kit, {"LATENCY RESET command nosuch", ":1\r\n"}, {"LATENCY RESET", ":1\r\n"});
     cmd_kit_close(&kit);
@@ -120,10 +119,9 @@ Test(latency, histogram)
     histogram_add(stats->latency, 1500, 4);
     histogram_add(stats->latency, 3000000, 2);
     histogram_add(stats->latency, 40000000000ull, 1);
-    CMD_STEPS(&kit, {"LATENCY HISTOGRAM get",
-                     "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:10\r\n$14\r\nhistogram_usec\r\n"
-                     "*8\r\n"
-                     ":1\r\n:3\r\n:2\r\n:7\r\n:4194\r\n:9\r\n:17179869\r\n:10\r\n"});
+    CMD_STEPS(&kit, {"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:10\r\n$14\r\nhistogram_usec\r\n"
+                                              "*8\r\n"
+                                              ":1\r\n:3\r\n:2\r\n:7\r\n:4194\r\n:9\r\n:17179869\r\n:10\r\n"});
     cr_expect_not_null(strstr(cmd_say(&kit, "LATENCY HISTOGRAM"), "$3\r\nget\r\n"));
     cmd_kit_close(&kit);
 }

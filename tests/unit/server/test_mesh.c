@@ -14,7 +14,7 @@
 #include "core/base/mem.h"
 #include "core/server/mesh.h"
 
-#define NODES   4
+#define NODES 4
 #define PATIENT 20000 /* ms, for what surely comes */
 
 /* A cluster for the mesh to call.  Its lock: what the test looks at while the mesh runs. */
@@ -28,7 +28,7 @@ struct cluster {
     uint32_t crc[NODES]; /* of everything a peer has said */
     struct cluster_target targets[8], discovered[8];
     size_t n_targets, n_discovered;
-    uint32_t n_led;   /* groups to hand away */
+    uint32_t n_led;    /* groups to hand away */
     bool refuse, hold; /* hold: frame() does not return */
     uint32_t started, n_turns, n_looked_linked;
     char refusal[64];
@@ -327,8 +327,8 @@ Test(mesh, a_peer_that_does_not_read_is_waited_for_within_bounds)
     cr_assert(link_out_full(a.cluster.outs[2]));
     waiting = link_out_bytes(a.cluster.outs[2]); /* from here on only less */
     /* One buffer is filled while the other one is sent: each may be as large as what waits. */
-    cr_assert_lt(mem_used(MEM_BUFFER), 2 * waiting + (12u << 20),
-                 "%" PRIu64 " bytes, %" PRIu64 " wait", mem_used(MEM_BUFFER), waiting);
+    cr_assert_lt(mem_used(MEM_BUFFER), 2 * waiting + (12u << 20), "%" PRIu64 " bytes, %" PRIu64 " wait",
+                 mem_used(MEM_BUFFER), waiting);
     __atomic_store_n(&b.cluster.hold, false, __ATOMIC_RELEASE);
     until(n_bytes_of(&b, 1) == sent);
 }

@@ -170,8 +170,8 @@ Test(metrics, series_of_a_name_stand_together_and_are_there_once)
         for (size_t k = i + 1; k < n; k++) {
             bool same = strcmp(all[i]->name, all[k]->name) == 0;
             cr_assert_not(same && ended, "%s is in two places", all[i]->name);
-            cr_assert_not(same && strcmp(all[i]->labels, all[k]->labels) == 0,
-                          "%s{%s} is there twice", all[i]->name, all[i]->labels);
+            cr_assert_not(same && strcmp(all[i]->labels, all[k]->labels) == 0, "%s{%s} is there twice", all[i]->name,
+                          all[i]->labels);
             ended = ended || !same;
         }
     }
@@ -217,8 +217,7 @@ Test(metrics, the_store_is_seen)
     cr_assert_eq(value("loomcache_cache_misses_total", ""), 0);
     cr_assert_gt(value("loomcache_used_bytes", ""), 0);
     cr_assert_gt(value("loomcache_arena_bytes", "state=\"used\""), 0);
-    cr_assert_geq(value("loomcache_arena_bytes", "state=\"span\""),
-                  value("loomcache_arena_bytes", "state=\"used\""));
+    cr_assert_geq(value("loomcache_arena_bytes", "state=\"span\""), value("loomcache_arena_bytes", "state=\"used\""));
     cr_assert_eq(value("loomcache_writes_refused", ""), 0);
     store_set_write_guard(kit.server.store, true);
     cr_assert_eq(value("loomcache_writes_refused", ""), 1);
@@ -234,9 +233,9 @@ Test(metrics, histograms_are_cumulative)
         struct command_stats *stats = command(i, "get");
         stats->calls = 3;
         stats->latency = mem_zalloc(MEM_METRIC, sizeof *stats->latency);
-        histogram_add(stats->latency, 100, 1);              /* 100 ns */
-        histogram_add(stats->latency, 3000, 1);             /* 3 us */
-        histogram_add(stats->latency, 30000000000ull, 1);   /* 30 s */
+        histogram_add(stats->latency, 100, 1);            /* 100 ns */
+        histogram_add(stats->latency, 3000, 1);           /* 3 us */
+        histogram_add(stats->latency, 30000000000ull, 1); /* 30 s */
     }
     m = find("loomcache_command_duration_seconds", "command=\"get\"");
     cr_assert_not_null(m);
@@ -270,8 +269,7 @@ Test(metrics, a_second_sample_allocates_nothing)
     cr_assert_eq(mem_count(), 0u);
     cr_assert_eq(used_bytes(), used);
     cr_assert_eq(again, n);
-    cr_assert_eq(value("loomcache_plugin_memory_bytes", "kind=\"storage\",plugin=\"memory\""),
-                 memory, "summed anew");
+    cr_assert_eq(value("loomcache_plugin_memory_bytes", "kind=\"storage\",plugin=\"memory\""), memory, "summed anew");
 }
 
 /* Short of memory, series are missing; the others are right, and the next sample has them again. */

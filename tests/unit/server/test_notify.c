@@ -21,8 +21,8 @@ static int manager_open(const char *named)
 
     memcpy(at.sun_path, named, n);
     if (*named == '@') at.sun_path[0] = '\0';
-    cr_assert(fd >= 0 && bind(fd, (struct sockaddr *)&at,
-                              (socklen_t)(offsetof(struct sockaddr_un, sun_path) + n)) == 0);
+    cr_assert(fd >= 0 &&
+              bind(fd, (struct sockaddr *)&at, (socklen_t)(offsetof(struct sockaddr_un, sun_path) + n)) == 0);
     setenv("NOTIFY_SOCKET", named, 1);
     return fd;
 }

@@ -41,8 +41,7 @@ static void see(void *arg, const struct slowlog_entry *entry)
 
     cr_assert_lt(seen->n, 64);
     if (seen->n == 0) {
-        snprintf(seen->first, sizeof seen->first, "%.*s", (int)entry->args[0].bytes,
-                 entry->args[0].at);
+        snprintf(seen->first, sizeof seen->first, "%.*s", (int)entry->args[0].bytes, entry->args[0].at);
         snprintf(seen->last_arg, sizeof seen->last_arg, "%.*s", (int)last.bytes, last.at);
         seen->n_args = entry->n_args;
         cr_expect_eq(entry->unix_s, 1234);
@@ -177,8 +176,7 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
     struct cmd_kit *kit = arg;
 
-    slowlog_add(kit->server.slowlog, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9",
-                call->session->name);
+    slowlog_add(kit->server.slowlog, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9", call->session->name);
 }
 
 Test(slowlog, command)
@@ -203,7 +201,8 @@ Test(slowlog, command)
     reply = cmd_say(&kit, "SLOWLOG GET -1");
     cr_expect_eq(strncmp(reply, "*1\r\n*6\r\n:0\r\n:1700000000\r\n:", 26), 0, "%s", reply);
     cr_expect_not_null(strstr(reply, "*2\r\n$3\r\nGET\r\n$5\r\nshort\r\n$11\r\n127.0.0.1:9\r\n"
-                                     "$2\r\nme\r\n"), "%s", reply);
+                                     "$2\r\nme\r\n"),
+                       "%s", reply);
     cr_expect_null(strstr(reply, "secret"), "%s", reply);
     CMD_STEPS(&kit, {"SLOWLOG GET 0", "*0\r\n"}, {"SLOWLOG LEN", ":1\r\n"}, {"SLOWLOG RESET", OK},
               {"SLOWLOG LEN", ":0\r\n"});

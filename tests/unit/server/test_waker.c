@@ -6,7 +6,7 @@
 #include <sched.h>
 
 #define CALLERS 3
-#define CALLS   20000u
+#define CALLS 20000u
 
 static struct waker waker;
 static uint32_t asked[CALLERS], seen[CALLERS], over;

@@ -70,8 +70,7 @@ void picture_take(struct store *store, struct picture *ret)
     if (ret->n == 0) return;
     qsort(ret->digests, ret->n, sizeof(uint64_t), by_value);
     for (size_t i = 0; i < ret->n; i++) /* a scan may visit an entry twice */
-        if (kept == 0 || ret->digests[kept - 1] != ret->digests[i])
-            ret->digests[kept++] = ret->digests[i];
+        if (kept == 0 || ret->digests[kept - 1] != ret->digests[i]) ret->digests[kept++] = ret->digests[i];
     ret->n = kept;
 }
 
@@ -85,8 +84,7 @@ bool picture_equal(const struct picture *a, const struct picture *b)
         else i++, k++;
     }
     if (missing + extra > 0)
-        fprintf(stderr, "of %zu: %zu are missing or other, %zu should not be there\n", a->n,
-                missing, extra);
+        fprintf(stderr, "of %zu: %zu are missing or other, %zu should not be there\n", a->n, missing, extra);
     return missing + extra == 0;
 }
 
@@ -115,8 +113,7 @@ static struct slice some_value(struct workload *w)
 
     if (dice < 100) bytes = random_below(&w->random, 3000);
     if (dice < 10) bytes = 15000 + random_below(&w->random, 30000);
-    if (w->large != 0 && random_below(&w->random, w->large) == 0)
-        bytes = 65000 + random_below(&w->random, 240000);
+    if (w->large != 0 && random_below(&w->random, w->large) == 0) bytes = 65000 + random_below(&w->random, 240000);
     for (uint64_t i = 0; i < bytes; i++) w->buffer[i] = (char)(seed + (i >> 3) * (seed | 1));
     return slice_of(w->buffer, bytes);
 }
@@ -222,8 +219,7 @@ void workload_step(struct workload *w)
 
     if (dice < 15) w->now_ms += random_below(&w->random, 100);
     if (dice < 3) swap_some(w);
-    if (dice >= 3 && dice < 10)
-        store_tick(w->store, (uint32_t)(dice % store_n_partitions(w->store)), w->now_ms, 200);
+    if (dice >= 3 && dice < 10) store_tick(w->store, (uint32_t)(dice % store_n_partitions(w->store)), w->now_ms, 200);
     if (dice >= 10 && dice < 60) rename_some(w);
     if (dice < 60) return;
     some_key(w, name, &key);
@@ -244,8 +240,7 @@ void workload_clear(struct workload *w, int db)
 
     partition_set_all(&all, w->store);
     partition_set_lock(&all, w->store, w->now_ms);
-    for (uint32_t i = 0; i < store_n_partitions(w->store); i++)
-        partition_clear(store_partition(w->store, i), db);
+    for (uint32_t i = 0; i < store_n_partitions(w->store); i++) partition_clear(store_partition(w->store, i), db);
     partition_set_unlock(&all, w->store);
 }
 
@@ -255,8 +250,7 @@ int workload_put(struct workload *w, const char *name, struct slice value, uint6
 
     store_key_make(w->store, slice_of(name, strlen(name)), 0, &key);
     partition_lock(key.partition, w->now_ms);
-    struct store_put what = {
-        .value = value, .expires_ms = expires_ms, .old = partition_find(&key, STORE_PEEK)};
+    struct store_put what = {.value = value, .expires_ms = expires_ms, .old = partition_find(&key, STORE_PEEK)};
     int rc = partition_put(&key, &what, NULL);
 
     partition_unlock(key.partition);

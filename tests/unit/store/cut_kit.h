@@ -24,8 +24,8 @@ struct workload {
     struct random random;
     uint64_t now_ms;
     uint32_t n_keys;
-    uint64_t large;    /* one in so many values is of 64 KiB to 300 KiB; 0: none */
-    bool may_fail;     /* memory is made to fail */
+    uint64_t large; /* one in so many values is of 64 KiB to 300 KiB; 0: none */
+    bool may_fail;  /* memory is made to fail */
     char *buffer;
 };
 void workload_open(struct workload *w, struct store *store, uint32_t n_keys, uint64_t seed);

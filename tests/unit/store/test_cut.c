@@ -38,8 +38,8 @@ static void one_cut(struct workload *w, bool whole)
 
 static void many_cuts(const char *policy, uint64_t max_memory, enum store_compress compress)
 {
-    struct store_settings settings = {.n_partitions = 8, .inline_max = 16384, .max_memory = max_memory,
-                                      .compress = compress, .compress_min = 100};
+    struct store_settings settings = {
+        .n_partitions = 8, .inline_max = 16384, .max_memory = max_memory, .compress = compress, .compress_min = 100};
     struct store *store = store_kit_open(policy, &settings, NULL);
     struct workload w;
 
@@ -153,8 +153,7 @@ Test(cut, empty_store_and_busy)
 static const struct loom_storage_ops *real;
 static uint64_t asked_for_values;
 
-static uint64_t scan_all_twice(void *self, uint64_t cursor, void (*each)(void *arg, loom_entry *e),
-                               void *arg)
+static uint64_t scan_all_twice(void *self, uint64_t cursor, void (*each)(void *arg, loom_entry *e), void *arg)
 {
     for (int n = 0; n < 2; n++) {
         do cursor = real->scan(self, cursor, each, arg);
@@ -206,7 +205,9 @@ Test(cut, of_a_storage_of_another_kind)
 /* The file format: these bytes must load for ever. */
 Test(cut, record_byte_by_byte)
 {
-    static const char expected[] = "\0\1\3\3\4\x08\x07\x06\x05\x04\x03\x02\x01" "key" "\0va\xff";
+    static const char expected[] = "\0\1\3\3\4\x08\x07\x06\x05\x04\x03\x02\x01"
+                                   "key"
+                                   "\0va\xff";
     struct store_settings settings = {.n_partitions = 1, .inline_max = 16384};
     struct store *store = store_kit_open("lru", &settings, NULL);
     struct store_key key;

@@ -116,8 +116,7 @@ Test(cut_faults, while_threads_write)
         workload_open(&writers[i].workload, store, 20000, i + 1);
         for (int n = 0; n < 10000; n++) workload_step(&writers[i].workload);
     }
-    for (size_t i = 0; i < 2; i++)
-        cr_assert_eq(pthread_create(&writers[i].thread, NULL, write_on, &writers[i]), 0);
+    for (size_t i = 0; i < 2; i++) cr_assert_eq(pthread_create(&writers[i].thread, NULL, write_on, &writers[i]), 0);
     for (int n = 0; n < 8; n++) cut_once(store, &random, &gate);
     __atomic_store_n(&stop, 1, __ATOMIC_RELAXED);
     for (size_t i = 0; i < 2; i++) {

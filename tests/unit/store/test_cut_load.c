@@ -74,8 +74,8 @@ Test(cut_load, refuses_what_is_no_record)
 
 static struct cut_records of_some_keys(uint32_t n_keys)
 {
-    struct store_settings settings = {.n_partitions = 1, .inline_max = 4096,
-                                      .compress = STORE_COMPRESS_LZ4, .compress_min = 200};
+    struct store_settings settings = {
+        .n_partitions = 1, .inline_max = 4096, .compress = STORE_COMPRESS_LZ4, .compress_min = 200};
     struct store *store = store_kit_open("lru", &settings, NULL);
     struct cut_records records = {0};
     struct workload w;
@@ -101,10 +101,8 @@ Test(cut_load, every_truncation_is_refused)
     struct error error;
 
     cr_assert_eq(load(records.at, records.bytes, 40, &error), 0, "%s", error.text);
-    for (size_t bytes = 0; bytes < records.bytes; bytes++)
-        refused(records.at, bytes, 40, "it is cut off");
-    for (uint64_t n = 0; n < 40; n++)
-        refused(records.at, records.bytes, n, "it should not be there");
+    for (size_t bytes = 0; bytes < records.bytes; bytes++) refused(records.at, bytes, 40, "it is cut off");
+    for (uint64_t n = 0; n < 40; n++) refused(records.at, records.bytes, n, "it should not be there");
     cut_records_free(&records);
 }
 
@@ -209,8 +207,7 @@ static int on_other(void *arg, struct slice bytes, struct error *error)
 {
     struct others *others = arg;
 
-    if (bytes.bytes == 3 && memcmp(bytes.at, "bad", 3) == 0)
-        return error_set(error, LOOM_E_CORRUPT, "bad");
+    if (bytes.bytes == 3 && memcmp(bytes.at, "bad", 3) == 0) return error_set(error, LOOM_E_CORRUPT, "bad");
     others->n++;
     strncat(others->text, bytes.at, bytes.bytes);
     strcat(others->text, ";");

@@ -8,7 +8,7 @@
 #include "tests/kit/store_kit.h"
 
 #define STAMP_MS 1000u
-#define N_KEYS   3000u
+#define N_KEYS 3000u
 
 static char filler[1u << 20];
 

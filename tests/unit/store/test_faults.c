@@ -18,8 +18,7 @@ static int put(struct store *store, const char *name, struct slice value, uint64
 
     store_key_make(store, slice_of(name, strlen(name)), 0, &key);
     partition_lock(key.partition, 1000);
-    struct store_put what = {
-        .value = value, .expires_ms = expires_ms, .old = partition_find(&key, STORE_PEEK)};
+    struct store_put what = {.value = value, .expires_ms = expires_ms, .old = partition_find(&key, STORE_PEEK)};
 
     rc = partition_put(&key, &what, NULL);
     partition_unlock(key.partition);
@@ -38,8 +37,7 @@ static int change(struct store *store, const char *name, uint64_t bytes)
     loom_entry *e = partition_find(&key, STORE_WRITE);
 
     rc = partition_edit(&key, e, bytes, &at);
-    if (rc == 0 && (e = partition_find(&key, STORE_PEEK)) != NULL)
-        rc = partition_expire(&key, e, 5000, &e);
+    if (rc == 0 && (e = partition_find(&key, STORE_PEEK)) != NULL) rc = partition_expire(&key, e, 5000, &e);
     struct watch *watch = partition_watch(&key);
 
     if (watch != NULL) partition_unwatch(key.partition, watch);
@@ -128,8 +126,7 @@ Test(store_faults, every_allocation_of_plain_writes)
 
 Test(store_faults, every_allocation_while_evicting)
 {
-    const struct store_settings settings = {
-        .n_partitions = 2, .inline_max = 16384, .max_items = 30};
+    const struct store_settings settings = {.n_partitions = 2, .inline_max = 16384, .max_items = 30};
 
     run("s3fifo", &settings);
     run("lru", &settings);
@@ -137,10 +134,8 @@ Test(store_faults, every_allocation_while_evicting)
 
 Test(store_faults, every_allocation_with_compression)
 {
-    const struct store_settings settings = {.n_partitions = 2,
-                                            .inline_max = 16384,
-                                            .compress = STORE_COMPRESS_LZ4,
-                                            .compress_min = 100};
+    const struct store_settings settings = {
+        .n_partitions = 2, .inline_max = 16384, .compress = STORE_COMPRESS_LZ4, .compress_min = 100};
 
     run("sieve", &settings);
 }

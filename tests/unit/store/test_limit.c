@@ -31,11 +31,11 @@ static void check_books(const struct store *store)
         items += p->items.allowance;
     }
     if (store->max_memory != 0)
-        cr_assert_eq(bytes, store->max_memory, "pool and allowances are %ld of %ld bytes",
-                     (long)bytes, (long)store->max_memory);
+        cr_assert_eq(bytes, store->max_memory, "pool and allowances are %ld of %ld bytes", (long)bytes,
+                     (long)store->max_memory);
     if (store->max_items != 0)
-        cr_assert_eq(items, store->max_items, "pool and allowances are %ld of %ld items",
-                     (long)items, (long)store->max_items);
+        cr_assert_eq(items, store->max_items, "pool and allowances are %ld of %ld items", (long)items,
+                     (long)store->max_items);
 }
 
 static void make(struct store *store, uint64_t number, struct store_key *ret, char name[32])
@@ -87,8 +87,7 @@ static void *work(void *arg)
         step(store, &random, bytes, NOW_MS + n / 16);
         if (n % 500 == 0) store_tick(store, (uint32_t)(n / 500) % 4, NOW_MS + n / 16, 1000);
         if (n % 3000 == 2999)
-            store_set_limits(store, (1 + random_below(&random, 4)) << 20,
-                             random_below(&random, 3) * 300);
+            store_set_limits(store, (1 + random_below(&random, 4)) << 20, random_below(&random, 3) * 300);
         if (worker->alone && n % 10 == 0) check_books(store);
     }
     return NULL;
@@ -105,8 +104,7 @@ ParameterizedTestParameters(limit, balances)
 
 ParameterizedTest(char name[16], limit, balances)
 {
-    struct store_settings settings = {.n_partitions = 4, .inline_max = 16384,
-                                      .max_memory = 2 << 20, .max_items = 500};
+    struct store_settings settings = {.n_partitions = 4, .inline_max = 16384, .max_memory = 2 << 20, .max_items = 500};
     struct store *store = store_kit_open(name, &settings, NULL);
     struct worker first = {store, 1, true}, second = {store, 2, false}, third = {store, 3, false};
     pthread_t thread;
@@ -125,8 +123,7 @@ ParameterizedTest(char name[16], limit, balances)
 
 Test(limit, a_value_beyond_it_drives_nothing_out)
 {
-    struct store_settings settings = {
-        .n_partitions = 1, .inline_max = 16384, .max_memory = 1 << 20};
+    struct store_settings settings = {.n_partitions = 1, .inline_max = 16384, .max_memory = 1 << 20};
     struct store *store = store_kit_open("lru", &settings, NULL);
     struct store_key big, small;
     char name[32], other[32];

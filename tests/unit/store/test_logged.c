@@ -13,13 +13,10 @@
 #define NOW_MS UINT64_C(1000000)
 #define SIZE 900 /* of a value */
 
-static struct store *open_logged(const char *policy, uint32_t n_partitions, uint64_t max_memory,
-                                 uint64_t max_items)
+static struct store *open_logged(const char *policy, uint32_t n_partitions, uint64_t max_memory, uint64_t max_items)
 {
-    struct store_settings settings = {.n_partitions = n_partitions,
-                                      .inline_max = 16384,
-                                      .max_memory = max_memory,
-                                      .max_items = max_items};
+    struct store_settings settings = {
+        .n_partitions = n_partitions, .inline_max = 16384, .max_memory = max_memory, .max_items = max_items};
     struct store *store = store_kit_open(policy, &settings, NULL);
 
     cr_assert_not_null(store);
@@ -43,26 +40,21 @@ static struct store_key *make(struct store *store, uint32_t i, uint8_t db, struc
 }
 
 /* put - as the log says it. */
-static void put_at(struct store *store, uint32_t i, uint8_t db, uint64_t bytes, uint64_t expires_ms,
-                   uint64_t stamp_ms)
+static void put_at(struct store *store, uint32_t i, uint8_t db, uint64_t bytes, uint64_t expires_ms, uint64_t stamp_ms)
 {
     static char zeros[70000];
     struct named_key named;
     struct store_key *key = make(store, i, db, &named);
 
     partition_apply(key->partition, stamp_ms);
-    struct store_put put = {.value = slice_of(zeros, bytes),
-                            .expires_ms = expires_ms,
-                            .old = partition_find(key, STORE_WRITE)};
+    struct store_put put = {
+        .value = slice_of(zeros, bytes), .expires_ms = expires_ms, .old = partition_find(key, STORE_WRITE)};
 
     cr_assert_eq(partition_put(key, &put, NULL), 0);
     partition_unlock(key->partition);
 }
 
-static void put(struct store *store, uint32_t i, uint64_t bytes)
-{
-    put_at(store, i, 0, bytes, 0, NOW_MS);
-}
+static void put(struct store *store, uint32_t i, uint64_t bytes) { put_at(store, i, 0, bytes, 0, NOW_MS); }
 
 static loom_entry *peek(struct store *store, uint32_t i, uint8_t db)
 {
@@ -232,8 +224,8 @@ Test(logged, what_cannot_fit_is_refused_before)
     static struct victims victims;
     uint32_t i = 0;
 
-    for (; logged_reserve(&store->partitions[0], logged_growth(store, 6, SIZE), 1, &debt, victim,
-                          &victims, NOW_MS) == 0;
+    for (;
+         logged_reserve(&store->partitions[0], logged_growth(store, 6, SIZE), 1, &debt, victim, &victims, NOW_MS) == 0;
          i++) {
         put(store, i, SIZE);
         logged_settled(store, &debt);
@@ -250,8 +242,7 @@ Test(logged, what_cannot_fit_is_refused_before)
 
     store = open_logged("lru", 1, 100000, 0);
     put(store, 1, SIZE);
-    cr_expect_eq(logged_reserve(&store->partitions[0], 100001, 1, &debt, victim, &victims, NOW_MS),
-                 LOOM_E_NOSPACE);
+    cr_expect_eq(logged_reserve(&store->partitions[0], 100001, 1, &debt, victim, &victims, NOW_MS), LOOM_E_NOSPACE);
     cr_expect_eq(victims.n, 0, "evicted for what does not fit anyway");
     check_nothing_in_flight(store);
     store_close(store);
@@ -270,24 +261,21 @@ Test(logged, a_full_store_stays_full)
         uint32_t w = i % WINDOW;
 
         if (i >= WINDOW) {
-            for (uint32_t k = 0; k < victims[w].n; k++)
-                cr_assert(evict(store, victims[w].keys[k], 0));
+            for (uint32_t k = 0; k < victims[w].n; k++) cr_assert(evict(store, victims[w].keys[k], 0));
             victims[w].n = 0;
             put(store, i - WINDOW, SIZE);
             logged_settled(store, &debts[w]);
         }
         int64_t bytes = logged_growth(store, 8, SIZE);
 
-        cr_assert_eq(logged_reserve(&store->partitions[0], bytes, 1, &debts[w], victim, &victims[w],
-                                    NOW_MS), 0);
+        cr_assert_eq(logged_reserve(&store->partitions[0], bytes, 1, &debts[w], victim, &victims[w], NOW_MS), 0);
         uint64_t used = store_used_bytes(store);
 
         if (used > most) most = used;
         if (i > 2000 && used < least) least = used;
     }
     cr_expect_leq(most, MAX + 16384);
-    cr_expect_geq(least, MAX - 4 * SIZE - 16384, "%lu of %d bytes are used", (unsigned long)least,
-                  MAX);
+    cr_expect_geq(least, MAX - 4 * SIZE - 16384, "%lu of %d bytes are used", (unsigned long)least, MAX);
     for (uint32_t w = 0; w < WINDOW; w++) logged_settled(store, &debts[w]);
     cr_expect_eq(store->flight_bytes.reserved, 0);
     cr_expect_eq(store->flight_bytes.claimed, 0);
@@ -303,8 +291,7 @@ Test(logged, slack_is_used_before_anybody_pays)
 
     for (uint32_t i = 0; i < 40; i++) put(store, i, SIZE);
     for (uint32_t i = 0; i < 10; i++) cr_assert(evict(store, i, 0));
-    cr_expect_eq(logged_reserve(&store->partitions[0], SIZE, 10, &debt, victim, &victims, NOW_MS),
-                 0);
+    cr_expect_eq(logged_reserve(&store->partitions[0], SIZE, 10, &debt, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 0);
     cr_expect_null(logged_settle(store, 0, 1, &debt, victim, &victims, NOW_MS));
     cr_expect_eq(victims.n, 0);
@@ -320,8 +307,7 @@ static struct store *rich_and_poor(uint32_t *ret_poor_key)
     uint32_t i = 0;
 
     while (store->pool_bytes > 2 * SIZE) {
-        if (make(store, ++i, 0, &named)->partition == &store->partitions[0] || i < 10)
-            put(store, i, SIZE);
+        if (make(store, ++i, 0, &named)->partition == &store->partitions[0] || i < 10) put(store, i, SIZE);
     }
     do i++;
     while (make(store, i, 0, &named)->partition != &store->partitions[1]);
@@ -336,8 +322,7 @@ Test(logged, the_poor_overdraw_and_the_richest_pay)
     struct logged_debt debt = {0}, other = {0};
     static struct victims victims, paid;
 
-    cr_assert_eq(logged_reserve(&store->partitions[1], 20000, 1, &debt, victim, &victims, NOW_MS),
-                 0);
+    cr_assert_eq(logged_reserve(&store->partitions[1], 20000, 1, &debt, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 0, "the poor partition had to pay");
     /* The rich partition pays for its own, and only for that. */
     cr_assert_eq(logged_reserve(&store->partitions[0], 10, 1, &debt, victim, &victims, NOW_MS), 0);
@@ -371,11 +356,9 @@ Test(logged, the_poor_overdraw_items_too)
         put(store, i, SIZE);
         n++;
     }
-    cr_assert_eq(logged_reserve(&store->partitions[1], SIZE, 5, &debt, victim, &victims, NOW_MS),
-                 0);
+    cr_assert_eq(logged_reserve(&store->partitions[1], SIZE, 5, &debt, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 0, "the poor partition had to pay");
-    cr_expect_eq(logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS),
-                 &store->partitions[0]);
+    cr_expect_eq(logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS), &store->partitions[0]);
     cr_expect_eq(victims.n, 2);
     logged_settled(store, &debt);
     store_close(store);
@@ -441,8 +424,8 @@ Test(logged, growth_is_what_an_entry_is_charged)
         int64_t grown = p->entry_bytes - before;
         int64_t guess = logged_growth(store, make(store, i, 0, &named)->key.bytes, sizes[i]);
 
-        cr_expect(guess >= grown - 16 && guess <= grown + 16, "%lu bytes: %ld, charged %ld",
-                  (unsigned long)sizes[i], (long)guess, (long)grown);
+        cr_expect(guess >= grown - 16 && guess <= grown + 16, "%lu bytes: %ld, charged %ld", (unsigned long)sizes[i],
+                  (long)guess, (long)grown);
     }
     store_close(store);
 }
@@ -455,8 +438,7 @@ static struct criterion_test_params evicting_policies(void)
     size_t n = 0;
 
     for (size_t i = 0; store_kit_policies[i] != NULL; i++)
-        if (strcmp(store_kit_policies[i], "none") != 0)
-            snprintf(names[n++], 16, "%s", store_kit_policies[i]);
+        if (strcmp(store_kit_policies[i], "none") != 0) snprintf(names[n++], 16, "%s", store_kit_policies[i]);
     return cr_make_param_array(char[16], names, n);
 }
 
@@ -600,7 +582,8 @@ ParameterizedTest(char name[16], logged, everything_can_be_claimed)
 
     cr_assert_eq(logged_reserve(p, SIZE, 20, &debt, victim, &victims, NOW_MS), 0);
     store_set_limits(store, 1, 0); /* which the index alone is beyond: nobody can pay it all */
-    while (logged_settle(store, 0, 1, &debt, victim, &victims, NOW_MS) != NULL) {}
+    while (logged_settle(store, 0, 1, &debt, victim, &victims, NOW_MS) != NULL) {
+    }
     cr_expect_geq(victims.n, 38, "%u of 40 were given", victims.n); /* the rest are hard to draw */
     cr_assert_eq(victims.n, p->claimed_items);
     cr_assert(store_kit_verify(store));
@@ -680,7 +663,8 @@ Test(logged, swapping_databases_gives_their_victims_back)
 
     for (uint32_t i = 0; i < 60; i++) put_at(store, i, (uint8_t)(i % 3), 10, 0, NOW_MS);
     store_set_limits(store, 0, 15);
-    while (logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS) != NULL) {}
+    while (logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS) != NULL) {
+    }
     cr_assert_eq(victims.n, 45);
     for (uint32_t i = 0; i < victims.n; i++) cr_assert_eq(victims.dbs[i], victims.keys[i] % 3);
     partition_set_all(&all, store);
@@ -696,7 +680,8 @@ Test(logged, swapping_databases_gives_their_victims_back)
     logged_settled(store, &debt);
     check_nothing_in_flight(store);
     victims.n = 0;
-    while (logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS) != NULL) {}
+    while (logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS) != NULL) {
+    }
     cr_assert_gt(victims.n, 0);
     for (uint32_t i = 0; i < victims.n; i++) /* named as they are called now */
         cr_expect_eq(victims.dbs[i], (3 - victims.keys[i] % 3) % 3);
@@ -714,8 +699,7 @@ Test(logged, expired_keys_are_named_in_bounded_steps_until_the_log_removes_them)
     static struct victims found;
     uint32_t n_seen = 0, steps = 0;
 
-    for (uint32_t i = 0; i < 2000; i++)
-        put_at(store, i, (uint8_t)(i % 2), 10, i % 4 ? NOW_MS + i : 0, NOW_MS);
+    for (uint32_t i = 0; i < 2000; i++) put_at(store, i, (uint8_t)(i % 2), 10, i % 4 ? NOW_MS + i : 0, NOW_MS);
     cr_expect_eq(logged_expired(store, 0, NOW_MS + 1000, 0, victim, &found), 0, "no budget");
     for (; n_seen < 750 && steps < 100; steps++) {
         found.n = 0;

@@ -103,10 +103,8 @@ static void apply_key(struct store *store, const struct change *c, char *buffer)
     make(store, c->name, text, &key);
     partition_apply(key.partition, c->stamp_ms);
     loom_entry *e = partition_find(&key, STORE_WRITE);
-    struct store_put put = {.value = slice_of(buffer, c->bytes),
-                            .expires_ms = c->expires_ms,
-                            .keep_expiry = c->keep_expiry,
-                            .old = e};
+    struct store_put put = {
+        .value = slice_of(buffer, c->bytes), .expires_ms = c->expires_ms, .keep_expiry = c->keep_expiry, .old = e};
 
     fill(buffer, c->bytes, c->seed);
     switch (c->kind) {
@@ -147,8 +145,7 @@ static void apply_all(struct store *store, const struct change *c)
     partition_set_apply(&all, store, c->stamp_ms);
     if (c->kind == SWAP) store_swap_dbs(store, c->name.db, (uint8_t)c->other_db);
     for (uint32_t i = 0; i < PARTITIONS && c->kind == CLEAR; i++)
-        partition_clear(store_partition(store, i),
-                        c->other_db < 0 ? -1 : store_db(store, (uint8_t)c->other_db));
+        partition_clear(store_partition(store, i), c->other_db < 0 ? -1 : store_db(store, (uint8_t)c->other_db));
     partition_set_unlock(&all, store);
 }
 
@@ -187,8 +184,7 @@ static void model_key(struct run *run, const struct change *c)
         next.bytes = c->bytes;
         next.seed = c->seed;
     }
-    if (c->kind == EXPIRE || (c->kind == PUT && !(c->keep_expiry && m->present)))
-        next.expires_ms = c->expires_ms;
+    if (c->kind == EXPIRE || (c->kind == PUT && !(c->keep_expiry && m->present))) next.expires_ms = c->expires_ms;
     gone(run, m);
     next.present = true;
     *m = next;
@@ -207,8 +203,7 @@ static void model_apply(struct run *run, const struct change *c)
         memcpy(run->keys[c->other_db], was, sizeof was);
     }
     for (int db = 0; db < DBS && c->kind == CLEAR; db++)
-        for (int i = 0; i < KEYS && (c->other_db < 0 || c->other_db == db); i++)
-            gone(run, &run->keys[db][i]);
+        for (int i = 0; i < KEYS && (c->other_db < 0 || c->other_db == db); i++) gone(run, &run->keys[db][i]);
 }
 
 static void apply_next(struct run *run)
@@ -306,7 +301,8 @@ static void propose(struct run *run)
         }
     }
     push(run, &c);
-    while (settle(run)) {}
+    while (settle(run)) {
+    }
 }
 
 static void propose_expired(struct run *run)
@@ -344,8 +340,7 @@ static void fail(struct run *run)
 static void read_some(struct run *run)
 {
     static const enum store_look looks[] = {STORE_READ, STORE_PEEK, STORE_WRITE};
-    struct name name = {(uint8_t)random_below(&run->random, DBS),
-                        (uint32_t)random_below(&run->random, KEYS)};
+    struct name name = {(uint8_t)random_below(&run->random, DBS), (uint32_t)random_below(&run->random, KEYS)};
     const struct model_key *m = &run->keys[name.db][name.key];
     struct store_key key;
     char text[32];
@@ -381,8 +376,8 @@ static void check(struct run *run)
     cr_assert_eq(store->flight_bytes.claimed, flying.claimed_bytes);
     cr_assert_eq(store->flight_items.claimed, flying.claimed_items);
     store_stats(store, &sum);
-    cr_assert_eq(sum.n_items, run->n_present, "%lu items, the log says %lu",
-                 (unsigned long)sum.n_items, (unsigned long)run->n_present);
+    cr_assert_eq(sum.n_items, run->n_present, "%lu items, the log says %lu", (unsigned long)sum.n_items,
+                 (unsigned long)run->n_present);
     cr_assert_eq(sum.n_expiring, run->n_expiring);
     owed_bytes = (int64_t)sum.used_bytes - store->max_memory - flying.claimed_bytes;
     owed_items = (int64_t)sum.n_items - store->max_items - flying.claimed_items;
@@ -425,18 +420,15 @@ static void drain(struct run *run)
     cr_assert_eq(store->flight_items.claimed, 0);
     for (uint32_t i = 0; i < PARTITIONS; i++) cr_assert_eq(store->partitions[i].claimed_items, 0);
     if (store->max_items != 0) cr_assert_leq((int64_t)run->n_present, store->max_items);
-    if (store->max_memory != 0)
-        cr_assert_leq((int64_t)store_used_bytes(store), store->max_memory + INDEX_MAX);
+    if (store->max_memory != 0) cr_assert_leq((int64_t)store_used_bytes(store), store->max_memory + INDEX_MAX);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static struct store *open_logged(const char *policy, uint64_t max_memory, uint64_t max_items)
 {
-    struct store_settings settings = {.n_partitions = PARTITIONS,
-                                      .inline_max = 16384,
-                                      .max_memory = max_memory,
-                                      .max_items = max_items};
+    struct store_settings settings = {
+        .n_partitions = PARTITIONS, .inline_max = 16384, .max_memory = max_memory, .max_items = max_items};
     struct store *store = store_kit_open(policy, &settings, NULL);
 
     cr_assert_not_null(store);
@@ -466,19 +458,16 @@ static void step(struct run *run)
 /* replay - the same log, elsewhere: no claims, other reads, another clock. */
 static void replay(struct run *run, const char *policy)
 {
-    struct store *other = open_logged(policy, (uint64_t)run->store->max_memory,
-                                      (uint64_t)run->store->max_items);
+    struct store *other = open_logged(policy, (uint64_t)run->store->max_memory, (uint64_t)run->store->max_items);
     struct partition_stats ours, theirs;
 
     for (uint32_t i = 0; i < run->n; i++) {
         struct change *c = &run->log[i];
-        struct name name = {(uint8_t)random_below(&run->random, DBS),
-                            (uint32_t)random_below(&run->random, KEYS)};
+        struct name name = {(uint8_t)random_below(&run->random, DBS), (uint32_t)random_below(&run->random, KEYS)};
         struct store_key key;
         char text[32];
 
-        for (uint32_t k = 0; k < c->n_names; k++)
-            by_name(other, c->names[k], c->stamp_ms, c->kind == NAMED_EXPIRED);
+        for (uint32_t k = 0; k < c->n_names; k++) by_name(other, c->names[k], c->stamp_ms, c->kind == NAMED_EXPIRED);
         apply(other, c, run->buffer);
         make(other, name, text, &key);
         partition_lock(key.partition, i % 3 ? 1 : UINT64_MAX / 2);

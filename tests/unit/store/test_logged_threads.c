@@ -73,7 +73,8 @@ static void write_one(struct worker *w, const char *bytes)
     int64_t growth = logged_growth(w->store, key.key.bytes, size);
 
     cr_assert_eq(logged_reserve(key.partition, growth, 1, &debt, name, &w->names, w->now_ms), 0);
-    while (logged_settle(w->store, 0, 4, &debt, name, &w->names, w->now_ms) != NULL) {}
+    while (logged_settle(w->store, 0, 4, &debt, name, &w->names, w->now_ms) != NULL) {
+    }
     apply_names(w, logged_evict, fails);
     if (!fails) {
         partition_apply(key.partition, w->now_ms);

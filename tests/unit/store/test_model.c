@@ -48,8 +48,7 @@ static void key_of(struct run *run, uint32_t i, char *name, struct store_key *re
 }
 
 /* sync - make the model forget what may have gone; what is there must be right. */
-static loom_entry *sync(struct run *run, uint32_t i, const struct store_key *key,
-                        enum store_look look)
+static loom_entry *sync(struct run *run, uint32_t i, const struct store_key *key, enum store_look look)
 {
     struct model_key *m = &run->keys[i];
     loom_entry *e = partition_find(key, look);
@@ -80,8 +79,7 @@ static void step_put(struct run *run, uint32_t i, const struct store_key *key)
     next.seed = (uint32_t)random_next(&run->random);
     next.bytes = some_bytes(&run->random);
     put.keep_expiry = random_below(&run->random, 2);
-    put.expires_ms =
-        random_below(&run->random, 3) ? 0 : run->now_ms + random_below(&run->random, 9000);
+    put.expires_ms = random_below(&run->random, 3) ? 0 : run->now_ms + random_below(&run->random, 9000);
     next.expires_ms = put.keep_expiry && m->present ? m->expires_ms : put.expires_ms;
     fill(run->buffer, next.bytes, next.seed);
     put.value = slice_of(run->buffer, next.bytes);
@@ -95,8 +93,7 @@ static void step_edit(struct run *run, uint32_t i, const struct store_key *key)
 {
     struct model_key *m = &run->keys[i];
     loom_entry *e = sync(run, i, key, STORE_WRITE);
-    uint64_t bytes = some_bytes(&run->random) + 1,
-             keep = m->present && m->bytes < bytes ? m->bytes : bytes;
+    uint64_t bytes = some_bytes(&run->random) + 1, keep = m->present && m->bytes < bytes ? m->bytes : bytes;
     char *at;
     int rc = partition_edit(key, e, bytes, &at);
 
@@ -106,8 +103,7 @@ static void step_edit(struct run *run, uint32_t i, const struct store_key *key)
     }
     if (m->present) {
         fill(run->buffer, m->bytes, m->seed);
-        cr_assert_eq(memcmp(at, run->buffer, keep < m->bytes ? keep : m->bytes), 0,
-                     "edit lost bytes");
+        cr_assert_eq(memcmp(at, run->buffer, keep < m->bytes ? keep : m->bytes), 0, "edit lost bytes");
     }
     for (uint64_t k = m->present ? keep : 0; k < bytes; k++) cr_assert_eq(at[k], 0, "not zero");
     m->seed = (uint32_t)random_next(&run->random);
@@ -120,8 +116,7 @@ static void step_edit(struct run *run, uint32_t i, const struct store_key *key)
 static void step_expire(struct run *run, uint32_t i, const struct store_key *key)
 {
     loom_entry *e = sync(run, i, key, STORE_PEEK);
-    uint64_t at =
-        random_below(&run->random, 3) ? run->now_ms + 1 + random_below(&run->random, 5000) : 0;
+    uint64_t at = random_below(&run->random, 3) ? run->now_ms + 1 + random_below(&run->random, 5000) : 0;
 
     if (e == NULL) return;
     cr_assert_eq(partition_expire(key, e, at, NULL), 0);
@@ -164,8 +159,7 @@ static void check_limits(struct run *run)
         cr_assert_leq(sum.n_items, store_max_items(run->store), "%lu items", sum.n_items);
     /* The index may grow by a little between two writes; nothing else is beyond the limit. */
     if (store_max_memory(run->store) != 0)
-        cr_assert_leq(sum.used_bytes, store_max_memory(run->store) + 65536, "%lu bytes",
-                      sum.used_bytes);
+        cr_assert_leq(sum.used_bytes, store_max_memory(run->store) + 65536, "%lu bytes", sum.used_bytes);
 }
 
 static void flush_db(struct run *run, int db)
@@ -174,15 +168,13 @@ static void flush_db(struct run *run, int db)
 
     partition_set_all(&all, run->store);
     partition_set_lock(&all, run->store, run->now_ms);
-    for (uint32_t i = 0; i < store_n_partitions(run->store); i++)
-        partition_clear(store_partition(run->store, i), db);
+    for (uint32_t i = 0; i < store_n_partitions(run->store); i++) partition_clear(store_partition(run->store, i), db);
     partition_set_unlock(&all, run->store);
     for (uint32_t i = 0; i < KEYS; i++)
         if (db < 0 || i % 3 == (uint32_t)db) run->keys[i].present = false;
 }
 
-static void run_model(const char *policy, uint64_t max_memory, uint64_t max_items,
-                      enum store_compress compress)
+static void run_model(const char *policy, uint64_t max_memory, uint64_t max_items, enum store_compress compress)
 {
     struct store_settings settings = {.n_partitions = 4,
                                       .inline_max = 16384,
@@ -235,13 +227,7 @@ ParameterizedTestParameters(store, unlimited) { return policies(); }
 ParameterizedTest(char name[16], store, unlimited) { run_model(name, 0, 0, STORE_COMPRESS_NONE); }
 
 ParameterizedTestParameters(store, memory_limit) { return policies(); }
-ParameterizedTest(char name[16], store, memory_limit)
-{
-    run_model(name, 3 << 20, 0, STORE_COMPRESS_NONE);
-}
+ParameterizedTest(char name[16], store, memory_limit) { run_model(name, 3 << 20, 0, STORE_COMPRESS_NONE); }
 
 ParameterizedTestParameters(store, item_limit_compressed) { return policies(); }
-ParameterizedTest(char name[16], store, item_limit_compressed)
-{
-    run_model(name, 0, 400, STORE_COMPRESS_LZ4);
-}
+ParameterizedTest(char name[16], store, item_limit_compressed) { run_model(name, 0, 400, STORE_COMPRESS_LZ4); }

@@ -16,8 +16,7 @@ static int byte_by_byte(struct slice bytes, struct http_request *ret)
         memcpy(exact, bytes.at, n);
         status = http_parse(slice_of(exact, n), ret);
         if (status == HTTP_OK) { /* point into what the caller has */
-            if (ret->path.at >= exact && ret->path.at < exact + n)
-                ret->path.at = bytes.at + (ret->path.at - exact);
+            if (ret->path.at >= exact && ret->path.at < exact + n) ret->path.at = bytes.at + (ret->path.at - exact);
             ret->query.at = bytes.at + (ret->query.at - exact);
         }
         free(exact);
@@ -30,8 +29,7 @@ static int parse(struct slice bytes, struct http_request *ret)
     struct http_request slow = {0};
     int status = http_parse(bytes, ret), slow_status = byte_by_byte(bytes, &slow);
 
-    cr_assert_eq(status, slow_status, "%d, byte by byte %d: %.*s", status, slow_status,
-                 (int)bytes.bytes, bytes.at);
+    cr_assert_eq(status, slow_status, "%d, byte by byte %d: %.*s", status, slow_status, (int)bytes.bytes, bytes.at);
     if (status != HTTP_OK) return status;
     cr_assert(slice_equal(ret->path, slow.path));
     cr_assert(slice_equal(ret->query, slow.query));
@@ -41,10 +39,7 @@ static int parse(struct slice bytes, struct http_request *ret)
     return status;
 }
 
-static int parse_text(const char *text, struct http_request *ret)
-{
-    return parse(slice_of(text, strlen(text)), ret);
-}
+static int parse_text(const char *text, struct http_request *ret) { return parse(slice_of(text, strlen(text)), ret); }
 
 Test(http, good_requests)
 {
@@ -129,8 +124,7 @@ Test(http, refusals)
         cr_assert_eq(request.bytes, 42, "untouched on failure");
     }
     cr_assert_eq(parse(slice_of("GET /\0 HTTP/1.1\r\n", 17), &(struct http_request){0}), 400);
-    cr_assert_eq(parse(slice_of("GET / HTTP/1.1\r\nA: \0\r\n", 22), &(struct http_request){0}),
-                 400);
+    cr_assert_eq(parse(slice_of("GET / HTTP/1.1\r\nA: \0\r\n", 22), &(struct http_request){0}), 400);
 }
 
 /* before blank lines, then a path of so many bytes, then a header of so many. */

@@ -321,8 +321,7 @@ Test(reply, the_limit_counts_bytes_and_blobs)
 
     reply_begin(&reply, 2, 100);
     cr_assert_eq(reply.failed, REPLY_WELL, "the larger buffer of before changes nothing");
-    for (int i = 0; i < 10 && reply.failed == REPLY_WELL; i++)
-        reply_blob(&reply, blob, loom_blob_at(blob), 10);
+    for (int i = 0; i < 10 && reply.failed == REPLY_WELL; i++) reply_blob(&reply, blob, loom_blob_at(blob), 10);
     cr_assert_eq(reply.failed, REPLY_OVER_LIMIT);
     cr_assert_leq(reply_waiting(&reply), 100);
     cr_assert_geq(reply_waiting(&reply), 60);

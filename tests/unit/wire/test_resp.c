@@ -5,10 +5,7 @@
 #include "core/base/mem.h"
 #include "tests/kit/resp_said.h"
 
-#define STREAM(text)                                                                               \
-    {                                                                                              \
-        text, sizeof(text) - 1                                                                     \
-    }
+#define STREAM(text) {text, sizeof(text) - 1}
 
 /* Streams, and what they say. */
 static const struct {
@@ -34,10 +31,8 @@ static const struct {
     {STREAM("GET /nothing HTTP\r\n"), "[3:GET][8:/nothing][4:HTTP]\nend\n"},
     {STREAM("get / HTTP/1.1\r\n"), "[3:get][1:/][8:HTTP/1.1]\nend\n"},
     /* HTTP */
-    {STREAM("GET /health HTTP/1.1\r\nHost: x\r\n\r\n"),
-     "http GET /health HTTP/1.1\r\nand 11 bytes\n"},
-    {STREAM("*1\r\n$4\r\nPING\r\nPOST http://a/ HTTP/1.0\n"),
-     "[4:PING]\nhttp POST http://a/ HTTP/1.0\nand 0 bytes\n"},
+    {STREAM("GET /health HTTP/1.1\r\nHost: x\r\n\r\n"), "http GET /health HTTP/1.1\r\nand 11 bytes\n"},
+    {STREAM("*1\r\n$4\r\nPING\r\nPOST http://a/ HTTP/1.0\n"), "[4:PING]\nhttp POST http://a/ HTTP/1.0\nand 0 bytes\n"},
     /* errors, in Redis' words; nothing behind them is looked at */
     {STREAM("*3000000000\r\n"), "error Protocol error: invalid multibulk length\n"},
     {STREAM("*1048577\r\n"), "error Protocol error: invalid multibulk length\n"},
@@ -48,11 +43,9 @@ static const struct {
     {STREAM("*+2\r\n"), "error Protocol error: invalid multibulk length\n"},
     {STREAM("*2\n\r\n"), "error Protocol error: invalid multibulk length\n"},
     {STREAM("*2\r\r\n"), "error Protocol error: invalid multibulk length\n"},
-    {STREAM("*99999999999999999999999999999999999999\r\n"),
-     "error Protocol error: too big mbulk count string\n"},
+    {STREAM("*99999999999999999999999999999999999999\r\n"), "error Protocol error: too big mbulk count string\n"},
     {STREAM("*1\r\nfoo\r\n"), "error Protocol error: expected '$', got 'f'\n"},
-    {STREAM("*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n"),
-     "error Protocol error: expected '$', got 'f'\n"},
+    {STREAM("*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n"), "error Protocol error: expected '$', got 'f'\n"},
     {STREAM("*1\r\n\0"), "error Protocol error: expected '$', got '\\x00'\n"},
     {STREAM("*1\r\n$-10\r\n"), "error Protocol error: invalid bulk length\n"},
     {STREAM("*1\r\n$-1\r\n"), "error Protocol error: invalid bulk length\n"},
@@ -61,8 +54,7 @@ static const struct {
     {STREAM("*1\r\n$04\r\nPING\r\n"), "error Protocol error: invalid bulk length\n"},
     {STREAM("*1\r\n$blabla\r\n"), "error Protocol error: invalid bulk length\n"},
     {STREAM("*1\r\n$\r\n"), "error Protocol error: invalid bulk length\n"},
-    {STREAM("*1\r\n$00000000000000000000000000000000000001\r\n"),
-     "error Protocol error: too big bulk count string\n"},
+    {STREAM("*1\r\n$00000000000000000000000000000000000001\r\n"), "error Protocol error: too big bulk count string\n"},
     {STREAM("*1\r\n$4\r\nPINGS\r\n"), "error Protocol error: expected CRLF after a bulk string\n"},
     {STREAM("*1\r\n$4\r\nPING\r\r"), "error Protocol error: expected CRLF after a bulk string\n"},
     {STREAM("*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nPING\n\n*1\r\n$4\r\nPING\r\n"),
@@ -75,8 +67,7 @@ static const struct {
 
 static const struct resp_limits usual = RESP_LIMITS;
 
-static struct said say(struct slice stream, const struct resp_limits *limits,
-                       size_t (*next)(void *arg), size_t n)
+static struct said say(struct slice stream, const struct resp_limits *limits, size_t (*next)(void *arg), size_t n)
 {
     struct said said = {0};
 
@@ -162,11 +153,9 @@ Test(resp, limits)
     limits.max_bulk_bytes = 5;
     limits.max_command_bytes = 37;
     limits.max_inline_bytes = 20;
-    expect(slice_of("*3\r\n$1\r\na\r\n$5\r\nbbbbb\r\n$1\r\nc\r\n", 29), &limits,
-           "[1:a][5:bbbbb][1:c]\nend\n");
+    expect(slice_of("*3\r\n$1\r\na\r\n$5\r\nbbbbb\r\n$1\r\nc\r\n", 29), &limits, "[1:a][5:bbbbb][1:c]\nend\n");
     expect(slice_of("*4\r\n", 4), &limits, "error Protocol error: invalid multibulk length\n");
-    expect(slice_of("*1\r\n$6\r\naaaaaa\r\n", 16), &limits,
-           "error Protocol error: invalid bulk length\n");
+    expect(slice_of("*1\r\n$6\r\naaaaaa\r\n", 16), &limits, "error Protocol error: invalid bulk length\n");
     expect(slice_of("*3\r\n$5\r\naaaaa\r\n$5\r\nbbbbb\r\n$5\r\nccccc\r\n", 37), &limits,
            "[5:aaaaa][5:bbbbb][5:ccccc]\nend\n");
     limits.max_command_bytes = 36;
@@ -175,20 +164,16 @@ Test(resp, limits)
     /* Told as soon as the length is known, before the bytes are there. */
     expect(slice_of("*3\r\n$5\r\naaaaa\r\n$5\r\nbbbbb\r\n$5\r\n", 30), &limits,
            "error Protocol error: too big command\n");
-    expect(slice_of("get 67890123456789 0\n", 21), &limits,
-           "[3:get][14:67890123456789][1:0]\nend\n");
-    expect(slice_of("get 67890123456789 01\n", 22), &limits,
-           "error Protocol error: too big inline request\n");
+    expect(slice_of("get 67890123456789 0\n", 21), &limits, "[3:get][14:67890123456789][1:0]\nend\n");
+    expect(slice_of("get 67890123456789 01\n", 22), &limits, "error Protocol error: too big inline request\n");
     memset(line, 'A', sizeof line);
     expect(slice_of(line, sizeof line), &limits, "error Protocol error: too big inline request\n");
     /* Also when all of it is there. */
     limits.max_command_bytes = 100;
     expect(slice_of("*4\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n$1\r\nd\r\n", 32), &limits,
            "error Protocol error: invalid multibulk length\n");
-    expect(slice_of("*11\r\n", 5), &before_auth,
-           "error Protocol error: unauthenticated multibulk length\n");
-    expect(slice_of("*1\r\n$16385\r\n", 12), &before_auth,
-           "error Protocol error: unauthenticated bulk length\n");
+    expect(slice_of("*11\r\n", 5), &before_auth, "error Protocol error: unauthenticated multibulk length\n");
+    expect(slice_of("*1\r\n$16385\r\n", 12), &before_auth, "error Protocol error: unauthenticated bulk length\n");
     expect(slice_of("*2\r\n$4\r\nAUTH\r\n$1\r\nx\r\n", 21), &before_auth, "[4:AUTH][1:x]\nend\n");
 }
 
@@ -333,8 +318,7 @@ Test(resp, every_allocation_may_fail)
     struct said want;
 
     bytes = (size_t)sprintf(stream, "set \"a b\" c\r\n*20\r\n");
-    for (; n_small < 20; n_small++)
-        bytes += (size_t)sprintf(stream + bytes, "$40\r\n%040zu\r\n", n_small);
+    for (; n_small < 20; n_small++) bytes += (size_t)sprintf(stream + bytes, "$40\r\n%040zu\r\n", n_small);
     memcpy(stream + bytes, big.at, big.bytes);
     bytes += big.bytes;
     for (size_t each = 50; each < 100000; each = each * 9) {
@@ -364,9 +348,7 @@ Test(resp, many_commands_in_one_read)
     size_t bytes = 0, n = 0;
 
     while (bytes < (60 << 10))
-        bytes += (size_t)sprintf(at + bytes, "*2\r\n$3\r\nGET\r\n$%d\r\n%zu\r\n",
-                                 snprintf(NULL, 0, "%zu", n), n),
-            n++;
+        bytes += (size_t)sprintf(at + bytes, "*2\r\n$3\r\nGET\r\n$%d\r\n%zu\r\n", snprintf(NULL, 0, "%zu", n), n), n++;
     struct said whole = say(slice_of(at, bytes), &usual, said_whole, 0);
     char *text = whole.text, want[64];
     for (size_t i = 0; i < n; i++, text = strchr(text, '\n') + 1) {
@@ -397,8 +379,9 @@ Test(resp, the_second_word_can_be_peeked_at)
         cr_assert_eq(resp_peek_key(slice_of(exact, n), &key), n >= 22, "%zu bytes", n);
         free(exact);
     }
-    const char *const none[] = {"PING\r\n", "*1\r\n$4\r\nPING\r\n", "*2\r\n$-1\r\n", "*x\r\n",
-                                "*2\r\n$3\r\nGET\r\n:5\r\n", "*2\r\n$999999999\r\nGET\r\n", ""};
+    const char *const none[] = {"PING\r\n", "*1\r\n$4\r\nPING\r\n",      "*2\r\n$-1\r\n",
+                                "*x\r\n",   "*2\r\n$3\r\nGET\r\n:5\r\n", "*2\r\n$999999999\r\nGET\r\n",
+                                ""};
 
     for (size_t i = 0; i < sizeof none / sizeof none[0]; i++)
         cr_assert_not(resp_peek_key(slice_of(none[i], strlen(none[i])), &key), "%s", none[i]);

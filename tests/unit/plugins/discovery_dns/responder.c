@@ -56,8 +56,7 @@ static size_t put16(unsigned char *to, unsigned value)
 
 /* --- the zone -------------------------------------------------------------------------------- */
 
-static struct responder_record *add(struct responder *r, const char *owner, uint16_t type,
-                                    uint32_t ttl)
+static struct responder_record *add(struct responder *r, const char *owner, uint16_t type, uint32_t ttl)
 {
     struct responder_record *record;
 
@@ -74,8 +73,7 @@ static struct responder_record *add(struct responder *r, const char *owner, uint
     return record;
 }
 
-void responder_srv(struct responder *r, const char *owner, uint32_t ttl, uint16_t port,
-                   const char *target)
+void responder_srv(struct responder *r, const char *owner, uint32_t ttl, uint16_t port, const char *target)
 {
     struct responder_record *record = add(r, owner, RR_SRV, ttl);
 
@@ -139,13 +137,11 @@ static size_t put_record(unsigned char *to, const struct responder_record *recor
 static const struct responder_record *alias_of(const struct responder *r, const char *name)
 {
     for (size_t i = 0; i < r->n; i++)
-        if (r->records[i].type == RR_CNAME && strcasecmp(r->records[i].owner, name) == 0)
-            return &r->records[i];
+        if (r->records[i].type == RR_CNAME && strcasecmp(r->records[i].owner, name) == 0) return &r->records[i];
     return NULL;
 }
 
-size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes,
-                        unsigned char *ret, size_t room)
+size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret, size_t room)
 {
     char name[512], asked[512];
     size_t question = 12 + get_name(query + 12, bytes - 12, asked), n = question + 4;

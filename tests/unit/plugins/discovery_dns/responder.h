@@ -14,11 +14,11 @@ enum responder_fault {
     ANSWER_NEVER,
     ANSWER_SERVFAIL,
     ANSWER_REFUSED,
-    ANSWER_WRONG_ID,      /* and nothing else */
+    ANSWER_WRONG_ID,       /* and nothing else */
     ANSWER_WRONG_ID_FIRST, /* a forged answer with another id, then the true one */
-    ANSWER_TRUNCATED,     /* UDP: nothing but the TC bit; TCP: all of it */
-    ANSWER_CUT,           /* the last bytes of the message are missing */
-    ANSWER_NODATA         /* the name exists, the type does not */
+    ANSWER_TRUNCATED,      /* UDP: nothing but the TC bit; TCP: all of it */
+    ANSWER_CUT,            /* the last bytes of the message are missing */
+    ANSWER_NODATA          /* the name exists, the type does not */
 };
 
 struct responder_record {
@@ -43,15 +43,13 @@ void responder_open(struct responder *r, struct node_host *h);
 void responder_close(struct responder *r);
 void responder_clear(struct responder *r); /* no records, no fault, counts of 0 */
 
-void responder_srv(struct responder *r, const char *owner, uint32_t ttl, uint16_t port,
-                   const char *target);
+void responder_srv(struct responder *r, const char *owner, uint32_t ttl, uint16_t port, const char *target);
 void responder_address(struct responder *r, const char *owner, uint32_t ttl, const char *address);
 void responder_cname(struct responder *r, const char *owner, uint32_t ttl, const char *target);
 
 /* responder_answer - the message for a query, as it goes over TCP; how many bytes.  Also used to
  * make messages for the parser's own tests. */
-size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes,
-                        unsigned char *ret, size_t room);
+size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret, size_t room);
 /* responder_query - a query for owner and type, id 0x1234. */
 size_t responder_query(const char *owner, uint16_t type, unsigned char *ret);
 

@@ -33,8 +33,7 @@ static size_t make(const char *owner, uint16_t type)
 {
     unsigned char query[512];
 
-    return responder_answer(&r, query, responder_query(owner, type, query), message,
-                            sizeof message);
+    return responder_answer(&r, query, responder_query(owner, type, query), message, sizeof message);
 }
 
 static int read_all(size_t bytes, uint16_t type, uint32_t *ret_ttl_s)
@@ -141,8 +140,7 @@ Test(answer, a_target_that_is_no_host_name_is_refused)
     for (size_t i = 0; i < sizeof no_hosts / sizeof no_hosts[0]; i++) {
         r.n = 0;
         responder_srv(&r, "s.test", 30, 1, no_hosts[i]);
-        cr_assert_eq(read_all(make("s.test", RR_SRV), ANSWER_SRV, &ttl_s), LOOM_E_INVALID, "%s",
-                     no_hosts[i]);
+        cr_assert_eq(read_all(make("s.test", RR_SRV), ANSWER_SRV, &ttl_s), LOOM_E_INVALID, "%s", no_hosts[i]);
     }
     r.n = 0;
     responder_srv(&r, "s.test", 30, 1, "a-b.test");
@@ -228,7 +226,6 @@ Test(answer, every_cut_and_every_flipped_bit_is_survived)
         n_got = 0;
         int rc = read_exactly(message, n, ANSWER_SRV);
         cr_assert(rc == 0 || rc == LOOM_E_INVALID || rc == LOOM_E_LIMIT, "bit %zu: %d", bit, rc);
-        for (size_t i = 0; i < n_got; i++)
-            cr_assert(peer_is_host_name(got[i].text), "bit %zu: %s", bit, got[i].text);
+        for (size_t i = 0; i < n_got; i++) cr_assert(peer_is_host_name(got[i].text), "bit %zu: %s", bit, got[i].text);
     }
 }

@@ -32,8 +32,7 @@ static int start(const char *more)
 {
     char settings[1024];
 
-    snprintf(settings, sizeof settings, "name = peers.test.\nserver = 127.0.0.1:%u\n%s", r.port,
-             more);
+    snprintf(settings, sizeof settings, "name = peers.test.\nserver = 127.0.0.1:%u\n%s", r.port, more);
     return node_discovery_start(&h, "discovery_dns", settings);
 }
 
@@ -224,8 +223,7 @@ Test(discovery_dns, no_such_name_is_a_failure_and_never_an_empty_set)
     cr_assert_eq(start(""), 0);
     wait_for(0, 1);
     cr_assert_eq(h.answers.code, LOOM_E_IO);
-    cr_assert(strstr(h.answers.sentence, "peers.test.: no SRV or A or AAAA records"), "%s",
-              h.answers.sentence);
+    cr_assert(strstr(h.answers.sentence, "peers.test.: no SRV or A or AAAA records"), "%s", h.answers.sentence);
     cr_assert_eq(node_counter(&h, "failed"), 1);
 
     responder_srv(&r, SRV_NAME, 30, 7001, "cache-0.peers.test");
@@ -238,8 +236,7 @@ Test(discovery_dns, no_such_name_is_a_failure_and_never_an_empty_set)
     responder_srv(&r, SRV_NAME, 30, 7001, "cache-0.peers.test");
     next_look();
     wait_for(1, 3);
-    cr_assert(strstr(h.answers.sentence, "no records now, though there were some before"), "%s",
-              h.answers.sentence);
+    cr_assert(strstr(h.answers.sentence, "no records now, though there were some before"), "%s", h.answers.sentence);
     cr_assert_eq(h.answers.n_peers, 1);
     cr_assert(node_has_peer(&h, "cache-0.peers.test", "cache-0.peers.test", 7001));
 }
@@ -258,8 +255,8 @@ Test(discovery_dns, once_there_was_srv_addresses_do_not_take_over)
     cr_assert(node_has_peer(&h, "cache-0.peers.test", "cache-0.peers.test", 7001));
 }
 
-static const enum responder_fault bad_answers[] = {ANSWER_SERVFAIL, ANSWER_REFUSED, ANSWER_CUT,
-                                                   ANSWER_WRONG_ID, ANSWER_NEVER};
+static const enum responder_fault bad_answers[] = {ANSWER_SERVFAIL, ANSWER_REFUSED, ANSWER_CUT, ANSWER_WRONG_ID,
+                                                   ANSWER_NEVER};
 
 Test(discovery_dns, bad_answers_and_none_are_failures_that_keep_the_set)
 {
@@ -378,8 +375,8 @@ Test(discovery_dns, a_changed_answer_is_the_new_set)
 static const struct {
     uint32_t ttl_s;
     uint64_t next_ms;
-} refreshes[] = {{0, 1000}, {1, 1000}, {2, 2000}, {30, 30000}, {60, 60000}, {61, 60000},
-                 {86400, 60000}, {0x7fffffff, 60000}, {0x80000000, 1000}};
+} refreshes[] = {{0, 1000},   {1, 1000},      {2, 2000},           {30, 30000},       {60, 60000},
+                 {61, 60000}, {86400, 60000}, {0x7fffffff, 60000}, {0x80000000, 1000}};
 
 Test(discovery_dns, the_ttl_says_when_within_the_bounds)
 {
@@ -389,8 +386,8 @@ Test(discovery_dns, the_ttl_says_when_within_the_bounds)
         responder_srv(&r, SRV_NAME, refreshes[i].ttl_s, 7001, "cache-1.peers.test");
         cr_assert_eq(start(""), 0);
         wait_for((uint32_t)i + 1, 0);
-        cr_assert_eq(node_host_next_ms(&h), refreshes[i].next_ms, "ttl %u: %zu",
-                     refreshes[i].ttl_s, (size_t)node_host_next_ms(&h));
+        cr_assert_eq(node_host_next_ms(&h), refreshes[i].next_ms, "ttl %u: %zu", refreshes[i].ttl_s,
+                     (size_t)node_host_next_ms(&h));
         node_stop(&h);
     }
 }
@@ -478,7 +475,8 @@ static const struct {
     {"name = x.test\nserver = a=10.0.0.1", "server = a=10.0.0.1: give up to 8 addresses"},
     {"name = x.test\nserver = 10.0.0.1:0", "server: element 1 \"10.0.0.1:0\": a port is"},
     {"name = x.test\nserver = 1.0.0.1,1.0.0.2,1.0.0.3,1.0.0.4,1.0.0.5,1.0.0.6,1.0.0.7,1.0.0.8,"
-     "1.0.0.9", "give up to 8 addresses"},
+     "1.0.0.9",
+     "give up to 8 addresses"},
 };
 
 Test(discovery_dns, bad_settings_are_refused_with_a_sentence)
@@ -504,8 +502,7 @@ Test(discovery_dns, every_server_in_the_list_is_tried)
 
     responder_srv(&r, SRV_NAME, 30, 7001, "cache-0.peers.test");
     snprintf(settings, sizeof settings,
-             "name = peers.test.\nserver = 127.0.0.1:1, [::1]:1, 127.0.0.1:%u\ntimeout = 60s",
-             r.port);
+             "name = peers.test.\nserver = 127.0.0.1:1, [::1]:1, 127.0.0.1:%u\ntimeout = 60s", r.port);
     cr_assert_eq(node_discovery_start(&h, "discovery_dns", settings), 0, "%s", h.failure);
     wait_for(1, 0);
 }
@@ -516,12 +513,10 @@ Test(discovery_dns, every_server_in_the_list_is_tried)
 static void recovers(const char *what, uint64_t k)
 {
     for (uint32_t n = 1; n < 50 && h.answers.n_found == 0; n = h.answers.n_failed + 1) {
-        cr_assert(node_host_until(&h, DEADLINE_MS, answered, &n), "%s %zu: stuck", what,
-                  (size_t)k);
+        cr_assert(node_host_until(&h, DEADLINE_MS, answered, &n), "%s %zu: stuck", what, (size_t)k);
         if (h.answers.n_found == 0) next_look();
     }
-    cr_assert_eq(h.answers.n_found, 1, "%s %zu: never found: %s", what, (size_t)k,
-                 h.answers.sentence);
+    cr_assert_eq(h.answers.n_found, 1, "%s %zu: never found: %s", what, (size_t)k, h.answers.sentence);
     cr_assert_eq(h.answers.n_peers, 20);
 }
 

@@ -36,8 +36,7 @@ static const struct {
     {"a=cache-a", 1, {{"a", "cache-a", 0}}},
     {"cache-a:7001", 1, {{"cache-a:7001", "cache-a", 7001}}},
     {"cache-a", 1, {{"cache-a", "cache-a", 0}}},
-    {"cache-0.svc.cluster.local.", 1,
-     {{"cache-0.svc.cluster.local.", "cache-0.svc.cluster.local.", 0}}},
+    {"cache-0.svc.cluster.local.", 1, {{"cache-0.svc.cluster.local.", "cache-0.svc.cluster.local.", 0}}},
     {"my_cache:65535", 1, {{"my_cache:65535", "my_cache", 65535}}},
     {"[::1]:7001", 1, {{"[::1]:7001", "::1", 7001}}},
     {"[fd00::7]", 1, {{"[fd00::7]", "fd00::7", 0}}},
@@ -45,7 +44,8 @@ static const struct {
     {"m=[::ff:ffff]:7001", 1, {{"m", "::0.255.255.255", 7001}}},
     {"a=x:1,b=x:2,c=y:1", 3, {{"a", "x", 1}, {"b", "x", 2}, {"c", "y", 1}}},
     {" a = x:1 ,\tb=y:1 ", 2, {{"a", "x", 1}, {"b", "y", 1}}},
-    {"127.0.0.1:7001,127.0.0.1:7002", 2,
+    {"127.0.0.1:7001,127.0.0.1:7002",
+     2,
      {{"127.0.0.1:7001", "127.0.0.1", 7001}, {"127.0.0.1:7002", "127.0.0.1", 7002}}},
     {"A=x:1,a=y:1", 2, {{"A", "x", 1}, {"a", "y", 1}}},
     {"a=x:0001", 1, {{"a", "x", 1}}},
@@ -121,8 +121,7 @@ static const struct {
     {"x,b=y,x:1,x", "element 4 \"x\"", "its name is that of element 1"},
     {"a=x:1,b=x:1", "element 2 \"b=x:1\"", "host and port are those of element 1"},
     {"a=x,b=X:7654", "element 2 \"b=X:7654\"", "host and port are those of element 1"},
-    {"a=[::1]:1,b=[0:0::1]:1", "element 2 \"b=[0:0::1]:1\"",
-     "host and port are those of element 1"},
+    {"a=[::1]:1,b=[0:0::1]:1", "element 2 \"b=[0:0::1]:1\"", "host and port are those of element 1"},
 };
 
 Test(discovery_env, every_malformed_form_names_the_element_and_the_form)
@@ -133,8 +132,7 @@ Test(discovery_env, every_malformed_form_names_the_element_and_the_form)
         cr_assert(strstr(h.failure, "LOOMCACHE_NODES: ") == h.failure, "%s", h.failure);
         cr_assert(strstr(h.failure, refused[i].element), "%s: %s", refused[i].list, h.failure);
         cr_assert(strstr(h.failure, refused[i].why), "%s: %s", refused[i].list, h.failure);
-        cr_assert(strstr(h.failure, "write name=host:port, host:port, host or [v6 address]:port"),
-                  "%s", h.failure);
+        cr_assert(strstr(h.failure, "write name=host:port, host:port, host or [v6 address]:port"), "%s", h.failure);
         cr_assert_eq(h.answers.n_found, 0, "%s", refused[i].list);
     }
 }
@@ -184,8 +182,7 @@ Test(discovery_env, a_list_holds_1024_peers_and_not_one_more)
     free(list);
     list = many(1025);
     cr_assert_eq(start(list, NULL), LOOM_E_LIMIT);
-    cr_assert(strstr(h.failure, "element 1025 \"n1024\": a list has at most 1024 peers"), "%s",
-              h.failure);
+    cr_assert(strstr(h.failure, "element 1025 \"n1024\": a list has at most 1024 peers"), "%s", h.failure);
     free(list);
 }
 
@@ -211,8 +208,7 @@ Test(discovery_env, seeds_speak_when_there_are_no_nodes)
     cr_assert_eq(h.n_lines, 0);
     node_stop(&h);
     cr_assert_eq(start("", "s=x:y"), LOOM_E_CONFIG);
-    cr_assert(strstr(h.failure, "LOOMCACHE_SEEDS: element 1 \"s=x:y\"") == h.failure, "%s",
-              h.failure);
+    cr_assert(strstr(h.failure, "LOOMCACHE_SEEDS: element 1 \"s=x:y\"") == h.failure, "%s", h.failure);
 }
 
 Test(discovery_env, nodes_outrank_seeds_and_say_so)

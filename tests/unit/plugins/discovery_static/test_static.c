@@ -12,10 +12,7 @@ static void tear_down(void) { node_host_fini(&h); }
 
 TestSuite(discovery_static, .init = set_up, .fini = tear_down);
 
-static int start(const char *settings)
-{
-    return node_discovery_start(&h, "discovery_static", settings);
-}
+static int start(const char *settings) { return node_discovery_start(&h, "discovery_static", settings); }
 
 Test(discovery_static, the_list_is_the_set)
 {

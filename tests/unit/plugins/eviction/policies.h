@@ -15,10 +15,7 @@ struct policy_name {
     char text[16];
 };
 
-#define POLICY_NAMES                                                                               \
-    {                                                                                              \
-        {"lru"}, {"lru_sampled"}, {"lfu"}, {"fifo"}, {"random"}, {"sieve"}, {"s3fifo"}, {"none"}   \
-    }
+#define POLICY_NAMES {{"lru"}, {"lru_sampled"}, {"lfu"}, {"fifo"}, {"random"}, {"sieve"}, {"s3fifo"}, {"none"}}
 #define N_POLICIES 8
 
 static inline const struct loom_eviction_ops *policy_load(const char *name)
@@ -32,8 +29,7 @@ static inline const struct loom_eviction_ops *policy_load(const char *name)
     return ops;
 }
 
-static inline struct policy_kit *policy_open(const struct loom_eviction_ops *ops,
-                                             const struct policy_kit_setup *setup)
+static inline struct policy_kit *policy_open(const struct loom_eviction_ops *ops, const struct policy_kit_setup *setup)
 {
     const char *why = "";
     struct policy_kit *kit = policy_kit_open(ops, setup, &why);

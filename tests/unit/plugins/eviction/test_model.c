@@ -28,16 +28,10 @@ static void left(void *arg, uint64_t key, enum loom_removal why)
     m->n_left[why]++;
 }
 
-static uint64_t below(struct model *m, uint64_t n)
-{
-    return random_next(&m->random) % n;
-}
+static uint64_t below(struct model *m, uint64_t n) { return random_next(&m->random) % n; }
 
 /* Half of the draws fall on a sixteenth of the keys. */
-static uint64_t some_key(struct model *m)
-{
-    return below(m, 2) ? below(m, KEYS / 16) : below(m, KEYS);
-}
+static uint64_t some_key(struct model *m) { return below(m, 2) ? below(m, KEYS / 16) : below(m, KEYS); }
 
 static void get(struct model *m)
 {
@@ -116,13 +110,11 @@ static void step(struct model *m)
 static void compare(struct model *m)
 {
     policy_kit_verify(m->kit);
-    for (uint64_t key = 0; key < KEYS; key++)
-        cr_assert_eq(policy_kit_find(m->kit, key) != NULL, m->present[key]);
+    for (uint64_t key = 0; key < KEYS; key++) cr_assert_eq(policy_kit_find(m->kit, key) != NULL, m->present[key]);
     cr_assert(policy_kit_fault(m->kit) == NULL, "%s", policy_kit_fault(m->kit));
 }
 
-static void run(struct model *m, const struct loom_eviction_ops *ops,
-                struct policy_kit_setup *setup, uint64_t steps)
+static void run(struct model *m, const struct loom_eviction_ops *ops, struct policy_kit_setup *setup, uint64_t steps)
 {
     setup->left = left;
     setup->arg = m;

@@ -47,27 +47,15 @@ static int capacity;
 
 /* --- FIFO, LRU ----------------------------------------------------------------------------- */
 
-static void insert_plain(uint64_t key)
-{
-    push(&queue, key);
-}
-static void remove_plain(uint64_t key)
-{
-    take(&queue, key);
-}
-static void hit_nothing(uint64_t key)
-{
-    (void)key;
-}
+static void insert_plain(uint64_t key) { push(&queue, key); }
+static void remove_plain(uint64_t key) { take(&queue, key); }
+static void hit_nothing(uint64_t key) { (void)key; }
 static void hit_lru(uint64_t key)
 {
     take(&queue, key);
     push(&queue, key);
 }
-static uint64_t evict_oldest(void)
-{
-    return take_oldest(&queue);
-}
+static uint64_t evict_oldest(void) { return take_oldest(&queue); }
 
 /* --- SIEVE --------------------------------------------------------------------------------- */
 
@@ -83,10 +71,7 @@ static void remove_sieve(uint64_t key)
     if (i < hand) hand--;
     if (hand == queue.n) hand = 0;
 }
-static void hit_sieve(uint64_t key)
-{
-    count[key] = 1;
-}
+static void hit_sieve(uint64_t key) { count[key] = 1; }
 static uint64_t evict_sieve(void)
 {
     while (count[queue.key[hand]] > 0) {
@@ -160,17 +145,14 @@ static void left(void *arg, uint64_t key, enum loom_removal why)
 {
     const struct oracle *o = arg;
     if (why != LOOM_EVICTED) return;
-    cr_assert_eq(key, expected, "%s with %d entries evicts %lu, the paper %lu", o->name, capacity,
-                 (unsigned long)key, (unsigned long)expected);
+    cr_assert_eq(key, expected, "%s with %d entries evicts %lu, the paper %lu", o->name, capacity, (unsigned long)key,
+                 (unsigned long)expected);
     n_compared++;
     if (strcmp(o->name, "s3fifo") == 0 && was_small) push(&ghost, key);
     expected = NOBODY;
 }
 
-static bool full(struct policy_kit *kit)
-{
-    return policy_kit_items(kit) == (uint64_t)capacity;
-}
+static bool full(struct policy_kit *kit) { return policy_kit_items(kit) == (uint64_t)capacity; }
 
 static void access_key(struct policy_kit *kit, const struct oracle *o, uint64_t key)
 {
@@ -197,8 +179,10 @@ static void compare(const struct oracle *o, int entries, uint64_t n_keys, uint64
 {
     queue.n = small.n = ghost.n = hand = 0;
     capacity = entries;
-    struct policy_kit_setup setup = {.capacity_items = (uint64_t)entries, .seed = seed,
-                                     .left = left, .arg = (void *)(uintptr_t)o,
+    struct policy_kit_setup setup = {.capacity_items = (uint64_t)entries,
+                                     .seed = seed,
+                                     .left = left,
+                                     .arg = (void *)(uintptr_t)o,
                                      .space_bytes = (size_t)16 << 20};
     struct policy_kit *kit = policy_open(policy_load(o->name), &setup);
     for (int i = 0; i < 60000; i++) {
@@ -222,8 +206,7 @@ ParameterizedTest(struct oracle *given, eviction_order, as_the_paper_says, .time
 {
     const struct oracle *o = oracles; /* its functions, at this process's addresses */
     while (strcmp(o->name, given->name) != 0) o++;
-    for (int entries = 1; entries <= 12; entries++)
-        compare(o, entries, (uint64_t)(3 * entries + 1), (uint64_t)entries);
+    for (int entries = 1; entries <= 12; entries++) compare(o, entries, (uint64_t)(3 * entries + 1), (uint64_t)entries);
     compare(o, 64, 200, 64);
     compare(o, 100, 120, 100);
     compare(o, 200, 1000, 200);

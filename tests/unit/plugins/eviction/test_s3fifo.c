@@ -38,10 +38,7 @@ static bool array_take(uint64_t hash)
 }
 
 /* Hashes that are told apart by their upper half, as fingerprints are. */
-static uint64_t some_hash(uint64_t *random)
-{
-    return (random_next(random) % (3 * LIMIT)) * 0x9e3779b97f4a7c15u;
-}
+static uint64_t some_hash(uint64_t *random) { return (random_next(random) % (3 * LIMIT)) * 0x9e3779b97f4a7c15u; }
 
 static void compare_with_array(struct ghost *g, uint64_t seed)
 {

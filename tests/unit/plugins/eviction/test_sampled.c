@@ -12,8 +12,7 @@ static void left(void *arg, uint64_t key, enum loom_removal why)
 
 static struct policy_kit *small_kit(const char *name, const char *options, uint64_t n)
 {
-    struct policy_kit_setup setup = {.capacity_items = n, .options = options, .left = left,
-                                     .seed = 11};
+    struct policy_kit_setup setup = {.capacity_items = n, .options = options, .left = left, .seed = 11};
     struct policy_kit *kit = policy_open(policy_load(name), &setup);
     for (uint64_t key = 0; key < n; key++) policy_kit_set(kit, key, 8);
     return kit;

@@ -54,8 +54,8 @@ static bool next_row(FILE *csv, const struct subject *s, struct row *ret)
 {
     char line[300];
     while (fgets(line, sizeof line, csv) != NULL) {
-        if (sscanf(line, "%*[^,],%39[^,],%lu,%11[^,],%59[^,],%lf", ret->trace, &ret->capacity,
-                   ret->fraction, ret->policy, &ret->miss_ratio) != 5)
+        if (sscanf(line, "%*[^,],%39[^,],%lu,%11[^,],%59[^,],%lf", ret->trace, &ret->capacity, ret->fraction,
+                   ret->policy, &ret->miss_ratio) != 5)
             continue;
         if (strcmp(ret->policy, s->row) == 0 &&
             (strcmp(ret->fraction, "0.01") == 0 || strcmp(ret->fraction, "0.1") == 0))
@@ -98,8 +98,7 @@ static void trace_load(struct trace *t, const char *name)
 /* GET, and SET on a miss; the entries are all of one size. */
 static double replay(const struct loom_eviction_ops *ops, const struct trace *t, uint64_t capacity)
 {
-    struct policy_kit_setup setup = {
-        .capacity_items = capacity, .seed = 1, .space_bytes = (size_t)64 << 20};
+    struct policy_kit_setup setup = {.capacity_items = capacity, .seed = 1, .space_bytes = (size_t)64 << 20};
     struct policy_kit *kit = policy_open(ops, &setup);
     size_t n_misses = 0;
     for (size_t i = 0; i < t->n; i++) {
@@ -137,9 +136,8 @@ ParameterizedTest(struct subject *s, eviction_traces, miss_ratios, .timeout = 28
         trace_load(&trace, row.trace);
         double ratio = replay(ops, &trace, row.capacity), off = ratio - row.miss_ratio;
         bool wrong = off > s->tolerance || off < -s->tolerance;
-        at += (size_t)snprintf(table + at, sizeof table - at, "  %-14s %6lu  %.4f  %.4f  %+.4f%s\n",
-                               row.trace, row.capacity, ratio, row.miss_ratio, off,
-                               wrong ? "  <-- differs" : "");
+        at += (size_t)snprintf(table + at, sizeof table - at, "  %-14s %6lu  %.4f  %.4f  %+.4f%s\n", row.trace,
+                               row.capacity, ratio, row.miss_ratio, off, wrong ? "  <-- differs" : "");
         n_rows++;
         n_wrong += wrong;
         sum += ratio;
@@ -147,8 +145,8 @@ ParameterizedTest(struct subject *s, eviction_traces, miss_ratios, .timeout = 28
     }
     fclose(csv);
     free(trace.key);
-    snprintf(table + at, sizeof table - at, "  mean of %zu rows        %.4f  %.4f\n", n_rows,
-             sum / (double)n_rows, reference / (double)n_rows);
+    snprintf(table + at, sizeof table - at, "  mean of %zu rows        %.4f  %.4f\n", n_rows, sum / (double)n_rows,
+             reference / (double)n_rows);
     fputs(table, stderr);
     cr_assert_geq(n_rows, 30u, "REFERENCE.csv has %zu rows about %s", n_rows, s->row);
     cr_assert_eq(n_wrong, 0u, "%zu of %zu rows differ", n_wrong, n_rows);

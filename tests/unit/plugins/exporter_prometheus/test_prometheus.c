@@ -20,19 +20,17 @@ static void tear_down(void)
 
 TestSuite(exporter_prometheus, .init = set_up, .fini = tear_down, .timeout = 120);
 
-#define METRIC(kind_, name_, help_, labels_, ...)                                                  \
-    (struct loom_metric)                                                                           \
-    {                                                                                              \
-        .struct_size = sizeof(struct loom_metric), .kind = kind_, .name = name_, .help = help_,    \
-        .labels = labels_, __VA_ARGS__                                                             \
+#define METRIC(kind_, name_, help_, labels_, ...)                                                                      \
+    (struct loom_metric)                                                                                               \
+    {                                                                                                                  \
+        .struct_size = sizeof(struct loom_metric), .kind = kind_, .name = name_, .help = help_, .labels = labels_,     \
+        __VA_ARGS__                                                                                                    \
     }
-#define COUNTER(name_, help_, labels_, value_)                                                     \
-    METRIC(LOOM_COUNTER, name_, help_, labels_, .value = value_)
-#define GAUGE(name_, help_, labels_, value_)                                                       \
-    METRIC(LOOM_GAUGE, name_, help_, labels_, .value = value_)
-#define HISTOGRAM(name_, help_, labels_, sum_, count_, bounds_, buckets_)                          \
-    METRIC(LOOM_HISTOGRAM, name_, help_, labels_, .value = sum_, .count = count_,                  \
-           .bounds = bounds_, .buckets = buckets_, .n_buckets = sizeof bounds_ / sizeof bounds_[0])
+#define COUNTER(name_, help_, labels_, value_) METRIC(LOOM_COUNTER, name_, help_, labels_, .value = value_)
+#define GAUGE(name_, help_, labels_, value_) METRIC(LOOM_GAUGE, name_, help_, labels_, .value = value_)
+#define HISTOGRAM(name_, help_, labels_, sum_, count_, bounds_, buckets_)                                              \
+    METRIC(LOOM_HISTOGRAM, name_, help_, labels_, .value = sum_, .count = count_, .bounds = bounds_,                   \
+           .buckets = buckets_, .n_buckets = sizeof bounds_ / sizeof bounds_[0])
 
 /* The host's metrics from now on: a copy of what is given. */
 static void show(const struct loom_metric *metrics, size_t n)
@@ -48,10 +46,10 @@ static void show(const struct loom_metric *metrics, size_t n)
     h.metrics = list;
     h.n_metrics = n;
 }
-#define SHOW(...)                                                                                  \
-    do {                                                                                           \
-        const struct loom_metric given_[] = {__VA_ARGS__};                                         \
-        show(given_, sizeof given_ / sizeof given_[0]);                                            \
+#define SHOW(...)                                                                                                      \
+    do {                                                                                                               \
+        const struct loom_metric given_[] = {__VA_ARGS__};                                                             \
+        show(given_, sizeof given_ / sizeof given_[0]);                                                                \
     } while (0)
 
 static int scrape(void)
@@ -69,13 +67,10 @@ Test(exporter_prometheus, the_page_is_this_page)
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0, "%s", h.failure);
     SHOW(COUNTER("loomcache_cache_hits_total", "Reads that found their key.", "", 1234567890123.0),
          COUNTER("loomcache_commands_total", "Commands run, by name.", "command=\"get\"", 7),
-         COUNTER("loomcache_commands_total", "Commands run, by name.",
-                 "command=\"set\",note=\"a\\\\b\\\"c\\nd\"", 0),
+         COUNTER("loomcache_commands_total", "Commands run, by name.", "command=\"set\",note=\"a\\\\b\\\"c\\nd\"", 0),
          GAUGE("loomcache_load", "One \\ two\nthree.", "", 0.1),
-         HISTOGRAM("loomcache_seconds", "Time to serve.", "command=\"get\"", 1.5, 9, seconds,
-                   counts),
-         HISTOGRAM("loomcache_seconds", "Time to serve.", "command=\"set\"", 2, 12, seconds,
-                   counts));
+         HISTOGRAM("loomcache_seconds", "Time to serve.", "command=\"get\"", 1.5, 9, seconds, counts),
+         HISTOGRAM("loomcache_seconds", "Time to serve.", "command=\"set\"", 2, 12, seconds, counts));
     cr_assert_eq(scrape(), 200);
     cr_assert_str_eq(page, "# HELP loomcache_cache_hits_total Reads that found their key.\n"
                            "# TYPE loomcache_cache_hits_total counter\n"
@@ -110,10 +105,20 @@ static const struct {
     double value;
     const char *text;
 } numbers[] = {
-    {0, "0"}, {-0.0, "0"}, {-17, "-17"}, {0.1, "0.1"}, {1e15, "1e+15"}, {2.5e-9, "2.5e-09"},
-    {1.0 / 3, "0.3333333333333333"}, {999999999999999, "999999999999999"}, {NAN, "NaN"},
-    {INFINITY, "+Inf"}, {-INFINITY, "-Inf"}, {DBL_MAX, "1.797693134862316e+308"},
-    {0.30000000000000004, "0.30000000000000004"}, {1234.5678, "1234.5678"},
+    {0, "0"},
+    {-0.0, "0"},
+    {-17, "-17"},
+    {0.1, "0.1"},
+    {1e15, "1e+15"},
+    {2.5e-9, "2.5e-09"},
+    {1.0 / 3, "0.3333333333333333"},
+    {999999999999999, "999999999999999"},
+    {NAN, "NaN"},
+    {INFINITY, "+Inf"},
+    {-INFINITY, "-Inf"},
+    {DBL_MAX, "1.797693134862316e+308"},
+    {0.30000000000000004, "0.30000000000000004"},
+    {1234.5678, "1234.5678"},
 };
 
 Test(exporter_prometheus, numbers_are_short_and_read_back)
@@ -137,8 +142,7 @@ static const uint64_t torn[] = {5, 3}, more_than_count[] = {8};
 Test(exporter_prometheus, a_histogram_is_always_consistent)
 {
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
-    SHOW(HISTOGRAM("a", "A.", "", 4, 6, with_inf, torn),
-         HISTOGRAM("b", "B.", NULL, 4, 6, one_bound, more_than_count));
+    SHOW(HISTOGRAM("a", "A.", "", 4, 6, with_inf, torn), HISTOGRAM("b", "B.", NULL, 4, 6, one_bound, more_than_count));
     cr_assert_eq(scrape(), 200);
     cr_assert_str_eq(page, "# HELP a A.\n# TYPE a histogram\n"
                            "a_bucket{le=\"1\"} 5\na_bucket{le=\"+Inf\"} 6\na_sum 4\na_count 6\n"
@@ -149,8 +153,14 @@ Test(exporter_prometheus, a_histogram_is_always_consistent)
 Test(exporter_prometheus, an_old_hosts_metric_without_buckets_is_read_no_further)
 {
     struct loom_metric old = {.struct_size = offsetof(struct loom_metric, bounds),
-                              .kind = LOOM_HISTOGRAM, .name = "a", .help = "A.", .labels = "",
-                              .value = 4, .count = 2, .bounds = (void *)8, .buckets = (void *)8,
+                              .kind = LOOM_HISTOGRAM,
+                              .name = "a",
+                              .help = "A.",
+                              .labels = "",
+                              .value = 4,
+                              .count = 2,
+                              .bounds = (void *)8,
+                              .buckets = (void *)8,
                               .n_buckets = 99};
 
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
@@ -165,10 +175,10 @@ Test(exporter_prometheus, what_would_spoil_the_page_is_left_out_and_counted)
     struct loom_metric unknown = {.struct_size = sizeof unknown, .kind = 77, .name = "u"};
 
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
-    SHOW(GAUGE("a", "A.", "x=\"1\"", 1), GAUGE("a", "A.", "x=\"1\"", 2), /* a series twice */
-         GAUGE("a", "A.", "x=\"2\"", 3), COUNTER("a", "A.", "x=\"3\"", 4), /* another kind */
+    SHOW(GAUGE("a", "A.", "x=\"1\"", 1), GAUGE("a", "A.", "x=\"1\"", 2),              /* a series twice */
+         GAUGE("a", "A.", "x=\"2\"", 3), COUNTER("a", "A.", "x=\"3\"", 4),            /* another kind */
          GAUGE("b-c", "B.", "", 5), GAUGE("", "B.", "", 5), GAUGE("9b", "B.", "", 5), /* no names */
-         unknown, GAUGE("d", "D.", NULL, 6), GAUGE("a", "A.", "x=\"9\"", 7)); /* a name again */
+         unknown, GAUGE("d", "D.", NULL, 6), GAUGE("a", "A.", "x=\"9\"", 7));         /* a name again */
     cr_assert_eq(scrape(), 200);
     cr_assert_str_eq(page, "# HELP a A.\n# TYPE a gauge\na{x=\"1\"} 1\na{x=\"2\"} 3\n"
                            "# HELP d D.\n# TYPE d gauge\nd 6\n");
@@ -187,9 +197,12 @@ Test(exporter_prometheus, a_page_longer_than_any_buffer_is_whole)
     memset(long_help, 'h', sizeof long_help - 1);
     for (size_t i = 0; i < 3000; i++) {
         snprintf(labels[i], sizeof labels[i], "n=\"%zu\"", i);
-        many[i] = (struct loom_metric){.struct_size = sizeof many[0], .kind = LOOM_COUNTER,
-                                       .name = "many_total", .help = long_help,
-                                       .labels = labels[i], .value = (double)i};
+        many[i] = (struct loom_metric){.struct_size = sizeof many[0],
+                                       .kind = LOOM_COUNTER,
+                                       .name = "many_total",
+                                       .help = long_help,
+                                       .labels = labels[i],
+                                       .value = (double)i};
         list[i] = &many[i];
     }
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
@@ -211,8 +224,7 @@ Test(exporter_prometheus, it_serves_where_the_options_say)
     cr_assert_str_eq(h.served[0].path, "/metrics");
     cr_assert_str_eq(h.served[0].content_type, "text/plain; version=0.0.4; charset=utf-8");
     node_stop(&h);
-    cr_assert_eq(node_exporter_start(&h, "exporter_prometheus",
-                                     "port = 9999\nbind = 10.0.0.1, ::1\npath = /m"), 0);
+    cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", "port = 9999\nbind = 10.0.0.1, ::1\npath = /m"), 0);
     cr_assert_eq(h.served[0].port, 9999);
     cr_assert_str_eq(h.served[0].bind, "10.0.0.1, ::1");
     cr_assert_str_eq(h.served[0].path, "/m");
@@ -305,14 +317,12 @@ Test(exporter_prometheus, promtool_finds_nothing_to_complain_about)
 
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
     SHOW(COUNTER("loomcache_cache_hits_total", "Reads that found \\ their\nkey.", "", 12),
-         COUNTER("loomcache_commands_total", "Commands run, by name.",
-                 "command=\"get\",note=\"a\\\\b\\\"c\\nd\"", 7),
+         COUNTER("loomcache_commands_total", "Commands run, by name.", "command=\"get\",note=\"a\\\\b\\\"c\\nd\"", 7),
          COUNTER("loomcache_commands_total", "Commands run, by name.", "command=\"set\"", 8e20),
          GAUGE("loomcache_memory_bytes", "Bytes in use.", "", 1.5e9),
          GAUGE("loomcache_load", "Odd values.", "kind=\"nan\"", NAN),
          GAUGE("loomcache_load", "Odd values.", "kind=\"inf\"", -INFINITY),
-         HISTOGRAM("loomcache_command_seconds", "Time to serve.", "command=\"get\"", 1.5, 9,
-                   seconds, counts),
+         HISTOGRAM("loomcache_command_seconds", "Time to serve.", "command=\"get\"", 1.5, 9, seconds, counts),
          HISTOGRAM("loomcache_turn_seconds", "Time of a turn.", "", 0.25, 9, with_inf, torn));
     cr_assert_eq(scrape(), 200);
     cr_assert_eq(ask_promtool(tool, page), 0, "%s", page);

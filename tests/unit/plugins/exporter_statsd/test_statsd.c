@@ -86,22 +86,18 @@ static int start(const char *more)
 static struct loom_metric metrics[4096];
 static const struct loom_metric *list[4096];
 
-static struct loom_metric *add(enum loom_metric_kind kind, const char *name, const char *labels,
-                               double value)
+static struct loom_metric *add(enum loom_metric_kind kind, const char *name, const char *labels, double value)
 {
     struct loom_metric *m = &metrics[h.n_metrics];
 
-    *m = (struct loom_metric){.struct_size = sizeof *m, .kind = kind, .name = name,
-                              .help = "Help.", .labels = labels, .value = value};
+    *m = (struct loom_metric){
+        .struct_size = sizeof *m, .kind = kind, .name = name, .help = "Help.", .labels = labels, .value = value};
     list[h.n_metrics++] = m;
     h.metrics = list;
     return m;
 }
 
-static bool has_come(void *arg)
-{
-    return n_datagrams >= *(const size_t *)arg;
-}
+static bool has_come(void *arg) { return n_datagrams >= *(const size_t *)arg; }
 
 /* One interval: what arrives in so many datagrams. */
 static const char *after_interval(size_t n)
@@ -110,8 +106,7 @@ static const char *after_interval(size_t n)
     got[0] = '\0';
     node_host_advance(&h, node_host_next_ms(&h));
     node_host_turn(&h, 0);
-    cr_assert(node_host_until(&h, DEADLINE_MS, has_come, &n), "%zu of %zu datagrams", n_datagrams,
-              n);
+    cr_assert(node_host_until(&h, DEADLINE_MS, has_come, &n), "%zu of %zu datagrams", n_datagrams, n);
     for (int i = 0; i < 3; i++) node_host_turn(&h, 0);
     cr_assert_eq(n_datagrams, n);
     return got;
@@ -124,17 +119,14 @@ Test(exporter_statsd, counters_are_what_was_added_and_gauges_what_stands)
     struct loom_metric *bytes = add(LOOM_GAUGE, "loomcache_memory_bytes", "", 1.5e9);
 
     cr_assert_eq(start(""), 0, "%s", h.failure);
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.cache_hits_total:5|c\nloomcache.memory_bytes:1500000000|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.cache_hits_total:5|c\nloomcache.memory_bytes:1500000000|g\n");
     hits->value = 12;
     misses->value = 0.5;
     bytes->value = 0;
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.cache_hits_total:7|c\nloomcache.other_total:0.5|c\n"
-                     "loomcache.memory_bytes:0|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.cache_hits_total:7|c\nloomcache.other_total:0.5|c\n"
+                                        "loomcache.memory_bytes:0|g\n");
     hits->value = 4; /* begun again */
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.cache_hits_total:4|c\nloomcache.memory_bytes:0|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.cache_hits_total:4|c\nloomcache.memory_bytes:0|g\n");
     add(LOOM_COUNTER, "new_total", "", 3); /* begun since */
     cr_assert_str_eq(after_interval(1), "loomcache.memory_bytes:0|g\nloomcache.new_total:3|c\n");
     cr_assert_str_eq(after_interval(1), "loomcache.memory_bytes:0|g\n");
@@ -171,8 +163,7 @@ static const struct {
     {"a=\"1\",b=\"two-2_x\"", "loomcache.x.1.two-2_x:1|g\n", "loomcache.x:1|g|#a:1,b:two-2_x\n"},
     {"a=\"x.y/z:w\"", "loomcache.x.x_y_z_w:1|g\n", "loomcache.x:1|g|#a:x.y/z:w\n"},
     {"a=\"p|q,r#s@t\"", "loomcache.x.p_q_r_s_t:1|g\n", "loomcache.x:1|g|#a:p_q_r_s_t\n"},
-    {"a=\"q\\\"r\\\\s\\nt\",b=\"=\\\"\"", "loomcache.x.q_r_s_t.__:1|g\n",
-     "loomcache.x:1|g|#a:q_r_s_t,b:__\n"},
+    {"a=\"q\\\"r\\\\s\\nt\",b=\"=\\\"\"", "loomcache.x.q_r_s_t.__:1|g\n", "loomcache.x:1|g|#a:q_r_s_t,b:__\n"},
     {"a=\"\"", "loomcache.x.:1|g\n", "loomcache.x:1|g|#a:\n"},
     {"", "loomcache.x:1|g\n", "loomcache.x:1|g\n"},
     {"broken", "loomcache.x:1|g\n", "loomcache.x:1|g\n"},
@@ -221,31 +212,27 @@ Test(exporter_statsd, histograms_are_count_sum_and_quantiles_of_the_interval)
     m->buckets = buckets;
     m->n_buckets = 4;
     cr_assert_eq(start(""), 0);
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.wait_seconds.get.count:40|c\nloomcache.wait_seconds.get.sum:80|c\n"
-                     "loomcache.wait_seconds.get.p50:2|g\nloomcache.wait_seconds.get.p99:3.96|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:40|c\nloomcache.wait_seconds.get.sum:80|c\n"
+                                        "loomcache.wait_seconds.get.p50:2|g\nloomcache.wait_seconds.get.p99:3.96|g\n");
     m->count = 44; /* four more, all between 4 and 8: the old ones do not count again */
     m->value = 104;
     buckets[3] = 44;
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.wait_seconds.get.count:4|c\nloomcache.wait_seconds.get.sum:24|c\n"
-                     "loomcache.wait_seconds.get.p50:6|g\nloomcache.wait_seconds.get.p99:7.96|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:4|c\nloomcache.wait_seconds.get.sum:24|c\n"
+                                        "loomcache.wait_seconds.get.p50:6|g\nloomcache.wait_seconds.get.p99:7.96|g\n");
     add(LOOM_GAUGE, "g", "", 1);
     cr_assert_str_eq(after_interval(1), "loomcache.g:1|g\n", "no observation, no line");
     m->count = 50; /* beyond the last bound */
     m->value = 1000;
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.wait_seconds.get.count:6|c\n"
-                     "loomcache.wait_seconds.get.sum:896|c\nloomcache.wait_seconds.get.p50:8|g\n"
-                     "loomcache.wait_seconds.get.p99:8|g\nloomcache.g:1|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:6|c\n"
+                                        "loomcache.wait_seconds.get.sum:896|c\nloomcache.wait_seconds.get.p50:8|g\n"
+                                        "loomcache.wait_seconds.get.p99:8|g\nloomcache.g:1|g\n");
     m->bounds = bounds_inf;
     m->count = 60;
     m->value = 1010;
     buckets[3] = 54;
-    cr_assert_str_eq(after_interval(1),
-                     "loomcache.wait_seconds.get.count:10|c\n"
-                     "loomcache.wait_seconds.get.sum:10|c\nloomcache.wait_seconds.get.p50:4|g\n"
-                     "loomcache.wait_seconds.get.p99:4|g\nloomcache.g:1|g\n");
+    cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:10|c\n"
+                                        "loomcache.wait_seconds.get.sum:10|c\nloomcache.wait_seconds.get.p50:4|g\n"
+                                        "loomcache.wait_seconds.get.p99:4|g\nloomcache.g:1|g\n");
 }
 
 Test(exporter_statsd, a_histogram_without_buckets_has_no_quantiles)
@@ -330,9 +317,7 @@ Test(exporter_statsd, the_newline_between_two_lines_counts)
 
 Test(exporter_statsd, a_server_that_was_away_misses_only_what_it_missed)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET,
-                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-                             .sin_port = htons(port)};
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
 
     add(LOOM_GAUGE, "a", "", 1);
     cr_assert_eq(start(""), 0);

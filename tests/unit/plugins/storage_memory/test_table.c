@@ -57,10 +57,8 @@ static const struct loom_host host = {.struct_size = sizeof host, .charge = char
 
 static void set_up(void)
 {
-    struct loom_storage_env env = {.struct_size = sizeof env,
-                                   .entry_alloc = entry_alloc,
-                                   .entry_free = entry_free,
-                                   .hash = hash_of};
+    struct loom_storage_env env = {
+        .struct_size = sizeof env, .entry_alloc = entry_alloc, .entry_free = entry_free, .hash = hash_of};
 
     space = aligned_alloc(64, SPACE_BYTES);
     used_bytes = 64;
@@ -115,12 +113,10 @@ static void see(void *arg, loom_entry *e)
 
 Test(table, finds_what_is_there_and_nothing_else)
 {
-    for (uint32_t i = 0; i < ENTRIES; i++)
-        cr_assert_eq(table_insert(&table, make(i, scatter(i)), scatter(i)), 0);
+    for (uint32_t i = 0; i < ENTRIES; i++) cr_assert_eq(table_insert(&table, make(i, scatter(i)), scatter(i)), 0);
     cr_assert(table_verify(&table, ENTRIES));
     for (uint32_t i = 0; i < ENTRIES; i += 2) table_remove(&table, entries[i], scatter(i));
-    for (uint32_t i = 0; i < ENTRIES; i++)
-        cr_assert_eq(look(i), i % 2 ? entries[i] : NULL, "entry %u", i);
+    for (uint32_t i = 0; i < ENTRIES; i++) cr_assert_eq(look(i), i % 2 ? entries[i] : NULL, "entry %u", i);
     cr_assert(table_verify(&table, ENTRIES / 2));
 }
 
@@ -153,8 +149,7 @@ Test(table, a_move_without_memory_is_undone)
         cr_assert(table_verify(&table, n), "after %u inserts, %u refused", n, n_refused);
     }
     cr_assert_gt(n_refused, 0);
-    for (uint32_t i = 0; i < n; i++)
-        cr_assert_eq(look(i), entries[i], "entry %u of %u is lost", i, n);
+    for (uint32_t i = 0; i < n; i++) cr_assert_eq(look(i), entries[i], "entry %u of %u is lost", i, n);
 }
 
 /* churn - a step of growing or shrinking between two steps of a scan; n entries are there. */
@@ -186,8 +181,7 @@ Test(table, scan_misses_nothing_while_the_table_changes)
             n = churn(n, stay, turn, round);
             n_shrunk += table.to != NULL && table.to_bits < table.bits && table.moved % 2;
         }
-        for (uint32_t i = 0; i < stay; i++)
-            cr_assert_geq(n_seen[i], 1, "round %u: entry %u was passed over", round, i);
+        for (uint32_t i = 0; i < stay; i++) cr_assert_geq(n_seen[i], 1, "round %u: entry %u was passed over", round, i);
     }
     cr_assert_gt(n_shrunk, 100, "the test did not shrink the table under the scans");
     cr_assert(table_verify(&table, n));
