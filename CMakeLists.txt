@@ -1,4 +1,4 @@
-# LoomCache: one static library of rooms (core/), a few programs, and plugins that know only
+# LoomCache: one static library of core/ and modules/, a few programs, and plugins that know only
 # include/loomcache. New .c files and new plugin folders are found by themselves.
 cmake_minimum_required(VERSION 3.25)
 project(LoomCache VERSION 1.0.0 LANGUAGES C
@@ -33,7 +33,8 @@ if(NOT core_sources)
     file(WRITE ${PROJECT_BINARY_DIR}/empty.c "extern int loom_core_is_empty;\n")
     set(core_sources ${PROJECT_BINARY_DIR}/empty.c)
 endif()
-add_library(loom_core STATIC ${core_sources})
+file(GLOB_RECURSE module_sources CONFIGURE_DEPENDS modules/*.c)
+add_library(loom_core STATIC ${core_sources} ${module_sources})
 if(BUILD_TESTING OR LOOM_FUZZ)
     set_source_files_properties(core/base/loan.c PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_LOANS=1)
 endif()

@@ -1,5 +1,6 @@
 # Tests find themselves: a file or folder in the right place is a test, nothing to edit here.
 #   unit/<room>/*.c             one Criterion program per room             unit_<room>
+#   unit/modules/<name>/*.c     one per module, with unit/server/*_kit.c   unit_module_<name>
 #   unit/plugins/<name>/*.c     one per plugin                             unit_plugin_<name>
 #   abi/*.c                     one Criterion program                      abi
 #   abi/fixtures/<name>.c[c]    <build>/tests/fixtures/<name>.so: odd plugins for those tests
@@ -97,6 +98,15 @@ file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
      RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/unit/plugins unit/plugins/*)
 foreach(plugin IN LISTS folders)
     loom_criterion(unit_plugin_${plugin} unit/plugins/${plugin})
+endforeach()
+file(GLOB server_kit CONFIGURE_DEPENDS unit/server/*_kit.c)
+add_library(loom_server_kit STATIC ${server_kit})
+target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
+file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
+     RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/unit/modules unit/modules/*)
+foreach(module IN LISTS folders)
+    loom_criterion(unit_module_${module} unit/modules/${module})
+    target_link_libraries(unit_module_${module} PRIVATE loom_server_kit)
 endforeach()
 
 loom_criterion(abi abi)

@@ -22,12 +22,12 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
-#include "core/server/cmd_backup.h"
 #include "core/server/conn_stranger.h"
 #include "core/server/conn_tasks.h"
-#include "core/server/health.h"
 #include "core/server/listen.h"
 #include "core/wire/http.h"
+#include "modules/durable/cmd_backup.h"
+#include "modules/observe/health.h"
 
 #define WRITE_PIECES 64
 #define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */

@@ -9,13 +9,13 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/server/clustering.h"
 #include "core/server/guest.h"
-#include "core/server/health.h"
-#include "core/server/httpd.h"
-#include "core/server/metrics.h"
-#include "core/server/peers.h"
 #include "core/server/process.h"
+#include "modules/cluster/clustering.h"
+#include "modules/cluster/peers.h"
+#include "modules/observe/health.h"
+#include "modules/observe/httpd.h"
+#include "modules/observe/metrics.h"
 
 /* The guard lets go below 98 %: a node at its limit should not change its mind with every look. */
 #define RSS_RELEASE(max) ((max) - (max) / 50)

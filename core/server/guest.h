@@ -8,7 +8,7 @@
 
 #include "core/plugin/host.h"
 #include "core/server/ext_loop.h"
-#include "core/server/httpd.h"
+#include "modules/observe/httpd.h"
 
 struct guest {
     struct plugin_instance *instance; /* NULL: empty */

@@ -10,10 +10,10 @@
 #include "core/base/mem.h"
 #include "core/server/conn.h"
 #include "core/server/conn_tasks.h"
-#include "core/server/info.h"
-#include "core/server/latency.h"
-#include "core/server/slowlog.h"
 #include "core/server/timekeeping.h"
+#include "modules/observe/info.h"
+#include "modules/observe/latency.h"
+#include "modules/observe/slowlog.h"
 
 #define IDLE_SWEEP 512 /* connections looked at per tick */
 

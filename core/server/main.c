@@ -7,9 +7,9 @@
 #include "core/command/introspect.h"
 #include "core/server/config.h"
 #include "core/server/healthcheck.h"
-#include "core/server/metrics.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
+#include "modules/observe/metrics.h"
 
 #define EXIT_CONFIG 2 /* the configuration is not acceptable */
 

@@ -8,11 +8,11 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
-#include "core/server/clustering.h"
 #include "core/server/control.h"
-#include "core/server/durability.h"
 #include "core/server/notify.h"
 #include "core/server/shutdown.h"
+#include "modules/cluster/clustering.h"
+#include "modules/durable/durability.h"
 
 struct runner {
     struct server *server;

@@ -12,18 +12,18 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/once.h"
 #include "core/replica/replica.h"
-#include "core/server/clustering.h"
 #include "core/server/control.h"
-#include "core/server/durability.h"
-#include "core/server/latency.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
-#include "core/server/metrics.h"
+#include "core/server/module.h"
 #include "core/server/run.h"
 #include "core/server/shutdown.h"
-#include "core/server/slowlog.h"
+#include "modules/cluster/clustering.h"
+#include "modules/durable/durability.h"
+#include "modules/observe/latency.h"
+#include "modules/observe/metrics.h"
+#include "modules/observe/slowlog.h"
 
 struct server *server_the;
 
@@ -263,21 +263,35 @@ static int start_loops(struct server *server, struct error *error)
     return 0;
 }
 
-int server_register_commands(struct error *error)
+static int register_tables(const struct command *const *tables, struct error *error)
 {
-    static const struct command *const tables[] = {
-        command_rows_string,     command_rows_counter,    command_rows_bitmap,
-        command_rows_keys,       command_rows_expire,     command_rows_scan,
-        command_rows_dump,       command_rows_object,     command_rows_transaction,
-        command_rows_introspect, command_rows_connection, command_rows_persistence,
-        command_rows_server,     command_rows_cluster,    once_rows};
-
-    if (command_count() > 0) return 0; /* a second server in one process: tests */
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
-        if (command_register(tables[i]) != 0)
+    for (; tables != NULL && *tables != NULL; tables++)
+        if (command_register(*tables) != 0)
             return error_set(error, LOOM_E_LIMIT,
                              "a command is registered twice, or there are too many");
     return 0;
+}
+
+int server_register_commands(struct error *error)
+{
+    static const struct command *const tables[] = {command_rows_string,
+                                                   command_rows_counter,
+                                                   command_rows_bitmap,
+                                                   command_rows_keys,
+                                                   command_rows_expire,
+                                                   command_rows_scan,
+                                                   command_rows_dump,
+                                                   command_rows_object,
+                                                   command_rows_transaction,
+                                                   command_rows_introspect,
+                                                   NULL};
+
+    if (command_count() > 0) return 0; /* a second server in one process: tests */
+    int rc = register_tables(tables, error);
+
+    MODULES_EACH (module)
+        if (rc == 0) rc = register_tables(module->commands, error);
+    return rc;
 }
 
 static void name_run(struct server *server)

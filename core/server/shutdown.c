@@ -13,9 +13,9 @@
 #include "core/base/mem.h"
 #include "core/server/conn.h"
 #include "core/server/control.h"
-#include "core/server/durability.h"
 #include "core/server/listen.h"
-#include "core/server/mesh.h"
+#include "modules/cluster/mesh.h"
+#include "modules/durable/durability.h"
 
 #define PHASES 8
 #define LOOK_MS 5  /* how often a phase that waits looks whether it is over */

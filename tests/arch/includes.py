@@ -18,7 +18,7 @@ FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes t
     "server": 5, "ctl": 5, "check": 5,
 }
 ONLY_IN = [  # (library header, where it may appear)
-    (re.compile(r"uv(/.*)?\.h"), "core/server/"),
+    (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
     (re.compile(r"raft(/.*)?\.h"), "core/replica/gate"),
 ]
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"]+)[>"]', re.MULTILINE)
@@ -35,6 +35,8 @@ def wrong_in_core(path, quote, target):
     here, there = room_of(path), room_of(target)
     if here not in FLOORS:
         return f"core/{here}/ is no room; rooms are {', '.join(FLOORS)}"
+    if here == "server" and target.startswith("modules/"):
+        return None
     if there is None:
         if quote == '"':
             return 'say #include "core/<room>/<file>.h", a path from the repository\'s root'
@@ -75,7 +77,7 @@ def wrong(root, path, quote, target):
 
 def main(root):
     passed = failed = 0
-    for top in ("core", "plugins", "include", "examples"):
+    for top in ("core", "modules", "plugins", "include", "examples"):
         for file in sorted((root / top).rglob("*.[ch]*")):
             if file.suffix not in (".c", ".h", ".cc", ".cpp"):
                 continue

@@ -7,28 +7,14 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/replica/once.h"
-#include "core/server/latency.h"
-#include "core/server/slowlog.h"
+#include "core/server/run.h"
 #include "core/wire/inline.h"
+#include "modules/observe/latency.h"
+#include "modules/observe/slowlog.h"
 #include "tests/kit/scratch.h"
 
 #define NOW_MS 1700000000000ull
 #define FAILURES_MAX 10000
-
-static void register_all(void)
-{
-    static const struct command *const tables[] = {
-        command_rows_string,     command_rows_counter,    command_rows_bitmap,
-        command_rows_keys,       command_rows_expire,     command_rows_scan,
-        command_rows_dump,       command_rows_object,     command_rows_transaction,
-        command_rows_introspect, command_rows_connection, command_rows_persistence,
-        command_rows_server,     command_rows_cluster,    once_rows,
-    };
-
-    if (command_count() != 0) return;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
-}
 
 static void open_config(struct cmd_kit *kit, const char *set)
 {
@@ -85,7 +71,7 @@ void cmd_kit_open(struct cmd_kit *kit, const char *set)
     struct server *server = &kit->server;
 
     memset(kit, 0, sizeof *kit);
-    register_all();
+    cr_assert_eq(server_register_commands(&(struct error){0}), 0);
     kit->now_ms = server->started_ms = NOW_MS;
     open_config(kit, set);
     memset(server->run_id, 'a', sizeof server->run_id - 1);

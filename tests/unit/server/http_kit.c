@@ -1,5 +1,5 @@
 /* http_kit.c - see http_kit.h. */
-#include "http_kit.h"
+#include "tests/unit/server/http_kit.h"
 
 #include <arpa/inet.h>
 #include <criterion/criterion.h>

@@ -3,7 +3,7 @@
 #ifndef TESTS_UNIT_SERVER_HTTP_KIT_H
 #define TESTS_UNIT_SERVER_HTTP_KIT_H
 
-#include "core/server/httpd.h"
+#include "modules/observe/httpd.h"
 
 #define HTTP_KIT_PATIENCE_MS 10000
 

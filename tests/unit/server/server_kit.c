@@ -1,5 +1,5 @@
 /* server_kit.c - see server_kit.h. */
-#include "server_kit.h"
+#include "tests/unit/server/server_kit.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

@@ -13,10 +13,10 @@
 #include "core/base/mem.h"
 #include "core/server/control.h"
 #include "core/server/guest.h"
-#include "core/server/health.h"
-#include "core/server/metrics.h"
-#include "http_kit.h"
-#include "server_kit.h"
+#include "modules/observe/health.h"
+#include "modules/observe/metrics.h"
+#include "tests/unit/server/http_kit.h"
+#include "tests/unit/server/server_kit.h"
 
 #define GET(path) "GET " path " HTTP/1.1\r\nConnection: close\r\n\r\n"
 

@@ -10,7 +10,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/server/ext_loop.h"
-#include "http_kit.h"
+#include "tests/unit/server/http_kit.h"
 
 static uv_loop_t uv;
 static struct ext_loop *ext;

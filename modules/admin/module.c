@@ -1,0 +1,9 @@
+/* module.c - what the module "admin" hands to the server. */
+#include "core/server/module.h"
+
+#include "core/server/server.h"
+
+const struct module admin_module = {
+    .name = "admin",
+    .commands = (const struct command *const[]){command_rows_connection, command_rows_server, NULL},
+};

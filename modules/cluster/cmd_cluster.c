@@ -1,0 +1,332 @@
+/* cmd_cluster.c - CLUSTER, READONLY, READWRITE, ASKING: what clients of Redis Cluster ask.  What
+ * they would change is the cluster's own affair here; operators have loomctl cluster. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/cmd_text.h"
+#include "core/server/server.h"
+#include "modules/cluster/topology.h"
+
+#define STEPS_PER_LOCK 256u
+#define SLOTS 16384
+
+static bool clustered(struct call *call)
+{
+    if (server_the->cluster != NULL) return true;
+    call_error(call, "This instance has cluster support disabled");
+    return false;
+}
+
+/* topology - NULL: not of a cluster, or no memory; the reply says so. */
+static struct topology *topology_asked(struct call *call)
+{
+    struct topology *t;
+
+    if (!clustered(call)) return NULL;
+    t = topology_new(server_the->cluster);
+    if (t == NULL) call_failed(call, LOOM_E_NOMEM);
+    return t;
+}
+
+/* map_asked - and whoever asks for the map knows what MOVED means, from now on. */
+static struct topology *map_asked(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+
+    if (t != NULL) call->session->cluster_client = true;
+    return t;
+}
+
+/* ---- the map ------------------------------------------------------------------------------- */
+
+static void run_slots(struct call *call)
+{
+    struct topology *t = map_asked(call);
+
+    if (t != NULL) topology_reply_slots(t, call->reply);
+    topology_free(t);
+}
+
+static void run_shards(struct call *call)
+{
+    struct topology *t = map_asked(call);
+
+    if (t != NULL) topology_reply_shards(t, call->reply);
+    topology_free(t);
+}
+
+static void run_nodes(struct call *call)
+{
+    struct topology *t = map_asked(call);
+    struct text text = {0};
+
+    if (t == NULL) return;
+    topology_write_nodes(t, &text);
+    text_reply(call, &text);
+    topology_free(t);
+}
+
+/* named - the node of argv[2]; NULL: the reply says that there is none. */
+static const struct cluster_node *named(struct call *call, const struct topology *t)
+{
+    const struct cluster_node *node = topology_of_id(t, call->argv[2]);
+
+    if (node == NULL)
+        call_error(call, "Unknown node %.*s",
+                   (int)(call->argv[2].bytes < 64 ? call->argv[2].bytes : 64), call->argv[2].at);
+    return node;
+}
+
+static void reply_replicas(struct call *call, const struct topology *t,
+                           const struct cluster_node *master)
+{
+    size_t place = reply_later(call->reply);
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < t->n_nodes; i++) {
+        struct text text = {0};
+
+        if (!topology_follows(t, &t->nodes[i], master)) continue;
+        topology_write_node(t, &t->nodes[i], &text);
+        reply_bulk(call->reply, text.at, text.failed ? 0 : text.used);
+        text_free(&text);
+        n++;
+    }
+    reply_array_at(call->reply, place, n);
+}
+
+static void run_replicas(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    const struct cluster_node *node = t != NULL ? named(call, t) : NULL;
+
+    if (node != NULL && topology_master(t, node) != NULL)
+        call_error(call, "The specified node is not a master");
+    else if (node != NULL) reply_replicas(call, t, node);
+    topology_free(t);
+}
+
+/* ---- oneself ------------------------------------------------------------------------------- */
+
+static void run_info(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    struct text text = {0};
+
+    if (t == NULL) return;
+    topology_write_info(t, &text);
+    text_reply(call, &text);
+    topology_free(t);
+}
+
+static void run_myid(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL;
+
+    if (self != NULL) reply_text(call->reply, self->id_text);
+    else if (t != NULL) call_error(call, "this node has no id yet");
+    topology_free(t);
+}
+
+/* A shard has the name of the node that leads it. */
+static void run_myshardid(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL;
+    const struct cluster_node *master = self != NULL ? topology_master(t, self) : NULL;
+
+    if (self != NULL) reply_text(call->reply, master != NULL ? master->id_text : self->id_text);
+    else if (t != NULL) call_error(call, "this node has no id yet");
+    topology_free(t);
+}
+
+static void run_links(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+
+    if (t != NULL) topology_reply_links(t, call->reply);
+    topology_free(t);
+}
+
+static void run_failure_reports(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+
+    if (t != NULL && named(call, t) != NULL) reply_int(call->reply, 0);
+    topology_free(t);
+}
+
+/* ---- slots --------------------------------------------------------------------------------- */
+
+static void run_keyslot(struct call *call)
+{
+    reply_int(call->reply, hash_slot(call->argv[2].at, call->argv[2].bytes));
+}
+
+static bool parse_slot(struct call *call, uint16_t *ret)
+{
+    int64_t slot;
+
+    if (bytes_to_i64(call->argv[2], &slot) && slot >= 0 && slot < SLOTS) {
+        *ret = (uint16_t)slot;
+        return true;
+    }
+    call_error(call, "Invalid slot");
+    return false;
+}
+
+/* Keys of one slot lie among those of its partition. */
+struct search {
+    uint16_t slot;
+    uint8_t db;
+    uint64_t n, max;
+    struct reply *reply; /* NULL: they are counted only */
+};
+
+static void search_each(void *arg, loom_entry *e)
+{
+    struct search *search = arg;
+
+    if (search->n >= search->max || loom_entry_db(e) != search->db) return;
+    if (hash_slot(loom_entry_key(e), e->key_bytes) != search->slot) return;
+    if (search->reply != NULL) reply_bulk(search->reply, loom_entry_key(e), e->key_bytes);
+    search->n++;
+}
+
+static void search_slot(const struct call *call, struct search *search)
+{
+    struct partition *p = store_partition_of_slot(call->store, search->slot);
+    uint64_t cursor = 0;
+
+    do {
+        call_lock(call, p);
+        search->db = store_db(call->store, 0);
+        for (uint32_t i = 0; i < STEPS_PER_LOCK; i++) {
+            cursor = partition_scan(p, cursor, search_each, search);
+            if (cursor == 0) break;
+        }
+        call_unlock(call, p);
+    } while (cursor != 0 && search->n < search->max);
+}
+
+static void run_count_keys(struct call *call)
+{
+    struct search search = {.max = UINT64_MAX};
+
+    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    search_slot(call, &search);
+    reply_int(call->reply, (int64_t)search.n);
+}
+
+static void run_get_keys(struct call *call)
+{
+    struct search search = {.reply = call->reply};
+    int64_t max;
+
+    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    if (!bytes_to_i64(call->argv[3], &max) || max < 0) {
+        call_error(call, "Invalid number of keys");
+        return;
+    }
+    search.max = (uint64_t)max;
+    size_t place = reply_later(call->reply);
+
+    if (max > 0) search_slot(call, &search);
+    reply_array_at(call->reply, place, search.n);
+}
+
+/* ---- what the cluster does by itself ------------------------------------------------------- */
+
+static void run_by_itself(struct call *call)
+{
+    const char *name = strchr(call->command->name, '|') + 1;
+
+    if (!clustered(call)) return;
+    call_error(call,
+               "CLUSTER %s is not possible here: slots, members and leaders are moved by the "
+               "cluster itself, and by operators with: loomctl cluster",
+               name);
+}
+
+/* ---- connections --------------------------------------------------------------------------- */
+
+static void run_readonly(struct call *call)
+{
+    if (!clustered(call)) return;
+    call->session->cluster_client = call->session->readonly = true;
+    reply_ok(call->reply);
+}
+
+static void run_readwrite(struct call *call)
+{
+    if (!clustered(call)) return;
+    call->session->readonly = false;
+    reply_ok(call->reply);
+}
+
+/* Slots are never half moved here: nothing is ever asked with it. */
+static void run_asking(struct call *call)
+{
+    if (clustered(call)) reply_ok(call->reply);
+}
+
+/* ---- the table ----------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, since, syntax, summary)                                              \
+    CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, summary)
+#define REFUSED(name, since)                                                                       \
+    CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
+            "Refused: see loomctl cluster.")
+
+const struct command cmd_rows_cluster[] = {
+    ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
+    ROW("myid", run_myid, 2, "3.0.0", "", "Replies this node's id."),
+    ROW("myshardid", run_myshardid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
+    ROW("nodes", run_nodes, 2, "3.0.0", "", "Lists the nodes, one per line."),
+    ROW("slots", run_slots, 2, "3.0.0", "", "Replies which nodes have which slots."),
+    ROW("shards", run_shards, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
+    ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node."),
+    ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS."),
+    ROW("links", run_links, 2, "7.0.0", "", "Lists the links to other nodes."),
+    ROW("keyslot", run_keyslot, 3, "3.0.0", "key", "Replies the slot of a key."),
+    CMD_ROW("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+            "slot", "Counts the keys that this node has of a slot, by looking at many."),
+    CMD_ROW("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+            "slot count", "Lists keys that this node has of a slot, by looking at many."),
+    ROW("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
+        "Replies 0: nodes do not vote on each other's failures."),
+    REFUSED("addslots", "3.0.0"),
+    REFUSED("addslotsrange", "7.0.0"),
+    REFUSED("bumpepoch", "3.0.0"),
+    REFUSED("delslots", "3.0.0"),
+    REFUSED("delslotsrange", "7.0.0"),
+    REFUSED("failover", "3.0.0"),
+    REFUSED("flushslots", "3.0.0"),
+    REFUSED("forget", "3.0.0"),
+    REFUSED("meet", "3.0.0"),
+    REFUSED("replicate", "3.0.0"),
+    REFUSED("reset", "3.0.0"),
+    REFUSED("saveconfig", "3.0.0"),
+    REFUSED("set-config-epoch", "3.0.0"),
+    REFUSED("setslot", "3.0.0"),
+    ROW("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
+    CMD_END,
+};
+
+#define FAST (COMMAND_FAST | COMMAND_LOADING)
+
+const struct command command_rows_cluster[] = {
+    CMD_CONTAINER("cluster", cmd_rows_cluster, "cluster", "3.0.0",
+                  "Which node has what, for clients that know several."),
+    CMD_CONTAINER("loom.cluster", cmd_rows_loom_cluster, "cluster", "1.0.0",
+                  "Looks after the cluster, for loomctl cluster."),
+    CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
+            "Lets followers answer this connection's reads, with what they have."),
+    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back."),
+    CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
+            "Accepted, without effect: slots do not move key by key."),
+    CMD_END,
+};

@@ -1,0 +1,9 @@
+/* module.c - what the module "cluster" hands to the server. */
+#include "core/server/module.h"
+
+#include "core/server/server.h"
+
+const struct module cluster_module = {
+    .name = "cluster",
+    .commands = (const struct command *const[]){command_rows_cluster, NULL},
+};

@@ -1,0 +1,368 @@
+/* cmd_backup.c - see cmd_backup.h. */
+#include "modules/durable/cmd_backup.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/journal/disk.h"
+#include "core/replica/cluster.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/server.h"
+
+#define NAME_MAX_BYTES 128
+#define PATH_MAX_BYTES 4096
+#define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
+
+struct backup {
+    uint64_t owner; /* client's id; 0: free */
+    uint64_t touched_ms;
+    uint64_t barrier; /* of the cluster, before the snapshot; 0: not asked for */
+    uint64_t begun_ms;
+    bool started;      /* the snapshot that will hold everything acknowledged before BEGIN */
+    uint64_t sequence; /* of the pinned snapshot; 0: not there yet */
+};
+
+/* Few, seldom, and from any I/O thread: one lock, held for moments, never while reading a file. */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct backup backups[BACKUPS_MAX];
+static uint32_t n_backups; /* atomic for backup_client_gone() */
+
+static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
+
+/* ---- who has one under way ------------------------------------------------------------------- */
+
+static void drop(struct backup *backup)
+{
+    if (backup->sequence != 0) replica_snapshot_unpin(server_the->replica, backup->owner);
+    *backup = (struct backup){0};
+    __atomic_fetch_sub(&n_backups, 1, __ATOMIC_RELAXED);
+}
+
+/* NULL: none. */
+static struct backup *find(uint64_t owner)
+{
+    for (uint32_t i = 0; i < BACKUPS_MAX; i++)
+        if (backups[i].owner == owner) return &backups[i];
+    return NULL;
+}
+
+/* A place that is free, or whose client has not been heard of for too long; NULL: none. */
+static struct backup *find_free(void)
+{
+    for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
+        if (backups[i].owner != 0 && now_ms() - backups[i].touched_ms > BACKUP_LEASE_MS)
+            drop(&backups[i]);
+        if (backups[i].owner == 0) return &backups[i];
+    }
+    return NULL;
+}
+
+/* The client's, or a new one; NULL: too many. */
+static struct backup *find_or_take(uint64_t owner)
+{
+    struct backup *backup = find(owner);
+
+    if (backup == NULL) {
+        backup = find_free();
+        if (backup == NULL) return NULL;
+        backup->owner = owner;
+        __atomic_fetch_add(&n_backups, 1, __ATOMIC_RELAXED);
+        server_audit(server_the, "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
+    }
+    backup->touched_ms = now_ms();
+    return backup;
+}
+
+void backup_client_gone(uint64_t client_id)
+{
+    struct backup *backup;
+
+    if (__atomic_load_n(&n_backups, __ATOMIC_RELAXED) == 0) return;
+    pthread_mutex_lock(&lock);
+    backup = find(client_id);
+    if (backup != NULL) drop(backup);
+    pthread_mutex_unlock(&lock);
+}
+
+/* ---- the snapshot's files -------------------------------------------------------------------- */
+
+struct file {
+    char name[NAME_MAX_BYTES];
+    uint64_t bytes;
+};
+struct files {
+    uint64_t sequence;
+    struct file *at;
+    size_t n, room;
+};
+
+static int add_file(void *arg, const char *name)
+{
+    struct files *files = arg;
+
+    if (!snapshot_is_of(name, files->sequence)) return 0;
+    if (files->n == files->room) {
+        size_t room = files->room * 2 + 32;
+        void *grown = mem_realloc(MEM_OTHER, files->at, room * sizeof *files->at);
+        if (grown == NULL) return LOOM_E_NOMEM;
+        files->at = grown;
+        files->room = room;
+    }
+    snprintf(files->at[files->n].name, NAME_MAX_BYTES, "%s", name);
+    files->at[files->n++].bytes = 0;
+    return 0;
+}
+
+static bool is_manifest(const char *name) { return strstr(name, ".manifest") != NULL; }
+
+/* The manifest last, as on disk: what has it has everything. */
+static int compare_files(const void *a, const void *b)
+{
+    const struct file *left = a, *right = b;
+    int order = is_manifest(left->name) - is_manifest(right->name);
+
+    return order != 0 ? order : strcmp(left->name, right->name);
+}
+
+/* A descriptor, or a negative errno. */
+static int open_file(const char *name)
+{
+    char path[PATH_MAX_BYTES];
+    int n = snprintf(path, sizeof path, "%s/%s", server_the->config->persistence.dir, name);
+
+    if (n < 0 || (size_t)n >= sizeof path) return -ENAMETOOLONG;
+    return disk_real()->ops->open(disk_real(), path, DISK_READ);
+}
+
+/* 0 or a negative errno or LOOM_E_NOMEM; both are below zero, and both mean that it failed. */
+static int list_files(struct files *files)
+{
+    struct disk *disk = disk_real();
+    int rc = disk->ops->list(disk, server_the->config->persistence.dir, add_file, files);
+
+    for (size_t i = 0; i < files->n && rc == 0; i++) {
+        int fd = open_file(files->at[i].name);
+        int64_t bytes = fd < 0 ? fd : disk->ops->size(disk, fd);
+        if (fd >= 0) disk->ops->close(disk, fd);
+        if (bytes < 0) rc = (int)bytes;
+        else files->at[i].bytes = (uint64_t)bytes;
+    }
+    if (rc == 0) qsort(files->at, files->n, sizeof *files->at, compare_files);
+    return rc;
+}
+
+/* ---- BEGIN ----------------------------------------------------------------------------------- */
+
+static bool is_on(struct call *call)
+{
+    if (server_the->replica != NULL) return true;
+    call_error(call, "there is nothing to back up: persistence is off "
+                     "(server.persistence_enabled)");
+    return false;
+}
+
+static void reply_pending(struct call *call)
+{
+    struct replica_status status;
+
+    replica_status(server_the->replica, &status);
+    reply_map(call->reply, 2);
+    reply_text(call->reply, "state");
+    reply_text(call->reply, "pending");
+    reply_text(call->reply, "percent");
+    reply_int(call->reply, status.snapshot_running ? status.snapshot_percent : 0);
+}
+
+static void reply_ready(struct call *call, uint64_t sequence)
+{
+    struct files files = {.sequence = sequence};
+    int rc = list_files(&files);
+
+    if (rc != 0) {
+        call_error(call, "the snapshot's files cannot be listed: %s",
+                   rc == LOOM_E_NOMEM ? error_name(rc) : strerror(-rc));
+    } else {
+        reply_map(call->reply, 3);
+        reply_text(call->reply, "state");
+        reply_text(call->reply, "ready");
+        reply_text(call->reply, "sequence");
+        reply_int(call->reply, (int64_t)sequence);
+        reply_text(call->reply, "files");
+        reply_array(call->reply, files.n);
+        for (size_t i = 0; i < files.n; i++) {
+            reply_array(call->reply, 2);
+            reply_text(call->reply, files.at[i].name);
+            reply_int(call->reply, (int64_t)files.at[i].bytes);
+        }
+    }
+    mem_free(MEM_OTHER, files.at);
+}
+
+/* catch_up - this node is to hold everything acknowledged before BEGIN, by whichever node.  0: it
+ * does; LOOM_E_TIMEOUT: not yet; else the sentence says why not. */
+static int catch_up(struct backup *backup, struct error *error)
+{
+    struct cluster *cluster = server_the->cluster;
+    int rc = backup->barrier == 0 ? cluster_holds_all(cluster, error) : 0;
+
+    if (rc != 0) return rc;
+    if (backup->barrier == 0) {
+        backup->barrier = cluster_barrier(cluster);
+        backup->begun_ms = now_ms();
+    }
+    /* A group that has moved away meanwhile was not waited for. */
+    if (cluster_barrier_reached(cluster, backup->barrier)) return cluster_holds_all(cluster, error);
+    if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
+    return error_set(
+        error, LOOM_E_STATE,
+        "for %u s this node could not catch up with the cluster: loomctl cluster status "
+        "shows whether every group has a leader; --partial takes what is here",
+        BARRIER_MS / 1000);
+}
+
+/* One step towards a pinned snapshot.  0: it is there; LOOM_E_TIMEOUT: not yet; else the sentence
+ * says why not.  A snapshot that was running at BEGIN is older than BEGIN: ours comes after it. */
+static int advance(struct backup *backup, bool partial, struct error *error)
+{
+    struct replica *replica = server_the->replica;
+    bool whole = server_the->cluster != NULL && !partial;
+    int rc;
+
+    if (backup->sequence == 0) {
+        if (!backup->started) {
+            rc = whole ? catch_up(backup, error) : 0;
+            if (rc != 0) return rc;
+            rc = replica_snapshot_start(replica, error);
+            backup->started = rc == 0;
+            return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
+        }
+        rc = replica_snapshot_wait(replica, 0, error);
+        if (rc == 0 && whole) rc = cluster_holds_all(server_the->cluster, error);
+        if (rc != 0) return rc;
+    }
+    return replica_snapshot_pin(replica, backup->owner, backup->sequence, BACKUP_LEASE_MS,
+                                &backup->sequence, error);
+}
+
+static void run_begin(struct call *call)
+{
+    struct error error = {0};
+    struct backup *backup;
+    uint64_t sequence = 0;
+    int rc = LOOM_E_LIMIT;
+    bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
+
+    if (!is_on(call)) return;
+    if (call->argc > 3 || (call->argc == 3 && !partial)) {
+        call_syntax_error(call);
+        return;
+    }
+    pthread_mutex_lock(&lock);
+    backup = find_or_take(call->session->id);
+    if (backup == NULL)
+        error_set(&error, rc, "%u backups are under way already; try again later", BACKUPS_MAX);
+    else rc = advance(backup, partial, &error);
+    if (rc == 0) sequence = backup->sequence;
+    else if (backup != NULL && rc != LOOM_E_TIMEOUT) drop(backup);
+    pthread_mutex_unlock(&lock);
+    if (rc == 0) reply_ready(call, sequence);
+    else if (rc == LOOM_E_TIMEOUT) reply_pending(call);
+    else call_error(call, "no backup: %s", *error.text ? error.text : error_name(rc));
+}
+
+/* ---- READ, END ------------------------------------------------------------------------------- */
+
+/* Is name one of the client's snapshot?  Prolongs its lease. */
+static bool may_read(struct call *call, const char *name)
+{
+    const char *why = "no backup is ready on this connection: LOOM.BACKUP BEGIN comes first";
+    struct backup *backup;
+
+    pthread_mutex_lock(&lock);
+    backup = find(call->session->id);
+    if (backup != NULL && backup->sequence != 0) {
+        why = snapshot_is_of(name, backup->sequence) ? NULL : "this file is not part of the backup";
+        backup->touched_ms = now_ms();
+        if (why == NULL &&
+            replica_snapshot_pin(server_the->replica, backup->owner, backup->sequence,
+                                 BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
+            drop(backup);
+            why = "the backup has expired: begin again";
+        }
+    }
+    pthread_mutex_unlock(&lock);
+    if (why != NULL) call_error(call, "%s", why);
+    return why == NULL;
+}
+
+/* Straight from the file into the reply: its length is known before, and checked after. */
+static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
+{
+    struct disk *disk = disk_real();
+    int64_t bytes = disk->ops->size(disk, fd);
+    char *to, *body;
+    ssize_t got;
+
+    if (bytes < 0) return (int)bytes;
+    if (at >= (uint64_t)bytes) n = 0;
+    else if (n > (uint64_t)bytes - at) n = (uint64_t)bytes - at;
+    to = reply_reserve(reply, n + REPLY_HEAD_BYTES + 2);
+    if (to == NULL) return 0; /* the reply has failed, and its connection ends */
+    body = reply_head(to, '$', n);
+    got = n == 0 ? 0 : disk_read_all(disk, fd, at, body, n);
+    if (got < 0) return (int)got;
+    if ((uint64_t)got != n) return -EIO;
+    memcpy(body + n, "\r\n", 2);
+    reply_commit(reply, body + n + 2);
+    return 0;
+}
+
+static void run_read(struct call *call)
+{
+    struct slice given = call->argv[2];
+    char name[NAME_MAX_BYTES];
+    uint64_t at, n;
+    int fd, rc;
+
+    if (!is_on(call)) return;
+    if (!bytes_to_u64(call->argv[3], &at) || !bytes_to_u64(call->argv[4], &n)) {
+        call_error(call, "value is not an integer or out of range");
+        return;
+    }
+    /* Cut at NAME_MAX_BYTES or at a zero, it is no name of ours either. */
+    snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
+    if (!may_read(call, name)) return;
+    fd = open_file(name);
+    rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
+    if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
+    if (rc != 0) call_error(call, "%s cannot be read: %s", name, strerror(-rc));
+}
+
+static void run_end(struct call *call)
+{
+    if (!is_on(call)) return;
+    backup_client_gone(call->session->id);
+    reply_ok(call->reply);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, syntax, summary)                                                     \
+    CMD_ROW("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
+            syntax, summary)
+
+const struct command cmd_rows_backup[] = {
+    ROW("begin", run_begin, -2, "[PARTIAL]",
+        "Has a snapshot taken and pins it; replies its files once it is there."),
+    ROW("end", run_end, 2, "", "Lets go of the snapshot."),
+    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
+    ROW("read", run_read, 5, "name offset count",
+        "Replies bytes of one of its files, 1 MiB at most."),
+    CMD_END,
+};

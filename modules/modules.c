@@ -1,0 +1,9 @@
+/* modules.c - the modules of the program loomcache. */
+#include "core/server/module.h"
+
+extern const struct module admin_module, observe_module, durable_module, cluster_module;
+
+/* They start in this order and close in reverse: cluster stands on durable. */
+const struct module *const modules[] = {
+    &admin_module, &observe_module, &durable_module, &cluster_module, NULL,
+};
