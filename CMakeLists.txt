@@ -27,7 +27,7 @@ include(LoomCachePlugin)
 # --- the rooms: everything that is not a main() -------------------------------------------------
 set(rooms base wire journal plugin store command replica server)
 list(TRANSFORM rooms REPLACE "(.+)" "core/\\1/*.c" OUTPUT_VARIABLE room_globs)
-file(GLOB core_sources CONFIGURE_DEPENDS ${room_globs})
+file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS ${room_globs})
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)
 if(NOT core_sources)
     file(WRITE ${PROJECT_BINARY_DIR}/empty.c "extern int loom_core_is_empty;\n")

@@ -1,5 +1,5 @@
 # The consensus engine, libraft, into loom_dependencies: exactly the version that
-# core/replica/gate_private.h was proven with.  Its core calls nothing outside the C library.
+# core/replica/raft/adapter_private.h was proven with.  Its core calls only the C library.
 #
 # Always the packaged static archive (the shared one hides raft_version_number(), and its successors
 # changed who owns memory under the same names), unless LOOM_RAFT_SOURCE names its unpacked sources.
@@ -20,8 +20,8 @@ function(loom_raft_from_source folder)
     string(REGEX REPLACE "[^0-9;]*([0-9]+)" "\\1" version "${numbers}")
     list(JOIN version . version)
     if(NOT version STREQUAL LOOM_RAFT_VERSION)
-        message(FATAL_ERROR "LOOM_RAFT_SOURCE=${folder}: this is libraft ${version}, and the gate "
-                "is written for ${LOOM_RAFT_VERSION} and no other")
+        message(FATAL_ERROR "LOOM_RAFT_SOURCE=${folder}: this is libraft ${version}, and the "
+                "adapter is written for ${LOOM_RAFT_VERSION} and no other")
     endif()
 
     # Its sources include "../include/raft.h": seen from engine/src, this is the one.

@@ -75,6 +75,9 @@ endforeach()
 
 function(loom_criterion name folder)
     file(GLOB sources CONFIGURE_DEPENDS ${folder}/*.c)
+    if(name STREQUAL unit_replica) # it has rooms of its own
+        file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${folder}/*.c)
+    endif()
     if(sources)
         if(LOOM_SANITIZE MATCHES thread)
             list(APPEND sources unit/tsan_arena.c)
@@ -144,6 +147,7 @@ loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${s
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 loom_test(arch 60 ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/arch/includes.py)
+loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/adapter --table)
 
 if(TARGET loomcache)
     loom_test(docs 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/docs ${PROJECT_BINARY_DIR})

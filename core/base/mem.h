@@ -22,7 +22,7 @@ enum mem_purpose {
     MEM_PLUGIN, /* what plugins took from their host */
     MEM_CONFIG,
     MEM_METRIC,
-    MEM_CUT, /* a cut's records and pre-images */
+    MEM_CHECKPOINT, /* a checkpoint's records and pre-images */
     MEM_PURPOSES
 };
 

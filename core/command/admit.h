@@ -1,7 +1,8 @@
 /* admit.h - a write against the memory limit, before it runs (store/dry_run.h).
  *
  * On a volatile node a small write makes its room as it goes; only a large one is admitted here.
- * With a log every write is admitted when it is proposed: replica/admission.h.  No lock is held.
+ * With a log every write is admitted when it is proposed: replica/group/admission.h.  No lock is
+ * held.
  */
 #ifndef CORE_COMMAND_ADMIT_H
 #define CORE_COMMAND_ADMIT_H

@@ -1,5 +1,5 @@
-/* arguments.h - a call's arguments kept beyond their read: by MULTI's queue, by a task on its way
- * through the log, by a command that must wait.
+/* arguments.h - a call's arguments kept beyond their read: by MULTI's queue, by a request on its
+ * way through the log, by a command that must wait.
  *
  *   argc slices | argc blobs, if the call has any | the bytes of what lies in no blob
  */

@@ -199,7 +199,7 @@ void execute_call(struct executor *x, struct call *call)
     } else {
         run_many_keys(x, call);
     }
-    if (command->flags & COMMAND_WRITE) store_settle(x->store, call->now_ms);
+    if (command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
 }
 
 void execute_dry_run(const struct call *call, struct dry_run *dry)
@@ -299,14 +299,14 @@ static bool checked(struct call *call)
     return true;
 }
 
-/* joins - may this command go with the tasks its session has under way, and not after them?
+/* joins - may this command go with the requests its session has under way, and not after them?
  * Everything that would be answered at once must not: replies keep their order.  That goes for what
  * checked() and run_checked() would refuse, too. */
 static bool joins(const struct call *call)
 {
     const struct command *command = call->command;
 
-    return call->session->waiting == SESSION_TASKS && !session_in_multi(call->session) &&
+    return call->session->waiting == SESSION_REQUESTS && !session_in_multi(call->session) &&
            command != NULL && (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_OWN_LOCKS)) &&
            (!(command->flags & COMMAND_GROWS) || store_can_write(call->store)) &&
@@ -357,7 +357,7 @@ static void run_checked(struct executor *x, struct call *call, struct prepared *
         call_failed(call, LOOM_E_NOSPACE);
     } else if (prepared->hashed) {
         run_one_key(call, &prepared->key);
-        if (command->flags & COMMAND_WRITE) store_settle(x->store, call->now_ms);
+        if (command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
     } else {
         execute_call(x, call);
     }

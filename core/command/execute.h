@@ -37,10 +37,11 @@ enum execute_way {
 struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A command took this long (only for those at or over slow_ns). */
     void (*slow)(void *arg, const struct call *call, uint64_t ns);
-    /* A command that has been checked and changes something, or reads while the session has tasks
-     * under way.  key: of a command with one key, else NULL.  EXEC with a change comes here too. */
+    /* A command that has been checked and changes something, or reads while the session has
+     * requests under way.  key: of a command with one key, else NULL.  EXEC with a change comes
+     * here too. */
     enum execute_way (*propose)(void *arg, struct call *call, const struct store_key *key);
-    /* Keep this command, unchecked; execute it when the session's tasks are done. */
+    /* Keep this command, unchecked; execute it when the session's requests are done. */
     void (*hold)(void *arg, struct call *call);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
     int64_t (*clock_skew_s)(void);

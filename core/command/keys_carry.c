@@ -32,14 +32,14 @@ int carry_take(struct partition *p, loom_entry *e, struct carried *ret)
 }
 
 int carry_put(const struct carried *carried, const struct store_key *to, loom_entry *old,
-              bool overdraw)
+              bool borrow)
 {
     struct store_put put = {
         .value = carried->value,
         .blob = carried->blob,
         .expires_ms = carried->expires_ms,
         .old = old,
-        .overdraw = overdraw,
+        .borrow = borrow,
     };
 
     return partition_put(to, &put, NULL);

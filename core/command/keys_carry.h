@@ -25,7 +25,7 @@ int carry_take(struct partition *p, loom_entry *e, struct carried *ret);
 /* carry_put - insert or overwrite, with the expiry that was taken along.  old and overdraw as in
  * store_put. */
 int carry_put(const struct carried *carried, const struct store_key *to, loom_entry *old,
-              bool overdraw);
+              bool borrow);
 void carry_drop(struct carried *carried);
 
 #endif

@@ -10,7 +10,7 @@
  *              varint n_commands | n_commands x (u8 db | argv)
  *     PART     u16 group                this entry belongs to a command over several groups; the
  *                                       record itself stands in that group's entry of the bundle
- *     CHUNK    varint bytes | bytes     of large values that go ahead: core/replica/stage.h
+ *     CHUNK    varint bytes | bytes     of large values that go ahead: core/replica/state/stage.h
  *     UPLOAD   varint id                the next record gets those values
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes

@@ -10,7 +10,7 @@ struct transaction; /* MULTI's queue and WATCH's list; allocated when first need
 /* Commands of this session that are still on their way through the log. */
 enum session_waiting {
     SESSION_CLEAR = 0, /* none */
-    SESSION_TASKS,     /* some: what follows may join them, or is held */
+    SESSION_REQUESTS,  /* some: what follows may join them, or is held */
     SESSION_HELD       /* some, and a command that must come after them: all that follows is held */
 };
 
@@ -28,7 +28,7 @@ struct session {
     bool no_evict, no_touch;
     bool cluster_client;   /* it has sent CLUSTER or READONLY: it knows what MOVED means */
     bool readonly;         /* READONLY: it takes what a follower has */
-    bool in_steps;         /* its last task takes several steps, which nothing may overtake */
+    bool in_steps;         /* its last request takes several steps, which nothing may overtake */
     bool one_db;           /* it applies a cluster's entry of version 1: see record.h */
     uint8_t waiting;       /* enum session_waiting */
     uint16_t last_command; /* command_index(); UINT16_MAX: none yet */

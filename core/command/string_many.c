@@ -28,7 +28,7 @@ static int put_pair(struct call *call, uint32_t i)
     if (rc != LOOM_E_NOSPACE || i == 0) return rc;
     /* Some are stored already, so the rest must be: the limit is overdrawn by this command. */
     put.old = partition_find(&call->keys[i], STORE_PEEK);
-    put.overdraw = true;
+    put.borrow = true;
     return partition_put(&call->keys[i], &put, NULL);
 }
 

@@ -252,7 +252,7 @@ static void run_all(struct call *exec, struct transaction *t)
         transaction_run(exec, t);
     }
     partition_set_unlock(&set, exec->store);
-    store_settle(exec->store, exec->now_ms);
+    store_rebalance(exec->store, exec->now_ms);
 }
 
 static void run_exec(struct call *call)

@@ -1,5 +1,5 @@
 /* cluster.c - the clustered half as a whole; see cluster.h. */
-#include "core/replica/steer.h"
+#include "core/replica/membership/reconciler.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -44,10 +44,10 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     if (rc == 0) rc = rounds_open(c, error);
     if (rc == 0) rc = barrier_open(c, error);
     if (rc == 0) rc = peers_open_all(c, error);
-    if (rc == 0) rc = steer_open(c, error);
+    if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
-    if (rc == 0) rc = form_open(c, error);
+    if (rc == 0) rc = bootstrap_open(c, error);
     if (rc != 0) {
         cluster_close(c);
         return rc;
@@ -61,10 +61,10 @@ void cluster_close(struct cluster *c)
     if (c == NULL) return;
     for (uint32_t i = 0; i < c->n_all && c->replica->groups != NULL; i++)
         member_close(cluster_group_at(c, i));
-    form_close(c);
+    bootstrap_close(c);
     installs_close(c);
     checks_close(c);
-    steer_close(c);
+    reconciler_close(c);
     peers_close_all(c);
     rounds_close(c);
     barrier_close(c);
@@ -76,10 +76,10 @@ void cluster_close(struct cluster *c)
     mem_free(MEM_OTHER, c);
 }
 
-void cluster_start(struct cluster *c, struct lane *lane, uint64_t now_ms)
+void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms)
 {
-    c->lane = lane;
-    METRIC_SET(lane->always, true);
+    c->queue = queue;
+    METRIC_SET(queue->always, true);
     METRIC_SET(c->now_ms, now_ms);
     __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
     cluster_wake(c);
@@ -98,10 +98,10 @@ static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
         if (m == NULL) continue;
         bool busy = __atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE);
 
-        if (now_ms >= METRIC_READ(m->deadline_ms) || busy) member_tick(c->lane, group, now_ms);
+        if (now_ms >= METRIC_READ(m->deadline_ms) || busy) member_tick(c->queue, group, now_ms);
         if (METRIC_READ(m->follower.n) > 0) follower_turn(c, group, now_ms);
         if (METRIC_READ(m->n_parked) > 0) {
-            route_parked(c->lane, group, now_ms);
+            route_parked(c->queue, group, now_ms);
             if (METRIC_READ(m->n_parked) > 0) next_ms = now_ms + 5;
         }
         uint64_t deadline_ms = METRIC_READ(m->deadline_ms);
@@ -119,10 +119,10 @@ static uint64_t look_around(struct cluster *c, uint64_t now_ms)
     uint64_t next_ms;
 
     peers_suspect(c, now_ms);
-    form_turn(c, now_ms);
+    bootstrap_turn(c, now_ms);
     protocol_turn(c, now_ms);
-    takeover_turn(c, now_ms);
-    steer_turn(c, now_ms);
+    force_turn(c, now_ms);
+    reconciler_turn(c, now_ms);
     barrier_turn(c, now_ms);
     next_ms = installs_turn(c, now_ms);
     next_ms = earlier(next_ms, checks_turn(c, now_ms));
@@ -141,20 +141,20 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
     /* Under load there are many turns in a millisecond: once in each is enough. */
     next_ms = earlier(next_ms, now_ms == c->looked_ms ? now_ms + 1 : look_around(c, now_ms));
     c->looked_ms = now_ms;
-    lane_turn(c->lane, c->lane->now_ms);
+    submit_queue_turn(c->queue, c->queue->now_ms);
     if (c->answers != NULL) next_ms = now_ms + 1; /* the next chunks of large ones */
-    /* What was received is made durable, tasks or no tasks. */
+    /* What was received is made durable, requests or no requests. */
     if (log_position(c->replica->log) != log_durable_position(c->replica->log))
         log_write(c->replica->log);
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
-void cluster_done(void *arg, struct task *task)
+void cluster_done(void *arg, struct request *request)
 {
     struct cluster *c = arg;
 
-    if (task->foreign) forward_done(c, task);
-    else task_free(task); /* its client is gone */
+    if (request->foreign) forward_done(c, request);
+    else request_free(request); /* its client is gone */
 }
 
 /* ---- frames ---------------------------------------------------------------------------------- */
@@ -186,7 +186,7 @@ static int raft_frame(struct cluster *c, struct peer *peer, uint16_t stream, str
                          c->n_all);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* not started yet */
     if (is_stuffed(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
-    return member_receive(c->lane, cluster_group_at(c, group), peer, payload, now_ms, error);
+    return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
 
 /* has_a_say - who was removed may have been down when that happened, as another one was: together
@@ -208,15 +208,15 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
         return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
                          peer->name);
     peer->heard_ms = now_ms;
-    if (kind == LINK_FORM) return form_heard(c, peer, kind, payload, now_ms, error);
+    if (kind == LINK_BOOTSTRAP) return bootstrap_heard(c, peer, kind, payload, now_ms, error);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     switch (kind) {
     case LINK_GOSSIP: return peer_gossip_heard(c, peer, payload, now_ms, error);
-    case LINK_JOIN: return form_heard(c, peer, kind, payload, now_ms, error);
-    case LINK_MEMBERS: return steer_heard(c, peer, kind, payload, now_ms, error);
+    case LINK_JOIN: return bootstrap_heard(c, peer, kind, payload, now_ms, error);
+    case LINK_MEMBERS: return reconciler_heard(c, peer, kind, payload, now_ms, error);
     default: break;
     }
-    if (form_state(c) != FORM_FORMED || !has_a_say(c, peer, kind)) return 0;
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || !has_a_say(c, peer, kind)) return 0;
     switch (kind) {
     case LINK_RAFT: return raft_frame(c, peer, stream, payload, now_ms, error);
     case LINK_ECHO: return reads_heard(c, peer, payload, now_ms, error);
@@ -224,7 +224,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     case LINK_FORWARD:
     case LINK_REPLY: return forward_heard(c, peer, kind, stream, payload, now_ms, error);
     case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
-    case LINK_STEER: return steer_heard(c, peer, kind, payload, now_ms, error);
+    case LINK_RECONCILE: return reconciler_heard(c, peer, kind, payload, now_ms, error);
     case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "a frame of unknown kind %u", kind);
     }
@@ -244,7 +244,7 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
         return peer != NULL && peer_reachable(peer);
     }
     pthread_mutex_lock(&group->lock); /* or did we lead it, and nobody does now? */
-    leads = group->gate != NULL && gate_state(group->gate) == GATE_LEADER;
+    leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&group->lock);
     return leads;
 }
@@ -268,7 +268,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     uint32_t n = 0, first = 0;
 
     memset(ret, 0, sizeof *ret);
-    ret->formed = form_state(c) == FORM_FORMED;
+    ret->formed = bootstrap_state(c) == BOOTSTRAP_FORMED;
     ret->n_groups = c->replica->n_groups;
     if (ret->formed) first = leaderless(c, &n);
     ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
@@ -283,28 +283,29 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
                  "%u of %u groups have no leader that can be reached, "
                  "the first is %u",
                  n, c->n_all, first);
-    if (ret->formed) id_text(form_cluster_id(c), ret->id_text);
-    ret->epoch = steer_epoch(c);
+    if (ret->formed) id_text(bootstrap_cluster_id(c), ret->id_text);
+    ret->epoch = metadata_epoch(c);
     ret->n_nodes = 1 + __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
     ret->elections = METRIC_READ(c->n_elections);
     ret->forwards = METRIC_READ(c->n_forwards);
     ret->transfers = METRIC_READ(c->n_transfers);
     ret->reads_index = METRIC_READ(c->n_reads_index);
-    for (uint32_t i = 0; i < __atomic_load_n(&c->replica->n_lanes, __ATOMIC_ACQUIRE); i++)
-        ret->reads_lease += METRIC_READ(c->replica->lanes[i]->n_reads_lease);
+    for (uint32_t i = 0; i < __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE); i++)
+        ret->reads_lease += METRIC_READ(c->replica->queues[i]->n_reads_lease);
     ret->uncertain = METRIC_READ(c->n_uncertain);
 }
 
 static void describe_members(const struct group *group, struct cluster_group *ret)
 {
-    struct gate_config config;
+    struct adapter_config config;
 
-    gate_config_now(group->gate, &config);
+    adapter_config_now(group->adapter, &config);
     for (int voters = 1; voters >= 0; voters--)
         for (uint32_t i = 0; i < config.n && ret->n_members < 8; i++)
-            if ((config.members[i].role == GATE_VOTER) == voters)
+            if ((config.members[i].role == ADAPTER_VOTER) == voters)
                 ret->members[ret->n_members++] = config.members[i].id;
-    for (uint32_t i = 0; i < config.n; i++) ret->n_voters += config.members[i].role == GATE_VOTER;
+    for (uint32_t i = 0; i < config.n; i++)
+        ret->n_voters += config.members[i].role == ADAPTER_VOTER;
 }
 
 /* describe_reported - a group that this node is not in, or not any more (who is removed is not
@@ -312,7 +313,7 @@ static void describe_members(const struct group *group, struct cluster_group *re
  * come and go there may be one too many. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
-    const struct report *report = &c->steer->reports[index];
+    const struct report *report = &c->reconciler->reports[index];
     bool in_it = false;
 
     pthread_mutex_lock(&c->lock);
@@ -342,8 +343,8 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         ret->slot_last = (uint16_t)((index + 1) * each - 1);
     }
     pthread_mutex_lock(&group->lock);
-    if (group->member != NULL && group->gate != NULL) {
-        ret->term = gate_term(group->gate);
+    if (group->member != NULL && group->adapter != NULL) {
+        ret->term = adapter_term(group->adapter);
         ret->commit = group->commit;
         ret->applied = group->applied;
         ret->last = group->last_index;

@@ -4,26 +4,26 @@
  *
  * The cluster knows bytes and time, no sockets: the simulator in tests/sim runs a dozen nodes in
  * one thread through the same functions.  One thread of the node is the cluster's, the mesh's; it
- * has a lane of its own, on which commands run that other nodes forward.
+ * has a submit queue of its own, on which commands run that other nodes forward.
  *
  * Times are clock_boot_ms(), read for each call.
  *
  * Loans (base/loan.h).  A frame's payload is good until cluster_frame() returns, an entry's until
- * it has been applied.  Tasks, entries at hand and held messages own their bytes.
+ * it has been applied.  Requests, entries at hand and held messages own their bytes.
  */
 #ifndef CORE_REPLICA_CLUSTER_H
 #define CORE_REPLICA_CLUSTER_H
 
-#include "core/replica/link.h"
 #include "core/replica/replica.h"
+#include "core/replica/transport/link.h"
 
 #define CLUSTER_NODES_MAX 64u
 #define CLUSTER_NAME_BYTES 128u    /* of a node's name or host, with its zero */
 #define CLUSTER_PORT_OFFSET 10000u /* peers' port less clients' port, where none is configured */
 
 struct cluster;
-struct lane; /* lane.h */
-struct task; /* task.h */
+struct submit_queue; /* submit_queue.h */
+struct request;      /* request.h */
 
 struct cluster_settings {
     const char *host;     /* how others reach this node: its stable name, or an address */
@@ -54,8 +54,8 @@ struct cluster_settings {
 int cluster_open(struct replica *replica, const struct cluster_settings *settings,
                  struct cluster **ret, struct error *error);
 void cluster_close(struct cluster *cluster); /* before replica_close() */
-/* cluster_start - recovered, and the cluster's lane is open: begin to take part. */
-void cluster_start(struct cluster *cluster, struct lane *lane, uint64_t now_ms);
+/* cluster_start - recovered, and the cluster's submit queue is open: begin to take part. */
+void cluster_start(struct cluster *cluster, struct submit_queue *queue, uint64_t now_ms);
 
 /* ---- the mesh: links to peers ------------------------------------------------------------------
  *
@@ -97,11 +97,11 @@ size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size
 
 /* ---- the cluster's thread ------------------------------------------------------------------ */
 
-/* cluster_turn - after lane_time(): everything that is due: timers of groups, parked commands,
- * gossip, transfers; then the lane's turn.  Returns when to come again. */
+/* cluster_turn - after submit_queue_time(): everything that is due: timers of groups, parked
+ * commands, gossip, transfers; then the submit queue's turn.  Returns when to come again. */
 uint64_t cluster_turn(struct cluster *cluster, uint64_t now_ms);
-/* cluster_done - the done() hook of the cluster's lane. */
-void cluster_done(void *cluster, struct task *task);
+/* cluster_done - the done() hook of the cluster's submit queue. */
+void cluster_done(void *cluster, struct request *request);
 
 /* ---- looking: [any-thread], for INFO, CLUSTER ..., health, metrics ------------------------- */
 

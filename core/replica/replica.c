@@ -9,7 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/group.h"
+#include "core/replica/group/group.h"
 
 void replica_broken(struct replica *r, const struct error *error)
 {
@@ -102,7 +102,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
         return rc;
     }
     store_set_logged(store);
-    cut_set_bound(store, settings->snapshot_memory_bytes);
+    checkpoint_set_bound(store, settings->snapshot_memory_bytes);
     *ret = r;
     return 0;
 }
@@ -119,8 +119,8 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     pthread_mutex_unlock(lock);
     ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
     ret->n_groups = r->n_groups;
-    for (uint32_t i = 0; i < __atomic_load_n(&r->n_lanes, __ATOMIC_ACQUIRE); i++)
-        ret->proposed += METRIC_READ(r->lanes[i]->n_proposed);
+    for (uint32_t i = 0; i < __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE); i++)
+        ret->proposed += METRIC_READ(r->queues[i]->n_proposed);
     ret->applied = METRIC_READ(r->applied);
     ret->replayed_entries = METRIC_READ(r->replayed);
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
@@ -138,11 +138,11 @@ void replica_group_status(const struct replica *r, uint32_t group, struct replic
     ret->group = group;
     if (!replica_ready(r)) return;
     pthread_mutex_lock(&g->lock);
-    ret->term = g->gate != NULL ? gate_term(g->gate) : 0;
+    ret->term = g->adapter != NULL ? adapter_term(g->adapter) : 0;
     ret->commit = g->commit;
     ret->applied = g->applied;
     ret->last = g->last_index;
-    ret->leader = g->gate != NULL && gate_state(g->gate) == GATE_LEADER;
+    ret->leader = g->adapter != NULL && adapter_state(g->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&g->lock);
 }
 
@@ -206,13 +206,13 @@ static void free_queue(struct group *group)
 {
     for (struct entry *entry = group->head, *next; entry != NULL; entry = next) {
         next = entry->next;
-        for (struct task *task = entry->tasks, *after; task != NULL; task = after) {
-            after = task->next;
-            task_free(task);
+        for (struct request *request = entry->requests, *after; request != NULL; request = after) {
+            after = request->next;
+            request_free(request);
         }
-        if (entry->cross != NULL && --entry->cross->n_left == 0) {
-            if (!entry->cross->done) task_free(entry->cross->task);
-            mem_free(MEM_CONN, entry->cross);
+        if (entry->multi_group != NULL && --entry->multi_group->n_left == 0) {
+            if (!entry->multi_group->done) request_free(entry->multi_group->request);
+            mem_free(MEM_CONN, entry->multi_group);
         }
         entry_free(entry);
     }
@@ -222,7 +222,7 @@ static void free_queue(struct group *group)
 void replica_halt(struct replica *r)
 {
     if (METRIC_READ(r->phase) == REPLICA_LOADING || METRIC_READ(r->phase) == REPLICA_REPLAYING)
-        return; /* it is the recovery's; lanes have nothing under way */
+        return; /* it is the recovery's; submit queues have nothing under way */
     snapshotter_close(r);
     replica_set_phase(r, REPLICA_CLOSED);
     log_close(r->log);
@@ -236,12 +236,12 @@ void replica_close(struct replica *r)
     snapshotter_free(r);
     for (uint32_t i = 0; r->groups != NULL && i <= r->n_groups; i++) {
         free_queue(&r->groups[i]);
-        gate_close(r->groups[i].gate);
+        adapter_close(r->groups[i].adapter);
         record_free(&r->groups[i].buffer);
         group_clear_sections(&r->groups[i]);
         pthread_mutex_destroy(&r->groups[i].lock);
     }
-    for (uint32_t i = 0; i < r->n_lanes; i++) lane_free(r->lanes[i]);
+    for (uint32_t i = 0; i < r->n_queues; i++) submit_queue_free(r->queues[i]);
     for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++)
         store_partition(r->store, i)->versions = NULL;
     mem_free(MEM_OTHER, r->groups);

@@ -1,11 +1,11 @@
 /* replica.h - the node's state machine behind its log: what is proposed, made durable, committed
  * and then applied, and what a restart brings back.
  *
- *   task (a client's command) -> lane (a thread's tasks of this turn, by group)
+ *   request (a client's command) -> submit queue (a thread's requests of this turn, by group)
  *     -> group: one entry in the shared log -> durable -> committed -> applied -> reply
  *
  * A single node is a Raft group with one voter per group, on the same path as a cluster.  This file
- * is what core/server sees of it; lane.h and task.h are the path of a command.
+ * is what core/server sees of it; submit_queue.h and request.h are the path of a command.
  *
  * Order of locks: groups (ascending) -> partitions (ascending) -> log.
  */
@@ -18,7 +18,7 @@
 #include "core/store/store.h"
 
 #define REPLICA_GROUPS_MAX 256u
-#define REPLICA_LANES_MAX 65u /* one for each I/O thread, and the cluster's */
+#define REPLICA_QUEUES_MAX 65u /* one for each I/O thread, and the cluster's */
 
 struct replica_settings {
     const char *dir;
@@ -33,7 +33,7 @@ struct replica_settings {
     uint64_t snapshot_memory_bytes; /* of pre-images */
     uint64_t snapshot_rate_bytes;   /* a second; 0: no limit */
     /* Of a group's log, at hand before its snapshot for members of a cluster that are a little
-     * behind: entries, and how far back in the log; 0: as taking.c has them. */
+     * behind: entries, and how far back in the log; 0: as capture.c has them. */
     uint64_t trailing_entries, trailing_bytes;
     bool inline_log,
         inline_snapshots; /* no threads for them: replica_snapshot_step().  For tests */
@@ -60,7 +60,7 @@ struct replica_status {
     uint64_t recovery_ms; /* how long the last recovery took */
     uint64_t torn_bytes, quarantined;
     uint32_t n_groups;
-    uint64_t proposed, applied; /* tasks */
+    uint64_t proposed, applied; /* requests */
     uint64_t in_flight_bytes;   /* appended, not yet durable */
     bool accepts_writes;        /* the disk has room */
     char refusal[256];          /* why not */
@@ -124,15 +124,15 @@ int replica_snapshot_pin(struct replica *replica, uint64_t owner, uint64_t seque
                          uint64_t lease_ms, uint64_t *ret_sequence, struct error *error);
 void replica_snapshot_unpin(struct replica *replica, uint64_t owner);
 
-/* replica_flush - everything proposed so far is durable.  Not on a lane's thread. */
+/* replica_flush - everything proposed so far is durable.  Not on a submit queue's thread. */
 int replica_flush(struct replica *replica, uint64_t timeout_ms, struct error *error);
 /* replica_transfer - hand leadership of every group to another node (phase three of a shutdown).
  * Returns how many groups were handed over: 0 where this is the only voter. */
 uint32_t replica_transfer(struct replica *replica, uint64_t timeout_ms);
-/* replica_stop - no more proposals, no more snapshots; lanes must have drained. */
+/* replica_stop - no more proposals, no more snapshots; submit queues must have drained. */
 void replica_stop(struct replica *replica);
-/* replica_halt - every lane's thread has ended: the log is flushed and closed, nobody is woken any
- * more.  Then lane_close(), then replica_close(). */
+/* replica_halt - every submit queue's thread has ended: the log is flushed and closed, nobody is
+ * woken any more.  Then submit_queue_close(), then replica_close(). */
 void replica_halt(struct replica *replica);
 /* replica_close - flush, close the log, unlock the folder. */
 void replica_close(struct replica *replica);

@@ -5,14 +5,14 @@
 #include <pthread.h>
 
 #include "core/command/record.h"
-#include "core/replica/cache.h"
-#include "core/replica/follower.h"
-#include "core/replica/gate.h"
-#include "core/replica/lane.h"
-#include "core/replica/once.h"
+#include "core/replica/group/cache.h"
+#include "core/replica/group/follower.h"
+#include "core/replica/raft/adapter.h"
 #include "core/replica/replica.h"
-#include "core/replica/stage.h"
-#include "core/store/cut.h"
+#include "core/replica/state/dedup.h"
+#include "core/replica/state/stage.h"
+#include "core/replica/stream/submit_queue.h"
+#include "core/store/checkpoint.h"
 #include "core/store/logged.h"
 #include "core/store/versions.h"
 
@@ -33,17 +33,17 @@ uint32_t group_set_count(const struct group_set *set);
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
 /* A command over several groups: one entry in each; it runs when it is next in all of them. */
-struct cross {
-    struct task *task;
+struct multi_group {
+    struct request *request;
     struct group_set groups;
     uint32_t n_groups;
     uint32_t n_arrived, n_left; /* atomic: groups that wait for it; groups that hold it */
     uint32_t done;              /* atomic */
     uint64_t stamp_ms;
-    struct logged_debt debt;
+    struct logged_reservation reservation;
 };
 
-/* Tasks that one log entry carries; or, index 0, reads that come after the entry before. */
+/* Requests that one log entry carries; or, index 0, reads that come after the entry before. */
 struct entry {
     struct entry *next;
     uint64_t index, position; /* of the log, after it */
@@ -51,13 +51,13 @@ struct entry {
     uint64_t term;            /* in a cluster: another leader's entry may take its index */
     uint64_t since_ms;        /* in a cluster: when it was proposed, boot time */
     uint64_t stamp_ms;
-    struct task *tasks;
-    struct cross *cross;
+    struct request *requests;
+    struct multi_group *multi_group;
     uint32_t n_swaps; /* its part of swaps_under_way */
     bool one_db;      /* a cluster's entry of version 1: see record.h */
     bool arrived;     /* at a cross: counted already */
     bool voided;      /* in a cluster: another leader's entry has its place in the log, so far */
-    struct logged_debt debt;
+    struct logged_reservation reservation;
     uint32_t n_keys;           /* keys that leave: victims, expired */
     struct record_buffer keys; /* those, as a payload of their own, for applying */
 };
@@ -67,16 +67,16 @@ struct group {
     struct replica *replica;
     uint16_t index;
     uint32_t first_partition, n_partitions;
-    struct gate *gate;
+    struct raft_adapter *adapter;
     struct entry *head, **tail; /* proposed, not yet applied, in order */
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
     uint64_t stamp_ms;
-    uint64_t n_entries;       /* applied since the last snapshot */
-    uint32_t expire_next;     /* partition whose expired keys are looked for next */
-    struct once once;         /* part of the group's state, as the store's data are */
-    struct stage stage;       /* and so is this */
-    struct versions versions; /* likewise */
+    uint64_t n_entries;         /* applied since the last snapshot */
+    uint32_t expire_next;       /* partition whose expired keys are looked for next */
+    struct request_dedup dedup; /* part of the group's state, as the store's data are */
+    struct stage stage;         /* and so is this */
+    struct versions versions;   /* likewise */
     struct record_buffer buffer;
     uint64_t waiting;      /* atomic: 1 while head is not NULL; in a cluster: while anything is not
                             * durable,      not told to the engine, or not applied */
@@ -88,15 +88,15 @@ struct group {
 /* One group on one node of a cluster: what comes on top.  Under the group's lock, unless said. */
 struct member {
     struct cache cache;
-    struct applier *applier; /* for entries without tasks */
+    struct applier *applier; /* for entries without requests */
     bool metadata;           /* this is the metadata group: no partitions, see members.h */
-    uint64_t vote;           /* with gate_term(): as the log has it */
+    uint64_t vote;           /* with adapter_term(): as the log has it */
     uint64_t meta_position;  /* of the newest LOG_META; messages wait until it is durable */
     struct held_message *held, **held_last;
     size_t n_held, held_bytes;
     uint64_t term_now;      /* atomic: the engine's term, for read rounds */
     uint64_t leads;         /* atomic: 1 while it leads and is ready */
-    uint64_t deadline_ms;   /* atomic: gate_tick() then */
+    uint64_t deadline_ms;   /* atomic: adapter_tick() then */
     uint64_t applied_term;  /* of the entry at group->applied */
     uint64_t ready_applied; /* reads may be served once this index is applied */
     uint64_t hinted;        /* commit index that the log says */
@@ -127,22 +127,22 @@ struct member {
     /* the configuration in force, committed or not */
     uint64_t voters[32]; /* other nodes */
     uint32_t n_voters;
-    bool votes;    /* this node is one */
-    bool alone;    /* atomic reads: the only one */
-    struct reads { /* reads.c */
+    bool votes;      /* this node is one */
+    bool sole_voter; /* atomic reads: the only one */
+    struct reads {   /* reads.c */
         struct read_batch *first, **last;
     } reads;
     struct follower follower;
     uint32_t n_voided; /* entries in the queue */
-    /* route.c: tasks that wait, in their order; the last one, and the one that came last */
-    struct task *parked, *parked_last, *parked_near;
+    /* route.c: requests that wait, in their order; the last one, and the one that came last */
+    struct request *parked, *parked_last, *parked_near;
     uint64_t n_parked;        /* atomic */
     uint64_t parked_until_ms; /* atomic: when one of them has waited for too long; 0: none */
     bool parked_foreign;      /* some are other nodes' */
     bool moving;              /* they are being sent on their way */
-    uint64_t last_order;      /* of a task */
-    uint64_t retry_ms;        /* parked tasks are tried again then */
-    struct away {             /* tasks of this node's clients that were sent to other nodes */
+    uint64_t last_order;      /* of a request */
+    uint64_t retry_ms;        /* parked requests are tried again then */
+    struct away {             /* requests of this node's clients that were sent to other nodes */
         uint64_t id, term;    /* where the last ones went: to whom, as the leader of which term */
         uint64_t way;         /* counts changes of that */
         uint64_t n, n_there;  /* not answered; those of them that went there */
@@ -152,37 +152,37 @@ struct member {
     uint64_t confirmed_round; /* the newest read round that a majority has answered in our term */
     bool installing; /* atomic reads: the store holds half a snapshot, or one that this node's
                       * own snapshots do not have yet */
-    bool loading;    /* it holds half of one: no cut meanwhile */
+    bool loading;    /* it holds half of one: no checkpoint meanwhile */
     bool belongs;    /* this node is a member, as the newest configuration says; atomic reads */
 };
 
-struct lane {
+struct submit_queue {
     struct replica *replica;
     uint32_t index;
     struct executor *executor;
-    struct lane_hooks hooks;
+    struct submit_queue_hooks hooks;
     struct session session; /* what applied commands see */
     struct reply reply;
-    struct group_set dirty; /* groups with gathered tasks */
-    struct lane_list {
-        struct task *first, **last;
-    } gathered[REPLICA_GROUPS_MAX], done;
-    uint64_t gathered_bytes[REPLICA_GROUPS_MAX];
-    uint64_t n_under_way, bytes_under_way; /* tasks not yet delivered */
-    uint64_t n_proposed;                   /* tasks, ever */
+    struct group_set dirty; /* groups with gathered requests */
+    struct request_list {
+        struct request *first, **last;
+    } batches[REPLICA_GROUPS_MAX], done;
+    uint64_t batch_bytes[REPLICA_GROUPS_MAX];
+    uint64_t n_under_way, bytes_under_way; /* requests not yet delivered */
+    uint64_t n_proposed;                   /* requests, ever */
     uint64_t n_reads_lease;                /* reads that asked nobody, ever */
     pthread_mutex_t inbox_lock;
-    bool open;              /* under inbox_lock: somebody is there to be woken */
-    struct lane_list inbox; /* done by other threads */
+    bool open;                 /* under inbox_lock: somebody is there to be woken */
+    struct request_list inbox; /* done by other threads */
     uint32_t next_share;
     uint64_t now_ms; /* unix, of the turn */
-    bool always;     /* it is woken whenever something is durable, tasks or no tasks */
+    bool always;     /* it is woken whenever something is durable, requests or no requests */
 };
-static inline void lane_list_add(struct lane_list *list, struct task *task)
+static inline void request_list_add(struct request_list *list, struct request *request)
 {
-    task->next = NULL;
-    *list->last = task;
-    list->last = &task->next;
+    request->next = NULL;
+    *list->last = request;
+    list->last = &request->next;
 }
 
 #define REPLICA_CHANGED_PLACES 16384u
@@ -196,16 +196,17 @@ struct replica {
     int lock_fd;
     uint8_t uuid[16];
     uint64_t self; /* the engine's id */
-    struct gate_config config;
-    char config_payload[GATE_ADDRESS_BYTES + 64];
+    struct adapter_config config;
+    char config_payload[ADAPTER_ADDRESS_BYTES + 64];
     size_t config_bytes;
     uint32_t n_groups, partitions_per_group_shift;
     enum log_sync sync; /* relaxed */
     struct group *groups;
-    struct lane *lanes[REPLICA_LANES_MAX];
-    uint32_t n_lanes;
-    uint32_t swaps_under_way; /* atomic: tasks that exchange databases, proposed and not applied */
-    uint64_t newest_stamp_ms; /* atomic */
+    struct submit_queue *queues[REPLICA_QUEUES_MAX];
+    uint32_t n_queues;
+    uint32_t
+        swaps_under_way; /* atomic: requests that exchange databases, proposed and not applied */
+    uint64_t newest_stamp_ms;        /* atomic */
     uint64_t applied, replayed;      /* atomic */
     uint64_t entries_since_snapshot; /* atomic */
     uint64_t snapshot_entries;       /* relaxed */
@@ -225,11 +226,11 @@ struct replica {
     uint64_t expiry_rests_for[STORE_PARTITIONS_MAX];
 };
 
-/* task_in_group - in a cluster: what it does without keys it does to this group's partitions. */
-static inline void task_in_group(struct task *task, const struct group *group)
+/* request_in_group - in a cluster: what it does without keys it does to this group's partitions. */
+static inline void request_in_group(struct request *request, const struct group *group)
 {
-    task->first_partition = group->first_partition;
-    task->n_partitions = group->n_partitions;
+    request->first_partition = group->first_partition;
+    request->n_partitions = group->n_partitions;
 }
 
 static inline struct group *group_of_partition(struct replica *r, uint32_t partition)
@@ -239,38 +240,40 @@ static inline struct group *group_of_partition(struct replica *r, uint32_t parti
 
 /* ---- group.c --------------------------------------------------------------------------------- */
 
-/* group_propose - one entry of these tasks (all of one group).  Takes the group's lock. */
-void group_propose(struct lane *lane, struct group *group, struct task *tasks, uint64_t now_ms);
+/* group_propose - one entry of these requests (all of one group).  Takes the group's lock. */
+void group_propose(struct submit_queue *queue, struct group *group, struct request *requests,
+                   uint64_t now_ms);
 /* group_leave - propose that these keys leave (records gathered by fill(), which returns how many);
  * nothing when there are none. */
-void group_leave(struct lane *lane, struct group *group,
+void group_leave(struct submit_queue *queue, struct group *group,
                  uint32_t (*fill)(void *arg, struct group *group, struct entry *entry,
                                   uint64_t now_ms),
                  void *arg, uint64_t now_ms);
 /* group_advance - what is durable is committed and applied, over these groups and those that wait
  * for them. */
-void group_advance(struct lane *lane, struct group_set set);
+void group_advance(struct submit_queue *queue, struct group_set set);
 /* What a group keeps beside the store's data lies in sections of its snapshot.
  * group_load_section - one of them: LOOM_E_CORRUPT, LOOM_E_NOMEM. */
 int group_load_section(struct group *group, struct slice section, struct error *error);
 void group_clear_sections(struct group *group);
-/* ---- cross.c --------------------------------------------------------------------------------- */
-void cross_propose(struct lane *lane, struct task *task, const struct group_set *groups,
-                   uint64_t now_ms);
+/* ---- multi_group.c --------------------------------------------------------------------------- */
+void multi_group_propose(struct submit_queue *queue, struct request *request,
+                         const struct group_set *groups, uint64_t now_ms);
 /* ---- apply.c --------------------------------------------------------------------------------- */
-/* apply_task - once: the group's, of which the task is; NULL: it is of several, or a read. */
-void apply_task(struct lane *lane, struct task *task, struct once *once, uint64_t stamp_ms);
+/* apply_request - once: the group's, of which the request is; NULL: it is of several, or a read. */
+void apply_request(struct submit_queue *queue, struct request *request, struct request_dedup *dedup,
+                   uint64_t stamp_ms);
 void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t stamp_ms);
-/* apply_payload - a command entry out of the log, without its tasks: recovery.  cross: this is the
- * whole of a command over several groups. */
+/* apply_payload - a command entry out of the log, without its requests: recovery.  cross: this is
+ * the whole of a command over several groups. */
 struct applier; /* executor, session, reply, reader */
 struct applier *applier_open(struct store *store, struct error *error);
 void applier_close(struct applier *applier);
 /* applier_set_range - in a cluster: what follows is of the group that has these partitions, and a
  * command without keys (FLUSHALL) is about them alone.  n 0: about all. */
 void applier_set_range(struct applier *applier, uint32_t first, uint32_t n);
-/* applier_set_once - and a LOOM.ONCE is remembered here. */
-void applier_set_once(struct applier *applier, struct once *once);
+/* applier_set_dedup - and a LOOM.ONCE is remembered here. */
+void applier_set_dedup(struct applier *applier, struct request_dedup *dedup);
 /* applier_set_stage - and chunks are staged here. */
 void applier_set_stage(struct applier *applier, struct stage *stage);
 int applier_run(struct applier *applier, struct slice payload, uint64_t *ret_stamp_ms,
@@ -279,31 +282,35 @@ int applier_run(struct applier *applier, struct slice payload, uint64_t *ret_sta
 int applier_check(struct applier *applier, struct slice payload, struct error *error);
 /* applier_describe - for people: the first command of each name in an entry, and its key. */
 void applier_describe(struct applier *applier, struct slice payload, char *ret, size_t room);
-/* ---- lane.c ---------------------------------------------------------------------------------- */
-/* lane_task - a task of this call.  NULL: it is refused, *ret_refused is the answer; where that is
- * NULL too, the reply has been written. */
-struct task *lane_task(struct lane *lane, struct call *call, const struct store_key *key,
-                       struct task **ret_refused);
-/* lane_refuse - the answer is there already, and keeps its place all the same: *ret.  NULL: the
- * reply has been written.  Returns EXECUTE_TAKEN. */
-enum execute_way lane_refuse(struct lane *lane, struct call *call, const char *error,
-                             struct task **ret);
-void lane_deliver(struct lane *from, struct task *task);      /* it is done: to its lane */
-void lane_deliver_all(struct lane *from, struct task *tasks); /* a list of them */
-/* lane_wake - if it has tasks under way.  lane_free - with the replica: until then others may hold
- * its tasks, and what is durable may concern it. */
-void lane_wake(struct lane *lane);
-void lane_free(struct lane *lane);
-/* lane_refusal - why no change can be taken now; NULL: it can. */
-const char *lane_refusal(struct replica *r, char *room, size_t bytes);
-/* lane_groups_of - the groups that these partitions belong to. */
-void lane_groups_of(struct replica *r, const struct partition_set *set, struct group_set *ret);
-/* lane_count - one more task of this lane is under way.  lane_gather - it is for this group;
- * proposed at the end of the turn. */
-void lane_count(struct lane *lane, const struct task *task);
-void lane_gather(struct lane *lane, struct task *task, uint32_t group, uint64_t now_ms);
-/* lane_continue - both, for the next step of a command, at any moment of the turn. */
-void lane_continue(struct lane *lane, struct task *task, uint32_t group);
+/* ---- submit_queue.c -------------------------------------------------------------------------- */
+/* submit_queue_request - a request of this call.  NULL: it is refused, *ret_refused is the answer;
+ * where that is NULL too, the reply has been written. */
+struct request *submit_queue_request(struct submit_queue *queue, struct call *call,
+                                     const struct store_key *key, struct request **ret_refused);
+/* submit_queue_refuse - the answer is there already, and keeps its place all the same: *ret.  NULL:
+ * the reply has been written.  Returns EXECUTE_TAKEN. */
+enum execute_way submit_queue_refuse(struct submit_queue *queue, struct call *call,
+                                     const char *error, struct request **ret);
+void submit_queue_deliver(struct submit_queue *from,
+                          struct request *request); /* it is done: to its submit queue */
+void submit_queue_deliver_all(struct submit_queue *from,
+                              struct request *requests); /* a list of them */
+/* submit_queue_wake - if it has requests under way.  submit_queue_free - with the replica: until
+ * then others may hold its requests, and what is durable may concern it. */
+void submit_queue_wake(struct submit_queue *queue);
+void submit_queue_free(struct submit_queue *queue);
+/* submit_queue_refusal - why no change can be taken now; NULL: it can. */
+const char *submit_queue_refusal(struct replica *r, char *room, size_t bytes);
+/* submit_queue_groups_of - the groups that these partitions belong to. */
+void submit_queue_groups_of(struct replica *r, const struct partition_set *set,
+                            struct group_set *ret);
+/* submit_queue_count - one more request of this submit queue is under way.  submit_queue_add - it
+ * is for this group; proposed at the end of the turn. */
+void submit_queue_count(struct submit_queue *queue, const struct request *request);
+void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,
+                      uint64_t now_ms);
+/* submit_queue_continue - both, for the next step of a command, at any moment of the turn. */
+void submit_queue_continue(struct submit_queue *queue, struct request *request, uint32_t group);
 /* ---- recover.c, identity.c, snapshotter.c ---------------------------------------------------- */
 int identity_open(struct replica *r, struct error *error);
 /* id_text - 32 hex digits: a disk's uuid, or a cluster's id.  id_parse - false: it is not one. */

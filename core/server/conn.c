@@ -22,8 +22,8 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
+#include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
-#include "core/server/conn_tasks.h"
 #include "core/server/listen.h"
 #include "core/wire/http.h"
 #include "modules/durable/cmd_backup.h"
@@ -60,7 +60,7 @@ static void unlink_conn(struct conn *conn)
     /* Before the lock: it gives up WATCHes, which locks partitions, and CLIENT LIST inside EXEC
      * takes the two the other way round. */
     transaction_free(&conn->session);
-    tasks_drop(conn);
+    requests_drop(conn);
     backup_client_gone(conn->session.id);
     pthread_mutex_lock(&loop->conns_lock);
     if (loop->idle_cursor == conn) loop->idle_cursor = conn->next;
@@ -126,7 +126,7 @@ static void linger(struct conn *conn)
 void conn_finish(struct conn *conn)
 {
     if (conn->closing >= CONN_LINGERING) return;
-    if (conn->output != NULL || conn_has_tasks(conn)) conn->closing = CONN_FINISHING;
+    if (conn->output != NULL || conn_has_requests(conn)) conn->closing = CONN_FINISHING;
     else if (!conn->ended && !is_delivered(conn)) linger(conn);
     else {
         /* What the peer still sends would make a reset of the close, and that may come in the place
@@ -146,8 +146,8 @@ static bool is_last(const struct conn *conn)
 {
     int n = 0;
 
-    return conn->leaving && conn->closing == CONN_OPEN && !conn->queued && !conn_has_tasks(conn) &&
-           conn->pending == NULL && conn->session.transaction == NULL &&
+    return conn->leaving && conn->closing == CONN_OPEN && !conn->queued &&
+           !conn_has_requests(conn) && conn->pending == NULL && conn->session.transaction == NULL &&
            ioctl(conn->fd, SIOCINQ, &n) == 0 && n == 0;
 }
 
@@ -397,8 +397,8 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
 static void last_words(struct conn *conn, const char *error)
 {
     stats_count_error(&conn->loop->executor, NULL, slice_of(error, strlen(error)));
-    if (conn_has_tasks(conn)) {
-        tasks_last_words(conn, error);
+    if (conn_has_requests(conn)) {
+        requests_last_words(conn, error);
         return;
     }
     reply_error(&conn->loop->reply, "%s", error);
@@ -409,7 +409,7 @@ static void serve(struct conn *conn, struct slice input)
 {
     struct loop *loop = conn->loop;
     struct slice http = {0};
-    bool had_tasks = conn_has_tasks(conn), close = false;
+    bool had_requests = conn_has_requests(conn), close = false;
     char text[256];
 
     conn_begin_reply(conn);
@@ -429,9 +429,9 @@ static void serve(struct conn *conn, struct slice input)
     default: break;
     }
     close = close || conn->session.close_after_reply;
-    if (conn_has_tasks(conn)) tasks_after_serve(conn, had_tasks);
+    if (conn_has_requests(conn)) requests_after_serve(conn, had_requests);
     if (conn->closing == CONN_OPEN) conn_send_reply(conn, close);
-    if (loop->lane != NULL && conn->closing == CONN_OPEN) tasks_pause_if_full(conn);
+    if (loop->queue != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);
 }
 
 static void serve_counted(struct conn *conn, struct slice input)
@@ -479,7 +479,7 @@ void conn_serve_turn(struct loop *loop)
     }
     loop->n_reads = 0;
     loop->read_used = 0;
-    if (loop->lane != NULL) tasks_turn(loop);
+    if (loop->queue != NULL) requests_turn(loop);
 }
 
 void conn_on_turn_end(uv_check_t *check) { conn_serve_turn(check->data); }
@@ -511,7 +511,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
     if (n < 0) {
         conn_serve_turn(loop); /* it may have sent a last command and closed */
         if (n == UV_EOF && conn->closing != CONN_CLOSED &&
-            (conn_has_tasks(conn) || conn->output != NULL)) {
+            (conn_has_requests(conn) || conn->output != NULL)) {
             uv_read_stop(stream); /* its answers are still owed */
             conn->ended = true;
             conn_finish(conn);

@@ -5,7 +5,7 @@
  * session.
  *
  * Loans (base/loan.h).  What was read lies in the loop's buffer until the connection has been
- * served; unfinished commands, held commands, tasks and the slow log keep copies.
+ * served; unfinished commands, held commands, requests and the slow log keep copies.
  */
 #ifndef CORE_SERVER_CONN_H
 #define CORE_SERVER_CONN_H
@@ -35,7 +35,7 @@ struct conn {
     uv_tcp_t tcp;
     struct resp_pending *pending;
     struct conn_output *output;     /* NULL: everything has been written */
-    struct conn_tasks *tasks;       /* NULL: never had any; conn_tasks.h */
+    struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
     uint64_t created_ms, active_ms; /* unix */
     size_t pending_bytes, output_bytes;
     int fd;          /* the socket, for CLIENT LIST: tcp is the loop's alone */

@@ -9,7 +9,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/conn.h"
-#include "core/server/conn_tasks.h"
+#include "core/server/conn_requests.h"
 #include "core/server/timekeeping.h"
 #include "modules/observe/info.h"
 #include "modules/observe/latency.h"
@@ -17,23 +17,23 @@
 
 #define IDLE_SWEEP 512 /* connections looked at per tick */
 
-struct loop_task {
-    struct loop_task *next;
+struct loop_request {
+    struct loop_request *next;
     void (*run)(struct loop *loop, void *arg);
     void *arg;
 };
 
-/* ---- tasks from other threads ---------------------------------------------------------------- */
+/* ---- requests from other threads ------------------------------------------------------------- */
 
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg)
 {
-    struct loop_task *task = mem_alloc(MEM_CONN, sizeof *task);
+    struct loop_request *request = mem_alloc(MEM_CONN, sizeof *request);
 
-    if (task == NULL) return LOOM_E_NOMEM;
-    *task = (struct loop_task){NULL, run, arg};
+    if (request == NULL) return LOOM_E_NOMEM;
+    *request = (struct loop_request){NULL, run, arg};
     pthread_mutex_lock(&loop->post_lock);
-    *loop->posted_tail = task;
-    loop->posted_tail = &task->next;
+    *loop->posted_tail = request;
+    loop->posted_tail = &request->next;
     pthread_mutex_unlock(&loop->post_lock);
     uv_async_send(&loop->wake);
     return 0;
@@ -42,20 +42,20 @@ int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void
 static void on_wake(uv_async_t *wake)
 {
     struct loop *loop = wake->data;
-    struct loop_task *task;
+    struct loop_request *request;
 
     pthread_mutex_lock(&loop->post_lock);
-    task = loop->posted;
+    request = loop->posted;
     loop->posted = NULL;
     loop->posted_tail = &loop->posted;
     pthread_mutex_unlock(&loop->post_lock);
     loop_time(loop);
-    while (task != NULL) {
-        struct loop_task *next = task->next;
+    while (request != NULL) {
+        struct loop_request *next = request->next;
 
-        task->run(loop, task->arg);
-        mem_free(MEM_CONN, task);
-        task = next;
+        request->run(loop, request->arg);
+        mem_free(MEM_CONN, request);
+        request = next;
     }
 }
 
@@ -113,7 +113,8 @@ static void on_housekeeping(uv_timer_t *timer)
         expired += store_tick(store, i, loop->now_ms, budget_us / ((n + n_loops - 1) / n_loops));
         behind |= METRIC_READ(store_partition(store, i)->expire_behind);
     }
-    if (loop->lane != NULL) behind = tasks_tick(loop, budget_us); /* keys leave by the log there */
+    if (loop->queue != NULL)
+        behind = requests_tick(loop, budget_us); /* keys leave by the log there */
     pace_stepped(&loop->pace, behind);
     if (behind) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BEHIND_MS, 0);
     uint64_t ns = loop->pace.ended_ns - start_ns;
@@ -205,7 +206,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->wake.data = loop->tick.data = loop->catch_up.data = loop->turn_end.data = loop;
     uv_check_start(&loop->turn_end, conn_on_turn_end);
     loop_time(loop);
-    if (server->replica != NULL && tasks_open(loop, error) != 0) return error->code;
+    if (server->replica != NULL && requests_open(loop, error) != 0) return error->code;
     uv_timer_start(&loop->tick, on_tick, every_ms, every_ms);
     return 0;
 }
@@ -258,7 +259,7 @@ static void stop_here(struct loop *loop, void *arg)
         next = conn->next;
         conn_close(conn, "the server stops");
     }
-    tasks_close_handles(loop);
+    requests_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);
     uv_close((uv_handle_t *)&loop->catch_up, NULL);
     uv_close((uv_handle_t *)&loop->wake, NULL);
@@ -274,7 +275,7 @@ void loop_join(struct loop *loop)
 void loop_release(struct loop *loop)
 {
     uv_loop_close(&loop->uv);
-    tasks_close(loop);
+    requests_close(loop);
     loop_free(loop);
 }
 

@@ -16,8 +16,8 @@
 #define LOOP_TURN 64                            /* connections served together */
 
 struct conn;
-struct conn_tasks; /* conn_tasks.h */
-struct lane;       /* core/replica/lane.h */
+struct conn_requests; /* conn_requests.h */
+struct submit_queue;  /* core/replica/stream/submit_queue.h */
 
 struct loop_stats { /* written by the loop, read by anybody (METRIC_READ) */
     uint64_t bytes_in, bytes_out;
@@ -65,15 +65,15 @@ struct loop {
     struct conn *idle_cursor;   /* where the next sweep for idle clients goes on */
     struct loop_strangers strangers;
     struct loop_stats stats;
-    struct lane *lane; /* NULL: a node without a log; the rest is conn_tasks.c's */
-    struct waker lane_waker;
-    struct conn_tasks *ready, *paused;
+    struct submit_queue *queue; /* NULL: a node without a log; the rest is conn_requests.c's */
+    struct waker queue_waker;
+    struct conn_requests *ready, *paused;
     pthread_mutex_t post_lock;
-    struct loop_task *posted, **posted_tail;
+    struct loop_request *posted, **posted_tail;
 };
 
 struct loop *loop_start(struct server *server, uint32_t index, struct error *error);
-/* loop_set_tick - a task for loop_post(): arg is the new interval of housekeeping in ms. */
+/* loop_set_tick - a request for loop_post(): arg is the new interval of housekeeping in ms. */
 void loop_set_tick(struct loop *loop, void *arg);
 /* loop_leave - close each connection with its next reply.  [any-thread] */
 void loop_leave(struct loop *loop);

@@ -9,7 +9,7 @@
 
 #include "core/base/log.h"
 #include "core/journal/disk.h"
-#include "core/replica/cluster_time.h"
+#include "core/replica/membership/cluster_time.h"
 #include "core/replica/replica.h"
 
 #define CLOCK_FILE "clock"

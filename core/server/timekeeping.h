@@ -21,7 +21,8 @@ void timekeeping_resume(struct server *server);
 /* timekeeping_tick - slew; when the skew has changed, say it and wait for the disk to have it.
  * [the first I/O thread] */
 void timekeeping_tick(struct server *server);
-/* timekeeping_agree - with the other nodes: replica/cluster_time.h.  [the mesh's thread] */
+/* timekeeping_agree - with the other nodes: replica/membership/cluster_time.h.  [the mesh's
+ * thread] */
 void timekeeping_agree(struct server *server, struct cluster *cluster);
 
 #endif

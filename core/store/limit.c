@@ -4,15 +4,16 @@
 #include "core/base/clock.h"
 #include "core/store/store_private.h"
 
-#define SETTLE_VICTIMS 128 /* under one hold of a lock; then another may be the richest */
-#define SETTLE_PARTS 16    /* for a large write: at most this part of its entries at once */
-#define DRAWS 64           /* for one that is not claimed */
+#define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the richest */
+#define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
+#define DRAWS 64              /* for one that is not claimed */
 
-#define SETTLE_CALL_VICTIMS 8192 /* of one store_settle(): a few milliseconds */
+#define REBALANCE_CALL_VICTIMS 8192 /* of one store_rebalance(): a few milliseconds */
 
 static int64_t load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
 
-/* The other partitions read quotas (store_settle, logged_settle); only the lock's holder writes. */
+/* The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
+ * writes. */
 static void set(int64_t *at, int64_t value) { __atomic_store_n(at, value, __ATOMIC_RELAXED); }
 
 /* What a partition takes from the pool at once, so that the pool's line is seldom fought over. */
@@ -42,13 +43,13 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
     return lacking;
 }
 
-static void overdraw(struct quota *q, int64_t *pool, int64_t lacking)
+static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
 {
     set(&q->allowance, q->allowance + lacking);
     __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
-bool room_poor(const struct store *store, int64_t used, int64_t max)
+bool room_under_share(const struct store *store, int64_t used, int64_t max)
 {
     return used < max / store->n_partitions / 2;
 }
@@ -88,7 +89,7 @@ bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode)
 {
     int64_t max = load(&p->store->max_memory);
 
-    return max == 0 || bytes <= max || mode == ROOM_OVERDRAW || p->logged;
+    return max == 0 || bytes <= max || mode == ROOM_BORROW || p->logged;
 }
 
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode)
@@ -97,7 +98,7 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
     int64_t max_bytes = load(&store->max_memory), max_items = load(&store->max_items);
     bool may_evict = LOOM_HAS(p->policy_ops, evict);
 
-    if (p->logged) mode = ROOM_OVERDRAW; /* what was proposed has paid already: logged_reserve() */
+    if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
     if (!room_fits(p, bytes, mode)) goto no_space;
     for (;;) {
         int64_t lack_bytes = grow(p, &p->bytes, &store->pool_bytes, max_bytes, bytes);
@@ -105,12 +106,13 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
 
         if (lack_bytes == 0 && lack_items == 0) return 0;
         if (mode == ROOM_EVICT && !may_evict) goto no_space;
-        bool is_poor = (lack_bytes > 0 && room_poor(store, p->bytes.used, max_bytes)) ||
-                       (lack_items > 0 && room_poor(store, p->items.used, max_items));
+        bool is_under_share =
+            (lack_bytes > 0 && room_under_share(store, p->bytes.used, max_bytes)) ||
+            (lack_items > 0 && room_under_share(store, p->items.used, max_items));
 
-        if (mode == ROOM_EVICT && !is_poor && partition_evict_one(p)) continue;
-        if (lack_bytes > 0) overdraw(&p->bytes, &store->pool_bytes, lack_bytes);
-        if (lack_items > 0) overdraw(&p->items, &store->pool_items, lack_items);
+        if (mode == ROOM_EVICT && !is_under_share && partition_evict_one(p)) continue;
+        if (lack_bytes > 0) borrow(&p->bytes, &store->pool_bytes, lack_bytes);
+        if (lack_items > 0) borrow(&p->items, &store->pool_items, lack_items);
         return 0;
     }
 no_space:
@@ -186,8 +188,8 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
         best = p;
         most = has;
     }
-    most = most / SETTLE_PARTS + 1;
-    *ret_n_victims = evenly && most < SETTLE_VICTIMS ? (uint32_t)most : SETTLE_VICTIMS;
+    most = most / REBALANCE_PARTS + 1;
+    *ret_n_victims = evenly && most < REBALANCE_VICTIMS ? (uint32_t)most : REBALANCE_VICTIMS;
     return best;
 }
 
@@ -227,10 +229,10 @@ static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t vic
     }
 }
 
-void store_settle(struct store *store, uint64_t now_ms)
+void store_rebalance(struct store *store, uint64_t now_ms)
 {
     if (__builtin_expect(!owes(store, 0), 1) || store->logged) return;
-    room_collect(store, 0, SETTLE_CALL_VICTIMS, now_ms);
+    room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
 }
 
 /* Other threads may fill what is cleared: no more victims than there are entries now. */

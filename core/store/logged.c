@@ -198,7 +198,7 @@ static int64_t owed(const struct side *side)
 }
 
 /* claim_named - one victim more, told and counted. */
-static bool claim_named(struct partition *p, struct logged_debt *debt,
+static bool claim_named(struct partition *p, struct logged_reservation *reservation,
                         void (*victim)(void *arg, const struct loom_key *key), void *arg)
 {
     loom_entry *e = partition_claim(p);
@@ -207,8 +207,8 @@ static bool claim_named(struct partition *p, struct logged_debt *debt,
     int64_t bytes = (int64_t)p->storage_ops->charged(p->storage, e);
     struct loom_key key = name_of(p, e);
 
-    debt->claimed_bytes += bytes;
-    debt->claimed_items++;
+    reservation->claimed_bytes += bytes;
+    reservation->claimed_items++;
     add(&p->store->flight_bytes.claimed, bytes);
     add(&p->store->flight_items.claimed, 1);
     victim(arg, &key);
@@ -216,7 +216,7 @@ static bool claim_named(struct partition *p, struct logged_debt *debt,
 }
 
 /* lack - what this partition still has to find for its own proposal: the node's debts that were
- * there before are for logged_settle(). */
+ * there before are for logged_rebalance(). */
 static int64_t lack(const struct side *side, const struct quota *quota, int64_t wanted,
                     int64_t found)
 {
@@ -227,38 +227,43 @@ static int64_t lack(const struct side *side, const struct quota *quota, int64_t 
 }
 
 /* claim_for - with the lock held. */
-static int claim_for(struct partition *p, int64_t bytes, int64_t items, struct logged_debt *debt,
+static int claim_for(struct partition *p, int64_t bytes, int64_t items,
+                     struct logged_reservation *reservation,
                      void (*victim)(void *arg, const struct loom_key *key), void *arg)
 {
     const struct side in_bytes = side_bytes(p->store), in_items = side_items(p->store);
-    const struct logged_debt before = *debt;
+    const struct logged_reservation before = *reservation;
 
     for (uint32_t n = 0; n < LOGGED_VICTIMS_MAX; n++) {
         int64_t lack_bytes =
-            lack(&in_bytes, &p->bytes, bytes, debt->claimed_bytes - before.claimed_bytes);
+            lack(&in_bytes, &p->bytes, bytes, reservation->claimed_bytes - before.claimed_bytes);
         int64_t lack_items =
-            lack(&in_items, &p->items, items, debt->claimed_items - before.claimed_items);
+            lack(&in_items, &p->items, items, reservation->claimed_items - before.claimed_items);
 
         if (lack_bytes <= 0 && lack_items <= 0) return 0;
         if (!LOOM_HAS(p->policy_ops, evict)) return LOOM_E_NOSPACE;
-        if (lack_bytes > 0 && room_poor(p->store, p->bytes.used - p->claimed_bytes, in_bytes.max))
+        if (lack_bytes > 0 &&
+            room_under_share(p->store, p->bytes.used - p->claimed_bytes, in_bytes.max))
             return 0;
-        if (lack_items > 0 && room_poor(p->store, p->items.used - p->claimed_items, in_items.max))
+        if (lack_items > 0 &&
+            room_under_share(p->store, p->items.used - p->claimed_items, in_items.max))
             return 0;
-        if (!claim_named(p, debt, victim, arg)) return 0;
+        if (!claim_named(p, reservation, victim, arg)) return 0;
     }
     return 0;
 }
 
-static void reserve(struct store *store, struct logged_debt *debt, int64_t bytes, int64_t items)
+static void reserve(struct store *store, struct logged_reservation *reservation, int64_t bytes,
+                    int64_t items)
 {
-    debt->bytes += bytes;
-    debt->items += items;
+    reservation->bytes += bytes;
+    reservation->items += items;
     if (bytes != 0) add(&store->flight_bytes.reserved, bytes);
     if (items != 0) add(&store->flight_items.reserved, items);
 }
 
-int logged_reserve(struct partition *p, int64_t bytes, int64_t items, struct logged_debt *debt,
+int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
+                   struct logged_reservation *reservation,
                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                    uint64_t now_ms)
 {
@@ -270,27 +275,27 @@ int logged_reserve(struct partition *p, int64_t bytes, int64_t items, struct log
     if (bytes == 0 && items == 0) return 0;
     bool fits = bytes <= in_bytes.max && items <= in_items.max;
 
-    reserve(p->store, debt, bytes, items);
+    reserve(p->store, reservation, bytes, items);
     if (fits && owed(&in_bytes) <= 0 && owed(&in_items) <= 0) return 0;
     partition_lock(p, now_ms);
-    rc = fits ? claim_for(p, bytes, items, debt, victim, arg) : LOOM_E_NOSPACE;
+    rc = fits ? claim_for(p, bytes, items, reservation, victim, arg) : LOOM_E_NOSPACE;
     if (rc != 0) {
-        reserve(p->store, debt, -bytes, -items);
+        reserve(p->store, reservation, -bytes, -items);
         METRIC_ADD(p->stats.oom, 1);
     }
     partition_unlock(p);
     return rc;
 }
 
-void logged_settled(struct store *store, struct logged_debt *debt)
+void logged_settled(struct store *store, struct logged_reservation *reservation)
 {
-    if (debt->bytes != 0) add(&store->flight_bytes.reserved, -debt->bytes);
-    if (debt->items != 0) add(&store->flight_items.reserved, -debt->items);
-    if (debt->claimed_items != 0) {
-        add(&store->flight_bytes.claimed, -debt->claimed_bytes);
-        add(&store->flight_items.claimed, -debt->claimed_items);
+    if (reservation->bytes != 0) add(&store->flight_bytes.reserved, -reservation->bytes);
+    if (reservation->items != 0) add(&store->flight_items.reserved, -reservation->items);
+    if (reservation->claimed_items != 0) {
+        add(&store->flight_bytes.claimed, -reservation->claimed_bytes);
+        add(&store->flight_items.claimed, -reservation->claimed_items);
     }
-    *debt = (struct logged_debt){0};
+    *reservation = (struct logged_reservation){0};
 }
 
 /* ---- debts ----------------------------------------------------------------------------------- */
@@ -313,10 +318,10 @@ static int64_t excess(struct store *store, const struct side *side, bool by_byte
     return left;
 }
 
-struct partition *logged_settle(struct store *store, uint32_t first, uint32_t n,
-                                struct logged_debt *debt,
-                                void (*victim)(void *arg, const struct loom_key *key), void *arg,
-                                uint64_t now_ms)
+struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t n,
+                                   struct logged_reservation *reservation,
+                                   void (*victim)(void *arg, const struct loom_key *key), void *arg,
+                                   uint64_t now_ms)
 {
     const struct side in_bytes = side_bytes(store), in_items = side_items(store);
     struct partition_set asked = {{0}};
@@ -335,7 +340,7 @@ struct partition *logged_settle(struct store *store, uint32_t first, uint32_t n,
         room_return_all(p);
         while (named < n_victims &&
                (excess(store, &in_bytes, true) > 0 || excess(store, &in_items, false) > 0) &&
-               claim_named(p, debt, victim, arg))
+               claim_named(p, reservation, victim, arg))
             named++;
         partition_unlock(p);
         if (named > 0) return p;
@@ -352,12 +357,12 @@ bool logged_has_room(struct store *store, int64_t bytes, int64_t items)
 }
 
 int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
-                          int64_t items, struct logged_debt *debt,
+                          int64_t items, struct logged_reservation *reservation,
                           void (*victim)(void *arg, const struct loom_key *key), void *arg,
                           uint64_t now_ms)
 {
     const struct side in_bytes = side_bytes(store), in_items = side_items(store);
-    const struct logged_debt before = *debt;
+    const struct logged_reservation before = *reservation;
 
     if (in_bytes.max == 0 || bytes < 0) bytes = 0;
     if (in_items.max == 0 || items < 0) items = 0;
@@ -366,17 +371,18 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
     int64_t due_bytes = bytes * n / store->n_partitions + (old_bytes > 0 ? old_bytes : 0);
 
     if (due_bytes > bytes) due_bytes = bytes;
-    reserve(store, debt, bytes, items);
+    reserve(store, reservation, bytes, items);
     if (!LOOM_HAS(store->partitions->policy_ops, evict) &&
         ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
          (items > 0 && excess(store, &in_items, false) > 0))) {
-        reserve(store, debt, -bytes, -items);
+        reserve(store, reservation, -bytes, -items);
         return room_refuse(&store->partitions[first]);
     }
     for (int64_t n_claimed = 0; n_claimed < SPREAD_VICTIMS_MAX;) {
-        if (debt->claimed_bytes - before.claimed_bytes >= due_bytes && n_claimed >= items) break;
-        if (logged_settle(store, first, n, debt, victim, arg, now_ms) == NULL) break;
-        n_claimed = debt->claimed_items - before.claimed_items;
+        if (reservation->claimed_bytes - before.claimed_bytes >= due_bytes && n_claimed >= items)
+            break;
+        if (logged_rebalance(store, first, n, reservation, victim, arg, now_ms) == NULL) break;
+        n_claimed = reservation->claimed_items - before.claimed_items;
     }
     return 0;
 }

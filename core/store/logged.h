@@ -7,7 +7,7 @@
  *   - nobody evicts while a change is applied: the limit is enforced before, when it is proposed
  *     (logged_reserve), and what is in flight is the only overshoot;
  *   - housekeeping finds expired entries (logged_expired) for a proposal instead of removing them;
- *   - store_settle() does nothing: who pays a debt is asked with logged_settle().
+ *   - store_rebalance() does nothing: who pays a debt is asked with logged_rebalance().
  *
  * A victim is claimed (it stays and is served) until the log entry that names it is applied:
  * logged_evict(), or the proposal fails: logged_restore().  An overwrite of a claimed entry first
@@ -37,39 +37,41 @@ static inline void partition_freeze(struct partition *p, bool frozen) { p->froze
 
 /* What a proposal has promised or taken in advance; to be given back with logged_settled() as soon
  * as it has been applied, or has failed.  Starts as zeros; may gather several reservations. */
-struct logged_debt {
+struct logged_reservation {
     int64_t bytes, items;                 /* growth expected */
     int64_t claimed_bytes, claimed_items; /* of its victims */
 };
 /* logged_reserve - [any-thread] before a write of about bytes and items (of growth; 0: none) into
  * partition p is proposed: where there is no room it takes the lock, claims victims of p until
  * there is, names each.  A poor partition goes over its share instead (see store.h), and nobody
- * pays for what others owe: ask logged_settle() for that.  At most LOGGED_VICTIMS_MAX victims per
- * call; what is still lacking then is overshoot.  Adds to debt.  O(1) without the lock while there
- * is room.
+ * pays for what others owe: ask logged_rebalance() for that.  At most LOGGED_VICTIMS_MAX victims
+ * per call; what is still lacking then is overshoot.  Adds to debt.  O(1) without the lock while
+ * there is room.
  * LOOM_E_NOSPACE: there is no room and the policy evicts nothing, or it is more than the limit as a
  * whole: refuse the write; debt is as it was. */
 #define LOGGED_VICTIMS_MAX 1024
-int logged_reserve(struct partition *p, int64_t bytes, int64_t items, struct logged_debt *debt,
+int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
+                   struct logged_reservation *reservation,
                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                    uint64_t now_ms);
 /* logged_reserve_spread - the same for a large write, or one of several keys: its victims are out
  * of partitions [first, first + n), which pay their share of it; the rest is the node's debt. */
 int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
-                          int64_t items, struct logged_debt *debt,
+                          int64_t items, struct logged_reservation *reservation,
                           void (*victim)(void *arg, const struct loom_key *key), void *arg,
                           uint64_t now_ms);
 /* logged_has_room - could so much be reserved without a victim?  A few relaxed loads. */
 bool logged_has_room(struct store *store, int64_t bytes, int64_t items);
-void logged_settled(struct store *store, struct logged_debt *debt); /* and sets it to zero */
-/* logged_settle - [any-thread] if the node is over its limit, or will be when all in flight has
+void logged_settled(struct store *store,
+                    struct logged_reservation *reservation); /* and sets it to zero */
+/* logged_rebalance - [any-thread] if the node is over its limit, or will be when all in flight has
  * been applied: claims victims of the partition with the largest share.  Returns that partition
  * with victims named (a hundred or so; call again), NULL: nothing is owed or nobody has more to
  * give.  Partitions only out of [first, first + n).  A few relaxed loads when nothing is owed. */
-struct partition *logged_settle(struct store *store, uint32_t first, uint32_t n,
-                                struct logged_debt *debt,
-                                void (*victim)(void *arg, const struct loom_key *key), void *arg,
-                                uint64_t now_ms);
+struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t n,
+                                   struct logged_reservation *reservation,
+                                   void (*victim)(void *arg, const struct loom_key *key), void *arg,
+                                   uint64_t now_ms);
 /* logged_evict - [apply] the log says: this key is a victim.  Absent: nothing.  true: removed. */
 bool logged_evict(const struct store_key *key);
 /* logged_restore - the proposal failed: the victim is none (if it still is claimed).  Locks. */

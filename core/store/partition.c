@@ -77,7 +77,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
 {
     int64_t charged = (int64_t)p->storage_ops->charged(p->storage, e);
 
-    cut_keep(p, e);
+    checkpoint_keep(p, e);
     if (p->checksum != NULL && why != LOOM_CLEARED && !entry_expired(e, p->now_ms))
         digest_add_change(p, e, slice_of("", 0), DIGEST_REMOVED);
     if (e == p->pinned) p->pinned = NULL;
@@ -134,7 +134,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
         p->storage_ops->release(p->storage, e);
         return LOOM_E_NOMEM;
     }
-    e->size_flags |= p->cut_mark | p->digest_mark;
+    e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->clock++;
     p->policy_ops->inserted(p->policy, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
@@ -151,10 +151,10 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     loom_entry *e = p->storage_ops->create(p->storage, &key->key, v);
 
     if (e == NULL) return LOOM_E_NOMEM;
-    cut_keep(p, old);
+    checkpoint_keep(p, old);
     e->word = old->word;
     e->touch = old->touch;
-    e->size_flags |= p->cut_mark | p->digest_mark;
+    e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->storage_ops->replace(p->storage, old, e, key->key.hash);
     if (LOOM_HAS(p->policy_ops, moved))
         p->policy_ops->moved(p->policy, loom_ref_of(&p->space, old), e);
@@ -202,7 +202,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
     uint32_t bytes_now = bytes - loom_entry_value_bytes(e) + (uint32_t)v->bytes;
 
     if (bytes != bytes_now && arena_charge(bytes) != arena_charge(bytes_now)) return false;
-    cut_keep(p, e);
+    checkpoint_keep(p, e);
     value_account(p, e, -1);
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)v->bytes;
     e->kind = (uint8_t)((e->kind & ~LOOM_TYPE_MASK) | v->type);
@@ -229,8 +229,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
     packed.value.expires_ms = expires_ms;
     if (e == NULL || !overwrite(p, e, &packed.value))
-        rc = partition_install(key, e, &packed.value, put->overdraw ? ROOM_OVERDRAW : ROOM_EVICT,
-                               &e);
+        rc = partition_install(key, e, &packed.value, put->borrow ? ROOM_BORROW : ROOM_EVICT, &e);
     if (rc == 0) {
         value_account(p, e, 1);
         if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
@@ -252,7 +251,7 @@ static int expire_in_place(struct partition *p, loom_entry *e, uint64_t expires_
     uint32_t bytes_now = bytes + (wants ? 8 : 0) - (has ? 8 : 0);
 
     if (arena_charge(bytes) != arena_charge(bytes_now)) return LOOM_E_UNSUPPORTED;
-    cut_keep(p, e);
+    checkpoint_keep(p, e);
     count_items(p, e, -1);
     if (has != wants) {
         const char *from = loom_entry_key(e);
@@ -285,7 +284,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
         }
         v.type = loom_entry_type(e);
         v.expires_ms = expires_ms;
-        rc = partition_install(key, e, &v, ROOM_OVERDRAW, &e);
+        rc = partition_install(key, e, &v, ROOM_BORROW, &e);
         if (rc != 0) return rc;
         value_account(p, e, 1);
     }
@@ -370,7 +369,7 @@ uint64_t partition_clear(struct partition *p, int db)
 {
     uint64_t removed = 0, cursor = 0;
 
-    cut_cancel(p, db);
+    checkpoint_cancel(p, db);
     if (db < 0 || METRIC_READ(p->db_items[db]) == p->stats.n_items) return clear_all(p);
     if (METRIC_READ(p->db_items[db]) == 0) return 0;
     do cursor = remove_matching(p, cursor, db, NULL, &removed);
@@ -456,6 +455,6 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     room_return(p);
     partition_held(p, start_ns);
     partition_unlock(p);
-    store_settle(store, now_ms);
+    store_rebalance(store, now_ms);
     return removed;
 }

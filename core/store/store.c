@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/store/cut.h"
+#include "core/store/checkpoint.h"
 #include "core/store/store_private.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
@@ -165,7 +165,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->max_items = store->pool_items = (int64_t)settings->max_items;
     for (uint8_t i = 0; i < STORE_DBS; i++) store->db_map[i] = i;
     store->n_partitions = n;
-    store->cut.bound = CUT_BOUND_DEFAULT;
+    store->checkpoint.bound = CHECKPOINT_BOUND_DEFAULT;
     for (uint32_t i = 0; i < n; i++) {
         if (partition_open(&store->partitions[i], store, (uint16_t)i, plugins, error) == 0)
             continue;
@@ -183,7 +183,7 @@ no_memory:
 void store_close(struct store *store)
 {
     if (store == NULL) return;
-    cut_end(store);
+    checkpoint_end(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
     free(store->partitions);
     mem_free(MEM_OTHER, store);

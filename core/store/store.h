@@ -6,12 +6,12 @@
  *   key -> slot (CRC16, public) -> partition (slot / width) -> storage->find(hash) -> entry
  *
  * The executor (core/command) locks the partitions of a command's keys, in ascending order, and
- * calls store_settle() after it has let go.  Functions named partition_* want the lock held; time
- * is passed in with it, one reading per loop turn.  Nothing here knows sockets or commands.
+ * calls store_rebalance() after it has let go.  Functions named partition_* want the lock held;
+ * time is passed in with it, one reading per loop turn.  Nothing here knows sockets or commands.
  *
  * The limit.  A node-wide pool holds what is not yet promised to a partition.  A partition that
  * needs room takes from the pool; when the pool is dry it evicts its own victims; when it is poor
- * (under half a fair share) it takes anyway, the pool goes below zero, and store_settle() makes
+ * (under half a fair share) it takes anyway, the pool goes below zero, and store_rebalance() makes
  * the richest partition pay before the reply leaves.  So one large value may use nearly all of the
  * memory, partitions drift to equal shares, and the overshoot is what is in flight.  Room for a
  * large write is made beforehand, by all partitions: dry_run.h.
@@ -80,14 +80,14 @@ struct watch;
 struct versions;
 #define PARTITION_WATCH_BUCKETS 256
 
-/* A partition's part in a cut (cut.h). */
-struct cut_chunk;
-struct partition_cut {
-    struct cut_chunk *first, *last; /* pre-images that nobody has fetched yet */
-    uint64_t n_waiting;             /* records in them */
-    uint64_t cursor;                /* of the scan */
-    bool scanned;                   /* to its end: every entry carries the mark */
-    bool stale;                     /* a cut was given up half way: the marks are a mixture */
+/* A partition's part in a checkpoint (checkpoint.h). */
+struct checkpoint_chunk;
+struct partition_checkpoint {
+    struct checkpoint_chunk *first, *last; /* pre-images that nobody has fetched yet */
+    uint64_t n_waiting;                    /* records in them */
+    uint64_t cursor;                       /* of the scan */
+    bool scanned;                          /* to its end: every entry carries the mark */
+    bool stale; /* a checkpoint was given up half way: the marks are a mixture */
 };
 
 /* A partition's part in a digest (digest.h). */
@@ -112,8 +112,8 @@ struct partition {
     uint16_t index;
     uint32_t clock; /* accesses; policies stamp with it */
     uint64_t now_ms;
-    uint32_t cut_mark; /* LOOM_ENTRY_MARK or 0: what an entry carries that no cut has to write */
-    uint32_t cutting;  /* a cut is under way */
+    uint32_t checkpoint_mark; /* LOOM_ENTRY_MARK or 0: the mark of entries that need no writing */
+    uint32_t checkpointing;   /* a checkpoint is under way */
     struct store *store;
     bool logged; /* see logged.h */
     bool frozen; /* this hold of the lock changes nothing: a reader's, in a logged store */
@@ -134,7 +134,7 @@ struct partition {
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct random random;
     struct arena arena;
-    struct partition_cut cut;
+    struct partition_checkpoint checkpoint;
     struct partition_digest digest;
     struct plugin_instance *storage_plugin, *policy_plugin;
     struct loom_storage_env storage_env; /* lent to the plugins until fini() */
@@ -182,9 +182,9 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 /* store_prefetch - fetch a key's lock, index line (stage 0), then its entry (stage 1).  No lock. */
 void store_prefetch(const struct store_key *key, int stage);
 
-/* store_settle - after the locks are gone: if the pool is below zero, make the richest partitions
- * evict.  One relaxed load when there is nothing to do. */
-void store_settle(struct store *store, uint64_t now_ms);
+/* store_rebalance - after the locks are gone: if the pool is below zero, make the richest
+ * partitions evict.  One relaxed load when there is nothing to do. */
+void store_rebalance(struct store *store, uint64_t now_ms);
 
 /* store_can_write - false when RSS is over its guard: refuse growth with -OOM. */
 bool store_can_write(const struct store *store);
@@ -258,8 +258,8 @@ struct store_put {
     bool keep_expiry;       /* as it is on the entry that is overwritten */
     loom_entry *old;        /* what partition_find(STORE_WRITE or STORE_PEEK) returned for this key
                              * just now, under this lock; NULL: absent */
-    bool overdraw;          /* of a command that has begun and must not stop half way: goes over the
-                             * limit where it has to; store_settle() comes after it */
+    bool borrow;            /* of a command that has begun and must not stop half way: goes over the
+                             * limit where it has to; store_rebalance() comes after it */
 };
 /* partition_put - insert or overwrite, evicting as needed.  An overwrite keeps the entry's place in
  * the policy's order and is one access.  *ret (may be NULL) is the entry now.

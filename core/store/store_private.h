@@ -7,15 +7,16 @@
 #include "core/store/store.h"
 #include "core/store/versions.h"
 
-/* The one cut there may be (cut.h).  Several threads write and read it: all but logical relaxed. */
-struct store_cut {
+/* The one checkpoint there may be (checkpoint.h).  Several threads write and read it: all but
+ * logical relaxed. */
+struct store_checkpoint {
     uint32_t under_way;
     int failed;                 /* LOOM_E_*: cancelled or lost */
     uint8_t logical[STORE_DBS]; /* physical -> logical, as it was at the beginning */
     uint64_t bound, waiting_bytes, waiting_bytes_max;
     uint64_t lock_max_ns, lock_max_cpu_ns;
 };
-#define CUT_BOUND_DEFAULT (64ull << 20)
+#define CHECKPOINT_BOUND_DEFAULT (64ull << 20)
 
 struct store {
     struct partition *partitions;
@@ -35,8 +36,8 @@ struct store {
         uint32_t n;
         uint64_t hashes[DRY_RUN_KEYS];
     } spared;
-    struct store_cut cut;
-    /* What is promised to no partition.  Below zero: partitions owe, see store_settle(). */
+    struct store_checkpoint checkpoint;
+    /* What is promised to no partition.  Below zero: partitions owe, see store_rebalance(). */
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
     struct flight flight_bytes, flight_items;
@@ -46,8 +47,8 @@ struct store {
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum room_mode {
-    ROOM_EVICT,   /* evict here, overdraw where this partition is poor */
-    ROOM_OVERDRAW /* never evict or refuse here: the entry at hand must stay (EXPIRE, RENAME) */
+    ROOM_EVICT, /* evict here, overdraw where this partition is poor */
+    ROOM_BORROW /* never evict or refuse here: the entry at hand must stay (EXPIRE, RENAME) */
 };
 /* room_make - let this partition grow by so much.  LOOM_E_NOSPACE: not even by eviction. */
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode);
@@ -58,8 +59,8 @@ void room_use(struct partition *p, int64_t bytes, int64_t items);
 /* room_return - hand slack back to the pool, but for a little; room_return_all: every byte. */
 void room_return(struct partition *p);
 void room_return_all(struct partition *p);
-/* room_poor - is so much under half a fair share? */
-bool room_poor(const struct store *store, int64_t used, int64_t max);
+/* room_under_share - is so much under half a fair share? */
+bool room_under_share(const struct store *store, int64_t used, int64_t max);
 /* room_refuse - count a write that finds no room; LOOM_E_NOSPACE.  Takes the lock. */
 int room_refuse(struct partition *p);
 /* room_clear - evict, node-wide, until the pool has so much.  Volatile stores; no lock held. */
@@ -153,19 +154,19 @@ enum { DIGEST_PUT, DIGEST_REMOVED, DIGEST_EXPIRY_SET, DIGEST_EDITED };
 void digest_add_change(struct partition *p, const loom_entry *e, struct slice value, uint64_t how);
 void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes);
 
-/* ---- cut_keep.c --------------------------------------------------------------------------- */
+/* ---- checkpoint_keep.c ----------------------------------------------------------------------- */
 
-void cut_preimage(struct partition *p, loom_entry *e);
-/* cut_keep - before e is changed or removed: what it was belongs to the cut under way, and to
- * the digest. */
-static inline void cut_keep(struct partition *p, loom_entry *e)
+void checkpoint_preimage(struct partition *p, loom_entry *e);
+/* checkpoint_keep - before e is changed or removed: what it was belongs to the checkpoint under
+ * way, and to the digest. */
+static inline void checkpoint_keep(struct partition *p, loom_entry *e)
 {
-    if (__builtin_expect(p->cutting, 0)) cut_preimage(p, e);
+    if (__builtin_expect(p->checkpointing, 0)) checkpoint_preimage(p, e);
     if (__builtin_expect((e->size_flags & ENTRY_DIGESTED) != p->digest_mark, 0))
         digest_add_entry(p, e);
 }
-/* cut_cancel - before a physical database, or all (db < 0), is dropped. */
-void cut_cancel(struct partition *p, int db);
+/* checkpoint_cancel - before a physical database, or all (db < 0), is dropped. */
+void checkpoint_cancel(struct partition *p, int db);
 
 /* ---- watch.c ------------------------------------------------------------------------------ */
 

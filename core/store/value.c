@@ -154,7 +154,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
     if (loom_entry_type(e) != LOOM_TYPE_STRING) return NULL;
     if (blob != NULL) {
         if (bytes > blob_room(blob) || bytes <= p->store->inline_max) return NULL;
-        cut_keep(p, e); /* perhaps by holding the blob */
+        checkpoint_keep(p, e); /* perhaps by holding the blob */
         if (__atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return NULL; /* in use elsewhere */
         if (bytes > blob->bytes) memset(loom_blob_at(blob) + blob->bytes, 0, bytes - blob->bytes);
         blob->bytes = bytes;
@@ -164,7 +164,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 
     if (bytes > p->store->inline_max) return NULL;
     if (arena_charge(whole) != arena_charge(whole - was + bytes)) return NULL;
-    cut_keep(p, e);
+    checkpoint_keep(p, e);
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)bytes;
     if (bytes > was) memset(loom_entry_value(e) + was, 0, bytes - was);
     return loom_entry_value(e);

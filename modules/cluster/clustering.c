@@ -8,7 +8,7 @@
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/vetted.h"
+#include "core/replica/transport/vetted.h"
 #include "core/server/process.h"
 
 #define SILENT_ELECTIONS 5u /* election timeouts; in them others have long been elected */

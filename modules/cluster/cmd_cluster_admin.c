@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/replica/check.h"
+#include "core/replica/check/check.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
 #include "modules/cluster/topology.h"

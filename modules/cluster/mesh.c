@@ -1,7 +1,7 @@
 /* mesh.c - the mesh's thread and its turn; see mesh.h.
  *
  * The handles that others wake live until mesh_close(), after everybody who wakes has ended: so
- * mesh_wake() and the lane's hook need no lock.
+ * mesh_wake() and the submit queue's hook need no lock.
  */
 #include "modules/cluster/mesh.h"
 
@@ -63,20 +63,20 @@ void mesh_wake(void *arg)
     waker_wake(&mesh->waker);
 }
 
-static void on_lane_wake(void *arg)
+static void on_queue_wake(void *arg)
 {
     struct mesh *mesh = arg;
 
-    __atomic_store_n(&mesh->lane_woken, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&mesh->queue_woken, 1, __ATOMIC_RELEASE);
     waker_wake(&mesh->waker);
 }
 
-/* The lane knows the mesh, the cluster its tasks. */
-static void on_lane_done(void *arg, struct task *task)
+/* The submit queue knows the mesh, the cluster its requests. */
+static void on_queue_done(void *arg, struct request *request)
 {
     struct mesh *mesh = arg;
 
-    cluster_done(mesh->cluster, task);
+    cluster_done(mesh->cluster, request);
 }
 
 int mesh_discovered(struct mesh *mesh, const struct cluster_target *all, size_t n)
@@ -124,19 +124,19 @@ static void hand_over_discovered(struct mesh *mesh)
     mesh->next_look_ms = 0;
 }
 
-static void turn_lane(struct mesh *mesh)
+static void turn_queue(struct mesh *mesh)
 {
     struct server *server = mesh->settings.server;
 
-    if (mesh->lane == NULL) return;
+    if (mesh->queue == NULL) return;
     uint64_t steady_ms = clock_steady_ms(server_clock(server), uv_now(&mesh->uv));
 
-    lane_time(mesh->lane, steady_ms);
-    if (__atomic_exchange_n(&mesh->lane_woken, 0, __ATOMIC_ACQUIRE)) lane_run(mesh->lane);
+    submit_queue_time(mesh->queue, steady_ms);
+    if (__atomic_exchange_n(&mesh->queue_woken, 0, __ATOMIC_ACQUIRE)) submit_queue_run(mesh->queue);
     if (mesh->now_ms < mesh->next_tick_ms) return;
     uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&mesh->pace);
 
-    pace_stepped(&mesh->pace, lane_tick(mesh->lane, steady_ms, budget_us));
+    pace_stepped(&mesh->pace, submit_queue_tick(mesh->queue, steady_ms, budget_us));
     timekeeping_agree(server, mesh->cluster);
     mesh->next_tick_ms = mesh->now_ms + (mesh->pace.behind ? PACE_BEHIND_MS : MESH_LOOK_MS);
 }
@@ -233,7 +233,7 @@ static void turn(void *arg)
     uint64_t began_ns = clock_monotonic_ns(), next_ms, ns;
 
     mesh->now_ms = clock_boot_ms();
-    turn_lane(mesh);
+    turn_queue(mesh);
     next_ms = mesh->calls->turn(mesh->cluster, mesh->now_ms);
     send_all(mesh);
     /* Under load there are many turns in a millisecond: the rest once in each. */
@@ -254,7 +254,7 @@ static void *run(void *arg)
 
     pthread_setname_np(pthread_self(), "peers");
     mesh->now_ms = clock_boot_ms();
-    mesh->calls->start(mesh->cluster, mesh->lane, mesh->now_ms);
+    mesh->calls->start(mesh->cluster, mesh->queue, mesh->now_ms);
     uv_run(&mesh->uv, UV_RUN_DEFAULT);
     __atomic_store_n(&mesh->ended, 1, __ATOMIC_RELEASE);
     return NULL;
@@ -300,7 +300,8 @@ int mesh_open(const struct mesh_settings *settings, struct mesh **ret, struct er
 int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error)
 {
     struct server *server = mesh->settings.server;
-    const struct lane_hooks hooks = {.wake = on_lane_wake, .done = on_lane_done, .arg = mesh};
+    const struct submit_queue_hooks hooks = {
+        .wake = on_queue_wake, .done = on_queue_done, .arg = mesh};
     int rc;
 
     mesh->cluster = cluster;
@@ -308,8 +309,8 @@ int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error)
     rc = executor_open(&mesh->executor, server->store, error);
     if (rc != 0) return rc;
     mesh->executor.hooks.clock_skew_s = timekeeping_skew_s;
-    mesh->lane = lane_open(server->replica, &mesh->executor, &hooks, error);
-    if (mesh->lane != NULL) return 0;
+    mesh->queue = submit_queue_open(server->replica, &mesh->executor, &hooks, error);
+    if (mesh->queue != NULL) return 0;
     executor_close(&mesh->executor);
     return error->code;
 }
@@ -371,8 +372,8 @@ void mesh_close(struct mesh *mesh)
         pthread_join(mesh->thread, NULL);
         mesh->running = false;
     }
-    if (mesh->lane != NULL) {
-        lane_close(mesh->lane);
+    if (mesh->queue != NULL) {
+        submit_queue_close(mesh->queue);
         executor_close(&mesh->executor);
     }
     if (!close_loop(mesh)) return;

@@ -1,7 +1,7 @@
 /* mesh.h - the sockets between nodes, on a thread of their own: a listener, one connection to each
  * peer, dialling.  What goes over them, and who is let in, is the cluster's (core/replica).
  *
- *   a turn:  read -> cluster_frame()   lane_run()   cluster_turn()   link_take() -> write   dial
+ *   a turn: read -> cluster_frame(), submit_queue_run(), cluster_turn(), link_take() -> write, dial
  *
  * A connection begins with one hello from each side; until the other one's has been judged nothing
  * else is read, there is a limit on how many such strangers there are, and they have three seconds.
@@ -20,12 +20,12 @@
 #define MODULES_CLUSTER_MESH_H
 
 #include "core/replica/cluster.h"
-#include "core/replica/lane.h"
+#include "core/replica/stream/submit_queue.h"
 #include "core/server/server.h"
 
 /* What the mesh calls.  mesh_calls_cluster: the functions of cluster.h; tests bring others. */
 struct mesh_calls {
-    void (*start)(struct cluster *cluster, struct lane *lane, uint64_t now_ms);
+    void (*start)(struct cluster *cluster, struct submit_queue *queue, uint64_t now_ms);
     size_t (*hello)(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t room);
     enum cluster_meeting (*meet)(struct cluster *cluster, struct slice hello, bool dialled,
                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error);
@@ -42,10 +42,11 @@ struct mesh_calls {
 extern const struct mesh_calls mesh_calls_cluster;
 
 struct mesh_settings {
-    struct server *server; /* its replica and store: for the lane.  NULL: without one (tests) */
-    const char *bind;      /* as config_addresses() takes it */
-    uint16_t port;         /* 0: any (tests) */
-    uint32_t silence_ms;   /* 0: links may be silent (tests) */
+    struct server
+        *server;      /* its replica and store: for the submit queue.  NULL: without one (tests) */
+    const char *bind; /* as config_addresses() takes it */
+    uint16_t port;    /* 0: any (tests) */
+    uint32_t silence_ms; /* 0: links may be silent (tests) */
     const struct mesh_calls *calls;
 };
 
@@ -67,7 +68,7 @@ uint16_t mesh_port(const struct mesh *mesh);
 /* mesh_wake - for cluster_settings: a turn soon.  Good from mesh_open() to mesh_close().
  * [any-thread] */
 void mesh_wake(void *mesh);
-/* mesh_attach - whose sockets these are; opens the cluster's lane.  [init] */
+/* mesh_attach - whose sockets these are; opens the cluster's submit queue.  [init] */
 int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error);
 /* mesh_start - the data are there: the thread, cluster_start(), listening, dialling.  [control] */
 int mesh_start(struct mesh *mesh, struct error *error);

@@ -84,13 +84,13 @@ struct mesh {
     uv_timer_t timer;
     pthread_t thread;
     bool running; /* the control thread's: started and not joined */
-    uint32_t stopping, ended, transferring, n_led, lane_woken; /* atomic */
+    uint32_t stopping, ended, transferring, n_led, queue_woken; /* atomic */
     uint64_t now_ms, turned_ms, next_look_ms, next_tick_ms, next_transfer_ms, stop_until_ms;
     bool closed_all;
 
     struct executor executor;
     struct pace pace;
-    struct lane *lane; /* NULL: none */
+    struct submit_queue *queue; /* NULL: none */
 
     struct {
         uv_tcp_t tcp;

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "core/base/mem.h"
-#include "core/replica/check.h"
+#include "core/replica/check/check.h"
 #include "modules/cluster/topology.h"
 #include "modules/durable/metrics_durable.h"
 #include "modules/observe/metrics.h"

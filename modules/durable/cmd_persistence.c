@@ -4,7 +4,7 @@
  * and BGREWRITEAOF both begin one.  Data are safe without: the log has every write. */
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/conn_tasks.h"
+#include "core/server/conn_requests.h"
 
 static bool durable(struct call *call)
 {
@@ -59,7 +59,7 @@ static void run_bgrewriteaof(struct call *call)
 struct saving {
     uv_timer_t timer;
     struct loop *loop;
-    struct task *task;
+    struct request *request;
     uint64_t n_taken, n_failed; /* before it */
     uint8_t proto;
 };
@@ -82,7 +82,7 @@ static void on_look(uv_timer_t *timer)
     if (status.snapshots > saving->n_taken) reply_ok(&reply);
     else if (failed) reply_error(&reply, "ERR the snapshot failed: the log of the node says why");
     else reply_error(&reply, "ERR the node stops before the snapshot is done");
-    tasks_answer(saving->task, saving->loop, &reply);
+    requests_answer(saving->request, saving->loop, &reply);
     reply_free(&reply);
     uv_timer_stop(timer);
     uv_close((uv_handle_t *)timer, on_closed);
@@ -95,8 +95,8 @@ static bool wait_for(struct call *call, const struct replica_status *before)
 
     if (saving == NULL) return false;
     saving->loop = conn_of(call->session)->loop;
-    saving->task = tasks_defer(call);
-    if (saving->task == NULL) {
+    saving->request = requests_defer(call);
+    if (saving->request == NULL) {
         mem_free(MEM_CONN, saving);
         return false;
     }

@@ -19,7 +19,7 @@ FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes t
 }
 ONLY_IN = [  # (library header, where it may appear)
     (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
-    (re.compile(r"raft(/.*)?\.h"), "core/replica/gate"),
+    (re.compile(r"raft(/.*)?\.h"), "core/replica/raft/"),
 ]
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"]+)[>"]', re.MULTILINE)
 COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)

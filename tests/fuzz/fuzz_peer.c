@@ -24,8 +24,8 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/command.h"
-#include "core/replica/message.h"
-#include "core/replica/once.h"
+#include "core/replica/codec/message.h"
+#include "core/replica/state/dedup.h"
 #include "core/wire/inline.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"
@@ -36,8 +36,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv);
 #define SORTS 1024 /* kind of a message, and its first byte where that says what it is */
 #define KEPT 16    /* of each sort, the newest */
 #define KEPT_BYTES 20000
-#define APPENDS (LINK_RAFT << 6 | GATE_APPEND) /* such a sort */
-#define BEAT_BYTES 45u                         /* of a GATE_APPEND without entries */
+#define APPENDS (LINK_RAFT << 6 | ADAPTER_APPEND) /* such a sort */
+#define BEAT_BYTES 45u                            /* of a ADAPTER_APPEND without entries */
 #define TURNS_MAX 64
 #define PEERS 4
 
@@ -121,7 +121,7 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
 static void prepare(void)
 {
     static const struct command *const tables[] = {command_rows_string, command_rows_counter, command_rows_keys,
-                                                   once_rows};
+                                                   dedup_rows};
     static struct sim_result result;
     struct sim_setup setup = {.seed = 1,
                               .n_nodes = 1 + PEERS,
@@ -217,17 +217,17 @@ static int answer(void *arg, uint8_t kind, uint16_t stream, struct slice payload
 {
     struct listening *l = arg;
     struct message_in in = {0};
-    struct gate_message reply = {0};
+    struct adapter_message reply = {0};
     char at[MESSAGE_HEAD_MAX];
 
     if (!l->run->helpful || kind != LINK_RAFT || l->run->node->broken) return 0;
     must(message_parse(payload, &in, error) == 0, "a node says what a node understands", error->text);
     reply.term = in.message.term;
-    if (in.message.kind == GATE_VOTE) {
-        reply.kind = GATE_VOTE_RESULT;
-        reply.vote_result = (struct gate_vote_result){1, in.message.vote.pre_vote};
-    } else if (in.message.kind == GATE_APPEND) {
-        reply.kind = GATE_APPEND_RESULT;
+    if (in.message.kind == ADAPTER_VOTE) {
+        reply.kind = ADAPTER_VOTE_RESULT;
+        reply.vote_result = (struct adapter_vote_result){1, in.message.vote.pre_vote};
+    } else if (in.message.kind == ADAPTER_APPEND) {
+        reply.kind = ADAPTER_APPEND_RESULT;
         reply.append_result.last_index = in.message.append.prev_index + in.message.append.n;
     }
     if (reply.kind != 0)
@@ -335,10 +335,10 @@ static bool repeat(struct run *run)
 static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct sim_node *node = arg;
-    struct task *task;
-    enum execute_way way = lane_propose(node->lane, call, key, &task);
+    struct request *request;
+    enum execute_way way = submit_queue_propose(node->queue, call, key, &request);
 
-    if (way == EXECUTE_TAKEN && task != NULL && task->done) client_done(node, task);
+    if (way == EXECUTE_TAKEN && request != NULL && request->done) client_done(node, request);
     return way;
 }
 

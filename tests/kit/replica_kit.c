@@ -34,13 +34,13 @@ static void on_fatal(void *arg, const struct error *error)
 
     if (__atomic_load_n(&kit->n_fatal, __ATOMIC_RELAXED) == 0) kit->fatal = *error;
     __atomic_add_fetch(&kit->n_fatal, 1, __ATOMIC_RELEASE);
-    for (uint32_t i = 0; i < kit->setup.n_lanes; i++) {
-        struct replica_kit_lane *lane = &kit->lanes[i];
+    for (uint32_t i = 0; i < kit->setup.n_queues; i++) {
+        struct replica_kit_queue *queue = &kit->queues[i];
 
-        pthread_mutex_lock(&lane->lock);
-        lane->woken = true;
-        pthread_cond_broadcast(&lane->changed);
-        pthread_mutex_unlock(&lane->lock);
+        pthread_mutex_lock(&queue->lock);
+        queue->woken = true;
+        pthread_cond_broadcast(&queue->changed);
+        pthread_mutex_unlock(&queue->lock);
     }
 }
 
@@ -50,7 +50,7 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
     kit->setup = *setup;
     if (kit->setup.n_groups == 0) kit->setup.n_groups = 16;
     if (kit->setup.n_partitions == 0) kit->setup.n_partitions = 16;
-    if (kit->setup.n_lanes == 0) kit->setup.n_lanes = 1;
+    if (kit->setup.n_queues == 0) kit->setup.n_queues = 1;
     if (kit->setup.policy == NULL) kit->setup.policy = "fifo";
     if (kit->setup.segment_bytes == 0) kit->setup.segment_bytes = 64u << 10;
     register_commands();
@@ -73,14 +73,14 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
         .snapshot_memory_bytes = setup->snapshot_memory_bytes ? setup->snapshot_memory_bytes : 16u << 20,
         .fatal = on_fatal,
         .arg = kit};
-    for (uint32_t i = 0; i < REPLICA_KIT_LANES; i++) {
+    for (uint32_t i = 0; i < REPLICA_KIT_QUEUES; i++) {
         pthread_condattr_t monotonic;
 
-        kit->lanes[i].kit = kit;
-        pthread_mutex_init(&kit->lanes[i].lock, NULL);
+        kit->queues[i].kit = kit;
+        pthread_mutex_init(&kit->queues[i].lock, NULL);
         pthread_condattr_init(&monotonic);
         pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-        pthread_cond_init(&kit->lanes[i].changed, &monotonic);
+        pthread_cond_init(&kit->queues[i].changed, &monotonic);
         pthread_condattr_destroy(&monotonic);
     }
 }
@@ -89,79 +89,80 @@ void replica_kit_free(struct replica_kit *kit)
 {
     replica_kit_stop(kit);
     if (kit->sim != NULL) disk_sim_free(kit->sim);
-    for (uint32_t i = 0; i < REPLICA_KIT_LANES; i++) {
-        free(kit->lanes[i].said);
-        free(kit->lanes[i].held);
-        pthread_cond_destroy(&kit->lanes[i].changed);
-        pthread_mutex_destroy(&kit->lanes[i].lock);
+    for (uint32_t i = 0; i < REPLICA_KIT_QUEUES; i++) {
+        free(kit->queues[i].said);
+        free(kit->queues[i].held);
+        pthread_cond_destroy(&kit->queues[i].changed);
+        pthread_mutex_destroy(&kit->queues[i].lock);
     }
     scratch_close();
 }
 
 /* ---- hooks --------------------------------------------------------------------------------------- */
 
-static struct replica_kit_sent *slot_new(struct replica_kit_lane *lane)
+static struct replica_kit_sent *slot_new(struct replica_kit_queue *queue)
 {
-    LOOM_ASSERT(lane->n_sent < REPLICA_KIT_SENT);
-    return &lane->sent[lane->n_sent++];
+    LOOM_ASSERT(queue->n_sent < REPLICA_KIT_SENT);
+    return &queue->sent[queue->n_sent++];
 }
 
 static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
 {
-    struct replica_kit_lane *lane = arg;
-    struct task *task;
-    enum execute_way way = lane_propose(lane->lane, call, key, &task);
+    struct replica_kit_queue *queue = arg;
+    struct request *request;
+    enum execute_way way = submit_queue_propose(queue->queue, call, key, &request);
 
-    if (way != EXECUTE_TAKEN || task == NULL) return way;
-    slot_new(lane)->task = task;
-    lane->taken = true;
-    if (lane->session.waiting == SESSION_CLEAR) lane->session.waiting = SESSION_TASKS;
+    if (way != EXECUTE_TAKEN || request == NULL) return way;
+    slot_new(queue)->request = request;
+    queue->taken = true;
+    if (queue->session.waiting == SESSION_CLEAR) queue->session.waiting = SESSION_REQUESTS;
     return way;
 }
 
 static void on_hold(void *arg, struct call *call)
 {
-    struct replica_kit_lane *lane = arg;
+    struct replica_kit_queue *queue = arg;
 
     (void)call;
-    lane->session.waiting = SESSION_HELD;
-    lane->went_on_hold = true;
+    queue->session.waiting = SESSION_HELD;
+    queue->went_on_hold = true;
 }
 
 static void on_wake(void *arg)
 {
-    struct replica_kit_lane *lane = arg;
+    struct replica_kit_queue *queue = arg;
 
-    pthread_mutex_lock(&lane->lock);
-    lane->woken = true;
-    pthread_cond_broadcast(&lane->changed);
-    pthread_mutex_unlock(&lane->lock);
+    pthread_mutex_lock(&queue->lock);
+    queue->woken = true;
+    pthread_cond_broadcast(&queue->changed);
+    pthread_mutex_unlock(&queue->lock);
 }
 
-static bool on_alone(void *arg) { return ((struct replica_kit_lane *)arg)->kit->setup.alone; }
+static bool on_alone(void *arg) { return ((struct replica_kit_queue *)arg)->kit->setup.idle_thread; }
 
-static void on_done(void *arg, struct task *task)
+static void on_done(void *arg, struct request *request)
 {
     (void)arg;
-    LOOM_ASSERT(task->done);
+    LOOM_ASSERT(request->done);
 }
 
 /* ---- starting and stopping ----------------------------------------------------------------------- */
 
-static int lanes_open(struct replica_kit *kit)
+static int queues_open(struct replica_kit *kit)
 {
-    for (uint32_t i = 0; i < kit->setup.n_lanes; i++) {
-        struct replica_kit_lane *lane = &kit->lanes[i];
-        const struct lane_hooks hooks = {.wake = on_wake, .done = on_done, .alone = on_alone, .arg = lane};
-        int rc = executor_open(&lane->executor, kit->store, &kit->error);
+    for (uint32_t i = 0; i < kit->setup.n_queues; i++) {
+        struct replica_kit_queue *queue = &kit->queues[i];
+        const struct submit_queue_hooks hooks = {
+            .wake = on_wake, .done = on_done, .idle_thread = on_alone, .arg = queue};
+        int rc = executor_open(&queue->executor, kit->store, &kit->error);
 
         if (rc != 0) return rc;
-        session_init(&lane->session, i + 1);
-        lane->session.authenticated = true;
-        lane->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = lane};
-        lane->woken = false;
-        lane->lane = lane_open(kit->replica, &lane->executor, &hooks, &kit->error);
-        if (lane->lane == NULL) return LOOM_E_NOMEM;
+        session_init(&queue->session, i + 1);
+        queue->session.authenticated = true;
+        queue->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = queue};
+        queue->woken = false;
+        queue->queue = submit_queue_open(kit->replica, &queue->executor, &hooks, &kit->error);
+        if (queue->queue == NULL) return LOOM_E_NOMEM;
     }
     return 0;
 }
@@ -181,39 +182,39 @@ int replica_kit_start(struct replica_kit *kit)
     if (kit->store != NULL) rc = replica_open(&kit->settings, kit->store, &kit->replica, &kit->error);
     if (rc == 0 && kit->setup.opened != NULL) rc = kit->setup.opened(kit);
     if (rc == 0) rc = replica_recover(kit->replica, &kit->error);
-    if (rc == 0) rc = lanes_open(kit);
+    if (rc == 0) rc = queues_open(kit);
     if (rc != 0) replica_kit_stop(kit);
     else if (kit->now_ms < replica_newest_stamp_ms(kit->replica)) kit->now_ms = replica_newest_stamp_ms(kit->replica);
     return rc;
 }
 
-static void lane_forget(struct replica_kit_lane *lane)
+static void queue_forget(struct replica_kit_queue *queue)
 {
-    for (uint32_t i = 0; i < lane->n_sent; i++) {
-        if (lane->sent[i].task != NULL && lane->sent[i].task->done) task_free(lane->sent[i].task);
-        free(lane->sent[i].text);
-        lane->sent[i] = (struct replica_kit_sent){0};
+    for (uint32_t i = 0; i < queue->n_sent; i++) {
+        if (queue->sent[i].request != NULL && queue->sent[i].request->done) request_free(queue->sent[i].request);
+        free(queue->sent[i].text);
+        queue->sent[i] = (struct replica_kit_sent){0};
     }
-    for (uint32_t i = 0; i < lane->n_held; i++) free(lane->held[i]);
-    lane->n_sent = lane->n_held = 0;
-    if (lane->executor.store == NULL) return;
-    session_close(&lane->session);
-    reply_free(&lane->reply);
-    executor_close(&lane->executor);
-    lane->executor = (struct executor){0};
+    for (uint32_t i = 0; i < queue->n_held; i++) free(queue->held[i]);
+    queue->n_sent = queue->n_held = 0;
+    if (queue->executor.store == NULL) return;
+    session_close(&queue->session);
+    reply_free(&queue->reply);
+    executor_close(&queue->executor);
+    queue->executor = (struct executor){0};
 }
 
-void replica_kit_lane_close(struct replica_kit *kit, uint32_t i)
+void replica_kit_queue_close(struct replica_kit *kit, uint32_t i)
 {
-    lane_forget(&kit->lanes[i]);
-    lane_close(kit->lanes[i].lane);
-    kit->lanes[i].lane = NULL;
+    queue_forget(&kit->queues[i]);
+    submit_queue_close(kit->queues[i].queue);
+    kit->queues[i].queue = NULL;
 }
 
 void replica_kit_stop(struct replica_kit *kit)
 {
     if (kit->replica != NULL) replica_stop(kit->replica);
-    for (uint32_t i = 0; i < kit->setup.n_lanes; i++) replica_kit_lane_close(kit, i);
+    for (uint32_t i = 0; i < kit->setup.n_queues; i++) replica_kit_queue_close(kit, i);
     if (kit->replica != NULL && kit->setup.closing != NULL) kit->setup.closing(kit);
     replica_close(kit->replica);
     kit->replica = NULL;
@@ -247,7 +248,7 @@ static char *text_of(struct reply *reply)
     return text;
 }
 
-static void execute(struct replica_kit_lane *lane, const char *line)
+static void execute(struct replica_kit_queue *queue, const char *line)
 {
     size_t bytes = strlen(line);
     char *copy = strdup(line);
@@ -256,75 +257,75 @@ static void execute(struct replica_kit_lane *lane, const char *line)
     const struct execute_item item = {(uint32_t)argc, argv, NULL};
 
     LOOM_ASSERT(argc > 0);
-    lane->taken = lane->went_on_hold = false;
-    reply_begin(&lane->reply, lane->session.proto, 0);
-    execute_batch(&lane->executor, &lane->session, &lane->reply, &item, 1, lane->kit->now_ms);
-    if (!lane->taken && !lane->went_on_hold) slot_new(lane)->text = text_of(&lane->reply);
+    queue->taken = queue->went_on_hold = false;
+    reply_begin(&queue->reply, queue->session.proto, 0);
+    execute_batch(&queue->executor, &queue->session, &queue->reply, &item, 1, queue->kit->now_ms);
+    if (!queue->taken && !queue->went_on_hold) slot_new(queue)->text = text_of(&queue->reply);
     free(argv);
     free(copy);
 }
 
-void replica_kit_send(struct replica_kit *kit, uint32_t lane_index, const char *line)
+void replica_kit_send(struct replica_kit *kit, uint32_t queue_index, const char *line)
 {
-    struct replica_kit_lane *lane = &kit->lanes[lane_index];
+    struct replica_kit_queue *queue = &kit->queues[queue_index];
 
-    if (lane->n_held == 0) execute(lane, line);
-    else lane->went_on_hold = true;
-    if (!lane->went_on_hold) return;
-    lane->held = realloc(lane->held, (lane->n_held + 1) * sizeof *lane->held);
-    lane->held[lane->n_held++] = strdup(line);
+    if (queue->n_held == 0) execute(queue, line);
+    else queue->went_on_hold = true;
+    if (!queue->went_on_hold) return;
+    queue->held = realloc(queue->held, (queue->n_held + 1) * sizeof *queue->held);
+    queue->held[queue->n_held++] = strdup(line);
 }
 
 /* resume - held commands, when nothing is under way. */
-static void resume(struct replica_kit_lane *lane)
+static void resume(struct replica_kit_queue *queue)
 {
-    while (lane->n_held > 0 && lane->session.waiting != SESSION_HELD) {
-        char *line = lane->held[0];
+    while (queue->n_held > 0 && queue->session.waiting != SESSION_HELD) {
+        char *line = queue->held[0];
 
-        execute(lane, line);
-        if (lane->went_on_hold) return;
-        memmove(lane->held, lane->held + 1, --lane->n_held * sizeof *lane->held);
+        execute(queue, line);
+        if (queue->went_on_hold) return;
+        memmove(queue->held, queue->held + 1, --queue->n_held * sizeof *queue->held);
         free(line);
     }
 }
 
-static bool all_done(const struct replica_kit_lane *lane)
+static bool all_done(const struct replica_kit_queue *queue)
 {
-    for (uint32_t i = 0; i < lane->n_sent; i++)
-        if (lane->sent[i].task != NULL && !lane->sent[i].task->done) return false;
+    for (uint32_t i = 0; i < queue->n_sent; i++)
+        if (queue->sent[i].request != NULL && !queue->sent[i].request->done) return false;
     return true;
 }
 
-static void say(struct replica_kit_lane *lane, const char *text)
+static void say(struct replica_kit_queue *queue, const char *text)
 {
     size_t n = strlen(text);
 
-    if (lane->said_bytes + n + 1 > lane->said_room) {
-        lane->said_room = (lane->said_bytes + n + 1) * 2;
-        lane->said = realloc(lane->said, lane->said_room);
+    if (queue->said_bytes + n + 1 > queue->said_room) {
+        queue->said_room = (queue->said_bytes + n + 1) * 2;
+        queue->said = realloc(queue->said, queue->said_room);
     }
-    memcpy(lane->said + lane->said_bytes, text, n + 1);
-    lane->said_bytes += n;
+    memcpy(queue->said + queue->said_bytes, text, n + 1);
+    queue->said_bytes += n;
 }
 
-/* collect - every task is done: their answers in order. */
-static void collect(struct replica_kit_lane *lane)
+/* collect - every request is done: their answers in order. */
+static void collect(struct replica_kit_queue *queue)
 {
-    for (uint32_t i = 0; i < lane->n_sent; i++) {
-        struct replica_kit_sent *sent = &lane->sent[i];
+    for (uint32_t i = 0; i < queue->n_sent; i++) {
+        struct replica_kit_sent *sent = &queue->sent[i];
 
-        if (sent->task != NULL) {
-            reply_begin(&lane->reply, sent->task->proto, 0);
-            task_reply(sent->task, &lane->reply);
-            sent->text = text_of(&lane->reply);
-            task_free(sent->task);
+        if (sent->request != NULL) {
+            reply_begin(&queue->reply, sent->request->proto, 0);
+            request_reply(sent->request, &queue->reply);
+            sent->text = text_of(&queue->reply);
+            request_free(sent->request);
         }
-        say(lane, sent->text);
+        say(queue, sent->text);
         free(sent->text);
         *sent = (struct replica_kit_sent){0};
     }
-    lane->n_sent = 0;
-    lane->session.waiting = SESSION_CLEAR;
+    queue->n_sent = 0;
+    queue->session.waiting = SESSION_CLEAR;
 }
 
 static struct timespec deadline(void)
@@ -336,70 +337,76 @@ static struct timespec deadline(void)
     return at;
 }
 
-static void wait_for_wake(struct replica_kit_lane *lane)
+static void wait_for_wake(struct replica_kit_queue *queue)
 {
     struct timespec at = deadline();
     int rc = 0;
 
-    pthread_mutex_lock(&lane->lock);
-    while (!lane->woken && rc == 0) rc = pthread_cond_timedwait(&lane->changed, &lane->lock, &at);
-    pthread_mutex_unlock(&lane->lock);
+    pthread_mutex_lock(&queue->lock);
+    while (!queue->woken && rc == 0) rc = pthread_cond_timedwait(&queue->changed, &queue->lock, &at);
+    pthread_mutex_unlock(&queue->lock);
     if (rc == 0) return;
     fprintf(stderr, "replica_kit: a lane was not woken\n");
     abort();
 }
 
-void replica_kit_turn(struct replica_kit *kit, uint32_t lane) { lane_turn(kit->lanes[lane].lane, kit->now_ms); }
-
-void replica_kit_run(struct replica_kit *kit, uint32_t lane_index)
+void replica_kit_turn(struct replica_kit *kit, uint32_t queue)
 {
-    struct replica_kit_lane *lane = &kit->lanes[lane_index];
-    bool woken;
-
-    pthread_mutex_lock(&lane->lock);
-    woken = lane->woken;
-    lane->woken = false;
-    pthread_mutex_unlock(&lane->lock);
-    if (woken) lane_run(lane->lane);
+    submit_queue_turn(kit->queues[queue].queue, kit->now_ms);
 }
 
-void replica_kit_tick(struct replica_kit *kit, uint32_t lane) { lane_tick(kit->lanes[lane].lane, kit->now_ms, 100000); }
-
-const char *replica_kit_wait(struct replica_kit *kit, uint32_t lane_index)
+void replica_kit_run(struct replica_kit *kit, uint32_t queue_index)
 {
-    struct replica_kit_lane *lane = &kit->lanes[lane_index];
+    struct replica_kit_queue *queue = &kit->queues[queue_index];
+    bool woken;
 
-    lane->said_bytes = 0;
-    say(lane, "");
+    pthread_mutex_lock(&queue->lock);
+    woken = queue->woken;
+    queue->woken = false;
+    pthread_mutex_unlock(&queue->lock);
+    if (woken) submit_queue_run(queue->queue);
+}
+
+void replica_kit_tick(struct replica_kit *kit, uint32_t queue)
+{
+    submit_queue_tick(kit->queues[queue].queue, kit->now_ms, 100000);
+}
+
+const char *replica_kit_wait(struct replica_kit *kit, uint32_t queue_index)
+{
+    struct replica_kit_queue *queue = &kit->queues[queue_index];
+
+    queue->said_bytes = 0;
+    say(queue, "");
     for (;;) {
-        replica_kit_turn(kit, lane_index);
-        while (!all_done(lane)) {
+        replica_kit_turn(kit, queue_index);
+        while (!all_done(queue)) {
             if (__atomic_load_n(&kit->n_fatal, __ATOMIC_ACQUIRE) > 0) return NULL;
-            wait_for_wake(lane);
-            replica_kit_run(kit, lane_index);
+            wait_for_wake(queue);
+            replica_kit_run(kit, queue_index);
         }
-        collect(lane);
-        if (lane->n_held == 0) return lane->said;
-        resume(lane);
+        collect(queue);
+        if (queue->n_held == 0) return queue->said;
+        resume(queue);
     }
 }
 
-uint32_t replica_kit_answered(struct replica_kit *kit, uint32_t lane_index)
+uint32_t replica_kit_answered(struct replica_kit *kit, uint32_t queue_index)
 {
-    const struct replica_kit_lane *lane = &kit->lanes[lane_index];
+    const struct replica_kit_queue *queue = &kit->queues[queue_index];
     uint32_t n = 0;
 
-    while (n < lane->n_sent && (lane->sent[n].task == NULL || lane->sent[n].task->done)) n++;
+    while (n < queue->n_sent && (queue->sent[n].request == NULL || queue->sent[n].request->done)) n++;
     return n;
 }
 
-const char *replica_kit_say(struct replica_kit *kit, uint32_t lane, const char *line)
+const char *replica_kit_say(struct replica_kit *kit, uint32_t queue, const char *line)
 {
-    replica_kit_send(kit, lane, line);
-    return replica_kit_wait(kit, lane);
+    replica_kit_send(kit, queue, line);
+    return replica_kit_wait(kit, queue);
 }
 
-void replica_kit_sendf(struct replica_kit *kit, uint32_t lane, const char *format, ...)
+void replica_kit_sendf(struct replica_kit *kit, uint32_t queue, const char *format, ...)
 {
     char line[32768];
     va_list args;
@@ -407,10 +414,10 @@ void replica_kit_sendf(struct replica_kit *kit, uint32_t lane, const char *forma
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    replica_kit_send(kit, lane, line);
+    replica_kit_send(kit, queue, line);
 }
 
-const char *replica_kit_sayf(struct replica_kit *kit, uint32_t lane, const char *format, ...)
+const char *replica_kit_sayf(struct replica_kit *kit, uint32_t queue, const char *format, ...)
 {
     char line[32768];
     va_list args;
@@ -418,7 +425,7 @@ const char *replica_kit_sayf(struct replica_kit *kit, uint32_t lane, const char 
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    return replica_kit_say(kit, lane, line);
+    return replica_kit_say(kit, queue, line);
 }
 
 /* ---- looking ------------------------------------------------------------------------------------- */

@@ -27,10 +27,10 @@
 struct asked {
     struct asked *next;
     struct sim_client *client;
-    struct task *task; /* on its way */
-    bool held;         /* it waits for those before it */
-    bool done;         /* answered, but perhaps one before it is not */
-    char text[600];    /* the answer */
+    struct request *request; /* on its way */
+    bool held;               /* it waits for those before it */
+    bool done;               /* answered, but perhaps one before it is not */
+    char text[600];          /* the answer */
     char line[200];
     uint32_t n; /* keys; 0: not in the history */
     struct {
@@ -310,13 +310,13 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
 {
     struct asked *a = arg;
     struct sim_client *client = a->client;
-    struct task *task;
-    enum execute_way way = lane_propose(client->sim->nodes[client->node].lane, call, key, &task);
+    struct request *request;
+    enum execute_way way = submit_queue_propose(client->sim->nodes[client->node].queue, call, key, &request);
 
-    if (way != EXECUTE_TAKEN || task == NULL) return way;
-    a->task = task;
-    task->owner = a;
-    if (client->session.waiting == SESSION_CLEAR) client->session.waiting = SESSION_TASKS;
+    if (way != EXECUTE_TAKEN || request == NULL) return way;
+    a->request = request;
+    request->owner = a;
+    if (client->session.waiting == SESSION_CLEAR) client->session.waiting = SESSION_REQUESTS;
     return way;
 }
 
@@ -346,9 +346,9 @@ static void keep_reply(struct asked *a, struct reply *reply)
 static void take_reply(struct sim_node *node, struct asked *a)
 {
     reply_begin(&node->reply, 2, 0);
-    task_reply(a->task, &node->reply);
-    task_free(a->task);
-    a->task = NULL;
+    request_reply(a->request, &node->reply);
+    request_free(a->request);
+    a->request = NULL;
     keep_reply(a, &node->reply);
 }
 
@@ -366,8 +366,8 @@ static void execute(struct asked *a)
     node->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = a};
     execute_batch(&node->executor, &client->session, &node->reply, &item, 1, SIM_UNIX_MS + client->sim->now_us / 1000);
     node->executor.hooks = (struct execute_hooks){0};
-    if (a->task != NULL && a->task->done) take_reply(node, a);
-    else if (a->task == NULL && !a->held) keep_reply(a, &node->reply);
+    if (a->request != NULL && a->request->done) take_reply(node, a);
+    else if (a->request == NULL && !a->held) keep_reply(a, &node->reply);
     node_turn_soon(node, 5);
 }
 
@@ -417,13 +417,13 @@ static void go_on(struct sim_client *client)
     else come_again(client, patience_us);
 }
 
-void client_done(struct sim_node *node, struct task *task)
+void client_done(struct sim_node *node, struct request *request)
 {
-    struct asked *a = task->owner;
+    struct asked *a = request->owner;
     struct sim_client *client;
 
     if (a == NULL) {
-        task_free(task);
+        request_free(request);
         return;
     }
     client = a->client;
@@ -439,8 +439,8 @@ static void hang_up(struct sim_client *client)
         struct asked *a = client->first;
 
         client->first = a->next;
-        if (a->task != NULL) a->task->owner = NULL;
-        a->task = NULL;
+        if (a->request != NULL) a->request->owner = NULL;
+        a->request = NULL;
         if (a->held) record(a, LIN_FAILED);
         else record(a, LIN_UNKNOWN);
     }

@@ -109,7 +109,7 @@ void mixer_start(struct sim_node *node)
 
 void mixer_stop(struct sim_node *node)
 {
-    if (node->mixer.task != NULL) node->mixer.task->owner = NULL;
+    if (node->mixer.request != NULL) node->mixer.request->owner = NULL;
     session_close(&node->mixer.session);
 }
 
@@ -198,10 +198,10 @@ void mixer_done(struct sim_node *node)
     struct sim_mixer *m = &node->mixer;
 
     reply_begin(&node->reply, 2, 0);
-    task_conclude(m->task, &m->session);
-    task_reply(m->task, &node->reply);
-    task_free(m->task);
-    m->task = NULL;
+    request_conclude(m->request, &m->session);
+    request_reply(m->request, &node->reply);
+    request_free(m->request);
+    m->request = NULL;
     m->session.waiting = SESSION_CLEAR;
     mixer_hears(node);
 }
@@ -209,9 +209,9 @@ void mixer_done(struct sim_node *node)
 static enum execute_way mixer_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct sim_node *node = arg;
-    enum execute_way way = lane_propose(node->lane, call, key, &node->mixer.task);
+    enum execute_way way = submit_queue_propose(node->queue, call, key, &node->mixer.request);
 
-    if (node->mixer.task != NULL) node->mixer.task->owner = &node->mixer;
+    if (node->mixer.request != NULL) node->mixer.request->owner = &node->mixer;
     return way;
 }
 
@@ -235,7 +235,7 @@ void mixer_event(struct sim_node *node)
     node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .arg = node};
     execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);
     node->executor.hooks = (struct execute_hooks){0};
-    if (m->task == NULL) mixer_hears(node);
-    else if (m->task->done) mixer_done(node);
+    if (m->request == NULL) mixer_hears(node);
+    else if (m->request->done) mixer_done(node);
     else node_turn_soon(node, 5);
 }

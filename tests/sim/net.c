@@ -218,7 +218,7 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
         return;
     }
     if (postponed(sim, event)) return;
-    lane_time(node->mesh_lane, SIM_UNIX_MS + sim->now_us / 1000);
+    submit_queue_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
     rc = link_feed(conn->in[side], slice_of(event->data, event->bytes), MESSAGE_LIMIT, on_message, &a, &error);
     free(event->data);
     ((struct sim_event *)(uintptr_t)event)->data = NULL;

@@ -21,11 +21,11 @@ static void on_fatal(void *arg, const struct error *error)
     node->broken = true;
 }
 
-static void on_lane_wake(void *arg)
+static void on_queue_wake(void *arg)
 {
     struct sim_node *node = arg;
 
-    node->lane_woken = true;
+    node->queue_woken = true;
     node_turn_soon(node, 10 + sim_below(node->sim, 50));
 }
 
@@ -39,12 +39,12 @@ static void on_mesh_wake(void *arg)
 
 static void on_wake(void *arg) { node_turn_soon(arg, 10 + sim_below(((struct sim_node *)arg)->sim, 50)); }
 
-static void on_done(void *arg, struct task *task)
+static void on_done(void *arg, struct request *request)
 {
     struct sim_node *node = arg;
 
-    if (task->owner == &node->mixer) mixer_done(node);
-    else client_done(node, task);
+    if (request->owner == &node->mixer) mixer_done(node);
+    else client_done(node, request);
 }
 
 void node_init(struct sim *sim, uint32_t index)
@@ -122,28 +122,31 @@ static void know_everybody(struct sim_node *node)
     cluster_discovered(node->cluster, all, n);
 }
 
-static int open_lanes(struct sim_node *node, struct error *error)
+static int open_queues(struct sim_node *node, struct error *error)
 {
-    const struct lane_hooks client = {.wake = on_lane_wake, .done = on_done, .arg = node};
-    const struct lane_hooks mesh = {.wake = on_mesh_wake, .done = cluster_done, .arg = node->cluster};
-    /* One argument for both hooks: wake() of the mesh's lane is reached through the cluster's. */
-    struct lane_hooks mesh_hooks = mesh;
+    const struct submit_queue_hooks client = {.wake = on_queue_wake, .done = on_done, .arg = node};
+    const struct submit_queue_hooks mesh = {.wake = on_mesh_wake, .done = cluster_done, .arg = node->cluster};
+    /* One argument for both hooks: wake() of the mesh's submit queue is reached through the cluster's. */
+    struct submit_queue_hooks mesh_hooks = mesh;
     int rc = executor_open(&node->executor, node->store, error);
 
     mesh_hooks.wake = NULL;
     if (rc == 0) rc = executor_open(&node->mesh_executor, node->store, error);
     if (rc != 0) return rc;
     node->executor.propose_reads = true;
-    node->lane = lane_open(node->replica, &node->executor, &client, error);
-    if (node->lane == NULL) return LOOM_E_NOMEM;
+    node->queue = submit_queue_open(node->replica, &node->executor, &client, error);
+    if (node->queue == NULL) return LOOM_E_NOMEM;
     mesh_hooks.wake = on_mesh_wake;
     mesh_hooks.arg = node;
     mesh_hooks.done = NULL;
-    node->mesh_lane = lane_open(node->replica, &node->mesh_executor, &mesh_hooks, error);
-    return node->mesh_lane != NULL ? 0 : LOOM_E_NOMEM;
+    node->mesh_queue = submit_queue_open(node->replica, &node->mesh_executor, &mesh_hooks, error);
+    return node->mesh_queue != NULL ? 0 : LOOM_E_NOMEM;
 }
 
-static void on_mesh_done(void *arg, struct task *task) { cluster_done(((struct sim_node *)arg)->cluster, task); }
+static void on_mesh_done(void *arg, struct request *request)
+{
+    cluster_done(((struct sim_node *)arg)->cluster, request);
+}
 
 void node_start(struct sim_node *node)
 {
@@ -165,19 +168,19 @@ void node_start(struct sim_node *node)
     if (node->store != NULL) rc = open_replica(node, &error);
     if (rc == 0) rc = open_cluster(node, &error);
     if (rc == 0) rc = replica_recover(node->replica, &error);
-    if (rc == 0) rc = open_lanes(node, &error);
+    if (rc == 0) rc = open_queues(node, &error);
     if (rc != 0) {
         sim_wrong(sim, "%s does not start: %s", node->name, error.text);
         return;
     }
-    node->mesh_lane->hooks.done = on_mesh_done;
+    node->mesh_queue->hooks.done = on_mesh_done;
     node->up = true;
     node->id = node->replica->self;
     sim->result->starts++;
     know_everybody(node);
     mixer_start(node);
-    lane_time(node->mesh_lane, SIM_UNIX_MS + sim->now_us / 1000);
-    cluster_start(node->cluster, node->mesh_lane, clock_boot_ms());
+    submit_queue_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    cluster_start(node->cluster, node->mesh_queue, clock_boot_ms());
     node_turn_soon(node, 1);
 }
 
@@ -222,27 +225,27 @@ void node_turn(struct sim_node *node)
     if (node->broken || node->paused) return;
     /* A scrub's barrier is an entry, and at the end all members are to stand at the same one. */
     if (sim->calm && sim->now_us + 2000000 > sim->end_us) node->cluster->settings.scrub_interval_ms = 600000;
-    lane_time(node->lane, unix_ms);
-    lane_time(node->mesh_lane, unix_ms);
-    if (node->lane_woken) {
-        node->lane_woken = false;
-        lane_run(node->lane);
+    submit_queue_time(node->queue, unix_ms);
+    submit_queue_time(node->mesh_queue, unix_ms);
+    if (node->queue_woken) {
+        node->queue_woken = false;
+        submit_queue_run(node->queue);
     }
-    lane_turn(node->lane, unix_ms);
+    submit_queue_turn(node->queue, unix_ms);
     if (node->mesh_woken) {
         node->mesh_woken = false;
-        lane_run(node->mesh_lane);
+        submit_queue_run(node->mesh_queue);
     }
     if (sim->now_us >= node->next_tick_us && !node->broken) {
         node->next_tick_us = sim->now_us + TICK_US;
-        lane_tick(node->lane, unix_ms, 1000);
-        lane_tick(node->mesh_lane, unix_ms, 1000);
+        submit_queue_tick(node->queue, unix_ms, 1000);
+        submit_queue_tick(node->mesh_queue, unix_ms, 1000);
     }
     if (node->broken) return;
     next_ms = cluster_turn(node->cluster, clock_boot_ms());
     if (!node->broken && replica_snapshot_step(node->replica)) sim->result->snapshots++;
     if (node->broken) return;
-    lane_turn(node->lane, unix_ms);
+    submit_queue_turn(node->queue, unix_ms);
     net_send(node);
     sync_soon(node);
     uint64_t next_us = next_ms * 1000, wait_us = next_us > sim->now_us ? next_us - sim->now_us : 1000;
@@ -285,11 +288,11 @@ void node_stop(struct sim_node *node, bool power)
     clients_lost(node);
     mixer_stop(node);
     replica_stop(node->replica);
-    lane_mute(node->lane);
-    lane_mute(node->mesh_lane);
+    submit_queue_mute(node->queue);
+    submit_queue_mute(node->mesh_queue);
     replica_halt(node->replica);
-    lane_close(node->lane);
-    lane_close(node->mesh_lane);
+    submit_queue_close(node->queue);
+    submit_queue_close(node->mesh_queue);
     reply_free(&node->reply);
     executor_close(&node->executor);
     executor_close(&node->mesh_executor);

@@ -27,16 +27,16 @@ static void sum_entry(void *arg, loom_entry *e)
     value_release(&view);
 }
 
-/* digest_of_once - what is remembered of LOOM.ONCE, however it lies in its chunks. */
-static uint64_t digest_of_once(const struct once *once)
+/* digest_of_dedup - what is remembered of LOOM.ONCE, however it lies in its chunks. */
+static uint64_t digest_of_dedup(const struct request_dedup *dedup)
 {
-    struct once_picture picture;
-    char head[ONCE_HEAD_BYTES];
-    uint64_t sum = once->clock_ms * 31 + once->n;
+    struct dedup_copy copy;
+    char head[DEDUP_HEAD_BYTES];
+    uint64_t sum = dedup->clock_ms * 31 + dedup->n;
     struct slice body;
 
-    once_take_picture(once, &picture);
-    while (once_picture_next(&picture, head, &body))
+    dedup_copy(dedup, &copy);
+    while (dedup_copy_next(&copy, head, &body))
         for (size_t i = 0; i < body.bytes; i++) sum = (sum ^ (uint8_t)body.at[i]) * UINT64_C(0x100000001b3);
     return sum;
 }
@@ -44,7 +44,7 @@ static uint64_t digest_of_once(const struct once *once)
 /* digest_of_state - keys that have expired count until the log removes them; of tokens, their number and size. */
 static uint64_t digest_of_state(const struct group *g)
 {
-    struct summing s = {.sum = versions_digest(&g->versions) + (g->once.n << 32) + g->once.bytes};
+    struct summing s = {.sum = versions_digest(&g->versions) + (g->dedup.n << 32) + g->dedup.bytes};
 
     for (uint32_t i = 0; i < g->n_partitions; i++) {
         uint64_t cursor = 0;
@@ -59,7 +59,7 @@ static uint64_t digest_of_state(const struct group *g)
 
 uint64_t replicas_digest(const struct sim_node *node, uint32_t group)
 {
-    return digest_of_state(&node->replica->groups[group]) ^ digest_of_once(&node->replica->groups[group].once);
+    return digest_of_state(&node->replica->groups[group]) ^ digest_of_dedup(&node->replica->groups[group].dedup);
 }
 
 void replicas_compare(struct sim_node *node)

@@ -1,9 +1,9 @@
 /* sim.h - a whole cluster in one thread, on a clock, a network and disks that a seed decides.
  *
- *   clients -> executor, lane -> cluster, groups, log -> disk (in memory)
+ *   clients -> executor, submit queue -> cluster, groups, log -> disk (in memory)
  *                                  \-> links -> network -> the other nodes
  *
- * Everything but sockets, threads and main() is the real code: the gate and the engine, log and
+ * Everything but sockets, threads and main() is the real code: the adapter and the engine, log and
  * snapshots, forming, membership, routing, forwarding, the state machine.  One seed, one run: the
  * same events in the same order, every time.
  *

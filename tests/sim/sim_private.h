@@ -55,7 +55,7 @@ struct sim_client { /* client.c */
 
 struct sim_mixer { /* mixer.c */
     struct session session;
-    struct task *task; /* on its way */
+    struct request *request; /* on its way */
     const char *plan[8];
     uint32_t next, n;
     char tag;    /* of the plan's keys */
@@ -78,9 +78,9 @@ struct sim_node {
     struct replica *replica;
     struct cluster *cluster;
     struct executor executor, mesh_executor;
-    struct lane *lane, *mesh_lane;
+    struct submit_queue *queue, *mesh_queue;
     struct reply reply;
-    bool lane_woken, mesh_woken, turn_due, sync_due, broken;
+    bool queue_woken, mesh_woken, turn_due, sync_due, broken;
     uint64_t turn_at_us, next_tick_us;
     uint64_t stalled_until_us;
     struct sim_mixer mixer;
@@ -148,7 +148,7 @@ void moves_check(struct sim *sim);
 void mixer_start(struct sim_node *node);
 void mixer_stop(struct sim_node *node);
 void mixer_event(struct sim_node *node);
-void mixer_done(struct sim_node *node); /* its task is */
+void mixer_done(struct sim_node *node); /* its request is */
 
 /* replicas.c */
 void replicas_compare(struct sim_node *node);
@@ -158,7 +158,7 @@ uint64_t replicas_digest(const struct sim_node *node, uint32_t group);
 void clients_init(struct sim *sim);
 void clients_free(struct sim *sim);
 void client_event(struct sim *sim, const struct sim_event *event);
-void client_done(struct sim_node *node, struct task *task);
+void client_done(struct sim_node *node, struct request *request);
 void clients_lost(struct sim_node *node); /* their node has stopped */
 void clients_check(struct sim *sim);
 uint64_t clients_open(const struct sim *sim);

@@ -33,7 +33,7 @@ static struct call detached(struct fixture *f, const struct command *command)
                          .detached = true};
 }
 
-/* propose - a lane's work without a lane: an EXEC is taken and encoded; a single write is run. */
+/* propose - a submit queue's work without a submit queue: an EXEC is taken and encoded; a single write is run. */
 static enum execute_way propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct fixture *f = arg;
@@ -506,8 +506,8 @@ static void count_held(void *arg, struct call *call)
     hooks.n_held++;
 }
 
-/* What would be answered at once is held while tasks are under way: a reply must not overtake. */
-Test(transaction_log, nothing_is_answered_before_tasks)
+/* What would be answered at once is held while requests are under way: a reply must not overtake. */
+Test(transaction_log, nothing_is_answered_before_requests)
 {
     static const char *const at_once[] = {"SET a",    "GET a b",     "NOSUCH",  "MULTI",      "EXEC",
                                           "SELECT 1", "OBJECT HELP", "SET a 1", "APPEND a 1", "WATCH a"};
@@ -515,15 +515,15 @@ Test(transaction_log, nothing_is_answered_before_tasks)
     here.executor.hooks = (struct execute_hooks){.propose = count_proposed, .hold = count_held};
     store_set_write_guard(here.store, true);
     for (size_t i = 0; i < sizeof at_once / sizeof *at_once; i++) {
-        here.session.waiting = SESSION_TASKS;
+        here.session.waiting = SESSION_REQUESTS;
         cr_expect_str_eq(fixture_say(&here, at_once[i]), "", "%s", at_once[i]);
         cr_expect(hooks.n_held == i + 1 && hooks.n_proposed == 0, "%s", at_once[i]);
     }
     hooks.way = EXECUTE_TAKEN;
-    here.session.waiting = SESSION_TASKS;
+    here.session.waiting = SESSION_REQUESTS;
     fixture_say(&here, "DEL a");
     fixture_say(&here, "GET a");
-    cr_expect(hooks.n_proposed == 2 && here.session.waiting == SESSION_TASKS);
+    cr_expect(hooks.n_proposed == 2 && here.session.waiting == SESSION_REQUESTS);
     here.session.waiting = SESSION_CLEAR;
     cr_expect_str_eq(fixture_say(&here, "SET a 1"), OOM);
 }
@@ -533,7 +533,7 @@ Test(transaction_log, a_skip_waits_with_its_command)
 {
     here.executor.hooks = (struct execute_hooks){.propose = count_proposed, .hold = count_held};
     hooks.way = EXECUTE_HOLD;
-    here.session.waiting = SESSION_TASKS;
+    here.session.waiting = SESSION_REQUESTS;
     here.session.reply_skip_next = true;
     fixture_say(&here, "DEL a b");
     cr_expect(hooks.n_held == 1 && here.session.reply_skip_next);

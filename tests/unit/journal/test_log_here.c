@@ -45,7 +45,7 @@ static int see(void *arg, const struct log_frame *frame, uint64_t position, bool
     return 0;
 }
 
-/* push - what a lane does: here, or as the log's thread gets to it. */
+/* push - what a submit queue does: here, or as the log's thread gets to it. */
 static bool push(uint64_t position)
 {
     int rc = log_sync_here(kit.log);

@@ -28,31 +28,31 @@ static inline void keep(struct asked *asked, struct reply *reply)
         snprintf(asked->said, sizeof asked->said, "%.*s", (int)piece.iov_len, (const char *)piece.iov_base);
 }
 
-static inline void on_done(void *arg, struct task *task)
+static inline void on_done(void *arg, struct request *request)
 {
-    struct asked *asked = task->owner;
+    struct asked *asked = request->owner;
     struct reply reply = {0};
 
-    if (task->foreign || asked == NULL) {
-        cluster_done(((struct kit_node *)arg)->cluster, task);
+    if (request->foreign || asked == NULL) {
+        cluster_done(((struct kit_node *)arg)->cluster, request);
         return;
     }
     reply_begin(&reply, 2, 0);
-    task_conclude(task, &asked->session);
-    task_reply(task, &reply);
+    request_conclude(request, &asked->session);
+    request_reply(request, &reply);
     keep(asked, &reply);
     reply_free(&reply);
-    task_free(task);
+    request_free(request);
 }
 
 static inline enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct asked *asked = arg;
-    struct task *task;
-    enum execute_way way = lane_propose(asked->node->lane, call, key, &task);
+    struct request *request;
+    enum execute_way way = submit_queue_propose(asked->node->queue, call, key, &request);
 
-    asked->taken = way == EXECUTE_TAKEN && task != NULL;
-    if (asked->taken) task->owner = asked;
+    asked->taken = way == EXECUTE_TAKEN && request != NULL;
+    if (asked->taken) request->owner = asked;
     return way;
 }
 
@@ -69,7 +69,7 @@ static inline void begin(struct kit_node *node, struct asked *asked)
     asked->session.authenticated = true;
 }
 
-/* say - one more command; it is under way at the end of the lane's turn. */
+/* say - one more command; it is under way at the end of the submit queue's turn. */
 static inline void say(struct asked *asked, const char *line)
 {
     char words[500];
@@ -93,7 +93,7 @@ static inline void ask(struct kit_node *node, struct asked *asked, const char *l
 {
     begin(node, asked);
     say(asked, line);
-    lane_turn(node->lane, clock_unix_ms());
+    submit_queue_turn(node->queue, clock_unix_ms());
 }
 
 static inline void until_answered(struct kit *kit, const struct asked *asked, uint32_t n)
@@ -113,7 +113,7 @@ static inline struct kit_node *open_reading(struct kit *kit, bool lease)
     kit_start_all(kit);
     kit_until(kit, kit_settled, 30000);
     for (uint32_t i = 0; i < 3; i++) {
-        kit->nodes[i].lane->hooks.done = on_done;
+        kit->nodes[i].queue->hooks.done = on_done;
         if (member_leads(cluster_group_at(kit->nodes[i].cluster, 0))) leader = &kit->nodes[i];
     }
     cr_assert_not_null(leader);

@@ -25,7 +25,7 @@ static void register_commands(void)
     if (command_count() != 0) return;
     cr_assert_eq(command_register(command_rows_string), 0);
     cr_assert_eq(command_register(command_rows_counter), 0);
-    cr_assert_eq(command_register(once_rows), 0);
+    cr_assert_eq(command_register(dedup_rows), 0);
 }
 
 void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
@@ -173,7 +173,7 @@ static void on_fatal(void *arg, const struct error *error)
 }
 
 static void on_wake(void *arg) { (void)arg; } /* there is a turn every step */
-static void on_done(void *arg, struct task *task) { cluster_done(((struct kit_node *)arg)->cluster, task); }
+static void on_done(void *arg, struct request *request) { cluster_done(((struct kit_node *)arg)->cluster, request); }
 
 static int open_node(struct kit_node *node, struct error *error)
 {
@@ -216,15 +216,15 @@ static int open_node(struct kit_node *node, struct error *error)
 static void close_node(struct kit_node *node)
 {
     replica_stop(node->replica);
-    if (node->lane != NULL) lane_mute(node->lane);
+    if (node->queue != NULL) submit_queue_mute(node->queue);
     replica_halt(node->replica);
-    if (node->lane != NULL) lane_close(node->lane);
+    if (node->queue != NULL) submit_queue_close(node->queue);
     executor_close(&node->executor);
     if (node->cluster != NULL) cluster_close(node->cluster);
     replica_close(node->replica);
     store_close(node->store);
     node->cluster = NULL;
-    node->lane = NULL;
+    node->queue = NULL;
     node->up = false;
 }
 
@@ -232,7 +232,7 @@ static void close_node(struct kit_node *node)
 static bool start(struct kit *kit, uint32_t i, struct error *error)
 {
     const struct store_settings settings = {.n_partitions = 16, .inline_max = 4096, .hash_seed = 1};
-    const struct lane_hooks hooks = {.wake = on_wake, .done = on_done, .arg = &kit->nodes[i]};
+    const struct submit_queue_hooks hooks = {.wake = on_wake, .done = on_done, .arg = &kit->nodes[i]};
     struct kit_node *node = &kit->nodes[i];
 
     node->dead = false;
@@ -248,11 +248,11 @@ static bool start(struct kit *kit, uint32_t i, struct error *error)
         return false;
     }
     cr_assert_eq(executor_open(&node->executor, node->store, error), 0);
-    node->lane = lane_open(node->replica, &node->executor, &hooks, error);
-    cr_assert_not_null(node->lane);
+    node->queue = submit_queue_open(node->replica, &node->executor, &hooks, error);
+    cr_assert_not_null(node->queue);
     node->up = true;
-    lane_time(node->lane, unix_ms(kit));
-    cluster_start(node->cluster, node->lane, now_ms(kit));
+    submit_queue_time(node->queue, unix_ms(kit));
+    cluster_start(node->cluster, node->queue, now_ms(kit));
     return true;
 }
 
@@ -301,8 +301,8 @@ static void turn(struct kit_node *node)
 {
     struct kit *kit = node->kit;
 
-    lane_time(node->lane, unix_ms(kit));
-    lane_run(node->lane);
+    submit_queue_time(node->queue, unix_ms(kit));
+    submit_queue_run(node->queue);
     if (!node->dead) cluster_turn(node->cluster, now_ms(kit));
     if (!node->dead) replica_snapshot_step(node->replica);
     if (!node->dead) log_sync_here(node->replica->log);
@@ -350,7 +350,7 @@ static void describe(struct kit *kit)
         fprintf(stderr,
                 "%s%s: form %d, cluster %.8s, epoch %llu, moving %u unknown %u away %u joining %u leaving %u; "
                 "%s%s\n",
-                node->name, node->dead ? " (dead)" : "", form_state(node->cluster), view.id_text,
+                node->name, node->dead ? " (dead)" : "", bootstrap_state(node->cluster), view.id_text,
                 (unsigned long long)view.epoch, p.n_moving, p.n_unknown, p.n_away, p.n_joining, p.n_leaving, view.why,
                 node->fatal);
     }
@@ -369,7 +369,7 @@ void kit_until(struct kit *kit, bool (*is_so)(struct kit *kit), uint64_t ms)
 bool kit_all_formed(struct kit *kit)
 {
     for (uint32_t i = 0; i < kit->n; i++)
-        if (kit->nodes[i].up && form_state(kit->nodes[i].cluster) != FORM_FORMED) return false;
+        if (kit->nodes[i].up && bootstrap_state(kit->nodes[i].cluster) != BOOTSTRAP_FORMED) return false;
     return true;
 }
 
@@ -382,8 +382,8 @@ bool kit_all_led(struct kit *kit)
         if (!kit->nodes[i].up) continue;
         cluster_view(kit->nodes[i].cluster, &view);
         if (!view.formed || !view.quorum) return false;
-        if (id != NULL && memcmp(id, form_cluster_id(kit->nodes[i].cluster), 16) != 0) return false;
-        id = form_cluster_id(kit->nodes[i].cluster);
+        if (id != NULL && memcmp(id, bootstrap_cluster_id(kit->nodes[i].cluster), 16) != 0) return false;
+        id = bootstrap_cluster_id(kit->nodes[i].cluster);
     }
     return true;
 }
@@ -397,7 +397,7 @@ bool kit_settled(struct kit *kit)
         if (!kit->nodes[i].up) continue;
         cluster_progress(kit->nodes[i].cluster, &p);
         if (p.n_moving + p.n_unknown + p.n_away + p.n_joining + p.n_leaving > 0) return false;
-        if (steer_epoch(kit->nodes[i].cluster) == 0) return false;
+        if (metadata_epoch(kit->nodes[i].cluster) == 0) return false;
     }
     return true;
 }
@@ -408,9 +408,9 @@ void kit_same_cluster(struct kit *kit)
 
     for (uint32_t i = 0; i < kit->n; i++) {
         if (!kit->nodes[i].up) continue;
-        cr_assert_eq(form_state(kit->nodes[i].cluster), FORM_FORMED, "%s", kit->nodes[i].name);
-        if (id != NULL) cr_assert_arr_eq(form_cluster_id(kit->nodes[i].cluster), id, 16);
-        id = form_cluster_id(kit->nodes[i].cluster);
+        cr_assert_eq(bootstrap_state(kit->nodes[i].cluster), BOOTSTRAP_FORMED, "%s", kit->nodes[i].name);
+        if (id != NULL) cr_assert_arr_eq(bootstrap_cluster_id(kit->nodes[i].cluster), id, 16);
+        id = bootstrap_cluster_id(kit->nodes[i].cluster);
     }
 }
 
@@ -436,13 +436,13 @@ bool kit_change(struct kit *kit, const char *command, const char *name, const ch
         uint64_t index;
         int rc;
 
-        if (!node->up || form_state(node->cluster) != FORM_FORMED) continue;
+        if (!node->up || bootstrap_state(node->cluster) != BOOTSTRAP_FORMED) continue;
         group = group_of(node, name, &key);
         if (!member_leads(group)) continue;
         pthread_mutex_lock(&group->lock);
         record_begin(&group->buffer, unix_ms(kit));
         record_command(&group->buffer, 0, 3, argv);
-        rc = member_submit(node->lane, group, NULL);
+        rc = member_submit(node->queue, group, NULL);
         index = group->last_index;
         __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
         pthread_mutex_unlock(&group->lock);

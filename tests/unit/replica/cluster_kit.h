@@ -13,7 +13,7 @@
 
 #include <criterion/criterion.h>
 
-#include "core/replica/steer.h"
+#include "core/replica/membership/reconciler.h"
 #include "tests/kit/disk_sim.h"
 
 #define KIT_NODES 6
@@ -38,7 +38,7 @@ struct kit_node {
     struct replica *replica;
     struct cluster *cluster;
     struct executor executor;
-    struct lane *lane;
+    struct submit_queue *queue;
     bool up, dead;        /* dead: it has said that it cannot go on */
     uint64_t heard_bytes; /* of all messages */
     bool kept_back;       /* not to be started by kit_start_all() */

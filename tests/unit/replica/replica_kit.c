@@ -7,7 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/hash.h"
-#include "core/replica/once.h"
+#include "core/replica/state/dedup.h"
 #include "core/wire/inline.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
@@ -18,7 +18,7 @@ static void register_commands(void)
 {
     static const struct command *const tables[] = {
         command_rows_string, command_rows_counter, command_rows_bitmap,      command_rows_keys,
-        command_rows_expire, command_rows_scan,    command_rows_transaction, once_rows,
+        command_rows_expire, command_rows_scan,    command_rows_transaction, dedup_rows,
     };
 
     if (command_count() != 0) return;
@@ -33,22 +33,22 @@ static void on_fatal(void *arg, const struct error *error)
 
 static void on_wake(void *arg) { (void)arg; }
 
-static void on_done(void *arg, struct task *task)
+static void on_done(void *arg, struct request *request)
 {
     struct node *node = arg;
 
     cr_assert_null(node->done);
-    node->done = task;
+    node->done = request;
 }
 
 static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct node *node = arg;
-    struct task *task = NULL;
-    enum execute_way way = lane_propose(node->lane, call, key, &task);
+    struct request *request = NULL;
+    enum execute_way way = submit_queue_propose(node->queue, call, key, &request);
 
     cr_assert_neq(way, EXECUTE_HOLD);
-    if (task != NULL && task->done) on_done(node, task);
+    if (request != NULL && request->done) on_done(node, request);
     return way;
 }
 
@@ -83,11 +83,11 @@ int node_start(struct node *node, struct disk_sim *sim, struct error *error)
         store_close(node->store);
         return rc;
     }
-    const struct lane_hooks hooks = {.wake = on_wake, .done = on_done, .arg = node};
+    const struct submit_queue_hooks hooks = {.wake = on_wake, .done = on_done, .arg = node};
 
     cr_assert_eq(executor_open(&node->executor, node->store, error), 0);
-    node->lane = lane_open(node->replica, &node->executor, &hooks, error);
-    cr_assert_not_null(node->lane);
+    node->queue = submit_queue_open(node->replica, &node->executor, &hooks, error);
+    cr_assert_not_null(node->queue);
     node->executor.hooks = (struct execute_hooks){.propose = on_propose, .arg = node};
     session_init(&node->session, 1);
     node->session.authenticated = true;
@@ -98,7 +98,7 @@ void node_stop(struct node *node)
 {
     replica_stop(node->replica);
     session_close(&node->session);
-    lane_close(node->lane);
+    submit_queue_close(node->queue);
     executor_close(&node->executor);
     replica_close(node->replica);
     store_close(node->store);
@@ -123,10 +123,10 @@ const char *node_say(struct node *node, const char *line)
 
     reply_begin(&node->reply, 2, 0);
     execute_batch(&node->executor, &node->session, &node->reply, &item, 1, now_ms);
-    for (int i = 0; i < NODE_PARTITIONS; i++) lane_turn(node->lane, now_ms); /* SCAN: one for each group */
+    for (int i = 0; i < NODE_PARTITIONS; i++) submit_queue_turn(node->queue, now_ms); /* SCAN: one for each group */
     if (node->done != NULL) {
-        task_reply(node->done, &node->reply);
-        task_free(node->done);
+        request_reply(node->done, &node->reply);
+        request_free(node->done);
         node->done = NULL;
     }
     size_t bytes = reply_waiting(&node->reply);
@@ -165,7 +165,7 @@ static void add_entry(void *arg, loom_entry *e)
     picture->sum += hash_key((const char *)more, sizeof more, 0, 3);
 }
 
-uint64_t node_picture(struct node *node)
+uint64_t describe_node(struct node *node)
 {
     struct picture picture = {.node = node};
 

@@ -1,4 +1,4 @@
-/* replica_kit.h - a durable node without sockets: store, replica, one lane, one session, over a disk
+/* replica_kit.h - a durable node without sockets: store, replica, one submit queue, one session, over a disk
  * in memory.
  *
  *     struct node node;
@@ -9,8 +9,8 @@
 #ifndef TESTS_UNIT_REPLICA_REPLICA_KIT_H
 #define TESTS_UNIT_REPLICA_REPLICA_KIT_H
 
-#include "core/replica/lane.h"
 #include "core/replica/replica.h"
+#include "core/replica/stream/submit_queue.h"
 #include "tests/kit/disk_sim.h"
 
 #define NODE_PARTITIONS 4
@@ -21,9 +21,9 @@ struct node {
     struct replica *replica;
     struct executor executor;
     struct session session;
-    struct lane *lane;
+    struct submit_queue *queue;
     struct reply reply;
-    struct task *done;
+    struct request *done;
     char text[4096]; /* the last reply */
 };
 
@@ -35,7 +35,7 @@ void node_stop(struct node *node);
 const char *node_say(struct node *node, const char *line);
 /* node_save - a snapshot of now. */
 void node_save(struct node *node);
-/* node_picture - a number that any difference of keys, values, expiries or databases changes. */
-uint64_t node_picture(struct node *node);
+/* describe_node - a number that any difference of keys, values, expiries or databases changes. */
+uint64_t describe_node(struct node *node);
 
 #endif

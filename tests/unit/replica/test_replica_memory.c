@@ -59,9 +59,9 @@ static void run(struct acknowledged *ret)
         queued = say(room) && queued;
         bool exec = say("EXEC");
 
-        ret->exec[round] = queued && exec && !strcmp(kit.lanes[0].said, "*2\r\n+OK\r\n+OK\r\n");
+        ret->exec[round] = queued && exec && !strcmp(kit.queues[0].said, "*2\r\n+OK\r\n+OK\r\n");
         if (__atomic_load_n(&kit.n_fatal, __ATOMIC_ACQUIRE) == 0) replica_kit_tick(&kit, 0);
-        if (kit.lanes[0].session.transaction != NULL) say("DISCARD");
+        if (kit.queues[0].session.transaction != NULL) say("DISCARD");
     }
 }
 

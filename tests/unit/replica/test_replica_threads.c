@@ -1,4 +1,4 @@
-/* Several lanes on threads of their own, with snapshots and changes of the settings meanwhile: nothing
+/* Several submit queues on threads of their own, with snapshots and changes of the settings meanwhile: nothing
  * is lost, and a restart brings back the same data.  For the thread sanitizer, too. */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -22,7 +22,7 @@ static uint32_t over; /* atomic: threads that have finished */
 
 struct worker {
     pthread_t thread;
-    uint32_t lane;
+    uint32_t queue;
     struct random random;
     uint64_t n_counted; /* INCRs that were answered */
 };
@@ -31,11 +31,11 @@ static unsigned roll(struct worker *w, unsigned n) { return (unsigned)random_bel
 
 static void send_transaction(struct worker *w)
 {
-    if (roll(w, 2)) replica_kit_sendf(&kit, w->lane, "WATCH k:%u", roll(w, 100));
-    replica_kit_send(&kit, w->lane, "MULTI");
-    replica_kit_sendf(&kit, w->lane, "APPEND k:%u x", roll(w, 100));
-    replica_kit_sendf(&kit, w->lane, "SET k:%u %u", roll(w, 100), roll(w, 1000));
-    replica_kit_send(&kit, w->lane, "EXEC");
+    if (roll(w, 2)) replica_kit_sendf(&kit, w->queue, "WATCH k:%u", roll(w, 100));
+    replica_kit_send(&kit, w->queue, "MULTI");
+    replica_kit_sendf(&kit, w->queue, "APPEND k:%u x", roll(w, 100));
+    replica_kit_sendf(&kit, w->queue, "SET k:%u %u", roll(w, 100), roll(w, 1000));
+    replica_kit_send(&kit, w->queue, "EXEC");
 }
 
 static void send_one(struct worker *w)
@@ -43,19 +43,19 @@ static void send_one(struct worker *w)
     unsigned a = roll(w, 300), b = roll(w, 300);
 
     switch (roll(w, 12)) {
-    case 0: replica_kit_sendf(&kit, w->lane, "MSET k:%u %u k:%u %u k:%u x", a, b, b, a, roll(w, 300)); break;
-    case 1: replica_kit_sendf(&kit, w->lane, "COPY k:%u k:%u REPLACE", a, b); break;
-    case 2: replica_kit_sendf(&kit, w->lane, "SET k:%u %0500u PX %u", a, b, 1 + roll(w, 50)); break;
-    case 3: replica_kit_sendf(&kit, w->lane, "GET k:%u", a); break;
-    case 4: replica_kit_sendf(&kit, w->lane, "DEL k:%u k:%u", a, b); break;
+    case 0: replica_kit_sendf(&kit, w->queue, "MSET k:%u %u k:%u %u k:%u x", a, b, b, a, roll(w, 300)); break;
+    case 1: replica_kit_sendf(&kit, w->queue, "COPY k:%u k:%u REPLACE", a, b); break;
+    case 2: replica_kit_sendf(&kit, w->queue, "SET k:%u %0500u PX %u", a, b, 1 + roll(w, 50)); break;
+    case 3: replica_kit_sendf(&kit, w->queue, "GET k:%u", a); break;
+    case 4: replica_kit_sendf(&kit, w->queue, "DEL k:%u k:%u", a, b); break;
     case 5:
         if (roll(w, 8) == 0) send_transaction(w);
         break;
     case 6:
-        if (roll(w, 200) == 0) replica_kit_sendf(&kit, w->lane, "SWAPDB 1 %u", 2 + roll(w, 2));
+        if (roll(w, 200) == 0) replica_kit_sendf(&kit, w->queue, "SWAPDB 1 %u", 2 + roll(w, 2));
         break;
     default:
-        replica_kit_send(&kit, w->lane, "INCR counter");
+        replica_kit_send(&kit, w->queue, "INCR counter");
         w->n_counted++;
         break;
     }
@@ -67,13 +67,13 @@ static void *work(void *arg)
 
     for (int round = 0; round < ROUNDS; round++) {
         for (int i = 0; i < BURST; i++) send_one(w);
-        replica_kit_turn(&kit, w->lane);
-        if (roll(w, 4) == 0) replica_kit_tick(&kit, w->lane);
-        if (roll(w, 3) == 0) replica_kit_run(&kit, w->lane);
-        const char *said = replica_kit_wait(&kit, w->lane);
+        replica_kit_turn(&kit, w->queue);
+        if (roll(w, 4) == 0) replica_kit_tick(&kit, w->queue);
+        if (roll(w, 3) == 0) replica_kit_run(&kit, w->queue);
+        const char *said = replica_kit_wait(&kit, w->queue);
 
         if (said == NULL || strstr(said, "-MISCONF") || strstr(said, "-OOM")) {
-            fprintf(stderr, "lane %u: %s\n", w->lane, said != NULL ? said : kit.fatal.text);
+            fprintf(stderr, "lane %u: %s\n", w->queue, said != NULL ? said : kit.fatal.text);
             abort();
         }
     }
@@ -108,13 +108,13 @@ static void live(struct replica_kit_setup setup, bool switch_sync)
     uint64_t n = 0;
     char text[64];
 
-    setup.n_lanes = THREADS;
+    setup.n_queues = THREADS;
     setup.segment_bytes = 1u << 20;
     replica_kit_init(&kit, &setup);
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
     over = 0;
     for (uint32_t i = 0; i < THREADS; i++) {
-        workers[i].lane = i;
+        workers[i].queue = i;
         random_seed(&workers[i].random, i + 1);
         cr_assert_eq(pthread_create(&workers[i].thread, NULL, work, &workers[i]), 0);
     }
@@ -152,22 +152,22 @@ Test(replica_threads, interval_with_a_limit)
 Test(replica_threads, sync_is_switched) { live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS}, true); }
 Test(replica_threads, each_syncs_for_all)
 {
-    live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .alone = true}, true);
+    live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .idle_thread = true}, true);
 }
 
-/* A lane is closed while others go on and the log still has entries of its. */
-Test(replica_threads, a_lane_goes_before_the_others)
+/* A submit queue is closed while others go on and the log still has entries of its. */
+Test(replica_threads, a_queue_goes_before_the_others)
 {
     for (int i = 0; i < 30; i++) {
-        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_lanes = 2});
+        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
         cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
         for (int k = 0; k < 50; k++) replica_kit_sendf(&kit, 0, "MSET k:%d 1 l:%d 1 m:%d 1", k, k, k);
         disk_sim_hold(kit.sim, i % 2 == 0);
         replica_kit_turn(&kit, 0);
         replica_kit_send(&kit, 1, "SET a 1");
         replica_kit_turn(&kit, 1);
-        if (i % 3 == 0) lane_mute(kit.lanes[0].lane);
-        replica_kit_lane_close(&kit, 0);
+        if (i % 3 == 0) submit_queue_mute(kit.queues[0].queue);
+        replica_kit_queue_close(&kit, 0);
         disk_sim_hold(kit.sim, false);
         cr_assert_str_eq(replica_kit_wait(&kit, 1), "+OK\r\n");
         cr_assert_str_eq(replica_kit_say(&kit, 1, "FLUSHALL"), "+OK\r\n");

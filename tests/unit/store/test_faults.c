@@ -22,7 +22,7 @@ static int put(struct store *store, const char *name, struct slice value, uint64
 
     rc = partition_put(&key, &what, NULL);
     partition_unlock(key.partition);
-    store_settle(store, 1000);
+    store_rebalance(store, 1000);
     return rc;
 }
 

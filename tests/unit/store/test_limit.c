@@ -57,7 +57,7 @@ static void step(struct store *store, struct random *random, const char *bytes, 
     loom_entry *e = partition_find(&key, dice < 10 ? STORE_READ : STORE_PEEK);
     struct store_put put = {.value = slice_of(bytes, sizes[random_below(random, 8)]), .old = e};
 
-    put.overdraw = dice % 7 == 0;
+    put.borrow = dice % 7 == 0;
     put.expires_ms = dice % 5 == 0 ? now_ms + random_below(random, 50) + 1 : 0;
     if (dice < 60) (void)partition_put(&key, &put, NULL);
     else if (dice < 75) (void)partition_edit(&key, e, put.value.bytes, &at);
@@ -66,7 +66,7 @@ static void step(struct store *store, struct random *random, const char *bytes, 
     else if (dice == 99 && random_below(random, 40) == 0) partition_clear(key.partition, -1);
     else if (dice == 98 && random_below(random, 20) == 0) partition_clear(key.partition, 1);
     partition_unlock(key.partition);
-    store_settle(store, now_ms);
+    store_rebalance(store, now_ms);
 }
 
 struct worker {

@@ -155,7 +155,7 @@ Test(logged, reads_leave_what_has_expired)
     cr_expect_eq(stats(store).hits, 1);
     cr_expect_eq(stats(store).misses, 1);
     cr_expect_eq(store_tick(store, 0, NOW_MS + 1000, 1000), 0);
-    store_settle(store, NOW_MS + 1000);
+    store_rebalance(store, NOW_MS + 1000);
     cr_expect_eq(stats(store).n_items, 1, "a reader or the housekeeping removed it");
     cr_expect_eq(stats(store).expired, 0);
     partition_lock(p, NOW_MS + 1);
@@ -209,7 +209,7 @@ Test(logged, applying_neither_evicts_nor_refuses)
         cr_expect_eq(value_bytes(store_partition(store, 0), peek(store, 5, 0)), 65000);
         cr_expect_eq(stats(store).evictions, 0);
         cr_expect_eq(stats(store).oom, 0);
-        store_settle(store, NOW_MS);
+        store_rebalance(store, NOW_MS);
         cr_expect_eq(stats(store).n_items, 101);
         store_close(store);
     }
@@ -220,29 +220,30 @@ Test(logged, applying_neither_evicts_nor_refuses)
 Test(logged, what_cannot_fit_is_refused_before)
 {
     struct store *store = open_logged("none", 1, 100000, 50);
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
     uint32_t i = 0;
 
-    for (;
-         logged_reserve(&store->partitions[0], logged_growth(store, 6, SIZE), 1, &debt, victim, &victims, NOW_MS) == 0;
+    for (; logged_reserve(&store->partitions[0], logged_growth(store, 6, SIZE), 1, &reservation, victim, &victims,
+                          NOW_MS) == 0;
          i++) {
         put(store, i, SIZE);
-        logged_settled(store, &debt);
+        logged_settled(store, &reservation);
         cr_assert_lt(i, 51);
     }
     cr_expect_eq(i, 50);
-    cr_expect(debt.bytes == 0 && debt.items == 0 && victims.n == 0);
+    cr_expect(reservation.bytes == 0 && reservation.items == 0 && victims.n == 0);
     cr_expect_eq(stats(store).oom, 1);
-    cr_expect_eq(logged_reserve(&store->partitions[0], 0, 0, &debt, victim, &victims, NOW_MS), 0,
+    cr_expect_eq(logged_reserve(&store->partitions[0], 0, 0, &reservation, victim, &victims, NOW_MS), 0,
                  "what does not grow is free");
-    cr_expect_null(logged_settle(store, 0, 1, &debt, victim, &victims, NOW_MS));
+    cr_expect_null(logged_rebalance(store, 0, 1, &reservation, victim, &victims, NOW_MS));
     check_nothing_in_flight(store);
     store_close(store);
 
     store = open_logged("lru", 1, 100000, 0);
     put(store, 1, SIZE);
-    cr_expect_eq(logged_reserve(&store->partitions[0], 100001, 1, &debt, victim, &victims, NOW_MS), LOOM_E_NOSPACE);
+    cr_expect_eq(logged_reserve(&store->partitions[0], 100001, 1, &reservation, victim, &victims, NOW_MS),
+                 LOOM_E_NOSPACE);
     cr_expect_eq(victims.n, 0, "evicted for what does not fit anyway");
     check_nothing_in_flight(store);
     store_close(store);
@@ -253,7 +254,7 @@ Test(logged, a_full_store_stays_full)
 {
     enum { WINDOW = 16, MAX = 1 << 20 };
     struct store *store = open_logged("fifo", 1, MAX, 0);
-    struct logged_debt debts[WINDOW] = {{0}};
+    struct logged_reservation reservations[WINDOW] = {{0}};
     static struct victims victims[WINDOW];
     uint64_t least = MAX, most = 0;
 
@@ -264,11 +265,11 @@ Test(logged, a_full_store_stays_full)
             for (uint32_t k = 0; k < victims[w].n; k++) cr_assert(evict(store, victims[w].keys[k], 0));
             victims[w].n = 0;
             put(store, i - WINDOW, SIZE);
-            logged_settled(store, &debts[w]);
+            logged_settled(store, &reservations[w]);
         }
         int64_t bytes = logged_growth(store, 8, SIZE);
 
-        cr_assert_eq(logged_reserve(&store->partitions[0], bytes, 1, &debts[w], victim, &victims[w], NOW_MS), 0);
+        cr_assert_eq(logged_reserve(&store->partitions[0], bytes, 1, &reservations[w], victim, &victims[w], NOW_MS), 0);
         uint64_t used = store_used_bytes(store);
 
         if (used > most) most = used;
@@ -276,7 +277,7 @@ Test(logged, a_full_store_stays_full)
     }
     cr_expect_leq(most, MAX + 16384);
     cr_expect_geq(least, MAX - 4 * SIZE - 16384, "%lu of %d bytes are used", (unsigned long)least, MAX);
-    for (uint32_t w = 0; w < WINDOW; w++) logged_settled(store, &debts[w]);
+    for (uint32_t w = 0; w < WINDOW; w++) logged_settled(store, &reservations[w]);
     cr_expect_eq(store->flight_bytes.reserved, 0);
     cr_expect_eq(store->flight_bytes.claimed, 0);
     store_close(store);
@@ -286,21 +287,21 @@ Test(logged, a_full_store_stays_full)
 Test(logged, slack_is_used_before_anybody_pays)
 {
     struct store *store = open_logged("lru", 1, 0, 40);
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
 
     for (uint32_t i = 0; i < 40; i++) put(store, i, SIZE);
     for (uint32_t i = 0; i < 10; i++) cr_assert(evict(store, i, 0));
-    cr_expect_eq(logged_reserve(&store->partitions[0], SIZE, 10, &debt, victim, &victims, NOW_MS), 0);
+    cr_expect_eq(logged_reserve(&store->partitions[0], SIZE, 10, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 0);
-    cr_expect_null(logged_settle(store, 0, 1, &debt, victim, &victims, NOW_MS));
+    cr_expect_null(logged_rebalance(store, 0, 1, &reservation, victim, &victims, NOW_MS));
     cr_expect_eq(victims.n, 0);
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     store_close(store);
 }
 
 /* rich_and_poor - the first of two partitions holds nearly everything, the limit is reached. */
-static struct store *rich_and_poor(uint32_t *ret_poor_key)
+static struct store *rich_and_poor(uint32_t *ret_borrower_key)
 {
     struct store *store = open_logged("sieve", 2, 200000, 0);
     struct named_key named;
@@ -311,32 +312,32 @@ static struct store *rich_and_poor(uint32_t *ret_poor_key)
     }
     do i++;
     while (make(store, i, 0, &named)->partition != &store->partitions[1]);
-    *ret_poor_key = i;
+    *ret_borrower_key = i;
     return store;
 }
 
 Test(logged, the_poor_overdraw_and_the_richest_pay)
 {
-    uint32_t poor_key;
-    struct store *store = rich_and_poor(&poor_key);
-    struct logged_debt debt = {0}, other = {0};
+    uint32_t borrower_key;
+    struct store *store = rich_and_poor(&borrower_key);
+    struct logged_reservation reservation = {0}, other = {0};
     static struct victims victims, paid;
 
-    cr_assert_eq(logged_reserve(&store->partitions[1], 20000, 1, &debt, victim, &victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(&store->partitions[1], 20000, 1, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 0, "the poor partition had to pay");
     /* The rich partition pays for its own, and only for that. */
-    cr_assert_eq(logged_reserve(&store->partitions[0], 10, 1, &debt, victim, &victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(&store->partitions[0], 10, 1, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 1);
-    cr_expect_eq(logged_settle(store, 0, 2, &other, victim, &paid, NOW_MS), &store->partitions[0]);
+    cr_expect_eq(logged_rebalance(store, 0, 2, &other, victim, &paid, NOW_MS), &store->partitions[0]);
     cr_expect_geq(other.claimed_bytes, 20000 - 3 * SIZE);
     cr_expect_leq(other.claimed_bytes, 20000 + 2 * SIZE);
     cr_expect_eq(other.claimed_items, paid.n);
-    cr_expect_null(logged_settle(store, 0, 2, &other, victim, &paid, NOW_MS), "paid twice");
+    cr_expect_null(logged_rebalance(store, 0, 2, &other, victim, &paid, NOW_MS), "paid twice");
     cr_assert(store_kit_verify(store));
     for (uint32_t i = 0; i < paid.n; i++) cr_assert(evict(store, paid.keys[i], 0));
     for (uint32_t i = 0; i < victims.n; i++) restore(store, victims.keys[i]);
-    put(store, poor_key, 18000);
-    logged_settled(store, &debt);
+    put(store, borrower_key, 18000);
+    logged_settled(store, &reservation);
     logged_settled(store, &other);
     check_nothing_in_flight(store);
     cr_assert(store_kit_verify(store));
@@ -347,7 +348,7 @@ Test(logged, the_poor_overdraw_and_the_richest_pay)
 Test(logged, the_poor_overdraw_items_too)
 {
     struct store *store = open_logged("sieve", 2, 0, 40);
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
     struct named_key named;
 
@@ -356,57 +357,57 @@ Test(logged, the_poor_overdraw_items_too)
         put(store, i, SIZE);
         n++;
     }
-    cr_assert_eq(logged_reserve(&store->partitions[1], SIZE, 5, &debt, victim, &victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(&store->partitions[1], SIZE, 5, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 0, "the poor partition had to pay");
-    cr_expect_eq(logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS), &store->partitions[0]);
+    cr_expect_eq(logged_rebalance(store, 0, 2, &reservation, victim, &victims, NOW_MS), &store->partitions[0]);
     cr_expect_eq(victims.n, 2);
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     store_close(store);
 }
 
 Test(logged, the_richest_pay_evenly)
 {
     struct store *store = open_logged("lru", 4, 0, 0);
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
 
     for (uint32_t i = 0; i < 8000; i++) put(store, i, 20);
     store_set_limits(store, store_used_bytes(store) / 2, 0);
-    while (logged_settle(store, 0, 4, &debt, victim, &victims, NOW_MS) != NULL) victims.n = 0;
+    while (logged_rebalance(store, 0, 4, &reservation, victim, &victims, NOW_MS) != NULL) victims.n = 0;
     for (uint32_t i = 0; i < 4; i++) {
         int64_t left = store->partitions[i].items.used - store->partitions[i].claimed_items;
 
         cr_expect(left > 500 && left < 1500, "partition %u keeps %ld", i, (long)left);
     }
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     store_close(store);
 }
 
 Test(logged, settles_what_a_lower_limit_owes_in_bounded_steps)
 {
     struct store *store = open_logged("lru", 4, 0, 0);
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
     struct partition *p;
     uint32_t steps = 0;
 
     for (uint32_t i = 0; i < 8000; i++) put(store, i, 20);
-    cr_expect_null(logged_settle(store, 0, 4, &debt, victim, &victims, NOW_MS));
+    cr_expect_null(logged_rebalance(store, 0, 4, &reservation, victim, &victims, NOW_MS));
     store_set_limits(store, 0, 500);
     for (;; steps++) {
         victims.n = 0;
-        p = logged_settle(store, 0, 4, &debt, victim, &victims, NOW_MS);
+        p = logged_rebalance(store, 0, 4, &reservation, victim, &victims, NOW_MS);
         if (p == NULL) break;
         cr_assert(victims.n > 0 && victims.n <= LOGGED_VICTIMS_MAX);
     }
     cr_expect_geq(steps, 8);
-    cr_expect_eq(debt.claimed_items, 7500);
+    cr_expect_eq(reservation.claimed_items, 7500);
     for (uint32_t i = 0; i < 4; i++) {
         int64_t left = store->partitions[i].items.used - store->partitions[i].claimed_items;
 
         cr_expect(left > 0 && left < 260, "partition %u keeps %ld", i, (long)left);
     }
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     store_close(store);
 }
 
@@ -443,13 +444,13 @@ static struct criterion_test_params evicting_policies(void)
 }
 
 /* full - 40 items, and room for 20 more of them reserved: 20 are claimed. */
-static struct store *full(const char *policy, struct logged_debt *debt, struct victims *victims)
+static struct store *full(const char *policy, struct logged_reservation *reservation, struct victims *victims)
 {
     struct store *store = open_logged(policy, 1, 0, 40);
 
     victims->n = 0;
     for (uint32_t i = 0; i < 40; i++) put_at(store, i, 0, SIZE, i % 2 ? NOW_MS + 9 : 0, NOW_MS);
-    cr_assert_eq(logged_reserve(&store->partitions[0], SIZE, 20, debt, victim, victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(&store->partitions[0], SIZE, 20, reservation, victim, victims, NOW_MS), 0);
     cr_assert_eq(victims->n, 20, "%s gave %u", policy, victims->n);
     cr_assert_eq(store->partitions[0].claimed_items, 20);
     for (uint32_t i = 0; i < 20; i++)
@@ -492,9 +493,9 @@ static bool change(struct store *store, uint32_t i, int how)
 ParameterizedTestParameters(logged, a_change_gives_a_victim_back) { return evicting_policies(); }
 ParameterizedTest(char name[16], logged, a_change_gives_a_victim_back)
 {
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
-    struct store *store = full(name, &debt, &victims);
+    struct store *store = full(name, &reservation, &victims);
     uint64_t n_there = 0;
 
     for (uint32_t i = 0; i < 20; i++) {
@@ -509,7 +510,7 @@ ParameterizedTest(char name[16], logged, a_change_gives_a_victim_back)
     for (uint32_t i = 0; i < 20; i++) n_there -= evict(store, victims.keys[i], 0);
     cr_expect_eq(n_there, 0);
     cr_assert(store_kit_verify(store));
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     check_nothing_in_flight(store);
     store_close(store);
 }
@@ -517,9 +518,9 @@ ParameterizedTest(char name[16], logged, a_change_gives_a_victim_back)
 ParameterizedTestParameters(logged, victims_leave_or_come_back) { return evicting_policies(); }
 ParameterizedTest(char name[16], logged, victims_leave_or_come_back)
 {
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
-    struct store *store = full(name, &debt, &victims);
+    struct store *store = full(name, &reservation, &victims);
     struct named_key named;
 
     for (uint32_t i = 0; i < 20; i++) { /* served while they are claimed, also as hits */
@@ -543,7 +544,7 @@ ParameterizedTest(char name[16], logged, victims_leave_or_come_back)
     cr_assert(evict(store, victims.keys[19], 0), "claimed or not, the log says so");
     cr_expect_eq(stats(store).evictions, 11);
     cr_expect_eq(stats(store).deletes, 0);
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     check_nothing_in_flight(store);
     cr_assert(store_kit_verify(store));
     store_close(store);
@@ -553,9 +554,9 @@ ParameterizedTestParameters(logged, clear_with_claims) { return evicting_policie
 ParameterizedTest(char name[16], logged, clear_with_claims)
 {
     for (int db = -1; db <= 1; db++) {
-        struct logged_debt debt = {0};
+        struct logged_reservation reservation = {0};
         static struct victims victims;
-        struct store *store = full(name, &debt, &victims);
+        struct store *store = full(name, &reservation, &victims);
 
         put_at(store, 99, 1, SIZE, 0, NOW_MS);
         set_clear(store, db);
@@ -566,7 +567,7 @@ ParameterizedTest(char name[16], logged, clear_with_claims)
         cr_assert(store_kit_verify(store));
         for (uint32_t i = 0; i < 20; i++) cr_assert(evict(store, victims.keys[i], 0));
         cr_assert(store_kit_verify(store));
-        logged_settled(store, &debt);
+        logged_settled(store, &reservation);
         check_nothing_in_flight(store);
         store_close(store);
     }
@@ -575,21 +576,21 @@ ParameterizedTest(char name[16], logged, clear_with_claims)
 ParameterizedTestParameters(logged, everything_can_be_claimed) { return evicting_policies(); }
 ParameterizedTest(char name[16], logged, everything_can_be_claimed)
 {
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
-    struct store *store = full(name, &debt, &victims);
+    struct store *store = full(name, &reservation, &victims);
     struct partition *p = &store->partitions[0];
 
-    cr_assert_eq(logged_reserve(p, SIZE, 20, &debt, victim, &victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(p, SIZE, 20, &reservation, victim, &victims, NOW_MS), 0);
     store_set_limits(store, 1, 0); /* which the index alone is beyond: nobody can pay it all */
-    while (logged_settle(store, 0, 1, &debt, victim, &victims, NOW_MS) != NULL) {
+    while (logged_rebalance(store, 0, 1, &reservation, victim, &victims, NOW_MS) != NULL) {
     }
     cr_expect_geq(victims.n, 38, "%u of 40 were given", victims.n); /* the rest are hard to draw */
     cr_assert_eq(victims.n, p->claimed_items);
     cr_assert(store_kit_verify(store));
     for (uint32_t i = 0; i < victims.n; i++) restore(store, victims.keys[i]);
     cr_assert(store_kit_verify(store));
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     check_nothing_in_flight(store);
     store_close(store);
 }
@@ -617,7 +618,7 @@ static void takes_none(void *self, loom_entry *e)
 
 Test(logged, draws_when_the_policy_gives_none)
 {
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
     struct store *store = open_logged("lru", 1, 0, 40);
     struct partition *p = &store->partitions[0];
@@ -629,7 +630,7 @@ Test(logged, draws_when_the_policy_gives_none)
     ops.restored = takes_none;
     p->policy_ops = &ops;
     for (uint32_t i = 0; i < 40; i++) put(store, i, SIZE);
-    cr_assert_eq(logged_reserve(p, SIZE, 20, &debt, victim, &victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(p, SIZE, 20, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 20);
     cr_expect_eq(stats(store).evict_fallbacks, victims.n);
     cr_expect_eq(p->claimed_items, victims.n);
@@ -641,29 +642,29 @@ Test(logged, draws_when_the_policy_gives_none)
         if (i % 3 == 2) change(store, victims.keys[i], (int)i % 9);
         cr_assert(store_kit_verify(store));
     }
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     check_nothing_in_flight(store);
     p->policy_ops = policy_ops; /* from now on it gives */
     victims.n = 0;
-    cr_assert_eq(logged_reserve(p, SIZE, 20, &debt, victim, &victims, NOW_MS), 0);
+    cr_assert_eq(logged_reserve(p, SIZE, 20, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_gt(victims.n, 0);
     for (uint32_t i = 0; i < victims.n; i++) cr_assert(evict(store, victims.keys[i], 0));
     cr_assert(store_kit_verify(store));
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     store_close(store);
 }
 
 /* Names of two databases mean others: victims that were named by them would stay claimed for ever. */
 Test(logged, swapping_databases_gives_their_victims_back)
 {
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     static struct victims victims;
     struct store *store = open_logged("fifo", 2, 0, 60);
     struct partition_set all = {{0}};
 
     for (uint32_t i = 0; i < 60; i++) put_at(store, i, (uint8_t)(i % 3), 10, 0, NOW_MS);
     store_set_limits(store, 0, 15);
-    while (logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS) != NULL) {
+    while (logged_rebalance(store, 0, 2, &reservation, victim, &victims, NOW_MS) != NULL) {
     }
     cr_assert_eq(victims.n, 45);
     for (uint32_t i = 0; i < victims.n; i++) cr_assert_eq(victims.dbs[i], victims.keys[i] % 3);
@@ -677,15 +678,15 @@ Test(logged, swapping_databases_gives_their_victims_back)
 
         cr_expect_eq(evict(store, victims.keys[i], victims.dbs[i]), !other);
     }
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     check_nothing_in_flight(store);
     victims.n = 0;
-    while (logged_settle(store, 0, 2, &debt, victim, &victims, NOW_MS) != NULL) {
+    while (logged_rebalance(store, 0, 2, &reservation, victim, &victims, NOW_MS) != NULL) {
     }
     cr_assert_gt(victims.n, 0);
     for (uint32_t i = 0; i < victims.n; i++) /* named as they are called now */
         cr_expect_eq(victims.dbs[i], (3 - victims.keys[i] % 3) % 3);
-    logged_settled(store, &debt);
+    logged_settled(store, &reservation);
     store_close(store);
 }
 

@@ -37,7 +37,7 @@ struct change {
     bool keep_expiry;
     uint32_t n_names;
     struct name *names; /* NAMED_EXPIRED: expired ones; else victims */
-    struct logged_debt debt;
+    struct logged_reservation reservation;
 };
 
 struct model_key {
@@ -222,7 +222,7 @@ static void apply_next(struct run *run)
     apply(run->store, c, run->buffer);
     model_apply(run, c);
     run->stamp_ms = c->stamp_ms;
-    logged_settled(run->store, &c->debt);
+    logged_settled(run->store, &c->reservation);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
@@ -252,11 +252,11 @@ static bool settle(struct run *run)
 {
     struct change c = {.kind = VICTIMS_ONLY, .stamp_ms = run->now_ms};
 
-    if (logged_settle(run->store, 0, PARTITIONS, &c.debt, named, &c, run->now_ms) == NULL) {
+    if (logged_rebalance(run->store, 0, PARTITIONS, &c.reservation, named, &c, run->now_ms) == NULL) {
         cr_assert_eq(c.n_names, 0);
         return false;
     }
-    cr_assert(c.n_names > 0 && c.n_names == (uint32_t)c.debt.claimed_items);
+    cr_assert(c.n_names > 0 && c.n_names == (uint32_t)c.reservation.claimed_items);
     run->n_victims += c.n_names;
     push(run, &c);
     return true;
@@ -289,13 +289,13 @@ static void propose(struct run *run)
     if (c.kind == PUT || c.kind == EDIT) {
         /* Eight more: it may keep an expiry. */
         int64_t bytes = logged_growth(run->store, key.key.bytes + 8, c.bytes);
-        int rc = logged_reserve(key.partition, bytes, 1, &c.debt, named, &c, run->now_ms);
+        int rc = logged_reserve(key.partition, bytes, 1, &c.reservation, named, &c, run->now_ms);
 
-        cr_assert_eq(c.n_names, (uint32_t)c.debt.claimed_items);
+        cr_assert_eq(c.n_names, (uint32_t)c.reservation.claimed_items);
         run->n_victims += c.n_names;
         if (rc != 0) {
             cr_assert_eq(rc, LOOM_E_NOSPACE);
-            cr_assert(c.n_names == 0 && c.debt.bytes == 0 && c.debt.items == 0);
+            cr_assert(c.n_names == 0 && c.reservation.bytes == 0 && c.reservation.items == 0);
             run->n_refused++;
             return;
         }
@@ -328,7 +328,7 @@ static void fail(struct run *run)
             make(run->store, c->names[i], text, &key);
             logged_restore(&key, run->now_ms);
         }
-        logged_settled(run->store, &c->debt);
+        logged_settled(run->store, &c->reservation);
         free(c->names);
         run->n_failed++;
     }
@@ -361,14 +361,14 @@ static void check(struct run *run)
 {
     const struct store *store = run->store;
     struct partition_stats sum;
-    struct logged_debt flying = {0};
+    struct logged_reservation flying = {0};
     int64_t owed_bytes, owed_items;
 
     for (uint32_t i = run->n_applied; i < run->n; i++) {
-        flying.bytes += run->log[i].debt.bytes;
-        flying.items += run->log[i].debt.items;
-        flying.claimed_bytes += run->log[i].debt.claimed_bytes;
-        flying.claimed_items += run->log[i].debt.claimed_items;
+        flying.bytes += run->log[i].reservation.bytes;
+        flying.items += run->log[i].reservation.items;
+        flying.claimed_bytes += run->log[i].reservation.claimed_bytes;
+        flying.claimed_items += run->log[i].reservation.claimed_items;
     }
     cr_assert(store_kit_verify(run->store));
     cr_assert_eq(store->flight_bytes.reserved, flying.bytes);
@@ -450,7 +450,7 @@ static void step(struct run *run)
     while (run->n - run->n_applied > IN_FLIGHT_MAX) apply_next(run);
     if (dice % 50 == 0) {
         store_tick(run->store, (uint32_t)(dice / 50) % PARTITIONS, run->now_ms + 4000, 1000);
-        store_settle(run->store, run->now_ms);
+        store_rebalance(run->store, run->now_ms);
     }
     check(run);
 }

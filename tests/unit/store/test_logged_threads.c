@@ -63,7 +63,7 @@ static void apply_names(struct worker *w, bool (*remove)(const struct store_key 
 
 static void write_one(struct worker *w, const char *bytes)
 {
-    struct logged_debt debt = {0};
+    struct logged_reservation reservation = {0};
     struct store_key key;
     char text[32];
     uint64_t size = random_below(&w->random, 3000);
@@ -72,8 +72,8 @@ static void write_one(struct worker *w, const char *bytes)
     make(w->store, (uint32_t)random_below(&w->random, 2000), text, &key);
     int64_t growth = logged_growth(w->store, key.key.bytes, size);
 
-    cr_assert_eq(logged_reserve(key.partition, growth, 1, &debt, name, &w->names, w->now_ms), 0);
-    while (logged_settle(w->store, 0, 4, &debt, name, &w->names, w->now_ms) != NULL) {
+    cr_assert_eq(logged_reserve(key.partition, growth, 1, &reservation, name, &w->names, w->now_ms), 0);
+    while (logged_rebalance(w->store, 0, 4, &reservation, name, &w->names, w->now_ms) != NULL) {
     }
     apply_names(w, logged_evict, fails);
     if (!fails) {
@@ -85,7 +85,7 @@ static void write_one(struct worker *w, const char *bytes)
         cr_assert_eq(partition_put(&key, &put, NULL), 0);
         partition_unlock(key.partition);
     }
-    logged_settled(w->store, &debt);
+    logged_settled(w->store, &reservation);
 }
 
 static void *work(void *arg)

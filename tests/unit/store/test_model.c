@@ -147,7 +147,7 @@ static void step(struct run *run)
     else if (dice < 90) step_expire(run, i, &key);
     else step_remove(run, i, &key);
     partition_unlock(key.partition);
-    store_settle(run->store, run->now_ms);
+    store_rebalance(run->store, run->now_ms);
 }
 
 static void check_limits(struct run *run)

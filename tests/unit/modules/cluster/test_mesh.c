@@ -39,9 +39,9 @@ struct node {
     struct mesh *mesh;
 };
 
-static void start(struct cluster *c, struct lane *lane, uint64_t now_ms)
+static void start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms)
 {
-    (void)lane, (void)now_ms;
+    (void)queue, (void)now_ms;
     c->started++;
 }
 
@@ -97,7 +97,7 @@ static int frame(struct cluster *c, uint32_t peer, uint8_t kind, uint16_t stream
 {
     (void)stream, (void)now_ms;
     while (__atomic_load_n(&c->hold, __ATOMIC_ACQUIRE)) usleep(1000);
-    if (kind == LINK_FORM) return error_set(error, LOOM_E_INVALID, "a message that nobody understands");
+    if (kind == LINK_BOOTSTRAP) return error_set(error, LOOM_E_INVALID, "a message that nobody understands");
     pthread_mutex_lock(&c->lock);
     c->n_frames[peer]++;
     c->n_bytes[peer] += payload.bytes;
@@ -361,7 +361,7 @@ Test(mesh, whose_connections_stay_dials_first)
     until(linked(&a, 2) && linked(&b, 1));
     until(METRIC_READ(b.cluster.n_looked_linked) > 0); /* it knows that there was a link */
     began_ms = clock_boot_ms();
-    cr_assert(say(&b, 1, LINK_FORM, "?", 1)); /* which ends the link */
+    cr_assert(say(&b, 1, LINK_BOOTSTRAP, "?", 1)); /* which ends the link */
     until(n_down_of(&b, 1) == 1);
     until(linked(&a, 2) && linked(&b, 1));
     cr_assert_geq(clock_boot_ms() - began_ms, 500);
@@ -415,7 +415,7 @@ Test(mesh, what_nobody_understands_ends_the_link)
     node_start(&a);
     node_start(&b);
     until(linked(&a, 2) && linked(&b, 1));
-    cr_assert(say(&a, 2, LINK_FORM, "?", 1));
+    cr_assert(say(&a, 2, LINK_BOOTSTRAP, "?", 1));
     until(n_down_of(&b, 1) == 1 && n_down_of(&a, 2) == 1);
     until(linked(&a, 2) && linked(&b, 1));
 }

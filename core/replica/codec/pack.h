@@ -1,0 +1,106 @@
+/* pack.h - numbers and texts into bytes and out of them, with every bound checked once, at the end.
+ *
+ * Little-endian; a text is u8 bytes | bytes, without its zero.  Thread: [owner], pure.
+ */
+#ifndef CORE_REPLICA_CODEC_PACK_H
+#define CORE_REPLICA_CODEC_PACK_H
+
+#include <string.h>
+
+#include "core/base/bytes.h"
+
+struct pack {
+    char *at, *end;
+    bool full; /* something did not fit: nothing of it is good */
+};
+static inline struct pack pack_into(void *at, size_t room)
+{
+    return (struct pack){(char *)at, (char *)at + room, false};
+}
+static inline void pack_bytes(struct pack *p, const void *from, size_t n)
+{
+    if (p->full || (size_t)(p->end - p->at) < n) {
+        p->full = true;
+        return;
+    }
+    if (n > 0) memcpy(p->at, from, n);
+    p->at += n;
+}
+static inline void pack_number(struct pack *p, uint64_t value, size_t n)
+{
+    unsigned char bytes[8];
+
+    for (size_t i = 0; i < n; i++) bytes[i] = (unsigned char)(value >> (8 * i));
+    pack_bytes(p, bytes, n);
+}
+static inline void pack_u8(struct pack *p, uint8_t value) { pack_number(p, value, 1); }
+static inline void pack_u16(struct pack *p, uint16_t value) { pack_number(p, value, 2); }
+static inline void pack_u32(struct pack *p, uint32_t value) { pack_number(p, value, 4); }
+static inline void pack_u64(struct pack *p, uint64_t value) { pack_number(p, value, 8); }
+/* pack_text - at most 255 bytes of it. */
+static inline void pack_text(struct pack *p, const char *text)
+{
+    size_t n = strnlen(text, 255);
+
+    pack_u8(p, (uint8_t)n);
+    pack_bytes(p, text, n);
+}
+/* pack_done - how many bytes from start on; 0: it did not fit. */
+static inline size_t pack_done(const struct pack *p, const void *start)
+{
+    return p->full ? 0 : (size_t)(p->at - (const char *)start);
+}
+
+struct unpack {
+    const char *at, *end;
+    bool bad; /* it ended too soon, or a text was none: nothing of it is good */
+};
+static inline struct unpack unpack_of(struct slice bytes)
+{
+    return (struct unpack){bytes.at, bytes.at + bytes.bytes, false};
+}
+static inline size_t unpack_left(const struct unpack *u) { return (size_t)(u->end - u->at); }
+static inline void unpack_bytes(struct unpack *u, void *to, size_t n)
+{
+    if (u->bad || unpack_left(u) < n) {
+        u->bad = true;
+        memset(to, 0, n);
+        return;
+    }
+    if (n > 0) memcpy(to, u->at, n);
+    u->at += n;
+}
+static inline uint64_t unpack_number(struct unpack *u, size_t n)
+{
+    unsigned char bytes[8];
+    uint64_t value = 0;
+
+    unpack_bytes(u, bytes, n);
+    for (size_t i = 0; i < n; i++) value |= (uint64_t)bytes[i] << (8 * i);
+    return value;
+}
+static inline uint8_t unpack_u8(struct unpack *u) { return (uint8_t)unpack_number(u, 1); }
+static inline uint16_t unpack_u16(struct unpack *u) { return (uint16_t)unpack_number(u, 2); }
+static inline uint32_t unpack_u32(struct unpack *u) { return (uint32_t)unpack_number(u, 4); }
+static inline uint64_t unpack_u64(struct unpack *u) { return unpack_number(u, 8); }
+/* unpack_text - one that fits into room with its zero, and has no blanks or control bytes. */
+static inline void unpack_text(struct unpack *u, char *to, size_t room)
+{
+    size_t n = unpack_u8(u);
+
+    to[0] = '\0';
+    if (n >= room) u->bad = true;
+    if (u->bad) return;
+    unpack_bytes(u, to, n);
+    if (u->bad) n = 0;
+    to[n] = '\0';
+    for (size_t i = 0; i < n; i++)
+        if ((unsigned char)to[i] <= ' ' || to[i] == 0x7f) u->bad = true;
+}
+/* unpack_rest - everything that is left. */
+static inline struct slice unpack_rest(const struct unpack *u)
+{
+    return u->bad ? slice_of("", 0) : slice_of(u->at, unpack_left(u));
+}
+
+#endif

@@ -1,0 +1,78 @@
+/* housekeeping.c - see housekeeping.h. */
+#include "core/replica/group/housekeeping.h"
+
+#include "core/base/clock.h"
+#include "core/replica/group/group.h"
+
+#define KEYS_PER_US 2u /* that are removed, about */
+/* Clients' writes wait behind what is in flight. */
+#define KEYS_IN_FLIGHT_MAX 65536u
+#define ENTRY_BYTES_MAX (4u << 20)
+
+struct housekeeping {
+    uint32_t budget_us;
+    bool behind;
+};
+
+/* housekeeping_expire - name what has expired in one partition.  true: there is more. */
+static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uint32_t budget_us)
+{
+    struct group *group = leaving->group;
+    struct store *store = group->replica->store;
+    uint64_t *rests_for = &group->replica->expiry_rests_for[partition];
+    uint64_t until_ns = clock_monotonic_ns() + budget_us * UINT64_C(1000);
+    uint32_t n = 0;
+    bool behind;
+
+    /* A new round would name the keys again that are on their way out. */
+    if (group->head != NULL && group->applied < *rests_for) return false;
+    do {
+        if (group->buffer.bytes >= ENTRY_BYTES_MAX) return true;
+        n += logged_expired(store, partition, leaving->entry->stamp_ms, budget_us, group_name_key,
+                            leaving);
+        behind = METRIC_READ(store_partition(store, partition)->expire_behind);
+    } while (behind && n < budget_us * KEYS_PER_US && clock_monotonic_ns() < until_ns);
+    *rests_for = !behind && n > 0 ? group->last_index + 1 : 0;
+    return behind;
+}
+
+/* housekeeping_evict - name victims for the node's debt.  true: it may not be paid yet. */
+static bool housekeeping_evict(struct leaving *leaving, uint32_t budget_us)
+{
+    struct group *group = leaving->group;
+    struct entry *entry = leaving->entry;
+
+    do {
+        if (logged_rebalance(group->replica->store, group->first_partition, group->n_partitions,
+                             &entry->reservation, group_name_key, leaving, entry->stamp_ms) == NULL)
+            return false;
+    } while (entry->n_keys < budget_us * KEYS_PER_US && group->buffer.bytes < ENTRY_BYTES_MAX);
+    return true;
+}
+
+static uint32_t housekeeping_fill(void *arg, struct group *group, struct entry *entry,
+                                  uint64_t now_ms)
+{
+    struct housekeeping *step = arg;
+    struct leaving expired = {group, entry, RECORD_EXPIRE}, victims = {group, entry, RECORD_EVICT};
+    uint32_t each_us = (step->budget_us + group->n_partitions - 1) / group->n_partitions;
+    uint64_t n_in_flight = 0;
+
+    (void)now_ms; /* the entry's stamp */
+    for (const struct entry *e = group->head; e != NULL; e = e->next) n_in_flight += e->n_keys;
+    step->behind = n_in_flight >= KEYS_IN_FLIGHT_MAX;
+    if (step->behind) return 0;
+    for (uint32_t i = 0; i < group->n_partitions; i++)
+        step->behind |= housekeeping_expire(&expired, group->first_partition + i, each_us);
+    step->behind |= housekeeping_evict(&victims, step->budget_us);
+    return entry->n_keys;
+}
+
+bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                       uint32_t budget_us)
+{
+    struct housekeeping step = {.budget_us = budget_us};
+
+    group_leave(queue, group, housekeeping_fill, &step, now_ms);
+    return step.behind;
+}

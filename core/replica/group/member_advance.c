@@ -1,0 +1,220 @@
+/* member_advance.c - one group on one node goes on: what is durable is told to the engine, what is
+ * committed is applied, what others look at is put out. */
+#include <inttypes.h>
+
+#include "core/base/mem.h"
+#include "core/replica/cluster_private.h"
+
+#define APPLY_AT_ONCE 512u /* entries, before others get the lock */
+#define HINT_EVERY 1024u   /* entries, between two LOG_COMMIT */
+
+static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
+
+/* ---- durable --------------------------------------------------------------------------------- */
+
+static uint64_t durable_index(const struct group *group)
+{
+    const struct cache *cache = &group->member->cache;
+    uint64_t index = adapter_persisted_index(group->adapter);
+    uint64_t durable = log_durable_position(group->replica->log);
+
+    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) return group->last_index;
+    while (index < group->last_index &&
+           (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
+        index++;
+    return index;
+}
+
+static void tell_durable(struct submit_queue *queue, struct group *group)
+{
+    uint64_t index = durable_index(group);
+    struct adapter_update update;
+    struct error error;
+
+    if (adapter_installing(group->adapter) || index <= adapter_persisted_index(group->adapter))
+        return;
+    if (adapter_persisted(group->adapter, index, group_now_ms(), &update, &error) != 0)
+        member_broken(group, &error);
+    else member_handle_ready(queue, group, &update, NULL);
+}
+
+/* ---- applying -------------------------------------------------------------------------------- */
+
+static int apply_payload(struct group *group, uint64_t index, struct error *error)
+{
+    struct member *m = group->member;
+    struct slice payload;
+    uint64_t stamp_ms = 0, n = 0;
+    int rc = cache_payload(&m->cache, group->replica->log, group->index, index, &payload, error);
+
+    if (rc != 0) return rc;
+    if (m->metadata) return metadata_apply(cluster_of(group), index, payload, error);
+    applier_set_range(m->applier, group->first_partition, group->n_partitions);
+    applier_set_dedup(m->applier, &group->dedup);
+    applier_set_stage(m->applier, &group->stage);
+    rc = applier_run(m->applier, payload, &stamp_ms, &n, error);
+    if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, group->index, index);
+    group_stamp(group, stamp_ms);
+    __atomic_fetch_add(&group->replica->applied, n, __ATOMIC_RELAXED);
+    return 0;
+}
+
+/* again - these look for another way. */
+static void again(struct group *group, struct request *requests)
+{
+    if (requests == NULL) return;
+    route_park(group, requests);
+    cluster_wake(cluster_of(group));
+}
+
+/* sort_voided - the entry (index, term) is applied.  Terms never fall along the log: what is before
+ * it and another, or of an earlier term, will never happen.  Those requests are tried again, and
+ * the reads that came after them must stay after them.  Returns the queue's entry that is this
+ * one. */
+static struct entry *sort_voided(struct group *group, uint64_t index, uint64_t term)
+{
+    struct member *m = group->member;
+    struct entry **at = &group->head, *found = NULL;
+    bool any = false;
+
+    while (*at != NULL) {
+        struct entry *e = *at;
+        bool is_it = e->index == index && e->term == term;
+
+        if (!is_it && e->index > index && e->term >= term) {
+            at = &e->next;
+            continue;
+        }
+        *at = e->next;
+        m->n_voided -= e->voided;
+        if (is_it) {
+            found = e;
+            continue;
+        }
+        any |= e->requests != NULL;
+        again(group, group_put_back(group, e));
+    }
+    group->tail = at;
+    if (any) again(group, reads_take(group));
+    return found;
+}
+
+/* take_entry - the queue's entry, if clients of this node wait for this very one. */
+static struct entry *take_entry(struct group *group, uint64_t index, uint64_t term)
+{
+    struct entry *e = group->head;
+
+    if (group->member->n_voided > 0) return sort_voided(group, index, term);
+    if (e == NULL || e->index != index) return NULL;
+    LOOM_ASSERT(e->term == term);
+    group->head = e->next;
+    if (group->head == NULL) group->tail = &group->head;
+    return e;
+}
+
+static int apply_one(struct submit_queue *queue, struct group *group, uint64_t index,
+                     struct error *error)
+{
+    struct member *m = group->member;
+    const struct cached at = *cache_at(&m->cache, index);
+    struct entry *e = take_entry(group, index, at.term);
+    uint64_t nomem = queue->executor->n_nomem;
+    int rc = 0;
+
+    if (e != NULL && check_is_quarantined(group)) reads_fail(queue, group, e);
+    else if (e != NULL) reads_before(queue, group, e);
+    check_applying(group);
+    if (e != NULL && e->requests != NULL) group_apply(queue, group, e);
+    else if (at.type == ADAPTER_COMMAND) rc = apply_payload(group, index, error);
+    if (e != NULL) {
+        if (e->requests == NULL) group_release(group, e);
+        entry_free(e);
+    }
+    if (rc == 0 && queue->executor->n_nomem != nomem)
+        rc = error_set(error, LOOM_E_NOMEM,
+                       "group %u, entry %" PRIu64 ": the machine has no memory "
+                       "left for what the log says, and this node would differ from the others",
+                       group->index, index);
+    if (rc == 0) check_applied(group, index);
+    m->applied_term = at.term;
+    METRIC_SET(group->applied, index);
+    METRIC_ADD(group->n_entries, 1);
+    __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
+    return rc;
+}
+
+/* is_paused - entries wait for a snapshot that is to take the place of the data. */
+static bool is_paused(const struct group *group)
+{
+    return group->member->installing || check_awaits_snapshot(group);
+}
+
+static void apply_committed(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+    struct error error = {0};
+
+    if (is_paused(group)) return;
+    for (uint32_t n = 0; n < APPLY_AT_ONCE && group->applied < group->commit; n++) {
+        if (!cache_has(&m->cache, group->applied + 1)) return;
+        if (apply_one(queue, group, group->applied + 1, &error) == 0) continue;
+        member_broken(group, &error);
+        return;
+    }
+}
+
+/* ---- what others look at --------------------------------------------------------------------- */
+
+static void write_hint(struct group *group)
+{
+    struct member *m = group->member;
+    struct log_frame frame = {.kind = LOG_COMMIT, .group = group->index, .index = group->commit};
+
+    if (group->commit < m->hinted + HINT_EVERY) return;
+    log_gather(group->replica->log, &frame, 1);
+    m->hinted = group->commit;
+}
+
+static void publish(struct group *group)
+{
+    struct member *m = group->member;
+    bool ready = adapter_ready(group->adapter), leads;
+
+    if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
+    leads = ready && !adapter_transferring(group->adapter) && !m->installing &&
+            group->applied >= m->ready_applied && !check_is_quarantined(group);
+    if (leads != m->leads) {
+        __atomic_store_n(&m->leads, leads, __ATOMIC_RELAXED);
+        __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
+        cluster_wake(cluster_of(group));
+        if (leads) reads_ask_again(group);
+    }
+    if (m->leader_commit <= group->applied && m->leader_commit > 0)
+        __atomic_store_n(&m->fresh_ms, m->leader_heard_ms, __ATOMIC_RELAXED);
+    bool waiting = m->held != NULL || adapter_persisted_index(group->adapter) < group->last_index ||
+                   (group->applied < group->commit && cache_has(&m->cache, group->applied + 1));
+
+    __atomic_store_n(&group->waiting, waiting, __ATOMIC_RELEASE);
+    if (group->applied < group->commit && !is_paused(group)) cluster_wake(cluster_of(group));
+}
+
+void member_advance(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+
+    tell_durable(queue, group);
+    member_release(group);
+    if (queue != NULL) {
+        follower_commit(queue, group);
+        apply_committed(queue, group);
+        reads_run(queue, group);
+        follower_run(queue, group);
+    }
+    /* Those behind changes of their own client wait until it is known what became of them. */
+    if (m->reads.first != NULL && adapter_state(group->adapter) != ADAPTER_LEADER &&
+        !member_waits(group))
+        again(group, reads_take(group));
+    write_hint(group);
+    cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
+    publish(group);
+}

@@ -1,0 +1,241 @@
+/* member_post.c - what a group's engine wants its other members to be told: entries out of the
+ * cache, and nothing before the term and the vote it speaks of are on disk. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/replica/cluster_private.h"
+
+/* Of one group, while term and vote cannot be made durable: the disk is full, say. */
+#define HELD_MAX 1024u
+#define HELD_BYTES_MAX (4u << 20)
+
+static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
+
+/* One that must not be sent before the term and the vote it speaks of are on disk. */
+struct held_message {
+    struct held_message *next;
+    uint64_t peer;
+    size_t bytes;
+    char at[];
+};
+
+void member_unhold(struct member *m)
+{
+    for (struct held_message *h = m->held, *next; h != NULL; h = next) {
+        next = h->next;
+        mem_free(MEM_BUFFER, h);
+    }
+    m->held = NULL;
+    m->held_last = &m->held;
+    m->n_held = m->held_bytes = 0;
+}
+
+/* drop_oldest - it counts as lost on its way. */
+static void drop_oldest(struct member *m)
+{
+    struct held_message *h = m->held;
+
+    m->held = h->next;
+    m->n_held--;
+    m->held_bytes -= h->bytes;
+    mem_free(MEM_BUFFER, h);
+}
+
+static bool meta_is_durable(const struct group *group)
+{
+    return log_durable_position(group->replica->log) >= group->member->meta_position;
+}
+
+static bool hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < n; i++) bytes += parts[i].bytes;
+    struct held_message *h = mem_alloc(MEM_BUFFER, sizeof *h + bytes);
+
+    if (h == NULL) return false; /* it counts as lost on its way */
+    *h = (struct held_message){.peer = peer, .bytes = bytes};
+    char *at = h->at;
+
+    for (size_t i = 0; i < n; i++) {
+        if (parts[i].bytes > 0) memcpy(at, parts[i].at, parts[i].bytes);
+        at += parts[i].bytes;
+    }
+    *m->held_last = h;
+    m->held_last = &h->next;
+    m->n_held++;
+    m->held_bytes += bytes;
+    while (m->held != h && (m->n_held > HELD_MAX || m->held_bytes > HELD_BYTES_MAX)) drop_oldest(m);
+    return true;
+}
+
+/* post - false: it is lost on its way. */
+static bool post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
+{
+    struct member *m = group->member;
+    struct peer *peer;
+
+    if (m->held != NULL || !meta_is_durable(group)) return hold(m, id, parts, n);
+    peer = peer_of_id(cluster_of(group), id);
+    return peer != NULL &&
+           peer_send(peer, LINK_RAFT, (uint16_t)(LINK_STREAM_GROUP + group->index), parts, n);
+}
+
+void member_release(struct group *group)
+{
+    struct member *m = group->member;
+    struct held_message *all = m->held;
+
+    if (all == NULL || !meta_is_durable(group)) return;
+    m->held = NULL;
+    m->held_last = &m->held;
+    m->n_held = m->held_bytes = 0;
+    for (struct held_message *next; all != NULL; all = next) {
+        const struct slice part = slice_of(all->at, all->bytes);
+
+        next = all->next;
+        post(group, all->peer, &part, 1);
+        mem_free(MEM_BUFFER, all);
+    }
+    cluster_wake(cluster_of(group));
+}
+
+#define PIECE_ENTRIES 128u
+#define PIECE_BYTES (256u << 10)
+#define AGAIN_MIN_MS 1000u
+#define AGAIN_MAX_MS 4000u
+
+/* post_piece - n entries after index (of term), all in the cache.  false: they are lost. */
+static bool post_piece(struct group *group, const struct adapter_message *message, uint64_t index,
+                       uint64_t term, uint32_t n)
+{
+    struct cache *cache = &group->member->cache;
+    struct adapter_message piece = *message;
+    char head[MESSAGE_HEAD_MAX], heads[PIECE_ENTRIES][MESSAGE_ENTRY_HEAD];
+    struct slice parts[1 + 2 * PIECE_ENTRIES];
+    struct error error;
+    size_t n_parts = 1;
+
+    piece.append.prev_index = index;
+    piece.append.prev_term = term;
+    piece.append.n = n;
+    parts[0] = slice_of(head, message_head(&piece, clock_boot_ms(), 0, 0, head));
+    for (uint32_t i = 0; i < n; i++) {
+        const struct cached *at = cache_at(cache, index + 1 + i);
+
+        message_entry_head(at->term, at->type, at->bytes, heads[i]);
+        parts[n_parts++] = slice_of(heads[i], MESSAGE_ENTRY_HEAD);
+        if (cache_payload(cache, group->replica->log, group->index, index + 1 + i,
+                          &parts[n_parts++], &error) == 0)
+            continue;
+        LOG_WARN("replica", "cannot send: %s", error.text);
+        return false;
+    }
+    return post(group, message->peer, parts, n_parts);
+}
+
+/* piece_of - how many entries from index on go together: of those that lie on disk only one, they
+ * share a buffer. */
+static uint32_t piece_of(const struct cache *cache, uint64_t index, uint32_t n)
+{
+    uint64_t bytes = 0;
+    uint32_t i = 0;
+
+    for (; i < n && i < PIECE_ENTRIES; i++) {
+        const struct cached *at = cache_at(cache, index + i);
+        bool on_disk = at->payload == NULL && at->bytes > 0;
+
+        bytes += at->bytes;
+        if (i > 0 && (on_disk || bytes > PIECE_BYTES)) break;
+        if (on_disk) return 1;
+    }
+    return i;
+}
+
+/* known - how many of the message's entries the peer has been sent already.
+ *
+ * Without it: a member whose disk is slow, or full, buries its leader.  The engine sends all that
+ * is not acknowledged anew with every heartbeat, as if it had been lost; but a connection loses
+ * nothing while it lasts.  What a member has thrown away, for want of memory say, comes again after
+ * a pause. */
+static uint32_t known(struct sent *sent, const struct peer *peer,
+                      const struct adapter_message *message, uint64_t now_ms)
+{
+    uint64_t first = message->append.prev_index + 1, last = first + message->append.n - 1;
+    uint64_t epoch = METRIC_READ(peer->epoch);
+    bool again = sent->epoch == epoch && sent->term == message->term && first >= sent->first &&
+                 first <= sent->last;
+    uint64_t until = sent->last < last ? sent->last : last;
+
+    if (again && now_ms < sent->ms + sent->pause_ms) {
+        if (last > sent->last) sent->last = last;
+        return (uint32_t)(until - first + 1);
+    }
+    if (!again && sent->epoch == epoch && sent->term == message->term && first == sent->last + 1) {
+        sent->last = last;
+        return 0;
+    }
+    uint32_t pause_ms = again && first == sent->first ? 2 * sent->pause_ms : AGAIN_MIN_MS;
+
+    *sent = (struct sent){.epoch = epoch,
+                          .term = message->term,
+                          .first = first,
+                          .last = last,
+                          .ms = now_ms,
+                          .pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS};
+    return 0;
+}
+
+static void post_append(struct group *group, const struct peer *peer,
+                        const struct adapter_message *message)
+{
+    struct cache *cache = &group->member->cache;
+    uint64_t index = message->append.prev_index, term = message->append.prev_term;
+    uint32_t left = message->append.n;
+
+    if (left > 0 && (!cache_has(cache, index + 1) || !cache_has(cache, index + left))) {
+        LOG_WARN("replica",
+                 "group %u: entries %" PRIu64 " to %" PRIu64 " are wanted, there are %" PRIu64
+                 " to %" PRIu64,
+                 group->index, index + 1, index + left, cache->first, cache->last);
+        return;
+    }
+    struct sent *sent = &group->member->sent[peer->index];
+    uint32_t n_known = left > 0 ? known(sent, peer, message, group_now_ms()) : 0;
+
+    if (n_known > 0 && n_known < left) {
+        index += n_known;
+        term = cache_at(cache, index)->term;
+    }
+    left -= n_known; /* all of them: what is left is a heartbeat */
+    do {
+        uint32_t n = left > 0 ? piece_of(cache, index + 1, left) : 0;
+
+        if (!post_piece(group, message, index, term, n)) sent->epoch = 0; /* not even that */
+        index += n;
+        left -= n;
+        if (left > 0) term = cache_at(cache, index)->term;
+    } while (left > 0);
+}
+
+void member_send(struct group *group, const struct adapter_message *message)
+{
+    const struct member *m = group->member;
+    const struct peer *peer = peer_of_id(cluster_of(group), message->peer);
+    char head[MESSAGE_HEAD_MAX];
+
+    if (peer == NULL || !METRIC_READ(peer->linked)) return; /* lost on its way */
+    if (message->kind == ADAPTER_INSTALL) {
+        install_wanted(cluster_of(group), group, message);
+    } else if (message->kind == ADAPTER_APPEND) {
+        post_append(group, peer, message);
+    } else {
+        const struct slice part =
+            slice_of(head, message_head(message, 0, m->echo_term, m->echo_ms, head));
+
+        post(group, message->peer, &part, 1);
+    }
+}

@@ -1,0 +1,203 @@
+/* multi_group.c - commands over several groups of one node: MSET, RENAME, EXEC, FLUSHALL, ...
+ *
+ *   group 3:  ... | part  | ...      one entry in each group, one bundle in the log: recovered
+ *   group 7:  ... | part  | ...      together or not at all; the last group's holds the command
+ *   group 9:  ... | whole | ...
+ *
+ * A group whose next entry is a part waits.  Whoever brings the last group there runs the command:
+ * the others cannot go on, so nothing of them comes in between; it holds its own group's lock and
+ * takes the partitions' as any command does.
+ */
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/transaction_log.h"
+#include "core/replica/group/admission.h"
+#include "core/replica/group/group.h"
+
+/* What one proposal needs for each of its groups. */
+struct parts {
+    uint32_t n;
+    struct group *groups[REPLICA_GROUPS_MAX];
+    struct entry *entries[REPLICA_GROUPS_MAX];
+    struct log_frame frames[REPLICA_GROUPS_MAX];
+};
+
+static void lock_all(struct parts *parts)
+{
+    for (uint32_t i = 0; i < parts->n; i++) pthread_mutex_lock(&parts->groups[i]->lock);
+}
+
+static void unlock_all(struct parts *parts)
+{
+    for (uint32_t i = parts->n; i > 0; i--) pthread_mutex_unlock(&parts->groups[i - 1]->lock);
+}
+
+static void parts_free(struct parts *parts)
+{
+    for (uint32_t i = 0; i < parts->n; i++)
+        if (parts->entries[i] != NULL) entry_free(parts->entries[i]);
+    mem_free(MEM_CONN, parts);
+}
+
+static struct parts *parts_new(struct replica *r, const struct group_set *set,
+                               struct multi_group *multi_group)
+{
+    struct parts *parts = mem_zalloc(MEM_CONN, sizeof *parts);
+
+    if (parts == NULL) return NULL;
+    for (uint32_t i = group_set_next(set, 0); i != REPLICA_GROUPS_MAX;
+         i = group_set_next(set, i + 1)) {
+        struct entry *entry = entry_new();
+
+        if (entry == NULL) {
+            parts_free(parts);
+            return NULL;
+        }
+        entry->multi_group = multi_group;
+        parts->groups[parts->n] = &r->groups[i];
+        parts->entries[parts->n++] = entry;
+        if (i == REPLICA_GROUPS_MAX - 1) break;
+    }
+    return parts;
+}
+
+/* fill - every group's payload: its victims, then its part.  LOOM_E_NOSPACE, LOOM_E_NOMEM. */
+static int fill(struct submit_queue *queue, struct parts *parts, struct multi_group *multi_group,
+                uint64_t now_ms)
+{
+    struct admission left;
+    uint16_t whole = parts->groups[parts->n - 1]->index;
+
+    for (uint32_t i = 0; i < parts->n; i++) {
+        uint64_t stamp_ms = group_stamp(parts->groups[i], now_ms);
+
+        if (stamp_ms > multi_group->stamp_ms) multi_group->stamp_ms = stamp_ms;
+    }
+    if (admission_measure(queue, multi_group->request, multi_group->stamp_ms, &left) != 0)
+        return LOOM_E_NOSPACE;
+    for (uint32_t i = 0; i < parts->n; i++) {
+        struct group *group = parts->groups[i];
+        struct entry *entry = parts->entries[i];
+        const struct admission share = {.bytes = left.bytes / (parts->n - i),
+                                        .items = left.items / (parts->n - i)};
+
+        left.bytes -= share.bytes;
+        left.items -= share.items;
+        entry->stamp_ms = group_stamp(group, multi_group->stamp_ms);
+        record_begin(&group->buffer, multi_group->stamp_ms);
+        int rc = admission_reserve(&share, group, entry, &multi_group->reservation);
+
+        if (rc != 0) return rc;
+        if (!group_keep_keys(group, entry)) return LOOM_E_NOMEM;
+        if (i + 1 < parts->n) record_part(&group->buffer, whole);
+        else if (multi_group->request->transaction != NULL)
+            transaction_encode(multi_group->request->transaction, &group->buffer);
+        else
+            record_command(&group->buffer, multi_group->request->db, multi_group->request->argc,
+                           multi_group->request->argv);
+        if (group->buffer.failed) return LOOM_E_NOMEM;
+    }
+    return 0;
+}
+
+/* append - one bundle.  After a failure here the node stops: the engine has entries that the log
+ * does not. */
+static bool append(struct submit_queue *queue, struct parts *parts)
+{
+    struct replica *r = queue->replica;
+    uint64_t before = log_position(r->log), position;
+
+    for (uint32_t i = 0; i < parts->n; i++) {
+        struct group *group = parts->groups[i];
+
+        if (group_submit(group, slice_of(group->buffer.at, group->buffer.bytes),
+                         &parts->frames[i]) != 0)
+            return false;
+    }
+    position = log_gather(r->log, parts->frames, parts->n);
+    if (position == 0) return false;
+    for (uint32_t i = 0; i < parts->n; i++) {
+        struct group *group = parts->groups[i];
+        struct entry *entry = parts->entries[i];
+
+        entry->index = parts->frames[i].index;
+        entry->before = before;
+        entry->position = position;
+        parts->entries[i] = NULL; /* the queue's */
+        group_push(group, entry);
+        group_commit_at_once(group, entry->index);
+    }
+    return true;
+}
+
+static void refuse(struct submit_queue *queue, struct parts *parts, struct multi_group *multi_group,
+                   int rc)
+{
+    for (uint32_t i = 0; parts != NULL && i < parts->n; i++)
+        if (parts->entries[i] != NULL) group_restore_keys(parts->groups[i], parts->entries[i]);
+    logged_settled(queue->replica->store, &multi_group->reservation);
+    group_refuse(queue, multi_group->request, rc);
+}
+
+void multi_group_propose(struct submit_queue *queue, struct request *request,
+                         const struct group_set *groups, uint64_t now_ms)
+{
+    struct replica *r = queue->replica;
+    struct multi_group *multi_group = mem_zalloc(MEM_CONN, sizeof *multi_group),
+                       none = {.request = request};
+    struct parts *parts = multi_group != NULL ? parts_new(r, groups, multi_group) : NULL;
+    int rc = LOOM_E_NOMEM;
+
+    if (parts == NULL) {
+        refuse(queue, NULL, &none, rc);
+        mem_free(MEM_CONN, multi_group);
+        return;
+    }
+    *multi_group = (struct multi_group){
+        .request = request, .groups = *groups, .n_groups = parts->n, .n_left = parts->n};
+    lock_all(parts);
+    rc = fill(queue, parts, multi_group, now_ms);
+    if (rc == 0) {
+        if (request->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
+        if (!append(queue, parts)) rc = LOOM_E_IO;
+    }
+    if (rc != 0) refuse(queue, parts, multi_group, rc);
+    unlock_all(parts);
+    parts_free(parts);
+    if (rc == 0) group_advance(queue, *groups);
+    else mem_free(MEM_CONN, multi_group);
+}
+
+static void run(struct submit_queue *queue, struct multi_group *multi_group)
+{
+    struct replica *r = queue->replica;
+
+    apply_request(queue, multi_group->request, NULL, multi_group->stamp_ms);
+    if (multi_group->request->swaps) __atomic_fetch_sub(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
+    logged_settled(r->store, &multi_group->reservation);
+    __atomic_fetch_add(&r->applied, 1, __ATOMIC_RELAXED);
+    submit_queue_deliver(queue, multi_group->request);
+}
+
+bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct group_set *more)
+{
+    struct multi_group *multi_group = entry->multi_group;
+
+    if (!entry->arrived) {
+        entry->arrived = true;
+        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
+        if (__atomic_add_fetch(&multi_group->n_arrived, 1, __ATOMIC_ACQ_REL) ==
+            multi_group->n_groups) {
+            run(queue, multi_group);
+            for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
+                more->bits[w] |= multi_group->groups.bits[w];
+            __atomic_store_n(&multi_group->done, 1, __ATOMIC_RELEASE);
+        }
+    }
+    if (!__atomic_load_n(&multi_group->done, __ATOMIC_ACQUIRE)) return false;
+    entry->multi_group = NULL;
+    if (__atomic_sub_fetch(&multi_group->n_left, 1, __ATOMIC_ACQ_REL) == 0)
+        mem_free(MEM_CONN, multi_group);
+    return true;
+}

@@ -1,0 +1,469 @@
+/* reads.c - reads that see every write that was answered before they began (Ongaro's dissertation,
+ * 6.4).
+ *
+ * ReadIndex: a read notes what is committed, and waits for two things: that this much is applied,
+ * and that a majority of voters says, after the read came, that it still is in our term.  Then
+ * nobody can have led in a later term before the read came, so nothing newer was committed then.
+ *
+ *   reads of a turn -> batch, of the next round -> PING: (group, term) ...
+ *                                                  PONG: the groups in which it is in that term
+ *
+ * As few nodes are asked as make a majority everywhere, the quick ones; the others only if those do
+ * not answer soon, or no longer are in our term.
+ *
+ * One round serves all groups and everything that came before it began; the next one begins when it
+ * is over.  No clock is trusted.
+ *
+ * Lease (cluster.lease): a majority that has restarted its election timers after we read our clock
+ * elects nobody for an election timeout; within nine tenths of it reads run at once.  Clocks are
+ * trusted to run alike within a few percent, and nodes not to be stopped between the look at the
+ * clock and the reading: see README.md.
+ */
+#include "core/replica/cluster_private.h"
+
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+
+#define PING 1u
+#define PONG 2u
+
+#define OTHERS_MS 3u /* without an answer of those that are asked first */
+
+struct read_batch {
+    struct read_batch *next;
+    struct request *requests;
+    uint64_t index;      /* to be applied */
+    uint64_t round;      /* to be confirmed; 0: nobody needs to be asked */
+    uint64_t now_ms;     /* unix: what has expired is not found */
+    uint64_t term, last; /* when it came: the leader's, and its last entry */
+    struct peer *peer;   /* instead of requests: a follower that has asked, and its number */
+    uint64_t number;
+};
+
+struct rounds {
+    pthread_mutex_t lock;
+    uint64_t current; /* under way; 0: none.  Changes under the lock */
+    uint64_t next;    /* number of the one that begins next */
+    uint64_t began_ms;
+    uint64_t peers, answered, quick; /* a bit each: asked, have answered, had answered last time */
+    struct group_set wanted;         /* under lock: groups that wait for the next one */
+    struct group_set asked; /* of the current one, not confirmed yet; the cluster's thread's */
+    uint64_t terms[REPLICA_GROUPS_MAX]; /* of the groups asked about, when it began */
+};
+
+int rounds_open(struct cluster *c, struct error *error)
+{
+    c->rounds = mem_zalloc(MEM_OTHER, sizeof *c->rounds);
+    if (c->rounds == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    pthread_mutex_init(&c->rounds->lock, NULL);
+    c->rounds->next = 1;
+    return 0;
+}
+
+void rounds_close(struct cluster *c)
+{
+    if (c->rounds == NULL) return;
+    pthread_mutex_destroy(&c->rounds->lock);
+    mem_free(MEM_OTHER, c->rounds);
+    c->rounds = NULL;
+}
+
+/* ---- batches --------------------------------------------------------------------------------- */
+
+static uint64_t want_round(struct cluster *c, uint32_t group)
+{
+    struct rounds *rounds = c->rounds;
+    uint64_t round;
+    bool idle;
+
+    pthread_mutex_lock(&rounds->lock);
+    group_set_add(&rounds->wanted, group);
+    round = rounds->next;
+    idle = rounds->current == 0;
+    pthread_mutex_unlock(&rounds->lock);
+    if (idle) cluster_wake(c); /* else the end of the one under way will do */
+    return round;
+}
+
+static bool holds_lease(const struct group *group, uint64_t now_ms)
+{
+    const struct member *m = group->member;
+
+    if (!member_leads(group)) return false;
+    if (__atomic_load_n(&m->sole_voter, __ATOMIC_RELAXED)) return true;
+    return now_ms < __atomic_load_n(&m->lease_until_ms, __ATOMIC_RELAXED);
+}
+
+/* add_batch - agreed: a majority is known to be in our term.  NULL: no memory. */
+static struct read_batch *add_batch(const struct submit_queue *queue, struct group *group,
+                                    bool agreed)
+{
+    struct member *m = group->member;
+    struct read_batch *batch = mem_zalloc(MEM_CONN, sizeof *batch);
+
+    if (batch == NULL) return NULL;
+    batch->index = group->commit;
+    batch->term = adapter_term(group->adapter);
+    batch->last = group->last_index;
+    batch->now_ms = group_stamp_peek(group, queue->now_ms);
+    if (!agreed && !holds_lease(group, clock_boot_ms()))
+        batch->round = want_round(group->replica->cluster, group->index);
+    *m->reads.last = batch;
+    m->reads.last = &batch->next;
+    return batch;
+}
+
+void reads_add(struct submit_queue *queue, struct group *group, struct request *requests,
+               bool follows)
+{
+    struct read_batch *batch = add_batch(queue, group, false);
+
+    if (batch == NULL) {
+        for (struct request *next; requests != NULL; requests = next) {
+            next = requests->next;
+            route_answer(queue, requests, "OOM the machine has no memory left for this command");
+        }
+        return;
+    }
+    batch->requests = requests;
+    if (follows) batch->index = group->last_index;
+}
+
+/* The follower was in our term after its reads came, and so are we.  Of three voters that is a
+ * majority already. */
+void reads_confirm(struct submit_queue *queue, struct group *group, struct peer *peer,
+                   uint64_t number)
+{
+    const struct member *m = group->member;
+    uint32_t n_agreed = m->votes;
+
+    for (uint32_t i = 0; i < m->n_voters; i++) n_agreed += m->voters[i] == peer->id;
+    struct read_batch *batch = add_batch(queue, group, n_agreed > (m->n_voters + m->votes) / 2);
+
+    if (batch == NULL) return; /* it will forward them */
+    batch->peer = peer;
+    batch->number = number;
+}
+
+static struct request *take_first(struct member *m)
+{
+    struct read_batch *batch = m->reads.first;
+    struct request *requests = batch->requests;
+
+    m->reads.first = batch->next;
+    if (m->reads.first == NULL) m->reads.last = &m->reads.first;
+    mem_free(MEM_CONN, batch);
+    return requests;
+}
+
+static void run_first(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+    const struct read_batch *batch = m->reads.first;
+    uint64_t now_ms = batch->now_ms;
+
+    if (batch->peer != NULL) follower_answer(group, batch->peer, batch->number, now_ms);
+    struct request *requests = take_first(m);
+
+    for (struct request *request = requests; request != NULL; request = request->next)
+        apply_request(queue, request, NULL, now_ms);
+    submit_queue_deliver_all(queue, requests);
+}
+
+void reads_run(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+
+    while (m->reads.first != NULL && member_leads(group)) {
+        struct read_batch *batch = m->reads.first;
+
+        /* What it waited for may have been voided: then there is nothing to wait for. */
+        if ((batch->index > group->applied && group->applied < group->last_index) ||
+            batch->round > m->confirmed_round)
+            return;
+        if (batch->round != 0)
+            __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
+        run_first(queue, group);
+    }
+}
+
+static bool is_before(const struct read_batch *batch, const struct entry *entry)
+{
+    return batch != NULL && (batch->term < entry->term ||
+                             (batch->term == entry->term && batch->last < entry->index));
+}
+
+/* The entry was proposed after those reads came, and is committed: so nobody can have led in a
+ * later term and committed anything before they came, or the entry would have been lost.  That is
+ * what a round would tell. */
+void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry)
+{
+    while (is_before(group->member->reads.first, entry)) run_first(queue, group);
+}
+
+void reads_fail(struct submit_queue *queue, struct group *group, const struct entry *entry)
+{
+    while (is_before(group->member->reads.first, entry))
+        for (struct request *request = take_first(group->member), *next; request != NULL;
+             request = next) {
+            next = request->next;
+            route_overtaken(queue, request);
+        }
+}
+
+void reads_ask_again(struct group *group)
+{
+    for (struct read_batch *batch = group->member->reads.first; batch != NULL; batch = batch->next)
+        if (batch->round != 0) batch->round = want_round(group->replica->cluster, group->index);
+}
+
+struct request *reads_take(struct group *group)
+{
+    struct request *requests = NULL, **last = &requests;
+
+    while (group->member->reads.first != NULL) {
+        *last = take_first(group->member);
+        while (*last != NULL) last = &(*last)->next;
+    }
+    return requests;
+}
+
+/* What is committed may have been read at a follower already, before it is applied here. */
+bool reads_lease(const struct group *group, uint64_t now_ms)
+{
+    if (!holds_lease(group, now_ms)) return false;
+    uint64_t commit = __atomic_load_n(&group->commit, __ATOMIC_ACQUIRE);
+
+    return __atomic_load_n(&group->applied, __ATOMIC_ACQUIRE) >= commit;
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+static void put(uint8_t *at, uint64_t value, size_t bytes)
+{
+    for (size_t i = 0; i < bytes; i++) at[i] = (uint8_t)(value >> (8 * i));
+}
+
+static uint64_t get(const uint8_t *at, size_t bytes)
+{
+    uint64_t value = 0;
+
+    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)at[i] << (8 * i);
+    return value;
+}
+
+/* confirm - is a majority of the group's voters, ourselves included, still in our term? */
+static bool confirmed(struct cluster *c, const struct group *group, uint64_t round)
+{
+    const struct member *m = group->member;
+    uint32_t agreed = m->votes;
+
+    for (uint32_t i = 0; i < m->n_voters; i++) {
+        const struct peer *peer = peer_of_id(c, m->voters[i]);
+
+        if (peer != NULL && peer->read_round == round &&
+            group_set_has(&peer->read_agreed, group->index))
+            agreed++;
+    }
+    return agreed > (m->n_voters + m->votes) / 2;
+}
+
+/* look_at - may the reads of this group run, that came before the round began?  Group locked. */
+static bool look_at(struct cluster *c, struct group *group)
+{
+    struct rounds *rounds = c->rounds;
+
+    if (adapter_term(group->adapter) != rounds->terms[group->index] || !member_leads(group))
+        return true;
+    if (!confirmed(c, group, rounds->current)) return false;
+    group->member->confirmed_round = rounds->current;
+    reads_run(c->queue, group);
+    return true;
+}
+
+/* look - at every group of the round that is not confirmed yet. */
+static void look(struct cluster *c)
+{
+    struct rounds *rounds = c->rounds;
+
+    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
+         i = group_set_next(&rounds->asked, i + 1)) {
+        struct group *group = cluster_group_at(c, i);
+
+        pthread_mutex_lock(&group->lock);
+        bool over = look_at(c, group);
+
+        pthread_mutex_unlock(&group->lock);
+        if (over) rounds->asked.bits[i / 64] &= ~(1ull << (i % 64));
+    }
+}
+
+/* whom_to_ask - as few peers as make a majority of the group with us: those that are asked anyway
+ * (asked), those that were quick last time, others.  Group locked. */
+static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64_t asked)
+{
+    const struct member *m = group->member;
+    const uint64_t preferred[] = {asked, c->rounds->quick, UINT64_MAX};
+    uint32_t need = (m->n_voters + m->votes) / 2 + 1 - m->votes;
+
+    for (size_t k = 0; k < 3; k++)
+        for (uint32_t i = 0; i < m->n_voters && need > 0; i++) {
+            const struct peer *peer = peer_of_id(c, m->voters[i]);
+            uint64_t bit = peer != NULL ? 1ull << peer->index : 0;
+
+            if (!(preferred[k] & bit) || (k > 0 && asked & bit) || !peer_reachable(peer)) continue;
+            asked |= bit;
+            need--;
+        }
+    return asked;
+}
+
+/* ping - these peers, about every group that is not confirmed yet. */
+static void ping(struct cluster *c, uint64_t peers)
+{
+    const struct rounds *rounds = c->rounds;
+    uint8_t at[9 + REPLICA_GROUPS_MAX * 10];
+    size_t bytes = 9;
+
+    at[0] = PING;
+    put(at + 1, rounds->current, 8);
+    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
+         i = group_set_next(&rounds->asked, i + 1), bytes += 10) {
+        put(at + bytes, i, 2);
+        put(at + bytes + 2, rounds->terms[i], 8);
+    }
+    const struct slice part = slice_of(at, bytes);
+
+    for (; peers != 0; peers &= peers - 1)
+        peer_send(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, LINK_STREAM_READS, &part, 1);
+}
+
+static void begin_round(struct cluster *c, uint64_t now_ms)
+{
+    struct rounds *rounds = c->rounds;
+    uint64_t peers = 0;
+
+    pthread_mutex_lock(&rounds->lock);
+    rounds->asked = rounds->wanted;
+    memset(&rounds->wanted, 0, sizeof rounds->wanted);
+    rounds->current = rounds->next++;
+    pthread_mutex_unlock(&rounds->lock);
+    rounds->began_ms = now_ms;
+    rounds->answered = 0;
+    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
+         i = group_set_next(&rounds->asked, i + 1)) {
+        struct group *group = cluster_group_at(c, i);
+
+        pthread_mutex_lock(&group->lock);
+        rounds->terms[i] = adapter_term(group->adapter);
+        bool over = look_at(c, group); /* who is alone has its majority */
+
+        if (!over) peers = whom_to_ask(c, group, peers);
+        pthread_mutex_unlock(&group->lock);
+        if (over) rounds->asked.bits[i / 64] &= ~(1ull << (i % 64));
+    }
+    rounds->peers = peers;
+    if (peers != 0) ping(c, peers);
+}
+
+static uint64_t all_linked(const struct cluster *c)
+{
+    uint64_t peers = 0;
+
+    for (uint32_t i = 0; i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++)
+        if (METRIC_READ(c->peers[i].linked)) peers |= 1ull << i;
+    return peers;
+}
+
+/* go_on - with a round that is not confirmed: ask the others as well, or give it up; then it is
+ * asked again.  false: there is nothing to do but to wait. */
+static bool go_on(struct cluster *c, uint64_t now_ms)
+{
+    struct rounds *rounds = c->rounds;
+    bool said = (rounds->peers & ~rounds->answered) == 0;
+    uint64_t others;
+
+    if (!said && now_ms < rounds->began_ms + OTHERS_MS) return false;
+    others = all_linked(c) & ~rounds->peers;
+    if (others != 0) {
+        rounds->peers |= others;
+        ping(c, others);
+        return false;
+    }
+    return said || now_ms > rounds->began_ms + c->settings.heartbeat_ms;
+}
+
+static void end_round(struct rounds *rounds)
+{
+    if (rounds->answered != 0) rounds->quick = rounds->answered;
+    pthread_mutex_lock(&rounds->lock);
+    for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
+        rounds->wanted.bits[w] |= rounds->asked.bits[w];
+    rounds->current = 0;
+    pthread_mutex_unlock(&rounds->lock);
+    memset(&rounds->asked, 0, sizeof rounds->asked);
+}
+
+uint64_t reads_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct rounds *rounds = c->rounds;
+    bool wanted;
+
+    if (rounds->current != 0 &&
+        (group_set_next(&rounds->asked, 0) == REPLICA_GROUPS_MAX || go_on(c, now_ms)))
+        end_round(rounds);
+    pthread_mutex_lock(&rounds->lock);
+    wanted = group_set_next(&rounds->wanted, 0) != REPLICA_GROUPS_MAX;
+    pthread_mutex_unlock(&rounds->lock);
+    if (wanted && rounds->current == 0) begin_round(c, now_ms);
+    return rounds->current != 0 ? now_ms + OTHERS_MS : UINT64_MAX;
+}
+
+static void answer_ping(struct cluster *c, struct peer *peer, const uint8_t *at, size_t bytes)
+{
+    uint8_t pong[9 + REPLICA_GROUPS_MAX * 2];
+    size_t n = 9;
+
+    pong[0] = PONG;
+    memcpy(pong + 1, at + 1, 8);
+    for (size_t i = 9; i + 10 <= bytes && n + 2 <= sizeof pong; i += 10) {
+        uint64_t group = get(at + i, 2);
+
+        if (group >= c->replica->n_groups ||
+            METRIC_READ(cluster_group_at(c, (uint32_t)group)->member->term_now) !=
+                get(at + i + 2, 8))
+            continue;
+        put(pong + n, group, 2);
+        n += 2;
+    }
+    const struct slice part = slice_of(pong, n);
+
+    peer_send(peer, LINK_ECHO, LINK_STREAM_READS, &part, 1);
+}
+
+int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                struct error *error)
+{
+    const uint8_t *at = (const uint8_t *)payload.at;
+
+    if (payload.bytes < 9 || (at[0] != PING && at[0] != PONG))
+        return error_set(error, LOOM_E_INVALID, "a read round of %zu bytes", payload.bytes);
+    if (at[0] == PING) {
+        answer_ping(c, peer, at, payload.bytes);
+        return 0;
+    }
+    if (get(at + 1, 8) != c->rounds->current) return 0; /* of a round that is over */
+    peer->read_round = c->rounds->current;
+    c->rounds->answered |= 1ull << peer->index;
+    memset(&peer->read_agreed, 0, sizeof peer->read_agreed);
+    for (size_t i = 9; i + 2 <= payload.bytes; i += 2) {
+        uint64_t group = get(at + i, 2);
+
+        if (group < c->replica->n_groups) group_set_add(&peer->read_agreed, (uint32_t)group);
+    }
+    look(c);
+    reads_turn(c, now_ms);
+    return 0;
+}

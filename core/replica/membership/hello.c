@@ -1,0 +1,321 @@
+/* hello.c - the first words on a connection between two nodes: who is there, may we talk, and which
+ * of two connections stays.
+ *
+ *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
+ *               cluster id[16] | u8 form | u16 groups | u16 replicas | u16 peer port |
+ *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
+ *               u8 n | n x u64 ids it is connected to
+ *   version:    the newest it speaks, and the oldest: between two nodes it is the newest that both
+ *               do, so that a cluster can be updated one node after the other.  What stands before
+ *               flags never changes; what a later version adds comes behind the rest
+ *   flags:      1 it has a secret, 2 it reads by leases, 4 its folder is empty, 8 it was removed
+ *               from its cluster, and knows it
+ *
+ * Where there is a secret, both sides then prove that they know it (a challenge and an answer,
+ * after ISO 9798-4): the answer to a hello's nonce is HMAC-SHA-256 of the secret over who proves,
+ * to whom, and that nonce.  Each nonce is good for one answer, so an answer that was overheard is
+ * worth nothing.  Until then nothing else is believed, and nothing else is said.  What follows is
+ * neither encrypted nor authenticated: the secret keeps strangers out, not who sits on the wire.
+ */
+#include "core/replica/cluster_private.h"
+#include "core/replica/placement/members.h"
+
+#include <inttypes.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <stdio.h>
+
+#define MAGIC "LOOM"
+#define FLAG_SECRET 1u
+#define FLAG_LEASE 2u
+#define FLAG_EMPTY 4u
+#define FLAG_GONE 8u
+#define PROOF_BYTES 32u
+#define PROOF_LABEL "loomcache peer 1"
+#define SETTLED_MS 3000u /* a connection so old is none of two that were begun at the same time */
+#define YOUNG_MS 1000u
+
+struct hello {
+    uint16_t version, flags; /* version: the one to speak */
+    uint64_t id;
+    uint8_t uuid[16], cluster_id[16], nonce[16];
+    uint8_t bootstrap;
+    uint16_t n_groups, replicas, peer_port, client_port;
+    uint32_t election_ms, heartbeat_ms;
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    bool upgraded;
+    bool has_us; /* it is connected to this node, it says */
+};
+
+/* ---- ours ------------------------------------------------------------------------------------ */
+
+static void pack_connected(struct cluster *c, struct pack *p)
+{
+    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_RELAXED), n_connected = 0;
+
+    for (uint32_t i = 0; i < n; i++) n_connected += c->peers[i].connected;
+    pack_u8(p, (uint8_t)n_connected);
+    for (uint32_t i = 0; i < n; i++)
+        if (c->peers[i].connected) pack_u64(p, c->peers[i].id);
+}
+
+size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
+{
+    const struct cluster_settings *s = &c->settings;
+    const struct replica *r = c->replica;
+    uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
+                     (bootstrap_pristine(c) ? FLAG_EMPTY : 0) |
+                     (cluster_is_removed(c) ? FLAG_GONE : 0);
+    struct pack p = pack_into(at, room);
+
+    memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
+    pack_bytes(&p, MAGIC, 4);
+    pack_u16(&p, PROTOCOL_NEWEST);
+    pack_u16(&p, (uint16_t)METRIC_READ(c->protocol));
+    pack_u16(&p, (uint16_t)flags);
+    pack_u64(&p, r->self);
+    pack_bytes(&p, r->uuid, 16);
+    pack_bytes(&p, bootstrap_cluster_id(c), 16);
+    pack_u8(&p, (uint8_t)bootstrap_state(c));
+    pack_u16(&p, (uint16_t)r->n_groups);
+    pack_u16(&p, (uint16_t)s->replicas);
+    pack_u16(&p, s->peer_port);
+    pack_u16(&p, s->client_port);
+    pack_u32(&p, s->election_ms);
+    pack_u32(&p, s->heartbeat_ms);
+    pack_bytes(&p, nonce, 16);
+    pack_text(&p, r->node_id);
+    pack_text(&p, s->host);
+    pack_connected(c, &p);
+    return pack_done(&p, at);
+}
+
+/* ---- theirs ---------------------------------------------------------------------------------- */
+
+static int parse(const struct cluster *c, struct slice payload, struct hello *ret,
+                 struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint16_t newest, oldest;
+    char magic[4];
+
+    *ret = (struct hello){0};
+    unpack_bytes(&u, magic, 4);
+    newest = unpack_u16(&u);
+    oldest = unpack_u16(&u);
+    if (u.bad || memcmp(magic, MAGIC, 4) != 0)
+        return error_set(error, LOOM_E_INVALID, "whoever is there is no node of loomcache");
+    ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
+    if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
+        return error_set(error, LOOM_E_INVALID,
+                         "it speaks versions %u to %u of the peer protocol, this node %u to %u: "
+                         "update one release at a time",
+                         oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
+    ret->upgraded = oldest == PROTOCOL_NEWEST;
+    ret->flags = unpack_u16(&u);
+    ret->id = unpack_u64(&u);
+    unpack_bytes(&u, ret->uuid, 16);
+    unpack_bytes(&u, ret->cluster_id, 16);
+    ret->bootstrap = unpack_u8(&u);
+    ret->n_groups = unpack_u16(&u);
+    ret->replicas = unpack_u16(&u);
+    ret->peer_port = unpack_u16(&u);
+    ret->client_port = unpack_u16(&u);
+    ret->election_ms = unpack_u32(&u);
+    ret->heartbeat_ms = unpack_u32(&u);
+    unpack_bytes(&u, ret->nonce, 16);
+    unpack_text(&u, ret->name, sizeof ret->name);
+    unpack_text(&u, ret->host, sizeof ret->host);
+    for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
+        if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
+    if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
+        ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
+        return 0; /* what a later version adds comes behind */
+    return error_set(error, LOOM_E_INVALID, "its hello of %zu bytes is damaged", payload.bytes);
+}
+
+static int check_settings(const struct cluster *c, const struct hello *h, struct error *error)
+{
+    const struct cluster_settings *s = &c->settings;
+
+    if (((h->flags & FLAG_SECRET) != 0) != (s->secret != NULL))
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' has %s cluster.secret, and this node has %s: it must be the same on "
+                         "all nodes",
+                         h->name, s->secret != NULL ? "no" : "a",
+                         s->secret != NULL ? "one" : "none");
+    if (h->election_ms != s->election_ms && (s->lease || (h->flags & FLAG_LEASE)))
+        return error_set(
+            error, LOOM_E_INVALID,
+            "'%s' has an election timeout of %u ms, this node one of %u ms: with reads "
+            "by lease it must be the same on all nodes",
+            h->name, h->election_ms, s->election_ms);
+    return 0;
+}
+
+/* Is this the node that it says it is, as far as can be seen from here? */
+static int check_name(struct cluster *c, const struct hello *h, struct error *error)
+{
+    const struct members_node *named = members_named(c->members, h->name);
+    const struct peer *holder =
+        named != NULL && named->id != h->id ? peer_of_id(c, named->id) : NULL;
+
+    if (members_state(c->members, h->id) == MEMBER_REMOVED) {
+        /* It was down when that happened: it is let in, and told so (peer.c). */
+        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_GONE)) return 0;
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' (%016" PRIx64
+                         ") was removed from this cluster, its disk was retired: "
+                         "wipe its folder, and it may join as a new node",
+                         h->name, h->id);
+    }
+    if (holder != NULL && holder->linked && named->state != MEMBER_LEAVING)
+        return error_set(error, LOOM_E_INVALID,
+                         "two nodes are called '%s': %016" PRIx64
+                         " at %s, which is a member and is "
+                         "there, and %016" PRIx64 " at %s:%u; give one another name",
+                         h->name, named->id, named->peer, h->id, h->host, h->peer_port);
+    return 0;
+}
+
+static int check(struct cluster *c, const struct hello *h, struct error *error)
+{
+    char ours[ID_TEXT_BYTES], theirs[ID_TEXT_BYTES];
+    int rc;
+
+    if (h->id == c->replica->self)
+        return error_set(error, LOOM_E_INVALID,
+                         memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
+                                 strcmp(h->name, c->replica->node_id) == 0
+                             ? "this is the node itself"
+                             : "another node has this node's id: a folder was copied");
+    if (cluster_is_removed(c)) return error_set(error, LOOM_E_INVALID, "%s", CLUSTER_REMOVED);
+    if (strcmp(h->name, c->replica->node_id) == 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "two nodes are called '%s': this one and the one at %s:%u; give one "
+                         "another name",
+                         h->name, h->host, h->peer_port);
+    if (bootstrap_state(c) == BOOTSTRAP_FORMED && h->bootstrap == BOOTSTRAP_FORMED &&
+        memcmp(bootstrap_cluster_id(c), h->cluster_id, 16) != 0) {
+        id_text(bootstrap_cluster_id(c), ours);
+        id_text(h->cluster_id, theirs);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "'%s' belongs to the cluster %s, this node to %s: two clusters never become "
+            "one; wipe the folder of the node that is wrong here",
+            h->name, theirs, ours);
+    }
+    rc = check_settings(c, h, error);
+    if (rc != 0) return rc;
+    pthread_mutex_lock(&c->lock);
+    rc = check_name(c, h, error);
+    pthread_mutex_unlock(&c->lock);
+    return rc;
+}
+
+/* ---- two connections ------------------------------------------------------------------------- */
+
+/* stays - is the new connection better than the one there is?  Both sides must come to the same
+ * answer, each from what it knows, or both connections are closed. */
+static bool stays(const struct cluster *c, const struct peer *peer, const struct hello *h,
+                  bool dialled, uint64_t now_ms)
+{
+    uint64_t age_ms = now_ms - peer->connected_ms;
+
+    if (dialled == peer->dialled) {
+        if (dialled) return false; /* two addresses of one node */
+        /* It dials again: is the old one dead, or has it not noticed who it is? */
+        return !h->has_us && age_ms >= YOUNG_MS;
+    }
+    if (dialled == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
+    return !h->has_us && age_ms >= SETTLED_MS;
+}
+
+static void note(struct cluster *c, struct peer *peer, const struct hello *h, bool dialled)
+{
+    pthread_mutex_lock(&c->lock);
+    memcpy(peer->uuid, h->uuid, 16);
+    snprintf(peer->name, sizeof peer->name, "%s", h->name);
+    snprintf(peer->host, sizeof peer->host, "%s", h->host);
+    peer->peer_port = h->peer_port;
+    peer->client_port = h->client_port;
+    peer->version = h->version;
+    peer->upgraded = h->upgraded;
+    peer->bootstrap = h->bootstrap;
+    memcpy(peer->cluster_id, h->cluster_id, 16);
+    memcpy(peer->nonce, h->nonce, 16);
+    peer->pristine = (h->flags & FLAG_EMPTY) != 0;
+    peer->n_groups = h->n_groups;
+    peer->replicas = h->replicas;
+    peer->dialled = dialled;
+    pthread_mutex_unlock(&c->lock);
+}
+
+enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool dialled,
+                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error)
+{
+    struct hello h;
+    struct peer *peer;
+
+    if (parse(c, payload, &h, error) != 0 || check(c, &h, error) != 0) return CLUSTER_MEET_REFUSED;
+    peer = peer_place(c, h.id, now_ms);
+    if (peer == NULL) {
+        error_set(error, LOOM_E_LIMIT, "'%s' is one node too many: the limit is %u", h.name,
+                  CLUSTER_NODES_MAX);
+        return CLUSTER_MEET_REFUSED;
+    }
+    *ret_peer = peer->index;
+    if (peer->connected && !stays(c, peer, &h, dialled, now_ms)) return CLUSTER_MEET_SECOND;
+    note(c, peer, &h, dialled);
+    return CLUSTER_MEET_KEEP;
+}
+
+/* ---- the secret ------------------------------------------------------------------------------ */
+
+static void prove(const struct cluster *c, uint64_t from, uint64_t to, const uint8_t nonce[16],
+                  uint8_t ret[PROOF_BYTES])
+{
+    const char *secret = c->settings.secret;
+    char text[sizeof PROOF_LABEL + 32];
+    struct pack p = pack_into(text, sizeof text);
+    unsigned n = 0;
+
+    pack_bytes(&p, PROOF_LABEL, sizeof PROOF_LABEL);
+    pack_u64(&p, from);
+    pack_u64(&p, to);
+    pack_bytes(&p, nonce, 16);
+    /* NULL: the library has no memory, or no SHA-256.  Then nobody is believed. */
+    if (HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
+             pack_done(&p, text), ret, &n) == NULL)
+        memset(ret, 0, PROOF_BYTES);
+}
+
+void hello_prove(struct cluster *c, struct peer *peer)
+{
+    uint8_t proof[PROOF_BYTES];
+    const uint8_t what = BOOTSTRAP_SAYS_PROOF;
+    const struct slice parts[] = {slice_of(&what, 1), slice_of(proof, sizeof proof)};
+
+    prove(c, c->replica->self, peer->id, peer->nonce, proof);
+    link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
+}
+
+int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, uint64_t now_ms,
+                      struct error *error)
+{
+    static const uint8_t spent[16], none[PROOF_BYTES];
+    uint8_t right[PROOF_BYTES];
+
+    if (c->settings.secret == NULL || peer->linked) return 0;
+    for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
+        if (memcmp(c->nonces[i], spent, 16) == 0) continue;
+        prove(c, peer->id, c->replica->self, c->nonces[i], right);
+        if (!bytes_equal_secret(proof, slice_of(right, sizeof right)) ||
+            memcmp(right, none, sizeof none) == 0)
+            continue;
+        memset(c->nonces[i], 0, 16);
+        peer_linked(c, peer, now_ms);
+        return 0;
+    }
+    return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
+}

@@ -1,0 +1,34 @@
+/* protocol.h - the version of the peer protocol that the whole cluster speaks.
+ *
+ * Two nodes speak the newest version that both know (hello.c).  But a log entry or a snapshot
+ * reaches every member, also one that is down now, so what is new in a version is used only once
+ * all members know it.  Then the cluster's version rises, for good: it stands in the file
+ * `cluster`, and a node of an older release is turned away with a sentence.  Until then an upgrade
+ * can be rolled back.  (As etcd's cluster version.)
+ */
+#ifndef CORE_REPLICA_MEMBERSHIP_PROTOCOL_H
+#define CORE_REPLICA_MEMBERSHIP_PROTOCOL_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum protocol {
+    PROTOCOL_1 = 1,
+    PROTOCOL_2 = 2,               /* what it adds: README.md, "Upgrades" */
+    PROTOCOL_OLDEST = PROTOCOL_1, /* a release speaks that of the one before as well */
+    PROTOCOL_NEWEST = PROTOCOL_2
+};
+
+struct cluster;
+
+/* protocol_in_force - every member understands this version, and always will.  Nodes learn of it
+ * one after the other: ask before sending or proposing, never when receiving or applying.
+ * [any-thread], one load. */
+bool protocol_in_force(const struct cluster *c, enum protocol version);
+
+/* The cluster's thread.  protocol_agreed - the version that may be put in force now.
+ * protocol_turn - do so, if it is newer. */
+enum protocol protocol_agreed(struct cluster *c);
+void protocol_turn(struct cluster *c, uint64_t now_ms);
+
+#endif

@@ -1,0 +1,280 @@
+/* reconciler.c - what this node knows of all groups, and says of those it leads; see reconciler.h.
+ *
+ * Everything here is retried: a step that the engine refuses, a message that is lost, a leader that
+ * is gone.  What is decided follows from the registry and from the groups' own configurations, so
+ * whoever leads next goes on where the last one stopped.
+ */
+#include "core/replica/membership/reconciler.h"
+
+#include <stdio.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+
+#define REMOVED_EVERY_MS 10000u
+#define HOLD_MS 600000u
+#define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (12 + 8 * RECONCILE_MEMBERS_MAX))
+
+int reconciler_open(struct cluster *c, struct error *error)
+{
+    struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
+
+    c->members = mem_zalloc(MEM_OTHER, sizeof *c->members);
+    if (s != NULL) s->applied = mem_zalloc(MEM_OTHER, sizeof *s->applied);
+    if (s != NULL) s->incoming = mem_zalloc(MEM_OTHER, sizeof *s->incoming);
+    if (s == NULL || c->members == NULL || s->applied == NULL || s->incoming == NULL)
+        return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    registry_read(c);
+    metadata_changed(c);
+    return 0;
+}
+
+void reconciler_close(struct cluster *c)
+{
+    if (c->reconciler != NULL) {
+        mem_free(MEM_OTHER, c->reconciler->applied);
+        mem_free(MEM_OTHER, c->reconciler->incoming);
+    }
+    mem_free(MEM_OTHER, c->reconciler);
+    mem_free(MEM_OTHER, c->members);
+    c->reconciler = NULL;
+    c->members = NULL;
+}
+
+void metadata_changed(struct cluster *c)
+{
+    __atomic_store_n(&c->removed, members_state(c->members, c->replica->self) == MEMBER_REMOVED,
+                     __ATOMIC_RELEASE);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
+
+bool cluster_is_removed(const struct cluster *c)
+{
+    return __atomic_load_n(&c->removed, __ATOMIC_ACQUIRE) && bootstrap_state(c) == BOOTSTRAP_FORMED;
+}
+
+/* Who has no room for changes would refuse them for everybody, if it led. */
+bool reconciler_drained(const struct cluster *c)
+{
+    return METRIC_READ(c->reconciler->drained) || !log_accepts(c->replica->log);
+}
+
+/* ---- where groups belong --------------------------------------------------------------------- */
+
+uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret)
+{
+    const struct reconciler *s = c->reconciler;
+
+    if (s->placed_epoch == 0) return 0;
+    *ret = group == c->replica->n_groups ? s->metadata : s->ring.members[group];
+    return group == c->replica->n_groups ? s->n_metadata : s->ring.n_members;
+}
+
+uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group)
+{
+    const struct reconciler *s = c->reconciler;
+
+    if (s->placed_epoch == 0) return 0;
+    if (group < c->replica->n_groups) return s->leaders[group];
+    return s->n_metadata > 0 ? s->metadata[0] : 0;
+}
+
+/* place - once for each registry.  Not while it is being made: it names some of the founders only,
+ * and the others would lose their groups. */
+static void place(struct cluster *c)
+{
+    struct reconciler *s = c->reconciler;
+    const struct roster *roster = bootstrap_roster(c);
+    struct error error;
+    bool whole = roster != NULL && roster->n > 0;
+    int n = 0;
+
+    pthread_mutex_lock(&c->lock);
+    if (s->placed_epoch != c->members->epoch) {
+        s->placed_epoch = 0;
+        for (uint32_t i = 0; whole && i < roster->n; i++)
+            whole = members_state(c->members, roster->all[i].id) != MEMBER_UNKNOWN ||
+                    c->members->n_removed == MEMBERS_REMOVED_MAX;
+        whole = whole && c->members->n_groups == c->replica->n_groups;
+        if (whole && members_ring(c->members, &s->ring, &error) == 0)
+            n = members_place(c->members, c->replica->n_groups, s->metadata, RING_REPLICAS_MAX,
+                              &error);
+        if (n > 0) {
+            ring_leaders(&s->ring, s->leaders);
+            s->n_metadata = (uint32_t)n;
+            s->placed_epoch = c->members->epoch;
+        }
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* is_fresh - nobody who is linked knows a newer registry. */
+static bool is_fresh(struct cluster *c)
+{
+    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (c->peers[i].linked && c->peers[i].members_epoch > c->reconciler->placed_epoch)
+            return false;
+    return c->reconciler->placed_epoch > 0;
+}
+
+/* ---- the turn -------------------------------------------------------------------------------- */
+
+void reconciler_broadcast(struct cluster *c, const struct pack *p, const char *from)
+{
+    const struct slice part = slice_of(from, pack_done(p, from));
+    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
+
+    for (uint32_t i = 0; part.bytes > 0 && i < n; i++)
+        peer_send(&c->peers[i], LINK_RECONCILE, LINK_STREAM_CONTROL, &part, 1);
+}
+
+static void note_report(struct cluster *c, uint64_t from, struct unpack *u, uint64_t now_ms)
+{
+    uint64_t epoch = unpack_u64(u);
+
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t n = unpack_u16(u); n > 0 && !u->bad; n--) {
+        struct report report = {.heard_ms = now_ms, .epoch = epoch, .from = from};
+        uint32_t group = unpack_u16(u);
+
+        report.term = unpack_u64(u);
+        report.done = unpack_u8(u) != 0;
+        report.n = unpack_u8(u);
+        if (report.n > RECONCILE_MEMBERS_MAX || group >= c->n_all) break;
+        for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
+        if (!u->bad && report.term >= c->reconciler->reports[group].term)
+            c->reconciler->reports[group] = report;
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+static void report(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+    char *at;
+    size_t bytes;
+
+    if (now_ms < s->next_report_ms) return;
+    s->next_report_ms = now_ms + RECONCILE_REPORT_MS;
+    at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
+    if (at == NULL) return;
+    at[0] = RECONCILE_REPORT;
+    bytes = membership_report(c, now_ms, at + 1, REPORT_BYTES - 1);
+    if (bytes > 0) {
+        struct unpack u = unpack_of(slice_of(at + 1, bytes));
+        const struct pack p = {at + 1 + bytes, at + REPORT_BYTES, false};
+
+        note_report(c, c->replica->self, &u, now_ms);
+        reconciler_broadcast(c, &p, at);
+    }
+    mem_free(MEM_BUFFER, at);
+}
+
+/* check_file - what was read at the start may be of another cluster, if somebody copies files. */
+static void check_file(struct cluster *c)
+{
+    c->reconciler->checked = true;
+    pthread_mutex_lock(&c->lock);
+    if (memcmp(c->members->cluster, bootstrap_cluster_id(c), 16) != 0 && c->members->epoch > 0)
+        *c->members = *c->reconciler->applied;
+    metadata_changed(c);
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* say_removed - so that somebody who looks at this node's log understands it. */
+static void say_removed(struct cluster *c, uint64_t now_ms)
+{
+    if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
+    c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
+    LOG_ERROR("cluster", "%s: %s", c->replica->dir, CLUSTER_REMOVED);
+}
+
+void reconciler_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return;
+    if (!s->checked) check_file(c);
+    registry_turn(c, now_ms);
+    if (now_ms < s->next_ms) return;
+    s->next_ms = now_ms + RECONCILE_EVERY_MS;
+    place(c);
+    report(c, now_ms);
+    registry_save(c, now_ms);
+    say_removed(c, now_ms);
+    if (!is_fresh(c)) return;
+    membership_turn(c, now_ms);
+    membership_forget(c, now_ms);
+}
+
+/* ---- what others say ------------------------------------------------------------------------- */
+
+static int members_heard(struct cluster *c, struct peer *peer, struct slice payload,
+                         struct error *error)
+{
+    struct members *m = c->reconciler->incoming;
+    const uint8_t *ours =
+        bootstrap_state(c) == BOOTSTRAP_FORMED ? bootstrap_cluster_id(c) : peer->cluster_id;
+
+    if (peer->bootstrap != BOOTSTRAP_FORMED) return 0;
+    if (members_decode(payload, m, error) != 0) {
+        error->code = LOOM_E_INVALID;
+        return LOOM_E_INVALID;
+    }
+    if (memcmp(m->cluster, ours, 16) != 0) return 0;
+    pthread_mutex_lock(&c->lock);
+    if (m->epoch > c->members->epoch || memcmp(m->cluster, c->members->cluster, 16) != 0) {
+        *c->members = *m;
+        metadata_changed(c);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return 0;
+}
+
+static void drain(struct cluster *c, bool on)
+{
+    if (METRIC_READ(c->reconciler->drained) != on)
+        LOG_INFO("cluster",
+                 on ? "this node is to lead nothing" : "this node may lead groups again");
+    METRIC_SET(c->reconciler->drained, on);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
+
+static void reconciler_message(struct cluster *c, struct peer *peer, struct unpack *u,
+                               uint64_t now_ms)
+{
+    uint8_t kind = unpack_u8(u);
+    uint32_t group;
+
+    switch (kind) {
+    case RECONCILE_PROPOSE: registry_proposed(c, unpack_rest(u)); return;
+    case RECONCILE_REPORT: note_report(c, peer->id, u, now_ms); return;
+    case RECONCILE_DRAIN: drain(c, unpack_u8(u) != 0); return;
+    case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
+    case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;
+    default: break;
+    }
+    group = unpack_u16(u);
+    if (u->bad || group >= c->n_all) return;
+    switch (kind) {
+    case RECONCILE_BARRIER: barrier_asked(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_BARRIER_AT: barrier_heard(c, group, u); break;
+    case RECONCILE_ASK: membership_asked(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_GONE: membership_gone(c, group, unpack_u64(u), now_ms); break;
+    case RECONCILE_TRANSFER: METRIC_SET(c->reconciler->changes[group].wish, unpack_u64(u)); break;
+    case RECONCILE_HOLD: c->reconciler->changes[group].hold_until_ms = now_ms + HOLD_MS; break;
+    default: break; /* of a later version */
+    }
+}
+
+int reconciler_heard(struct cluster *c, struct peer *peer, uint8_t kind, struct slice payload,
+                     uint64_t now_ms, struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+
+    if (kind == LINK_MEMBERS) return members_heard(c, peer, payload, error);
+    if (bootstrap_state(c) == BOOTSTRAP_FORMED) reconciler_message(c, peer, &u, now_ms);
+    return 0;
+}

@@ -1,0 +1,107 @@
+/* reconciler.h - what the files that move groups between nodes share: reconciler.c, registry.c,
+ * membership_change.c, operate.c.
+ *
+ *   LINK_RECONCILE  u8 kind, then
+ *     PROPOSE    a command of members.h, for the metadata group's leader
+ *     REPORT     u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
+ *                from a leader, of the groups that it leads, every second, to everybody
+ *     ASK        u16 group | u64 when     am I still in it?
+ *     GONE       u16 group | u64 when     no
+ *     TRANSFER   u16 group | u64 id       hand it to this node
+ *     HOLD       u16 group                do not send it home for a while
+ *     DRAIN      u8 on
+ *     REBALANCE
+ *     STAND      see force_new_cluster.c
+ *     BARRIER, BARRIER_AT   see barrier.c
+ */
+#ifndef CORE_REPLICA_MEMBERSHIP_RECONCILER_H
+#define CORE_REPLICA_MEMBERSHIP_RECONCILER_H
+
+#include "core/replica/membership/roster.h"
+
+#define RECONCILE_EVERY_MS 200u
+#define RECONCILE_REPORT_MS 1000u
+#define RECONCILE_FRESH_MS 5000u /* a report so old says nothing any more */
+#define RECONCILE_MEMBERS_MAX 16u
+
+enum reconciler_kind {
+    RECONCILE_PROPOSE = 1,
+    RECONCILE_REPORT,
+    RECONCILE_ASK,
+    RECONCILE_GONE,
+    RECONCILE_TRANSFER,
+    RECONCILE_HOLD,
+    RECONCILE_DRAIN,
+    RECONCILE_REBALANCE,
+    RECONCILE_LOG_ENDS,
+    RECONCILE_BARRIER,
+    RECONCILE_BARRIER_AT
+};
+
+/* What a group's leader said last of it. */
+struct report {
+    uint64_t heard_ms; /* 0: nothing */
+    uint64_t term, epoch, from;
+    bool done; /* its members are those that the ring wants */
+    uint32_t n;
+    uint64_t ids[RECONCILE_MEMBERS_MAX];
+};
+
+/* One group, as membership_change.c treats it. */
+struct membership_change {
+    uint64_t preferred_since_ms; /* since when its leader could be at home; 0: it cannot */
+    uint64_t hold_until_ms;      /* an operator wants it where it is */
+    uint64_t asked_ms;           /* whether we are still in it */
+    uint64_t wish;               /* atomic: an operator wants this node to lead it; 0: none */
+};
+
+struct absence {
+    uint64_t id, since_ms;
+};
+
+struct reconciler {
+    struct members *applied;  /* what the metadata group's log says; cluster->lock */
+    struct members *incoming; /* of the message that is being looked at */
+    /* Where groups belong, by the registry of this epoch. */
+    uint64_t placed_epoch;
+    struct ring ring;
+    uint64_t leaders[REPLICA_GROUPS_MAX];
+    uint64_t metadata[RING_REPLICAS_MAX];
+    uint32_t n_metadata;
+    struct report reports[CLUSTER_GROUPS_MAX]; /* cluster->lock */
+    struct membership_change changes[CLUSTER_GROUPS_MAX];
+    struct absence absences[CLUSTER_NODES_MAX];
+    uint32_t drained, rebalance; /* atomic */
+    bool checked;                /* the file `members` was found to be of this cluster */
+    uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_transfer_ms;
+    uint64_t next_removed_ms;
+    uint64_t saved_epoch, proposed_epoch;
+    bool proposed;
+};
+
+/* reconciler_wants - where a group belongs; how many.  0: not known. */
+uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret);
+/* reconciler_preferred_leader - who should lead it; 0: nobody. */
+uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group);
+/* reconciler_broadcast - to every node that is linked. */
+void reconciler_broadcast(struct cluster *c, const struct pack *p, const char *from);
+
+/* registry_turn - the metadata group's leader proposes what is due. */
+void registry_turn(struct cluster *c, uint64_t now_ms);
+/* registry_read, registry_save - the file `members`: what was known before a restart. */
+void registry_read(struct cluster *c);
+void registry_save(struct cluster *c, uint64_t now_ms);
+/* registry_proposed - another node wants this proposed. */
+void registry_proposed(struct cluster *c, struct slice command);
+
+/* membership_turn - one step for groups led here. */
+void membership_turn(struct cluster *c, uint64_t now_ms);
+/* membership_report - write what we lead. */
+size_t membership_report(struct cluster *c, uint64_t now_ms, char *at, size_t room);
+/* membership_forget - ask about groups that we seem not to be in any more.  membership_asked,
+ * membership_gone - what another node asks, and what it answers. */
+void membership_forget(struct cluster *c, uint64_t now_ms);
+void membership_asked(struct cluster *c, struct peer *peer, uint32_t group, uint64_t when_ms);
+void membership_gone(struct cluster *c, uint32_t group, uint64_t when_ms, uint64_t now_ms);
+
+#endif

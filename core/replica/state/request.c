@@ -1,0 +1,134 @@
+/* request.c - see request.h. */
+#include "core/replica/state/request.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/arguments.h"
+#include "core/command/transaction_log.h"
+#include "core/replica/cluster_private.h"
+#include "core/replica/stream/upload.h"
+
+struct request *request_new(struct submit_queue *queue, const struct call *call,
+                            const struct store_key *key)
+{
+    struct arguments_size size = arguments_size(call);
+    size_t bytes = sizeof(struct request) + size.bytes;
+    struct request *request = mem_alloc(MEM_CONN, bytes);
+
+    if (request == NULL) return NULL;
+    memset(request, 0, sizeof *request);
+    request->queue = queue;
+    request->command = call->command;
+    request->argc = call->argc;
+    request->bytes = bytes + size.blob_bytes;
+    request->client = call->session->id;
+    request->db = call->session->db;
+    request->proto = call->session->proto;
+    request->no_touch = call->session->no_touch;
+    request->silent = call->silent;
+    request->argv = (struct slice *)(void *)(request + 1);
+    request->blobs = arguments_copy(call, request->argv);
+    if (key != NULL) {
+        request->key = *key;
+        request->key.key.at = request->argv[call->command->first_key].at;
+        request->hashed = true;
+    }
+    return request;
+}
+
+struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent)
+{
+    struct request *request = mem_zalloc(MEM_CONN, sizeof *request);
+
+    if (request == NULL) return NULL;
+    request->queue = queue;
+    request->bytes = sizeof *request;
+    request->silent = silent;
+    request->done = true;
+    request_keep_reply(request, reply);
+    return request;
+}
+
+void request_keep_reply(struct request *request, struct reply *reply)
+{
+    size_t bytes = reply_waiting(reply);
+
+    if (request->silent && bytes == 0) return;
+    if (bytes <= REQUEST_SAID_BYTES && reply->n_blobs == 0 && !reply->failed) {
+        memcpy(request->said, reply->at + reply->start, bytes);
+        request->said_bytes = (uint8_t)bytes;
+        reply_begin(reply, reply->proto, reply->limit);
+        return;
+    }
+    request->long_reply = mem_zalloc(MEM_BUFFER, sizeof *request->long_reply);
+    if (request->long_reply == NULL) return; /* request_reply() says so */
+    reply_move_rest(request->long_reply, reply, 0);
+}
+
+struct reply request_peek_reply(struct request *request)
+{
+    if (request->long_reply != NULL) return *request->long_reply;
+    return (struct reply){.at = request->said, .bytes = request->said_bytes};
+}
+
+static bool request_says(struct request *request, const char *prefix)
+{
+    const struct reply said = request_peek_reply(request);
+
+    return said.bytes - said.start >= strlen(prefix) &&
+           memcmp(said.at + said.start, prefix, strlen(prefix)) == 0;
+}
+
+void request_conclude(struct request *request, struct session *session)
+{
+    static const char ok[] = "+OK\r\n";
+    uint64_t version = VERSIONS_NEVER;
+
+    if (!request->concludes) return;
+    if (request->transaction != NULL) {
+        if (!request_says(request, "*") || request_says(request, "*-1"))
+            METRIC_SET(session->db, request->db);
+        return;
+    }
+    if (request->said_bytes > 3 && request_says(request, ":") &&
+        bytes_to_u64(slice_of(request->said + 1, request->said_bytes - 3u), &version)) {
+        memcpy(request->said, ok, sizeof ok);
+        request->said_bytes = sizeof ok - 1;
+    }
+    transaction_watch_answer(session, version);
+}
+
+void request_reply(struct request *request, struct reply *to)
+{
+    if (request->silent) return;
+    if (request->long_reply != NULL) reply_move_rest(to, request->long_reply, 0);
+    else if (request->said_bytes != 0) reply_raw(to, request->said, request->said_bytes);
+    else reply_error(to, "OOM the machine has no memory left for this reply");
+}
+
+static void drop_long_reply(struct request *request)
+{
+    if (request->long_reply == NULL) return;
+    reply_free(request->long_reply);
+    mem_free(MEM_BUFFER, request->long_reply);
+    request->long_reply = NULL;
+}
+
+void request_take_reply(struct request *request, struct reply *to)
+{
+    request_reply(request, to);
+    drop_long_reply(request);
+    request->said_bytes = 0;
+}
+
+void request_free(struct request *request)
+{
+    if (request->part) scatter_forget(request);
+    if (request->uploads) upload_forget(request);
+    if (request->foreign) forward_forget(request);
+    drop_long_reply(request);
+    arguments_drop(request->argc, request->blobs);
+    if (request->transaction != NULL) transaction_forget(request->transaction);
+    mem_free(MEM_CONN, request);
+}

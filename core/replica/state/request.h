@@ -1,0 +1,80 @@
+/* request.h - one command of a client on its way through the log: a copy of it, and then its reply.
+ *
+ *   made by the submit queue of its connection -> gathered for a group -> in an entry
+ *   -> applied, perhaps by another submit queue's thread -> back to its submit queue, done
+ *
+ * Thread: its submit queue's while it is gathered and once it is done; between the two, whoever
+ * holds its group's lock.  owner and after are the owner's and never looked at here.
+ */
+#ifndef CORE_REPLICA_STATE_REQUEST_H
+#define CORE_REPLICA_STATE_REQUEST_H
+
+#include "core/command/execute.h"
+
+struct submit_queue;
+struct transaction;
+
+#define REQUEST_SAID_BYTES 120 /* a reply up to this size is kept inside the request */
+
+struct request {
+    struct request *next;
+    struct request *after;
+    void *owner;
+    struct submit_queue *queue;
+    const struct command *command;
+    struct transaction *transaction; /* of an EXEC */
+    uint32_t argc;
+    struct slice *argv;       /* copies, behind the request */
+    struct loom_blob **blobs; /* NULL: none; else held */
+    struct store_key key;
+    size_t bytes;     /* of memory that it takes */
+    uint64_t took_ns; /* to run, wherever that was */
+    bool hashed;      /* key is made: a command with one key */
+    bool logged;      /* changes something; else a read that keeps its place in the order */
+    bool swaps;       /* exchanges databases, see swaps_under_way */
+    bool concludes;   /* its outcome changes its session: request_conclude() */
+    bool done, silent, no_touch;
+    bool follows;         /* in a cluster: its client has others under way, before it */
+    bool foreign;         /* in a cluster: another node has forwarded it; owner is forward.c's */
+    bool bounced;         /* and gets it back: we do not lead */
+    bool timed;           /* and wants to be told took_ns */
+    bool part;            /* in a cluster: of a command over several groups; owner is scatter.c's */
+    bool uploads;         /* in a cluster: a chunk of an upload of this node; owner is upload.c's */
+    uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
+    uint64_t upload;      /* in a cluster: its values have gone ahead under this id; 0: none have */
+    uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
+    uint64_t order;    /* in a cluster: of those for its group on this node; 0: not yet */
+    uint64_t client;   /* session->id */
+    uint32_t first_partition, n_partitions; /* in a cluster: its group's; see struct call */
+    uint8_t db, proto;
+    uint8_t said_bytes;
+    char said[REQUEST_SAID_BYTES];
+    struct reply *long_reply; /* instead of said */
+};
+
+/* request_chunk - of one that is a chunk (upload.h): its bytes lie behind it. */
+static inline struct slice request_chunk(const struct request *request)
+{
+    return slice_of(request + 1, request->chunk_bytes);
+}
+
+/* request_new - a copy of the call: arguments copied, blobs held.  NULL: no memory. */
+struct request *request_new(struct submit_queue *queue, const struct call *call,
+                            const struct store_key *key);
+/* request_said - a request that is done already: with what reply holds (moved). */
+struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent);
+/* request_keep_reply - move what was said into the request. */
+void request_keep_reply(struct request *request, struct reply *reply);
+/* request_peek_reply - what was said, even if it is silent; borrowed, to be read. */
+struct reply request_peek_reply(struct request *request);
+/* request_conclude - its owner, before request_reply(): what the outcome means for the client's
+ * session.  WATCH gives it a version; an EXEC that did not run takes back the SELECT that was in
+ * it. */
+void request_conclude(struct request *request, struct session *session);
+/* request_reply - append its reply to another, and free what it held. */
+void request_reply(struct request *request, struct reply *to);
+/* request_take_reply - the same, so that it may keep another. */
+void request_take_reply(struct request *request, struct reply *to);
+void request_free(struct request *request);
+
+#endif

@@ -1,0 +1,452 @@
+/* forward.c - commands for a group that another node leads go there, and their answers come back.
+ *
+ * A batch is what one turn of one thread had for the group.  What becomes of it there:
+ * forward_in.c.
+ *
+ * What becomes of commands that are not answered: when the link is lost, and after long, what reads
+ * is tried again; what changes something may have happened, and its client is told so.  When the
+ * group is led elsewhere meanwhile, what reads goes there at once; the rest is waited for as long
+ * as for a leader.
+ */
+#include "core/replica/cluster_private.h"
+
+#include <string.h>
+
+#include "core/base/blob.h"
+#include "core/base/mem.h"
+#include "core/command/transaction_log.h"
+#include "core/replica/codec/forward_frame.h"
+#include "core/replica/stream/upload.h"
+
+#define ANSWER_MS 10000u /* a batch without an answer for so long is given up */
+#define LOOK_MS 20u      /* between two looks at what is not answered */
+
+/* What was sent and waits for its answer. */
+struct forward_batch {
+    struct forward_batch *next;
+    uint64_t id, sent_ms;
+    struct forward_way way;
+    uint32_t group, n;
+    uint32_t n_answered;     /* many answers come in several messages */
+    struct loom_blob *large; /* the answer that is coming in chunks: whose, how much of it */
+    uint32_t large_request, large_bytes;
+    struct request *requests[]; /* NULL: it did not wait for this answer */
+};
+
+static void free_batch(struct forward_batch *batch)
+{
+    loom_blob_drop(batch->large);
+    mem_free(MEM_CONN, batch);
+}
+
+/* take_requests - those that wait for this answer; group: only those that may be tried again at
+ * once.
+ */
+static struct request *take_requests(struct forward_batch *batch, const struct group *group,
+                                     uint32_t *ret_n)
+{
+    struct request *requests = NULL, **last = &requests;
+
+    *ret_n = 0;
+    for (uint32_t i = 0; i < batch->n; i++) {
+        struct request *request = batch->requests[i];
+
+        if (request == NULL) continue;
+        if (group != NULL && (request->logged || !route_may_repeat(group, request))) continue;
+        batch->requests[i] = NULL;
+        request->next = NULL;
+        *last = request;
+        last = &request->next;
+        ++*ret_n;
+    }
+    return requests;
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static uint32_t count(const struct request *requests)
+{
+    uint32_t n = 0;
+
+    for (; requests != NULL; requests = requests->next) n++;
+    return n;
+}
+
+static uint8_t flags_of(const struct request *request)
+{
+    return (uint8_t)((request->no_touch ? FORWARD_NO_TOUCH : 0) |
+                     (request->follows ? FORWARD_FOLLOWS : 0) |
+                     (request->proto == 3 ? FORWARD_PROTO3 : 0) | FORWARD_TIMED);
+}
+
+static bool encode(const struct forward_batch *batch, struct record_buffer *b, char **ret_head,
+                   size_t *ret_head_bytes)
+{
+    size_t head_bytes = FORWARD_HEAD_BYTES + batch->n;
+    char *head = mem_alloc(MEM_BUFFER, head_bytes), *at = head;
+
+    if (head == NULL) return false;
+    at = put(put(put(at, batch->id, 8), batch->way.term, 8), batch->n, 4);
+    record_begin(b, 0);
+    for (uint32_t i = 0; i < batch->n; i++) {
+        const struct request *t = batch->requests[i];
+
+        at = put(at, flags_of(t), 1);
+        if (upload_encode(t, b)) continue;
+        if (t->transaction != NULL) transaction_encode_whole(t->transaction, b);
+        else record_command(b, t->db, t->argc, t->argv);
+    }
+    *ret_head = head;
+    *ret_head_bytes = head_bytes;
+    return !b->failed;
+}
+
+/* enlist - the newest first: reroute() relies on it. */
+static void enlist(struct peer *peer, struct forward_batch *batch)
+{
+    struct forward_batch **at = &peer->forwards;
+
+    pthread_mutex_lock(&peer->forward_lock);
+    while (*at != NULL && (*at)->id > batch->id) at = &(*at)->next;
+    batch->next = *at;
+    *at = batch;
+    METRIC_SET(peer->n_forwards, peer->n_forwards + 1);
+    pthread_mutex_unlock(&peer->forward_lock);
+}
+
+static struct forward_batch *delist(struct peer *peer, uint64_t id)
+{
+    struct forward_batch **at = &peer->forwards, *batch;
+
+    pthread_mutex_lock(&peer->forward_lock);
+    while (*at != NULL && (*at)->id != id) at = &(*at)->next;
+    batch = *at;
+    if (batch != NULL) {
+        *at = batch->next;
+        METRIC_SET(peer->n_forwards, peer->n_forwards - 1);
+    }
+    pthread_mutex_unlock(&peer->forward_lock);
+    return batch;
+}
+
+static bool may_send(struct peer *peer, uint64_t now_ms)
+{
+    bool may;
+
+    pthread_mutex_lock(&peer->forward_lock);
+    may = peer->n_forwards < CLUSTER_FORWARDS_MAX && breaker_allows(&peer->breaker, now_ms);
+    pthread_mutex_unlock(&peer->forward_lock);
+    return may && !link_out_full(peer->out);
+}
+
+/* send - false: it is not under way, and the caller's. */
+static bool send(struct peer *peer, struct forward_batch *batch)
+{
+    struct record_buffer b = {0};
+    char *head = NULL;
+    size_t head_bytes = 0;
+    bool sent = encode(batch, &b, &head, &head_bytes);
+    const struct slice parts[] = {slice_of(head, head_bytes), slice_of(b.at, b.bytes)};
+    uint16_t stream = (uint16_t)(LINK_STREAM_FORWARD + batch->group);
+    uint64_t id = batch->id;
+
+    if (sent) enlist(peer, batch);
+    /* If it is not there any more, its link was lost meanwhile, and so its requests are told. */
+    if (sent && !peer_send(peer, LINK_FORWARD, stream, parts, 2)) sent = delist(peer, id) == NULL;
+    mem_free(MEM_BUFFER, head);
+    record_free(&b);
+    return sent;
+}
+
+struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint32_t group,
+                             const struct forward_way *way, struct request *requests)
+{
+    struct cluster *c = queue->replica->cluster;
+    uint64_t now_ms = group_now_ms();
+    struct forward_batch *batch;
+    uint32_t n = count(requests), n_left = 0;
+
+    if (!may_send(peer, now_ms)) return requests;
+    batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
+    if (batch == NULL) return requests;
+    *batch = (struct forward_batch){.id = __atomic_add_fetch(&c->next_batch, 1, __ATOMIC_RELAXED),
+                                    .sent_ms = now_ms,
+                                    .way = *way,
+                                    .group = group,
+                                    .n = n};
+    for (struct request *request = requests; request != NULL; request = request->next)
+        batch->requests[n_left++] = request;
+    if (!send(peer, batch)) { /* some of them may have found another way already */
+        requests = take_requests(batch, NULL, &n_left);
+        free_batch(batch);
+        return requests;
+    }
+    __atomic_fetch_add(&c->n_forwards, n, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&peer->n_forwarded, n, __ATOMIC_RELAXED);
+    cluster_wake(c);
+    return NULL;
+}
+
+/* ---- what came back -------------------------------------------------------------------------- */
+
+static void said(struct cluster *c, struct request *request, const char *at, size_t bytes)
+{
+    struct reply *reply = &c->queue->reply;
+
+    reply_begin(reply, request->proto, 0);
+    reply_raw(reply, at, bytes);
+    request_keep_reply(request, reply);
+    submit_queue_deliver(c->queue, request);
+}
+
+/* read_replies - each request up to end gets its own.  false: the message is too short; the rest
+ * are left. */
+static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_t end,
+                         struct slice in)
+{
+    struct request *not_taken = NULL, **last = &not_taken;
+    uint32_t n = 0, i = batch->n_answered;
+    size_t at = 12;
+
+    for (; i < end; i++) {
+        struct request *request = batch->requests[i];
+
+        if (in.bytes - at < 5 || get(in.at + at + 1, 4) > in.bytes - at - 5) break;
+        size_t bytes = get(in.at + at + 1, 4);
+        bool timed = in.at[at] & FORWARD_TIMED;
+        int how = in.at[at] & ~FORWARD_TIMED;
+
+        if (timed && bytes < FORWARD_TIME_BYTES) break;
+        if (timed && request != NULL) request->took_ns = get(in.at + at + 5, FORWARD_TIME_BYTES);
+        at += 5 + bytes;
+        if (timed) bytes -= FORWARD_TIME_BYTES;
+        if (request == NULL || how == FORWARD_IN_CHUNKS) continue;
+        batch->requests[i] = NULL;
+        request->next = NULL;
+        n++;
+        if (how == FORWARD_ANSWERED) {
+            said(c, request, in.at + at - bytes, bytes);
+        } else {
+            *last = request;
+            last = &request->next;
+        }
+    }
+    if (n > 0) route_return(cluster_group_at(c, batch->group), batch->way.way, n, not_taken);
+    batch->n_answered = i;
+    return i == end && at == in.bytes;
+}
+
+/* said_large - the last chunk has come. */
+static void said_large(struct cluster *c, struct forward_batch *batch)
+{
+    struct request *request = batch->requests[batch->large_request];
+
+    batch->requests[batch->large_request] = NULL;
+    reply_begin(&c->queue->reply, request->proto, 0);
+    reply_relay(&c->queue->reply, batch->large);
+    request_keep_reply(request, &c->queue->reply);
+    submit_queue_deliver(c->queue, request);
+    route_return(cluster_group_at(c, batch->group), batch->way.way, 1, NULL);
+}
+
+/* read_chunk - false: it is none.  After a gap, or without memory, the answer counts as lost. */
+static bool read_chunk(struct cluster *c, struct forward_batch *batch, struct slice in)
+{
+    struct unpack u = unpack_of(slice_of(in.at + 12, in.bytes - 12));
+    uint32_t i = unpack_u32(&u), bytes = unpack_u32(&u), offset = unpack_u32(&u);
+    struct slice chunk = unpack_rest(&u);
+
+    if (chunk.bytes == 0 || i >= batch->n || bytes > LINK_MESSAGE_MAX ||
+        offset + chunk.bytes > bytes)
+        return false;
+    if (batch->requests[i] == NULL) return true;
+    if (offset == 0 && (batch->large == NULL || batch->large_request != i)) {
+        loom_blob_drop(batch->large);
+        batch->large = blob_new(bytes);
+        batch->large_request = i;
+        batch->large_bytes = 0;
+    }
+    if (batch->large == NULL || batch->large_request != i || batch->large_bytes != offset)
+        return true;
+    if (batch->large->bytes != bytes) return false;
+    memcpy(loom_blob_at(batch->large) + offset, chunk.at, chunk.bytes);
+    batch->large_bytes += (uint32_t)chunk.bytes;
+    if (batch->large_bytes == bytes) said_large(c, batch);
+    return true;
+}
+
+static bool is_answered(const struct forward_batch *batch)
+{
+    for (uint32_t i = 0; i < batch->n; i++)
+        if (batch->requests[i] != NULL) return false;
+    return true;
+}
+
+/* lose - nobody will say what became of these. */
+static void lose(struct cluster *c, struct forward_batch *batch)
+{
+    struct group *group = cluster_group_at(c, batch->group);
+    struct request *reads = NULL, **last = &reads, *next;
+    uint32_t n;
+
+    for (struct request *request = take_requests(batch, NULL, &n); request != NULL;
+         request = next) {
+        next = request->next;
+        request->next = NULL;
+        if (request->logged) {
+            route_uncertain(c->queue, request);
+        } else if (!route_may_repeat(group, request)) {
+            route_overtaken(c->queue, request);
+        } else {
+            *last = request;
+            last = &request->next;
+        }
+    }
+    if (n > 0) route_return(group, batch->way.way, n, reads);
+    free_batch(batch);
+}
+
+static int replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
+                   struct error *error)
+{
+    struct forward_batch *batch;
+
+    if (in.bytes < 12) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
+    batch = delist(peer, get(in.at, 8));
+    if (batch == NULL) return 0; /* given up meanwhile */
+    pthread_mutex_lock(&peer->forward_lock);
+    breaker_success(&peer->breaker, now_ms);
+    pthread_mutex_unlock(&peer->forward_lock);
+    uint64_t n = get(in.at + 8, 4);
+
+    if (n > batch->n - batch->n_answered ||
+        !(n == 0 ? read_chunk(c, batch, in)
+                 : read_replies(c, batch, batch->n_answered + (uint32_t)n, in))) {
+        lose(c, batch);
+        return error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
+    }
+    if (is_answered(batch)) {
+        free_batch(batch);
+        return 0;
+    }
+    batch->sent_ms = now_ms; /* the rest is on its way */
+    enlist(peer, batch);
+    return 0;
+}
+
+/* What is looked for among those that are not answered. */
+struct look {
+    struct cluster *c;
+    struct peer *peer;
+    uint64_t now_ms;
+    bool all; /* the link is lost */
+    struct leader_hint leaders[CLUSTER_GROUPS_MAX];
+};
+
+/* is_moved - the peer does not lead the group any more, or says nothing. */
+static bool is_moved(const struct look *look, const struct forward_batch *batch)
+{
+    const struct leader_hint *leader = &look->leaders[batch->group];
+
+    return leader->id != look->peer->id || leader->term != batch->way.term ||
+           !peer_reachable(look->peer);
+}
+
+static bool is_over(const struct look *look, const struct forward_batch *batch)
+{
+    uint64_t wait_ms = look->c->settings.wait_ms;
+
+    if (look->all || look->now_ms > batch->sent_ms + ANSWER_MS) return true;
+    return look->now_ms > batch->sent_ms + wait_ms && is_moved(look, batch);
+}
+
+/* take_over - those out of the list. */
+static struct forward_batch *take_over(const struct look *look)
+{
+    struct forward_batch **at = &look->peer->forwards, *taken = NULL;
+
+    pthread_mutex_lock(&look->peer->forward_lock);
+    while (*at != NULL) {
+        struct forward_batch *batch = *at;
+
+        if (!is_over(look, batch)) {
+            at = &batch->next;
+            continue;
+        }
+        *at = batch->next;
+        batch->next = taken;
+        taken = batch;
+        METRIC_SET(look->peer->n_forwards, look->peer->n_forwards - 1);
+        breaker_failure(&look->peer->breaker, look->now_ms);
+    }
+    pthread_mutex_unlock(&look->peer->forward_lock);
+    return taken;
+}
+
+/* reroute - what reads and is with somebody who does not lead any more; the next batch of those
+ * before id.  0: there is none. */
+static uint64_t reroute(const struct look *look, uint64_t id)
+{
+    struct group *group = NULL;
+    struct request *reads = NULL;
+    uint64_t way = 0;
+    uint32_t n = 0;
+
+    pthread_mutex_lock(&look->peer->forward_lock);
+    for (struct forward_batch *batch = look->peer->forwards; batch != NULL && n == 0;
+         batch = batch->next) {
+        if (batch->id >= id || !is_moved(look, batch)) continue;
+        group = cluster_group_at(look->c, batch->group);
+        reads = take_requests(batch, group, &n);
+        way = batch->way.way;
+        id = batch->id;
+    }
+    pthread_mutex_unlock(&look->peer->forward_lock);
+    if (n == 0) return 0;
+    route_return(group, way, n, reads);
+    return id;
+}
+
+static void look_at(const struct look *look)
+{
+    for (struct forward_batch *batch = take_over(look), *next; batch != NULL; batch = next) {
+        next = batch->next;
+        lose(look->c, batch);
+    }
+}
+
+void forward_lost(struct cluster *c, struct peer *peer)
+{
+    const struct look look = {.c = c, .peer = peer, .now_ms = group_now_ms(), .all = true};
+
+    look_at(&look);
+}
+
+void forward_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct look look = {.c = c, .now_ms = now_ms};
+
+    forward_answer(c);
+    if (now_ms < c->next_look_ms) return;
+    c->next_look_ms = now_ms + LOOK_MS;
+    pthread_mutex_lock(&c->lock);
+    memcpy(look.leaders, c->leaders, sizeof look.leaders);
+    pthread_mutex_unlock(&c->lock);
+    for (uint32_t i = 0; i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++) {
+        look.peer = &c->peers[i];
+        if (METRIC_READ(look.peer->n_forwards) == 0) continue;
+        look_at(&look);
+        for (uint64_t id = UINT64_MAX; id != 0;) id = reroute(&look, id);
+    }
+}
+
+int forward_heard(struct cluster *c, struct peer *peer, uint8_t kind, uint16_t stream,
+                  struct slice payload, uint64_t now_ms, struct error *error)
+{
+    uint32_t group = (uint32_t)stream - LINK_STREAM_FORWARD;
+
+    if (kind == LINK_REPLY) return replied(c, peer, payload, now_ms, error);
+    if (stream < LINK_STREAM_FORWARD || group >= c->replica->n_groups)
+        return error_set(error, LOOM_E_INVALID, "a command is forwarded on stream %u", stream);
+    return forward_take(c, peer, group, payload, error);
+}

@@ -1,0 +1,553 @@
+/* submit_queue.c - see submit_queue.h. */
+#include "core/replica/stream/submit_queue.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/command/transaction_log.h"
+#include "core/replica/cluster_private.h"
+#include "core/replica/group/housekeeping.h"
+#include "core/replica/stream/upload.h"
+
+/* What may be under way before clients are asked to wait. */
+#define QUEUE_REQUESTS_MAX 65536u
+#define QUEUE_BYTES_MAX (128ull << 20)
+/* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
+#define QUEUE_ENTRY_BYTES (4u << 20)
+/* One command, with room for the victims that make room for it. */
+#define QUEUE_COMMAND_MAX (LOG_PAYLOAD_MAX - (128u << 20))
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+static void list_clear(struct request_list *list)
+{
+    list->first = NULL;
+    list->last = &list->first;
+}
+
+struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
+                                       const struct submit_queue_hooks *hooks, struct error *error)
+{
+    struct submit_queue *queue = mem_zalloc(MEM_OTHER, sizeof *queue);
+
+    LOOM_ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
+    if (queue == NULL) {
+        error_set(error, LOOM_E_NOMEM, "no memory for an I/O thread's log lane");
+        return NULL;
+    }
+    queue->replica = replica;
+    queue->executor = executor;
+    queue->hooks = *hooks;
+    session_init(&queue->session, 0);
+    queue->session.authenticated = true;
+    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) list_clear(&queue->batches[i]);
+    list_clear(&queue->done);
+    list_clear(&queue->inbox);
+    pthread_mutex_init(&queue->inbox_lock, NULL);
+    queue->open = true;
+    queue->index = replica->n_queues;
+    replica->queues[queue->index] = queue;
+    __atomic_store_n(&replica->n_queues, queue->index + 1, __ATOMIC_RELEASE);
+    return queue;
+}
+
+static void free_all(struct request_list *list)
+{
+    for (struct request *request = list->first, *next; request != NULL; request = next) {
+        next = request->next;
+        request_free(request);
+    }
+    list_clear(list);
+}
+
+void submit_queue_close(struct submit_queue *queue)
+{
+    if (queue == NULL) return;
+    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) free_all(&queue->batches[i]);
+    free_all(&queue->done);
+    submit_queue_mute(queue);
+    reply_free(&queue->reply);
+}
+
+void submit_queue_mute(struct submit_queue *queue)
+{
+    pthread_mutex_lock(&queue->inbox_lock);
+    queue->open = false;
+    free_all(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+}
+
+void submit_queue_wake(struct submit_queue *queue)
+{
+    if (METRIC_READ(queue->n_under_way) == 0 && !METRIC_READ(queue->always)) return;
+    pthread_mutex_lock(&queue->inbox_lock);
+    if (queue->open) queue->hooks.wake(queue->hooks.arg);
+    pthread_mutex_unlock(&queue->inbox_lock);
+}
+
+void submit_queue_free(struct submit_queue *queue)
+{
+    pthread_mutex_destroy(&queue->inbox_lock);
+    mem_free(MEM_OTHER, queue);
+}
+
+/* ---- which groups ---------------------------------------------------------------------------- */
+
+void submit_queue_groups_of(struct replica *r, const struct partition_set *set,
+                            struct group_set *ret)
+{
+    memset(ret, 0, sizeof *ret);
+    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
+        for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
+            group_set_add(ret,
+                          group_of_partition(r, w * 64 + (uint32_t)__builtin_ctzll(bits))->index);
+}
+
+/* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
+static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
+{
+    uint32_t few[64];
+    int n = command_keys(call->command, call->argc, call->argv, few, 64);
+
+    memset(ret, 0, sizeof *ret);
+    if (call->command->flags & COMMAND_ALL_KEYS ||
+        (r->cluster != NULL && call->command->first_key == 0)) {
+        for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(ret, i);
+        return true;
+    }
+    if (n <= 0) return false;
+    uint32_t step = call->command->key_step > 0 ? (uint32_t)call->command->key_step : 1;
+
+    for (int i = 0; i < n; i++) {
+        uint32_t arg = i < 64 ? few[i] : few[63] + (uint32_t)(i - 63) * step;
+        struct slice name = call->argv[arg];
+
+        if (name.bytes > STORE_KEY_MAX) return false;
+        group_set_add(
+            ret, group_of_partition(
+                     r, store_partition_of_slot(r->store, hash_slot(name.at, name.bytes))->index)
+                     ->index);
+    }
+    return true;
+}
+
+/* ---- taking commands ------------------------------------------------------------------------- */
+
+const char *submit_queue_refusal(struct replica *r, char *room, size_t bytes)
+{
+    if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
+    if (METRIC_READ(r->stopping)) return "MISCONF this node is shutting down: no more changes";
+    pthread_mutex_lock(&r->status_lock);
+    snprintf(room, bytes,
+             "MISCONF the log cannot grow (%s): changes are refused until it can, "
+             "reads go on",
+             r->status.refusal[0] != '\0' ? r->status.refusal : "the log of the node says why");
+    pthread_mutex_unlock(&r->status_lock);
+    return room;
+}
+
+static const char too_large[] =
+    "ERR the command is larger than an entry of the log may be (896 MiB)";
+
+enum execute_way submit_queue_refuse(struct submit_queue *queue, struct call *call,
+                                     const char *error, struct request **ret)
+{
+    reply_begin(&queue->reply, call->session->proto, 0);
+    reply_error(&queue->reply, "%s", error);
+    *ret = request_said(queue, &queue->reply, call->silent);
+    if (*ret == NULL) call_failed(call, LOOM_E_NOMEM);
+    return EXECUTE_TAKEN;
+}
+
+static void submit_gathered(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
+{
+    struct request *requests = queue->batches[i].first;
+
+    queue->batch_bytes[i] = 0;
+    queue->dirty.bits[i / 64] &= ~(1ull << (i % 64));
+    if (requests == NULL) return;
+    list_clear(&queue->batches[i]);
+    if (queue->replica->cluster != NULL) route(queue, &queue->replica->groups[i], requests, now_ms);
+    else group_propose(queue, &queue->replica->groups[i], requests, now_ms);
+}
+
+void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,
+                      uint64_t now_ms)
+{
+    if (queue->batch_bytes[group] + request->bytes > QUEUE_ENTRY_BYTES)
+        submit_gathered(queue, group, now_ms);
+    if (queue->replica->cluster != NULL) request_in_group(request, &queue->replica->groups[group]);
+    request_list_add(&queue->batches[group], request);
+    queue->batch_bytes[group] += request->bytes;
+    group_set_add(&queue->dirty, group);
+}
+
+void submit_queue_count(struct submit_queue *queue, const struct request *request)
+{
+    METRIC_ADD(queue->n_under_way, 1);
+    queue->bytes_under_way += request->bytes;
+    METRIC_ADD(queue->n_proposed, 1);
+}
+
+void submit_queue_continue(struct submit_queue *queue, struct request *request, uint32_t group)
+{
+    submit_queue_count(queue, request);
+    submit_queue_add(queue, request, group, queue->now_ms);
+    submit_queue_wake(queue); /* this turn's requests may have been proposed already */
+}
+
+/* take - the request is on its way. */
+static void take(struct submit_queue *queue, struct request *request,
+                 const struct group_set *groups, const struct call *call)
+{
+    uint32_t first = group_set_next(groups, 0);
+    uint64_t now_ms = call->now_ms;
+
+    if (upload_begin(queue, call, request, first)) return;
+    submit_queue_count(queue, request);
+    if (group_set_count(groups) == 1) {
+        submit_queue_add(queue, request, first, now_ms);
+        return;
+    }
+    /* What was gathered before comes before. */
+    for (uint32_t i = first; i < queue->replica->n_groups; i++)
+        if (group_set_has(groups, i)) submit_gathered(queue, i, now_ms);
+    multi_group_propose(queue, request, groups, now_ms);
+}
+
+static enum execute_way propose_exec(struct submit_queue *queue, struct call *call,
+                                     struct request **ret)
+{
+    struct partition_set partitions;
+    struct group_set groups;
+    uint8_t db = call->session->db;
+    bool was_off = call->session->reply_off;
+    struct transaction *t = transaction_take(call, &partitions);
+
+    if (t == NULL) return EXECUTE_TAKEN;
+    /* As it is now, the same as in the executor: CLIENT REPLY may have been one of its commands. */
+    call->silent = (call->silent && !was_off) || call->session->reply_off;
+    struct request *request = request_new(queue, call, NULL);
+
+    if (request == NULL) {
+        transaction_forget(t);
+        call_failed(call, LOOM_E_NOMEM);
+        return EXECUTE_TAKEN;
+    }
+    request->transaction = t;
+    request->logged = true;
+    request->swaps = transaction_swaps(t);
+    request->bytes += transaction_bytes(t);
+    submit_queue_groups_of(queue->replica, &partitions, &groups);
+    if (group_set_next(&groups, 0) == REPLICA_GROUPS_MAX) group_set_add(&groups, 0);
+    request->follows = call->session->waiting != SESSION_CLEAR;
+    request->db = db;
+    /* After a SELECT in it, the database of what follows depends on whether it runs. */
+    request->concludes = call->session->db != db;
+    if (request->concludes) call->session->waiting = SESSION_HELD;
+    take(queue, request, &groups, call);
+    *ret = request;
+    return EXECUTE_TAKEN;
+}
+
+struct request *submit_queue_request(struct submit_queue *queue, struct call *call,
+                                     const struct store_key *key, struct request **ret_refused)
+{
+    bool logged = call->command->flags & COMMAND_LOGGED;
+    struct request *request = request_new(queue, call, key);
+
+    *ret_refused = NULL;
+    if (request == NULL) {
+        submit_queue_refuse(queue, call, "OOM the machine has no memory left for this command",
+                            ret_refused);
+        return NULL;
+    }
+    if (logged && request->bytes > QUEUE_COMMAND_MAX) {
+        request_free(request);
+        submit_queue_refuse(queue, call, too_large, ret_refused);
+        return NULL;
+    }
+    request->logged = logged;
+    request->swaps = key == NULL && strcmp(call->command->name, "swapdb") == 0;
+    request->follows = call->session->waiting != SESSION_CLEAR;
+    return request;
+}
+
+/* propose_request - it touches these groups. */
+static enum execute_way propose_request(struct submit_queue *queue, struct call *call,
+                                        const struct store_key *key, const struct group_set *groups,
+                                        struct request **ret)
+{
+    struct request *refused, *request = submit_queue_request(queue, call, key, &refused);
+
+    *ret = request != NULL ? request : refused;
+    if (request != NULL) take(queue, request, groups, call);
+    return EXECUTE_TAKEN;
+}
+
+static enum execute_way here_or_held(const struct call *call)
+{
+    return call->session->waiting == SESSION_CLEAR ? EXECUTE_NOW : EXECUTE_HOLD;
+}
+
+/* propose_watch - WATCH on a node of a cluster; refusal: why it cannot go into the log, or NULL. */
+static enum execute_way propose_watch(struct submit_queue *queue, struct call *call, uint32_t group,
+                                      const char *refusal, struct request **ret)
+{
+    struct cluster *c = queue->replica->cluster;
+    struct group_set groups = {{0}};
+    char why[400];
+
+    if (session_in_multi(call->session) ||
+        (bootstrap_state(c) == BOOTSTRAP_FORMED && !protocol_in_force(c, PROTOCOL_2)))
+        return EXECUTE_NOW;
+    group_set_add(&groups, group);
+    if (refusal == NULL && METRIC_READ(call->executor->loading))
+        refusal = "LOADING LoomCache is loading the dataset in memory";
+    if (refusal == NULL && route_look(queue, call, true, &groups, why, sizeof why) == ROUTE_REFUSED)
+        refusal = why;
+    if (transaction_watch_ask(call)) {
+        if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
+        else propose_request(queue, call, NULL, &groups, ret);
+    }
+    if (*ret != NULL) (*ret)->concludes = true;
+    else transaction_watch_answer(call->session, VERSIONS_NEVER);
+    return EXECUTE_TAKEN;
+}
+
+/* propose_clustered - on a node of a cluster. */
+static enum execute_way propose_clustered(struct submit_queue *queue, struct call *call,
+                                          const struct store_key *key, bool exec,
+                                          struct request **ret)
+{
+    struct replica *r = queue->replica;
+    bool strict = call->session->cluster_client || r->cluster->settings.redirect;
+    enum scatter_where where = SCATTER_ONE;
+    struct group_set groups = {{0}};
+    const char *error = NULL;
+    uint32_t group = 0;
+    char why[400];
+
+    if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
+    else where = scatter_look(r, call, strict, &group, &error);
+    if (where == SCATTER_NOWHERE) return here_or_held(call);
+    if (call->command->flags & COMMAND_WATCHES)
+        return propose_watch(queue, call, group, error, ret);
+    if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
+    if (where == SCATTER_ONE) group_set_add(&groups, group);
+    switch (route_look(queue, call, exec, &groups, why, sizeof why)) {
+    case ROUTE_NOW: return EXECUTE_NOW;
+    case ROUTE_SCATTER: return scatter_propose(queue, call, strict, ret);
+    case ROUTE_REFUSED: return submit_queue_refuse(queue, call, why, ret);
+    case ROUTE_ON: break;
+    }
+    return exec ? propose_exec(queue, call, ret) : propose_request(queue, call, key, &groups, ret);
+}
+
+enum execute_way submit_queue_propose(struct submit_queue *queue, struct call *call,
+                                      const struct store_key *key, struct request **ret)
+{
+    struct replica *r = queue->replica;
+    bool exec = !(call->command->flags & COMMAND_ROUTED);
+    bool logged = exec || (call->command->flags & COMMAND_WRITE);
+    struct group_set groups = {{0}};
+    char why[400];
+    const char *refused;
+
+    struct call inner;
+
+    *ret = NULL;
+    if (call->session->waiting == SESSION_CLEAR) call->session->in_steps = false;
+    if (call->session->in_steps) return EXECUTE_HOLD;
+    if (dedup_is_command(call->command) && dedup_inner(call, &inner, why, sizeof why) != NULL)
+        return submit_queue_refuse(queue, call, why, ret);
+    if (r->cluster != NULL) return propose_clustered(queue, call, key, exec, ret);
+    if (call->command->flags & COMMAND_WATCHES) return EXECUTE_NOW;
+    if (key != NULL) group_set_add(&groups, group_of_partition(r, key->partition->index)->index);
+    else if (!exec && !groups_of(r, call, &groups)) return here_or_held(call);
+    if (!logged && group_set_count(&groups) != 1) return EXECUTE_HOLD;
+    refused = logged ? submit_queue_refusal(r, why, sizeof why) : NULL;
+    if (refused != NULL) return submit_queue_refuse(queue, call, refused, ret);
+    if (exec) return propose_exec(queue, call, ret);
+    return propose_request(queue, call, key, &groups, ret);
+}
+
+/* ---- delivering ------------------------------------------------------------------------------ */
+
+static void splice(struct request_list *list, struct request *first, struct request *last)
+{
+    last->next = NULL;
+    *list->last = first;
+    list->last = &last->next;
+}
+
+/* hand_in - these are done, first to last, all of one submit queue. */
+static void hand_in(struct submit_queue *queue, struct request *first, struct request *last)
+{
+    bool idle, open;
+
+    pthread_mutex_lock(&queue->inbox_lock);
+    open = queue->open;
+    idle = queue->inbox.first == NULL;
+    if (open) splice(&queue->inbox, first, last);
+    if (open && idle) queue->hooks.wake(queue->hooks.arg);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    if (open) return;
+    last->next = NULL;
+    for (struct request *next; first != NULL; first = next) {
+        next = first->next;
+        request_free(first);
+    }
+}
+
+void submit_queue_deliver_all(struct submit_queue *from, struct request *requests)
+{
+    while (requests != NULL) {
+        struct request *first = requests, *last = requests;
+
+        while (last->next != NULL && last->next->queue == first->queue) last = last->next;
+        requests = last->next;
+        if (first->queue == from) splice(&from->done, first, last);
+        else hand_in(first->queue, first, last);
+    }
+}
+
+void submit_queue_deliver(struct submit_queue *from, struct request *request)
+{
+    request->next = NULL;
+    submit_queue_deliver_all(from, request);
+}
+
+static void take_inbox(struct submit_queue *queue)
+{
+    struct request *requests;
+
+    pthread_mutex_lock(&queue->inbox_lock);
+    requests = queue->inbox.first;
+    list_clear(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    for (struct request *next; requests != NULL; requests = next) {
+        next = requests->next;
+        request_list_add(&queue->done, requests);
+    }
+}
+
+static void deliver_all(struct submit_queue *queue)
+{
+    while (queue->done.first != NULL) {
+        struct request *requests = queue->done.first;
+
+        list_clear(&queue->done);
+        for (struct request *request = requests, *next; request != NULL; request = next) {
+            next = request->next;
+            request->done = true;
+            METRIC_SET(queue->n_under_way, queue->n_under_way - 1);
+            queue->bytes_under_way -= request->bytes;
+            if (request->uploads) {
+                upload_done(queue, request);
+                continue;
+            }
+            if (request->part) request = scatter_done(queue, request);
+            if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
+        }
+    }
+}
+
+/* deliver - what is done is answered once the log has it: with sync = interval or never that means
+ * the kernel.  While the disk has no room the answers stay here; a tick, or space, tries again. */
+static void deliver(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+
+    if (METRIC_READ(r->sync) != LOG_SYNC_ALWAYS && log_write(r->log) != 0) return;
+    deliver_all(queue);
+}
+
+/* ---- the turn -------------------------------------------------------------------------------- */
+
+/* advance_all - apply what is durable by now. */
+static void advance_all(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+    struct group_set waiting = {{0}};
+
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        if (__atomic_load_n(&r->groups[i].waiting, __ATOMIC_ACQUIRE)) group_set_add(&waiting, i);
+    group_advance(queue, waiting);
+}
+
+/* sync_on_idle_thread - with one client there is nobody to keep waiting, and two switches between
+ * threads cost as much as half an fdatasync. */
+static bool sync_on_idle_thread(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+
+    if (queue->hooks.idle_thread == NULL || !queue->hooks.idle_thread(queue->hooks.arg) ||
+        log_sync_here(r->log) != 0)
+        return false;
+    advance_all(queue);
+    for (uint32_t i = 0; i < __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE); i++)
+        if (r->queues[i] != queue) submit_queue_wake(r->queues[i]);
+    return true;
+}
+
+void submit_queue_time(struct submit_queue *queue, uint64_t now_ms) { queue->now_ms = now_ms; }
+
+void submit_queue_turn(struct submit_queue *queue, uint64_t now_ms)
+{
+    struct replica *r = queue->replica;
+    uint32_t n = r->n_groups, start = queue->next_share++ % n;
+
+    queue->now_ms = now_ms;
+    if (queue->n_under_way == 0 && queue->done.first == NULL) return;
+    /* Submit queues begin at different groups, so that they seldom wait for each other. */
+    for (uint32_t k = 0; k < n; k++) {
+        uint32_t i = (start + k) % n;
+
+        if (group_set_has(&queue->dirty, i)) submit_gathered(queue, i, now_ms);
+    }
+    /* Reads of a cluster put nothing into the log. */
+    if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS &&
+        log_position(r->log) != log_durable_position(r->log) && !sync_on_idle_thread(queue))
+        log_write(r->log);
+    deliver(queue);
+}
+
+void submit_queue_run(struct submit_queue *queue)
+{
+    advance_all(queue);
+    take_inbox(queue);
+    deliver(queue);
+}
+
+/* ---- housekeeping ---------------------------------------------------------------------------- */
+
+bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us)
+{
+    struct replica *r = queue->replica;
+    uint32_t n = METRIC_READ(r->n_queues), n_mine = (r->n_groups + n - 1) / n;
+    bool behind = false;
+
+    if (!replica_ready(r)) return false;
+    queue->now_ms = now_ms;
+    for (uint32_t i = queue->index; i < r->n_groups; i += n) {
+        struct group *group = &r->groups[i];
+        bool clustered = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE) != NULL;
+
+        if (clustered && !member_leads(group)) continue;
+        if (log_accepts(r->log))
+            behind |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
+    }
+    if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS) log_write(r->log);
+    deliver(queue);
+    if (queue->index == 0) snapshotter_due(r);
+    return behind;
+}
+
+bool submit_queue_congested(const struct submit_queue *queue)
+{
+    return queue->n_under_way > QUEUE_REQUESTS_MAX || queue->bytes_under_way > QUEUE_BYTES_MAX ||
+           checkpoint_full(queue->replica->store);
+}

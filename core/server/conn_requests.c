@@ -1,0 +1,474 @@
+/* conn_requests.c - see conn_requests.h. */
+#include "core/server/conn_requests.h"
+
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/command/arguments.h"
+#include "core/command/stats.h"
+
+/* What one connection may have under way before it is not read any more. */
+#define REQUESTS_MAX 4096u
+#define REQUESTS_BYTES_MAX (32u << 20)
+#define ROUNDS_MAX 1024
+
+/* A command that waits, as it came; argc 0: the error in argv[0] that ends the connection. */
+struct held {
+    struct held *next;
+    uint32_t argc;
+    struct loom_blob **blobs; /* NULL: none */
+    size_t bytes;
+    struct slice argv[];
+};
+
+struct conn_requests {
+    struct conn *conn;
+    struct conn_requests *next_ready, *next_paused;
+    struct request *first, **last;
+    struct held *held_first, **held_last;
+    uint32_t n;
+    size_t bytes;
+    bool ready;    /* in the loop's list of those with something to answer */
+    bool paused;   /* not read until less is under way */
+    bool resuming; /* a held command is being looked at: it may have to go back */
+    bool returned; /* and did */
+};
+
+/* ---- held commands --------------------------------------------------------------------------- */
+
+static struct held *held_new(const struct call *call)
+{
+    struct arguments_size size = arguments_size(call);
+    struct held *held = mem_alloc(MEM_CONN, sizeof *held + size.bytes);
+
+    if (held == NULL) return NULL;
+    held->next = NULL;
+    held->argc = call->argc;
+    held->bytes = sizeof *held + size.bytes + size.blob_bytes;
+    held->blobs = arguments_copy(call, held->argv);
+    return held;
+}
+
+static struct held *held_words(const char *error)
+{
+    size_t n = strlen(error);
+    struct held *held = mem_zalloc(MEM_CONN, sizeof *held + sizeof(struct slice) + n);
+
+    if (held == NULL) return NULL;
+    held->bytes = sizeof *held + sizeof(struct slice) + n;
+    held->argv[0] = slice_of(memcpy(held->argv + 1, error, n), n);
+    return held;
+}
+
+static void held_free(struct held *held)
+{
+    arguments_drop(held->argc, held->blobs);
+    mem_free(MEM_CONN, held);
+}
+
+/* ---- hooks ----------------------------------------------------------------------------------- */
+
+static struct conn_requests *requests_of(struct conn *conn)
+{
+    struct conn_requests *t = conn->requests;
+
+    if (t != NULL) return t;
+    t = mem_zalloc(MEM_CONN, sizeof *t);
+    if (t == NULL) return NULL;
+    t->conn = conn;
+    t->last = &t->first;
+    t->held_last = &t->held_first;
+    conn->requests = t;
+    return t;
+}
+
+static void make_ready(struct conn_requests *t)
+{
+    struct loop *loop = t->conn->loop;
+
+    if (t->ready) return;
+    t->ready = true;
+    t->next_ready = loop->ready;
+    loop->ready = t;
+}
+
+static void add(struct conn_requests *t, struct request *request)
+{
+    request->owner = t;
+    request->after = NULL;
+    *t->last = request;
+    t->last = &request->after;
+    t->n++;
+    t->bytes += request->bytes;
+    if (t->conn->session.waiting == SESSION_CLEAR) t->conn->session.waiting = SESSION_REQUESTS;
+    if (request->done) make_ready(t);
+}
+
+static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+{
+    struct loop *loop = arg;
+    struct conn_requests *t = requests_of(conn_of(call->session));
+    size_t before = call->reply->bytes;
+    struct request *request;
+    enum execute_way way;
+
+    if (t == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return EXECUTE_TAKEN;
+    }
+    way = submit_queue_propose(loop->queue, call, key, &request);
+    if (way == EXECUTE_TAKEN && request != NULL) add(t, request);
+    if (way == EXECUTE_TAKEN && request != NULL && request->done) {
+        const struct reply reply = request_peek_reply(request);
+
+        stats_count_refusal(call, &reply);
+    }
+    if (way == EXECUTE_TAKEN && request == NULL && call->reply->bytes == before) {
+        call->session->close_after_reply = true; /* not even memory for a refusal */
+        LOG_WARN("server", "client %llu: no memory for a reply: closed",
+                 (unsigned long long)call->session->id);
+    }
+    return way;
+}
+
+static void hold(struct conn_requests *t, struct held *held)
+{
+    struct session *session = &t->conn->session;
+
+    session->waiting = SESSION_HELD;
+    if (held == NULL) { /* its reply would be missing from the order */
+        session->close_after_reply = true;
+        LOG_WARN("server", "client %llu: no memory to keep a command: closed",
+                 (unsigned long long)session->id);
+        return;
+    }
+    *t->held_last = held;
+    t->held_last = &held->next;
+    t->bytes += held->bytes;
+}
+
+static void on_hold(void *arg, struct call *call)
+{
+    struct conn *conn = conn_of(call->session);
+    struct conn_requests *t = conn->requests;
+
+    (void)arg;
+    if (t->resuming) { /* it is in our hands: it goes back to the front */
+        conn->session.waiting = SESSION_HELD;
+        t->returned = true;
+        return;
+    }
+    hold(t, held_new(call));
+}
+
+/* count_request - also when its client has gone meanwhile. */
+static void count_request(struct loop *loop, struct request *request)
+{
+    struct conn_requests *t = request->owner;
+    const struct reply reply = request_peek_reply(request);
+    const struct call call = {.command = request->command,
+                              .executor = &loop->executor,
+                              .session = t != NULL ? &t->conn->session : NULL,
+                              .argc = request->argc,
+                              .argv = request->argv,
+                              .now_ms = loop->now_ms,
+                              .detached = t == NULL};
+
+    stats_count_reply(&call, request->transaction, &reply, request->took_ns);
+}
+
+static void on_done(void *arg, struct request *request)
+{
+    if (request->command != NULL) count_request(arg, request);
+    if (request->owner != NULL) make_ready(request->owner);
+    else request_free(request);
+}
+
+static bool is_alone(void *arg)
+{
+    const struct loop *loop = arg;
+
+    return METRIC_READ(loop->n_conns) == 1;
+}
+
+static void on_wake(void *arg)
+{
+    struct loop *loop = arg;
+
+    waker_wake(&loop->queue_waker);
+}
+
+/* ---- answering ------------------------------------------------------------------------------- */
+
+void requests_after_serve(struct conn *conn, bool had_requests)
+{
+    struct conn_requests *t = conn->requests;
+    struct reply *reply = &conn->loop->reply;
+
+    if (t == NULL || t->first == NULL || reply_waiting(reply) == 0 || reply->failed) return;
+    struct request *said = request_said(conn->loop->queue, reply, false);
+
+    if (said == NULL) {
+        conn_close(conn, "no memory to keep its replies in order");
+        return;
+    }
+    if (had_requests) {
+        add(t, said);
+        return;
+    }
+    said->owner = t;
+    said->after = t->first;
+    t->first = said;
+    t->n++;
+    t->bytes += said->bytes;
+    make_ready(t);
+}
+
+/* answer - the replies that are next in order.  true: nothing is under way any more. */
+static bool answer(struct conn_requests *t, struct reply *reply)
+{
+    while (t->first != NULL && t->first->done) {
+        struct request *request = t->first;
+
+        t->first = request->after;
+        if (t->first == NULL) t->last = &t->first;
+        t->n--;
+        t->bytes -= request->bytes;
+        request_conclude(request, &t->conn->session);
+        request_reply(request, reply);
+        request_free(request);
+    }
+    return t->first == NULL;
+}
+
+void requests_last_words(struct conn *conn, const char *error)
+{
+    hold(conn->requests, held_words(error));
+}
+
+/* go_on - with a held command.  false: it must still wait. */
+static bool go_on(struct conn_requests *t, struct held *held, struct reply *reply)
+{
+    struct conn *conn = t->conn;
+    const struct execute_item item = {held->argc, held->argv, held->blobs};
+
+    if (held->argc == 0 && conn->session.waiting != SESSION_CLEAR) {
+        conn->session.waiting = SESSION_HELD;
+        return false;
+    }
+    if (held->argc == 0) {
+        reply_error(reply, "%.*s", (int)held->argv[0].bytes, held->argv[0].at);
+        conn->session.close_after_reply = true;
+        return true;
+    }
+    t->resuming = true;
+    t->returned = false;
+    execute_batch(&conn->loop->executor, &conn->session, reply, &item, 1, conn->loop->now_ms);
+    t->resuming = false;
+    return !t->returned;
+}
+
+/* resume - held commands, one after the other, until one must wait again. */
+static void resume(struct conn_requests *t, struct reply *reply)
+{
+    struct conn *conn = t->conn;
+    struct session *session = &conn->session;
+
+    session->waiting = t->first != NULL ? SESSION_REQUESTS : SESSION_CLEAR;
+    while (t->held_first != NULL && session->waiting != SESSION_HELD &&
+           !session->close_after_reply && !reply->failed) {
+        struct held *held = t->held_first;
+
+        if (!go_on(t, held, reply)) return;
+        t->held_first = held->next;
+        if (t->held_first == NULL) t->held_last = &t->held_first;
+        t->bytes -= held->bytes;
+        held_free(held);
+    }
+}
+
+static bool may_go_on(const struct conn_requests *t)
+{
+    return t->n <= REQUESTS_MAX / 2 && t->bytes <= REQUESTS_BYTES_MAX / 2 &&
+           !submit_queue_congested(t->conn->loop->queue);
+}
+
+/* resume_paused - who has less under way by now is read again. */
+static void resume_paused(struct loop *loop)
+{
+    struct conn_requests *list = loop->paused;
+
+    loop->paused = NULL;
+    while (list != NULL) {
+        struct conn_requests *t = list;
+
+        list = t->next_paused;
+        if (may_go_on(t)) {
+            t->paused = false;
+            conn_resume_reading(t->conn); /* which may close it */
+        } else {
+            t->next_paused = loop->paused;
+            loop->paused = t;
+        }
+    }
+}
+
+void requests_pause_if_full(struct conn *conn)
+{
+    struct conn_requests *t = conn->requests;
+    struct loop *loop = conn->loop;
+
+    if (t == NULL || t->paused || conn->closing != CONN_OPEN) return;
+    if (t->n <= REQUESTS_MAX && t->bytes <= REQUESTS_BYTES_MAX &&
+        !submit_queue_congested(loop->queue))
+        return;
+    t->paused = true;
+    conn_pause_reading(conn);
+    t->next_paused = loop->paused;
+    loop->paused = t;
+}
+
+static void settle(struct conn_requests *t)
+{
+    struct conn *conn = t->conn;
+    struct loop *loop = conn->loop;
+    bool close;
+
+    conn_begin_reply(conn);
+    if (answer(t, &loop->reply)) resume(t, &loop->reply);
+    close = conn->session.close_after_reply && t->first == NULL;
+    conn_send_reply(conn, close);
+    requests_pause_if_full(conn);
+}
+
+static void settle_ready(struct loop *loop)
+{
+    while (loop->ready != NULL) {
+        struct conn_requests *t = loop->ready;
+
+        loop->ready = t->next_ready;
+        t->ready = false;
+        if (t->conn->closing != CONN_CLOSED) settle(t);
+    }
+}
+
+void requests_turn(struct loop *loop)
+{
+    for (int i = 0; i < ROUNDS_MAX; i++) {
+        submit_queue_turn(loop->queue, loop->now_ms);
+        if (loop->ready == NULL) break;
+        settle_ready(loop);
+    }
+    if (loop->ready != NULL) waker_wake(&loop->queue_waker); /* the rest in the next turn */
+    if (loop->paused != NULL) resume_paused(loop);
+}
+
+static void on_queue_wake(void *arg)
+{
+    struct loop *loop = arg;
+
+    loop_time(loop);
+    submit_queue_time(loop->queue, loop->now_ms);
+    submit_queue_run(loop->queue);
+    requests_turn(loop);
+}
+
+bool requests_tick(struct loop *loop, uint32_t budget_us)
+{
+    bool behind = submit_queue_tick(loop->queue, loop->now_ms, budget_us);
+
+    requests_turn(loop);
+    return behind;
+}
+
+/* ---- answers that come later ----------------------------------------------------------------- */
+
+struct request *requests_defer(const struct call *call)
+{
+    struct conn *conn = conn_of(call->session);
+    struct conn_requests *t = requests_of(conn);
+    struct reply nothing = {0};
+    struct request *request = t != NULL ? request_said(conn->loop->queue, &nothing, true) : NULL;
+
+    if (request == NULL) return NULL;
+    request->done = false;
+    request->silent = call->silent;
+    add(t, request);
+    return request;
+}
+
+void requests_answer(struct request *request, struct loop *loop, struct reply *reply)
+{
+    request_keep_reply(request, reply);
+    request->done = true;
+    on_done(loop, request);
+    requests_turn(loop);
+}
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+static void leave_lists(struct conn_requests *t)
+{
+    struct loop *loop = t->conn->loop;
+
+    for (struct conn_requests **at = &loop->ready; *at != NULL; at = &(*at)->next_ready)
+        if (*at == t) {
+            *at = t->next_ready;
+            break;
+        }
+    for (struct conn_requests **at = &loop->paused; *at != NULL; at = &(*at)->next_paused)
+        if (*at == t) {
+            *at = t->next_paused;
+            break;
+        }
+}
+
+void requests_drop(struct conn *conn)
+{
+    struct conn_requests *t = conn->requests;
+
+    if (t == NULL) return;
+    leave_lists(t);
+    for (struct request *request = t->first, *next; request != NULL; request = next) {
+        next = request->after;
+        if (request->done) request_free(request);
+        else request->owner = NULL;
+    }
+    for (struct held *held = t->held_first, *next; held != NULL; held = next) {
+        next = held->next;
+        held_free(held);
+    }
+    mem_free(MEM_CONN, t);
+    conn->requests = NULL;
+}
+
+int requests_open(struct loop *loop, struct error *error)
+{
+    const struct submit_queue_hooks hooks = {
+        .wake = on_wake, .done = on_done, .idle_thread = is_alone, .arg = loop};
+    int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
+
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "I/O thread %u: no wake-up: %s", loop->index,
+                         uv_strerror(rc));
+    loop->queue = submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
+    if (loop->queue == NULL) return error->code;
+    loop->executor.hooks.propose = on_propose;
+    loop->executor.hooks.hold = on_hold;
+    loop->executor.propose_reads = loop->server->config->cluster.enabled;
+    return 0;
+}
+
+void requests_close_handles(struct loop *loop)
+{
+    if (loop->queue == NULL) return;
+    submit_queue_mute(loop->queue);
+    waker_close(&loop->queue_waker);
+}
+
+void requests_close(struct loop *loop)
+{
+    submit_queue_close(loop->queue);
+    waker_free(&loop->queue_waker);
+}

@@ -1,0 +1,45 @@
+/* conn_requests.h - a connection's commands that are on their way through the log.
+ *
+ *   requests  taken by the submit queue, in the order they came; replies leave in that order
+ *   held      commands that must come after them, not looked at yet
+ *
+ * Only nodes with a log have any of this: loop->submit queue is NULL elsewhere.  Thread: the
+ * loop's.
+ */
+#ifndef CORE_SERVER_CONN_REQUESTS_H
+#define CORE_SERVER_CONN_REQUESTS_H
+
+#include "core/replica/stream/submit_queue.h"
+#include "core/server/conn.h"
+
+/* requests_open - give the loop its submit queue, and its executor the hooks.  [init] */
+int requests_open(struct loop *loop, struct error *error);
+/* requests_close - [the loop's thread, at its end] */
+void requests_close_handles(struct loop *loop);
+void requests_close(struct loop *loop);
+
+static inline bool conn_has_requests(const struct conn *conn)
+{
+    return conn->session.waiting != SESSION_CLEAR;
+}
+/* requests_after_serve - what was answered at once goes before the requests that came after it. */
+void requests_after_serve(struct conn *conn, bool had_requests);
+/* requests_last_words - an error that ends the connection, after everything under way. */
+void requests_last_words(struct conn *conn, const char *error);
+/* requests_pause_if_full - stop reading from a client that has much under way, until it has
+ * less. */
+void requests_pause_if_full(struct conn *conn);
+/* requests_turn - everything gathered goes to the log; what is done is answered.  Several rounds
+ * where answers let held commands go on. */
+void requests_turn(struct loop *loop);
+/* requests_tick - housekeeping: expired keys, debts; clients that were asked to wait. */
+bool requests_tick(struct loop *loop, uint32_t budget_us);
+/* requests_defer - the command that runs now is answered later: it writes no reply, what follows is
+ * answered after it.  NULL: no memory.  requests_answer - with what reply holds (moved); the
+ * connection may be gone, then nobody hears it. */
+struct request *requests_defer(const struct call *call);
+void requests_answer(struct request *request, struct loop *loop, struct reply *reply);
+/* requests_drop - the connection closes: nobody waits for these any more. */
+void requests_drop(struct conn *conn);
+
+#endif

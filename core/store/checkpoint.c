@@ -1,0 +1,311 @@
+/* checkpoint.c - a checkpoint from its beginning to its end: see checkpoint.h.
+ *
+ * Every entry carries a mark of one bit, every partition the value it has on entries that are
+ * written.  To begin a checkpoint is to turn that value round, once per partition; new entries are
+ * born with it.  After a checkpoint that was given up half way the marks are a mixture, so they are
+ * made alike before the next one begins. */
+#include "core/store/checkpoint.h"
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/store/checkpoint_record.h"
+#include "core/store/store_private.h"
+
+#define STEP_ROOM (128u << 10) /* at least: any record that is copied under the lock fits */
+#define FOUND_MAX 64           /* entries looked at in one go, so that their cache misses overlap */
+#define CLOCK_ENTRIES 8        /* between two looks at the clock ... */
+#define CLOCK_BYTES (32u << 10) /* ... or so many bytes, or ... */
+#define CLOCK_VISITS 8          /* ... steps of the scan */
+#define TIDY_US 500             /* of one hold, where a caller set no budget */
+
+LOOM_STATIC_ASSERT(CHECKPOINT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <= STEP_ROOM,
+                   "whatever lies behind its key fits");
+
+/* A hold of a partition's lock: when it began, and how long the thread had run then. */
+struct hold {
+    uint64_t start_ns, cpu_ns;
+};
+
+static struct hold hold_begin(void)
+{
+    return (struct hold){.cpu_ns = clock_thread_ns(), .start_ns = clock_monotonic_ns()};
+}
+
+static void hold_end(struct store_checkpoint *checkpoint, const struct hold *hold)
+{
+    uint64_t ns = clock_monotonic_ns() - hold->start_ns,
+             most = METRIC_READ(checkpoint->lock_max_ns);
+
+    while (ns > most) {
+        if (!__atomic_compare_exchange_n(&checkpoint->lock_max_ns, &most, ns, true,
+                                         __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+            continue;
+        METRIC_SET(checkpoint->lock_max_cpu_ns, clock_thread_ns() - hold->cpu_ns);
+        break;
+    }
+}
+
+/* ---- marks of a mixture ---------------------------------------------------------------------- */
+
+static void mark_each(void *arg, loom_entry *e)
+{
+    const struct partition *p = arg;
+
+    e->size_flags = (e->size_flags & ~LOOM_ENTRY_MARK) | p->checkpoint_mark;
+}
+
+/* tidy - one hold of the lock; false: there is more to do. */
+static bool tidy(struct partition *p, uint32_t budget_us, uint64_t now_ms)
+{
+    partition_lock(p, now_ms);
+    struct hold hold = hold_begin();
+
+    for (uint32_t n = 1; p->checkpoint.stale; n++) {
+        p->checkpoint.cursor = p->storage_ops->scan(p->storage, p->checkpoint.cursor, mark_each, p);
+        if (p->checkpoint.cursor == 0) p->checkpoint.stale = false;
+        if (n % CLOCK_VISITS != 0) continue;
+        if (clock_monotonic_ns() - hold.start_ns > budget_us * 1000ull) break;
+    }
+    bool done = !p->checkpoint.stale;
+
+    hold_end(&p->store->checkpoint, &hold);
+    partition_unlock(p);
+    return done;
+}
+
+bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms)
+{
+    if (METRIC_READ(store->checkpoint.under_way)) return true;
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        if (!tidy(&store->partitions[i], budget_us, now_ms)) return false;
+    return true;
+}
+
+/* ---- begin, end ------------------------------------------------------------------------------ */
+
+int checkpoint_begin(struct store *store)
+{
+    struct store_checkpoint *checkpoint = &store->checkpoint;
+    uint32_t idle = 0;
+    uint64_t now_ms = clock_unix_ms();
+
+    if (!__atomic_compare_exchange_n(&checkpoint->under_way, &idle, 1, false, __ATOMIC_ACQUIRE,
+                                     __ATOMIC_RELAXED))
+        return LOOM_E_BUSY;
+    METRIC_SET(checkpoint->failed, 0);
+    METRIC_SET(checkpoint->waiting_bytes_max, 0);
+    METRIC_SET(checkpoint->lock_max_ns, 0);
+    METRIC_SET(checkpoint->lock_max_cpu_ns, 0);
+    for (uint8_t db = 0; db < STORE_DBS; db++) checkpoint->logical[store_db(store, db)] = db;
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+
+        while (!tidy(p, TIDY_US, now_ms)) continue;
+        partition_lock(p, now_ms);
+        struct hold hold = hold_begin();
+
+        p->checkpoint_mark ^= LOOM_ENTRY_MARK;
+        p->checkpointing = true;
+        p->checkpoint.cursor = 0;
+        p->checkpoint.scanned = false;
+        hold_end(checkpoint, &hold);
+        partition_unlock(p);
+    }
+    return 0;
+}
+
+static void partition_end(struct partition *p)
+{
+    struct checkpoint_chunk *first;
+
+    pthread_mutex_lock(&p->lock);
+    first = p->checkpoint.first;
+    p->checkpoint.first = p->checkpoint.last = NULL;
+    METRIC_SET(p->checkpoint.n_waiting, 0);
+    p->checkpointing = false;
+    p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0; /* from the cursor on */
+    pthread_mutex_unlock(&p->lock);
+    for (struct checkpoint_chunk *next; first != NULL; first = next) {
+        next = first->next;
+        checkpoint_chunk_free(first);
+    }
+}
+
+void checkpoint_end(struct store *store)
+{
+    if (!METRIC_READ(store->checkpoint.under_way)) return;
+    for (uint32_t i = 0; i < store->n_partitions; i++) partition_end(&store->partitions[i]);
+    METRIC_SET(store->checkpoint.waiting_bytes, 0);
+    __atomic_store_n(&store->checkpoint.under_way, 0, __ATOMIC_RELEASE);
+}
+
+/* ---- one step -------------------------------------------------------------------------------- */
+
+struct step {
+    struct partition *p;
+    struct checkpoint_records *records;
+    struct checkpoint_queue taken; /* to be fetched when the lock is gone */
+    size_t before, max_bytes;
+    uint64_t end_ns;
+    size_t n_since, bytes_since; /* since the clock was looked at */
+    bool stop;
+    int rc;
+    uint32_t n_found;
+    bool overflow, choosy;
+    loom_entry *found[FOUND_MAX];
+};
+
+static void push_taken(struct step *s, struct checkpoint_chunk *chunk)
+{
+    if (s->taken.last != NULL) s->taken.last->next = chunk;
+    else s->taken.first = chunk;
+    s->taken.last = chunk;
+    s->taken.bytes += checkpoint_chunk_bytes(chunk);
+}
+
+static bool full(const struct step *s)
+{
+    return s->records->bytes - s->before + s->taken.bytes >= s->max_bytes;
+}
+
+static void look_at_clock(struct step *s)
+{
+    s->n_since = s->bytes_since = 0;
+    if (clock_monotonic_ns() >= s->end_ns) s->stop = true;
+}
+
+/* put_aside - a value that is not to be copied under the lock (or, of a storage that has no blobs,
+ * does not fit). */
+static int put_aside(struct step *s, const struct checkpoint_record *record, struct loom_blob *blob)
+{
+    size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
+    struct checkpoint_chunk *chunk = checkpoint_chunk_new(bytes);
+
+    if (chunk == NULL) return LOOM_E_NOMEM;
+    checkpoint_chunk_add(chunk, record, blob);
+    push_taken(s, chunk);
+    return 0;
+}
+
+/* write_entry - a resident, unless it is written.  false: it could not be, this step is over.  Sets
+ * stop when it was the last one for now. */
+static bool write_entry(struct step *s, loom_entry *e)
+{
+    struct checkpoint_record record;
+    struct loom_blob *blob;
+
+    if ((e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return true;
+    s->rc = checkpoint_record_of(s->p, e, &record, &blob);
+    size_t bytes = s->rc == 0 ? checkpoint_record_bytes(&record) : 0;
+
+    if (s->rc == 0 && (blob != NULL || bytes > STEP_ROOM)) {
+        s->rc = put_aside(s, &record, blob);
+    } else if (s->rc == 0) {
+        /* The next step begins with room for it. */
+        if (bytes > s->records->room - s->records->bytes) return false;
+        checkpoint_records_add(s->records, &record);
+        s->bytes_since += bytes;
+    }
+    if (s->rc != 0) return false;
+    e->size_flags ^= LOOM_ENTRY_MARK;
+    if (full(s)) s->stop = true;
+    else if (++s->n_since >= CLOCK_ENTRIES || s->bytes_since >= CLOCK_BYTES) look_at_clock(s);
+    return true;
+}
+
+static void found_each(void *arg, loom_entry *e)
+{
+    struct step *s = arg;
+
+    if (s->choosy && (e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return;
+    if (s->n_found < FOUND_MAX) {
+        if (!s->choosy) __builtin_prefetch(e);
+        s->found[s->n_found++] = e;
+    } else {
+        s->overflow = true;
+    }
+}
+
+/* write_residents - from the cursor on.  A place of the scan that could not be finished is visited
+ * again: what is written there is passed over. */
+static void write_residents(struct step *s)
+{
+    struct partition_checkpoint *checkpoint = &s->p->checkpoint;
+
+    for (uint32_t n_visits = 1; !s->stop && !checkpoint->scanned; n_visits++) {
+        s->n_found = 0;
+        s->overflow = false;
+        uint64_t next = s->p->storage_ops->scan(s->p->storage, checkpoint->cursor, found_each, s);
+        uint32_t i = 0;
+
+        while (i < s->n_found && !s->stop && write_entry(s, s->found[i])) i++;
+        if (i < s->n_found) return;
+        s->choosy = s->overflow; /* once more, without those that are written now */
+        if (s->overflow) continue;
+        checkpoint->cursor = next;
+        checkpoint->scanned = next == 0;
+        if (n_visits % CLOCK_VISITS == 0) look_at_clock(s);
+    }
+}
+
+static int fetch_taken(struct step *s)
+{
+    for (struct checkpoint_chunk *chunk = s->taken.first, *next; chunk != NULL; chunk = next) {
+        next = chunk->next;
+        if (s->rc == 0) s->rc = checkpoint_chunk_fetch(chunk, s->records);
+        checkpoint_chunk_free(chunk);
+    }
+    return s->rc;
+}
+
+int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *records,
+                    size_t max_bytes, uint32_t budget_us, uint64_t now_ms)
+{
+    struct step s = {.p = &store->partitions[partition], .records = records};
+    struct partition_checkpoint *checkpoint = &s.p->checkpoint;
+    bool more;
+
+    LOOM_ASSERT(METRIC_READ(store->checkpoint.under_way));
+    if (checkpoint_records_reserve(records, max_bytes > STEP_ROOM ? max_bytes : STEP_ROOM) != 0)
+        return checkpoint_fail(store, LOOM_E_NOMEM);
+    s.before = records->bytes;
+    s.max_bytes = max_bytes > 0 ? max_bytes : 1;
+    partition_lock(s.p, now_ms);
+    struct hold hold = hold_begin();
+
+    s.end_ns = hold.start_ns + budget_us * 1000ull;
+    s.rc = METRIC_READ(
+        store->checkpoint.failed); /* who clears has said so before it lets the lock go */
+    while (checkpoint->first != NULL && !full(&s)) push_taken(&s, checkpoint_take_waiting(s.p));
+    s.stop = s.rc != 0 || full(&s);
+    write_residents(&s);
+    more =
+        !checkpoint->scanned; /* the scan goes on when nothing waits, so nothing waits at its end */
+    hold_end(&store->checkpoint, &hold);
+    partition_unlock(s.p);
+    if (fetch_taken(&s) != 0) return checkpoint_fail(store, s.rc);
+    return more;
+}
+
+/* ---- what it costs --------------------------------------------------------------------------- */
+
+bool checkpoint_full(const struct store *store)
+{
+    return METRIC_READ(store->checkpoint.waiting_bytes) > METRIC_READ(store->checkpoint.bound);
+}
+
+void checkpoint_set_bound(struct store *store, uint64_t bytes)
+{
+    METRIC_SET(store->checkpoint.bound, bytes);
+}
+
+void checkpoint_stats(const struct store *store, struct checkpoint_stats *ret)
+{
+    *ret = (struct checkpoint_stats){
+        .preimage_bytes = METRIC_READ(store->checkpoint.waiting_bytes),
+        .preimage_bytes_max = METRIC_READ(store->checkpoint.waiting_bytes_max),
+        .lock_max_ns = METRIC_READ(store->checkpoint.lock_max_ns),
+        .lock_max_cpu_ns = METRIC_READ(store->checkpoint.lock_max_cpu_ns)};
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        ret->preimages += METRIC_READ(store->partitions[i].checkpoint.n_waiting);
+}

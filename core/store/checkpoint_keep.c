@@ -1,0 +1,91 @@
+/* checkpoint_keep.c - what entries were before they were changed while a checkpoint is under way:
+ * pre-images, in a queue per partition, until checkpoint_step() fetches them.  Called with the
+ * partition's lock held. */
+#include "core/store/checkpoint_record.h"
+#include "core/store/store_private.h"
+
+#define CHUNK_BYTES (32u << 10)
+
+int checkpoint_fail(struct store *store, int code)
+{
+    int none = 0;
+
+    __atomic_compare_exchange_n(&store->checkpoint.failed, &none, code, false, __ATOMIC_RELAXED,
+                                __ATOMIC_RELAXED);
+    return METRIC_READ(store->checkpoint.failed);
+}
+
+/* count_waiting - how much memory waits, over all partitions. */
+static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
+{
+    uint64_t now = __atomic_add_fetch(&checkpoint->waiting_bytes, bytes, __ATOMIC_RELAXED);
+    uint64_t most = METRIC_READ(checkpoint->waiting_bytes_max);
+
+    while (now > most)
+        if (__atomic_compare_exchange_n(&checkpoint->waiting_bytes_max, &most, now, true,
+                                        __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+            break;
+}
+
+/* push - a chunk with room for so many bytes at the end of the queue. */
+static struct checkpoint_chunk *push(struct partition *p, size_t bytes)
+{
+    struct checkpoint_chunk *chunk =
+        checkpoint_chunk_new(bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES);
+
+    if (chunk == NULL) return NULL;
+    if (p->checkpoint.last != NULL) p->checkpoint.last->next = chunk;
+    else p->checkpoint.first = chunk;
+    p->checkpoint.last = chunk;
+    count_waiting(&p->store->checkpoint, checkpoint_chunk_charge(chunk));
+    return chunk;
+}
+
+static int keep(struct partition *p, const struct checkpoint_record *record, struct loom_blob *blob)
+{
+    struct checkpoint_chunk *chunk = p->checkpoint.last;
+
+    if (chunk == NULL || !checkpoint_chunk_add(chunk, record, blob)) {
+        chunk = push(p, checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0));
+        if (chunk == NULL) return LOOM_E_NOMEM;
+        checkpoint_chunk_add(chunk, record, blob);
+    }
+    if (blob != NULL) count_waiting(&p->store->checkpoint, value_blob_charge(blob));
+    METRIC_ADD(p->checkpoint.n_waiting, 1);
+    return 0;
+}
+
+void checkpoint_preimage(struct partition *p, loom_entry *e)
+{
+    struct checkpoint_record record;
+    struct loom_blob *blob;
+
+    if ((e->size_flags & LOOM_ENTRY_MARK) == p->checkpoint_mark) return;
+    if (METRIC_READ(p->store->checkpoint.failed) != 0) return;
+    int rc = checkpoint_record_of(p, e, &record, &blob);
+
+    if (rc == 0) rc = keep(p, &record, blob);
+    if (rc == 0) e->size_flags ^= LOOM_ENTRY_MARK;
+    else checkpoint_fail(p->store, rc);
+}
+
+struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p)
+{
+    struct checkpoint_chunk *chunk = p->checkpoint.first;
+
+    if (chunk == NULL) return NULL;
+    p->checkpoint.first = chunk->next;
+    if (p->checkpoint.first == NULL) p->checkpoint.last = NULL;
+    METRIC_ADD(p->checkpoint.n_waiting, -chunk->n);
+    __atomic_fetch_sub(&p->store->checkpoint.waiting_bytes, checkpoint_chunk_charge(chunk),
+                       __ATOMIC_RELAXED);
+    chunk->next = NULL;
+    return chunk;
+}
+
+void checkpoint_cancel(struct partition *p, int db)
+{
+    if (!p->checkpointing) return;
+    if ((db < 0 ? p->stats.n_items : p->db_items[db]) != 0)
+        checkpoint_fail(p->store, LOOM_E_CANCELLED);
+}

@@ -1,0 +1,77 @@
+/* checkpoint_record.h - the records of a checkpoint, their bytes, and what holds them until they
+ * are fetched.  Private to this room. */
+#ifndef CORE_STORE_CHECKPOINT_RECORD_H
+#define CORE_STORE_CHECKPOINT_RECORD_H
+
+#include "core/store/checkpoint.h"
+
+#define CHECKPOINT_RECORD_EXPIRES 1u /* flags; no other may be set */
+#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8)
+
+/* A larger value is not copied under the partition's lock: its blob is held instead. */
+#define CHECKPOINT_COPY_MAX (64u << 10)
+
+struct checkpoint_record {
+    uint8_t kind, db;    /* LOOM_TYPE_*; logical */
+    uint64_t expires_ms; /* 0: never */
+    struct slice key, value;
+};
+/* checkpoint_record_bytes - how long it is, packed. */
+size_t checkpoint_record_bytes(const struct checkpoint_record *record);
+/* checkpoint_record_pack - all of it but the value, into at; how many bytes that took. */
+size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at);
+/* checkpoint_record_parse - the record that in begins with; key and value point into it.
+ * *ret_bytes is its length.  NULL, or what is wrong: the rest of a sentence. */
+const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *ret,
+                                    size_t *ret_bytes);
+
+/* checkpoint_other_parse - is it one that is not of an entry?  Then ret is its bytes, *ret_bytes
+ * its length, and *ret_why what is wrong with it, or NULL. */
+#define CHECKPOINT_OTHER 0xeeu
+#define CHECKPOINT_OTHER_MAX (16u << 20)
+bool checkpoint_other_parse(struct slice in, struct slice *ret, size_t *ret_bytes,
+                            const char **ret_why);
+
+/* checkpoint_records_reserve - room for so many more bytes.  LOOM_E_NOMEM: records are as they
+ * were. */
+int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes);
+void checkpoint_records_add(struct checkpoint_records *records,
+                            const struct checkpoint_record *record); /* has room */
+
+/* Records that were packed under a lock, to be fetched later; the last one's value may lie in a
+ * blob that is held.  A queue takes them in order. */
+struct checkpoint_chunk {
+    struct checkpoint_chunk *next;
+    struct loom_blob *blob;
+    size_t bytes, room;
+    uint64_t n;
+    char at[];
+};
+struct checkpoint_queue {
+    struct checkpoint_chunk *first, *last;
+    size_t bytes; /* as records */
+};
+struct checkpoint_chunk *checkpoint_chunk_new(size_t room);
+void checkpoint_chunk_free(struct checkpoint_chunk *chunk);
+/* checkpoint_chunk_add - false: there is no room.  With a blob the value is held, not copied, and
+ * the chunk is full. */
+bool checkpoint_chunk_add(struct checkpoint_chunk *chunk, const struct checkpoint_record *record,
+                          struct loom_blob *blob);
+uint64_t
+checkpoint_chunk_charge(const struct checkpoint_chunk *chunk); /* what it keeps from being freed */
+size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk); /* as records */
+/* checkpoint_chunk_fetch - append its records.  LOOM_E_NOMEM. */
+int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk,
+                           struct checkpoint_records *records);
+
+/* checkpoint_record_of - what e holds, borrowed under the lock.  *ret_blob is set when the value is
+ * better held than copied. */
+int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
+                         struct loom_blob **ret_blob);
+
+/* checkpoint_fail - the checkpoint is cancelled or lost; the first reason stays. */
+int checkpoint_fail(struct store *store, int code);
+/* checkpoint_take_waiting - the oldest chunk of pre-images, NULL: none. */
+struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p);
+
+#endif

@@ -1,0 +1,93 @@
+/* fuzz_cut.c - any bytes are records that load, or a sentence: checkpoint_load() into a store of the real
+ * plugins.  The first byte says how many records there should be.  What was loaded is sound: its
+ * sums are right, it can be cut, and what comes out is as long as what went in, and loads again. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/plugin/registry.h"
+#include "core/store/checkpoint.h"
+
+#define INPUT_MAX (64u << 10)
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* The plugins lie beside the programs of the tests. */
+static void find_plugins(struct store_plugins *ret)
+{
+    struct registry *registry;
+    struct error error;
+    char path[4096 + 16];
+    ssize_t n = readlink("/proc/self/exe", path, 4096);
+
+    LOOM_ASSERT(n > 0);
+    path[n] = '\0';
+    *strrchr(path, '/') = '\0';
+    strcpy(strrchr(path, '/'), "/plugins");
+    if (registry_create(path, &registry, &error) != 0 ||
+        registry_find(registry, PLUGIN_STORAGE, "memory", &ret->storage, &error) != 0 ||
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &ret->policy, &error) != 0) {
+        fprintf(stderr, "fuzz_cut: %s\n", error.text);
+        exit(1);
+    }
+}
+
+static struct store *open_store(void)
+{
+    static struct store_plugins plugins;
+    const struct store_settings settings = {.n_partitions = 1, .inline_max = 1024, .hash_seed = 1};
+    struct error error;
+
+    if (plugins.storage == NULL) find_plugins(&plugins);
+    struct store *store = store_open(&settings, &plugins, &error);
+
+    LOOM_ASSERT(store != NULL);
+    return store;
+}
+
+static void cut_all(struct store *store, struct checkpoint_records *ret)
+{
+    int rc = checkpoint_begin(store);
+
+    LOOM_ASSERT(rc == 0);
+    do rc = checkpoint_step(store, 0, ret, 1000, 1000000, 1);
+    while (rc == 1);
+    LOOM_ASSERT(rc == 0);
+    checkpoint_end(store);
+}
+
+static void check_round(struct store *store, uint64_t n, size_t bytes)
+{
+    struct checkpoint_records first = {0}, second = {0};
+    struct error error = {0};
+    struct store *other = open_store();
+
+    cut_all(store, &first);
+    LOOM_ASSERT(first.n == n && first.bytes == bytes);
+    LOOM_ASSERT(checkpoint_load(other, slice_of(first.at, first.bytes), first.n, NULL, NULL, &error) == 0);
+    cut_all(other, &second);
+    LOOM_ASSERT(second.n == n && second.bytes == bytes);
+    checkpoint_records_free(&first);
+    checkpoint_records_free(&second);
+    store_close(other);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct error error = {0};
+
+    if (size < 1 || size > INPUT_MAX) return 0;
+    struct store *store = open_store();
+    struct partition *p = store_partition(store, 0);
+    int rc = checkpoint_load(store, slice_of(data + 1, size - 1), data[0], NULL, NULL, &error);
+
+    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+    LOOM_ASSERT((rc != 0) == (error.text[0] != '\0'));
+    if (rc == 0) LOOM_ASSERT(p->stats.n_items == data[0]);
+    LOOM_ASSERT(p->storage_ops->verify(p->storage, p->stats.n_items));
+    LOOM_ASSERT(p->policy_ops->verify(p->policy, p->stats.n_items));
+    if (rc == 0) check_round(store, data[0], size - 1);
+    store_close(store);
+    return 0;
+}
