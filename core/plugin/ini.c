@@ -3,14 +3,10 @@
 #include "core/plugin/ini.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <ini.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include "core/base/bytes.h"
 #include "core/base/mem.h"
 #include "core/plugin/options.h"
 
@@ -20,9 +16,8 @@ extern int ini_max_line __attribute__((weak));
 #define LINE_SLACK 2 /* '\n' and NUL */
 
 struct reading {
-    const char *at; /* what is left of the text */
-    size_t bytes;
-    uint32_t line; /* of the line handed to inih last */
+    struct slice rest; /* of the text */
+    uint32_t line;     /* of the line handed to inih last */
     struct ini *ini;
     struct error *error;
     int rc; /* the first failure, LOOM_E_* */
@@ -42,8 +37,17 @@ static int fail_line(struct reading *r, const struct slice *text, const char *wh
 
 static bool is_blank(char c) { return c == ' ' || c == '\t' || c == '\r'; }
 
-/* Blanks around it and a comment at its end do not belong to a line. */
-static struct slice clean(struct slice line)
+struct slice ini_take_line(struct slice *rest)
+{
+    const char *end = memchr(rest->at, '\n', rest->bytes);
+    struct slice line = slice_of(rest->at, end ? (size_t)(end - rest->at) : rest->bytes);
+    size_t used = line.bytes + (end != NULL);
+
+    *rest = slice_of(rest->at + used, rest->bytes - used);
+    return line;
+}
+
+struct slice ini_strip(struct slice line)
 {
     while (line.bytes > 0 && is_blank(*line.at)) line = slice_of(line.at + 1, line.bytes - 1);
     if (line.bytes > 0 && (*line.at == ';' || *line.at == '#')) line.bytes = 0;
@@ -82,59 +86,45 @@ static int check_line(struct reading *r, struct slice line, size_t room)
 static char *next_line(char *ret, int size, void *from)
 {
     struct reading *r = from;
-    const char *end;
     struct slice line;
 
-    if (r->rc != 0 || r->bytes == 0) return NULL;
-    end = memchr(r->at, '\n', r->bytes);
-    line = slice_of(r->at, end ? (size_t)(end - r->at) : r->bytes);
-    r->bytes -= line.bytes + (end != NULL);
-    r->at += line.bytes + (end != NULL);
+    if (r->rc != 0 || r->rest.bytes == 0) return NULL;
     r->line++;
-    line = clean(line);
+    line = ini_strip(ini_take_line(&r->rest));
     if (check_line(r, line, size > LINE_SLACK ? (size_t)(size - LINE_SLACK) : 0) != 0) return NULL;
     memcpy(ret, line.at, line.bytes);
     memcpy(ret + line.bytes, "\n", 2);
     return ret;
 }
 
-static int grow(struct ini *ini)
+int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
 {
-    size_t room = ini->room ? ini->room * 2 : 32;
-    struct ini_entry *entries;
+    struct ini_entry copy = *entry, *entries;
+    const char **texts[] = {&copy.section, &copy.key, &copy.value, &copy.place};
+    size_t bytes = 0;
+    char *at; /* one block for the four texts */
 
-    if (ini->n < ini->room) return 0;
-    entries = mem_realloc(MEM_CONFIG, ini->entries, room * sizeof *entries);
-    if (entries == NULL) return LOOM_E_NOMEM;
-    ini->entries = entries;
-    ini->room = room;
+    if (ini->n == 2 * (size_t)INI_ENTRIES_MAX)
+        return error_set(error, LOOM_E_CONFIG, "%s: more than %zu settings altogether",
+                         entry->place, ini->n);
+    for (size_t i = 0; i < 4; i++) bytes += strlen(*texts[i]) + 1;
+    entries = mem_realloc(MEM_CONFIG, ini->entries, (ini->n + 1) * sizeof *entries);
+    if (entries != NULL) ini->entries = entries;
+    if (entries == NULL || (at = mem_alloc(MEM_CONFIG, bytes)) == NULL)
+        return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
+    for (size_t i = 0; i < 4; i++, at += bytes) {
+        bytes = strlen(*texts[i]) + 1;
+        *texts[i] = memcpy(at, *texts[i], bytes);
+    }
+    entries[ini->n++] = copy;
     return 0;
 }
 
-/* One block per entry: section, key, value. */
-static int append(struct ini *ini, const char *section, const char *key, const char *value,
-                  uint32_t line)
-{
-    size_t n_section = strlen(section) + 1, n_key = strlen(key) + 1, n_value = strlen(value) + 1;
-    char *block;
-
-    if (grow(ini) != 0) return LOOM_E_NOMEM;
-    block = mem_alloc(MEM_CONFIG, n_section + n_key + n_value);
-    if (block == NULL) return LOOM_E_NOMEM;
-    memcpy(block, section, n_section);
-    memcpy(block + n_section, key, n_key);
-    memcpy(block + n_section + n_key, value, n_value);
-    ini->entries[ini->n++] =
-        (struct ini_entry){block, block + n_section, block + n_section + n_key, line};
-    return 0;
-}
-
-/* inih's handler: 1 goes on. */
-static int take(struct reading *r, const char *section, const char *key, const char *value)
+static int take_entry(struct reading *r, const char *section, const char *key, const char *value)
 {
     struct slice shown = slice_of(key, strlen(key));
     const struct ini_entry *before;
-    char why[80];
+    char why[80], place[400];
 
     if (*section == '\0') return fail_line(r, &shown, "a key belongs under a [section]");
     if (*key == '\0') return fail_line(r, &shown, "expected \"key = value\"");
@@ -146,14 +136,17 @@ static int take(struct reading *r, const char *section, const char *key, const c
         snprintf(why, sizeof why, "is set in line %u already; keep one of them", before->line);
         return fail_line(r, &shown, why);
     }
-    r->rc = append(r->ini, section, key, value, r->line);
+    snprintf(place, sizeof place, "%.380s:%u", r->ini->file, r->line);
+    r->rc = ini_add(r->ini, &(struct ini_entry){section, key, value, place, INI_RANK_FILE, r->line},
+                    r->error);
     return r->rc;
 }
 
-static int handle(void *to, const char *section, const char *key, const char *value
+/* inih's handler: 1 goes on. */
+static int on_entry(void *to, const char *section, const char *key, const char *value
 #if INI_HANDLER_LINENO
-                  ,
-                  int line
+                    ,
+                    int line
 #endif
 )
 {
@@ -164,21 +157,15 @@ static int handle(void *to, const char *section, const char *key, const char *va
 #endif
     if (r->rc != 0 || key == NULL) return 1; /* a new section, in some builds */
     if (value == NULL) return 0;             /* no '=': inih reports the line */
-    return take(r, section, key, value) == 0;
+    return take_entry(r, section, key, value) == 0;
 }
 
 /* The line inih could not split, for the sentence. */
-static void bad_line(struct reading *r, const char *text, size_t bytes, int number)
+static void bad_line(struct reading *r, struct slice text, int number)
 {
-    const char *at = text, *end = text + bytes, *stop;
-    struct slice line;
+    struct slice line = text;
 
-    for (int i = 1; i < number && at < end; i++) {
-        stop = memchr(at, '\n', (size_t)(end - at));
-        at = stop ? stop + 1 : end;
-    }
-    stop = memchr(at, '\n', (size_t)(end - at));
-    line = clean(slice_of(at, (size_t)((stop ? stop : end) - at)));
+    for (int i = 0; i < number; i++) line = ini_strip(ini_take_line(&text));
     r->line = (uint32_t)number;
     fail_line(r, &line, "expected \"key = value\" or \"[section]\"");
 }
@@ -187,7 +174,8 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
                   struct error *error)
 {
     struct ini ini = {.file = mem_strdup(MEM_CONFIG, name)};
-    struct reading r = {.at = at, .bytes = bytes, .ini = &ini, .error = error};
+    struct slice text = slice_of(at, bytes);
+    struct reading r = {.ini = &ini, .error = error};
     int rc;
 
     if (ini.file == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
@@ -197,64 +185,43 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
         goto out;
     }
     /* All there are: inih skips one too, and lines are looked at before it sees them. */
-    while (r.bytes >= 3 && memcmp(r.at, "\xef\xbb\xbf", 3) == 0) {
-        r.at += 3;
-        r.bytes -= 3;
-    }
+    while (text.bytes >= 3 && memcmp(text.at, "\xef\xbb\xbf", 3) == 0)
+        text = slice_of(text.at + 3, text.bytes - 3);
     if (&ini_max_line != NULL) ini_max_line = INI_LINE_MAX;
-    const char *text = r.at;
-    size_t n_text = r.bytes;
-    rc = ini_parse_stream(next_line, &r, handle, &r);
+    r.rest = text;
+    rc = ini_parse_stream(next_line, &r, on_entry, &r);
     if (r.rc == LOOM_E_NOMEM || (r.rc == 0 && rc < 0))
         r.rc = error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", name);
-    else if (r.rc == 0 && rc > 0) bad_line(&r, text, n_text, rc);
+    else if (r.rc == 0 && rc > 0) bad_line(&r, text, rc);
 out:
     if (r.rc != 0) ini_free(&ini);
     else *ret = ini;
     return r.rc;
 }
 
-static int read_whole(int fd, char *at, size_t room, size_t *ret_bytes)
+int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error)
 {
-    size_t used = 0;
+    FILE *file = fopen(path, "re");
+    int rc = 0;
 
-    while (used < room) {
-        ssize_t n = read(fd, at + used, room - used);
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return -errno;
-        if (n == 0) break;
-        used += (size_t)n;
-    }
-    *ret_bytes = used;
-    return 0;
+    if (file != NULL) *ret_bytes = fread(at, 1, INI_FILE_MAX + 1, file);
+    if (file == NULL || ferror(file))
+        rc = error_set(error, LOOM_E_IO, "cannot read %.300s: %s", path,
+                       errno == EISDIR ? "it is a folder" : strerror(errno));
+    if (file != NULL) fclose(file);
+    return rc;
 }
 
 int ini_load(const char *path, struct ini *ret, struct error *error)
 {
-    struct stat st;
-    char *text = NULL;
+    char *text = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1);
     size_t bytes = 0;
-    int rc, fd = open(path, O_RDONLY | O_CLOEXEC);
+    int rc;
 
-    if (fd < 0 || fstat(fd, &st) != 0) {
-        rc = error_set(error, LOOM_E_IO, "cannot read %.300s: %s", path, strerror(errno));
-        goto out;
-    }
-    if (S_ISDIR(st.st_mode)) {
-        rc = error_set(error, LOOM_E_IO, "cannot read %.300s: it is a folder", path);
-        goto out;
-    }
-    text = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1);
-    if (text == NULL) {
-        rc = error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", path);
-        goto out;
-    }
-    rc = read_whole(fd, text, INI_FILE_MAX + 1, &bytes);
-    rc = rc != 0 ? error_set(error, LOOM_E_IO, "cannot read %.300s: %s", path, strerror(-rc))
-                 : ini_load_text(path, text, bytes, ret, error);
-out:
+    if (text == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", path);
+    rc = ini_read(path, text, &bytes, error);
+    if (rc == 0) rc = ini_load_text(path, text, bytes, ret, error);
     mem_free(MEM_CONFIG, text);
-    if (fd >= 0) close(fd);
     return rc;
 }
 
@@ -269,8 +236,12 @@ void ini_free(struct ini *ini)
 
 const struct ini_entry *ini_find(const struct ini *ini, const char *section, const char *key)
 {
-    for (size_t i = 0; i < ini->n; i++)
-        if (strcmp(ini->entries[i].section, section) == 0 && strcmp(ini->entries[i].key, key) == 0)
-            return &ini->entries[i];
-    return NULL;
+    const struct ini_entry *best = NULL;
+
+    for (size_t i = 0; i < ini->n; i++) {
+        const struct ini_entry *entry = &ini->entries[i];
+        if (strcmp(entry->section, section) != 0 || strcmp(entry->key, key) != 0) continue;
+        if (best == NULL || entry->rank >= best->rank) best = entry;
+    }
+    return best;
 }

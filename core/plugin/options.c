@@ -190,44 +190,40 @@ char *option_env_name(const char *section, const char *key, char *at, size_t byt
 
 /* --- value to field --------------------------------------------------------------------------- */
 
+static size_t field_bytes(uint32_t type)
+{
+    switch (type) {
+    case LOOM_OPT_U32:
+    case LOOM_OPT_MS: return sizeof(uint32_t);
+    case LOOM_OPT_SIZE: return sizeof(uint64_t);
+    case LOOM_OPT_BOOL: return sizeof(bool);
+    case LOOM_OPT_STR: return sizeof(const char *);
+    case LOOM_OPT_FLOAT: return sizeof(double);
+    case OPTION_US: return sizeof(int64_t);
+    default: return 0;
+    }
+}
+
+/* A field is the value's member of that type, except that 32 bits are widened to as.whole. */
 void option_store(const struct loom_option *option, void *instance,
                   const struct option_value *value)
 {
     char *field = (char *)instance + option->offset;
-    uint32_t u32 = (uint32_t)value->as.whole;
+    uint32_t narrow = (uint32_t)value->as.whole;
 
-    switch (option->type) {
-    case LOOM_OPT_U32:
-    case LOOM_OPT_MS: memcpy(field, &u32, sizeof u32); break;
-    case LOOM_OPT_SIZE: memcpy(field, &value->as.whole, sizeof value->as.whole); break;
-    case LOOM_OPT_BOOL: memcpy(field, &value->as.truth, sizeof value->as.truth); break;
-    case LOOM_OPT_FLOAT: memcpy(field, &value->as.real, sizeof value->as.real); break;
-    case LOOM_OPT_STR: memcpy(field, &value->as.text, sizeof value->as.text); break;
-    case OPTION_US: memcpy(field, &value->as.us, sizeof value->as.us); break;
-    default: LOOM_ASSERT(!"an option table passed options_verify()");
-    }
+    if (option->type == LOOM_OPT_U32 || option->type == LOOM_OPT_MS)
+        memcpy(field, &narrow, sizeof narrow);
+    else memcpy(field, &value->as, field_bytes(option->type));
 }
 
 void option_load(const struct loom_option *option, const void *instance, struct option_value *ret)
 {
-    const char *field = (const char *)instance + option->offset;
-    uint32_t u32 = 0;
+    const void *field = (const char *)instance + option->offset;
 
-    memset(ret, 0, sizeof *ret);
-    ret->type = option->type;
-    switch (option->type) {
-    case LOOM_OPT_U32:
-    case LOOM_OPT_MS:
-        memcpy(&u32, field, sizeof u32);
-        ret->as.whole = u32;
-        break;
-    case LOOM_OPT_SIZE: memcpy(&ret->as.whole, field, sizeof ret->as.whole); break;
-    case LOOM_OPT_BOOL: memcpy(&ret->as.truth, field, sizeof ret->as.truth); break;
-    case LOOM_OPT_FLOAT: memcpy(&ret->as.real, field, sizeof ret->as.real); break;
-    case LOOM_OPT_STR: memcpy(&ret->as.text, field, sizeof ret->as.text); break;
-    case OPTION_US: memcpy(&ret->as.us, field, sizeof ret->as.us); break;
-    default: LOOM_ASSERT(!"an option table passed options_verify()");
-    }
+    *ret = (struct option_value){.type = option->type};
+    if (option->type == LOOM_OPT_U32 || option->type == LOOM_OPT_MS)
+        ret->as.whole = *(const uint32_t *)field;
+    else memcpy(&ret->as, field, field_bytes(option->type));
 }
 
 bool option_equal(const struct option_value *a, const struct option_value *b)
@@ -308,21 +304,15 @@ char *option_accepts(const struct loom_option *option, char *at, size_t bytes)
         format_bound(option->type, option->max, high, sizeof high);
         snprintf(range, sizeof range, " from %s to %s", low, high);
     }
-    bool shown = example != NULL && example[strspn(example, "0")] != '\0';
+    if (example == NULL || example[strspn(example, "0")] == '\0') /* 0 shows no unit */
+        example = range[0] ? high : option->type == LOOM_OPT_SIZE ? "64MiB" : "250ms";
     switch (option->type) {
     case LOOM_OPT_U32: snprintf(at, bytes, "a whole number%s", range); break;
     case LOOM_OPT_FLOAT: snprintf(at, bytes, "a number%s", range); break;
     case LOOM_OPT_SIZE:
-        snprintf(at, bytes, "a size%s%ssuch as %s", range, range[0] ? ", " : " ",
-                 shown      ? example
-                 : range[0] ? high
-                            : "64MiB");
-        break;
     case LOOM_OPT_MS:
-        snprintf(at, bytes, "a time%s%ssuch as %s", range, range[0] ? ", " : " ",
-                 shown      ? example
-                 : range[0] ? high
-                            : "250ms");
+        snprintf(at, bytes, "a %s%s%s such as %s", option->type == LOOM_OPT_SIZE ? "size" : "time",
+                 range, range[0] ? "," : "", example);
         break;
     default: snprintf(at, bytes, "a time such as 500us or 10ms, or off");
     }
@@ -364,20 +354,6 @@ int options_unknown(const struct loom_option *table, const char *key, struct err
     if (near != NULL) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
     if (n == 0) return error_set(error, LOOM_E_CONFIG, "unknown key; this section has none");
     return error_set(error, LOOM_E_CONFIG, "unknown key; there are %s", known);
-}
-
-static size_t field_bytes(uint32_t type)
-{
-    switch (type) {
-    case LOOM_OPT_U32:
-    case LOOM_OPT_MS: return sizeof(uint32_t);
-    case LOOM_OPT_SIZE: return sizeof(uint64_t);
-    case LOOM_OPT_BOOL: return sizeof(bool);
-    case LOOM_OPT_STR: return sizeof(const char *);
-    case LOOM_OPT_FLOAT: return sizeof(double);
-    case OPTION_US: return sizeof(int64_t);
-    default: return 0;
-    }
 }
 
 static int verify_option(const struct loom_option *option, size_t instance_bytes,
@@ -433,7 +409,7 @@ int options_apply(const struct loom_option *table, const char *section,
     for (size_t i = 0; i < n; i++) {
         int rc = option_parse(&table[i], table[i].preset, &value, error);
         if (rc != 0) return option_wrap(error, "preset", section, table[i].key, table[i].preset);
-        option_store(&table[i], instance, &value);
+        if (instance != NULL) option_store(&table[i], instance, &value);
     }
     for (size_t i = 0; i < n_settings; i++) {
         const struct option_setting *s = &settings[i];
@@ -444,7 +420,7 @@ int options_apply(const struct loom_option *table, const char *section,
             option_wrap(error, s->place, section, s->key, s->value);
             return rc;
         }
-        option_store(option, instance, &value);
+        if (instance != NULL) option_store(option, instance, &value);
     }
     return 0;
 }

@@ -24,7 +24,7 @@
 /* A type of the core's own: int64_t microseconds, "500us" "10ms" "2s", or "off" (-1). */
 #define OPTION_US 100u
 
-/* One key somebody has set, and where: "loomcache.ini:42", "environment LOOMCACHE_LOG_LEVEL". */
+/* One key that was set, and where: "loomcache.ini:42", "environment LOOMCACHE_LOG_LEVEL". */
 struct option_setting {
     const char *key, *value, *place;
 };
@@ -36,7 +36,7 @@ struct option_value {
         int64_t us;     /* OPTION_US */
         bool truth;
         double real;
-        const char *text; /* borrowed from whoever gave it */
+        const char *text; /* borrowed from the text that was parsed */
     } as;
 };
 
@@ -49,7 +49,7 @@ int option_wrap(struct error *error, const char *place, const char *section, con
                 const char *value);
 
 /* option_printable - text of unknown origin for a sentence: cut to bytes - 1 (at least 3), and
- * nothing in it that a terminal would obey.  Returns at. */
+ * nothing in it that a terminal would interpret.  Returns at. */
 char *option_printable(const char *text, char *at, size_t bytes);
 
 /* option_env_name - LOOMCACHE_<SECTION>_<KEY>, dots become _.  Returns at. */
@@ -79,7 +79,8 @@ int options_unknown(const struct loom_option *table, const char *key, struct err
 int options_verify(const struct loom_option *table, size_t instance_bytes, struct error *error);
 
 /* options_apply - presets, then the settings, into a zeroed instance.  STR fields point to presets
- * and to the settings' values: both must outlive the instance (see host.h, which copies). */
+ * and to the settings' values: both must outlive the instance (see host.h, which copies).
+ * instance NULL: the settings are only checked. */
 int options_apply(const struct loom_option *table, const char *section,
                   const struct option_setting *settings, size_t n_settings, void *instance,
                   struct error *error);

@@ -5,36 +5,52 @@
 #include "core/base/bytes.h"
 #include "core/server/config.h"
 
-enum what {
-    WHAT_CONFIG,
-    WHAT_SET,
-    WHAT_PORT,
-    WHAT_CHECK,
-    WHAT_DESCRIBE,
-    WHAT_COMMANDS,
-    WHAT_HEALTHCHECK,
-    WHAT_JSON,
-    WHAT_HELP,
-    WHAT_VERSION
-};
+static int take_file(struct config_args *args, const char *file, struct error *error)
+{
+    if (args->file != NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "command line: two configuration files, %.100s and %.100s", args->file,
+                         file);
+    args->file = file;
+    return 0;
+}
+
+static int take_set(struct config_args *args, const char *set, struct error *error)
+{
+    if (args->n_sets == CONFIG_ARGS_MAX)
+        return error_set(error, LOOM_E_CONFIG, "command line: more than %d --set", CONFIG_ARGS_MAX);
+    args->sets[args->n_sets++] = set;
+    return 0;
+}
+
+static int take_port(struct config_args *args, const char *port, struct error *error)
+{
+    if (args->port_set[0] != '\0')
+        return error_set(error, LOOM_E_CONFIG, "command line: --port is there twice");
+    snprintf(args->port_set, sizeof args->port_set, "server.port=%.16s", port);
+    return take_set(args, args->port_set, error);
+}
+
 static const struct flag {
     const char *name, *value, *help; /* value: what it is called, NULL: takes none */
-    enum what what;
+    enum config_mode mode;           /* CONFIG_RUN: it chooses none */
+    int (*take)(struct config_args *args, const char *value, struct error *error);
 } flags[] = {
-    {"--config", "FILE", "read this configuration file (the same as naming it alone)", WHAT_CONFIG},
+    {"--config", "FILE", "read this configuration file (the same as naming it alone)", CONFIG_RUN,
+     take_file},
     {"--set", "SECTION.KEY=VALUE", "override a key; may be repeated, outranks file and environment",
-     WHAT_SET},
-    {"--port", "N", "the same as --set server.port=N", WHAT_PORT},
+     CONFIG_RUN, take_set},
+    {"--port", "N", "the same as --set server.port=N", CONFIG_RUN, take_port},
     {"--check-config", "FILE", "check the file and the plugins it names, then exit with 0 or 2",
-     WHAT_CHECK},
+     CONFIG_CHECK, take_file},
     {"--describe", NULL, "print every option and metric of the core and of all plugins, then exit",
-     WHAT_DESCRIBE},
-    {"--commands", NULL, "print every command as markdown, then exit", WHAT_COMMANDS},
+     CONFIG_DESCRIBE, NULL},
+    {"--commands", NULL, "print every command as markdown, then exit", CONFIG_COMMANDS, NULL},
     {"--healthcheck", NULL, "ask the running node of this configuration, exit with 0 if it lives",
-     WHAT_HEALTHCHECK},
-    {"--json", NULL, "with --describe: one JSON object per line", WHAT_JSON},
-    {"--help", NULL, "print this, then exit", WHAT_HELP},
-    {"--version", NULL, "print the version, then exit", WHAT_VERSION},
+     CONFIG_HEALTHCHECK, NULL},
+    {"--json", NULL, "with --describe: one JSON object per line", CONFIG_RUN, NULL},
+    {"--help", NULL, "print this, then exit", CONFIG_HELP, NULL},
+    {"--version", NULL, "print the version, then exit", CONFIG_VERSION, NULL},
 };
 #define FLAGS (sizeof flags / sizeof flags[0])
 
@@ -79,45 +95,6 @@ static int unknown_flag(const char *arg, struct error *error)
     return error_set(error, LOOM_E_CONFIG, "command line: unknown option %s; see --help", shown);
 }
 
-static int take_file(struct config_args *args, const char *file, struct error *error)
-{
-    if (args->file != NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "command line: two configuration files, %.100s and %.100s", args->file,
-                         file);
-    args->file = file;
-    return 0;
-}
-
-static int take_set(struct config_args *args, const char *set, struct error *error)
-{
-    if (args->n_sets == CONFIG_ARGS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "command line: more than %d --set", CONFIG_ARGS_MAX);
-    args->sets[args->n_sets++] = set;
-    return 0;
-}
-
-static int take_flag(struct config_args *args, const struct flag *flag, const char *value,
-                     struct error *error)
-{
-    switch (flag->what) {
-    case WHAT_CONFIG: return take_file(args, value, error);
-    case WHAT_SET: return take_set(args, value, error);
-    case WHAT_PORT:
-        if (args->port_set[0] != '\0')
-            return error_set(error, LOOM_E_CONFIG, "command line: --port is there twice");
-        snprintf(args->port_set, sizeof args->port_set, "server.port=%.16s", value);
-        return take_set(args, args->port_set, error);
-    case WHAT_CHECK: args->mode = CONFIG_CHECK; return take_file(args, value, error);
-    case WHAT_DESCRIBE: args->mode = CONFIG_DESCRIBE; return 0;
-    case WHAT_COMMANDS: args->mode = CONFIG_COMMANDS; return 0;
-    case WHAT_HEALTHCHECK: args->mode = CONFIG_HEALTHCHECK; return 0;
-    case WHAT_JSON: args->json = true; return 0;
-    case WHAT_HELP: args->mode = CONFIG_HELP; return 0;
-    default: args->mode = CONFIG_VERSION; return 0;
-    }
-}
-
 int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error)
 {
     int rc = 0;
@@ -137,7 +114,9 @@ int config_args_parse(int argc, char *const *argv, struct config_args *ret, stru
         if (flag->value != NULL && value == NULL)
             return error_set(error, LOOM_E_CONFIG, "command line: %s needs a value: %s", flag->name,
                              flag->value);
-        rc = take_flag(ret, flag, value, error);
+        if (flag->take != NULL) rc = flag->take(ret, value, error);
+        if (flag->mode != CONFIG_RUN) ret->mode = flag->mode;
+        if (strcmp(flag->name, "--json") == 0) ret->json = true;
     }
     return rc;
 }

@@ -1,31 +1,14 @@
-/* config_load.c - from what was said to a checked configuration with its plugins loaded. */
-#include <limits.h>
-#include <sched.h>
+/* config_load.c - from tables and sources to a checked configuration with its plugins loaded. */
 #include <stdarg.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/base/mem.h"
-#include "core/server/config_plan.h"
-
-#define PLUGIN_NAMES_MAX 1024 /* environment names among which a near one is looked for */
-#define ENV_NAME_MAX 160
-
-#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
-#define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
-#endif
-
-static int no_memory(struct error *error)
-{
-    return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
-}
+#include "core/server/config_private.h"
+#include "core/server/module.h"
 
 /* Lost when memory is short: a warning is not worth refusing to start. */
-static void warn(struct config *config, const char *format, ...) LOOM_PRINTF(2, 3);
-static void warn(struct config *config, const char *format, ...)
+void config_warn(struct config *config, const char *format, ...)
 {
     char text[512];
     va_list args;
@@ -38,435 +21,242 @@ static void warn(struct config *config, const char *format, ...)
     if (config->warnings[config->n_warnings] != NULL) config->n_warnings++;
 }
 
-static void warn_one(void *arg, const char *sentence) { warn(arg, "%s", sentence); }
+/* --- keys ------------------------------------------------------------------------------------- */
 
-/* --- variables that are no key of the core ---------------------------------------------------- */
-
-/* Kept aside until the plugins can be asked: key is the name, section is empty. */
-static int put_aside(void *arg, const char *name, const char *value)
+/* A new key at that index; NULL: no memory.  Other keys move. */
+static struct config_key *config_insert_key(struct config_state *state, size_t at,
+                                            const struct config_row *row)
 {
-    return layers_add(arg, CONFIG_FROM_ENVIRONMENT, "", name, value, "");
+    struct config_key *keys =
+        mem_realloc(MEM_CONFIG, state->keys, (state->n_keys + 1) * sizeof *keys);
+
+    if (keys == NULL) return NULL;
+    state->keys = keys;
+    memmove(&keys[at + 1], &keys[at], (state->n_keys++ - at) * sizeof *keys);
+    keys[at] = (struct config_key){.row = *row};
+    if (row->section != NULL)
+        snprintf(keys[at].name, sizeof keys[at].name, "%s.%s", row->section, row->option.key);
+    return &keys[at];
 }
 
-/* EVICTION_LRU_SAMPLED_SAMPLES: which of its underscores ends the plugin's name?  The one where
- * there is a plugin that has the rest as a key. */
-static int resolve_split(struct config *config, enum plugin_kind kind, const char *rest,
-                         const struct layer *aside, bool *ret_found, struct error *error)
+static int config_add_table(struct config *config, const struct config_table *table,
+                            struct error *error)
+{
+    struct config_state *state = config->state;
+    void *values = state->n_tables == 0 ? config : mem_zalloc(MEM_CONFIG, table->values_bytes);
+
+    if (values == NULL) return config_no_memory(error);
+    LOOM_ASSERT(state->n_tables < CONFIG_TABLES_MAX);
+    state->tables[state->n_tables] = table;
+    state->values[state->n_tables++] = values;
+    for (const struct config_row *row = table->rows; row->section != NULL; row++) {
+        size_t at = state->n_rows; /* behind the last key of its section, which tables may share */
+        for (size_t i = 0; i < state->n_rows; i++)
+            if (strcmp(state->keys[i].row.section, row->section) == 0) at = i + 1;
+        if (config_insert_key(state, at, row) == NULL) return config_no_memory(error);
+        state->keys[at].values = values;
+        state->n_rows++;
+    }
+    LOOM_ASSERT(state->n_rows <= CONFIG_ROWS_MAX);
+    return 0;
+}
+
+static int config_load_key(struct config_key *key, const struct ini *sources, struct error *error)
+{
+    const char *text = config_source_text(sources, &key->row, &key->origin);
+    bool derived = *text == '\0' && key->row.if_empty != NULL;
+    char of_machine[OPTION_TEXT_MAX];
+    struct config_change change = {0};
+    int rc;
+
+    if (derived) key->row.if_empty(of_machine, (size_t)key->row.option.max + 1);
+    rc = config_stage(key, derived ? of_machine : text, &change, error);
+    if (rc != 0) return rc;
+    config_swap(&change);
+    key->loaded = mem_strdup(MEM_CONFIG, derived ? "" : key->text);
+    return key->loaded ? 0 : config_no_memory(error);
+}
+
+/* --- plugins ---------------------------------------------------------------------------------- */
+
+static int config_choose(struct config *config, const char *name, enum plugin_kind kind,
+                         const struct plugin **ret, struct error *error)
+{
+    int rc = registry_find(config->registry, kind, config_find(config, name)->text, ret, error);
+
+    return config_blame(config, name, rc, error);
+}
+
+static int config_add_exporter(struct config *config, const char *name, struct error *error)
 {
     const struct plugin *plugin;
-    char name[ENV_NAME_MAX], section[ENV_NAME_MAX + 16], place[ENV_NAME_MAX + 32];
+    int rc;
 
-    snprintf(name, sizeof name, "%s", rest);
-    for (char *c = name; *c != '\0'; c++)
-        if (*c >= 'A' && *c <= 'Z') *c = (char)(*c + 32);
-    snprintf(place, sizeof place, "environment LOOMCACHE_%s", aside->key);
-    for (char *c = name + strlen(name); c-- > name;) {
-        const char *key = c + 1;
-        if (*c != '_') continue;
-        *c = '\0';
-        if (registry_has(config->registry, kind, name)) {
-            int rc = registry_find(config->registry, kind, name, &plugin, error);
-            if (rc != 0) {
-                error_wrap(error, "%s", place);
-                return rc;
-            }
-            if (options_find(plugin->options, key) != NULL) {
-                snprintf(section, sizeof section, "%s.%s", plugin_kind_name(kind), name);
-                *ret_found = true;
-                return layers_add(&config->plan->layers, CONFIG_FROM_ENVIRONMENT, section, key,
-                                  aside->value, place);
-            }
-        }
-        *c = '_';
-    }
+    if (config->n_exporters == CONFIG_EXPORTERS_MAX)
+        return error_set(error, LOOM_E_CONFIG, "expected at most %d exporters",
+                         CONFIG_EXPORTERS_MAX);
+    rc = registry_find(config->registry, PLUGIN_EXPORTER, name, &plugin, error);
+    if (rc != 0) return rc;
+    for (size_t i = 0; i < config->n_exporters; i++)
+        if (config->exporter_plugins[i] == plugin)
+            return error_set(error, LOOM_E_CONFIG, "expected each exporter once");
+    config->exporter_plugins[config->n_exporters++] = plugin;
     return 0;
 }
 
-static size_t all_env_names(const struct config *config, char (*ret)[ENV_NAME_MAX], size_t room)
+static int config_load_plugins(struct config *c, struct error *error)
 {
-    char section[SECTION_MAX];
-    size_t n = 0;
+    const char *files = c->plugins.load, *exporters = c->exporter.plugins;
+    char file[PATH_MAX], name[OPTION_KEY_MAX + 16];
+    int rc = registry_create(c->plugins.path, &c->registry, error);
 
-    for (int i = 0; i < CONFIG_KEYS && n < room; i++) {
-        const struct config_row *row = config_row((enum config_key)i);
-        option_env_name(row->section, row->option.key, ret[n++], ENV_NAME_MAX);
-    }
+    if (rc == LOOM_E_CONFIG) return config_blame(c, "plugins.path", rc, error);
+    while (rc == 0 && config_next_word(&files, file, sizeof file))
+        rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
+    if (rc == 0)
+        rc = config_choose(c, "storage.backend", PLUGIN_STORAGE, &c->storage_plugin, error);
+    if (rc == 0)
+        rc = config_choose(c, "eviction.policy", PLUGIN_EVICTION, &c->eviction_plugin, error);
+    if (rc == 0)
+        rc = config_choose(c, "discovery.plugin", PLUGIN_DISCOVERY, &c->discovery_plugin, error);
+    while (rc == 0 && config_next_word(&exporters, name, sizeof name))
+        rc = config_blame(c, "exporter.plugins", config_add_exporter(c, name, error), error);
+    return rc;
+}
+
+/* Fills settings and settings_of.  false: no memory. */
+static bool config_gather_settings(struct config *config)
+{
+    struct config_state *state = config->state;
+    char section[2 * OPTION_KEY_MAX];
+    uint16_t n = 0;
+
+    state->settings = mem_alloc(MEM_CONFIG, (state->sources.n + 1) * sizeof *state->settings);
+    if (state->settings == NULL) return false;
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
-        size_t n_options = options_count(plugin->options);
-        snprintf(section, sizeof section, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
-        for (size_t j = 0; j < n_options && n < room; j++)
-            option_env_name(section, plugin->options[j].key, ret[n++], ENV_NAME_MAX);
-    }
-    return n;
-}
-
-static void warn_unknown(struct config *config, const struct layer *aside)
-{
-    char(*texts)[ENV_NAME_MAX] = mem_alloc(MEM_CONFIG, PLUGIN_NAMES_MAX * sizeof *texts);
-    const char **names = mem_alloc(MEM_CONFIG, PLUGIN_NAMES_MAX * sizeof *names);
-    char full[ENV_NAME_MAX];
-    const char *near = NULL;
-
-    snprintf(full, sizeof full, "LOOMCACHE_%.140s", aside->key);
-    if (strncmp(aside->value, "tcp://", 6) == 0) {
-        warn(config,
-             "the environment variable %s is ignored: its value is what Kubernetes sets for a "
-             "Service; name the Service otherwise, or set enableServiceLinks: false",
-             full);
-    } else if (texts != NULL && names != NULL) {
-        size_t n = all_env_names(config, texts, PLUGIN_NAMES_MAX - 2);
-        for (size_t i = 0; i < n; i++) names[i] = texts[i];
-        names[n++] = "LOOMCACHE_NODES";
-        names[n++] = "LOOMCACHE_SEEDS";
-        near = bytes_nearest(full, names, n);
-        warn(config, "the environment variable %s is not known and is ignored%s%s%s", full,
-             near ? "; did you mean " : "", near ? near : "", near ? "?" : "");
-    }
-    mem_free(MEM_CONFIG, names);
-    mem_free(MEM_CONFIG, texts);
-}
-
-static int resolve_aside(struct config *config, const struct layers *aside, struct error *error)
-{
-    for (size_t i = 0; i < aside->n; i++) {
-        const struct layer *layer = &aside->at[i];
-        bool found = strncmp(layer->value, "tcp://", 6) == 0;
-        bool is_foreign = found;
-        for (int kind = 0; kind < PLUGIN_KINDS && !found; kind++) {
-            const char *prefix = plugin_kind_name((enum plugin_kind)kind);
-            size_t n = strlen(prefix);
-            if (strncasecmp(layer->key, prefix, n) != 0 || layer->key[n] != '_') continue;
-            int rc = resolve_split(config, (enum plugin_kind)kind, layer->key + n + 1, layer,
-                                   &found, error);
-            if (rc == LOOM_E_NOMEM || rc == LOOM_E_LIMIT) return no_memory(error);
-            if (rc != 0) return rc;
+        config_plugin_section(plugin, section);
+        state->settings_of[i].first = n;
+        for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++) {
+            const struct ini_entry *entry = ini_find(&state->sources, section, o->key);
+            if (entry == NULL) continue;
+            state->settings[n++] = (struct option_setting){entry->key, entry->value, entry->place};
+            state->settings_of[i].n++;
         }
-        if (!found || is_foreign) warn_unknown(config, layer);
     }
-    return 0;
-}
-
-/* --- defaults that depend on the machine ------------------------------------------------------ */
-
-static bool is_folder(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
-}
-
-static void default_plugins(char *ret, size_t bytes)
-{
-    char program[PATH_MAX - 64];
-    ssize_t n = readlink("/proc/self/exe", program, sizeof program - 1);
-    char *slash;
-
-    program[n > 0 ? n : 0] = '\0';
-    slash = strrchr(program, '/');
-    if (slash != NULL) *slash = '\0';
-    snprintf(ret, bytes, "%s/plugins", program);
-    if (!is_folder(ret)) {
-        char installed[PATH_MAX], *real;
-        snprintf(installed, sizeof installed, "%s/" LOOM_PLUGINS_FROM_BIN, program);
-        real = realpath(installed, NULL);
-        if (real != NULL) snprintf(ret, bytes, "%s", real);
-        free(real);
-    }
-}
-
-static void default_id(char *ret, size_t bytes)
-{
-    if (gethostname(ret, bytes) != 0) *ret = '\0';
-    ret[bytes - 1] = '\0';
-    for (char *c = ret; *c != '\0'; c++)
-        if (strchr("._-", *c) == NULL && !(*c >= '0' && *c <= '9') && !(*c >= 'a' && *c <= 'z') &&
-            !(*c >= 'A' && *c <= 'Z'))
-            *c = '-';
-    if (*ret == '\0') snprintf(ret, bytes, "node");
-}
-
-static int fill_defaults(struct config *config, struct error *error)
-{
-    char id[65], plugins[PATH_MAX];
-    struct option_value value = {.type = LOOM_OPT_STR, .as.text = id};
-
-    if (*config->node.id == '\0') {
-        default_id(id, sizeof id);
-        if (config_put(config, CONFIG_NODE_ID, &value) != 0) return no_memory(error);
-    }
-    if (*config->plugins.path == '\0') {
-        default_plugins(plugins, sizeof plugins);
-        value.as.text = plugins;
-        if (config_put(config, CONFIG_PLUGINS_PATH, &value) != 0) return no_memory(error);
-    }
-    return 0;
-}
-
-uint32_t config_threads(const struct config *config)
-{
-    cpu_set_t set;
-    int n = sched_getaffinity(0, sizeof set, &set) == 0 ? CPU_COUNT(&set)
-                                                        : (int)sysconf(_SC_NPROCESSORS_ONLN);
-
-    if (config->server.threads != 0) return config->server.threads;
-    return n < 1 ? 1 : n > 64 ? 64 : (uint32_t)n;
-}
-
-/* --- the core's keys -------------------------------------------------------------------------- */
-
-static int put_layered(struct config *config, enum config_key key, struct error *error)
-{
-    struct config_plan *plan = config->plan;
-    char text[OPTION_TEXT_MAX];
-    struct option_value value;
-    int rc = config_layered(&plan->layers, key, &value, &plan->origins[key], error);
-
-    if (rc != 0) return rc; /* config_check_core() has passed: this does not happen */
-    if (config_put(config, key, &value) != 0) return no_memory(error);
-    config_row_format(config_row(key), &value, text, sizeof text);
-    plan->layered[key] = mem_strdup(MEM_CONFIG, text);
-    return plan->layered[key] ? 0 : no_memory(error);
-}
-
-static int load_core(struct config *config, struct error *error)
-{
-    int rc = config_check_core(&config->plan->layers, error);
-
-    for (int i = 0; i < CONFIG_KEYS && rc == 0; i++)
-        rc = put_layered(config, (enum config_key)i, error);
-    if (rc == 0) rc = fill_defaults(config, error);
-    if (rc == 0) rc = config_verify(config, error);
-    if (rc == 0) config_warn_cluster(config, warn_one, config);
-    if (rc == 0 && config_is_open(config, NULL) == 1)
-        warn(config,
-             "[server] bind = %.100s and no password: whoever reaches port %u may read and write; "
-             "set requirepass unless that network is trusted",
-             config->server.bind, config->server.port);
-    return rc;
-}
-
-/* --- the plugins ------------------------------------------------------------------------------ */
-
-/* "loomcache.ini:31: [eviction] policy = siev: " before what the registry says. */
-static int blame(const struct config *config, enum config_key key, int rc, struct error *error)
-{
-    const struct config_row *row = config_row(key);
-    const struct layer *layer = layers_find(&config->plan->layers, row->section, row->option.key);
-    char value[OPTION_TEXT_MAX];
-
-    option_wrap(error, layer ? layer->place : "default", row->section, row->option.key,
-                config_show(config, key, value, sizeof value));
-    return rc;
-}
-
-static int load_listed(struct config *config, struct error *error)
-{
-    struct slice rest = slice_of(config->plugins.load, strlen(config->plugins.load)), word;
-    char file[PATH_MAX];
-
-    while (config_word(&rest, &word)) {
-        snprintf(file, sizeof file, "%.*s", (int)word.bytes, word.at);
-        int rc = registry_load(config->registry, file, error);
-        if (rc != 0) return blame(config, CONFIG_PLUGINS_LOAD, rc, error);
-    }
-    return 0;
-}
-
-static int choose(struct config *config, enum config_key key, enum plugin_kind kind,
-                  const char *name, const struct plugin **ret, struct error *error)
-{
-    int rc = registry_find(config->registry, kind, name, ret, error);
-
-    return rc == 0 ? 0 : blame(config, key, rc, error);
-}
-
-static int choose_exporters(struct config *config, struct error *error)
-{
-    struct slice rest = slice_of(config->exporter.plugins, strlen(config->exporter.plugins)), word;
-    char name[OPTION_KEY_MAX + 16];
-
-    while (config_word(&rest, &word)) {
-        const struct plugin *plugin = NULL;
-        int rc = 0;
-        snprintf(name, sizeof name, "%.*s", (int)word.bytes, word.at);
-        if (config->n_exporters == CONFIG_EXPORTERS_MAX)
-            rc = error_set(error, LOOM_E_CONFIG, "expected at most %d exporters",
-                           CONFIG_EXPORTERS_MAX);
-        else rc = registry_find(config->registry, PLUGIN_EXPORTER, name, &plugin, error);
-        for (size_t i = 0; i < config->n_exporters && rc == 0; i++)
-            if (config->exporter_plugins[i] == plugin)
-                rc = error_set(error, LOOM_E_CONFIG, "expected each exporter once");
-        if (rc != 0) return blame(config, CONFIG_EXPORTER_PLUGINS, rc, error);
-        config->exporter_plugins[config->n_exporters++] = plugin;
-    }
-    return 0;
-}
-
-static int load_plugins(struct config *config, const struct layers *aside, struct error *error)
-{
-    int rc = registry_create(config->plugins.path, &config->registry, error);
-
-    if (rc != 0) return rc == LOOM_E_CONFIG ? blame(config, CONFIG_PLUGINS_PATH, rc, error) : rc;
-    rc = load_listed(config, error);
-    if (rc == 0)
-        rc = choose(config, CONFIG_STORAGE_BACKEND, PLUGIN_STORAGE, config->storage.backend,
-                    &config->storage_plugin, error);
-    if (rc == 0)
-        rc = choose(config, CONFIG_EVICTION_POLICY, PLUGIN_EVICTION, config->eviction.policy,
-                    &config->eviction_plugin, error);
-    if (rc == 0)
-        rc = choose(config, CONFIG_DISCOVERY_PLUGIN, PLUGIN_DISCOVERY, config->discovery.plugin,
-                    &config->discovery_plugin, error);
-    if (rc == 0) rc = choose_exporters(config, error);
-    if (rc == 0) rc = resolve_aside(config, aside, error);
-    return rc == 0 ? config_check_plugins(&config->plan->layers, config->registry, error) : rc;
-}
-
-/* --- settings by plugin ----------------------------------------------------------------------- */
-
-static struct config_section *section_named(struct config_plan *plan, const char *name)
-{
-    struct config_section *sections;
-
-    for (size_t i = 0; i < plan->n_sections; i++)
-        if (strcmp(plan->sections[i].name, name) == 0) return &plan->sections[i];
-    sections = mem_realloc(MEM_CONFIG, plan->sections, (plan->n_sections + 1) * sizeof *sections);
-    if (sections == NULL) return NULL;
-    plan->sections = sections;
-    sections += plan->n_sections;
-    memset(sections, 0, sizeof *sections);
-    snprintf(sections->name, sizeof sections->name, "%s", name);
-    plan->n_sections++;
-    return sections;
-}
-
-static int gather_sections(struct config *config, struct error *error)
-{
-    struct config_plan *plan = config->plan;
-
-    for (size_t i = 0; i < plan->layers.n; i++) {
-        const struct layer *layer = &plan->layers.at[i];
-        struct config_section *section;
-        struct option_setting *settings;
-        if (config_is_core(layer->section) ||
-            layers_find(&plan->layers, layer->section, layer->key) != layer)
-            continue;
-        section = section_named(plan, layer->section);
-        if (section == NULL) return no_memory(error);
-        settings = mem_realloc(MEM_CONFIG, section->settings, (section->n + 1) * sizeof *settings);
-        if (settings == NULL) return no_memory(error);
-        section->settings = settings;
-        settings[section->n++] = (struct option_setting){layer->key, layer->value, layer->place};
-    }
-    return 0;
+    return true;
 }
 
 const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
                                              const char *name, size_t *ret_n)
 {
-    char section[SECTION_MAX];
-
-    snprintf(section, sizeof section, "%s.%s", plugin_kind_name(kind), name);
-    for (size_t i = 0; i < config->plan->n_sections; i++) {
-        if (strcmp(config->plan->sections[i].name, section) != 0) continue;
-        *ret_n = config->plan->sections[i].n;
-        return config->plan->sections[i].settings;
-    }
     *ret_n = 0;
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+        if (plugin->kind != kind || strcmp(plugin->name, name) != 0) continue;
+        *ret_n = config->state->settings_of[i].n;
+        if (*ret_n > 0) return &config->state->settings[config->state->settings_of[i].first];
+    }
     return NULL;
 }
 
-/* --- a list of members ------------------------------------------------------------------------ */
+/* --- constants, which only CONFIG knows; false: no memory ------------------------------------- */
 
-#define NODES_VARIABLE "LOOMCACHE_NODES"
-
-/* Only counted here: the discovery plugin reads the list, and says what is wrong with it. */
-static uint32_t count_listed_nodes(char *const *environment)
+static bool config_add_constant(struct config_state *state, const char *name, const char *redis,
+                                const char *text)
 {
-    static const char prefix[] = NODES_VARIABLE "=";
-    uint32_t n = 0;
+    const struct config_row row = {.redis = redis, .get = config_get_plain};
+    struct config_key *key = config_insert_key(state, state->n_keys, &row);
 
-    for (; environment != NULL && *environment != NULL && n == 0; environment++) {
-        if (strncmp(*environment, prefix, sizeof prefix - 1) != 0) continue;
-        for (const char *c = *environment + sizeof prefix - 1; *c != '\0'; c += strcspn(c, ",")) {
-            c += strspn(c, ", \t\r\n");
-            if (*c != '\0') n++;
-        }
+    if (key == NULL) return false;
+    snprintf(key->name, sizeof key->name, "%s", name);
+    key->text = mem_strdup(MEM_CONFIG, text);
+    return key->text != NULL;
+}
+
+static bool config_add_plugin_keys(struct config_state *state, const struct plugin *plugin)
+{
+    char section[2 * OPTION_KEY_MAX], name[CONFIG_NAME_MAX];
+
+    config_plugin_section(plugin, section);
+    for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++) {
+        const struct ini_entry *entry = ini_find(&state->sources, section, o->key);
+        snprintf(name, sizeof name, "%s.%s", section, o->key);
+        if (!config_add_constant(state, name, NULL, entry ? entry->value : o->preset)) return false;
     }
-    return n;
+    return true;
 }
 
-/* Another default for the key: whatever the operator says of it outranks this. */
-static int imply(struct layers *layers, enum config_key key, const char *value, struct error *error)
+static bool config_add_constants(struct config *config)
 {
-    const struct config_row *row = config_row(key);
-    int rc = layers_add(layers, CONFIG_FROM_DEFAULT, row->section, row->option.key, value,
-                        "environment " NODES_VARIABLE);
+    /* Features of Redis that we do not have; tools ask for them. */
+    static const char *const absent[][2] = {{"lazyfree-lazy-eviction", "no"},
+                                            {"lazyfree-lazy-expire", "no"},
+                                            {"lazyfree-lazy-server-del", "no"},
+                                            {"lazyfree-lazy-user-del", "no"},
+                                            {"lazyfree-lazy-user-flush", "no"},
+                                            {"notify-keyspace-events", ""},
+                                            {"activedefrag", "no"},
+                                            {"daemonize", "no"}};
+    struct config_state *state = config->state;
+    const struct config_key *samples;
+    char name[CONFIG_NAME_MAX];
+    bool ok = config_add_plugin_keys(state, config->storage_plugin) &&
+              config_add_plugin_keys(state, config->eviction_plugin) &&
+              config_add_plugin_keys(state, config->discovery_plugin);
 
-    return rc == 0 ? 0 : no_memory(error);
-}
-
-/* Whoever lists members means one cluster, and not as many separate caches. */
-static int imply_cluster(struct layers *layers, uint32_t n_nodes, struct error *error)
-{
-    char expect[16];
-    int rc = imply(layers, CONFIG_CLUSTER_ENABLED, "true", error);
-
-    snprintf(expect, sizeof expect, "%u", n_nodes);
-    if (rc == 0) rc = imply(layers, CONFIG_CLUSTER_EXPECT, expect, error);
-    if (rc == 0) rc = imply(layers, CONFIG_SERVER_PERSISTENCE_ENABLED, "true", error);
-    if (rc == 0) rc = imply(layers, CONFIG_DISCOVERY_PLUGIN, "env", error);
-    return rc;
-}
-
-static int require_cluster(const struct config *config, struct error *error)
-{
-    if (config->cluster.enabled) return 0;
-    error_set(error, LOOM_E_CONFIG,
-              NODES_VARIABLE " lists the members of a cluster, but this node would be a separate "
-                             "cache: enable the cluster, or unset the variable");
-    return blame(config, CONFIG_CLUSTER_ENABLED, LOOM_E_CONFIG, error);
+    for (size_t i = 0; i < config->n_exporters && ok; i++)
+        ok = config_add_plugin_keys(state, config->exporter_plugins[i]);
+    for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
+        ok = config_add_constant(state, "", absent[i][0], absent[i][1]);
+    snprintf(name, sizeof name, "eviction.%s.samples", config->eviction_plugin->name);
+    samples = config_find(config, name);
+    return ok && config_add_constant(state, "", "maxmemory-samples", samples ? samples->text : "0");
 }
 
 /* --- the whole -------------------------------------------------------------------------------- */
 
-static int remember(struct config_plan *plan, const char *file, struct error *error)
+static int config_fill(struct config *config, const struct config_args *args,
+                       char *const *environment, struct error *error)
 {
-    char folder[PATH_MAX];
+    struct config_state *state = config->state;
+    const struct config_table *const *tables = state->tables;
+    int rc = config_add_table(config, &config_core_table, error);
 
-    if (getcwd(folder, sizeof folder) == NULL) snprintf(folder, sizeof folder, "/");
-    plan->folder = mem_strdup(MEM_CONFIG, folder);
-    if (file != NULL) plan->file = mem_strdup(MEM_CONFIG, file);
-    return plan->folder == NULL || (file != NULL && plan->file == NULL) ? no_memory(error) : 0;
+    MODULES_EACH (module)
+        if (rc == 0 && module->options != NULL)
+            rc = config_add_table(config, module->options, error);
+    if (rc == 0) rc = config_read_sources(config, args, environment, error);
+    for (size_t i = 0; i < state->n_tables && rc == 0; i++)
+        if (tables[i]->prepare != NULL) rc = tables[i]->prepare(config, environment, error);
+
+    if (rc == 0) rc = config_check_rows(config, &state->sources, error);
+    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+        rc = config_load_key(&state->keys[i], &state->sources, error);
+    if (rc == 0) rc = config_verify(config, NULL, 0, error);
+    for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
+        if (tables[i]->warn != NULL) tables[i]->warn(config);
+
+    if (rc == 0) rc = config_load_plugins(config, error);
+    if (rc == 0) rc = config_read_plugin_variables(config, environment, error);
+    if (rc == 0) rc = config_check_plugins(config, &state->sources, error);
+    if (rc == 0 && !(config_gather_settings(config) && config_add_constants(config)))
+        rc = config_no_memory(error);
+    return rc;
 }
 
 int config_load(const struct config_args *args, char *const *environment, struct config **ret,
                 struct error *error)
 {
-    struct config *config = mem_zalloc(MEM_CONFIG, sizeof *config);
-    struct config_plan *plan = mem_zalloc(MEM_CONFIG, sizeof *plan);
-    struct layers aside = {0};
-    uint32_t n_nodes = count_listed_nodes(environment);
+    static char *const none[] = {NULL};
+    struct config *config = mem_zalloc(MEM_CONFIG, sizeof *config + sizeof *config->state);
     int rc;
 
-    if (config == NULL || plan == NULL) {
-        mem_free(MEM_CONFIG, config);
-        mem_free(MEM_CONFIG, plan);
-        return no_memory(error);
-    }
-    config->plan = plan;
-    pthread_mutex_init(&plan->lock, NULL);
-    rc = remember(plan, args->file, error);
-    if (rc == 0 && args->file != NULL) rc = layers_add_file(&plan->layers, args->file, error);
-    if (rc == 0) rc = layers_add_environment(&plan->layers, environment, put_aside, &aside, error);
-    if (rc == 0) rc = layers_add_sets(&plan->layers, args, error);
-    if (rc == 0 && n_nodes > 0) rc = imply_cluster(&plan->layers, n_nodes, error);
-    if (rc == 0) rc = load_core(config, error);
-    if (rc == 0 && n_nodes > 0) rc = require_cluster(config, error);
-    if (rc == 0) rc = load_plugins(config, &aside, error);
-    if (rc == 0) rc = gather_sections(config, error);
-    layers_free(&aside);
+    if (config == NULL) return config_no_memory(error);
+    config->state = (void *)(config + 1);
+    pthread_mutex_init(&config->state->lock, NULL);
+    if (getcwd(config->state->folder, PATH_MAX) == NULL) strcpy(config->state->folder, "/");
+    rc = config_fill(config, args, environment ? environment : none, error);
     if (rc == 0) *ret = config;
     else config_free(config);
     return rc;
@@ -474,21 +264,19 @@ int config_load(const struct config_args *args, char *const *environment, struct
 
 void config_free(struct config *config)
 {
-    struct config_plan *plan = config ? config->plan : NULL;
-
     if (config == NULL) return;
+    struct config_state *state = config->state;
+
     registry_destroy(config->registry);
     for (size_t i = 0; i < config->n_warnings; i++) mem_free(MEM_CONFIG, config->warnings[i]);
-    for (size_t i = 0; i < plan->n_sections; i++) mem_free(MEM_CONFIG, plan->sections[i].settings);
-    mem_free(MEM_CONFIG, plan->sections);
-    for (int i = 0; i < CONFIG_KEYS; i++) {
-        mem_free(MEM_CONFIG, plan->strings[i]);
-        mem_free(MEM_CONFIG, plan->layered[i]);
+    for (size_t i = 0; i < state->n_keys; i++) {
+        mem_free(MEM_CONFIG, state->keys[i].text);
+        mem_free(MEM_CONFIG, state->keys[i].loaded);
     }
-    layers_free(&plan->layers);
-    mem_free(MEM_CONFIG, plan->file);
-    mem_free(MEM_CONFIG, plan->folder);
-    pthread_mutex_destroy(&plan->lock);
-    mem_free(MEM_CONFIG, plan);
+    for (size_t i = 1; i < state->n_tables; i++) mem_free(MEM_CONFIG, state->values[i]);
+    mem_free(MEM_CONFIG, state->keys);
+    mem_free(MEM_CONFIG, state->settings);
+    ini_free(&state->sources);
+    pthread_mutex_destroy(&state->lock);
     mem_free(MEM_CONFIG, config);
 }

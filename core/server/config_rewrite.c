@@ -6,301 +6,168 @@
  * it replaces the old one: a value that an INI file cannot hold is refused, not garbled. */
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <stdio.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/base/mem.h"
-#include "core/plugin/ini.h"
-#include "core/server/config_plan.h"
+#include "core/server/config_private.h"
 
-#define GROWTH_MAX ((size_t)CONFIG_KEYS * (OPTION_TEXT_MAX + 256)) /* all keys, at their longest */
+#define LINE_MAX_BYTES (OPTION_TEXT_MAX + 256) /* what one key adds, a new section included */
 
-struct text {
-    char *at;
-    size_t bytes, room;
+struct draft {
+    char *at; /* room for the largest file, and a line for each key */
+    size_t bytes;
 };
 
-/* Put new in the place of the n_old bytes at offset. */
-static void replace(struct text *text, size_t offset, size_t n_old, const char *new)
+/* Put text in the place of old, which lies in the draft. */
+static void draft_replace(struct draft *draft, struct slice old, const char *text)
 {
-    size_t n_new = strlen(new);
+    size_t offset = (size_t)(old.at - draft->at), n = strlen(text);
 
-    LOOM_ASSERT(offset + n_old <= text->bytes && text->bytes - n_old + n_new <= text->room);
-    memmove(text->at + offset + n_new, text->at + offset + n_old, text->bytes - offset - n_old);
-    memcpy(text->at + offset, new, n_new);
-    text->bytes += n_new - n_old;
+    memmove(draft->at + offset + n, old.at + old.bytes, draft->bytes - offset - old.bytes);
+    memcpy(draft->at + offset, text, n);
+    draft->bytes = draft->bytes - old.bytes + n;
 }
 
-static bool is_blank(char c) { return c == ' ' || c == '\t' || c == '\r'; }
-
-static struct slice trim(struct slice s)
+static void draft_set(struct draft *draft, const struct config_key *key)
 {
-    while (s.bytes > 0 && is_blank(*s.at)) s = slice_of(s.at + 1, s.bytes - 1);
-    while (s.bytes > 0 && is_blank(s.at[s.bytes - 1])) s.bytes--;
-    return s;
-}
+    const char *name = key->row.option.key, *section_end = NULL, *at;
+    char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
+    struct slice rest = slice_of(draft->at, draft->bytes);
+    bool in_section = false;
 
-static bool is(struct slice s, const char *text)
-{
-    return slice_equal(s, slice_of(text, strlen(text)));
-}
-
-/* --- one line --------------------------------------------------------------------------------- */
-
-struct line {
-    struct slice all;     /* without '\n' */
-    struct slice section; /* of a [section] line */
-    struct slice key;     /* of a key's line */
-    struct slice comment; /* blanks, ';' and what follows; and a '\r' */
-};
-
-static struct line parse_line(struct slice all)
-{
-    struct line line = {.all = all};
-    struct slice body = all;
-    const char *split;
-
-    for (size_t i = 1; i < all.bytes; i++)
-        if (all.at[i] == ';' && is_blank(all.at[i - 1])) body.bytes = i;
-    while (body.bytes > 0 && is_blank(body.at[body.bytes - 1])) body.bytes--;
-    line.comment = slice_of(body.at + body.bytes, all.bytes - body.bytes);
-    body = trim(body);
-    if (body.bytes == 0 || *body.at == ';' || *body.at == '#') return line;
-    if (*body.at == '[' && body.at[body.bytes - 1] == ']') {
-        line.section = slice_of(body.at + 1, body.bytes - 2);
-        return line;
-    }
-    for (split = body.at; split < body.at + body.bytes && *split != '=' && *split != ':';) split++;
-    line.key = trim(slice_of(body.at, (size_t)(split - body.at)));
-    return line;
-}
-
-/* --- the whole text --------------------------------------------------------------------------- */
-
-/* A key's place: its own line, else the end of its section, else the end of the file. */
-struct place {
-    struct line line; /* of the key; all.at is NULL if there is none */
-    size_t offset;    /* of that line, or where a new one goes */
-    bool has_section;
-};
-
-static struct place find_place(const struct text *text, const struct config_row *row)
-{
-    struct place place = {.offset = text->bytes};
-    struct slice section = {"", 0};
-    size_t next;
-
-    for (size_t at = 0; at < text->bytes; at = next) {
-        const char *end = memchr(text->at + at, '\n', text->bytes - at);
-        size_t n = end ? (size_t)(end - text->at) - at : text->bytes - at;
-        struct line line = parse_line(slice_of(text->at + at, n));
-        next = at + n + (end != NULL);
-        if (line.section.bytes > 0) section = line.section;
-        if (!is(section, row->section)) continue;
-        if (is(line.key, row->option.key)) {
-            place.line = line;
-            place.offset = at;
-            place.has_section = true;
-            return place;
-        }
-        if (trim(line.all).bytes == 0) continue; /* blank lines stay behind the new key */
-        place.has_section = true;
-        place.offset = next;
-    }
-    return place;
-}
-
-static void write_key(struct text *text, const struct config_row *row, const char *value)
-{
-    struct place place = find_place(text, row);
-    const char *blank = *value ? " " : "";
-    char new[OPTION_TEXT_MAX + 256];
-
-    if (place.line.all.at != NULL) {
-        size_t indent = (size_t)(place.line.key.at - place.line.all.at);
-        size_t n_old = place.line.all.bytes - indent - place.line.comment.bytes;
-        snprintf(new, sizeof new, "%s =%s%s", row->option.key, blank, value);
-        replace(text, place.offset + indent, n_old, new);
+    snprintf(header, sizeof header, "[%s]", key->row.section);
+    snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
+    while (rest.bytes > 0) {
+        struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
+        size_t n = 0;
+        if (line.bytes > 0 && *line.at == '[')
+            in_section = slice_equal(line, slice_of(header, strlen(header)));
+        /* Blank lines stay behind a new key, comments before it. */
+        if (!in_section || line.at == whole.at + whole.bytes) continue;
+        section_end = rest.at;
+        while (n < line.bytes && line.at[n] != '=' && line.at[n] != ':') n++;
+        if (!slice_equal(ini_strip(slice_of(line.at, n)), slice_of(name, strlen(name)))) continue;
+        draft_replace(draft, line, setting);
         return;
     }
-    if (place.offset > 0 && text->at[place.offset - 1] != '\n') {
-        replace(text, place.offset, 0, "\n");
-        place.offset++;
-    }
-    if (place.has_section) snprintf(new, sizeof new, "%s =%s%s\n", row->option.key, blank, value);
-    else
-        snprintf(new, sizeof new, "%s[%s]\n%s =%s%s\n", place.offset > 0 ? "\n" : "", row->section,
-                 row->option.key, blank, value);
-    replace(text, place.offset, 0, new);
+    at = section_end ? section_end : rest.at;
+    const char *line_end = at > draft->at && at[-1] != '\n' ? "\n" : "";
+    const char *gap = at > draft->at ? "\n" : "";
+
+    if (section_end != NULL) snprintf(added, sizeof added, "%s%s\n", line_end, setting);
+    else snprintf(added, sizeof added, "%s%s%s\n%s\n", line_end, gap, header, setting);
+    draft_replace(draft, slice_of(at, 0), added);
 }
 
 /* The proof: an INI reader finds every changed value in the new text. */
-static int read_back(const struct config *config, const struct text *text, struct error *error)
+static int draft_read_back(const struct draft *draft, const struct config_state *state,
+                           struct error *error)
 {
     struct ini ini = {0};
-    char value[OPTION_TEXT_MAX];
-    int rc = ini_load_text(config->plan->file, text->at, text->bytes, &ini, error);
+    int rc = ini_load_text(state->sources.file, draft->at, draft->bytes, &ini, error);
 
-    for (int i = 0; i < CONFIG_KEYS && rc == 0; i++) {
-        const struct config_row *row = config_row((enum config_key)i);
-        const struct ini_entry *entry;
-        if (config->plan->origins[i] != CONFIG_FROM_CLIENT) continue;
-        entry = ini_find(&ini, row->section, row->option.key);
-        if (entry != NULL &&
-            strcmp(entry->value, config_show(config, (enum config_key)i, value, sizeof value)) == 0)
-            continue;
+    for (size_t i = 0; i < state->n_rows && rc == 0; i++) {
+        const struct config_key *key = &state->keys[i];
+        const struct ini_entry *entry = ini_find(&ini, key->row.section, key->row.option.key);
+        if (key->origin != CONFIG_FROM_CLIENT) continue;
+        if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
         rc = error_set(error, LOOM_E_CONFIG,
                        "the value of [%s] %s cannot be written into an INI file: a blank at either "
                        "end, or a ';' behind a blank, would be lost",
-                       row->section, row->option.key);
+                       key->row.section, key->row.option.key);
     }
     ini_free(&ini);
     return rc;
 }
 
-/* --- files ------------------------------------------------------------------------------------ */
-
-static int fail_io(struct error *error, const char *what, const char *path)
+static int rewrite_failed(struct error *error, const char *what, const char *path)
 {
     return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", what, path, strerror(errno));
 }
 
-static int read_file(const char *path, struct text *ret, struct stat *ret_st, struct error *error)
+/* With the owner and mode of the old file, and synced.  false: see errno. */
+static bool draft_write(const struct draft *draft, int fd, const struct stat *old)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC), rc = 0;
-    ssize_t n = 1;
-
-    if (fd < 0) return fail_io(error, "read", path);
-    if (fstat(fd, ret_st) != 0) rc = fail_io(error, "read", path);
-    while (rc == 0 && n > 0 && ret->bytes < INI_FILE_MAX) {
-        n = read(fd, ret->at + ret->bytes, INI_FILE_MAX - ret->bytes);
-        if (n < 0 && errno != EINTR) rc = fail_io(error, "read", path);
-        else if (n > 0) ret->bytes += (size_t)n;
-        else if (n < 0) n = 1;
+    if (fchown(fd, old->st_uid, old->st_gid) != 0 && errno != EPERM) return false;
+    if (fchmod(fd, old->st_mode & 07777) != 0) return false;
+    for (size_t used = 0; used < draft->bytes;) {
+        ssize_t n = write(fd, draft->at + used, draft->bytes - used);
+        if (n > 0) used += (size_t)n;
+        else if (n == 0 || errno != EINTR) return false;
     }
-    close(fd);
-    return rc;
-}
-
-static int write_whole(int fd, const struct text *text)
-{
-    size_t used = 0;
-
-    while (used < text->bytes) {
-        ssize_t n = write(fd, text->at + used, text->bytes - used);
-        if (n < 0 && errno == EINTR) continue;
-        if (n <= 0) return -1;
-        used += (size_t)n;
-    }
-    return fsync(fd);
-}
-
-/* The rename is on disk only when the folder is. */
-static int sync_folder(const char *path)
-{
-    char folder[PATH_MAX];
-    char *slash;
-    int fd, rc;
-
-    snprintf(folder, sizeof folder, "%s", path);
-    slash = strrchr(folder, '/');
-    slash[slash == folder] = '\0';
-    fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return -1;
-    rc = fsync(fd);
-    close(fd);
-    return rc;
+    return fsync(fd) == 0;
 }
 
 /* path is absolute and no symbolic link. */
-static int replace_file(const char *path, const struct text *text, const struct stat *st,
-                        struct error *error)
+static int draft_install(const struct draft *draft, const char *path, struct error *error)
 {
-    char new[PATH_MAX];
-    int fd, rc = 0;
+    char beside[PATH_MAX];
+    struct stat old;
+    int fd, rc;
 
-    if (snprintf(new, sizeof new, "%s.XXXXXX", path) >= (int)sizeof new)
+    if (stat(path, &old) != 0) return rewrite_failed(error, "read", path);
+    if (snprintf(beside, sizeof beside, "%s.XXXXXX", path) >= (int)sizeof beside)
         return error_set(error, LOOM_E_IO, "cannot write %.300s: its name is too long", path);
-    fd = mkostemp(new, O_CLOEXEC);
-    if (fd < 0) return fail_io(error, "write beside", path);
-    if (fchown(fd, st->st_uid, st->st_gid) != 0 && errno != EPERM)
-        rc = fail_io(error, "write", new);
-    if (rc == 0 && fchmod(fd, st->st_mode & 07777) != 0) rc = fail_io(error, "write", new);
-    if (rc == 0 && write_whole(fd, text) != 0) rc = fail_io(error, "write", new);
+    fd = mkostemp(beside, O_CLOEXEC);
+    if (fd < 0) return rewrite_failed(error, "write beside", path);
+    rc = draft_write(draft, fd, &old) ? 0 : rewrite_failed(error, "write", beside);
     close(fd);
-    if (rc == 0 && rename(new, path) != 0) rc = fail_io(error, "replace", path);
-    if (rc != 0) unlink(new);
-    else if (sync_folder(path) != 0) rc = fail_io(error, "write the folder of", path);
+    if (rc == 0 && rename(beside, path) != 0) rc = rewrite_failed(error, "replace", path);
+    if (rc != 0) {
+        unlink(beside);
+        return rc;
+    }
+    /* The rename is on disk only when the folder is. */
+    fd = open(dirname(beside), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0 || fsync(fd) != 0) rc = rewrite_failed(error, "write the folder of", path);
+    if (fd >= 0) close(fd);
     return rc;
 }
 
-/* --- the whole -------------------------------------------------------------------------------- */
-
-/* From now on these values are the file's: unless the environment or the command line says
- * otherwise, a reload finds them unchanged. */
-static int settle(struct config *config, struct error *error)
+/* From now on the value is the file's: unless the environment or the command line says otherwise,
+ * a reload finds it unchanged. */
+static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
 {
-    struct config_plan *plan = config->plan;
-    char value[OPTION_TEXT_MAX];
+    const struct ini_entry *entry = ini_find(sources, key->row.section, key->row.option.key);
 
-    for (int i = 0; i < CONFIG_KEYS; i++) {
-        const struct config_row *row = config_row((enum config_key)i);
-        const struct layer *layer = layers_find(&plan->layers, row->section, row->option.key);
-        if (plan->origins[i] != CONFIG_FROM_CLIENT) continue;
-        if (layer == NULL || layer->origin == CONFIG_FROM_FILE) {
-            char *copy = mem_strdup(MEM_CONFIG,
-                                    config_show(config, (enum config_key)i, value, sizeof value));
-            if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
-            mem_free(MEM_CONFIG, plan->layered[i]);
-            plan->layered[i] = copy;
-        }
-        plan->origins[i] = CONFIG_FROM_FILE;
+    if (key->origin != CONFIG_FROM_CLIENT) return 0;
+    if (entry == NULL || entry->rank == CONFIG_FROM_FILE) {
+        char *copy = mem_strdup(MEM_CONFIG, key->text);
+        if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+        mem_free(MEM_CONFIG, key->loaded);
+        key->loaded = copy;
     }
+    key->origin = CONFIG_FROM_FILE;
     return 0;
-}
-
-static int rewrite_locked(struct config *config, struct error *error)
-{
-    struct config_plan *plan = config->plan;
-    struct text text = {.room = INI_FILE_MAX + GROWTH_MAX};
-    char *path = realpath(plan->file, NULL), value[OPTION_TEXT_MAX];
-    struct stat st;
-    int rc;
-
-    if (path == NULL) return fail_io(error, "find", plan->file);
-    text.at = mem_alloc(MEM_CONFIG, text.room);
-    if (text.at == NULL) {
-        rc = error_set(error, LOOM_E_NOMEM, "out of memory");
-        goto out;
-    }
-    rc = read_file(path, &text, &st, error);
-    if (rc != 0) goto out;
-    for (int i = 0; i < CONFIG_KEYS; i++)
-        if (plan->origins[i] == CONFIG_FROM_CLIENT)
-            write_key(&text, config_row((enum config_key)i),
-                      config_show(config, (enum config_key)i, value, sizeof value));
-    rc = read_back(config, &text, error);
-    if (rc == 0) rc = replace_file(path, &text, &st, error);
-    if (rc == 0) rc = settle(config, error);
-out:
-    mem_free(MEM_CONFIG, text.at);
-    free(path);
-    return rc;
 }
 
 int config_rewrite(struct config *config, struct error *error)
 {
+    struct config_state *state = config->state;
+    const char *file = config_file(config);
+    struct draft draft = {0};
+    char path[PATH_MAX];
     int rc;
 
-    if (config->plan->file == NULL)
+    if (file == NULL)
         return error_set(error, LOOM_E_UNSUPPORTED,
                          "the node was started without a configuration file");
+    if (realpath(file, path) == NULL) return rewrite_failed(error, "find", file);
+    draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + state->n_rows * LINE_MAX_BYTES);
+    if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     config_lock(config);
-    rc = rewrite_locked(config, error);
+    rc = ini_read(path, draft.at, &draft.bytes, error);
+    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+        if (state->keys[i].origin == CONFIG_FROM_CLIENT) draft_set(&draft, &state->keys[i]);
+    if (rc == 0) rc = draft_read_back(&draft, state, error);
+    if (rc == 0) rc = draft_install(&draft, path, error);
+    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+        rc = rewrite_adopt(&state->keys[i], &state->sources, error);
     config_unlock(config);
+    mem_free(MEM_CONFIG, draft.at);
     return rc;
 }

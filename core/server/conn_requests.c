@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/stats.h"
+#include "modules/cluster/options.h"
 
 /* What one connection may have under way before it is not read any more. */
 #define REQUESTS_MAX 4096u
@@ -456,7 +457,7 @@ int requests_open(struct loop *loop, struct error *error)
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
     loop->executor.hooks.hold = on_hold;
-    loop->executor.propose_reads = loop->server->config->cluster.enabled;
+    loop->executor.propose_reads = cluster_config(loop->server->config)->enabled;
     return 0;
 }
 

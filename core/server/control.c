@@ -16,6 +16,7 @@
 #include "modules/observe/health.h"
 #include "modules/observe/httpd.h"
 #include "modules/observe/metrics.h"
+#include "modules/observe/options.h"
 
 /* The guard lets go below 98 %: a node at its limit should not change its mind with every look. */
 #define RSS_RELEASE(max) ((max) - (max) / 50)
@@ -61,8 +62,8 @@ static int open_health(struct control *control, struct error *error)
     for (size_t i = 0; i < HEALTH_PATHS && rc == 0; i++) {
         control->pages[i] = (struct health_page){control->server, health_paths[i]};
         rc = httpd_serve(control->httpd,
-                         &(struct httpd_route){.bind = config->health.bind,
-                                               .port = config->health.port,
+                         &(struct httpd_route){.bind = observe_config(config)->health.bind,
+                                               .port = observe_config(config)->health.port,
                                                .path = health_paths[i],
                                                .content_type = HEALTH_CONTENT_TYPE,
                                                .body = health_body,

@@ -5,7 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/command/introspect.h"
-#include "core/server/config.h"
+#include "core/server/config_table.h"
 #include "core/server/healthcheck.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
@@ -56,7 +56,10 @@ static int healthcheck(const struct config_args *args)
     int rc = config_load(args, environ, &config, &error);
 
     if (rc == 0) {
-        rc = healthcheck_ask(config->health.bind, config->health.port, &error);
+        const struct config_key *bind = config_find(config, "health.bind");
+        const struct config_key *port = config_find(config, "health.port");
+        rc = healthcheck_ask(bind ? bind->text : "localhost",
+                             port ? (uint32_t)port->value.as.whole : 0, &error);
         config_free(config);
     }
     if (rc != 0) fprintf(stderr, "loomcache: %s\n", error.text);

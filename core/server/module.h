@@ -4,9 +4,12 @@
 
 #include "core/command/command.h"
 
+struct config_table;
+
 struct module {
     const char *name;
 
+    const struct config_table *options;    /* its settings: config_table.h; NULL: none */
     const struct command *const *commands; /* tables of rows, up to NULL */
 };
 

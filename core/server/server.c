@@ -13,6 +13,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/replica/replica.h"
+#include "core/server/config_table.h"
 #include "core/server/control.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
@@ -23,6 +24,7 @@
 #include "modules/durable/durability.h"
 #include "modules/observe/latency.h"
 #include "modules/observe/metrics.h"
+#include "modules/observe/options.h"
 #include "modules/observe/slowlog.h"
 
 struct server *server_the;
@@ -75,11 +77,12 @@ void server_audit(struct server *server, const char *format, ...)
 
 /* ---- live configuration ---------------------------------------------------------------------- */
 
-static void copy_limits(struct server *server)
+int server_apply_limits(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     struct server_limits *limits = &server->limits;
 
+    (void)error;
     METRIC_SET(limits->query_buffer_max, config->server.query_buffer_max_bytes);
     METRIC_SET(limits->bulk_max, config->server.bulk_max_bytes);
     METRIC_SET(limits->inline_max, config->server.inline_max_bytes);
@@ -87,6 +90,7 @@ static void copy_limits(struct server *server)
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
+    return 0;
 }
 
 #define FILES_OWN                                                                                  \
@@ -128,7 +132,7 @@ static void open_clients_max(struct server *server)
                  files, most, wanted);
 }
 
-static int change_clients_max(struct server *server, struct error *error)
+int server_apply_max_clients(struct server *server, struct error *error)
 {
     uint32_t wanted = server->config->server.max_clients;
     uint64_t files;
@@ -143,22 +147,7 @@ static int change_clients_max(struct server *server, struct error *error)
     return 0;
 }
 
-static void set_slow(struct server *server)
-{
-    const struct config *config = server->config;
-
-    slowlog_configure(server->slowlog, config->server.slowlog_threshold_us,
-                      config->server.slowlog_len);
-    latency_configure(server->latency, config->server.latency_threshold_ms);
-    uint64_t slow_ns = slowlog_threshold_ns(server->slowlog);
-    uint64_t spike_ns = latency_threshold_ns(server->latency);
-    uint64_t ns = slow_ns < spike_ns ? slow_ns : spike_ns;
-
-    for (uint32_t i = 0; i < server->n_loops; i++)
-        METRIC_SET(server->loops[i]->executor.slow_ns, ns);
-}
-
-static int open_log(struct server *server, struct error *error)
+int server_apply_log(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct log_setup settings = {
@@ -172,48 +161,14 @@ int server_log_reopen(struct server *server, struct error *error)
     int rc;
 
     config_lock(server->config);
-    rc = open_log(server, error);
+    rc = server_apply_log(server, error);
     config_unlock(server->config);
     return rc;
 }
 
-static int on_change(void *arg, enum config_key key, struct error *error)
+static int server_apply(void *server, const struct config_key *key, struct error *error)
 {
-    struct server *server = arg;
-    const struct config *config = server->config;
-
-    switch (key) {
-    case CONFIG_SERVER_REQUIREPASS:
-        return server_password_set(server, config->server.requirepass)
-                   ? error_set(error, LOOM_E_NOMEM, "no memory for a password")
-                   : 0;
-    case CONFIG_STORAGE_MAX_MEMORY:
-    case CONFIG_STORAGE_MAX_ITEMS:
-        store_set_limits(server->store, config->storage.max_memory_bytes,
-                         config->storage.max_items);
-        return 0;
-    case CONFIG_STORAGE_COMPRESS:
-    case CONFIG_STORAGE_COMPRESS_MIN:
-        store_set_compress(server->store, (enum store_compress)config->storage.compress,
-                           config->storage.compress_min_bytes);
-        return 0;
-    case CONFIG_STORAGE_EXPIRE_INTERVAL:
-        for (uint32_t i = 0; i < server->n_loops; i++)
-            loop_post(server->loops[i], loop_set_tick,
-                      (void *)(uintptr_t)config->storage.expire_interval_ms);
-        return 0;
-    case CONFIG_PERSISTENCE_SYNC:
-    case CONFIG_PERSISTENCE_INTERVAL:
-    case CONFIG_SNAPSHOT_ENTRIES: durability_apply(server); return 0;
-    case CONFIG_SERVER_MAX_CLIENTS: return change_clients_max(server, error);
-    case CONFIG_LOG_LEVEL:
-    case CONFIG_LOG_FORMAT:
-    case CONFIG_LOG_FILE: return open_log(server, error);
-    default:
-        copy_limits(server);
-        set_slow(server);
-        return 0;
-    }
+    return key->row.apply(server, error);
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -243,9 +198,9 @@ static int open_recorders(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
 
-    server->slowlog =
-        slowlog_create(config->server.slowlog_threshold_us, config->server.slowlog_len);
-    server->latency = latency_create(config->server.latency_threshold_ms);
+    server->slowlog = slowlog_create(observe_config(config)->slowlog_threshold_us,
+                                     observe_config(config)->slowlog_len);
+    server->latency = latency_create(observe_config(config)->latency_threshold_ms);
     if (server->slowlog == NULL || server->latency == NULL)
         return error_set(error, LOOM_E_NOMEM, "no memory for the slow log");
     return 0;
@@ -313,7 +268,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
     pthread_mutex_init(&server->password_lock, NULL);
     name_run(server);
-    copy_limits(server);
+    server_apply_limits(server, NULL);
     open_clients_max(server);
     rc = uv_loop_init(&server->uv);
     if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
@@ -328,12 +283,12 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) rc = durability_open(server, error);
     if (rc == 0) rc = start_loops(server, error);
     if (rc == 0) durability_gate(server, true);
-    if (rc == 0) set_slow(server);
+    if (rc == 0) rc = observe_apply_thresholds(server, error);
     if (rc == 0) rc = control_open(server, &server->control, error);
     /* After discovery: it may know the name under which the others find us. */
     if (rc == 0) rc = clustering_join(server, error);
     if (rc == 0) rc = listeners_start(server->listeners, error);
-    if (rc == 0) config_on_change(config, on_change, server);
+    if (rc == 0) config_on_change(config, server_apply, server);
     return rc;
 }
 

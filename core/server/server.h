@@ -32,7 +32,7 @@ struct durability; /* durability.h: the recovery */
 struct mesh;       /* mesh.h: the sockets to the other nodes */
 struct cluster;    /* core/replica/cluster.h: the other nodes */
 
-/* What hot code needs of the live configuration: relaxed atomics, written by on_change(). */
+/* What hot code needs of the live configuration: relaxed atomics, written by the setters. */
 struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
@@ -94,6 +94,10 @@ bool server_password_is(struct server *server, struct slice attempt);
 bool server_password_wanted(const struct server *server);
 /* server_log_reopen - after a log file was moved away (SIGHUP).  LOOM_E_IO: the old one stays. */
 int server_log_reopen(struct server *server, struct error *error);
+/* Setters of live keys: config_table.h. */
+int server_apply_limits(struct server *server, struct error *error);
+int server_apply_max_clients(struct server *server, struct error *error);
+int server_apply_log(struct server *server, struct error *error);
 /* server_audit - count and log one administrative event. */
 void server_audit(struct server *server, const char *format, ...) LOOM_PRINTF(2, 3);
 

@@ -11,6 +11,7 @@
 #include "core/journal/disk.h"
 #include "core/replica/membership/cluster_time.h"
 #include "core/replica/replica.h"
+#include "modules/durable/options.h"
 
 #define CLOCK_FILE "clock"
 #define CLOCK_HEAD "loomcache clock 1 skew_s "
@@ -85,7 +86,7 @@ static void skew_save(const char *dir, int64_t skew_s)
 
 void timekeeping_resume(struct server *server)
 {
-    int64_t skew_ms = skew_load(server->config->persistence.dir) * 1000;
+    int64_t skew_ms = skew_load(durable_config(server->config)->persistence.dir) * 1000;
     const struct moment now = moment_now();
     uint64_t stamp_ms = replica_newest_stamp_ms(server->replica);
     uint64_t steady_ms = (int64_t)now.wall_ms + skew_ms > 0 ? now.wall_ms + (uint64_t)skew_ms : 1;
@@ -111,7 +112,7 @@ void timekeeping_tick(struct server *server)
     clock_steady_slew(&server->clocks[which], now.wall_ms + (uint64_t)skew_s * 1000, now.loop_ms);
     if (skew_s == server->known_skew_s[which]) return;
     server->known_skew_s[which] = skew_s;
-    if (which == 1) skew_save(server->config->persistence.dir, skew_s);
+    if (which == 1) skew_save(durable_config(server->config)->persistence.dir, skew_s);
     LOG_INFO("server",
              "a clock was set: the time of the data is now %+" PRId64 " s from this "
              "machine's; keys keep the time that they had left",

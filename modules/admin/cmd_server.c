@@ -6,6 +6,7 @@
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
 #include "modules/cluster/topology.h"
+#include "modules/durable/options.h"
 #include "modules/observe/info.h"
 
 static void run_time(struct call *call)
@@ -128,7 +129,7 @@ static bool syncs_always(void)
     bool always;
 
     config_lock(config);
-    always = config->persistence.sync == CONFIG_SYNC_ALWAYS;
+    always = durable_config(config)->persistence.sync == CONFIG_SYNC_ALWAYS;
     config_unlock(config);
     return always;
 }

@@ -10,11 +10,12 @@
 #include "core/base/mem.h"
 #include "core/replica/transport/vetted.h"
 #include "core/server/process.h"
+#include "modules/cluster/options.h"
 
 #define SILENT_ELECTIONS 5u /* election timeouts; in them others have long been elected */
 #define SILENT_MIN_MS 1000u /* a busy machine may be silent for so long */
 
-_Static_assert(CLUSTER_PORT_OFFSET == 10000, "what config_cluster.c and the files say");
+_Static_assert(CLUSTER_PORT_OFFSET == 10000, "what options.c and the files say");
 _Static_assert(CONTROL_PEERS_MAX <= VETTED_MAX, "all of them are looked at");
 
 /* ---- who we are ------------------------------------------------------------------------------ */
@@ -60,7 +61,7 @@ static void own_host(struct server *server, char *ret, size_t room)
     const struct config *config = server->config;
     struct looking looking = {config->node.id, ret, room};
 
-    snprintf(ret, room, "%s", config->cluster.host);
+    snprintf(ret, room, "%s", cluster_config(config)->host);
     if (ret[0] != '\0') return;
     control_peers(server->control, if_it_is_us, &looking);
     control_peers(server->control, if_it_is_our_host, &looking);
@@ -78,10 +79,10 @@ int clustering_open(struct server *server, struct error *error)
     const struct config *config = server->config;
     struct mesh_settings settings = {.server = server, .calls = &mesh_calls_cluster};
 
-    if (!config->cluster.enabled) return 0;
+    if (!cluster_config(config)->enabled) return 0;
     settings.bind = config_cluster_bind(config);
     settings.port = (uint16_t)config_cluster_port(config);
-    settings.silence_ms = SILENT_ELECTIONS * config->cluster.election_timeout_ms;
+    settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
     if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
     return mesh_open(&settings, &server->mesh, error);
 }
@@ -89,25 +90,25 @@ int clustering_open(struct server *server, struct error *error)
 int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
+    const struct cluster_config *own = cluster_config(config);
     char host[CLUSTER_NAME_BYTES];
-    struct cluster_settings settings = {
-        .host = host,
-        .client_port = (uint16_t)config->server.port,
-        .expect = config->cluster.expect,
-        .replicas = config->cluster.replicas,
-        .election_ms = config->cluster.election_timeout_ms,
-        .heartbeat_ms = config->cluster.heartbeat_ms,
-        .wait_ms = config->cluster.wait_ms,
-        .max_staleness_ms = config->cluster.max_staleness_ms,
-        .replace_after_ms = config->cluster.replace_after_ms,
-        .scrub_interval_ms = config->cluster.scrub_interval_ms,
-        .transfer_rate_bytes = config->cluster.transfer_rate_bytes,
-        .lease = config->cluster.lease,
-        .redirect = config->cluster.routing == CONFIG_ROUTING_REDIRECT,
-        .restart = process_restart,
-        .secret = *config->cluster.secret != '\0' ? config->cluster.secret : NULL,
-        .wake = mesh_wake,
-        .arg = server->mesh};
+    struct cluster_settings settings = {.host = host,
+                                        .client_port = (uint16_t)config->server.port,
+                                        .expect = own->expect,
+                                        .replicas = own->replicas,
+                                        .election_ms = own->election_timeout_ms,
+                                        .heartbeat_ms = own->heartbeat_ms,
+                                        .wait_ms = own->wait_ms,
+                                        .max_staleness_ms = own->max_staleness_ms,
+                                        .replace_after_ms = own->replace_after_ms,
+                                        .scrub_interval_ms = own->scrub_interval_ms,
+                                        .transfer_rate_bytes = own->transfer_rate_bytes,
+                                        .lease = own->lease,
+                                        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
+                                        .restart = process_restart,
+                                        .secret = *own->secret != '\0' ? own->secret : NULL,
+                                        .wake = mesh_wake,
+                                        .arg = server->mesh};
     int rc;
 
     if (server->mesh == NULL) return 0;

@@ -14,6 +14,7 @@
 #include "core/replica/cluster.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
+#include "modules/durable/options.h"
 
 #define NAME_MAX_BYTES 128
 #define PATH_MAX_BYTES 4096
@@ -134,7 +135,8 @@ static int compare_files(const void *a, const void *b)
 static int open_file(const char *name)
 {
     char path[PATH_MAX_BYTES];
-    int n = snprintf(path, sizeof path, "%s/%s", server_the->config->persistence.dir, name);
+    int n = snprintf(path, sizeof path, "%s/%s",
+                     durable_config(server_the->config)->persistence.dir, name);
 
     if (n < 0 || (size_t)n >= sizeof path) return -ENAMETOOLONG;
     return disk_real()->ops->open(disk_real(), path, DISK_READ);
@@ -144,7 +146,8 @@ static int open_file(const char *name)
 static int list_files(struct files *files)
 {
     struct disk *disk = disk_real();
-    int rc = disk->ops->list(disk, server_the->config->persistence.dir, add_file, files);
+    int rc =
+        disk->ops->list(disk, durable_config(server_the->config)->persistence.dir, add_file, files);
 
     for (size_t i = 0; i < files->n && rc == 0; i++) {
         int fd = open_file(files->at[i].name);

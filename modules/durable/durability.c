@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/server/loop.h"
 #include "core/server/timekeeping.h"
+#include "modules/durable/options.h"
 
 #define PROGRESS_MS 1000
 
@@ -47,19 +48,19 @@ static void on_fatal(void *arg, const struct error *error)
 static int open_replica(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    const struct replica_settings settings = {.dir = config->persistence.dir,
+    const struct durable_config *own = durable_config(config);
+    const struct replica_settings settings = {.dir = own->persistence.dir,
                                               .node_id = config->node.id,
-                                              .n_groups = config->cluster.groups,
-                                              .sync = (enum log_sync)config->persistence.sync,
-                                              .interval_ms = config->persistence.interval_ms,
-                                              .segment_bytes = config->persistence.segment_bytes,
-                                              .reserve_bytes = config->persistence.reserve_bytes,
-                                              .retain_ms = config->persistence.retain_ms,
-                                              .retain_bytes = config->persistence.retain_bytes,
-                                              .snapshot_entries = config->snapshot.entries,
-                                              .snapshot_memory_bytes =
-                                                  config->snapshot.memory_bytes,
-                                              .snapshot_rate_bytes = config->snapshot.rate_bytes,
+                                              .n_groups = own->groups,
+                                              .sync = (enum log_sync)own->persistence.sync,
+                                              .interval_ms = own->persistence.interval_ms,
+                                              .segment_bytes = own->persistence.segment_bytes,
+                                              .reserve_bytes = own->persistence.reserve_bytes,
+                                              .retain_ms = own->persistence.retain_ms,
+                                              .retain_bytes = own->persistence.retain_bytes,
+                                              .snapshot_entries = own->snapshot.entries,
+                                              .snapshot_memory_bytes = own->snapshot.memory_bytes,
+                                              .snapshot_rate_bytes = own->snapshot.rate_bytes,
                                               .fatal = on_fatal,
                                               .arg = server};
 
@@ -87,12 +88,12 @@ void durability_gate(struct server *server, bool closed)
 
 void durability_apply(struct server *server)
 {
-    const struct config *config = server->config;
+    const struct durable_config *own = durable_config(server->config);
 
     if (server->replica == NULL || !replica_ready(server->replica)) return;
-    replica_set_sync(server->replica, (enum log_sync)config->persistence.sync,
-                     config->persistence.interval_ms);
-    replica_set_snapshot_entries(server->replica, config->snapshot.entries);
+    replica_set_sync(server->replica, (enum log_sync)own->persistence.sync,
+                     own->persistence.interval_ms);
+    replica_set_snapshot_entries(server->replica, own->snapshot.entries);
 }
 
 /* ---- progress -------------------------------------------------------------------------------- */
@@ -138,7 +139,7 @@ static void say_recovered(const struct durability *d)
     LOG_INFO("persistence",
              "the data are there: %" PRIu64 " items in %u group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
-             server->config->persistence.dir);
+             durable_config(server->config)->persistence.dir);
 }
 
 /* ---- the recovery thread --------------------------------------------------------------------- */

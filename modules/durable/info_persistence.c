@@ -4,6 +4,7 @@
 
 #include "core/base/clock.h"
 #include "modules/durable/durability.h"
+#include "modules/durable/options.h"
 #include "modules/observe/info.h"
 
 /* The picture of a node, and of its log when there is one. */
@@ -139,9 +140,9 @@ static void add_own(const struct picture *p, const struct info_view *view, struc
 
     if (!p->durable) return;
     config_lock(config);
-    sync = config->persistence.sync;
+    sync = durable_config(config)->persistence.sync;
     config_unlock(config);
-    text_add(out, "persistence_dir:%s\r\n", config->persistence.dir);
+    text_add(out, "persistence_dir:%s\r\n", durable_config(config)->persistence.dir);
     text_add(out, "persistence_phase:%s\r\n", durability_phase(s->phase));
     text_add(out, "wal_sync:%s\r\n", words[sync]);
     add_count(out, "wal_accepts_writes", s->accepts_writes);

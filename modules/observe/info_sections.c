@@ -73,18 +73,6 @@ void info_section_clients(const struct info_view *view, struct text *out)
 
 /* ---- Memory ---------------------------------------------------------------------------------- */
 
-/* The nearest of Redis' names, the same as CONFIG GET maxmemory-policy shows. */
-static const char *policy_name(const struct config *config)
-{
-    const char *policy = config->eviction.policy;
-
-    if (strcmp(policy, "none") == 0) return "noeviction";
-    if (strcmp(policy, "lru_sampled") == 0) return "allkeys-lru";
-    if (strcmp(policy, "lfu") == 0) return "allkeys-lfu";
-    if (strcmp(policy, "random") == 0) return "allkeys-random";
-    return policy;
-}
-
 void info_section_memory(const struct info_view *view, struct text *out)
 {
     const struct info_memory *m = &view->memory;
@@ -107,7 +95,7 @@ void info_section_memory(const struct info_view *view, struct text *out)
     add_bytes(out, "total_system_memory", pages * page);
     text_add(out, "used_memory_lua:0\r\nused_memory_scripts:0\r\nnumber_of_cached_scripts:0\r\n");
     add_bytes(out, "maxmemory", store_max_memory(view->server->store));
-    text_add(out, "maxmemory_policy:%s\r\n", policy_name(view->server->config));
+    text_add(out, "maxmemory_policy:%s\r\n", config_redis_policy(view->server->config));
     text_add(out, "allocator_frag_ratio:%.2f\r\n", ratio(m->arena_spans, m->arena_used));
     text_add(out, "allocator_frag_bytes:%" PRIu64 "\r\n", m->arena_spans - m->arena_used);
     text_add(out, "mem_fragmentation_ratio:%.2f\r\n", ratio(m->rss, m->used));

@@ -10,6 +10,7 @@
 #include "core/server/run.h"
 #include "core/wire/inline.h"
 #include "modules/observe/latency.h"
+#include "modules/observe/options.h"
 #include "modules/observe/slowlog.h"
 #include "tests/kit/scratch.h"
 
@@ -78,7 +79,7 @@ void cmd_kit_open(struct cmd_kit *kit, const char *set)
     pthread_mutex_init(&server->password_lock, NULL);
     cr_assert_eq(server_password_set(server, server->config->server.requirepass), 0);
     open_store(kit);
-    server->slowlog = slowlog_create(-1, server->config->server.slowlog_len);
+    server->slowlog = slowlog_create(-1, observe_config(server->config)->slowlog_len);
     server->latency = latency_create(0);
     cr_assert(server->slowlog != NULL && server->latency != NULL);
     open_loop(kit);

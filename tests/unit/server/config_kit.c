@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/server/module.h"
 #include "tests/kit/scratch.h"
 
 struct error set_error;
@@ -94,4 +95,22 @@ int set(struct config *config, const char *name, const char *value)
     cr_assert(rc == set_error.code);
     cr_assert(rc == 0 ? at == 99 : at == 0);
     return rc;
+}
+
+const struct config_row *row_at(size_t i)
+{
+    for (const struct config_row *row = config_core_table.rows; row->section != NULL; row++)
+        if (i-- == 0) return row;
+    MODULES_EACH (module)
+        for (size_t j = 0; module->options != NULL && module->options->rows[j].section != NULL; j++)
+            if (i-- == 0) return &module->options->rows[j];
+    return NULL;
+}
+
+const struct config_key *key_of(const struct config *config, const struct config_row *row)
+{
+    char name[CONFIG_NAME_MAX];
+
+    snprintf(name, sizeof name, "%s.%s", row->section, row->option.key);
+    return config_find(config, name);
 }

@@ -2,7 +2,7 @@
 #ifndef TESTS_UNIT_SERVER_CONFIG_KIT_H
 #define TESTS_UNIT_SERVER_CONFIG_KIT_H
 
-#include "core/server/config.h"
+#include "core/server/config_private.h"
 
 /* base_args - a command line that chooses the toy plugins, and one more --set (NULL: none). */
 void base_args(struct config_args *ret, const char *path, const char *set);
@@ -16,5 +16,8 @@ const char *get(struct config *config, const char *name);
 /* set - CONFIG SET of one pair: 0 and "", or the code and the sentence. */
 int set(struct config *config, const char *name, const char *value);
 extern struct error set_error;
+/* row_at - the rows of the core and of all modules; NULL behind the last. */
+const struct config_row *row_at(size_t i);
+const struct config_key *key_of(const struct config *config, const struct config_row *row);
 
 #endif

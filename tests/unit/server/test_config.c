@@ -7,6 +7,9 @@
 
 #include "core/base/mem.h"
 #include "core/server/config.h"
+#include "modules/cluster/options.h"
+#include "modules/durable/options.h"
+#include "modules/observe/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/server/config_kit.h"
 
@@ -23,30 +26,33 @@ Test(config, defaults)
     cr_expect(c->server.query_buffer_max_bytes == 1u << 30);
     cr_expect(c->server.bulk_max_bytes == 512u << 20);
     cr_expect(c->server.tcp_keepalive_ms == 300000 && c->server.idle_timeout_ms == 0);
-    cr_expect(c->server.slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
+    cr_expect(observe_config(c)->slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->storage.partitions == 16);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_NONE && c->storage.inline_max_bytes == 16384);
-    cr_expect(c->health.port == 8080 && c->shutdown.drain_ms == 200);
+    cr_expect(observe_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
     cr_expect(c->server.persistence_enabled == false);
-    cr_expect(c->persistence.sync == CONFIG_SYNC_ALWAYS);
-    cr_expect(eq(str, (char *)c->persistence.dir, "./data"));
-    cr_expect(c->persistence.interval_ms == 1000 && c->persistence.segment_bytes == 64u << 20);
-    cr_expect(c->persistence.reserve_bytes == 64u << 20 && c->persistence.retain_ms == 60000);
-    cr_expect(c->persistence.retain_bytes == 1u << 30 && c->snapshot.entries == 10000);
-    cr_expect(c->snapshot.memory_bytes == 64u << 20 && c->snapshot.rate_bytes == 0);
-    cr_expect(c->cluster.groups == 1);
-    cr_expect(c->cluster.enabled == false && c->cluster.expect == 3 && c->cluster.replicas == 3);
-    cr_expect(c->cluster.port == 0 && config_cluster_port(c) == 17654);
+    cr_expect(durable_config(c)->persistence.sync == CONFIG_SYNC_ALWAYS);
+    cr_expect(eq(str, (char *)durable_config(c)->persistence.dir, "./data"));
+    cr_expect(durable_config(c)->persistence.interval_ms == 1000 &&
+              durable_config(c)->persistence.segment_bytes == 64u << 20);
+    cr_expect(durable_config(c)->persistence.reserve_bytes == 64u << 20 &&
+              durable_config(c)->persistence.retain_ms == 60000);
+    cr_expect(durable_config(c)->persistence.retain_bytes == 1u << 30 && durable_config(c)->snapshot.entries == 10000);
+    cr_expect(durable_config(c)->snapshot.memory_bytes == 64u << 20 && durable_config(c)->snapshot.rate_bytes == 0);
+    cr_expect(durable_config(c)->groups == 1);
+    cr_expect(cluster_config(c)->enabled == false && cluster_config(c)->expect == 3 &&
+              cluster_config(c)->replicas == 3);
+    cr_expect(cluster_config(c)->port == 0 && config_cluster_port(c) == 17654);
     cr_expect(eq(str, (char *)config_cluster_bind(c), "localhost"));
-    cr_expect(c->cluster.routing == CONFIG_ROUTING_FORWARD && c->cluster.lease == false);
-    cr_expect(c->cluster.election_timeout_ms == 300 && c->cluster.heartbeat_ms == 100);
-    cr_expect(c->cluster.wait_ms == 3000 && c->cluster.max_staleness_ms == 10000);
-    cr_expect(c->cluster.replace_after_ms == 0 && c->cluster.transfer_rate_bytes == 64u << 20);
-    cr_expect(c->cluster.secret[0] == 0 && c->cluster.host[0] == 0);
+    cr_expect(cluster_config(c)->routing == CONFIG_ROUTING_FORWARD && cluster_config(c)->lease == false);
+    cr_expect(cluster_config(c)->election_timeout_ms == 300 && cluster_config(c)->heartbeat_ms == 100);
+    cr_expect(cluster_config(c)->wait_ms == 3000 && cluster_config(c)->max_staleness_ms == 10000);
+    cr_expect(cluster_config(c)->replace_after_ms == 0 && cluster_config(c)->transfer_rate_bytes == 64u << 20);
+    cr_expect(cluster_config(c)->secret[0] == 0 && cluster_config(c)->host[0] == 0);
     cr_expect(c->log.level == LOOM_LOG_INFO && c->log.format == LOG_TEXT);
     cr_expect(c->node.id[0] != '\0'); /* the host name */
-    cr_expect(config_origin(c, CONFIG_SERVER_PORT) == CONFIG_FROM_DEFAULT);
-    cr_expect(config_origin(c, CONFIG_EVICTION_POLICY) == CONFIG_FROM_COMMAND_LINE);
+    cr_expect(config_find(c, "server.port")->origin == CONFIG_FROM_DEFAULT);
+    cr_expect(config_find(c, "eviction.policy")->origin == CONFIG_FROM_COMMAND_LINE);
     cr_expect(config_threads(c) >= 1 && config_threads(c) <= 64);
     cr_expect(c->storage_plugin->kind == PLUGIN_STORAGE);
     cr_expect(c->eviction_plugin->kind == PLUGIN_EVICTION);
@@ -63,11 +69,11 @@ Test(config, precedence)
     struct config *c = load_good(file, environment, "server.port=3");
 
     cr_expect(c->server.port == 3 && c->server.backlog == 20 && c->server.max_clients == 100);
-    cr_expect(c->server.slowlog_len == 128);
-    cr_expect(config_origin(c, CONFIG_SERVER_PORT) == CONFIG_FROM_COMMAND_LINE);
-    cr_expect(config_origin(c, CONFIG_SERVER_BACKLOG) == CONFIG_FROM_ENVIRONMENT);
-    cr_expect(config_origin(c, CONFIG_SERVER_MAX_CLIENTS) == CONFIG_FROM_FILE);
-    cr_expect(config_origin(c, CONFIG_SERVER_SLOWLOG_LEN) == CONFIG_FROM_DEFAULT);
+    cr_expect(observe_config(c)->slowlog_len == 128);
+    cr_expect(config_find(c, "server.port")->origin == CONFIG_FROM_COMMAND_LINE);
+    cr_expect(config_find(c, "server.backlog")->origin == CONFIG_FROM_ENVIRONMENT);
+    cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
+    cr_expect(config_find(c, "server.slowlog_len")->origin == CONFIG_FROM_DEFAULT);
     config_free(c);
 }
 
@@ -82,7 +88,7 @@ Test(config, units_and_words)
 
     cr_expect(c->storage.max_memory_bytes == 64u << 20 && c->storage.rss_max_bytes == 2ull << 30);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_LZ4 && c->log.format == LOG_JSON);
-    cr_expect(c->server.idle_timeout_ms == 300000 && c->server.slowlog_threshold_us == 500);
+    cr_expect(c->server.idle_timeout_ms == 300000 && observe_config(c)->slowlog_threshold_us == 500);
     cr_expect(c->log.level == LOOM_LOG_DEBUG && c->shutdown.drain_ms == 2000);
     cr_expect(eq(str, (char *)c->node.id, "node-1.example_x"));
     config_free(c);
@@ -94,14 +100,14 @@ Test(config, every_key_has_an_environment_name)
 {
     char env[400], name[160], *environment[2] = {env, NULL};
 
-    for (int i = 0; i < CONFIG_KEYS; i++) {
-        const struct config_row *row = config_row((enum config_key)i);
+    for (size_t i = 0; row_at(i) != NULL; i++) {
+        const struct config_row *row = row_at(i);
         struct config *c = NULL;
         option_env_name(row->section, row->option.key, name, sizeof name);
         /* The choice of plugins and their folder is fixed by the command line in these tests. */
-        snprintf(env, sizeof env, "%s=%s", name, i == CONFIG_NODE_ID ? "n1" : row->option.preset);
+        snprintf(env, sizeof env, "%s=%s", name, strcmp(row->section, "node") == 0 ? "n1" : row->option.preset);
         c = load_good(NULL, environment, NULL);
-        cr_expect(config_origin(c, (enum config_key)i) >= CONFIG_FROM_ENVIRONMENT, "%s", env);
+        cr_expect(key_of(c, row_at(i))->origin >= CONFIG_FROM_ENVIRONMENT, "%s", env);
         cr_expect(c->n_warnings == 0, "%s", env);
         config_free(c);
     }
@@ -125,7 +131,7 @@ Test(config, names_from_the_handbook)
 
     /* The toy exporter has no options: a warning, with nothing near enough to name. */
     c = load_good(NULL, environment, NULL);
-    cr_expect(c->health.port == 1 && c->server.threads == 3 && config_threads(c) == 3);
+    cr_expect(observe_config(c)->health.port == 1 && c->server.threads == 3 && config_threads(c) == 3);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->storage.max_items == 7);
     cr_expect(c->server.enabled == false && c->server.persistence_enabled == false);
     cr_expect(eq(str, (char *)c->node.id, "n7"));
@@ -540,8 +546,8 @@ Test(config, describe_names_everything)
     args.json = true;
     cr_assert(config_describe(&args, NULL, &metric, 1, out, stderr) == 0);
     fclose(out);
-    for (int i = 0; i < CONFIG_KEYS; i++) {
-        const struct config_row *row = config_row((enum config_key)i);
+    for (size_t i = 0; row_at(i) != NULL; i++) {
+        const struct config_row *row = row_at(i);
         snprintf(want, sizeof want,
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",
@@ -574,11 +580,11 @@ Test(config, a_cluster)
                                         "LOOMCACHE_CLUSTER_EXPECT=5", NULL};
     struct config *c = load_cluster("port = 7\nbind = 127.0.0.1\nrouting = redirect\n", environment);
 
-    cr_expect(c->cluster.enabled && c->cluster.expect == 5 && config_cluster_port(c) == 7);
-    cr_expect(c->cluster.routing == CONFIG_ROUTING_REDIRECT);
+    cr_expect(cluster_config(c)->enabled && cluster_config(c)->expect == 5 && config_cluster_port(c) == 7);
+    cr_expect(cluster_config(c)->routing == CONFIG_ROUTING_REDIRECT);
     cr_expect(eq(str, (char *)config_cluster_bind(c), "127.0.0.1"));
-    cr_expect(eq(str, (char *)c->cluster.secret, "hush"));
-    cr_expect(eq(str, (char *)c->cluster.host, "node-1.here"));
+    cr_expect(eq(str, (char *)cluster_config(c)->secret, "hush"));
+    cr_expect(eq(str, (char *)cluster_config(c)->host, "node-1.here"));
     cr_expect(eq(str, (char *)get(c, "cluster.secret"), "******"));
     cr_expect(eq(str, (char *)get(c, "cluster-enabled"), "yes"));
     cr_expect(c->n_warnings == 0);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/plugin/ini.h"
+#include "modules/cluster/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/server/config_kit.h"
 
@@ -64,8 +65,8 @@ static void expect_key(const char *section, const struct loom_option *option)
 {
     const struct ini_entry *entry = ini_find(&ini, section, option->key);
 
-    cr_expect(entry != NULL, "config/loomcache.ini lacks, in [%s]:\n# %s\n%s = %s\n", section, option->help,
-              option->key, option->preset);
+    cr_expect(entry != NULL, "config/loomcache.ini (scripts/generate) lacks, in [%s]:\n# %s\n%s = %s\n", section,
+              option->help, option->key, option->preset);
     if (entry == NULL) return;
     cr_expect(strcmp(entry->value, option->preset) == 0, "config/loomcache.ini:%u: [%s] %s = %s, but the default is %s",
               entry->line, section, option->key, entry->value, option->preset);
@@ -75,8 +76,7 @@ static void expect_key(const char *section, const struct loom_option *option)
 
 Test(config_file, has_every_key_of_the_core_with_default_and_help)
 {
-    for (int i = 0; i < CONFIG_KEYS; i++)
-        expect_key(config_row((enum config_key)i)->section, &config_row((enum config_key)i)->option);
+    for (size_t i = 0; row_at(i) != NULL; i++) expect_key(row_at(i)->section, &row_at(i)->option);
 }
 
 static void section_of(const struct plugin *plugin, char *ret, size_t bytes)
@@ -96,6 +96,13 @@ Test(config_file, has_every_key_of_every_plugin_with_default_and_help)
     }
 }
 
+static const struct config_row *row_named(const char *section, const char *key)
+{
+    for (size_t i = 0; row_at(i) != NULL; i++)
+        if (strcmp(row_at(i)->section, section) == 0 && strcmp(row_at(i)->option.key, key) == 0) return row_at(i);
+    return NULL;
+}
+
 static bool is_plugin_key(const struct ini_entry *entry)
 {
     char section[100];
@@ -111,8 +118,7 @@ static bool is_plugin_key(const struct ini_entry *entry)
 Test(config_file, has_no_key_that_nobody_knows)
 {
     for (size_t i = 0; i < ini.n; i++)
-        cr_expect(config_row_find(ini.entries[i].section, ini.entries[i].key) != CONFIG_KEYS ||
-                      is_plugin_key(&ini.entries[i]),
+        cr_expect(row_named(ini.entries[i].section, ini.entries[i].key) != NULL || is_plugin_key(&ini.entries[i]),
                   "config/loomcache.ini:%u: [%s] %s is no key of the core or of a plugin in %s", ini.entries[i].line,
                   ini.entries[i].section, ini.entries[i].key, plugins_path());
 }
@@ -136,12 +142,12 @@ Test(config_file, both_files_load_and_mean_the_defaults)
     for (size_t i = 0; i < 2; i++) {
         struct config *config = NULL;
         load_real(names[i], &config);
-        for (int key = 0; key < CONFIG_KEYS; key++) {
-            const struct config_row *row = config_row((enum config_key)key);
+        for (size_t key = 0; row_at(key) != NULL; key++) {
+            const struct config_row *row = row_at(key);
             struct option_value is, preset;
-            if (key == CONFIG_PLUGINS_PATH || key == CONFIG_NODE_ID) continue; /* of the machine */
+            if (row->if_empty != NULL) continue; /* of the machine */
             cr_assert(config_row_parse(row, row->option.preset, &preset, NULL) == 0);
-            option_load(&row->option, config, &is);
+            option_load(&row->option, key_of(config, row)->values, &is);
             cr_expect(option_equal(&is, &preset), "%s: %s", names[i], row->option.key);
         }
         cr_expect(config->n_warnings == 0);
@@ -154,7 +160,7 @@ Test(config_file, the_cluster_one_loads)
     struct config *config = NULL;
 
     load_real("cluster.ini", &config);
-    cr_expect(config->cluster.enabled && config->server.persistence_enabled);
+    cr_expect(cluster_config(config)->enabled && config->server.persistence_enabled);
     cr_expect(config->n_warnings == 0, "%s", config->n_warnings ? config->warnings[0] : "");
     config_free(config);
 }
@@ -162,16 +168,17 @@ Test(config_file, the_cluster_one_loads)
 /* The rules of the table itself. */
 Test(config_file, rows_are_complete)
 {
-    for (int i = 0; i < CONFIG_KEYS; i++) {
-        const struct config_row *row = config_row((enum config_key)i);
+    for (size_t i = 0; row_at(i) != NULL; i++) {
+        const struct config_row *row = row_at(i);
         struct option_value value, again;
         char at[OPTION_TEXT_MAX];
         struct error error = {0};
-        cr_assert(row->section != NULL && row->option.key != NULL, "row %d is missing", i);
-        cr_expect(config_row_find(row->section, row->option.key) == (enum config_key)i);
+        cr_assert(row->section != NULL && row->option.key != NULL, "row %zu is missing", i);
+        cr_expect(row_named(row->section, row->option.key) == row);
         cr_assert(config_row_parse(row, row->option.preset, &value, &error) == 0, "%s: %s", row->option.key,
                   error.text);
-        config_row_format(row, &value, at, sizeof at);
+        if (row->choices != NULL) snprintf(at, sizeof at, "%s", row->choices[value.as.whole]);
+        else option_format(&value, at, sizeof at);
         cr_assert(config_row_parse(row, at, &again, &error) == 0);
         cr_expect(option_equal(&value, &again), "%s: %s", row->option.key, at);
         cr_expect(row->option.help[strlen(row->option.help) - 1] == '.', "%s", row->option.help);

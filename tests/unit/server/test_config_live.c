@@ -9,6 +9,8 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
+#include "modules/durable/options.h"
+#include "modules/observe/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/server/config_kit.h"
 
@@ -18,19 +20,19 @@ TestSuite(config_live, .init = scratch_open, .fini = scratch_close);
 
 static struct {
     struct config *config;
-    enum config_key keys[64];
+    const char *keys[64];
     size_t n;
-    enum config_key refuse; /* CONFIG_KEYS: none */
-    char seen[64];          /* max_memory, when it was announced */
+    const char *refuse; /* "": none */
+    char seen[64];      /* max_memory, when it was announced */
 } heard;
 
-static int hear(void *arg, enum config_key key, struct error *error)
+static int hear(void *arg, const struct config_key *key, struct error *error)
 {
     cr_assert(arg == &heard);
-    heard.keys[heard.n++] = key;
-    if (key == CONFIG_STORAGE_MAX_MEMORY)
+    heard.keys[heard.n++] = key->name;
+    if (strcmp(key->name, "storage.max_memory") == 0)
         snprintf(heard.seen, sizeof heard.seen, "%llu", (unsigned long long)heard.config->storage.max_memory_bytes);
-    if (key == heard.refuse) return error_set(error, LOOM_E_BUSY, "not now");
+    if (strcmp(key->name, heard.refuse) == 0) return error_set(error, LOOM_E_BUSY, "not now");
     return 0;
 }
 
@@ -40,7 +42,7 @@ static struct config *live(const char *file)
 
     memset(&heard, 0, sizeof heard);
     heard.config = config;
-    heard.refuse = CONFIG_KEYS;
+    heard.refuse = "";
     config_on_change(config, hear, &heard);
     return config;
 }
@@ -117,7 +119,7 @@ Test(config_live, get_takes_globs)
     config_get(c, slice_of("*", 1), count, &all);
     config_get(c, slice_of("*slowlog*", 9), count, &slow);
     config_get(c, slice_of("x*", 2), count, &none);
-    cr_expect(gt(sz, all, CONFIG_KEYS + 30));
+    cr_expect(gt(sz, all, c->state->n_rows + 30));
     cr_expect(eq(sz, slow, 4));
     cr_expect(eq(sz, none, 0));
     config_free(c);
@@ -250,7 +252,8 @@ Test(config_live, redis_names_of_the_disk)
     cr_expect(set(c, "appendfsync", "interval") == LOOM_E_CONFIG);
     cr_expect(set(c, "save", "10") == LOOM_E_CONFIG && set(c, "save", "0 5") == LOOM_E_CONFIG);
     cr_expect(set(c, "dir", "/elsewhere") == LOOM_E_CONFIG);
-    cr_expect(c->snapshot.entries == 500 && c->persistence.sync == CONFIG_SYNC_INTERVAL);
+    cr_expect(durable_config(c)->snapshot.entries == 500 &&
+              durable_config(c)->persistence.sync == CONFIG_SYNC_INTERVAL);
     config_free(c);
 }
 
@@ -263,13 +266,14 @@ Test(config_live, everysec_is_two_settings)
     size_t at = 9;
 
     cr_expect(config_set(c, pairs, 2, &at, &error) == LOOM_E_CONFIG && at == 1);
-    cr_expect(c->persistence.interval_ms == 5 && heard.n == 0);
+    cr_expect(durable_config(c)->persistence.interval_ms == 5 && heard.n == 0);
     pairs[1] = pair("persistence.interval", "9ms");
     cr_expect(config_set(c, pairs, 2, &at, &error) == LOOM_E_CONFIG && at == 1);
     pairs[1] = pair("maxclients", "8");
     cr_expect(config_set(c, pairs, 2, &at, &error) == 0, "%s", error.text);
-    cr_expect(c->persistence.interval_ms == 1000 && c->server.max_clients == 8);
-    cr_expect(heard.n == 3 && heard.keys[0] == CONFIG_PERSISTENCE_SYNC && heard.keys[1] == CONFIG_PERSISTENCE_INTERVAL);
+    cr_expect(durable_config(c)->persistence.interval_ms == 1000 && c->server.max_clients == 8);
+    cr_expect(heard.n == 3 && strcmp(heard.keys[0], "persistence.sync") == 0 &&
+              strcmp(heard.keys[1], "persistence.interval") == 0);
     config_free(c);
 }
 
@@ -284,7 +288,7 @@ Test(config_live, refused_sets_change_nothing)
                   refusals[i].want);
     }
     cr_expect(heard.n == 0);
-    for (int i = 0; i < CONFIG_KEYS; i++) cr_expect(config_origin(c, (enum config_key)i) != CONFIG_FROM_CLIENT);
+    for (size_t i = 0; row_at(i) != NULL; i++) cr_expect(key_of(c, row_at(i))->origin != CONFIG_FROM_CLIENT);
     config_free(c);
 }
 
@@ -303,9 +307,10 @@ Test(config_live, several_at_once_or_none)
     pairs[2] = pair("save", "");
     cr_expect(config_set(c, pairs, 3, &at, &error) == 0);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->server.max_clients == 7);
-    cr_expect(heard.n == 2 && heard.keys[0] == CONFIG_STORAGE_MAX_MEMORY && heard.keys[1] == CONFIG_SERVER_MAX_CLIENTS);
+    cr_expect(heard.n == 2 && strcmp(heard.keys[0], "storage.max_memory") == 0 &&
+              strcmp(heard.keys[1], "server.max_clients") == 0);
     cr_expect(eq(str, heard.seen, "5242880"));
-    cr_expect(config_origin(c, CONFIG_STORAGE_MAX_MEMORY) == CONFIG_FROM_CLIENT);
+    cr_expect(config_find(c, "storage.max_memory")->origin == CONFIG_FROM_CLIENT);
     config_free(c);
 }
 
@@ -325,7 +330,7 @@ Test(config_live, a_listener_may_refuse)
     struct error error = {0};
     size_t at = 9;
 
-    heard.refuse = CONFIG_LOG_FILE;
+    heard.refuse = "log.file";
     cr_expect(config_set(c, pairs, 3, &at, &error) == LOOM_E_BUSY && at == 1);
     cr_expect(eq(str, error.text, "not now"));
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->server.max_clients == 10000);
@@ -432,10 +437,18 @@ Test(config_live, reload_applies_what_changed_in_the_file)
                  "1 [server] requirepass = *** is applied\n"
                  "1 [server] max_clients = 6 is applied\n"
                  "1 [server] slowlog_len = 128 is applied\n"));
-    cr_expect(c->server.max_clients == 6 && c->server.port == 1 && c->server.slowlog_len == 128);
-    cr_expect(config_origin(c, CONFIG_SERVER_MAX_CLIENTS) == CONFIG_FROM_FILE);
-    cr_expect(config_origin(c, CONFIG_SERVER_SLOWLOG_LEN) == CONFIG_FROM_DEFAULT);
+    cr_expect(c->server.max_clients == 6 && c->server.port == 1 && observe_config(c)->slowlog_len == 128);
+    cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
+    cr_expect(config_find(c, "server.slowlog_len")->origin == CONFIG_FROM_DEFAULT);
     cr_expect(heard.n == 3);
+    config_free(c);
+}
+
+Test(config_live, reload_keeps_secrets_out_of_the_log)
+{
+    struct config *c = live("[cluster]\nsecret = old\n");
+
+    cr_expect(eq(str, (char *)reload(c, "[cluster]\nsecret = new\n"), "2 [cluster] secret = *** needs a restart\n"));
     config_free(c);
 }
 
@@ -459,7 +472,7 @@ Test(config_live, reload_respects_precedence)
     struct config *c = load_good("[server]\n", environment, "server.max_clients=4");
 
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 9\nslowlog_len = 9\n"), ""));
-    cr_expect(c->server.max_clients == 4 && c->server.slowlog_len == 3);
+    cr_expect(c->server.max_clients == 4 && observe_config(c)->slowlog_len == 3);
     config_free(c);
 }
 
@@ -495,11 +508,11 @@ Test(config_live, reload_says_what_a_listener_refused_and_asks_again)
 {
     struct config *c = live("[server]\nmax_clients = 5\n");
 
-    heard.refuse = CONFIG_SERVER_MAX_CLIENTS;
+    heard.refuse = "server.max_clients";
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"),
                  "3 [server] max_clients = 6 is not applied: not now\n"));
     cr_expect(c->server.max_clients == 5);
-    heard.refuse = CONFIG_KEYS;
+    heard.refuse = "";
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"), "1 [server] max_clients = 6 is applied\n"));
     config_free(c);
 }
@@ -520,7 +533,7 @@ Test(config_live, reload_survives_every_failing_allocation, .timeout = 120)
     } while (rc != 0 && k < 200);
     cr_assert(rc == 0);
     cr_expect(gt(u64, k, 10));
-    cr_expect(c->server.max_clients == 6 && c->server.slowlog_len == 1);
+    cr_expect(c->server.max_clients == 6 && observe_config(c)->slowlog_len == 1);
     cr_expect(le(u64, mem_used(MEM_CONFIG), used + 256));
     config_free(c);
 }
@@ -548,7 +561,7 @@ Test(config_live, rewrite_keeps_comments_and_order)
     cr_expect(eq(str, (char *)rewritten(c),
                  "# top\n\n[log]\nlevel = warn ; loud\n\n[server]\n# the port\nport = 1\n"
                  "  max_clients = 50\t; few\n; end\n\n[eviction.toy]\nn = 4\n"));
-    cr_expect(config_origin(c, CONFIG_SERVER_MAX_CLIENTS) == CONFIG_FROM_FILE);
+    cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
     said[0] = '\0'; /* and a reload finds nothing to do */
     cr_expect(config_reload(c, say, NULL, NULL) == 0);
     cr_expect(eq(str, said, ""));

@@ -1,0 +1,410 @@
+/* config_core.c - the core's own settings: checks, setters, Redis' spelling, and the rows. */
+#include <inttypes.h>
+#include <sched.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/server/config_private.h"
+#include "core/server/loop.h"
+#include "core/server/server.h"
+
+#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
+#define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
+#endif
+
+/* --- defaults that depend on the machine ------------------------------------------------------ */
+
+static void default_plugins(char *ret, size_t bytes)
+{
+    char program[PATH_MAX - 64] = "", installed[PATH_MAX], real[PATH_MAX], *slash;
+    struct stat st;
+
+    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 &&
+        (slash = strrchr(program, '/')) != NULL)
+        *slash = '\0';
+    snprintf(ret, bytes, "%s/plugins", program);
+    if (stat(ret, &st) == 0 && S_ISDIR(st.st_mode)) return;
+    snprintf(installed, sizeof installed, "%s/" LOOM_PLUGINS_FROM_BIN, program);
+    if (realpath(installed, real) != NULL) snprintf(ret, bytes, "%s", real);
+}
+
+static void default_id(char *ret, size_t bytes)
+{
+    if (gethostname(ret, bytes) != 0 || *ret == '\0') snprintf(ret, bytes, "node");
+    ret[bytes - 1] = '\0';
+    for (char *c = ret; *c != '\0'; c++)
+        if (strchr(CONFIG_ID_LETTERS, *c) == NULL) *c = '-';
+}
+
+uint32_t config_threads(const struct config *config)
+{
+    cpu_set_t set;
+    int n = sched_getaffinity(0, sizeof set, &set) == 0 ? CPU_COUNT(&set)
+                                                        : (int)sysconf(_SC_NPROCESSORS_ONLN);
+
+    if (config->server.threads != 0) return config->server.threads;
+    return n < 1 ? 1 : n > 64 ? 64 : (uint32_t)n;
+}
+
+/* --- checks ----------------------------------------------------------------------------------- */
+
+static int verify_id(const struct option_value *value, struct error *error)
+{
+    if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS)] == '\0') return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected letters, digits, dots, dashes and underscores only");
+}
+
+static int verify_databases(const struct option_value *value, struct error *error)
+{
+    if (value->as.whole == 16) return 0;
+    return error_set(error, LOOM_E_CONFIG, "expected 16: the number of databases is fixed");
+}
+
+int config_verify_power_of_two(const struct option_value *value, struct error *error)
+{
+    uint64_t n = value->as.whole;
+
+    if (n != 0 && (n & (n - 1)) == 0) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected a power of two: 1, 2, 4, 8, 16, 32, 64, 128 or 256");
+}
+
+/* Clients on other machines would get in without a password. */
+static bool config_is_open(const struct config *config)
+{
+    return config->server.enabled && config->server.port != 0 &&
+           *config->server.requirepass == '\0' && config_is_remote(config->server.bind);
+}
+
+static int check_open_port(const struct config *config, struct error *error)
+{
+    if (config->server.allow_open || !config_is_open(config)) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "[server] bind = %.100s would let other machines in without a "
+                     "password: set requirepass, or allow_open = true if everybody on "
+                     "that network may read and write",
+                     config->server.bind);
+}
+
+static void warn_open_port(struct config *config)
+{
+    if (!config_is_open(config)) return;
+    config_warn(config,
+                "[server] bind = %.100s and no password: whoever reaches port %u may read and "
+                "write; set requirepass unless that network is trusted",
+                config->server.bind, config->server.port);
+}
+
+/* --- setters ---------------------------------------------------------------------------------- */
+
+int config_read_on_use(struct server *server, struct error *error)
+{
+    (void)server, (void)error;
+    return 0;
+}
+
+static int apply_password(struct server *server, struct error *error)
+{
+    if (server_password_set(server, server->config->server.requirepass) == 0) return 0;
+    return error_set(error, LOOM_E_NOMEM, "no memory for a password");
+}
+
+static int apply_store_limits(struct server *server, struct error *error)
+{
+    (void)error;
+    store_set_limits(server->store, server->config->storage.max_memory_bytes,
+                     server->config->storage.max_items);
+    return 0;
+}
+
+static int apply_compression(struct server *server, struct error *error)
+{
+    (void)error;
+    store_set_compress(server->store, (enum store_compress)server->config->storage.compress,
+                       server->config->storage.compress_min_bytes);
+    return 0;
+}
+
+static int apply_expire_interval(struct server *server, struct error *error)
+{
+    void *ms = (void *)(uintptr_t)server->config->storage.expire_interval_ms;
+
+    (void)error;
+    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], loop_set_tick, ms);
+    return 0;
+}
+
+/* --- Redis' spelling -------------------------------------------------------------------------- */
+
+enum { REDIS, OURS };
+/* The first of several that mean the same is the one shown. */
+static const char *const levels[][2] = {
+    {"notice", "info"}, {"verbose", "info"}, {"warning", "warn"}, {"nothing", "error"}, {NULL}};
+static const char *const policies[][2] = {{"noeviction", "none"},
+                                          {"allkeys-lru", "lru_sampled"},
+                                          {"allkeys-lfu", "lfu"},
+                                          {"allkeys-random", "random"},
+                                          {NULL}};
+
+/* The word of the other column, or the word itself. */
+static const char *translate_word(const char *const (*pairs)[2], int from, const char *word)
+{
+    for (size_t i = 0; pairs[i][from] != NULL; i++)
+        if (strcasecmp(pairs[i][from], word) == 0) return pairs[i][!from];
+    return word;
+}
+
+const char *config_redis_policy(const struct config *config)
+{
+    return translate_word(policies, OURS, config->eviction.policy);
+}
+
+static void get_policy(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)key;
+    snprintf(ret, OPTION_TEXT_MAX, "%s", config_redis_policy(config));
+}
+
+static int set_policy(const char *value, struct config_translation *ret, struct error *error)
+{
+    snprintf(ret->text, sizeof ret->text, "%s", translate_word(policies, REDIS, value));
+    if (strncasecmp(value, "volatile-", 9) != 0) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected noeviction, allkeys-lru, allkeys-lfu, allkeys-random or the "
+                     "name of an eviction plugin: policies here see all keys");
+}
+
+static void get_level(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    snprintf(ret, OPTION_TEXT_MAX, "%s", translate_word(levels, OURS, key->text));
+}
+
+static int set_level(const char *value, struct config_translation *ret, struct error *error)
+{
+    (void)error;
+    snprintf(ret->text, sizeof ret->text, "%s", translate_word(levels, REDIS, value));
+    return 0;
+}
+
+static void get_seconds(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, (key->value.as.whole + 999) / 1000);
+}
+
+static int set_seconds(const char *value, struct config_translation *ret, struct error *error)
+{
+    uint64_t n;
+
+    if (!bytes_to_u64(slice_of(value, strlen(value)), &n))
+        return error_set(error, LOOM_E_CONFIG, "expected a whole number of seconds");
+    snprintf(ret->text, sizeof ret->text, "%" PRIu64 "s", n);
+    return 0;
+}
+
+static void get_output_limit(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    snprintf(ret, OPTION_TEXT_MAX, "normal %" PRIu64 " 0 0 slave 0 0 0 pubsub %" PRIu64 " 0 0",
+             key->value.as.whole, key->value.as.whole);
+}
+
+/* Groups of class, hard limit, soft limit, seconds: only the hard limit of "normal" is ours. */
+static int set_output_limit(const char *value, struct config_translation *ret, struct error *error)
+{
+    char class[16], hard[32], soft[32], seconds[32];
+    int used;
+
+    *ret->text = '\0';
+    while (sscanf(value, " %15s %31s %31s %31s%n", class, hard, soft, seconds, &used) == 4) {
+        value += used;
+        if (strcmp(soft, "0") != 0)
+            return error_set(error, LOOM_E_CONFIG,
+                             "expected a soft limit of 0: there is only the hard limit here");
+        if (strcasecmp(class, "normal") == 0) snprintf(ret->text, sizeof ret->text, "%s", hard);
+        else if (strcasecmp(class, "slave") != 0 && strcasecmp(class, "replica") != 0 &&
+                 strcasecmp(class, "pubsub") != 0)
+            return error_set(error, LOOM_E_CONFIG, "expected the classes normal, replica, pubsub");
+    }
+    if (value[strspn(value, " ")] != '\0' || *ret->text == '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected \"normal <bytes> 0 0\", and the same for other classes");
+    return 0;
+}
+
+static void get_bind(const struct config *config, const struct config_key *key, char *ret)
+{
+    struct config_address all[CONFIG_ADDRESSES_MAX];
+    int n = config_addresses(key->text, all, CONFIG_ADDRESSES_MAX, NULL);
+
+    (void)config;
+    for (int i = 0, used = 0; i < n; i++)
+        used += snprintf(ret + used, (size_t)(OPTION_TEXT_MAX - used), "%s%s", i ? " " : "",
+                         all[i].dual ? "* -::*" : all[i].text);
+}
+
+static void get_threads(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)key;
+    snprintf(ret, OPTION_TEXT_MAX, "%u", config_threads(config));
+}
+
+static void get_protected(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)key;
+    strcpy(ret, config->server.allow_open ? "no" : "yes");
+}
+
+static void get_hz(const struct config *config, const struct config_key *key, char *ret)
+{
+    uint32_t ms = config->storage.expire_interval_ms;
+
+    (void)key;
+    snprintf(ret, OPTION_TEXT_MAX, "%u", ms < 1000 ? 1000 / ms : 1);
+}
+
+/* --- the rows --------------------------------------------------------------------------------- */
+
+static const char *const compress_choices[] = {"none", "lz4", NULL};
+static const char *const level_choices[] = {"debug", "info", "warn", "error", NULL};
+static const char *const format_choices[] = {"text", "json", NULL};
+
+#define CONFIG_VALUES struct config
+/* clang-format off */
+static const struct config_row rows[] = {
+    CONFIG_ROW("node", "id", STR, node.id, "", 0, 64,
+        "Name of this node, shown in logs and metrics; empty: the host name.",
+        .verify = verify_id, .accepts = "up to 64 letters, digits, dots, dashes and underscores",
+        .if_empty = default_id),
+
+    CONFIG_ROW("server", "enabled", BOOL, server.enabled, "true", 0, 0,
+        "Whether clients are served; false leaves only the health and metrics ports."),
+    CONFIG_ROW("server", "bind", STR, server.bind, "localhost", 0, 1024,
+        "Addresses to listen on, separated by commas; localhost is 127.0.0.1 and ::1, * is every "
+        "address.",
+        .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND, .redis = "bind",
+        .get = get_bind),
+    CONFIG_ROW("server", "port", U32, server.port, "7654", 0, 65535,
+        "TCP port for clients; 0: no listener.",
+        .redis = "port"),
+    CONFIG_ROW("server", "threads", U32, server.threads, "0", 0, 64,
+        "I/O threads; 0: one per processor, at most 64.",
+        .redis = "io-threads", .get = get_threads),
+    CONFIG_ROW("server", "allow_open", BOOL, server.allow_open, "false", 0, 0,
+        "Allow other machines to connect without a password.",
+        .redis = "protected-mode", .get = get_protected),
+    CONFIG_ROW("server", "requirepass", STR, server.requirepass, "", 0, 512,
+        "Password that clients send with AUTH; empty: none.",
+        .secret = true, .apply = apply_password, .redis = "requirepass"),
+    CONFIG_ROW("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
+        "Keep the data on disk, in persistence.dir; false: in memory only.",
+        .redis = "appendonly", .get = config_get_plain),
+    CONFIG_ROW("server", "databases", U32, server.databases, "16", 0, 0,
+        "Databases to SELECT from; always 16.",
+        .verify = verify_databases, .accepts = "16", .redis = "databases"),
+    CONFIG_ROW("server", "max_clients", U32, server.max_clients, "10000", 1, 1000000,
+        "Connections at a time; one more gets an error and is closed.",
+        .apply = server_apply_max_clients, .redis = "maxclients"),
+    CONFIG_ROW("server", "query_buffer_max", SIZE, server.query_buffer_max_bytes, "1GiB",
+        MIB_BYTES, TIB_BYTES,
+        "Bytes one client may have sent that are not executed yet; beyond, it is closed.",
+        .apply = server_apply_limits, .redis = "client-query-buffer-limit"),
+    CONFIG_ROW("server", "bulk_max", SIZE, server.bulk_max_bytes, "512MiB", MIB_BYTES,
+        512 * MIB_BYTES,
+        "Largest single argument, so also the largest value.",
+        .apply = server_apply_limits, .redis = "proto-max-bulk-len"),
+    CONFIG_ROW("server", "args_max", U32, server.args_max, "1048576", 1024, 16777216,
+        "Arguments of one command, its name included.",
+        .apply = server_apply_limits),
+    CONFIG_ROW("server", "inline_max", SIZE, server.inline_max_bytes, "64KiB", KIB_BYTES,
+        MIB_BYTES,
+        "Length of a command typed as a plain line.",
+        .apply = server_apply_limits),
+    CONFIG_ROW("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
+        MIB_BYTES, TIB_BYTES,
+        "Bytes of replies waiting for one client that reads too slowly; beyond, it is closed.",
+        .apply = server_apply_limits, .redis = "client-output-buffer-limit",
+        .get = get_output_limit, .set = set_output_limit),
+    CONFIG_ROW("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
+        "Close a client that has sent nothing for this long; 0: never.",
+        .apply = server_apply_limits, .redis = "timeout", .get = get_seconds, .set = set_seconds),
+    CONFIG_ROW("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
+        "Probe a silent connection after this long, to find dead peers; 0: never.",
+        .apply = server_apply_limits, .redis = "tcp-keepalive", .get = get_seconds,
+        .set = set_seconds),
+    CONFIG_ROW("server", "backlog", U32, server.backlog, "511", 1, 65535,
+        "Connections the kernel keeps waiting to be accepted.",
+        .redis = "tcp-backlog"),
+
+    CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
+        "Storage plugin that holds the items."),
+    CONFIG_ROW("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
+        1024 * TIB_BYTES,
+        "Memory for items, counted as the allocator takes it; 0: no limit.",
+        .apply = apply_store_limits, .redis = "maxmemory"),
+    CONFIG_ROW("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
+        "Items at a time; 0: no limit.",
+        .apply = apply_store_limits),
+    CONFIG_ROW("storage", "rss_max", SIZE, storage.rss_max_bytes, "0", 0, 1024 * TIB_BYTES,
+        "Refuse writes while the process is larger than this; 0: no guard.",
+        .apply = config_read_on_use),
+    CONFIG_ROW("storage", "partitions", U32, storage.partitions, "16", 1, 256,
+        "Parts with a lock of their own; a power of two.",
+        .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
+    CONFIG_ROW("storage", "compress", U32, storage.compress, "none", 0, 0,
+        "Keep values compressed where that makes them smaller: none or lz4.",
+        .choices = compress_choices, .apply = apply_compression),
+    CONFIG_ROW("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,
+        512 * MIB_BYTES,
+        "Smallest value that is worth compressing.",
+        .apply = apply_compression),
+    CONFIG_ROW("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
+        31 * KIB_BYTES,
+        "Values up to this size lie beside their key; larger ones apart, and are sent uncopied."),
+    CONFIG_ROW("storage", "expire_interval", MS, storage.expire_interval_ms, "100ms", 10,
+        MINUTE_MS,
+        "How often expired items that nobody asks for are looked for.",
+        .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
+
+    CONFIG_ROW("eviction", "policy", STR, eviction.policy, "s3fifo", 0, OPTION_KEY_MAX - 1,
+        "Eviction plugin that decides what leaves at the limit; none: nothing does, writes fail.",
+        .redis = "maxmemory-policy", .get = get_policy, .set = set_policy),
+
+    CONFIG_ROW("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
+        "Discovery plugin that says who the peers are."),
+
+    CONFIG_ROW("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
+        "Exporter plugins that publish the metrics, separated by commas; empty: none."),
+
+    CONFIG_ROW("plugins", "path", STR, plugins.path, "", 0, 2048,
+        "Folders with plugins, separated by colons; empty: plugins/ beside the program, else "
+        "where they were installed.",
+        .if_empty = default_plugins),
+    CONFIG_ROW("plugins", "load", STR, plugins.load, "", 0, 2048,
+        "More plugin files to load, separated by commas: a path, or a name to look for in path."),
+
+    CONFIG_ROW("log", "level", U32, log.level, "info", 0, 0,
+        "Least important lines that are written: debug, info, warn or error.",
+        .choices = level_choices, .apply = server_apply_log, .redis = "loglevel", .get = get_level,
+        .set = set_level),
+    CONFIG_ROW("log", "format", U32, log.format, "text", 0, 0,
+        "Lines for people or for programs: text or json.",
+        .choices = format_choices, .apply = server_apply_log),
+    CONFIG_ROW("log", "file", STR, log.file, "", 0, 2048,
+        "File to append to, opened again on SIGHUP; empty: standard error.",
+        .apply = server_apply_log, .redis = "logfile"),
+
+    CONFIG_ROW("shutdown", "drain", MS, shutdown.drain_ms, "200ms", 0, 10 * MINUTE_MS,
+        "After a request to stop, wait this long for replies on their way before closing.",
+        .apply = config_read_on_use),
+    {0},
+};
+/* clang-format on */
+
+const struct config_table config_core_table = {
+    .rows = rows, .check = check_open_port, .warn = warn_open_port};

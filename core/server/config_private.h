@@ -1,0 +1,84 @@
+/* config_private.h - inside of the configuration, for the config*.c files only. */
+#ifndef CORE_SERVER_CONFIG_PRIVATE_H
+#define CORE_SERVER_CONFIG_PRIVATE_H
+
+#include <limits.h>
+#include <pthread.h>
+
+#include "core/server/config_table.h"
+
+#define CONFIG_TABLES_MAX 32
+#define CONFIG_ROWS_MAX 256 /* of all tables */
+
+struct config_state {
+    pthread_mutex_t lock;
+    struct ini sources; /* file, environment and command line, as they were at the start */
+    const struct config_table *tables[CONFIG_TABLES_MAX];
+    void *values[CONFIG_TABLES_MAX];
+    size_t n_tables;
+    /* The first n_rows keys are the tables', section by section.  The others are constants without
+     * a field: the chosen plugins' keys, and Redis' names that stand for no key of ours. */
+    struct config_key *keys;
+    size_t n_keys, n_rows;
+    struct option_setting *settings; /* for plugins; texts borrowed from sources */
+    struct {
+        uint16_t first, n;
+    } settings_of[REGISTRY_PLUGINS_MAX]; /* by the plugin's place in the registry */
+    char folder[PATH_MAX];
+    int (*on_change)(void *arg, const struct config_key *key, struct error *error);
+    void *arg;
+};
+
+extern const struct config_table config_core_table;
+
+/* --- config_key.c ----------------------------------------------------------------------------- */
+
+/* A key's value that is not in force: the next one, or after config_swap() the previous one. */
+struct config_change {
+    struct config_key *key;
+    struct option_value value;
+    char *text; /* owned; a STR value points here */
+};
+
+/* config_row_parse - text to a checked value; LOOM_E_CONFIG with "expected ...", no place. */
+int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
+                     struct error *error);
+/* config_row_accepts - the accepted form in words: at, or a constant. */
+const char *config_row_accepts(const struct config_row *row, char *at, size_t bytes);
+/* config_stage - text to a change.  config_swap - put it in force; a second call takes it back. */
+int config_stage(struct config_key *key, const char *text, struct config_change *ret,
+                 struct error *error);
+void config_swap(struct config_change *change);
+/* config_verify - the tables' checks, as if the changes were in force. */
+int config_verify(struct config *config, struct config_change *changes, size_t n,
+                  struct error *error);
+/* config_commit - verify, put in force and announce: all or none.  *ret_at: the change that an
+ * error is about.  Lock held; the caller frees the changes' texts. */
+int config_commit(struct config *config, struct config_change *changes, size_t n,
+                  enum config_origin origin, size_t *ret_at, struct error *error);
+int config_no_memory(struct error *error);
+/* config_suggest - candidate replaces best ("" at first) if it is nearer to the misspelt name. */
+void config_suggest(const char *name, const char *candidate, char best[CONFIG_NAME_MAX]);
+/* config_next_word - of a comma list, blanks trimmed, empty ones passed over; false: no more. */
+bool config_next_word(const char **rest, char *ret, size_t bytes);
+
+/* --- config_sources.c ------------------------------------------------------------------------- */
+
+/* config_read_sources - file, environment and command line, as text with a place. */
+int config_read_sources(struct config *config, const struct config_args *args,
+                        char *const *environment, struct error *error);
+/* config_read_plugin_variables - the rest of the environment: plugins' keys, or a warning. */
+int config_read_plugin_variables(struct config *config, char *const *environment,
+                                 struct error *error);
+/* config_check_rows - every entry is a good value for a row, or in a plugin's section.
+ * config_check_plugins - those plugins exist and accept their entries.  Loads them. */
+int config_check_rows(const struct config *config, const struct ini *sources, struct error *error);
+int config_check_plugins(const struct config *config, const struct ini *sources,
+                         struct error *error);
+/* config_source_text - what the sources say of a row, or its default. */
+const char *config_source_text(const struct ini *sources, const struct config_row *row,
+                               enum config_origin *ret_origin);
+/* config_plugin_section - "eviction.s3fifo".  Returns ret. */
+char *config_plugin_section(const struct plugin *plugin, char ret[2 * OPTION_KEY_MAX]);
+
+#endif
