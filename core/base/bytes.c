@@ -131,7 +131,7 @@ bool bytes_equal_secret(struct slice a, struct slice b)
     return differ == 0;
 }
 
-#define NEAREST_MAX 96 /* longer names are nobody's typing error */
+#define NEAREST_MAX 96 /* longer names are not typing errors */
 
 /* Levenshtein's distance (1966) between two short words, ignoring case; two rows. */
 static size_t distance(const char *a, size_t n_a, const char *b, size_t n_b)

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* A range somebody else owns.  Not terminated by NUL. */
+/* A borrowed range of bytes.  Not terminated by NUL. */
 struct slice {
     const char *at;
     size_t bytes;

@@ -16,7 +16,7 @@ void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
 /* clock_steady - unix milliseconds for stamps: they never go back and never jump.
  *
  * It starts at the wall clock, or later where a log says that it was later once, and from then on
- * advances with clock_boot_ms(): somebody who sets the wall clock by an hour neither kills keys nor
+ * advances with clock_boot_ms(): setting the wall clock by an hour neither kills keys nor
  * brings them back.  What the wall clock says from then on is followed slowly, by slewing, as
  * adjtime(2) does:
  *
@@ -25,11 +25,11 @@ void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
  *                    ^ planned before it begins, by clock_steady_slew()
  *
  * A window's slew is decided before the window begins, and then the time is a function of boot_ms
- * alone: threads that read the same boot_ms get the same time, whoever is called when (and whose
- * reading is no older than a quarter of a window).  So a tenth of the time that passes is the most;
- * a lasting correction is followed at a twentieth, since every other window is spent planning: an
- * hour in twenty.  What is off by CLOCK_STEADY_SLACK_MS or less is left alone.  (The server gives
- * it only fractions of a second to follow: server/timekeeping.h.) */
+ * alone: threads that read the same boot_ms get the same time, in whichever order they call (and
+ * whose reading is no older than a quarter of a window).  So a tenth of the time that passes is the
+ * most; a lasting correction is followed at a twentieth, since every other window is spent
+ * planning: an hour in twenty.  What is off by CLOCK_STEADY_SLACK_MS or less is left alone.  (The
+ * server gives it only fractions of a second to follow: server/timekeeping.h.) */
 #define CLOCK_STEADY_WINDOW_MS 1000
 #define CLOCK_STEADY_SLACK_MS 2
 

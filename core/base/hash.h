@@ -2,7 +2,7 @@
  *
  * The slot is Redis Cluster's: CRC16 (XMODEM) of the key or of its {tag}, modulo 16384.  It is
  * public and unseeded, since clients compute it too.  Inside a partition a seeded XXH3 (Collet,
- * 2019) decides, so that nobody can aim keys at one bucket.
+ * 2019) decides, so that no client can aim keys at one bucket.
  */
 #ifndef CORE_BASE_HASH_H
 #define CORE_BASE_HASH_H

@@ -2,8 +2,8 @@
  *
  * THE CONTRACT, in every room: a slice or pointer that a function is handed (a received message, a
  * command's arguments, a log entry's payload, scratch memory, a reply's buffer, an entry's key or
- * value) is borrowed until that function returns, unless its header names a longer loan.  Whoever
- * wants the bytes afterwards copies them, or holds their blob.
+ * value) is borrowed until that function returns, unless its header names a longer loan.  A callee
+ * that wants the bytes afterwards copies them, or holds their blob.
  *
  * A stale slice usually still reads the right bytes, and so passes every test.  Therefore lenders
  * say when a loan ends, and every build with tests overwrites the bytes then (LOOM_POISON_LOANS),
@@ -18,7 +18,7 @@
 /* Of a longer loan, so much at either end: a test's large values stay as fast as a user's. */
 #define LOAN_POISON_BYTES (256u << 10)
 
-/* loan_end - nobody may read these bytes any more; their owner will use the memory again. */
+/* loan_end - no borrower may read these bytes any more; their owner will use the memory again. */
 void loan_end(void *at, size_t bytes);
 /* loan_free - the same just before free(); left to AddressSanitizer where there is one. */
 void loan_free(void *at, size_t bytes);

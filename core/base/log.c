@@ -2,7 +2,7 @@
  *
  * A line is put together on the stack and leaves in one write(2), so that lines of several threads
  * (and of other processes that append to the file) never mix.  What a line says may come from a
- * client: control characters are written as escapes, so nobody can forge a line.
+ * client: control characters are written as escapes, so no client can forge a line.
  */
 #include "core/base/log.h"
 

@@ -12,8 +12,8 @@
 extern size_t nallocx(size_t bytes, int flags) __attribute__((weak));
 
 /* jemalloc reads it before main(), and MALLOC_CONF after it.  A thread of its own gives memory back
- * to the kernel.  That interrupts all processors; whoever allocates would do it, and wait, perhaps
- * with a partition locked: 7 ms were seen in a virtual machine. */
+ * to the kernel.  That interrupts all processors; an allocating thread would do it, and wait,
+ * perhaps with a partition locked: 7 ms were seen in a virtual machine. */
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 

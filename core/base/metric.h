@@ -1,7 +1,7 @@
-/* metric.h - counters and histograms that one thread writes and anybody may read.
+/* metric.h - counters and histograms that one thread writes and any thread may read.
  *
  * A writer owns its block (a loop's, a partition's), so counting is a plain add published with a
- * relaxed store; whoever exports adds the blocks up.  Histograms have log-linear buckets: 8 per
+ * relaxed store; the control thread adds the blocks up.  Histograms have log-linear buckets: 8 per
  * power of two, so a quantile is off by 12.5 % at most.
  */
 #ifndef CORE_BASE_METRIC_H

@@ -109,7 +109,7 @@ static inline bool command_takes(const struct command *command, uint32_t argc)
                               : argc >= (uint32_t)-command->arity;
 }
 /* command_logged - is it one that a log entry may hold?  What reads a log asks: its bytes are not
- * a client's, and nobody has checked them. */
+ * a client's, and the executor has not checked them. */
 static inline bool command_logged(const struct command *command, uint32_t argc)
 {
     return (command->flags & COMMAND_LOGGED) && !(command->flags & COMMAND_SUBCOMMANDS) &&

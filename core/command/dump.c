@@ -113,7 +113,8 @@ static bool parse_ttl(struct call *call, struct restore *ret)
 #define REUSE_MIN_BYTES (1u << 20)
 
 /* reuse_payload - a large one becomes the value where it lies, if it is in the log already and
- * nobody else holds it: new pages take several times as long, with a whole group waiting. */
+ * the blob has no other reference: new pages take several times as long, with a whole group
+ * waiting. */
 static void reuse_payload(const struct call *call, struct store_put *put)
 {
     struct loom_blob *blob = call->blobs != NULL ? call->blobs[3] : NULL;

@@ -11,7 +11,7 @@
 
 #define EXECUTE_BATCH 64
 
-/* What a command costs and how often it ran; one block per thread, summed by whoever asks. */
+/* What a command costs and how often it ran; one block per thread, summed for INFO and metrics. */
 struct command_stats {
     uint64_t calls, rejected, failed, ns;
     struct histogram *latency; /* ns; NULL until the first call */
@@ -52,12 +52,13 @@ struct executor {
     struct store *store;
     struct execute_hooks hooks;
     struct command_stats *stats; /* by command_index(); command_count() of them */
-    uint64_t slow_ns;            /* METRIC_SET() by anybody; UINT64_MAX: never call slow() */
+    uint64_t slow_ns;            /* METRIC_SET() by any thread; UINT64_MAX: never call slow() */
     uint64_t n_errors;           /* error replies */
     uint64_t apply_ns;           /* what a short command out of the log takes, as of lately */
     uint64_t n_nomem;   /* calls that failed for want of memory: a replay must not go on then */
     bool propose_reads; /* reads go to hooks.propose, too: in a cluster */
-    uint32_t loading;   /* METRIC_SET() by anybody: data are being loaded, refuse what needs them */
+    uint32_t
+        loading; /* METRIC_SET() by any thread: data are being loaded, refuse what needs them */
     /* scratch for keys of wide commands */
     struct store_key *keys;
     uint32_t keys_room;

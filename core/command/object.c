@@ -68,7 +68,7 @@ static void run_freq(struct call *call)
     if (e != NULL) reply_int(call->reply, e->touch & LOOM_TOUCH_COUNT_MASK);
 }
 
-static void run_help(struct call *call)
+static void run_object_help(struct call *call)
 {
     static const char *const lines[] = {
         "OBJECT <subcommand> <key>. Subcommands are:",
@@ -135,7 +135,7 @@ static const struct command object_children[] = {
     OBJECT_ROW("idletime", run_idletime, "2.2.3", "Says that idle times are not kept."),
     OBJECT_ROW("freq", run_freq, "4.0.0", "Replies a small count of the hits on a key."),
     {.name = "object|help",
-     .run = run_help,
+     .run = run_object_help,
      .arity = 2,
      .flags = COMMAND_LOADING,
      .group = "generic",

@@ -1,5 +1,5 @@
 /* string_many.c - several keys at one moment: MGET, MSET, MSETNX, LCS.  Their partitions are
- * locked together by the executor, so nobody sees half of it. */
+ * locked together by the executor, so no client sees half of it. */
 #include <string.h>
 
 #include "core/base/mem.h"

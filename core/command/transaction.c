@@ -2,8 +2,8 @@
  *
  * While queueing, the partitions of every command are gathered (a key's partition does not depend
  * on the database, so SELECT may stand among them).  EXEC locks them all, in ascending order as
- * everybody does, looks whether the watched keys are as they were, and runs the queue: nobody else
- * can come in between, and nobody waits in a circle.
+ * every command does, looks whether the watched keys are as they were, and runs the queue: no other
+ * client can come in between, and there is no deadlock.
  */
 #include "core/command/transaction.h"
 

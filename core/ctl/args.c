@@ -113,7 +113,7 @@ static int take_number(const struct flag *flag, const char *value, uint64_t min,
     return 0;
 }
 
-/* The copy is what is used; the original is overwritten, since everybody can list processes. */
+/* The copy is what is used; the original is overwritten, since every user can list processes. */
 static int take_password(struct ctl_args *args, char *value, struct error *error)
 {
     static char copy[PASSWORD_MAX + 1];

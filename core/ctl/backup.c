@@ -56,16 +56,6 @@ static int unexpected(const struct backup *backup, struct error *error)
 }
 
 /* NULL: not there, or of another type. */
-static const redisReply *field(const redisReply *map, const char *name, int type)
-{
-    for (size_t i = 0; map->type == REDIS_REPLY_ARRAY && i + 1 < map->elements; i += 2) {
-        const redisReply *key = map->element[i], *value = map->element[i + 1];
-        if (key->type == REDIS_REPLY_STRING && strcmp(key->str, name) == 0 && value->type == type)
-            return value;
-    }
-    return NULL;
-}
-
 /* A name becomes part of an archive that others unpack: what they would refuse is refused here. */
 static int take_files(struct backup *backup, const redisReply *list, struct error *error)
 {
@@ -90,7 +80,7 @@ static int take_files(struct backup *backup, const redisReply *list, struct erro
 
 static int take_ready(struct backup *backup, const redisReply *map, struct error *error)
 {
-    const redisReply *files = field(map, "files", REDIS_REPLY_ARRAY);
+    const redisReply *files = link_field(map, "files", REDIS_REPLY_ARRAY);
 
     if (files == NULL || files->elements == 0 || files->elements > ARCHIVE_MEMBERS_MAX)
         return unexpected(backup, error);
@@ -108,8 +98,8 @@ static int poll_once(struct backup *backup, int64_t *ret_percent, struct error *
     int rc = link_ask(backup->link, backup->partial ? 3 : 2, words, &reply, error);
 
     if (rc != 0) return rc;
-    state = field(reply, "state", REDIS_REPLY_STRING);
-    percent = field(reply, "percent", REDIS_REPLY_INTEGER);
+    state = link_field(reply, "state", REDIS_REPLY_STRING);
+    percent = link_field(reply, "percent", REDIS_REPLY_INTEGER);
     if (state != NULL && strcmp(state->str, "ready") == 0) {
         backup->begun = reply;
         *ret_percent = -1;

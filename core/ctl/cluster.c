@@ -14,46 +14,25 @@
 #define NAME_CELL 24
 #define GROUPS_IN_LINE 64
 
-static int not_a(const struct link *link, const char *what, struct error *error)
-{
-    return error_set(error, LOOM_E_INVALID,
-                     "%s: the reply to %s is not as expected; are loomctl "
-                     "and the node of the same version?",
-                     link->where, what);
-}
-
 /* ---- replies ------------------------------------------------------------------------------- */
-
-/* The value of one name in a flat list; NULL: not there, or of another type. */
-static const redisReply *value_of(const redisReply *map, const char *name, int type)
-{
-    for (size_t i = 0; map != NULL && map->type == REDIS_REPLY_ARRAY && i + 1 < map->elements;
-         i += 2) {
-        const redisReply *key = map->element[i];
-
-        if (key->type == REDIS_REPLY_STRING && strcmp(key->str, name) == 0)
-            return map->element[i + 1]->type == type ? map->element[i + 1] : NULL;
-    }
-    return NULL;
-}
 
 static struct slice text_of(const redisReply *map, const char *name)
 {
-    const redisReply *value = value_of(map, name, REDIS_REPLY_STRING);
+    const redisReply *value = link_field(map, name, REDIS_REPLY_STRING);
 
     return value != NULL ? slice_of(value->str, value->len) : slice_of("", 0);
 }
 
 static long long number_of(const redisReply *map, const char *name)
 {
-    const redisReply *value = value_of(map, name, REDIS_REPLY_INTEGER);
+    const redisReply *value = link_field(map, name, REDIS_REPLY_INTEGER);
 
     return value != NULL ? value->integer : 0;
 }
 
 static const redisReply *list_of(const redisReply *map, const char *name)
 {
-    return value_of(map, name, REDIS_REPLY_ARRAY);
+    return link_field(map, name, REDIS_REPLY_ARRAY);
 }
 
 static bool names(const redisReply *list, struct slice name)
@@ -108,13 +87,14 @@ int cluster_show_members(struct link *link, const struct ctl_args *args, struct 
     redisReply *list = NULL;
     int rc = link_ask(link, 2, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, "LOOM.CLUSTER MEMBERS", error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY)
+        rc = link_unexpected(link, "LOOM.CLUSTER MEMBERS", error);
     if (rc == 0) rc = print_members(list, args->json, error);
     freeReplyObject(list);
     return rc;
 }
 
-/* ---- status: a picture of nodes and groups -------------------------------------------------- */
+/* ---- status: a diagram of nodes and groups -------------------------------------------------- */
 
 #define NOT_WORKING "stands"
 
@@ -251,7 +231,7 @@ static void print_summary(const redisReply *status)
     printf("snapshots    %lld sent to others\n\n", number_of(status, "transfers"));
 }
 
-/* The node's lines, without what a terminal would obey. */
+/* The node's lines, without a terminal's control characters. */
 static void print_lines(struct slice text)
 {
     for (size_t i = 0; i < text.bytes; i++) {
@@ -268,7 +248,8 @@ static int print_status(const struct link *link, const redisReply *status, struc
     struct slice progress = text_of(status, "progress");
     int rc;
 
-    if (members == NULL || groups == NULL) return not_a(link, "LOOM.CLUSTER STATUS", error);
+    if (members == NULL || groups == NULL)
+        return link_unexpected(link, "LOOM.CLUSTER STATUS", error);
     print_summary(status);
     rc = print_members(members, false, error);
     if (rc != 0) return rc;
@@ -337,7 +318,7 @@ int cluster_show_status(struct link *link, const struct ctl_args *args, struct e
     int rc = link_ask(link, 2, words, &status, error);
 
     if (rc == 0 && status->type != REDIS_REPLY_ARRAY)
-        rc = not_a(link, "LOOM.CLUSTER STATUS", error);
+        rc = link_unexpected(link, "LOOM.CLUSTER STATUS", error);
     if (rc == 0 && args->json) {
         json_map(status);
         putchar('\n');
@@ -378,7 +359,7 @@ static int show_findings(struct link *link, const char *subcommand, const struct
     size_t n_bad = 0;
     int rc = link_ask(link, 2, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, subcommand, error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = link_unexpected(link, subcommand, error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         const redisReply *line = list->element[i];
 
@@ -469,7 +450,7 @@ int cluster_run_reinstall(struct link *link, const struct ctl_args *args, struct
     return rc == 0 ? done(args, "OK; it goes on by itself: loomctl cluster check") : rc;
 }
 
-/* confirm - somebody who can read has read it. */
+/* confirm - the operator has read the warning. */
 static int confirm(const struct link *link, const struct ctl_args *args, struct error *error)
 {
     char answer[16] = "";
@@ -518,7 +499,8 @@ int cluster_run_add(struct link *link, const struct ctl_args *args, struct error
     size_t n_joining = 0;
     int rc = link_ask(link, 2, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, "LOOM.CLUSTER MEMBERS", error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY)
+        rc = link_unexpected(link, "LOOM.CLUSTER MEMBERS", error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
         n_joining += slice_is(text_of(list->element[i], "state"), "joining");
     freeReplyObject(list);

@@ -10,7 +10,7 @@
 #include "core/ctl/lists.h"
 #include "core/ctl/status.h"
 
-static int done(const struct ctl_args *args, const char *text)
+static int print_done(const struct ctl_args *args, const char *text)
 {
     if (args->json) puts("{\"ok\":true}");
     else puts(text);
@@ -22,7 +22,7 @@ static int run_ping(struct link *link, const struct ctl_args *args, struct error
     const char *words[] = {"PING"};
     int rc = link_tell(link, 1, words, error);
 
-    return rc == 0 ? done(args, "PONG") : rc;
+    return rc == 0 ? print_done(args, "PONG") : rc;
 }
 
 static int run_config_set(struct link *link, const struct ctl_args *args, struct error *error)
@@ -30,7 +30,8 @@ static int run_config_set(struct link *link, const struct ctl_args *args, struct
     const char *words[] = {"CONFIG", "SET", args->words[0], args->words[1]};
     int rc = link_tell(link, 4, words, error);
 
-    return rc == 0 ? done(args, "OK; until restart, unless you also say: config rewrite") : rc;
+    return rc == 0 ? print_done(args, "OK; until restart, unless you also say: config rewrite")
+                   : rc;
 }
 
 static int run_config_rewrite(struct link *link, const struct ctl_args *args, struct error *error)
@@ -38,14 +39,14 @@ static int run_config_rewrite(struct link *link, const struct ctl_args *args, st
     const char *words[] = {"CONFIG", "REWRITE"};
     int rc = link_tell(link, 2, words, error);
 
-    return rc == 0 ? done(args, "OK") : rc;
+    return rc == 0 ? print_done(args, "OK") : rc;
 }
 
 static int run_shutdown(struct link *link, const struct ctl_args *args, struct error *error)
 {
     int rc = link_shutdown(link, error);
 
-    return rc == 0 ? done(args, "OK; the node has hung up and is stopping") : rc;
+    return rc == 0 ? print_done(args, "OK; the node has hung up and is stopping") : rc;
 }
 
 #define ONLINE(name, operands, help, n_min, n_max, run)                                            \

@@ -24,7 +24,7 @@ struct copy {
 static struct slice word_of(const char *text) { return slice_of(text, strlen(text)); }
 static struct slice bulk_of(const redisReply *reply) { return slice_of(reply->str, reply->len); }
 
-static int unexpected(const struct copy *c, const char *command)
+static int unexpected_source_reply(const struct copy *c, const char *command)
 {
     return error_set(c->error, LOOM_E_INVALID, "%s: what it says is no answer to %s",
                      c->from->where, command);
@@ -34,7 +34,7 @@ static int send_about(struct copy *c, const char *command, const redisReply *key
 {
     const struct slice words[] = {word_of(command), bulk_of(key)};
 
-    if (key->type != REDIS_REPLY_STRING) return unexpected(c, "SCAN");
+    if (key->type != REDIS_REPLY_STRING) return unexpected_source_reply(c, "SCAN");
     return link_send(c->from, 2, words, c->error);
 }
 
@@ -45,7 +45,7 @@ static int receive_number(struct copy *c, const char *command, int64_t *ret)
 
     if (rc != 0) return rc;
     if (reply->type == REDIS_REPLY_INTEGER) *ret = reply->integer;
-    else rc = unexpected(c, command);
+    else rc = unexpected_source_reply(c, command);
     freeReplyObject(reply);
     return rc;
 }
@@ -124,7 +124,7 @@ static int copy_page(struct copy *c, const redisReply *page, char *cursor, size_
     if (page->type != REDIS_REPLY_ARRAY || page->elements != 2 ||
         page->element[0]->type != REDIS_REPLY_STRING || page->element[0]->len >= room ||
         page->element[1]->type != REDIS_REPLY_ARRAY)
-        return unexpected(c, "SCAN");
+        return unexpected_source_reply(c, "SCAN");
     const redisReply *keys = page->element[1];
 
     snprintf(cursor, room, "%s", page->element[0]->str);

@@ -123,7 +123,7 @@ static void damaged(struct verify *verify, enum gravity gravity, const struct er
 
 static void on_line(void *arg, const char *line) { say(arg, line); }
 
-static void on_progress(void *arg, uint64_t done, uint64_t all)
+static void on_verify_progress(void *arg, uint64_t done, uint64_t all)
 {
     meter_show(&((struct verify *)arg)->meter, done, all);
 }
@@ -142,7 +142,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
 {
     char line[640], size[32], when[32];
     struct error why = {0};
-    int rc = snapshot_verify(verify->disk, verify->dir, found, on_progress, verify, &why);
+    int rc = snapshot_verify(verify->disk, verify->dir, found, on_verify_progress, verify, &why);
 
     if (rc != 0 && rc != LOOM_E_CORRUPT && rc != LOOM_E_IO)
         return error_set(error, rc, "%s", why.text);
@@ -180,8 +180,8 @@ static int verify_snapshots(struct verify *verify, struct error *error)
 static int verify_log(struct verify *verify, struct error *error)
 {
     struct error why = {0};
-    int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line, on_progress,
-                        verify, &verify->log_end, &why);
+    int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
+                        on_verify_progress, verify, &verify->log_end, &why);
 
     if (rc == LOOM_E_CORRUPT) {
         damaged(verify, verify->log_end != 0 ? COVERED : LOG, &why);

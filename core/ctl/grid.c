@@ -15,7 +15,7 @@
 
 /* --- cells ------------------------------------------------------------------------------------ */
 
-static struct slice text_of(const redisReply *reply)
+static struct slice cell_text(const redisReply *reply)
 {
     bool is_text =
         reply != NULL && (reply->type == REDIS_REPLY_STRING || reply->type == REDIS_REPLY_STATUS);
@@ -25,7 +25,7 @@ static struct slice text_of(const redisReply *reply)
 
 struct grid_cell grid_text(const redisReply *reply)
 {
-    return (struct grid_cell){.text = text_of(reply)};
+    return (struct grid_cell){.text = cell_text(reply)};
 }
 
 struct grid_cell grid_number(const redisReply *reply)
@@ -74,7 +74,7 @@ void grid_free(struct grid *grid)
 static void json_item(const redisReply *item)
 {
     if (item->type == REDIS_REPLY_INTEGER) printf("%lld", item->integer);
-    else print_json_text(stdout, text_of(item));
+    else print_json_text(stdout, cell_text(item));
 }
 
 static void json_list(const redisReply *list, bool pairs)
@@ -124,7 +124,7 @@ static size_t plain_list(char *at, const redisReply *list, bool pairs)
                                      pairs && i % 2 == 1 ? '=' : ' ');
         if (item->type == REDIS_REPLY_INTEGER)
             used += (size_t)snprintf(at + used, CELL_BYTES - used, "%lld", item->integer);
-        else used += print_plain(at + used, CELL_BYTES - used, text_of(item));
+        else used += print_plain(at + used, CELL_BYTES - used, cell_text(item));
         if (used >= CELL_BYTES) used = CELL_BYTES - 1;
     }
     return used;

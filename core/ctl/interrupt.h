@@ -1,4 +1,4 @@
-/* interrupt.h - control-C during a long task: finish the step at hand, tidy up, say so. */
+/* interrupt.h - control-C during a long job: finish the step at hand, tidy up, say so. */
 #ifndef CORE_CTL_INTERRUPT_H
 #define CORE_CTL_INTERRUPT_H
 

@@ -44,7 +44,7 @@ static int authenticate(struct link *link, const char *password, struct error *e
     int rc = 0;
 
     if (reply == NULL) return broken(link, errno, error);
-    /* Not the node's own words: nobody knows what they may repeat. */
+    /* Not the node's own words: they may repeat a secret. */
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
         rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
                        link->where);
@@ -76,7 +76,7 @@ void link_close(struct link *link)
     link->redis = NULL;
 }
 
-/* The node's words, without what a terminal would obey. */
+/* The node's words, without a terminal's control characters. */
 static int refused(const struct link *link, const redisReply *reply, struct error *error)
 {
     int rc;
@@ -160,4 +160,24 @@ int link_shutdown(struct link *link, struct error *error)
     if (reply->type == REDIS_REPLY_ERROR) rc = refused(link, reply, error);
     freeReplyObject(reply);
     return rc;
+}
+
+const redisReply *link_field(const redisReply *map, const char *name, int type)
+{
+    if (map == NULL || map->type != REDIS_REPLY_ARRAY) return NULL;
+    for (size_t i = 0; i + 1 < map->elements; i += 2) {
+        const redisReply *key = map->element[i], *value = map->element[i + 1];
+
+        if (key->type == REDIS_REPLY_STRING && strcmp(key->str, name) == 0)
+            return type == 0 || value->type == type ? value : NULL;
+    }
+    return NULL;
+}
+
+int link_unexpected(const struct link *link, const char *command, struct error *error)
+{
+    return error_set(error, LOOM_E_INVALID,
+                     "%s: the reply to %s is not as expected; are loomctl "
+                     "and the node of the same version?",
+                     link->where, command);
 }

@@ -40,4 +40,10 @@ int link_tell(struct link *link, int n_words, const char *const *words, struct e
 /* link_shutdown - SHUTDOWN: success is that the node hangs up. */
 int link_shutdown(struct link *link, struct error *error);
 
+/* link_field - the value of one name in a reply that is a map; NULL: not there, or not of that
+ * type (REDIS_REPLY_*; 0: any). */
+const redisReply *link_field(const redisReply *map, const char *name, int type);
+/* link_unexpected - LOOM_E_INVALID: the reply to a command has another shape than it should. */
+int link_unexpected(const struct link *link, const char *command, struct error *error);
+
 #endif

@@ -7,39 +7,20 @@
 
 #define COLUMNS(columns) (columns), sizeof(columns) / sizeof((columns)[0])
 
-static int not_a(const struct link *link, const char *what, struct error *error)
-{
-    return error_set(error, LOOM_E_INVALID,
-                     "%s: the reply to %s is not as expected; are loomctl "
-                     "and the node of the same version?",
-                     link->where, what);
-}
-
 /* --- plugins ---------------------------------------------------------------------------------- */
-
-/* The value of one name in a flat list; NULL: not there. */
-static const redisReply *value_of(const redisReply *list, const char *name)
-{
-    for (size_t i = 0; list->type == REDIS_REPLY_ARRAY && i + 1 < list->elements; i += 2) {
-        const redisReply *key = list->element[i];
-        if (key->type == REDIS_REPLY_STRING && strcmp(key->str, name) == 0)
-            return list->element[i + 1];
-    }
-    return NULL;
-}
 
 static int add_plugin(struct grid *grid, const redisReply *info, struct error *error)
 {
     struct grid_cell *row = grid_row(grid, error);
 
     if (row == NULL) return error->code;
-    row[0] = grid_text(value_of(info, "kind"));
-    row[1] = grid_text(value_of(info, "name"));
-    row[2] = grid_text(value_of(info, "version"));
-    row[3] = grid_number(value_of(info, "instances"));
-    row[4] = grid_number(value_of(info, "memory-bytes"));
-    row[5] = grid_list(value_of(info, "options"));
-    row[6] = grid_list(value_of(info, "counters"));
+    row[0] = grid_text(link_field(info, "kind", 0));
+    row[1] = grid_text(link_field(info, "name", 0));
+    row[2] = grid_text(link_field(info, "version", 0));
+    row[3] = grid_number(link_field(info, "instances", 0));
+    row[4] = grid_number(link_field(info, "memory-bytes", 0));
+    row[5] = grid_list(link_field(info, "options", 0));
+    row[6] = grid_list(link_field(info, "counters", 0));
     return 0;
 }
 
@@ -56,11 +37,12 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
     struct grid grid = {COLUMNS(columns), NULL, 0, 0};
     int rc = link_ask(link, 2, list_words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, "PLUGIN LIST", error);
-    if (rc == 0 && list->elements > PLUGINS_MAX) rc = not_a(link, "PLUGIN LIST", error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY)
+        rc = link_unexpected(link, "PLUGIN LIST", error);
+    if (rc == 0 && list->elements > PLUGINS_MAX) rc = link_unexpected(link, "PLUGIN LIST", error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
-        struct slice kind = grid_text(value_of(list->element[i], "kind")).text,
-                     name = grid_text(value_of(list->element[i], "name")).text;
+        struct slice kind = grid_text(link_field(list->element[i], "kind", 0)).text,
+                     name = grid_text(link_field(list->element[i], "name", 0)).text;
         char full[160];
         const char *info_words[] = {"PLUGIN", "INFO", full};
         snprintf(full, sizeof full, "%.*s.%.*s", (int)kind.bytes, kind.at, (int)name.bytes,
@@ -77,7 +59,7 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
 
 /* --- config get ------------------------------------------------------------------------------- */
 
-/* The node tells passwords to whoever may ask for them; a terminal's history should not. */
+/* The node tells passwords to an authenticated client; a terminal's history should not. */
 static bool is_secret(struct slice name)
 {
     const char *last = memrchr(name.at, '.', name.bytes);
@@ -96,7 +78,7 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
     redisReply *list = NULL;
     int rc = link_ask(link, 3, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, "CONFIG GET", error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = link_unexpected(link, "CONFIG GET", error);
     for (size_t i = 0; rc == 0 && i + 1 < list->elements; i += 2) {
         struct grid_cell *row = grid_row(&grid, error);
         if (row == NULL) {
@@ -128,12 +110,13 @@ int list_slowlog(struct link *link, const struct ctl_args *args, struct error *e
     redisReply *list = NULL;
     int rc = link_ask(link, 3, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = not_a(link, "SLOWLOG GET", error);
+    if (rc == 0 && list->type != REDIS_REPLY_ARRAY)
+        rc = link_unexpected(link, "SLOWLOG GET", error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         const redisReply *entry = list->element[i];
         struct grid_cell *row;
         if (entry->type != REDIS_REPLY_ARRAY || entry->elements < 6) {
-            rc = not_a(link, "SLOWLOG GET", error);
+            rc = link_unexpected(link, "SLOWLOG GET", error);
             break;
         }
         row = grid_row(&grid, error);
@@ -195,7 +178,8 @@ int list_clients(struct link *link, const struct ctl_args *args, struct error *e
     redisReply *list = NULL;
     int rc = link_ask(link, 2, words, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_STRING) rc = not_a(link, "CLIENT LIST", error);
+    if (rc == 0 && list->type != REDIS_REPLY_STRING)
+        rc = link_unexpected(link, "CLIENT LIST", error);
     for (const char *at = rc == 0 ? list->str : ""; rc == 0 && *at != '\0';) {
         size_t n = strcspn(at, "\n");
         if (n > 0) rc = add_client(&grid, slice_of(at, n), error);

@@ -6,7 +6,7 @@
 #include "core/ctl/args.h"
 #include "core/ctl/link.h"
 
-static int say(const struct error *error)
+static int print_failure(const struct error *error)
 {
     fprintf(stderr, "loomctl: %s\n", error->text);
     return error->code == LOOM_E_CONFIG ? CTL_USAGE : CTL_FAILED;
@@ -19,14 +19,14 @@ static int run(const struct ctl_args *args)
     int code = CTL_OK;
 
     if (args->command->offline) {
-        if (args->command->run(NULL, args, &error) != 0) code = say(&error);
+        if (args->command->run(NULL, args, &error) != 0) code = print_failure(&error);
         return code;
     }
     if (link_open(&link, args->host, args->port, args->password, &error) != 0) {
-        say(&error);
+        print_failure(&error);
         return CTL_FAILED;
     }
-    if (args->command->run(&link, args, &error) != 0) code = say(&error);
+    if (args->command->run(&link, args, &error) != 0) code = print_failure(&error);
     link_close(&link);
     return code;
 }
@@ -38,7 +38,7 @@ int main(int argc, char **argv)
     int code = CTL_OK;
 
     signal(SIGPIPE, SIG_IGN); /* a node that hangs up, and `| head`, are errors with a sentence */
-    if (ctl_args_parse(argc, argv, &args, &error) != 0) return say(&error);
+    if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);
     if (args.help) ctl_usage(stdout);
     else if (args.version) printf("loomctl %s\n", LOOM_VERSION);
     else code = run(&args);

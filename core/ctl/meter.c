@@ -9,7 +9,7 @@
 #include "core/ctl/print.h"
 
 #define BAR_CELLS 24
-#define QUIET_NS 500000000ull  /* a task shorter than this needs no meter */
+#define QUIET_NS 500000000ull  /* a job shorter than this needs no meter */
 #define REDRAW_NS 100000000ull /* of a bar */
 #define LINE_NS 10000000000ull /* between lines, where there is no terminal */
 

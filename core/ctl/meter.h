@@ -1,4 +1,4 @@
-/* meter.h - how far a long task is: a bar on a terminal, a line now and then elsewhere.
+/* meter.h - how far a long job is: a bar on a terminal, a line now and then elsewhere.
  *
  * On standard error, so that standard output holds results only.  What is quicker than half a
  * second shows nothing.
@@ -20,9 +20,9 @@ struct meter {
 void meter_begin(struct meter *meter, const char *what);
 /* meter_show - done of all bytes; cheap to call often.  all 0: not known yet. */
 void meter_show(struct meter *meter, uint64_t done, uint64_t all);
-/* meter_percent - the same of a task that is not about bytes. */
+/* meter_percent - the same of a job that is not about bytes. */
 void meter_percent(struct meter *meter, unsigned percent);
-/* meter_clear - take the bar away: a line is about to be printed, or the task is over. */
+/* meter_clear - take the bar away: a line is about to be printed, or the job is over. */
 void meter_clear(struct meter *meter);
 /* meter_line - what meter_show() would say, into at; terminated.  Returns at.  took_ns 0: no pace.
  */

@@ -99,7 +99,7 @@ static void count_fault(void *arg, uint64_t segment, uint64_t offset, const char
     if (fault != NULL) repair->n_faults++;
 }
 
-static void on_progress(void *arg, uint64_t done, uint64_t all)
+static void on_repair_progress(void *arg, uint64_t done, uint64_t all)
 {
     meter_show(&((struct repair *)arg)->meter, done, all);
 }
@@ -107,7 +107,7 @@ static void on_progress(void *arg, uint64_t done, uint64_t all)
 static int count_loss(struct repair *repair, struct error *error)
 {
     const struct scan_visitor visitor = {
-        .each = count, .end = count_fault, .progress = on_progress, .arg = repair};
+        .each = count, .end = count_fault, .progress = on_repair_progress, .arg = repair};
     int rc;
 
     meter_begin(&repair->meter, "reading what would be lost");
@@ -175,7 +175,7 @@ static int set_aside(struct repair *repair, struct error *error)
                                strerror(-rc));
 }
 
-static void report(const struct repair *repair)
+static void report_repair(const struct repair *repair)
 {
     if (!repair->json) {
         printf(
@@ -202,7 +202,7 @@ static int do_repair(struct repair *repair, struct error *error)
     if (rc != 0) return rc;
     rc = repair->whole ? set_aside(repair, error)
                        : log_cut(repair->disk, repair->dir, repair->segment, repair->offset, error);
-    if (rc == 0) report(repair);
+    if (rc == 0) report_repair(repair);
     return rc;
 }
 

@@ -48,9 +48,12 @@ static int check_empty(const char *dir, struct error *error)
     return rc == 0 ? 0 : failed(dir, "cannot be read", -rc, error);
 }
 
-static void on_progress(void *arg, uint64_t done, uint64_t all) { meter_show(arg, done, all); }
+static void on_restore_progress(void *arg, uint64_t done, uint64_t all)
+{
+    meter_show(arg, done, all);
+}
 
-static ssize_t get(void *arg, void *to, size_t bytes, struct error *error)
+static ssize_t read_archive(void *arg, void *to, size_t bytes, struct error *error)
 {
     int rc = interrupt_check(error);
 
@@ -66,8 +69,8 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
 
     if (lseek(fd, 0, SEEK_SET) != 0) return failed(file, "cannot be read again", errno, error);
     meter_begin(&meter, "restoring");
-    rc = archive_unpack(&(struct archive_source){get, &from}, true, disk_real(), dir, on_progress,
-                        &meter, &totals, error);
+    rc = archive_unpack(&(struct archive_source){read_archive, &from}, true, disk_real(), dir,
+                        on_restore_progress, &meter, &totals, error);
     meter_clear(&meter);
     return rc;
 }
@@ -86,7 +89,7 @@ static int unpack_locked(int fd, const char *file, const char *dir, struct error
     return rc;
 }
 
-static void report(const char *dir, const struct snapshot_found *found, bool json)
+static void report_restore(const char *dir, const struct snapshot_found *found, bool json)
 {
     char size[32], when[32];
 
@@ -122,7 +125,7 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     checked = rc == 0;
     if (!checked && !there) rmdir(dir); /* it was made to see whether it can be */
     if (rc == 0) rc = unpack_locked(fd, file, dir, error);
-    if (rc == 0) report(dir, &found, args->json);
+    if (rc == 0) report_restore(dir, &found, args->json);
     if (checked) snapshot_forget(&found);
     close(fd);
     return rc;

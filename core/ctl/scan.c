@@ -101,7 +101,7 @@ static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
     }
 }
 
-/* Does segment i end before anybody wants to see it: where the next one begins? */
+/* Does segment i end before the range that is wanted: where the next one begins? */
 static bool is_before(struct scan *scan, const uint64_t *numbers, size_t n, size_t i)
 {
     uint64_t next;

@@ -1,4 +1,4 @@
-/* show.c - `loomctl wal show`: the log, frame by frame, for whoever helps an operator.  Names of
+/* show.c - `loomctl wal show`: the log, frame by frame, for diagnosis.  Names of
  * commands, no keys and no values: what is shown here gets copied into reports. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -70,7 +70,7 @@ static const char *kind_of(const struct log_frame *frame, char at[WHAT_BYTES])
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-static void print_json(const struct scan_frame *f, const char *kind, const char *what)
+static void print_frame_json(const struct scan_frame *f, const char *kind, const char *what)
 {
     printf("{\"position\":%" PRIu64 ",\"segment\":\"%" PRIx64 "\",\"offset\":%" PRIu64
            ",\"group\":%u,\"index\":%" PRIu64 ",\"term\":%" PRIu64
@@ -88,7 +88,7 @@ static void print_json(const struct scan_frame *f, const char *kind, const char 
     "    POSITION  SEGMENT:OFFSET     GROUP       INDEX  TERM  KIND        BYTES  TIME"            \
     "                  WHAT"
 
-static void print_text(const struct scan_frame *f, const char *kind, const char *what)
+static void print_frame_text(const struct scan_frame *f, const char *kind, const char *what)
 {
     char place[40], when[32] = "-";
 
@@ -114,8 +114,8 @@ static int on_frame(void *arg, const struct scan_frame *f, struct error *error)
         return ENOUGH;
     }
     kind = kind_of(&f->frame, what);
-    if (args->json) print_json(f, kind, what);
-    else print_text(f, kind, what);
+    if (args->json) print_frame_json(f, kind, what);
+    else print_frame_text(f, kind, what);
     return ferror(stdout) ? ENOUGH : 0;
 }
 

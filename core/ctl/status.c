@@ -27,7 +27,7 @@ struct status {
 /* --- reading it ------------------------------------------------------------------------------- */
 
 /* "name:value\r\n" in INFO; empty: not there. */
-static struct slice field(struct slice info, const char *name)
+static struct slice info_field(struct slice info, const char *name)
 {
     const char *at = info.at, *end = info.at + info.bytes;
     size_t n = strlen(name);
@@ -49,7 +49,7 @@ static uint64_t number(struct slice info, const char *name)
 {
     uint64_t value = 0;
 
-    return bytes_to_u64(field(info, name), &value) ? value : 0;
+    return bytes_to_u64(info_field(info, name), &value) ? value : 0;
 }
 
 /* The sum over "dbN:keys=5,expires=0,..." */
@@ -62,7 +62,7 @@ static uint64_t items_of(struct slice info)
         struct slice value;
         const char *comma;
         snprintf(name, sizeof name, "db%d", db);
-        value = field(info, name);
+        value = info_field(info, name);
         if (value.bytes < 5 || memcmp(value.at, "keys=", 5) != 0) continue;
         comma = memchr(value.at, ',', value.bytes);
         value = slice_of(value.at + 5, (comma ? (size_t)(comma - value.at) : value.bytes) - 5);
@@ -100,14 +100,14 @@ static int status_read(struct link *link, struct status *ret, struct error *erro
     if (rc != 0) goto out;
     info = slice_of(s.info->str, (size_t)s.info->len);
     if (s.info->type != REDIS_REPLY_STRING || s.config->type != REDIS_REPLY_ARRAY ||
-        field(info, "loomcache_version").bytes == 0) {
+        info_field(info, "loomcache_version").bytes == 0) {
         rc = error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
                        link->where);
         goto out;
     }
     s.node = pair_of(s.config, "node.id");
     s.policy = pair_of(s.config, "eviction.policy");
-    s.version = field(info, "loomcache_version");
+    s.version = info_field(info, "loomcache_version");
     s.uptime_s = number(info, "uptime_in_seconds");
     s.items = items_of(info);
     s.used_bytes = number(info, "used_memory_dataset");
@@ -120,11 +120,11 @@ static int status_read(struct link *link, struct status *ret, struct error *erro
     s.max_clients = number(info, "maxclients");
     s.evictions = number(info, "evicted_keys");
     s.expired = number(info, "expired_keys");
-    s.sync = field(info, "wal_sync");
-    s.refusal = field(info, "wal_refusal");
+    s.sync = info_field(info, "wal_sync");
+    s.refusal = info_field(info, "wal_refusal");
     s.recovery_ms = number(info, "recovery_ms");
-    s.loaded = field(info, "loading_loaded_perc");
-    s.snapshot_failed = slice_is(field(info, "rdb_last_bgsave_status"), "err");
+    s.loaded = info_field(info, "loading_loaded_perc");
+    s.snapshot_failed = slice_is(info_field(info, "rdb_last_bgsave_status"), "err");
     *ret = s;
     return 0;
 out:
@@ -134,7 +134,7 @@ out:
 
 /* --- showing it ------------------------------------------------------------------------------- */
 
-static void print_json(const struct status *s)
+static void print_status_json(const struct status *s)
 {
     fputs("{\"node\":", stdout);
     print_json_text(stdout, s->node);
@@ -221,7 +221,7 @@ static void print_disk(const struct status *s)
     printf("             CHANGES ARE REFUSED: %s\n", text);
 }
 
-static void print_text(const struct status *s)
+static void print_status_text(const struct status *s)
 {
     print_line("node", s->node);
     print_line("version", s->version);
@@ -245,8 +245,8 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
     int rc = status_read(link, &status, error);
 
     if (rc != 0) return rc;
-    if (args->json) print_json(&status);
-    else print_text(&status);
+    if (args->json) print_status_json(&status);
+    else print_status_text(&status);
     status_free(&status);
     return 0;
 }

@@ -8,7 +8,7 @@
 /* status_run - `loomctl status`. */
 int status_run(struct link *link, const struct ctl_args *args, struct error *error);
 /* status_watch - `loomctl watch [SECONDS] [--count N]`: the same again and again; ends with the
- * count, with an error, or when nobody reads standard output any more. */
+ * count, with an error, or when standard output is closed. */
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error);
 
 #endif

@@ -6,8 +6,8 @@
  * missing, doubled or moved is found, not only one that changed.  The bytes are drawn in README.md.
  *
  * A member's name is at most ARCHIVE_NAME_BYTES of a-z 0-9 - _ and . , begins with a letter or a
- * digit, and ends as a file of a data folder does (archive_name_good()): whoever made the archive,
- * nothing of it lands outside of the folder it is unpacked into.
+ * digit, and ends as a file of a data folder does (archive_name_good()): however the archive was
+ * made, nothing of it lands outside of the folder it is unpacked into.
  *
  * Thread: a writer or a reading belongs to one thread.  Errors: LOOM_E_CORRUPT with the offset in
  * the stream, LOOM_E_IO, LOOM_E_NOSPACE, LOOM_E_NOMEM, LOOM_E_TIMEOUT, or what a callback returned;

@@ -197,7 +197,7 @@ static int no_rename(struct disk *disk, const char *from, const char *to)
     (void)disk, (void)from, (void)to;
     return -EROFS;
 }
-static int64_t no_space(struct disk *disk, const char *dir)
+static int64_t no_free_bytes(struct disk *disk, const char *dir)
 {
     (void)disk, (void)dir;
     return 0;
@@ -215,7 +215,7 @@ static const struct disk_ops ops = {.open = do_open,
                                     .unlink = no_path,
                                     .make_dir = no_path,
                                     .list = do_list,
-                                    .free_bytes = no_space};
+                                    .free_bytes = no_free_bytes};
 
 int archive_disk_open(int fd, const char *name, struct archive_disk **ret, struct error *error)
 {

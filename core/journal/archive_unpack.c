@@ -20,16 +20,16 @@ struct unpacking {
     uint32_t n, room, n_renamed;
 };
 
-static void path_of(const struct unpacking *u, const char *name, const char *end,
-                    char ret[PATH_BYTES])
+static void unpacked_path(const struct unpacking *u, const char *name, const char *end,
+                          char ret[PATH_BYTES])
 {
     int n = snprintf(ret, PATH_BYTES, "%s/%s%s", u->dir, name, end);
 
     if (n < 0 || (size_t)n >= PATH_BYTES) ret[0] = '\0'; /* which no system call accepts */
 }
 
-static int failed(const struct unpacking *u, const char *name, const char *what, int rc,
-                  struct error *error)
+static int unpack_failed(const struct unpacking *u, const char *name, const char *what, int rc,
+                         struct error *error)
 {
     int code = rc == -ENOSPC || rc == -EDQUOT ? LOOM_E_NOSPACE : LOOM_E_IO;
 
@@ -52,11 +52,11 @@ static int member(void *arg, const char *name, uint64_t bytes, struct error *err
         u->names = names;
         u->room = room;
     }
-    path_of(u, name, ".part", path);
+    unpacked_path(u, name, ".part", path);
     u->fd = u->disk->ops->open(u->disk, path, DISK_CREATE);
     if (u->fd == -EEXIST)
         return error_set(error, LOOM_E_CORRUPT, "%s is twice in the backup", name);
-    if (u->fd < 0) return failed(u, name, "create", u->fd, error);
+    if (u->fd < 0) return unpack_failed(u, name, "create", u->fd, error);
     strcpy(u->names[u->n++], name); /* its length has been checked with the name */
     return 0;
 }
@@ -67,13 +67,13 @@ static int data(void *arg, const void *from, size_t bytes, struct error *error)
     const char *name = u->names[u->n - 1];
     int rc = disk_write_all(u->disk, u->fd, u->at, from, bytes);
 
-    if (rc != 0) return failed(u, name, "write", rc, error);
+    if (rc != 0) return unpack_failed(u, name, "write", rc, error);
     u->at += bytes;
     u->unsynced_bytes += bytes;
     if (u->unsynced_bytes < PUSH_BYTES) return 0;
     u->unsynced_bytes = 0;
     rc = u->disk->ops->sync(u->disk, u->fd);
-    return rc == 0 ? 0 : failed(u, name, "sync", rc, error);
+    return rc == 0 ? 0 : unpack_failed(u, name, "sync", rc, error);
 }
 
 static int member_end(void *arg, struct error *error)
@@ -81,20 +81,20 @@ static int member_end(void *arg, struct error *error)
     struct unpacking *u = arg;
     int rc = u->disk->ops->sync(u->disk, u->fd);
 
-    if (rc != 0) return failed(u, u->names[u->n - 1], "sync", rc, error);
+    if (rc != 0) return unpack_failed(u, u->names[u->n - 1], "sync", rc, error);
     u->disk->ops->close(u->disk, u->fd);
     u->fd = -1;
     return 0;
 }
 
-static void progress(void *arg, uint64_t done, uint64_t all)
+static void unpack_progress(void *arg, uint64_t done, uint64_t all)
 {
     struct unpacking *u = arg;
 
     if (u->progress != NULL) u->progress(u->arg, done, all);
 }
 
-static bool is_manifest(const char *name)
+static bool names_manifest(const char *name)
 {
     static const char end[] = ".manifest";
     size_t bytes = strlen(name);
@@ -108,15 +108,15 @@ static int rename_all(struct unpacking *u, bool manifests, struct error *error)
     int rc;
 
     for (uint32_t i = 0; i < u->n; i++) {
-        if (is_manifest(u->names[i]) != manifests) continue;
-        path_of(u, u->names[i], ".part", from);
-        path_of(u, u->names[i], "", to);
+        if (names_manifest(u->names[i]) != manifests) continue;
+        unpacked_path(u, u->names[i], ".part", from);
+        unpacked_path(u, u->names[i], "", to);
         rc = u->disk->ops->rename(u->disk, from, to);
-        if (rc != 0) return failed(u, u->names[i], "rename to it", rc, error);
+        if (rc != 0) return unpack_failed(u, u->names[i], "rename to it", rc, error);
         u->n_renamed++;
     }
     rc = u->disk->ops->sync_dir(u->disk, u->dir);
-    return rc == 0 ? 0 : failed(u, ".", "sync the folder", rc, error);
+    return rc == 0 ? 0 : unpack_failed(u, ".", "sync the folder", rc, error);
 }
 
 /* Undone: under either name, manifests first. */
@@ -126,10 +126,10 @@ static void remove_all(struct unpacking *u)
 
     for (int manifests = 1; manifests >= 0; manifests--)
         for (uint32_t i = 0; i < u->n; i++) {
-            if (is_manifest(u->names[i]) != (manifests == 1)) continue;
-            path_of(u, u->names[i], "", path);
+            if (names_manifest(u->names[i]) != (manifests == 1)) continue;
+            unpacked_path(u, u->names[i], "", path);
             if (u->n_renamed > 0) (void)u->disk->ops->unlink(u->disk, path);
-            path_of(u, u->names[i], ".part", path);
+            unpacked_path(u, u->names[i], ".part", path);
             (void)u->disk->ops->unlink(u->disk, path);
         }
 }
@@ -145,9 +145,9 @@ static int folder_make(struct unpacking *u, struct error *error)
     bool taken = false;
     int rc = u->disk->ops->make_dir(u->disk, u->dir);
 
-    if (rc != 0) return failed(u, ".", "make the folder", rc, error);
+    if (rc != 0) return unpack_failed(u, ".", "make the folder", rc, error);
     rc = u->disk->ops->list(u->disk, u->dir, see_name, &taken);
-    if (rc < 0) return failed(u, ".", "list the folder", rc, error);
+    if (rc < 0) return unpack_failed(u, ".", "list the folder", rc, error);
     if (taken)
         return error_set(
             error, LOOM_E_BUSY,
@@ -162,7 +162,7 @@ int archive_unpack(const struct archive_source *source, bool to_end, struct disk
 {
     struct unpacking u = {
         .disk = disk, .dir = dir, .progress = progress_or_null, .arg = arg, .fd = -1};
-    struct archive_visitor visitor = {member, data, member_end, progress, &u};
+    struct archive_visitor visitor = {member, data, member_end, unpack_progress, &u};
     struct archive_totals totals;
     int rc = folder_make(&u, error);
 

@@ -13,7 +13,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define FILE_MODE 0600 /* the data of others: nobody else's business */
+#define FILE_MODE 0600 /* clients' data: not for other users */
 #define DIR_MODE 0700
 
 static int real_open(struct disk *disk, const char *path, enum disk_how how)

@@ -41,7 +41,7 @@ struct disk_ops {
     int (*list)(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name),
                 void *arg);
     int64_t (*free_bytes)(struct disk *disk, const char *dir); /* for an unprivileged process */
-    /* What tells a file from every copy of it (inode and time of birth); 0: nobody knows.  May be
+    /* What tells a file from every copy of it (inode and time of birth); 0: unknown.  May be
      * NULL: always 0. */
     uint64_t (*identity)(struct disk *disk, int fd);
 };

@@ -1,10 +1,10 @@
 /* frame.h - one frame of the log as bytes: 40 of head, the payload, zeros up to a multiple of 8.
  * README.md draws it.
  *
- * A frame is made in two steps.  Whoever appends packs (LZ4) and puts it into memory with the
- * payload's checksum; whoever writes it to a file finishes it: only then is it known what is on
- * disk already, and in which segment it lies.  Both are part of the head's checksum, so that a
- * frame is good in one place only.  This file knows bytes, no files.  [any-thread]
+ * A frame is made in two steps.  The appending thread packs (LZ4) and puts it into memory with the
+ * payload's checksum; the thread that writes it to a file finishes it: only then is it known what
+ * is on disk already, and in which segment it lies.  Both are part of the head's checksum, so that
+ * a frame is good in one place only.  This file knows bytes, no files.  [any-thread]
  */
 #ifndef CORE_JOURNAL_FRAME_H
 #define CORE_JOURNAL_FRAME_H
@@ -13,7 +13,7 @@
 
 #define FRAME_HEAD_BYTES 40u
 #define FRAME_LZ4_MIN 512u        /* shorter payloads are not worth the time */
-#define FRAME_LZ4_MAX (16u << 20) /* longer ones would hold up whoever appends */
+#define FRAME_LZ4_MAX (16u << 20) /* longer ones would hold up the appending thread */
 #define FRAME_LZ4_HASTE 8         /* LZ4's acceleration: clients wait meanwhile */
 #define FRAME_LZ4_RATIO_MAX 256u  /* LZ4 cannot do better than 255 */
 

@@ -56,7 +56,7 @@ struct log_frame {
     uint16_t group;
     uint64_t index, term;
     struct slice payload;
-    uint64_t position; /* where it begins: filled in by whoever appends or reads it */
+    uint64_t position; /* where it begins: filled in when it is appended or read */
 };
 
 struct log_settings {
@@ -68,7 +68,7 @@ struct log_settings {
                        * and log_close(), on the caller's thread.  For simulations */
     uint64_t segment_bytes;
     uint64_t reserve_bytes; /* free space to leave on the disk: below it nothing is accepted */
-    uint64_t retain_ms;     /* a released segment is deleted so much later: somebody may be copying
+    uint64_t retain_ms;     /* a released segment is deleted so much later: a backup may be copying
                              * the folder; earlier when retain_bytes of them wait, or space is
                              * short */
     uint64_t retain_bytes;
@@ -76,7 +76,7 @@ struct log_settings {
     /* [log thread] everything below position is on disk.  sync = always; also once what waited for
      * space with interval or never (log_write() said LOOM_E_NOSPACE) does not wait any more. */
     void (*durable)(void *arg, uint64_t position);
-    /* [log thread, or whoever called log_write()] once: see Errors. */
+    /* [log thread, or the caller of log_write()] once: see Errors. */
     void (*fatal)(void *arg, const struct error *error);
     /* [log thread] accepting again after no space, or no longer.  May be NULL. */
     void (*space)(void *arg, bool accepts, const struct error *why);
@@ -120,7 +120,7 @@ struct log;
  * Anything else that does not check out is LOOM_E_CORRUPT with file, offset, what was expected, and
  * what can be done (loomctl wal verify, loomctl wal repair --truncate-at); nothing has been changed
  * then.  from before the oldest segment: LOOM_E_CORRUPT (a segment is missing); so is from after
- * the end of the log: whoever keeps a position elsewhere makes it durable first (log_flush).
+ * the end of the log: a caller that keeps a position elsewhere makes it durable first (log_flush).
  */
 struct log_recovery {
     uint64_t from;
@@ -139,18 +139,19 @@ void log_close(struct log *log);
  * of memory, and nothing follows; or a frame is too large: assertion).  Wakes the log's thread in
  * sync = always.  [any-thread]; about a copy and a CRC. */
 uint64_t log_append(struct log *log, struct log_frame *frames, size_t n);
-/* log_gather - the same, and nobody is woken: more comes in this turn, and then log_write(). */
+/* log_gather - the same, and no thread is woken: more comes in this turn, and then log_write(). */
 uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n);
 /* log_write - at the end of a turn: sync = interval or never: hand everything appended to the
  * kernel; always: wake the log's thread, if it sleeps, to write and sync (0; durable() follows).
  * 0; LOOM_E_IO; LOOM_E_NOSPACE, interval and never only: something that was appended before this
- * call, by anybody, is in memory alone, since the disk is full.  Then the caller keeps its answers
- * back, and calls again: each call tries, though not more often than every 250 ms; or waits for
- * durable(), since the log's thread tries as often. */
+ * call, by any thread, is in memory alone, since the disk is full.  Then the caller keeps its
+ * answers back, and calls again: each call tries, though not more often than every 250 ms; or waits
+ * for durable(), since the log's thread tries as often. */
 int log_write(struct log *log);
 /* log_sync_here - sync = always: write and sync on the caller's thread, which saves two switches
- * between threads where nobody else waits for the caller.  The caller then sees to those who wait
- * for durable().  LOOM_E_BUSY: the log's thread is at it (woken, if need be): as after log_write().
+ * between threads where no other client waits for the caller.  The caller then sees to those who
+ * wait for durable().  LOOM_E_BUSY: the log's thread is at it (woken, if need be): as after
+ * log_write().
  */
 int log_sync_here(struct log *log);
 /* log_sync_soon - whatever sync says: the log's thread writes and syncs what has been appended so

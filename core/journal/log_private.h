@@ -1,5 +1,5 @@
 /* log_private.h - what log.c (doors), log_write.c (memory to files) and log_thread.c (when, and
- * chores) share.  Nobody else includes it.
+ * chores) share.  No other file includes it.
  *
  * Order of locks: writing -> lock; writing -> prepare's.
  *   lock     what has been appended, and what the thread is asked for; held for a copy at most
@@ -36,7 +36,7 @@ struct log {
     /* ---- lock */
     pthread_mutex_t lock;
     pthread_cond_t wake; /* the thread */
-    pthread_cond_t done; /* whoever waits for a flush or a seal */
+    pthread_cond_t done; /* for a thread that waits for a flush or a seal */
     struct log_buffer append;
     enum log_sync sync;
     uint32_t interval_ms;
@@ -48,7 +48,7 @@ struct log {
     bool no_memory; /* a frame is missing: none may follow it, and the thread fails the log */
     bool failed;    /* atomic reads elsewhere */
     struct error why;
-    uint64_t flush_to;   /* position that somebody waits for */
+    uint64_t flush_to;   /* position that log_flush() waits for */
     uint64_t durable_to; /* appended while sync was always: durable() is owed */
     uint64_t seals_wanted, seals_done;
     int seal_rc;
@@ -76,8 +76,8 @@ struct log {
     /* When the thread wakes by itself; 0: it is awake, and looks before it sleeps; LOG_NEVER too
      * while it looks.  Set under lock: log_nudge(). */
     uint64_t wakes_ms;
-    uint64_t retry_ms; /* stuck: nobody tries again before */
-    /* Set by the thread (or whoever does its work), and looked at by log_nudge(). */
+    uint64_t retry_ms; /* stuck: no write is tried again before */
+    /* Set by the thread (or the caller that does its work), and looked at by log_nudge(). */
     uint64_t next_sync_ms, next_space_ms, checked_position;
 
     /* ---- the thread's own */
@@ -145,5 +145,7 @@ int log_work_inline(struct log *log);
 /* log_nudge - something was written, or could not be: wake the thread if it would sleep for longer
  * than that allows.  One atomic look when it would not.  lock is not held. */
 void log_nudge(struct log *log);
+
+static inline uint64_t sooner(uint64_t a_ms, uint64_t b_ms) { return a_ms < b_ms ? a_ms : b_ms; }
 
 #endif

@@ -19,7 +19,7 @@ void log_reading_free(struct log_reading *reading)
     *reading = (struct log_reading){0};
 }
 
-static int reserve(struct log_reading *reading, size_t bytes)
+static int reserve_reading(struct log_reading *reading, size_t bytes)
 {
     char *grown;
 
@@ -31,7 +31,7 @@ static int reserve(struct log_reading *reading, size_t bytes)
     return 0;
 }
 
-static int no_memory(struct error *error)
+static int reading_no_memory(struct error *error)
 {
     return error_set(error, LOOM_E_NOMEM, "no memory to read the log back");
 }
@@ -60,7 +60,7 @@ static int copy_frame(struct log_reading *reading, const struct log_buffer *buff
     uint64_t bytes = frame_bytes(frame_stored_bytes(buffer->at + offset));
 
     reading->n = 0; /* what was read ahead is overwritten */
-    if (reserve(reading, bytes) != 0) return LOOM_E_NOMEM;
+    if (reserve_reading(reading, bytes) != 0) return LOOM_E_NOMEM;
     memcpy(reading->at, buffer->at + offset, bytes);
     return 1;
 }
@@ -115,16 +115,16 @@ static int open_segment(struct log *log, const struct segment *segment, struct l
     return 0;
 }
 
-/* need - bytes [offset, offset + bytes) of the file are in memory; what lies behind, too, but not
- * beyond end: there nothing had been written yet. */
-static int need(struct log_reading *reading, uint64_t offset, size_t bytes, uint64_t end,
-                struct error *error)
+/* need_log_bytes - bytes [offset, offset + bytes) of the file are in memory; what lies behind, too,
+ * but not beyond end: there nothing had been written yet. */
+static int need_log_bytes(struct log_reading *reading, uint64_t offset, size_t bytes, uint64_t end,
+                          struct error *error)
 {
     size_t want = bytes > AHEAD_BYTES ? bytes : AHEAD_BYTES;
     ssize_t got;
 
     if (offset >= reading->from && offset + bytes <= reading->from + reading->n) return 0;
-    if (reserve(reading, want) != 0) return no_memory(error);
+    if (reserve_reading(reading, want) != 0) return reading_no_memory(error);
     reading->n = 0;
     got = disk_read_all(reading->disk, reading->fd, offset, reading->at, want);
     if (got < 0)
@@ -144,7 +144,7 @@ static int from_file(struct log_reading *reading, uint64_t position, uint64_t wr
     uint64_t offset = SEGMENT_HEADER_BYTES + (position - reading->first);
     uint64_t end = SEGMENT_HEADER_BYTES + (written - reading->first);
     struct frame_head head;
-    int rc = need(reading, offset, FRAME_HEAD_BYTES, end, error);
+    int rc = need_log_bytes(reading, offset, FRAME_HEAD_BYTES, end, error);
 
     if (rc == 0 &&
         !frame_head_get(reading->at + (offset - reading->from), reading->seed, position, &head))
@@ -152,7 +152,7 @@ static int from_file(struct log_reading *reading, uint64_t position, uint64_t wr
                        "the log at position %" PRIu64 ": no frame begins "
                        "there",
                        position);
-    if (rc == 0) rc = need(reading, offset, frame_bytes(head.stored_bytes), end, error);
+    if (rc == 0) rc = need_log_bytes(reading, offset, frame_bytes(head.stored_bytes), end, error);
     if (rc == 0)
         rc = unpack(reading, reading->at + (offset - reading->from), &head, position, error);
     return rc;
@@ -177,7 +177,7 @@ int log_read(struct log *log, uint64_t position, struct log_reading *reading, st
     if (rc == LOOM_E_INVALID)
         return error_set(error, rc, "the log from %" PRIu64 " on is there, not position %" PRIu64,
                          log_oldest(log), position);
-    if (rc == LOOM_E_NOMEM) return no_memory(error);
+    if (rc == LOOM_E_NOMEM) return reading_no_memory(error);
     if (rc < 0) return rc;
     if (rc == 0) return from_file(reading, position, written, error);
     frame_head_peek(reading->at, &head);

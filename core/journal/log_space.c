@@ -11,8 +11,6 @@
 /* Bytes that may be accepted by callers who asked before the answer changed. */
 static uint64_t margin_of(const struct log *log) { return log->settings.segment_bytes / 4; }
 
-static uint64_t sooner(uint64_t a, uint64_t b) { return a < b ? a : b; }
-
 static bool room_is_low(struct log *log)
 {
     const struct segment *segment = &log->segments[log->n_segments - 1];
@@ -33,8 +31,8 @@ void log_accepts_update(struct log *log)
     METRIC_SET(log->stats.accepts, accepts ? 1 : 0);
 }
 
-/* Whoever asked to be told is told, on this thread alone. */
-static void tell(struct log *log)
+/* The owner's callback runs, on this thread alone. */
+static void report_space(struct log *log)
 {
     struct error why = {0};
     bool accepts;
@@ -110,7 +108,7 @@ int log_room(struct log *log, struct error *error)
     return rc == LOOM_E_IO ? rc : 0;
 }
 
-/* ---- what nobody needs any more -------------------------------------------------------------- */
+/* ---- segments that are released -------------------------------------------------------------- */
 
 /* The oldest segment, if it may go now; else when it may. */
 static bool may_delete(struct log *log, uint64_t now_ms, uint64_t *next, struct segment *ret)
@@ -185,8 +183,8 @@ int log_chores(struct log *log, bool busy, uint64_t now_ms, uint64_t *ret_next_m
     }
     rc = delete_one(log, busy, now_ms, &next, error);
     if (rc == 0) rc = prepare_some(log, busy, now_ms, &next, error);
-    if (rc == 0) tell(log);
-    /* From now on it may be nobody but this thread who looks whether there is room again. */
+    if (rc == 0) report_space(log);
+    /* From now on this thread may be the only one that looks whether there is room again. */
     if (!log->told_accepts) next = sooner(next, log->next_space_ms);
     *ret_next_ms = next;
     return rc;

@@ -31,8 +31,6 @@ struct work {
     bool write, sync, seal, stop, chores;
 };
 
-static uint64_t sooner(uint64_t a, uint64_t b) { return a < b ? a : b; }
-
 /* [any thread] When what was written, or could not be, wants the thread. */
 static uint64_t due_ms(struct log *log)
 {
@@ -49,8 +47,8 @@ static uint64_t due_ms(struct log *log)
 }
 
 /* The thread changes wakes_ms before it looks at what there is, and others change what there is
- * before they look at wakes_ms.  Both with one atomic step, so that whoever comes second sees what
- * the other one did. */
+ * before they look at wakes_ms.  Both with one atomic step, so that the thread that comes second
+ * sees what the other one did. */
 void log_nudge(struct log *log)
 {
     if (__atomic_fetch_add(&log->wakes_ms, 0, __ATOMIC_ACQ_REL) <= due_ms(log)) return;
@@ -138,8 +136,8 @@ static int write_all(struct log *log, struct error *error)
     return rc == LOOM_E_NOSPACE ? 0 : rc; /* tried again later */
 }
 
-/* sync_files - and whoever waits in log_flush() sees it.  true in ret_owed: a change of sync left
- * entries that wait for durable(). */
+/* sync_files - and a thread that waits in log_flush() sees it.  true in ret_owed: a change of sync
+ * left entries that wait for durable(). */
 static int sync_files(struct log *log, bool *ret_owed, struct error *error)
 {
     uint64_t before = log_load(&log->durable);

@@ -157,7 +157,7 @@ static uint64_t bundle_bytes(const struct log_buffer *buffer, size_t at)
 }
 
 /* Finish the frames in [from, to) of the buffer for where they will lie; how many. */
-static uint64_t finish(struct log *log, size_t from, size_t to, uint64_t position)
+static uint64_t finish_frames(struct log *log, size_t from, size_t to, uint64_t position)
 {
     uint64_t synced = log_load(&log->durable), n = 0;
 
@@ -188,7 +188,7 @@ static size_t bundles_that_fit(struct log *log, uint64_t *ret_first_bytes)
 static int write_run(struct log *log, size_t bytes, struct error *error)
 {
     struct segment *segment = current(log);
-    uint64_t n = finish(log, log->write_at, log->write_at + bytes, segment->end);
+    uint64_t n = finish_frames(log, log->write_at, log->write_at + bytes, segment->end);
     int rc = disk_write_all(log->settings.disk, log->fd, segment_offset(segment, segment->end),
                             log->write.at + log->write_at, bytes);
 
@@ -220,7 +220,7 @@ static bool swap(struct log *log)
 }
 
 /* When that changes, the thread is wanted: to make room and say that there is none; or, with sync =
- * interval and never, to tell by durable() that nobody has to wait any more. */
+ * interval and never, to tell by durable() that no reply has to wait any more. */
 static int set_stuck(struct log *log, bool stuck, int rc)
 {
     bool was = log_flag(&log->stuck);

@@ -8,7 +8,7 @@
 static bool no_space(int rc) { return rc == -ENOSPC || rc == -EDQUOT; }
 static bool no_descriptor(int rc) { return rc == -EMFILE || rc == -ENFILE; }
 
-static int failed(struct prepare *prepare, int rc, struct error *error)
+static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 {
     if (!no_space(rc) && !no_descriptor(rc))
         return error_set(error, LOOM_E_IO, "%s/" SEGMENT_PREPARED ": cannot be written: %s",
@@ -64,7 +64,7 @@ void prepare_close(struct prepare *prepare)
     pthread_mutex_destroy(&prepare->lock);
 }
 
-/* What an earlier run left is not trusted, and its room may be needed: it goes before anybody asks
+/* What an earlier run left is not trusted, and its room may be needed: it goes before the log asks
  * how much there is. */
 static int sweep(struct prepare *prepare, struct error *error)
 {
@@ -73,11 +73,11 @@ static int sweep(struct prepare *prepare, struct error *error)
 
     if (rc != 0) return rc;
     rc = prepare->disk->ops->unlink(prepare->disk, path);
-    return rc == 0 || rc == -ENOENT ? 0 : failed(prepare, rc, error);
+    return rc == 0 || rc == -ENOENT ? 0 : prepare_failed(prepare, rc, error);
 }
 
 /* A new file of that size, without blocks yet. */
-static int create(struct prepare *prepare, uint64_t bytes, struct error *error)
+static int create_spare(struct prepare *prepare, uint64_t bytes, struct error *error)
 {
     struct disk *disk = prepare->disk;
     char path[SEGMENT_PATH_BYTES];
@@ -85,14 +85,14 @@ static int create(struct prepare *prepare, uint64_t bytes, struct error *error)
 
     if (rc != 0) return rc;
     fd = disk->ops->open(disk, path, DISK_CREATE);
-    if (fd < 0) return failed(prepare, fd, error);
+    if (fd < 0) return prepare_failed(prepare, fd, error);
     prepare->fd = fd;
     prepare->bytes = bytes;
     prepare->filled = 0;
     rc = disk->ops->resize(disk, fd, bytes);
     if (rc == 0) return 0;
     discard(prepare);
-    return failed(prepare, rc, error);
+    return prepare_failed(prepare, rc, error);
 }
 
 /* Clients may wait for the log's thread, so it does not wait for each piece, only for the last. */
@@ -106,7 +106,7 @@ static int fill(struct prepare *prepare, uint64_t up_to, struct error *error)
         disk->ops->start(disk, prepare->fd, prepare->filled, up_to - prepare->filled);
     if (rc != 0) {
         discard(prepare);
-        return failed(prepare, rc, error);
+        return prepare_failed(prepare, rc, error);
     }
     prepare->filled = up_to;
     if (up_to < prepare->bytes) return 1;
@@ -129,7 +129,7 @@ int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes, 
         n_free = prepare->disk->ops->free_bytes(prepare->disk, prepare->dir);
         if (n_free >= 0 && (uint64_t)n_free < bytes + prepare->reserve_bytes)
             rc = no_room(prepare, (uint64_t)n_free, bytes, error);
-        else rc = create(prepare, bytes, error);
+        else rc = create_spare(prepare, bytes, error);
         if (rc != 0) goto out;
     }
     left = prepare->bytes - prepare->filled;
@@ -157,9 +157,9 @@ int prepare_hold(struct prepare *prepare, uint64_t bytes, struct error *error)
     if (prepare->fd < 0) rc = sweep(prepare, error);
     if (rc == 0 && !prepare->ready && !has_room(prepare, bytes)) {
         discard(prepare);
-        rc = failed(prepare, -ENOSPC, error);
+        rc = prepare_failed(prepare, -ENOSPC, error);
     }
-    if (rc == 0 && prepare->fd < 0) rc = create(prepare, bytes, error);
+    if (rc == 0 && prepare->fd < 0) rc = create_spare(prepare, bytes, error);
     if (rc == 0 && !prepare->ready) rc = fill(prepare, prepare->bytes, error);
     if (rc != 0) pthread_mutex_unlock(&prepare->lock);
     return rc;
@@ -179,7 +179,7 @@ static int name_it(struct prepare *prepare, struct segment *segment, struct erro
     rc = segment_begin(disk, prepare->fd, segment);
     if (rc == 0) rc = disk->ops->sync(disk, prepare->fd);
     if (rc == 0) rc = disk->ops->rename(disk, from, to);
-    return rc == 0 ? 0 : failed(prepare, rc, error);
+    return rc == 0 ? 0 : prepare_failed(prepare, rc, error);
 }
 
 int prepare_name(struct prepare *prepare, struct segment *segment, int *ret_fd, struct error *error)

@@ -2,8 +2,8 @@
  * So writing to it later cannot run out of space, and changes no metadata: fdatasync is cheaper
  * then (measured: 7,000 against 5,000 a second).
  *
- * It is filled in small pieces, between batches, by the log's thread; whoever needs it earlier
- * finishes it.  One lock; [any-thread].
+ * It is filled in small pieces, between batches, by the log's thread; a writer that needs it
+ * earlier finishes it.  One lock; [any-thread].
  *
  * Blocks that are only allocated (fallocate) are no bargain where nothing is synced either: small
  * writes to pages that the kernel does not hold yet cost the clients' threads more than the filling
@@ -39,7 +39,7 @@ void prepare_close(struct prepare *prepare);
  * LOOM_E_IO. */
 int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes,
                  struct error *error);
-/* prepare_hold - have a whole file of at least so many bytes, and keep everybody else away from it
+/* prepare_hold - have a whole file of at least so many bytes, and keep other threads away from it
  * until prepare_name() or prepare_let_go().  May use the reserve.  LOOM_E_NOSPACE, LOOM_E_IO:
  * nothing is held. */
 int prepare_hold(struct prepare *prepare, uint64_t bytes, struct error *error);

@@ -94,7 +94,7 @@ static int judge_hole(struct reader *reader, uint64_t offset, const struct bundl
     if (rc != 0) return rc;
     ret->orphans = n > 0;
     if (synced <= end) {
-        /* Nobody knows of anything behind end: it was never promised to anyone. */
+        /* No frame knows of anything behind end: it was never acknowledged. */
         ret->end = n > 0 || (rest.used_end > offset && !bundle->mark) || rest.n_frames > 1
                        ? END_TORN
                        : END_OPEN;
@@ -173,7 +173,7 @@ static int settle_last(const struct log_settings *settings, struct recovered *re
     const struct recover_verdict *last = &recovered->last;
     struct segment *segment = &recovered->segments[recovered->n - 1], again;
     struct disk *disk = settings->disk;
-    /* A close mark stays: nobody writes another one when nothing changes. */
+    /* A close mark stays: no other one is written when nothing changes. */
     uint64_t from = last->offset + (last->closed ? FRAME_HEAD_BYTES : 0);
     int fd, rc = segment_open(disk, settings->dir, segment->number, DISK_WRITE, &again, &fd, error);
 

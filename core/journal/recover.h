@@ -2,7 +2,7 @@
  * and whether what lies behind that is a torn write, a folder copied while in use, or damage.
  *
  * Each frame says how much of the log was on disk when it was written.  So a bad frame that a later
- * one knows to have been on disk is damage; one that nobody knows of is a write that was
+ * one knows to have been on disk is damage; one that no frame knows of is a write that was
  * interrupted; README.md has the whole argument.
  *
  * Nothing is changed by looking: recover_settle() does that, once the whole folder was read.
@@ -18,7 +18,7 @@ enum recover_end {
     END_SEALED, /* with a seal, or all of them are there since the next one goes on with them */
     END_OPEN,   /* with zeros or a close mark: frames may follow */
     END_TORN,   /* with a write that was interrupted */
-    END_COPIED, /* where somebody's copy was taken while the log was being written */
+    END_COPIED, /* where a copy was taken while the log was being written */
     END_DAMAGED
 };
 struct recover_verdict {
@@ -61,7 +61,7 @@ struct recovered {
     struct segment *segments; /* ascending, without a gap; mem_free(MEM_BUFFER) */
     size_t n;
     uint64_t end; /* of the log */
-    bool begin;   /* begin a new segment: the last one is sealed, somebody's copy, or has
+    bool begin;   /* begin a new segment: the last one is sealed, a copy, or has
                           * damage in it that was stepped over: its frames are not counted */
     struct recover_verdict last;
     uint64_t *orphans; /* numbers of segments that go to quarantine */

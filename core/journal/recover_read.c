@@ -1,4 +1,4 @@
-/* recover_read.c - see recover.h: every frame of a folder, in order, to whoever wants them. */
+/* recover_read.c - see recover.h: every frame of a folder, in order, to the recovery's callback. */
 #include "core/journal/recover.h"
 
 #include <inttypes.h>
@@ -91,7 +91,7 @@ static int read_segment(struct reading *reading, struct reader *reader, uint64_t
     }
 }
 
-/* Every bundle that is wanted.  Damage before the first one is nobody's loss. */
+/* Every bundle that is wanted.  Damage before the first one loses nothing. */
 static int read_wanted(struct reading *reading, struct reader *reader, uint64_t *offset,
                        struct bundle *bundle, bool *ret_stepped)
 {
@@ -194,7 +194,8 @@ static int take_segment(struct reading *reading, const uint64_t *numbers, size_t
 }
 
 /* No log at all: a new one, which begins where the snapshot ends.  That is how a node starts whose
- * whole log was set aside; if nobody did that on purpose, changes are missing, so it is said. */
+ * whole log was set aside; unless an operator did that on purpose, changes are missing, so it is
+ * said. */
 static void begin_at(struct recovered *into, uint64_t from, const char *dir,
                      struct log_report *report)
 {

@@ -192,7 +192,7 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
     return 0;
 }
 
-/* A path in the quarantine that nobody has: it can be created, and is. */
+/* A path in the quarantine that is not in use: it can be created, and is. */
 static int quarantine_create(struct disk *disk, const char *dir, uint64_t number,
                              char path[SEGMENT_PATH_BYTES], int *ret_fd, struct error *error)
 {

@@ -26,8 +26,8 @@ struct segment {
     uint64_t bytes;  /* of the file */
     uint32_t seed;   /* of its frames' checksums */
     uint8_t node_uuid[16];
-    bool copied; /* this file is not the one that was written: somebody copied the folder */
-    /* Found by reading it, or kept by whoever writes it: */
+    bool copied; /* this file is not the one that was written: the folder was copied */
+    /* Found by reading it, or kept by its writer: */
     uint64_t end; /* position after its last frame */
     uint64_t n_frames;
     bool sealed;

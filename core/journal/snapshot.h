@@ -91,7 +91,7 @@ int snapshot_verify(struct disk *disk, const char *dir, const struct snapshot_fo
                     void (*progress)(void *arg, uint64_t done, uint64_t all), void *arg,
                     struct error *error);
 /* snapshot_is_of - is a name of the folder that of a finished file, or of the manifest, of this
- * snapshot?  For whoever copies one. */
+ * snapshot?  For backups. */
 bool snapshot_is_of(const char *name, uint64_t sequence);
 /* snapshot_load - every block of one group's file: records (n of them), unpacked, good until each()
  * returns.  A non-zero result of each() ends it.  Different groups may be loaded by different
@@ -101,7 +101,7 @@ int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_foun
                   int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
                               struct error *error),
                   void *arg, struct error *error);
-/* ---- one group's file, alone: for whoever sends it to another node, or was sent it ----------- */
+/* ---- one group's file, alone: as it is sent to another node, or received from one ----------- */
 
 /* What is known of one before it is read: all of it is checked against the file. */
 struct snapshot_file {

@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/journal/snapshot_private.h"
 
-#define CANDIDATES_MAX 256u /* manifests looked at, the newest; nobody keeps so many */
+#define CANDIDATES_MAX 256u /* manifests looked at, the newest; no node keeps so many */
 #define NAMES_MAX 512u      /* removed in one reading of the folder */
 
 /* ---- finding --------------------------------------------------------------------------------- */

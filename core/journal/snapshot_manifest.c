@@ -141,7 +141,7 @@ static void LOOM_PRINTF(2, 3) wrong(struct cursor *c, const char *format, ...)
     c->rc = error_set(c->error, LOOM_E_CORRUPT, "%s: offset %zu: %s", c->name, c->at, what);
 }
 
-static void take(struct cursor *c, const char *word)
+static void expect_word(struct cursor *c, const char *word)
 {
     size_t bytes = strlen(word);
 
@@ -156,7 +156,7 @@ static uint64_t take_u64(struct cursor *c, const char *word, uint64_t max)
     uint64_t value = 0;
     size_t n = 0;
 
-    take(c, word);
+    expect_word(c, word);
     if (c->rc != 0) return 0;
     while (n < 20 && c->at + n < c->text.bytes && c->text.at[c->at + n] >= '0' &&
            c->text.at[c->at + n] <= '9')
@@ -181,7 +181,7 @@ static size_t take_hex(struct cursor *c, const char *word, void *to, size_t max)
 {
     size_t n = 0;
 
-    take(c, word);
+    expect_word(c, word);
     if (c->rc != 0) return 0;
     for (; n < max && c->text.bytes - c->at >= 2; n++, c->at += 2) {
         int high = hex_digit(c->text.at[c->at]), low = hex_digit(c->text.at[c->at + 1]);
@@ -210,16 +210,16 @@ static void take_config(struct cursor *c, struct manifest *manifest, struct snap
 {
     char *to = manifest->config + manifest->config_bytes;
 
-    take(c, " config ");
+    expect_word(c, " config ");
     if (c->rc == 0 && c->at < c->text.bytes && c->text.at[c->at] == '-') {
-        take(c, "-\n");
+        expect_word(c, "-\n");
         g->config = slice_of(to, 0);
         return;
     }
     g->config = slice_of(to, take_hex(c, "", to, SNAPSHOT_CONFIG_MAX));
     manifest->config_bytes += g->config.bytes;
     if (c->rc == 0 && g->config.bytes == 0) wrong(c, "a configuration or - was expected");
-    take(c, "\n");
+    expect_word(c, "\n");
 }
 
 static void take_group(struct cursor *c, struct manifest *manifest, uint32_t i,
@@ -261,7 +261,7 @@ static void take_totals(struct cursor *c, const struct manifest *manifest,
     found->totals.n_records = take_u64(c, "totals records ", UINT64_MAX);
     found->totals.raw_bytes = take_u64(c, " raw_bytes ", UINT64_MAX);
     found->totals.disk_bytes = take_u64(c, " disk_bytes ", UINT64_MAX);
-    take(c, "\n");
+    expect_word(c, "\n");
     if (c->rc == 0 && memcmp(&sum, &found->totals, sizeof sum) != 0)
         wrong(c, "the totals are not the sums of the groups");
 }
@@ -279,7 +279,7 @@ static void take_last_line(struct cursor *c)
     }
     last.at = c->text.bytes - LAST_LINE_BYTES;
     said = take_crc(&last, "crc32c ");
-    take(&last, "\n");
+    expect_word(&last, "\n");
     c->rc = last.rc;
     c->text.bytes -= LAST_LINE_BYTES;
     if (c->rc == 0 && said != crc32c(0, c->text.at, c->text.bytes))
@@ -291,16 +291,16 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
 {
     struct snapshot_cut *cut = &found->cut;
 
-    take(c, first_line);
+    expect_word(c, first_line);
     cut->sequence = take_u64(c, "sequence ", UINT64_MAX);
     if (cut->sequence != sequence) wrong(c, "the manifest of another snapshot under this name");
-    take(c, "\n");
+    expect_word(c, "\n");
     take_exact_hex(c, "node ", cut->node_uuid, sizeof cut->node_uuid);
     cut->position = take_u64(c, "\nposition ", UINT64_MAX);
     cut->stamp_ms = take_u64(c, "\nstamp_ms ", UINT64_MAX);
     found->taken_ms = take_u64(c, "\ntaken_ms ", UINT64_MAX);
     cut->n_groups = (uint32_t)take_u64(c, "\ngroups ", LOG_GROUPS_MAX);
-    take(c, "\n");
+    expect_word(c, "\n");
     for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) take_group(c, manifest, i, cut);
     take_totals(c, manifest, found);
     if (c->rc == 0 && c->at != c->text.bytes) wrong(c, "nothing more was expected");

@@ -30,14 +30,14 @@ struct reader {
 
 static uint64_t at(const struct reader *r) { return r->offset + r->used; }
 
-static int corrupt(struct reader *r, const char *why)
+static int snapshot_corrupt(struct reader *r, const char *why)
 {
     return error_set(r->error, LOOM_E_CORRUPT,
                      "%s: offset %" PRIu64 ": %s; this snapshot cannot be used", r->path, at(r),
                      why);
 }
 
-static int no_memory(struct reader *r, uint64_t bytes)
+static int reader_no_memory(struct reader *r, uint64_t bytes)
 {
     return error_set(r->error, LOOM_E_NOMEM,
                      "%s: offset %" PRIu64 ": no memory for %" PRIu64 " bytes", r->path, at(r),
@@ -45,14 +45,14 @@ static int no_memory(struct reader *r, uint64_t bytes)
 }
 
 /* The next bytes lie in one piece at buffer + used; bytes is at most a block with its head. */
-static int need(struct reader *r, size_t bytes)
+static int need_snapshot_bytes(struct reader *r, size_t bytes)
 {
     uint64_t left = r->file->file_bytes - at(r);
     size_t want;
     ssize_t n;
 
     if (r->filled - r->used >= bytes) return 0;
-    if (left < bytes) return corrupt(r, "a block that reaches beyond the end of the file");
+    if (left < bytes) return snapshot_corrupt(r, "a block that reaches beyond the end of the file");
     memmove(r->buffer, r->buffer + r->used, r->filled - r->used);
     r->offset += r->used;
     r->filled -= r->used;
@@ -64,10 +64,10 @@ static int need(struct reader *r, size_t bytes)
         return snapshot_disk_failed(r->error, r->path, r->offset + r->filled, "read", (int)n);
     r->filled += (size_t)n;
     if (r->visitor->progress != NULL) r->visitor->progress(r->visitor->arg, (uint64_t)n);
-    return (size_t)n == want ? 0 : corrupt(r, "the file ended while it was read");
+    return (size_t)n == want ? 0 : snapshot_corrupt(r, "the file ended while it was read");
 }
 
-static int reader_open(struct reader *r)
+static int open_group_file(struct reader *r)
 {
     int64_t size;
 
@@ -86,7 +86,7 @@ static int reader_open(struct reader *r)
                          r->path, size, r->file->file_bytes);
     r->room = r->file->file_bytes < READ_BYTES ? (size_t)r->file->file_bytes : READ_BYTES;
     r->buffer = mem_alloc(MEM_OTHER, r->room);
-    return r->buffer != NULL ? 0 : no_memory(r, r->room);
+    return r->buffer != NULL ? 0 : reader_no_memory(r, r->room);
 }
 
 static int hand_on(struct reader *r, const void *records, uint64_t bytes, uint32_t n)
@@ -107,13 +107,13 @@ static int gather_begin(struct reader *r, const struct snapshot_block *block)
     uint8_t *room;
 
     if (bytes / LZ4_RATIO_MAX > r->file->file_bytes - at(r))
-        return corrupt(r, "a rest that is longer than the file could hold");
+        return snapshot_corrupt(r, "a rest that is longer than the file could hold");
     r->gathered_bytes = 0;
     if (r->visitor->each == NULL || bytes <= r->gathered_room) return 0;
     mem_free(MEM_OTHER, r->gathered);
     r->gathered_room = 0;
     r->gathered = room = mem_alloc(MEM_OTHER, bytes);
-    if (room == NULL) return no_memory(r, bytes);
+    if (room == NULL) return reader_no_memory(r, bytes);
     r->gathered_room = bytes;
     return 0;
 }
@@ -128,11 +128,11 @@ static int gather(struct reader *r, const struct snapshot_block *block, const vo
         rc = gather_begin(r, block);
         if (rc != 0) return rc;
     } else if (block->raw_bytes + block->rest_bytes != r->rest_bytes) {
-        return corrupt(r, "a block that does not continue the one before it");
+        return snapshot_corrupt(r, "a block that does not continue the one before it");
     }
     if (r->visitor->each != NULL) to = r->gathered + r->gathered_bytes;
     if (!snapshot_block_unpack(block, stored, to))
-        return corrupt(r, "a block that LZ4 cannot unpack");
+        return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
     r->gathered_bytes += block->raw_bytes;
     r->rest_bytes = block->rest_bytes;
     if (r->rest_bytes != 0) return 0;
@@ -149,24 +149,24 @@ static int block_take(struct reader *r, const struct snapshot_block *block, cons
 {
     if (r->unpacked == NULL) {
         r->unpacked = mem_alloc(MEM_OTHER, SNAPSHOT_BLOCK_BYTES);
-        if (r->unpacked == NULL) return no_memory(r, SNAPSHOT_BLOCK_BYTES);
+        if (r->unpacked == NULL) return reader_no_memory(r, SNAPSHOT_BLOCK_BYTES);
     }
     if (r->rest_bytes != 0 || block->rest_bytes != 0) return gather(r, block, stored);
     if (block->coding == SNAPSHOT_RAW)
         return hand_on(r, stored, block->raw_bytes, block->n_records);
     if (!snapshot_block_unpack(block, stored, r->unpacked))
-        return corrupt(r, "a block that LZ4 cannot unpack");
+        return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
     return hand_on(r, r->unpacked, block->raw_bytes, block->n_records);
 }
 
 static int head_take(struct reader *r)
 {
     const char *why;
-    int rc = need(r, SNAPSHOT_HEAD_BYTES);
+    int rc = need_snapshot_bytes(r, SNAPSHOT_HEAD_BYTES);
 
     if (rc != 0) return rc;
     rc = snapshot_head_decode(r->buffer + r->used, r->file, &r->crc, &why);
-    if (rc != 0) return corrupt(r, why);
+    if (rc != 0) return snapshot_corrupt(r, why);
     r->used += SNAPSHOT_HEAD_BYTES;
     return 0;
 }
@@ -176,16 +176,16 @@ static int block_next(struct reader *r)
     struct snapshot_block block;
     const uint8_t *head;
     const char *why;
-    int rc = need(r, SNAPSHOT_BLOCK_HEAD_BYTES);
+    int rc = need_snapshot_bytes(r, SNAPSHOT_BLOCK_HEAD_BYTES);
 
     if (rc != 0) return rc;
     rc = snapshot_block_decode(r->buffer + r->used, &block, &why);
-    if (rc != 0) return corrupt(r, why);
-    rc = need(r, SNAPSHOT_BLOCK_HEAD_BYTES + block.stored_bytes);
+    if (rc != 0) return snapshot_corrupt(r, why);
+    rc = need_snapshot_bytes(r, SNAPSHOT_BLOCK_HEAD_BYTES + block.stored_bytes);
     if (rc != 0) return rc;
     head = r->buffer + r->used;
     if (!snapshot_block_check(&block, r->crc, head))
-        return corrupt(r, "the CRC of a block does not match");
+        return snapshot_corrupt(r, "the CRC of a block does not match");
     rc = block_take(r, &block, head + SNAPSHOT_BLOCK_HEAD_BYTES);
     if (rc != 0) return rc;
     r->crc = block.crc;
@@ -201,18 +201,18 @@ static int foot_take(struct reader *r)
     const struct snapshot_file *file = r->file;
     struct snapshot_foot foot;
     const char *why;
-    int rc = need(r, SNAPSHOT_FOOT_BYTES);
+    int rc = need_snapshot_bytes(r, SNAPSHOT_FOOT_BYTES);
 
     if (rc != 0) return rc;
-    if (r->rest_bytes != 0) return corrupt(r, "the rest of a large record was expected");
+    if (r->rest_bytes != 0) return snapshot_corrupt(r, "the rest of a large record was expected");
     rc = snapshot_foot_decode(r->buffer + r->used, r->crc, &foot, &why);
-    if (rc != 0) return corrupt(r, why);
+    if (rc != 0) return snapshot_corrupt(r, why);
     if (foot.n_blocks != r->sum.n_blocks || foot.n_records != r->sum.n_records ||
         foot.raw_bytes != r->sum.raw_bytes || foot.file_bytes != file->file_bytes)
-        return corrupt(r, "the foot does not count what was read");
+        return snapshot_corrupt(r, "the foot does not count what was read");
     if (foot.n_records != file->n_records || foot.raw_bytes != file->raw_bytes ||
         foot.crc != file->crc)
-        return corrupt(r, "not the file that the manifest means");
+        return snapshot_corrupt(r, "not the file that the manifest means");
     r->used += SNAPSHOT_FOOT_BYTES;
     return 0;
 }
@@ -228,10 +228,10 @@ static int step(struct reader *r, bool *more)
 
 static int open_whole(struct reader *r)
 {
-    int rc = reader_open(r);
+    int rc = open_group_file(r);
 
     if (rc == 0 && r->file->file_bytes < SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOT_BYTES)
-        rc = corrupt(r, "too short for a head and a foot");
+        rc = snapshot_corrupt(r, "too short for a head and a foot");
     return rc;
 }
 

@@ -3,7 +3,7 @@
  * Memory: what is added waits in one buffer per group, which grows as needed up to a block; over
  * all groups they hold at most BUFFERS_BYTES, the largest is written early when there would be
  * more. The disk: every file is synced by itself after PUSH_BYTES, and the one that has most when
- * all of them together have PUSH_ALL_BYTES, so that nobody else's fdatasync queues behind much.
+ * all of them together have PUSH_ALL_BYTES, so that the log's fdatasync never queues behind much.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -56,8 +56,8 @@ static int fail(struct snapshot_writer *w, struct error *error)
     return w->failed.code;
 }
 
-static void path_of(const struct snapshot_writer *w, enum snapshot_name what, uint16_t group,
-                    char ret[SNAPSHOT_PATH_BYTES])
+static void writer_path(const struct snapshot_writer *w, enum snapshot_name what, uint16_t group,
+                        char ret[SNAPSHOT_PATH_BYTES])
 {
     snapshot_path(w->dir, what, w->cut.sequence, group, ret);
 }
@@ -67,11 +67,11 @@ static int disk_failed(struct snapshot_writer *w, const struct part *part, const
 {
     char path[SNAPSHOT_PATH_BYTES];
 
-    path_of(w, SNAPSHOT_NAME_PART, part->file.group, path);
+    writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
     return snapshot_disk_failed(&w->failed, path, part->sum.file_bytes, what, rc);
 }
 
-static int no_memory(struct snapshot_writer *w, uint64_t bytes)
+static int writer_no_memory(struct snapshot_writer *w, uint64_t bytes)
 {
     return error_set(&w->failed, LOOM_E_NOMEM,
                      "snapshot %" PRIu64 ": no memory for %" PRIu64 " bytes", w->cut.sequence,
@@ -171,18 +171,18 @@ static void remove_files(struct snapshot_writer *w)
     char path[SNAPSHOT_PATH_BYTES];
 
     if (w->manifest) { /* before the files: without it they are nothing */
-        path_of(w, SNAPSHOT_NAME_MANIFEST, 0, path);
+        writer_path(w, SNAPSHOT_NAME_MANIFEST, 0, path);
         (void)ops->unlink(w->disk, path);
         (void)ops->sync_dir(w->disk, w->dir);
     }
     if (w->manifest_part) {
-        path_of(w, SNAPSHOT_NAME_MANIFEST_PART, 0, path);
+        writer_path(w, SNAPSHOT_NAME_MANIFEST_PART, 0, path);
         (void)ops->unlink(w->disk, path);
     }
     for (uint32_t i = 0; i < w->cut.n_groups; i++) {
         if (w->parts[i].stage == PART_NONE) continue;
-        path_of(w, w->parts[i].stage == PART_RENAMED ? SNAPSHOT_NAME_SNAP : SNAPSHOT_NAME_PART,
-                w->parts[i].file.group, path);
+        writer_path(w, w->parts[i].stage == PART_RENAMED ? SNAPSHOT_NAME_SNAP : SNAPSHOT_NAME_PART,
+                    w->parts[i].file.group, path);
         (void)ops->unlink(w->disk, path);
     }
 }
@@ -255,7 +255,7 @@ static int part_open(struct snapshot_writer *w, struct part *part)
     int fd;
 
     if (part->stage == PART_OPEN) return 0;
-    path_of(w, SNAPSHOT_NAME_PART, part->file.group, path);
+    writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
     fd = w->disk->ops->open(w->disk, path, DISK_CREATE);
     if (fd < 0) return disk_failed(w, part, "create", fd);
     part->fd = fd;
@@ -349,14 +349,15 @@ static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t by
         buffer_free(w, largest);
     }
     buffer = mem_realloc(MEM_OTHER, part->buffer, room);
-    if (buffer == NULL) return no_memory(w, room);
+    if (buffer == NULL) return writer_no_memory(w, room);
     w->buffers_bytes += room - part->room;
     part->buffer = buffer;
     part->room = room;
     return 0;
 }
 
-static int add(struct snapshot_writer *w, struct part *part, struct slice records, uint64_t n)
+static int add_records(struct snapshot_writer *w, struct part *part, struct slice records,
+                       uint64_t n)
 {
     int rc = 0;
 
@@ -388,7 +389,7 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records
         return error_set(error, LOOM_E_LIMIT,
                          "snapshot %" PRIu64 ": %zu bytes of records at once, at most %llu",
                          w->cut.sequence, records.bytes, SNAPSHOT_GATHERED_MAX);
-    if (n == 0 || add(w, part, records, n) == 0) return 0;
+    if (n == 0 || add_records(w, part, records, n) == 0) return 0;
     return fail(w, error);
 }
 
@@ -426,7 +427,7 @@ static int part_verify(struct snapshot_writer *w, const struct part *part)
     static const struct snapshot_visitor nobody = {0};
     char path[SNAPSHOT_PATH_BYTES];
 
-    path_of(w, SNAPSHOT_NAME_PART, part->file.group, path);
+    writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
     return snapshot_file_read(w->disk, path, &part->file, &nobody, &w->failed);
 }
 
@@ -435,8 +436,8 @@ static int part_rename(struct snapshot_writer *w, struct part *part)
     char from[SNAPSHOT_PATH_BYTES], to[SNAPSHOT_PATH_BYTES];
     int rc;
 
-    path_of(w, SNAPSHOT_NAME_PART, part->file.group, from);
-    path_of(w, SNAPSHOT_NAME_SNAP, part->file.group, to);
+    writer_path(w, SNAPSHOT_NAME_PART, part->file.group, from);
+    writer_path(w, SNAPSHOT_NAME_SNAP, part->file.group, to);
     rc = w->disk->ops->rename(w->disk, from, to);
     if (rc != 0) return disk_failed(w, part, "rename", rc);
     part->stage = PART_RENAMED;
@@ -458,7 +459,7 @@ static int manifest_write(struct snapshot_writer *w, const char *path, struct sl
     int fd = -1, rc;
     ssize_t n;
 
-    if (again == NULL) return no_memory(w, text.bytes);
+    if (again == NULL) return writer_no_memory(w, text.bytes);
     fd = w->disk->ops->open(w->disk, path, DISK_CREATE);
     if (fd < 0) {
         rc = snapshot_disk_failed(&w->failed, path, 0, "create", fd);
@@ -492,13 +493,13 @@ static int manifest_publish(struct snapshot_writer *w)
     struct slice text = {0};
     int rc;
 
-    if (files == NULL) return no_memory(w, w->cut.n_groups * sizeof *files);
+    if (files == NULL) return writer_no_memory(w, w->cut.n_groups * sizeof *files);
     for (uint32_t i = 0; i < w->cut.n_groups; i++) files[i] = w->parts[i].file;
     rc = snapshot_manifest_encode(&w->cut, files, clock_unix_ms(), &text);
     mem_free(MEM_OTHER, files);
-    if (rc != 0) return no_memory(w, SNAPSHOT_NAME_BYTES);
-    path_of(w, SNAPSHOT_NAME_MANIFEST_PART, 0, from);
-    path_of(w, SNAPSHOT_NAME_MANIFEST, 0, to);
+    if (rc != 0) return writer_no_memory(w, SNAPSHOT_NAME_BYTES);
+    writer_path(w, SNAPSHOT_NAME_MANIFEST_PART, 0, from);
+    writer_path(w, SNAPSHOT_NAME_MANIFEST, 0, to);
     rc = manifest_write(w, from, text);
     if (rc == 0) {
         rc = w->disk->ops->rename(w->disk, from, to);

@@ -11,7 +11,7 @@
  *
  * Entries of one partition live in one address range, the partition's space, so that a 32-bit
  * reference (counted in 8-byte units from its base) names any of them: two references make a
- * doubly linked list in the policy word.  Reference 0 is nobody.
+ * doubly linked list in the policy word.  Reference 0 is no entry.
  */
 #ifndef LOOMCACHE_ENTRY_H
 #define LOOMCACHE_ENTRY_H
@@ -44,7 +44,7 @@ LOOM_STATIC_ASSERT(sizeof(loom_entry) == 16, "the entry's head is part of the pl
 #define LOOM_ENTRY_CLAIMED 0x04000000u /* handed out by evict(), not yet gone */
 #define LOOM_ENTRY_MARK                                                                            \
     0x08000000u /* the core's own: policies and storages leave it as it is,
-                                        * and whoever copies a head copies it too */
+                                        * and a plugin that copies a head copies it too */
 
 /* Types and forms (loom_entry.kind, low 4 bits). */
 #define LOOM_TYPE_STRING 0u     /* the bytes themselves */

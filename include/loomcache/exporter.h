@@ -1,4 +1,4 @@
-/* loomcache/exporter.h - turn one consistent sample of the metrics into somebody's format.
+/* loomcache/exporter.h - turn one consistent sample of the metrics into a monitor's format.
  *
  * One instance per node, on the control thread.  A pull exporter serves a port with loom_http and
  * renders when asked; a push exporter sets a timer with loom_loop and sends.  Both ask for a sample

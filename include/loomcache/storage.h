@@ -20,7 +20,7 @@
 
 #define LOOM_KIND_STORAGE "loom.draft.storage/1"
 
-/* A large value: bytes that many may read and nobody may write once stored. */
+/* A large value: bytes that many threads may read and none may write once stored. */
 struct loom_blob {
     uint32_t refs; /* loom_blob_hold(), loom_blob_drop() */
     uint32_t reserved;

@@ -206,7 +206,7 @@ static void ask(struct resolver *resolver,
     enter(resolver);
 }
 
-/* Once the deadline has passed a further question would wait for nobody. */
+/* Once the deadline has passed the answer to a further question would be of no use. */
 static bool refuse_late(struct resolver *resolver)
 {
     struct resolver_reply reply = {.status = ARES_ETIMEOUT};

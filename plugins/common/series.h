@@ -1,7 +1,7 @@
 /* series.h - what exporters share: a name for each series, a table of them, and numbers as text.
  *
  * A series is known by a 64-bit FNV-1a hash (Fowler, Noll, Vo) of its name and labels: these are
- * the program's own words, nobody aims them at each other.
+ * the program's own words, no client aims them at each other.
  * Thread: that of the caller.  Compiled into each exporter.
  */
 #ifndef PLUGINS_COMMON_SERIES_H

@@ -42,7 +42,7 @@ static loom_entry *evict(void *self)
     return e;
 }
 
-/* At the newest end, so that whoever asks again is given another entry. */
+/* At the newest end, so that the next call is given another entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct fifo *f = self;

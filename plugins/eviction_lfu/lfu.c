@@ -7,7 +7,7 @@
  *
  *      word.mark.stamp  accesses to the partition, then      word.mark.own  count, 20.12 bits
  *
- * so that ageing costs nothing until somebody looks.  The clock counts accesses, not seconds: a
+ * so that ageing costs nothing until the count is read.  The clock counts accesses, not seconds: a
  * quiet night takes no popularity away, and a burst cannot outrun it.  No pool is kept between
  * evictions: with counts that keep changing it was measured to bring nothing. */
 #include <loomcache/eviction.h>

@@ -51,7 +51,7 @@ static loom_entry *evict(void *self)
     return e;
 }
 
-/* At the front, so that whoever asks again is given another entry. */
+/* At the front, so that the next call is given another entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct lru *l = self;

@@ -10,7 +10,7 @@
  *     ^first                          ^next           of its chain
  *
  * Places only rise, and a chain runs from new to old.  So forgetting the oldest node is first++:
- * whoever follows a link to a place before first has reached the end of its chain.
+ * a lookup that follows a link to a place before first has reached the end of its chain.
  *
  * Memory: 8 bytes per node, and 3 to 6 for its share of the heads.  Thread: its owner's.
  */

@@ -18,7 +18,7 @@
 #include "ghost.h"
 
 #define IN_MAIN 0x10u    /* a bit of the touch byte's high half; clear: in small */
-#define PATIENCE 4096    /* entries examined for one victim, so that nobody waits long */
+#define PATIENCE 4096    /* entries examined for one victim, which bounds the lock's time */
 #define GHOST_SLACK 1024 /* evictions for one insert, before the ghost is trimmed early */
 
 struct s3fifo {
@@ -137,7 +137,7 @@ static loom_entry *evict(void *self)
     return e != NULL ? e : evict_main(s, &patience);
 }
 
-/* At the newest end of its queue, so that whoever asks again is given another entry. */
+/* At the newest end of its queue, so that the next call is given another entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct s3fifo *s = self;

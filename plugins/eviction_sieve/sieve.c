@@ -9,7 +9,7 @@
  */
 #include <loomcache/eviction.h>
 
-#define PATIENCE 4096 /* entries examined for one victim, so that nobody waits long for the lock */
+#define PATIENCE 4096 /* entries examined for one victim, which bounds the time under the lock */
 
 struct sieve {
     struct loom_space space;
@@ -68,7 +68,7 @@ static loom_entry *evict(void *self)
     }
 }
 
-/* At the newest end, so that whoever asks again is given another entry. */
+/* At the newest end, so that the next call is given another entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct sieve *s = self;

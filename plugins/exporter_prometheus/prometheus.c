@@ -1,4 +1,4 @@
-/* prometheus.c - the metrics as a page, in Prometheus' text format 0.0.4, for whoever scrapes it.
+/* prometheus.c - the metrics as a page, in Prometheus' text format 0.0.4, for a scraper.
  *
  *   # HELP name sentence
  *   # TYPE name counter|gauge|histogram
