@@ -10,6 +10,18 @@
 #include "core/replica/state/dedup.h"
 #include "tests/sim/sim.h"
 
+/* The one administrative command that reads a key. */
+static const struct command memory_usage[] = {{.name = "memory|usage",
+                                               .run = command_memory_usage,
+                                               .arity = -3,
+                                               .flags = COMMAND_READ,
+                                               .first_key = 2,
+                                               .last_key = 2,
+                                               .key_step = 1},
+                                              {0}};
+static const struct command memory[] = {
+    {.name = "memory", .arity = -2, .flags = COMMAND_SUBCOMMANDS, .children = memory_usage}, {0}};
+
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
@@ -18,6 +30,7 @@ static void register_commands(void)
     };
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
+    command_register(memory);
 }
 
 static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_result *r)

@@ -1,6 +1,7 @@
 /* mixer.c - a client at each node that sends every command that touches data: plainly, in LOOM.ONCE, in
  * MULTI with WATCH; in databases 1 and 2, which no history is about.  What they do is judged by replicas.c.
- * In between it counts up under WATCH in database 3: no two EXECs may succeed from the same number. */
+ * In between it counts up under WATCH in database 3: no two EXECs may succeed from the same number.  And it
+ * watches keys that no other command touches: such an EXEC is never refused. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +13,7 @@
 #define THINK_US 60000
 
 /* @ a key, $ a value, # a small number, % a database, ~ a time soon in ms, ! in seconds, & what DUMP said last,
- * ^ the counter as it was seen, plus 1 */
+ * ^ the counter as it was seen, plus 1, ? a key of this plan alone */
 static const char *const patterns[] = {"GET @",
                                        "SET @ $",
                                        "SET @ $ PX #1",
@@ -77,6 +78,7 @@ static const char *const patterns[] = {"GET @",
                                        "OBJECT REFCOUNT @",
                                        "OBJECT FREQ @",
                                        "OBJECT IDLETIME @",
+                                       "MEMORY USAGE @",
                                        "LOOM.ONCE # INCR @",
                                        "WATCH @",
                                        "UNWATCH"};
@@ -128,14 +130,17 @@ static void mixer_plan(struct sim *sim, struct sim_mixer *m)
 {
     static const char *const count[] = {"UNWATCH", "SELECT 3",      "WATCH counter", "GET counter",
                                         "MULTI",   "SET counter ^", "EXEC"};
-    uint64_t dice = sim_below(sim, 4);
+    static const char *const own[] = {"UNWATCH", "SELECT 3", "SET ? 1", "WATCH ?", "MULTI", "DEL ?", "EXEC"};
+    uint64_t dice = sim_below(sim, 5);
 
     m->next = m->n = 0;
     m->seen = -1;
     m->tag = (char)('a' + sim_below(sim, 2));
     m->counts = dice == 0;
-    if (m->counts) {
-        for (; m->n < sizeof count / sizeof count[0]; m->n++) m->plan[m->n] = count[m->n];
+    m->own_key = dice == 4 && sim->setup.max_items == 0 ? ++sim->n_own_keys : 0;
+    if (m->counts || m->own_key != 0) {
+        _Static_assert(sizeof count == sizeof own, "one loop copies either");
+        for (; m->n < sizeof count / sizeof count[0]; m->n++) m->plan[m->n] = (m->counts ? count : own)[m->n];
         return;
     }
     m->plan[m->n++] = "SELECT %";
@@ -161,6 +166,7 @@ static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *p
         else if (*pattern == '~') at += sprintf(at, "%llu", now_ms + n * 10);
         else if (*pattern == '!') at += sprintf(at, "%llu", now_ms / 1000 + 1);
         else if (*pattern == '^') at += sprintf(at, "%d", m->seen + 1);
+        else if (*pattern == '?') at += sprintf(at, "own%u", m->own_key);
         else *at++ = *pattern;
     }
     *at = '\0';
@@ -184,6 +190,10 @@ static void mixer_hears(struct sim_node *node)
     } else if (strcmp(pattern, "GET counter") == 0) {
         if (said[0] == '$') m->seen = atoi(strchr(said, '\n') + 1);
         else m->next = m->n;
+    } else if (m->own_key != 0) {
+        if (said[0] == '-' && !session_in_multi(&m->session)) m->next = m->n; /* the SET may still be on its way */
+        if (strncmp(said, "*-1", 3) == 0)
+            sim_wrong(sim, "%s: EXEC was refused, though own%u had not changed", node->name, m->own_key);
     } else if (m->counts && strncmp(said, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
         LOOM_ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
         if (sim->counted[m->seen]) sim_wrong(sim, "two transactions under WATCH counted up from %d", m->seen);

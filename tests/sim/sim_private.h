@@ -58,9 +58,10 @@ struct sim_mixer { /* mixer.c */
     struct request *request; /* on its way */
     const char *plan[8];
     uint32_t next, n;
-    char tag;    /* of the plan's keys */
-    bool counts; /* the plan is to count up */
-    int seen;    /* the counter */
+    char tag;         /* of the plan's keys */
+    bool counts;      /* the plan is to count up */
+    int seen;         /* the counter */
+    uint32_t own_key; /* not 0: the plan is to watch this key */
     char dump[64];
     size_t dump_bytes;
 };
@@ -112,6 +113,7 @@ struct sim {
     struct sim_client *clients;
     struct lin *history;
     uint64_t next_value;
+    uint32_t n_own_keys;      /* of the mixers */
     bool counted[8192];       /* mixer.c: an EXEC has counted up from this number */
     struct sim_state *states; /* replicas.c */
 };

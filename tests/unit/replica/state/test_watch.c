@@ -90,3 +90,15 @@ Test(watch, one_that_failed_guards_too)
     kit_until(&kit, kit_settled, 30000);
     exec_says(&here, "SET k 1", "*-1");
 }
+
+Test(watch, a_forwarded_command_that_the_leader_does_not_know_is_an_error_and_the_link_stays)
+{
+    struct command *row = (struct command *)(uintptr_t)command_find(slice_of("incr", 4));
+
+    say(&here, "INCR k");
+    lane_turn(here.node->lane, clock_unix_ms());
+    row->flags &= ~(uint32_t)COMMAND_ROUTED; /* the nodes share one table: changed while the message is on its way */
+    until_answered(&kit, &here, 1);
+    cr_assert_not_null(strstr(here.said, "unknown command"), "%s", here.said);
+    says(&here, "SETNX k 1", ":1");
+}
