@@ -35,7 +35,7 @@ test-asan test-tsan: test-%: build/%/build.ninja
 ## test-long  what takes longer than a coffee; the result is recorded in docs/test-long.md
 test-long: build build/dev/build.ninja
 	@cmake --build build/dev
-	@scripts/test-long
+	@scripts/test-long $(ARGS)
 
 ## test-docker  image, compose and package, as in docs/operations.md; needs an engine or root
 test-docker: build/dev/build.ninja

@@ -3,8 +3,8 @@
 # `summary` comes last: whoever has only the end of the output finds every failure there.
 passed=0 failed=0
 failures_shown=40
-step_failures=build/failures.log
-mkdir -p build
+step_log=build/steps/$$.log step_failures=build/steps/$$-failures.log # several may run at once
+mkdir -p build/steps
 : >$step_failures
 
 # failures_of LOG - the lines "FAILED: case: reason" that stand right before its last count. A step
@@ -24,7 +24,6 @@ failures_of()
 # command that fails without a count is one failure.
 step()
 {
-    step_log=build/step.log
     step_started=$(date +%s)
     name=$1
     shift
