@@ -198,18 +198,17 @@ Test(cmd_cluster, shards)
     struct topology *t = malloc(sizeof *t);
 
     make(t, pair);
+    /* clang-format off */
     cr_expect_str_eq(
         replied(t, 2, topology_reply_shards),
         "*2\r\n"
-        "*4\r\n$5\r\nslots\r\n*4\r\n:0\r\n:4095\r\n:8192\r\n:16383\r\n$5\r\nnodes\r\n*2\r\n" SHARD_NODE(
-            "16", A, "6379", HOST_A, "$8\r\nhostname\r\n" HOST_A, MASTER, ONLINE)
-            SHARD_NODE(
-                "14", C, "6381", HOST_C, "", REPLICA,
-                ONLINE) "*4\r\n$5\r\nslots\r\n*2\r\n:4096\r\n:8191\r\n$5\r\nnodes\r\n*2\r\n" SHARD_NODE("16", B, "6380",
-                                                                                                        HOST_B,
-                                                                                                        "$8\r\nhostname\r\n" HOST_B,
-                                                                                                        MASTER, ONLINE)
-                SHARD_NODE("14", C, "6381", HOST_C, "", REPLICA, ONLINE));
+        "*4\r\n$5\r\nslots\r\n*4\r\n:0\r\n:4095\r\n:8192\r\n:16383\r\n$5\r\nnodes\r\n*2\r\n"
+        SHARD_NODE("16", A, "6379", HOST_A, "$8\r\nhostname\r\n" HOST_A, MASTER, ONLINE)
+        SHARD_NODE("14", C, "6381", HOST_C, "", REPLICA, ONLINE)
+        "*4\r\n$5\r\nslots\r\n*2\r\n:4096\r\n:8191\r\n$5\r\nnodes\r\n*2\r\n"
+        SHARD_NODE("16", B, "6380", HOST_B, "$8\r\nhostname\r\n" HOST_B, MASTER, ONLINE)
+        SHARD_NODE("14", C, "6381", HOST_C, "", REPLICA, ONLINE));
+    /* clang-format on */
     free(t);
 }
 
