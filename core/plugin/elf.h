@@ -2,7 +2,7 @@
  *
  * dlopen() maps what the program headers promise.  When the file is shorter than that, the first
  * touch of a missing page kills the process.  So the headers are read here, with read() and with
- * bounds, and a file whose parts do not lie inside it is refused.  A file that somebody shortens
+ * bounds, and a file whose parts do not lie inside it is refused.  A file that is shortened
  * after the check is not covered, nor one whose code is damaged but whose length is right.
  */
 #ifndef CORE_PLUGIN_ELF_H

@@ -35,7 +35,7 @@ struct plugin_env {
     uint32_t partition;     /* or LOOM_NODE_WIDE */
     const uint64_t *now_ms; /* never NULL */
     /* Memory taken (+) or given back (-) by the instance: alloc, free and charge all report here,
-     * the former by what the allocator really sets aside.  NULL: nobody asks. */
+     * the former by what the allocator really sets aside.  NULL: not reported. */
     void (*charge)(void *arg, int64_t bytes);
     /* NULL, or a function that returns NULL: no such extension. */
     const void *(*extension)(void *arg, const char *id);

@@ -326,7 +326,7 @@ static void answer_http(struct conn *conn, struct slice line)
     if (status == HTTP_MORE) status = 400;
     if (reply_waiting(&body) > 0) type = HEALTH_CONTENT_TYPE;
     else reply_raw(&body, http_reason(status), strlen(http_reason(status)));
-    reply_raw(reply, head, http_head(head, status, type, reply_waiting(&body), false));
+    reply_raw(reply, head, http_head(head, status, type, reply_waiting(&body)));
     if (!head_only) reply_raw(reply, body.at, reply_waiting(&body));
     reply_free(&body);
     conn->http = true;

@@ -252,8 +252,7 @@ int listen_bind(struct config_address *address, uint32_t port)
     return bind_to(address, port);
 }
 
-/* listen_on - a listening socket, or -1 with errno. */
-static int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
+int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
 {
     int fd = listen_bind(address, port), saved;
 

@@ -17,6 +17,8 @@ void listeners_close(struct listeners *listeners);
 /* listen_bind - a socket bound to the address, or -1 with errno; not listening yet.  Where there is
  * no IPv6, "*" is IPv4's, and *address says so. */
 int listen_bind(struct config_address *address, uint32_t port);
+/* listen_on - the same, listening. */
+int listen_on(struct config_address *address, uint32_t port, uint32_t backlog);
 /* listen_set_options - of an accepted socket: no delay, keep-alive.  [any-thread] */
 void listen_set_options(const struct server *server, int fd);
 

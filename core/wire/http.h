@@ -20,11 +20,8 @@
 #define HTTP_HEAD_BYTES 512     /* room that http_head() needs at most */
 
 struct http_request {
-    struct slice path;  /* "/metrics"; as sent, without query and host; percent signs untouched */
-    struct slice query; /* what follows '?', or empty */
-    bool head;          /* the body is not wanted, only its length */
-    bool keep_alive;    /* the client will send another request */
-    size_t bytes;       /* the request is this long; the next one begins there */
+    struct slice path; /* "/metrics"; as sent, without query and host; percent signs untouched */
+    bool head;         /* the body is not wanted, only its length */
 };
 
 #define HTTP_MORE 0 /* unfinished: read on (and answer 408 when that takes too long) */
@@ -39,9 +36,8 @@ int http_parse(struct slice bytes, struct http_request *ret);
 /* http_head - the head of an answer, up to the blank line; the caller sends the body behind it.
  *   at            room for HTTP_HEAD_BYTES
  *   content_type  at most 128 bytes
- * Returns its length.  405 says what is allowed. */
-size_t http_head(char *at, int status, const char *content_type, uint64_t body_bytes,
-                 bool keep_alive);
+ * Returns its length.  405 says what is allowed; every answer ends its connection. */
+size_t http_head(char *at, int status, const char *content_type, uint64_t body_bytes);
 
 /* http_reason - "Not Found" of 404; "Unknown" of what is not answered here. */
 const char *http_reason(int status);

@@ -1,246 +1,349 @@
-/* httpd.c - listeners and routes; see httpd.h.  Their clients: httpd_client.c. */
+/* httpd.c - see httpd.h.
+ *
+ *   READING --request, or 408--> WRITING --all sent--> LINGERING --the client has closed--> closed
+ *
+ * Each state has a deadline, which a byte now and then does not renew.  The answer is followed by a
+ * half-close, and what the client still sends is dropped: closing with bytes unread would reset the
+ * connection and could take the answer away from the client.
+ *
+ * Sockets are only polled by libuv, so nothing is in flight when one is closed.  Each object begins
+ * with its one handle, and is freed when that has closed.
+ */
 #include "modules/observe/httpd.h"
 
-#include <inttypes.h>
 #include <netinet/tcp.h>
-#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/server/config.h"
-#include "modules/observe/httpd_private.h"
+#include "core/server/listen.h"
+#include "core/wire/http.h"
+#include "core/wire/reply.h"
 
-int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct error *error)
+#define BACKLOG 4096                 /* a connection that finds the queue full loses a second */
+#define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
+#define SWEEP_MS 50
+#define CROWD_CLIENTS 8
+#define SHARED_NS UINT64_C(100000000)
+
+enum client_state { CLIENT_READING, CLIENT_WRITING, CLIENT_LINGERING };
+
+struct httpd_client {
+    uv_poll_t poll;
+    int fd;
+    struct httpd_listener *listener;
+    uint32_t slot; /* in the listener's clients */
+    enum client_state state;
+    uint64_t since_ns; /* in this state */
+    size_t in_bytes, sent_bytes;
+    struct reply out;
+    char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
+};
+
+struct httpd_listener {
+    uv_poll_t poll;
+    int fd;
+    struct httpd *httpd;
+    uint32_t bit; /* 1 << its slot in the httpd */
+    struct config_address address;
+    bool any; /* opened for "*", which is 0.0.0.0 without IPv6 */
+    uint32_t port, n_clients;
+    struct httpd_client *clients[HTTPD_CLIENTS_MAX];
+};
+
+struct httpd_page {
+    struct httpd_page *next;
+    struct httpd_route route; /* its bind and path are not kept */
+    char path[HTTPD_PATH_MAX];
+    uint32_t listeners; /* their bits */
+    struct reply body;  /* the last rendering, kept only for a crowd */
+    int status;
+    uint64_t shared_until_ns;
+};
+
+struct httpd {
+    uv_timer_t sweep; /* runs while there are clients, or a listener has paused */
+    struct httpd_settings settings;
+    struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* NULL: free */
+    struct httpd_page *pages;
+    struct httpd_stats stats;
+};
+
+static void httpd_free_handle(uv_handle_t *handle) { mem_free(MEM_OTHER, handle); }
+
+/* An object of that size whose handle polls fd.  NULL: no memory, and fd is closed. */
+static void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes)
 {
-    struct httpd *httpd = mem_zalloc(MEM_OTHER, sizeof *httpd);
+    uv_poll_t *poll = mem_zalloc(MEM_OTHER, bytes);
 
-    LOOM_ASSERT(settings->uv != NULL && settings->clients_max > 0);
-    if (httpd == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the HTTP server");
-    httpd->settings = *settings;
-    httpd->n_handles = 1;
-    *ret = httpd;
-    return 0;
-}
-
-void httpd_release(struct httpd *httpd)
-{
-    LOOM_ASSERT(httpd->n_handles > 0);
-    if (--httpd->n_handles == 0) mem_free(MEM_OTHER, httpd);
-}
-
-struct route *listener_route(struct listener *listener, struct slice path)
-{
-    for (uint32_t i = 0; i < listener->n_routes; i++) {
-        struct route *route = &listener->routes[i];
-        if (slice_equal(path, slice_of(route->path, strlen(route->path)))) return route;
-    }
+    if (poll != NULL && uv_poll_init(httpd->settings.uv, poll, fd) == 0) return poll;
+    mem_free(MEM_OTHER, poll);
+    close(fd);
     return NULL;
 }
 
-/* ---- the life of a listener ----------------------------------------------------------------- */
+/* ---- pages ----------------------------------------------------------------------------------- */
 
-static void on_closed(uv_handle_t *handle)
+static struct httpd_page *page_find(const struct httpd_listener *listener, struct slice path)
 {
-    struct listener *listener = handle->data;
+    for (struct httpd_page *page = listener->httpd->pages; page != NULL; page = page->next)
+        if ((page->listeners & listener->bit) &&
+            slice_equal(path, slice_of(page->path, strlen(page->path))))
+            return page;
+    return NULL;
+}
+
+static int page_write(void *to, const void *at, size_t bytes)
+{
+    struct reply *body = to;
+
+    if (bytes > 0) reply_raw(body, at, bytes);
+    return body->failed ? LOOM_E_NOMEM : 0;
+}
+
+/* A crowd shares one rendering for a moment: the metrics take milliseconds, on the thread that also
+ * accepts clients and answers probes.  false: there is no body to send. */
+static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
+{
+    if (uv_hrtime() >= page->shared_until_ns) {
+        reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
+        page->status =
+            page->route.body(page->route.arg, &(struct loom_sink){page_write, &page->body});
+        page->shared_until_ns = listener->n_clients >= CROWD_CLIENTS ? uv_hrtime() + SHARED_NS : 0;
+    }
+    if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;
+    LOG_WARN("httpd", "%s could not be rendered: %s", page->path,
+             page->body.failed ? "no memory, or the body is too large" : "the exporter says so");
+    return false;
+}
+
+/* ---- clients --------------------------------------------------------------------------------- */
+
+static void client_close(struct httpd_client *client)
+{
+    struct httpd_listener *listener = client->listener;
+
+    listener->clients[client->slot] = listener->clients[--listener->n_clients];
+    listener->clients[client->slot]->slot = client->slot;
+    listener->httpd->stats.n_clients--;
+    reply_free(&client->out);
+    uv_close((uv_handle_t *)&client->poll, httpd_free_handle);
+    close(client->fd);
+}
+
+static void client_on_ready(uv_poll_t *poll, int status, int events);
+
+static void client_enter(struct httpd_client *client, enum client_state state)
+{
+    client->state = state;
+    client->since_ns = uv_hrtime();
+    uv_poll_start(&client->poll, state == CLIENT_WRITING ? UV_WRITABLE : UV_READABLE,
+                  client_on_ready);
+}
+
+/* This and the next two return false when the client is to be closed. */
+static bool client_write(struct httpd_client *client)
+{
+    ssize_t n = send(client->fd, client->out.at + client->sent_bytes,
+                     client->out.bytes - client->sent_bytes, MSG_NOSIGNAL);
+
+    if (n < 0) return errno == EAGAIN || errno == EINTR;
+    client->sent_bytes += (size_t)n;
+    if (client->sent_bytes < client->out.bytes) return true;
+    reply_free(&client->out);
+    client_enter(client, CLIENT_LINGERING);
+    return shutdown(client->fd, SHUT_WR) == 0;
+}
+
+/* With the page if status is HTTP_OK, else with the status and its name. */
+static bool client_answer(struct httpd_client *client, int status, struct http_request request)
+{
+    struct httpd_page *page = status == HTTP_OK ? page_find(client->listener, request.path) : NULL;
+    const char *type = "text/plain; charset=utf-8";
+    char head[HTTP_HEAD_BYTES], name[64];
+    struct slice body;
+
+    if (page != NULL && page_render(page, client->listener)) {
+        status = page->status;
+        type = page->route.content_type;
+        body = slice_of(page->body.at, page->body.bytes);
+    } else {
+        if (status == HTTP_OK) status = page != NULL ? 500 : 404;
+        snprintf(name, sizeof name, "%d %s\n", status, http_reason(status));
+        body = slice_of(name, strlen(name));
+    }
+    size_t head_bytes = http_head(head, status, type, body.bytes);
+
+    reply_raw(&client->out, head, head_bytes);
+    if (!request.head && body.bytes > 0) reply_raw(&client->out, body.at, body.bytes);
+    if (page != NULL && page->shared_until_ns == 0) reply_free(&page->body);
+    client->listener->httpd->stats.requests++;
+    client_enter(client, CLIENT_WRITING);
+    return !client->out.failed && client_write(client);
+}
+
+static bool client_read(struct httpd_client *client)
+{
+    size_t kept = client->state == CLIENT_READING ? client->in_bytes : 0;
+    ssize_t n = recv(client->fd, client->in + kept, sizeof client->in - kept, 0);
+    struct http_request request = {0};
+
+    if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+    client->in_bytes += (size_t)n;
+    if (client->state == CLIENT_LINGERING) return client->in_bytes <= INPUT_MAX_BYTES;
+    int status = http_parse(slice_of(client->in, client->in_bytes), &request);
+
+    return status == HTTP_MORE || client_answer(client, status, request);
+}
+
+static void client_on_ready(uv_poll_t *poll, int status, int events)
+{
+    struct httpd_client *client = (struct httpd_client *)poll;
+
+    (void)events;
+    if (status != 0 ||
+        !(client->state == CLIENT_WRITING ? client_write(client) : client_read(client)))
+        client_close(client);
+}
+
+static void client_check_deadline(struct httpd_client *client, struct httpd *httpd)
+{
+    const uint32_t limits_ms[] = {[CLIENT_READING] = httpd->settings.request_ms,
+                                  [CLIENT_WRITING] = httpd->settings.write_ms,
+                                  [CLIENT_LINGERING] = httpd->settings.linger_ms};
+    bool half_open = client->state == CLIENT_READING && client->in_bytes > 0;
+
+    if ((uv_hrtime() - client->since_ns) / 1000000 < limits_ms[client->state]) return;
+    if (half_open || client->state == CLIENT_WRITING) httpd->stats.timeouts++;
+    if (!half_open || !client_answer(client, 408, (struct http_request){0})) client_close(client);
+}
+
+/* Where places have run out, in that of the client that has been in its state for longest. */
+static void client_open(struct httpd_listener *listener, int fd)
+{
     struct httpd *httpd = listener->httpd;
+    struct httpd_client *client = httpd_adopt(httpd, fd, sizeof *client);
 
-    if (handle == (uv_handle_t *)&listener->spare) listener->spare_busy = false;
-    if (--listener->n_open > 0) {
-        if (listener->held && !listener->closing) client_accept(listener);
-        return;
+    if (client == NULL) return;
+    if (listener->n_clients == httpd->settings.clients_max) {
+        struct httpd_client *slowest = listener->clients[0];
+        for (uint32_t i = 1; i < listener->n_clients; i++)
+            if (listener->clients[i]->since_ns < slowest->since_ns) slowest = listener->clients[i];
+        httpd->stats.displaced++;
+        client_close(slowest);
     }
-    for (uint32_t i = 0; i < listener->n_routes; i++)
-        mem_free(MEM_BUFFER, listener->routes[i].recent.at);
-    mem_free(MEM_OTHER, listener->routes);
-    mem_free(MEM_OTHER, listener);
-    httpd_release(httpd);
+    client->fd = fd;
+    client->listener = listener;
+    client->slot = listener->n_clients++;
+    listener->clients[client->slot] = client;
+    httpd->stats.n_clients++;
+    client_enter(client, CLIENT_READING);
+    /* Now: a queue of others may take its place before the loop comes back to it. */
+    if (!client_read(client)) client_close(client);
 }
 
-static void listener_close(struct listener *listener)
+/* ---- listeners ------------------------------------------------------------------------------- */
+
+static void httpd_sweep(uv_timer_t *timer);
+
+static void listener_on_ready(uv_poll_t *poll, int status, int events)
 {
-    struct listener **at = &listener->httpd->listeners;
+    struct httpd_listener *listener = (struct httpd_listener *)poll;
+    uv_timer_t *sweep = &listener->httpd->sweep;
+    int fd = 0;
 
-    while (*at != listener) at = &(*at)->next;
-    *at = listener->next;
-    listener->closing = true;
-    client_close_all(listener);
-    uv_close((uv_handle_t *)&listener->tcp, on_closed);
+    (void)status, (void)events;
+    for (int i = 0; i < HTTPD_CLIENTS_MAX && fd >= 0; i++) {
+        fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (fd >= 0) client_open(listener, fd);
+    }
+    /* Out of descriptors or memory: connections wait in the kernel until the next sweep. */
+    if (fd < 0 && errno != EAGAIN && errno != ECONNABORTED) uv_poll_stop(poll);
+    if (!uv_is_active((uv_handle_t *)sweep)) uv_timer_start(sweep, httpd_sweep, SWEEP_MS, SWEEP_MS);
 }
 
-void listener_refuse(struct listener *listener)
+static void httpd_sweep(uv_timer_t *timer)
 {
-    listener->held = listener->spare_busy;
-    if (listener->spare_busy) return;                            /* on_closed() comes back to it */
-    uv_tcp_init(listener->httpd->settings.uv, &listener->spare); /* no socket yet: cannot fail */
-    listener->spare.data = listener;
-    listener->spare_busy = true;
-    listener->n_open++;
-    uv_accept((uv_stream_t *)&listener->tcp, (uv_stream_t *)&listener->spare);
-    uv_close((uv_handle_t *)&listener->spare, on_closed);
+    struct httpd *httpd = (struct httpd *)timer;
+
+    for (size_t i = 0; i < HTTPD_LISTENERS_MAX; i++) {
+        struct httpd_listener *listener = httpd->listeners[i];
+        if (listener == NULL) continue;
+        for (uint32_t j = listener->n_clients; j-- > 0;)
+            client_check_deadline(listener->clients[j], httpd);
+        uv_poll_start(&listener->poll, UV_READABLE, listener_on_ready);
+    }
+    if (httpd->stats.n_clients == 0) uv_timer_stop(timer);
 }
 
-static void on_connection(uv_stream_t *stream, int status)
-{
-    struct listener *listener = stream->data;
-
-    if (status != 0)
-        LOG_WARN("httpd", "a connection to %s port %" PRIu32 " was lost: %s", listener->address,
-                 listener->port, uv_strerror(status));
-    else client_accept(listener);
-}
-
-/* ---- opening -------------------------------------------------------------------------------- */
-
-/* defer_accept - the kernel keeps a connection until its first bytes have come, for a second: so a
- * probe cannot lose its place between connecting and asking, however many others connect. */
-static void defer_accept(struct listener *listener)
-{
-    int seconds = 1;
-    uv_os_fd_t fd;
-
-    if (uv_fileno((uv_handle_t *)&listener->tcp, &fd) == 0)
-        setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
-}
-
-static int try_listen(struct listener *listener, const struct config_address *address)
-{
-    unsigned only_six = address->family == AF_INET6 && !address->dual ? UV_TCP_IPV6ONLY : 0;
-    struct sockaddr_storage at;
-    int rc = address->family == AF_INET6
-                 ? uv_ip6_addr(address->text, (int)listener->port, (struct sockaddr_in6 *)&at)
-                 : uv_ip4_addr(address->text, (int)listener->port, (struct sockaddr_in *)&at);
-
-    if (rc == 0) rc = uv_tcp_bind(&listener->tcp, (const struct sockaddr *)&at, only_six);
-    if (rc == 0) defer_accept(listener);
-    if (rc == 0) rc = uv_listen((uv_stream_t *)&listener->tcp, HTTPD_BACKLOG, on_connection);
-    return rc;
-}
-
-/* A listener that is in the list, also when it does not listen: the caller closes it then.
- * *ret_rc is libuv's word. */
-static struct listener *listener_new(struct httpd *httpd, const struct config_address *address,
-                                     uint32_t port, int *ret_rc)
-{
-    struct listener *listener = mem_zalloc(MEM_OTHER, sizeof *listener);
-
-    *ret_rc = UV_ENOMEM;
-    if (listener == NULL) return NULL;
-    uv_tcp_init(httpd->settings.uv, &listener->tcp); /* no socket yet: cannot fail */
-    listener->tcp.data = listener;
-    listener->n_open = 1;
-    listener->httpd = httpd;
-    snprintf(listener->address, sizeof listener->address, "%s", address->text);
-    listener->port = port;
-    listener->next = httpd->listeners;
-    httpd->listeners = listener;
-    httpd->n_handles++;
-    *ret_rc = try_listen(listener, address);
-    return listener;
-}
-
-static bool absent(int rc) /* the machine has no such address, or no such family */
-{
-    return rc == UV_EADDRNOTAVAIL || rc == UV_EAFNOSUPPORT;
-}
-
-static uint32_t count_listeners(const struct httpd *httpd)
-{
-    uint32_t n = 0;
-
-    for (const struct listener *l = httpd->listeners; l != NULL; l = l->next) n++;
-    return n;
-}
-
-static struct listener *listener_find(struct httpd *httpd, const char *address, uint32_t port)
-{
-    for (struct listener *l = httpd->listeners; l != NULL; l = l->next)
-        if (l->port == port && strcmp(l->address, address) == 0) return l;
-    return NULL;
-}
-
-/* The listener of an address, opened if there is none yet.  *ret NULL, and 0: this machine has no
- * such loopback address, which is no failure as long as it has another one of the list. */
+/* The listener of an address, opened if there is none yet.  0 with *ret untouched: this machine has
+ * no such loopback address, which is no failure as long as it has another one of the list. */
 static int listener_get(struct httpd *httpd, const struct config_address *address, uint32_t port,
-                        struct listener **ret, struct error *error)
+                        struct httpd_listener **ret, struct error *error)
 {
-    static const struct config_address any4 = {.text = "0.0.0.0", .family = AF_INET};
-    struct listener *listener = listener_find(httpd, address->text, port);
-    int rc;
+    struct config_address bound = *address;
+    struct httpd_listener *listener;
+    int fd, slot = -1, seconds = 1;
 
-    *ret = listener;
-    if (listener != NULL) return 0;
-    if (count_listeners(httpd) >= HTTPD_LISTENERS_MAX)
+    for (int i = 0; i < HTTPD_LISTENERS_MAX; i++) {
+        listener = httpd->listeners[i];
+        if (listener == NULL) {
+            slot = i;
+        } else if (listener->port == port && (strcmp(listener->address.text, address->text) == 0 ||
+                                              (address->dual && listener->any))) {
+            *ret = listener;
+            return 0;
+        }
+    }
+    if (slot < 0)
         return error_set(error, LOOM_E_LIMIT, "more than %d HTTP listeners", HTTPD_LISTENERS_MAX);
-    listener = listener_new(httpd, address, port, &rc);
-    if (rc == 0) *ret = listener;
-    else if (listener != NULL) listener_close(listener);
-    if (rc == 0) return 0;
-    if (absent(rc) && address->dual) return listener_get(httpd, &any4, port, ret, error);
-    if (absent(rc) && address->loopback) return 0;
-    return error_set(error, rc == UV_ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO,
-                     "cannot listen on %s port %" PRIu32 ": %s%s", address->text, port,
-                     uv_strerror(rc),
-                     rc == UV_EADDRINUSE ? "; stop the other program, or choose another port "
-                                           "(0: none)"
-                                         : "");
-}
-
-/* ---- routes --------------------------------------------------------------------------------- */
-
-static int listener_add(struct listener *listener, const struct httpd_route *wanted,
-                        struct error *error)
-{
-    struct route *routes, *route;
-
-    if (listener_route(listener, slice_of(wanted->path, strlen(wanted->path))) != NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "%s on %s port %" PRIu32 " is served already: choose another port or path",
-                         wanted->path, listener->address, listener->port);
-    if (listener->n_routes == HTTPD_ROUTES_MAX)
-        return error_set(error, LOOM_E_LIMIT, "more than %d paths on %s port %" PRIu32,
-                         HTTPD_ROUTES_MAX, listener->address, listener->port);
-    routes = mem_realloc(MEM_OTHER, listener->routes, (listener->n_routes + 1) * sizeof *routes);
-    if (routes == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory to serve %s", wanted->path);
-    listener->routes = routes;
-    route = &routes[listener->n_routes++];
-    snprintf(route->path, sizeof route->path, "%s", wanted->path);
-    route->content_type = wanted->content_type;
-    route->body = wanted->body;
-    route->arg = wanted->arg;
-    route->owner = wanted->owner;
-    route->recent = (struct route_recent){0};
-    route->pending = true;
+    fd = listen_on(&bound, port, BACKLOG);
+    if (fd < 0 && address->loopback && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return 0;
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", bound.text, port,
+                         uv_strerror(-errno),
+                         errno == EADDRINUSE
+                             ? "; stop the other program, or choose another port (0: none)"
+                             : "");
+    /* The kernel keeps a connection until its first bytes have come, for a second: so a probe
+     * cannot lose its place between connecting and asking, however many others connect. */
+    setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
+    listener = httpd_adopt(httpd, fd, sizeof *listener);
+    if (listener == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for an HTTP listener");
+    listener->fd = fd;
+    listener->httpd = httpd;
+    listener->bit = 1u << slot;
+    listener->address = bound;
+    listener->any = address->dual;
+    listener->port = port;
+    uv_poll_start(&listener->poll, UV_READABLE, listener_on_ready);
+    httpd->stats.n_listeners++;
+    *ret = httpd->listeners[slot] = listener;
     return 0;
 }
 
-/* Drop the routes of an owner; NULL: those that are pending. */
-static void drop_routes(struct httpd *httpd, const void *owner)
+static void httpd_close_unused(struct httpd *httpd)
 {
-    struct listener *next;
+    uint32_t used = 0;
 
-    for (struct listener *l = httpd->listeners; l != NULL; l = next) {
-        uint32_t n = 0;
-        next = l->next;
-        for (uint32_t i = 0; i < l->n_routes; i++) {
-            struct route *route = &l->routes[i];
-            if (owner ? route->owner != owner : !route->pending) l->routes[n++] = *route;
-            else mem_free(MEM_BUFFER, route->recent.at);
-        }
-        l->n_routes = n;
-        if (n == 0) listener_close(l);
+    for (const struct httpd_page *page = httpd->pages; page; page = page->next)
+        used |= page->listeners;
+    for (size_t i = 0; i < HTTPD_LISTENERS_MAX; i++) {
+        struct httpd_listener *listener = httpd->listeners[i];
+        if (listener == NULL || (used & listener->bit)) continue;
+        while (listener->n_clients > 0) client_close(listener->clients[0]);
+        uv_close((uv_handle_t *)&listener->poll, httpd_free_handle);
+        close(listener->fd);
+        httpd->listeners[i] = NULL;
+        httpd->stats.n_listeners--;
     }
 }
 
-static void keep_routes(struct httpd *httpd)
-{
-    for (struct listener *l = httpd->listeners; l != NULL; l = l->next)
-        for (uint32_t i = 0; i < l->n_routes; i++) l->routes[i].pending = false;
-}
+/* ---- routes ---------------------------------------------------------------------------------- */
 
 static int check_route(const struct httpd *httpd, const struct httpd_route *route,
-                       const struct config_address *all, int n, struct error *error)
+                       struct error *error)
 {
     size_t n_path = strlen(route->path);
 
@@ -253,64 +356,97 @@ static int check_route(const struct httpd *httpd, const struct httpd_route *rout
         return error_set(error, LOOM_E_CONFIG, "the content type of %s is not acceptable",
                          route->path);
     if (route->port > 65535)
-        return error_set(error, LOOM_E_CONFIG, "there is no port %" PRIu32, route->port);
-    for (int i = 0; i < n && !httpd->settings.allow_open; i++)
-        if (!all[i].loopback)
-            return error_set(error, LOOM_E_CONFIG,
-                             "bind = %.100s would show %s port %" PRIu32 " to other machines, and "
-                             "no password is set: set server.requirepass, or server.allow_open = "
-                             "true if that network is trusted",
-                             route->bind, route->path, route->port);
+        return error_set(error, LOOM_E_CONFIG, "there is no port %u", route->port);
+    if (!httpd->settings.allow_open && config_is_remote(route->bind))
+        return error_set(error, LOOM_E_CONFIG,
+                         "bind = %.100s would show %s port %u to other machines, and "
+                         "no password is set: set server.requirepass, or server.allow_open = "
+                         "true if that network is trusted",
+                         route->bind, route->path, route->port);
+    return 0;
+}
+
+static int page_attach(struct httpd_page *page, const struct httpd_listener *listener,
+                       struct error *error)
+{
+    uint32_t n = 0;
+
+    if (page_find(listener, slice_of(page->path, strlen(page->path))) != NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "%s on %s port %u is served already: choose another port or path",
+                         page->path, listener->address.text, listener->port);
+    for (const struct httpd_page *other = listener->httpd->pages; other; other = other->next)
+        n += (other->listeners & listener->bit) != 0;
+    if (n == HTTPD_ROUTES_MAX)
+        return error_set(error, LOOM_E_LIMIT, "more than %u paths on %s port %u", n,
+                         listener->address.text, listener->port);
+    page->listeners |= listener->bit;
     return 0;
 }
 
 int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct error *error)
 {
     struct config_address all[CONFIG_ADDRESSES_MAX];
-    int n, n_served = 0, rc;
+    struct httpd_page *page;
+    int n, rc;
 
-    LOOM_ASSERT(route->owner != NULL);
     if (route->port == 0) return 0;
     n = config_addresses(route->bind, all, CONFIG_ADDRESSES_MAX, error);
     if (n < 0) return error_wrap(error, "bind = %.100s", route->bind);
-    rc = check_route(httpd, route, all, n, error);
+    page = mem_alloc(MEM_OTHER, sizeof *page);
+    if (page == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to serve %s", route->path);
+    *page = (struct httpd_page){.next = httpd->pages, .route = *route};
+    snprintf(page->path, sizeof page->path, "%s", route->path);
+    rc = check_route(httpd, route, error);
     for (int i = 0; i < n && rc == 0; i++) {
-        struct listener *listener;
+        struct httpd_listener *listener = NULL;
         rc = listener_get(httpd, &all[i], route->port, &listener, error);
-        if (rc == 0 && listener != NULL) {
-            rc = listener_add(listener, route, error);
-            n_served++;
-        }
+        if (listener != NULL) rc = page_attach(page, listener, error);
     }
-    if (rc == 0 && n_served == 0)
+    if (rc == 0 && page->listeners == 0)
         rc = error_set(error, LOOM_E_IO, "this machine has none of the addresses of bind = %.100s",
                        route->bind);
     if (rc != 0) {
-        drop_routes(httpd, NULL);
+        mem_free(MEM_OTHER, page);
+        httpd_close_unused(httpd);
         return rc;
     }
-    keep_routes(httpd);
-    LOG_INFO("httpd", "serving %s on %s port %" PRIu32, route->path, route->bind, route->port);
+    httpd->pages = page;
+    LOG_INFO("httpd", "serving %s on %s port %u", route->path, route->bind, route->port);
     return 0;
 }
 
 void httpd_forget(struct httpd *httpd, const void *owner)
 {
-    LOOM_ASSERT(owner != NULL);
-    drop_routes(httpd, owner);
+    for (struct httpd_page **at = &httpd->pages, *page; (page = *at) != NULL;) {
+        if (page->route.owner != owner) {
+            at = &page->next;
+            continue;
+        }
+        *at = page->next;
+        reply_free(&page->body);
+        mem_free(MEM_OTHER, page);
+    }
+    httpd_close_unused(httpd);
+}
+
+int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct error *error)
+{
+    struct httpd *httpd = mem_zalloc(MEM_OTHER, sizeof *httpd);
+
+    LOOM_ASSERT(settings->clients_max > 0 && settings->clients_max <= HTTPD_CLIENTS_MAX);
+    if (httpd == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the HTTP server");
+    httpd->settings = *settings;
+    uv_timer_init(settings->uv, &httpd->sweep);
+    *ret = httpd;
+    return 0;
 }
 
 void httpd_close(struct httpd *httpd)
 {
     if (httpd == NULL) return;
-    while (httpd->listeners != NULL) listener_close(httpd->listeners);
-    httpd_release(httpd);
+    while (httpd->pages != NULL) httpd_forget(httpd, httpd->pages->route.owner);
+    uv_close((uv_handle_t *)&httpd->sweep, httpd_free_handle);
 }
 
-void httpd_stats(const struct httpd *httpd, struct httpd_stats *ret)
-{
-    *ret = httpd->stats;
-    ret->n_listeners = count_listeners(httpd);
-    for (const struct listener *l = httpd->listeners; l != NULL; l = l->next)
-        ret->n_clients += l->n_clients;
-}
+void httpd_stats(const struct httpd *httpd, struct httpd_stats *ret) { *ret = httpd->stats; }

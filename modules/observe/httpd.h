@@ -1,9 +1,9 @@
 /* httpd.h - answer GET on ports of our own: /health, /metrics, and what plugins serve.
  *
  * The host side of "loom.draft.http/1", on the control thread's loop.  A listener is an address and
- * a port; any number of paths share it, whoever brought them.  The parser is core/wire/http.h; here
- * are the sockets and every limit: clients, request bytes, half-open requests, slow readers, idle
- * connections, body bytes.  One request at a time per connection; pipelined ones wait their turn.
+ * a port; the paths of any number of owners share it.  The parser is core/wire/http.h; here are the
+ * sockets and every limit: clients, request bytes, half-open requests, slow readers, body bytes.
+ * A connection carries one request.
  *
  * Not here: what a body says, TLS, anything but GET and HEAD.
  *
@@ -18,7 +18,8 @@
 #include "core/base/error.h"
 
 #define HTTPD_PATH_MAX 128
-#define HTTPD_ROUTES_MAX 64 /* of one listener */
+#define HTTPD_ROUTES_MAX 64  /* of one listener */
+#define HTTPD_CLIENTS_MAX 64 /* of one listener */
 #define HTTPD_LISTENERS_MAX 32
 
 struct httpd;
@@ -28,15 +29,13 @@ struct httpd_settings {
     bool allow_open;         /* an address that is not loopback may be bound */
     uint32_t clients_max;    /* of one listener; the slowest makes way for one more */
     uint32_t request_ms;     /* a request must be complete after this; else 408 and close */
-    uint32_t idle_ms;        /* between requests of one connection */
     uint32_t write_ms;       /* an answer must have left after this */
-    uint32_t linger_ms;      /* after a last answer: until the client has closed its side too */
+    uint32_t linger_ms;      /* after the answer: until the client has closed its side too */
     uint64_t body_max_bytes; /* a longer body is answered 500 */
 };
 #define HTTPD_SETTINGS                                                                             \
-    {.clients_max = 64,                                                                            \
+    {.clients_max = HTTPD_CLIENTS_MAX,                                                             \
      .request_ms = 5000,                                                                           \
-     .idle_ms = 30000,                                                                             \
      .write_ms = 10000,                                                                            \
      .linger_ms = 1000,                                                                            \
      .body_max_bytes = 16u << 20}

@@ -22,10 +22,8 @@ static bool inside(struct slice part, const char *at, size_t bytes)
 
 static void look_at(const struct http_request *request, const char *at, size_t bytes)
 {
-    must(request->bytes > 0 && request->bytes <= bytes && request->bytes <= HTTP_REQUEST_BYTES);
-    must(request->path.bytes > 0);
+    must(request->path.bytes > 0 && request->path.bytes < HTTP_LINE_BYTES);
     must(inside(request->path, at, bytes) || slice_is(request->path, "/"));
-    must(inside(request->query, at, bytes));
     must(memchr(request->path.at, '?', request->path.bytes) == NULL);
     must(memchr(request->path.at, ' ', request->path.bytes) == NULL);
 }
@@ -44,7 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     random_seed(&random, data[0]);
     status = http_parse(slice_of(at, size), &whole);
     if (status == HTTP_OK) look_at(&whole, at, size);
-    if (status != HTTP_MORE) must(http_head(head, status, "text/plain", size, false) < sizeof head);
+    if (status != HTTP_MORE) must(http_head(head, status, "text/plain", size) < sizeof head);
     else must(size <= HTTP_REQUEST_BYTES);
     inline_is_http(slice_of(at, size));
 
@@ -61,8 +59,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         free(block);
     }
     must(early == status);
-    if (status == HTTP_OK)
-        must(part.bytes == whole.bytes && part.path.bytes == whole.path.bytes &&
-             part.query.bytes == whole.query.bytes && part.head == whole.head && part.keep_alive == whole.keep_alive);
+    if (status == HTTP_OK) must(part.path.bytes == whole.path.bytes && part.head == whole.head);
     return 0;
 }

@@ -65,13 +65,13 @@ def test_fewer_descriptors_than_clients(scene):
 
 
 def takes_all_descriptors(node):
-    """Clients as many as are let in, and idle connections to the health port, which count for nothing
+    """Clients as many as are let in, and half requests to the health port, which count for nothing
     else, until a client is told that there is no descriptor."""
     wires, others = [], []
     for _ in range(200):
         others.append(socket.create_connection(("127.0.0.1", node.health_port), 20))
         with contextlib.suppress(ConnectionError):
-            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")  # a silent one stays with the kernel
+            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x")  # a silent one stays with the kernel
         wire = node.wire()
         try:
             answer = wire.ask("PING")

@@ -17,7 +17,6 @@ static int byte_by_byte(struct slice bytes, struct http_request *ret)
         status = http_parse(slice_of(exact, n), ret);
         if (status == HTTP_OK) { /* point into what the caller has */
             if (ret->path.at >= exact && ret->path.at < exact + n) ret->path.at = bytes.at + (ret->path.at - exact);
-            ret->query.at = bytes.at + (ret->query.at - exact);
         }
         free(exact);
     }
@@ -32,10 +31,7 @@ static int parse(struct slice bytes, struct http_request *ret)
     cr_assert_eq(status, slow_status, "%d, byte by byte %d: %.*s", status, slow_status, (int)bytes.bytes, bytes.at);
     if (status != HTTP_OK) return status;
     cr_assert(slice_equal(ret->path, slow.path));
-    cr_assert(slice_equal(ret->query, slow.query));
     cr_assert_eq(ret->head, slow.head);
-    cr_assert_eq(ret->keep_alive, slow.keep_alive);
-    cr_assert_eq(ret->bytes, slow.bytes);
     return status;
 }
 
@@ -44,23 +40,23 @@ static int parse_text(const char *text, struct http_request *ret) { return parse
 Test(http, good_requests)
 {
     static const struct {
-        const char *text, *path, *query;
-        bool head, keep_alive;
+        const char *text, *path;
+        bool head;
     } cases[] = {
-        {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "/", "", false, true},
-        {"GET /health HTTP/1.1\r\n\r\n", "/health", "", false, true},
-        {"\r\n\nGET /health HTTP/1.1\n\n", "/health", "", false, true},
-        {"HEAD /m?a=b?c HTTP/1.1\r\n\r\n", "/m", "a=b?c", true, true},
-        {"GET /m? HTTP/1.0\r\n\r\n", "/m", "", false, false},
-        {"GET /m HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", "/m", "", false, true},
-        {"GET /m HTTP/1.1\r\nconnection: foo ,\tCLOSE\r\n\r\n", "/m", "", false, false},
-        {"GET /m HTTP/1.1\r\nConnection: close, keep-alive\r\n\r\n", "/m", "", false, false},
-        {"GET /m HTTP/1.9\r\nContent-Length: 0\r\n\r\n", "/m", "", false, true},
-        {"GET http://host:80/m?q HTTP/1.1\r\n\r\n", "/m", "q", false, true},
-        {"GET HTTPS://host HTTP/1.1\r\n\r\n", "/", "", false, true},
-        {"GET http://host?q HTTP/1.1\r\n\r\n", "/", "q", false, true},
-        {"GET * HTTP/1.1\r\n\r\n", "*", "", false, true},
-        {"GET /%2e HTTP/1.1\r\nX:\r\nY: \xc3\xa9\t\r\n\r\n", "/%2e", "", false, true},
+        {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "/", false},
+        {"GET /health HTTP/1.1\r\n\r\n", "/health", false},
+        {"\r\n\nGET /health HTTP/1.1\n\n", "/health", false},
+        {"HEAD /m?a=b?c HTTP/1.1\r\n\r\n", "/m", true},
+        {"GET /m? HTTP/1.0\r\n\r\n", "/m", false},
+        {"GET /m HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", "/m", false},
+        {"GET /m HTTP/1.1\r\nconnection: foo ,\tCLOSE\r\n\r\n", "/m", false},
+        {"GET /m HTTP/1.1\r\nConnection: close, keep-alive\r\n\r\n", "/m", false},
+        {"GET /m HTTP/1.9\r\nContent-Length: 0\r\n\r\n", "/m", false},
+        {"GET http://host:80/m?q HTTP/1.1\r\n\r\n", "/m", false},
+        {"GET HTTPS://host HTTP/1.1\r\n\r\n", "/", false},
+        {"GET http://host?q HTTP/1.1\r\n\r\n", "/", false},
+        {"GET * HTTP/1.1\r\n\r\n", "*", false},
+        {"GET /%2e HTTP/1.1\r\nX:\r\nY: \xc3\xa9\t\r\n\r\n", "/%2e", false},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -68,13 +64,10 @@ Test(http, good_requests)
         char two[512];
         cr_assert_eq(parse_text(cases[i].text, &request), HTTP_OK, "%s", cases[i].text);
         cr_assert(slice_equal(request.path, slice_of(cases[i].path, strlen(cases[i].path))));
-        cr_assert(slice_equal(request.query, slice_of(cases[i].query, strlen(cases[i].query))));
         cr_assert_eq(request.head, cases[i].head);
-        cr_assert_eq(request.keep_alive, cases[i].keep_alive, "%s", cases[i].text);
-        cr_assert_eq(request.bytes, strlen(cases[i].text));
         snprintf(two, sizeof two, "%s%s", cases[i].text, "GET /next HTTP/1.1\r\n\r\n");
         cr_assert_eq(parse_text(two, &request), HTTP_OK);
-        cr_assert_eq(request.bytes, strlen(cases[i].text), "the next request is not touched");
+        cr_assert(slice_is(request.path, cases[i].path), "what follows is not looked at");
     }
 }
 
@@ -119,9 +112,9 @@ Test(http, refusals)
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        struct http_request request = {.bytes = 42};
+        struct http_request request = {.path.bytes = 42};
         cr_assert_eq(parse_text(cases[i].text, &request), cases[i].status, "%s", cases[i].text);
-        cr_assert_eq(request.bytes, 42, "untouched on failure");
+        cr_assert_eq(request.path.bytes, 42, "untouched on failure");
     }
     cr_assert_eq(parse(slice_of("GET /\0 HTTP/1.1\r\n", 17), &(struct http_request){0}), 400);
     cr_assert_eq(parse(slice_of("GET / HTTP/1.1\r\nA: \0\r\n", 22), &(struct http_request){0}), 400);
@@ -167,23 +160,23 @@ Test(http, answers)
     char head[HTTP_HEAD_BYTES];
     static const int statuses[] = {200, 400, 404, 405, 408, 413, 414, 431, 500, 503, 505};
     char longest[129];
-    size_t n = http_head(head, 200, "text/plain", 12, true);
+    size_t n = http_head(head, 200, "text/plain", 12);
 
     cr_assert_eq(n, strlen("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 12\r\n"
-                           "Cache-Control: no-store\r\nConnection: keep-alive\r\n\r\n"));
+                           "Cache-Control: no-store\r\nConnection: close\r\n\r\n"));
     cr_assert_eq(memcmp(head,
                         "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 12\r\n"
-                        "Cache-Control: no-store\r\nConnection: keep-alive\r\n\r\n",
+                        "Cache-Control: no-store\r\nConnection: close\r\n\r\n",
                         n),
                  0);
-    http_head(head, 405, "text/plain", 0, false);
+    http_head(head, 405, "text/plain", 0);
     cr_assert_not_null(strstr(head, "\r\nAllow: GET, HEAD\r\n"));
     cr_assert_not_null(strstr(head, "\r\nConnection: close\r\n"));
     memset(longest, 'x', 128);
     longest[128] = '\0';
     for (size_t i = 0; i < sizeof statuses / sizeof statuses[0]; i++) {
         cr_assert_str_neq(http_reason(statuses[i]), "Unknown");
-        cr_assert_lt(http_head(head, statuses[i], longest, UINT64_MAX, true), sizeof head);
+        cr_assert_lt(http_head(head, statuses[i], longest, UINT64_MAX), sizeof head);
     }
     cr_assert_str_eq(http_reason(299), "Unknown");
 }

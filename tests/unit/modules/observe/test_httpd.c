@@ -54,48 +54,20 @@ Test(httpd, answers_head_without_a_body)
     cr_assert_str_eq(strstr(client.in, "\r\n\r\n"), "\r\n\r\n");
 }
 
-Test(httpd, keeps_a_connection_alive_while_it_is_wanted)
+/* Wherever the bytes were cut; and what follows the request does not reset the connection. */
+Test(httpd, a_connection_carries_one_request)
 {
-    kit_serve(&kit, "/a", say_text, "a");
-    cr_assert(client_open(&client, "127.0.0.1", kit.port));
-    for (size_t i = 1; i <= 5; i++) {
-        client_say(&kit, &client, GET("/a"));
-        cr_assert(client_answers(&kit, &client, i, false), "answer %zu", i);
-    }
-    client_say(&kit, &client, GET("/nothing"));
-    cr_assert(client_answers(&kit, &client, 6, false), "a 404 is no reason to part");
-    client_say(&kit, &client, "GET /a HTTP/1.1\r\nConnection: close\r\n\r\n");
-    cr_assert(client_ends(&kit, &client));
-    cr_assert(client_answers(&kit, &client, 7, false));
-    client_end(&client);
-    cr_assert(client_open(&client, "127.0.0.1", kit.port));
-    client_say(&kit, &client, "GET /a HTTP/1.0\r\n\r\n");
-    cr_assert(client_ends(&kit, &client), "HTTP/1.0 does not keep alive by itself");
-    cr_assert_eq(status_of(&client), 200);
-    client_end(&client);
-}
-
-/* Answers come in order, and where the bytes were cut does not matter. */
-Test(httpd, pipelined_requests_wait_their_turn)
-{
-    static const char all[] = GET("/a") GET("/b") GET("/nothing") GET("/b") GET("/a");
+    static const char all[] = "GET /a HTTP/1.1\r\nConnection: keep-alive\r\n\r\n" GET("/b");
     const size_t n = sizeof all - 1;
 
     kit_serve(&kit, "/a", say_text, "<a>");
     kit_serve(&kit, "/b", say_text, "<b>");
     for (size_t cut = 0; cut <= n; cut += 7) {
-        const char *at = client.in;
         cr_assert(client_open(&client, "127.0.0.1", kit.port));
         client_send(&kit, &client, all, cut);
         client_send(&kit, &client, all + cut, n - cut);
-        cr_assert(client_answers(&kit, &client, 5, false), "cut at %zu", cut);
-        for (const char *const *want = (const char *const[]){"<a>", "<b>", "404 Not Found\n", "<b>", "<a>", NULL};
-             *want != NULL; want++) {
-            at = strstr(at, "\r\n\r\n");
-            cr_assert_not_null(at);
-            at += 4;
-            cr_assert_eq(strncmp(at, *want, strlen(*want)), 0, "cut at %zu: %s", cut, at);
-        }
+        cr_assert(client_ends(&kit, &client) && !client.reset, "cut at %zu", cut);
+        cr_assert_str_eq(strstr(client.in, "Connection: "), "Connection: close\r\n\r\n<a>");
         client_end(&client);
     }
 }
@@ -238,10 +210,10 @@ Test(httpd, paths_share_a_port_and_go_with_their_owner)
     cr_assert_eq(ask(&kit, &client, GET("/a")), 404);
     cr_assert_eq(ask(&kit, &client, GET("/b")), 200);
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
-    client_say(&kit, &client, GET("/b"));
-    cr_assert(client_answers(&kit, &client, 1, false));
+    client_say(&kit, &client, "GET /b");
     httpd_forget(kit.httpd, &second);
     cr_assert(client_ends(&kit, &client), "the last path takes the clients along");
+    cr_assert_eq(client.n, 0u);
     client_end(&client);
     cr_assert_eq(n_listeners(), 0u);
     cr_assert_not(client_open(&client, "127.0.0.1", kit.port), "and closes the port");

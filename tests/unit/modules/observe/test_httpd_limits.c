@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 
 #include "core/base/clock.h"
@@ -59,19 +60,6 @@ Test(httpd_limits, a_half_open_request_is_answered_408)
     cr_assert_eq(stats().timeouts, 1u);
 }
 
-Test(httpd_limits, the_second_request_of_a_connection_too)
-{
-    kit.settings.request_ms = SHORT_MS;
-    kit_start(&kit);
-    kit_serve(&kit, "/a", say_text, "a");
-    cr_assert(client_open(&client, "127.0.0.1", kit.port));
-    client_say(&kit, &client, GET("/a") "GET");
-    cr_assert(client_ends(&kit, &client));
-    cr_assert(client_answers(&kit, &client, 2, false));
-    cr_assert_not_null(strstr(client.in, "HTTP/1.1 408 "), "%s", client.in);
-    client_end(&client);
-}
-
 /* A byte now and then does not buy time. */
 Test(httpd_limits, a_dripping_request_is_cut_in_time)
 {
@@ -104,19 +92,6 @@ Test(httpd_limits, a_connection_without_a_request_is_closed_without_a_word)
     cr_assert_eq(stats().timeouts, 0u);
 }
 
-Test(httpd_limits, an_idle_connection_is_closed)
-{
-    kit.settings.idle_ms = SHORT_MS;
-    kit_start(&kit);
-    kit_serve(&kit, "/a", say_text, "a");
-    cr_assert(client_open(&client, "127.0.0.1", kit.port));
-    client_say(&kit, &client, GET("/a"));
-    cr_assert(client_answers(&kit, &client, 1, false));
-    cr_assert(client_ends(&kit, &client));
-    client_end(&client);
-    cr_assert(clients_become(0));
-}
-
 static int say_much(void *arg, const struct loom_sink *out)
 {
     static const char block[1 << 16] = {'x'};
@@ -132,7 +107,7 @@ Test(httpd_limits, a_reader_that_does_not_read_is_cut)
     int small = 4096;
 
     kit.settings.write_ms = SHORT_MS;
-    kit.settings.request_ms = kit.settings.idle_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit.settings.request_ms = 10 * HTTP_KIT_PATIENCE_MS;
     kit_start(&kit);
     kit_serve(&kit, "/much", say_much, NULL);
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
@@ -141,6 +116,40 @@ Test(httpd_limits, a_reader_that_does_not_read_is_cut)
     cr_assert(clients_become(1));
     cr_assert(clients_become(0));
     cr_assert_eq(stats().timeouts, 1u);
+    client_end(&client);
+}
+
+Test(httpd_limits, an_answer_larger_than_the_socket_takes_arrives_whole)
+{
+    size_t n_bytes = 0, n_marks = 0;
+
+    kit.settings.write_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit_start(&kit);
+    kit_serve(&kit, "/much", say_much, NULL);
+    cr_assert(client_open(&client, "127.0.0.1", kit.port));
+    client_say(&kit, &client, GET("/much"));
+    for (ssize_t n; (n = recv(client.fd, client.in, sizeof client.in, 0)) != 0; kit_turn(&kit.uv, client.fd)) {
+        cr_assert(n > 0 || errno == EAGAIN);
+        for (ssize_t i = 0; i < n; i++) n_bytes += client.in[i] == '\0', n_marks += client.in[i] == 'x';
+    }
+    cr_assert_eq(n_bytes, 255 * 65535);
+    cr_assert_eq(n_marks, 255 + 1, "one for each block, and that of text/plain");
+    client_end(&client);
+}
+
+Test(httpd_limits, without_descriptors_a_client_waits)
+{
+    struct rlimit was;
+
+    kit_start(&kit);
+    kit_serve(&kit, "/a", say_text, "a");
+    cr_assert(client_open(&client, "127.0.0.1", kit.port));
+    cr_assert_eq(getrlimit(RLIMIT_NOFILE, &was), 0);
+    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){(rlim_t)client.fd, was.rlim_max}), 0);
+    client_say(&kit, &client, GET("/a"));
+    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &was), 0);
+    cr_assert_eq(stats().requests, 0u);
+    cr_assert(client_answers(&kit, &client, 1, false));
     client_end(&client);
 }
 
@@ -209,7 +218,7 @@ Test(httpd_limits, the_largest_request_is_served)
     memcpy(request + 8192 - 4, "\r\n\r\n" GET("/a"), sizeof("\r\n\r\n" GET("/a")));
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
     client_say(&kit, &client, request);
-    cr_assert(client_answers(&kit, &client, 2, false), "%s", client.in);
+    cr_assert(client_answers(&kit, &client, 1, false), "%s", client.in);
     cr_assert_null(strstr(client.in, "HTTP/1.1 4"), "%s", client.in);
     client_end(&client);
 }
@@ -247,15 +256,18 @@ Test(httpd_limits, a_crowd_shares_a_rendering)
     static struct http_client many[MANY];
     static int n_rendered;
 
+    kit.settings.linger_ms = 10 * HTTP_KIT_PATIENCE_MS;
     kit_start(&kit);
     kit_serve(&kit, "/a", say_counted, &n_rendered);
     for (int i = 0; i < MANY; i++) {
         cr_assert(client_open(&many[i], "127.0.0.1", kit.port));
-        client_say(&kit, &many[i], GET("/a") GET("/a"));
-        cr_assert(client_answers(&kit, &many[i], 2, false));
-        if (i < 4) cr_assert_eq(n_rendered, 2 * (i + 1), "a few get fresh ones");
+        cr_assert_gt(send(many[i].fd, GET("/a"), strlen(GET("/a")), 0), 0);
+        if (i >= 4) continue;
+        cr_assert(client_answers(&kit, &many[i], 1, false));
+        cr_assert_eq(n_rendered, i + 1, "a few get fresh ones");
     }
-    cr_assert_lt(n_rendered, 2 * MANY);
+    for (int i = 0; i < MANY; i++) cr_assert(client_answers(&kit, &many[i], 1, false) && status_of(&many[i]) == 200);
+    cr_assert_lt(n_rendered, MANY);
     for (int i = 0; i < MANY; i++) client_end(&many[i]);
 }
 
