@@ -42,85 +42,56 @@ static void run_info(struct call *call)
 
 static void run_docs(struct call *call)
 {
-    uint64_t n = 0;
+    size_t place = reply_later(call->reply), n = 0;
 
-    if (call->argc == 2) {
-        reply_map(call->reply, command_count());
-        for (size_t i = 0; i < command_count(); i++)
-            introspect_reply_docs(call->reply, command_at(i));
-        return;
-    }
-    for (uint32_t i = 2; i < call->argc; i++) n += row_of(call->argv[i]) != NULL;
-    reply_map(call->reply, n);
+    for (; call->argc == 2 && n < command_count(); n++)
+        introspect_reply_docs(call->reply, command_at(n));
     for (uint32_t i = 2; i < call->argc; i++) {
         const struct command *row = row_of(call->argv[i]);
         if (row != NULL) introspect_reply_docs(call->reply, row);
+        n += row != NULL;
     }
+    reply_map_at(call->reply, place, n);
 }
 
 /* ---- LIST ------------------------------------------------------------------------------------ */
 
 #define ROW_NAME_MAX_BYTES 128
 
-enum filter { FILTER_NONE, FILTER_MODULE, FILTER_CATEGORY, FILTER_PATTERN };
-
-static bool passes(enum filter filter, struct slice wanted, struct glob *glob,
-                   const struct command *row)
+/* The names of a row and its children that the call's filter lets through; how many. */
+static uint64_t list_row(struct call *call, struct glob *glob, const struct command *row)
 {
-    const char *words[INTROSPECT_WORDS_MAX];
-    size_t n;
+    uint64_t n = 1;
 
-    switch (filter) {
-    case FILTER_NONE: return true;
-    case FILTER_MODULE: return false; /* modules there are none */
-    case FILTER_PATTERN: return glob_match(glob, slice_of(row->name, strlen(row->name)));
-    case FILTER_CATEGORY:
-        n = introspect_categories(row, words);
-        while (n-- > 0)
-            if (slice_is(wanted, words[n] + 1)) return true; /* without the @ */
-        return false;
-    }
-    return false;
-}
-
-static uint64_t reply_passing(struct reply *reply, enum filter filter, struct slice wanted,
-                              struct glob *glob, const struct command *row)
-{
-    if (!passes(filter, wanted, glob, row)) return 0;
-    reply_text(reply, row->name);
-    return 1;
+    if (glob != NULL) n = glob_match(glob, slice_of(row->name, strlen(row->name)));
+    else if (call->argc > 2) /* no command is of a MODULE in Redis' sense */
+        n = slice_is(call->argv[3], "aclcat") && introspect_in_category(row, call->argv[4]);
+    if (n > 0) reply_text(call->reply, row->name);
+    for (size_t i = 0; i < introspect_n_children(row); i++)
+        n += list_row(call, glob, &row->children[i]);
+    return n;
 }
 
 static void run_list(struct call *call)
 {
-    enum filter filter = FILTER_NONE;
-    struct slice wanted = {NULL, 0};
+    bool filtered = call->argc == 5 && slice_is(call->argv[2], "filterby");
+    struct slice by = filtered ? call->argv[3] : slice_of("", 0);
     struct glob *glob = NULL;
     size_t place;
     uint64_t n = 0;
 
-    if (call->argc == 5 && slice_is(call->argv[2], "filterby")) {
-        wanted = call->argv[4];
-        if (slice_is(call->argv[3], "module")) filter = FILTER_MODULE;
-        else if (slice_is(call->argv[3], "aclcat")) filter = FILTER_CATEGORY;
-        else if (slice_is(call->argv[3], "pattern")) filter = FILTER_PATTERN;
-    }
-    if (call->argc != 2 && filter == FILTER_NONE) {
+    if (slice_is(by, "pattern")) {
+        glob = glob_compile(call->argv[4], ROW_NAME_MAX_BYTES, true);
+        if (glob == NULL) {
+            call_failed(call, LOOM_E_NOMEM);
+            return;
+        }
+    } else if (call->argc != 2 && !slice_is(by, "module") && !slice_is(by, "aclcat")) {
         call_syntax_error(call);
         return;
     }
-    if (filter == FILTER_PATTERN &&
-        (glob = glob_compile(wanted, ROW_NAME_MAX_BYTES, true)) == NULL) {
-        call_failed(call, LOOM_E_NOMEM);
-        return;
-    }
     place = reply_later(call->reply);
-    for (size_t i = 0; i < command_count(); i++) {
-        const struct command *row = command_at(i);
-        n += reply_passing(call->reply, filter, wanted, glob, row);
-        for (size_t j = 0; j < introspect_n_children(row); j++)
-            n += reply_passing(call->reply, filter, wanted, glob, &row->children[j]);
-    }
+    for (size_t i = 0; i < command_count(); i++) n += list_row(call, glob, command_at(i));
     glob_free(glob);
     reply_array_at(call->reply, place, n);
 }

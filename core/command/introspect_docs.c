@@ -1,5 +1,6 @@
 /* introspect_docs.c - what is written about commands: COMMAND DOCS for clients (redis-cli makes
  * its hints from it) and docs/commands.md for people, both from the rows. */
+#include <ctype.h>
 #include <string.h>
 
 #include "core/command/introspect.h"
@@ -7,116 +8,87 @@
 
 /* ---- COMMAND DOCS ---------------------------------------------------------------------------- */
 
-static bool is_key(struct slice name)
-{
-    static const char *const names[] = {"key",    "key1",    "key2",       "newkey",
-                                        "source", "destkey", "destination"};
-
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-        if (slice_is(name, names[i])) return true;
-    return false;
-}
-
-static const char *argument_type(struct slice name)
-{
-    static const char *const integers[] = {"seconds", "milliseconds", "increment",    "decrement",
-                                           "offset",  "start",        "end",          "count",
-                                           "cursor",  "bit",          "index",        "timeout",
-                                           "db",      "numkeys",      "min-match-len"};
-
-    if (is_key(name)) return "key";
-    if (slice_is(name, "pattern")) return "pattern";
-    if (name.bytes > 10 && memcmp(name.at, "unix-time-", 10) == 0) return "unix-time";
-    for (size_t i = 0; i < sizeof integers / sizeof integers[0]; i++)
-        if (slice_is(name, integers[i])) return "integer";
-    return "string";
-}
-
-static const char *node_type(const struct syntax_node *node)
-{
-    switch (node->kind) {
-    case SYNTAX_ARGUMENT: return argument_type(node->name);
-    case SYNTAX_TOKEN: return "pure-token";
-    case SYNTAX_ONE_OF: return "oneof";
-    case SYNTAX_BLOCK: return "block";
-    }
-    return "string";
-}
-
-/* Names are lower case, also that of a token. */
-static void reply_name(struct reply *reply, struct slice name)
-{
-    char lower[64];
-    size_t n = name.bytes < sizeof lower ? name.bytes : sizeof lower;
-
-    for (size_t i = 0; i < n; i++)
-        lower[i] = (char)(name.at[i] >= 'A' && name.at[i] <= 'Z' ? name.at[i] + 32 : name.at[i]);
-    reply_bulk(reply, lower, n);
-}
-
-static void reply_nodes(struct reply *reply, const struct syntax *syntax, uint8_t first);
-
-static void reply_node(struct reply *reply, const struct syntax *syntax, uint8_t i)
-{
-    const struct syntax_node *node = &syntax->nodes[i];
-    bool key = node->kind == SYNTAX_ARGUMENT && is_key(node->name);
-    bool flags = node->optional || node->multiple;
-
-    reply_map(reply, 2u + key + (node->token.bytes != 0) + flags + (node->child != 0));
-    reply_text(reply, "name");
-    reply_name(reply, syntax_name(syntax, i));
-    reply_text(reply, "type");
-    reply_text(reply, node_type(node));
-    if (key) {
-        reply_text(reply, "key_spec_index");
-        reply_int(reply, 0);
-    }
-    if (node->token.bytes != 0) {
-        reply_text(reply, "token");
-        reply_bulk(reply, node->token.at, node->token.bytes);
-    }
-    if (flags) {
-        reply_text(reply, "flags");
-        reply_set(reply, (uint64_t)node->optional + node->multiple);
-        if (node->optional) reply_simple(reply, "optional");
-        if (node->multiple) reply_simple(reply, "multiple");
-    }
-    if (node->child != 0) {
-        reply_text(reply, "arguments");
-        reply_nodes(reply, syntax, node->child);
-    }
-}
-
-static void reply_nodes(struct reply *reply, const struct syntax *syntax, uint8_t first)
-{
-    uint64_t n = 0;
-
-    for (uint8_t i = first; i != 0; i = syntax->nodes[i].next) n++;
-    reply_array(reply, n);
-    for (uint8_t i = first; i != 0; i = syntax->nodes[i].next) reply_node(reply, syntax, i);
-}
-
 static void reply_fact(struct reply *reply, const char *name, const char *text)
 {
     reply_text(reply, name);
     reply_text(reply, text);
 }
 
+/* An argument's type follows from its name. */
+static const char *argument_type(enum syntax_kind kind, const char *name)
+{
+    static const char keys[] = " key key1 key2 newkey source destkey destination ";
+    static const char integers[] = " seconds milliseconds increment decrement offset start end "
+                                   "count cursor bit index timeout db numkeys min-match-len ";
+    char word[72];
+
+    if (kind == SYNTAX_TOKEN) return "pure-token";
+    if (kind != SYNTAX_ARGUMENT) return kind == SYNTAX_ONE_OF ? "oneof" : "block";
+    snprintf(word, sizeof word, " %s ", name);
+    if (strstr(keys, word) != NULL) return "key";
+    if (strstr(integers, word) != NULL) return "integer";
+    if (strncmp(name, "unix-time-", 10) == 0) return "unix-time";
+    return strcmp(name, "pattern") == 0 ? "pattern" : "string";
+}
+
+/* In lower case; a group is called by its first member. */
+static void argument_name(struct syntax_node node, char *ret, size_t bytes)
+{
+    struct syntax_node first;
+
+    while (node.token.bytes == 0 && syntax_next(&node, &first)) node = first;
+    struct slice name = node.name.bytes != 0 ? node.name : node.token;
+
+    snprintf(ret, bytes, "%.*s", (int)name.bytes, name.at);
+    for (; *ret != '\0'; ret++) *ret = (char)tolower((unsigned char)*ret);
+}
+
+static void reply_arguments(struct reply *reply, struct syntax_node parent)
+{
+    struct syntax_node node;
+    size_t place, n = 0;
+    char name[64];
+
+    reply_text(reply, "arguments");
+    for (place = reply_later(reply); syntax_next(&parent, &node); n++) {
+        argument_name(node, name, sizeof name);
+        const char *type = argument_type(node.kind, name);
+        bool key = strcmp(type, "key") == 0, flags = node.optional || node.multiple;
+
+        reply_map(reply, 2u + key + (node.token.bytes != 0) + flags + (node.children.bytes != 0));
+        reply_fact(reply, "name", name);
+        reply_fact(reply, "type", type);
+        if (key) {
+            reply_text(reply, "key_spec_index");
+            reply_int(reply, 0);
+        }
+        if (node.token.bytes != 0) {
+            reply_text(reply, "token");
+            reply_bulk(reply, node.token.at, node.token.bytes);
+        }
+        if (flags) {
+            reply_text(reply, "flags");
+            reply_set(reply, (uint64_t)node.optional + node.multiple);
+            if (node.optional) reply_simple(reply, "optional");
+            if (node.multiple) reply_simple(reply, "multiple");
+        }
+        if (node.children.bytes != 0) reply_arguments(reply, node);
+    }
+    reply_array_at(reply, place, n);
+}
+
 void introspect_reply_docs(struct reply *reply, const struct command *row)
 {
-    struct syntax syntax;
+    struct syntax_node all = {.kind = SYNTAX_BLOCK, .children = {row->syntax, strlen(row->syntax)}};
     size_t n_children = introspect_n_children(row);
-    bool arguments = syntax_parse(row->syntax, &syntax) && syntax.nodes[0].child != 0;
+    bool arguments = *row->syntax != '\0' && syntax_is_valid(row->syntax);
 
     reply_text(reply, row->name);
     reply_map(reply, 3u + arguments + (n_children != 0));
     reply_fact(reply, "summary", row->summary);
     reply_fact(reply, "since", row->since);
     reply_fact(reply, "group", row->group);
-    if (arguments) {
-        reply_text(reply, "arguments");
-        reply_nodes(reply, &syntax, syntax.nodes[0].child);
-    }
+    if (arguments) reply_arguments(reply, all);
     if (n_children != 0) {
         reply_text(reply, "subcommands");
         reply_map(reply, n_children);
@@ -125,13 +97,6 @@ void introspect_reply_docs(struct reply *reply, const struct command *row)
 }
 
 /* ---- docs/commands.md ------------------------------------------------------------------------ */
-
-/* The name as it is typed: CONFIG GET for config|get. */
-static void print_name(FILE *to, const char *name)
-{
-    for (; *name != '\0'; name++)
-        fputc(*name == '|' ? ' ' : *name >= 'a' && *name <= 'z' ? *name - 32 : *name, to);
-}
 
 /* Markdown would take < and > for tags, and | for the end of a table's cell. */
 static void print_escaped(FILE *to, const char *text)
@@ -145,7 +110,8 @@ static void print_escaped(FILE *to, const char *text)
 static void print_row(FILE *to, const struct command *row)
 {
     fputs("| **", to);
-    print_name(to, row->name);
+    for (const char *c = row->name; *c != '\0'; c++) /* CONFIG GET for config|get */
+        fputc(*c == '|' ? ' ' : toupper((unsigned char)*c), to);
     fputs("**", to);
     if (row->syntax[0] != '\0') fputc(' ', to);
     print_escaped(to, row->syntax);

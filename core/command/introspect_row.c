@@ -6,23 +6,12 @@
 
 #include "core/command/introspect.h"
 
-struct word {
-    uint32_t flag;
-    const char *text;
-};
-
-static size_t words_of(uint32_t flags, const struct word *words, size_t n_words, const char **ret)
+static size_t introspect_flags(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
 {
-    size_t n = 0;
-
-    for (size_t i = 0; i < n_words; i++)
-        if (flags & words[i].flag) ret[n++] = words[i].text;
-    return n;
-}
-
-size_t introspect_flags(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
-{
-    static const struct word words[] = {
+    static const struct {
+        uint32_t flag;
+        const char *word;
+    } all[] = {
         {COMMAND_WRITE, "write"},
         {COMMAND_READ, "readonly"},
         {COMMAND_GROWS, "denyoom"},
@@ -35,49 +24,42 @@ size_t introspect_flags(const struct command *row, const char *ret[INTROSPECT_WO
         {COMMAND_NO_MULTI, "no_multi"},
         {COMMAND_KEYS_BY_COUNT, "movablekeys"},
     };
+    size_t n = 0;
 
-    return words_of(row->flags, words, sizeof words / sizeof words[0], ret);
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+        if (row->flags & all[i].flag) ret[n++] = all[i].word;
+    return n;
 }
 
 size_t introspect_categories(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
 {
-    enum {
-        KEYSPACE = 1,
-        READ = 2,
-        WRITE = 4,
-        STRING = 8,
-        BITMAP = 16,
-        ADMIN = 32,
-        FAST = 64,
-        SLOW = 128,
-        CONNECTION = 256,
-        TRANSACTION = 512
-    };
-    static const struct word words[] = {
-        {KEYSPACE, "@keyspace"},
-        {READ, "@read"},
-        {WRITE, "@write"},
-        {STRING, "@string"},
-        {BITMAP, "@bitmap"},
-        {ADMIN, "@admin"},
-        {FAST, "@fast"},
-        {SLOW, "@slow"},
-        {ADMIN, "@dangerous"},
-        {CONNECTION, "@connection"},
-        {TRANSACTION, "@transaction"},
-    };
-    bool touches = (row->flags & (COMMAND_READ | COMMAND_WRITE)) != 0;
-    uint32_t in = row->flags & COMMAND_FAST ? FAST : SLOW;
+    struct slice group = slice_of(row->group, strlen(row->group));
+    bool string = slice_is(group, "string"), bitmap = slice_is(group, "bitmap");
+    bool connection = slice_is(group, "connection"), transaction = slice_is(group, "transactions");
+    bool touches = slice_is(group, "generic") || (row->flags & (COMMAND_READ | COMMAND_WRITE));
+    size_t n = 0;
 
-    if (row->flags & COMMAND_READ) in |= READ;
-    if (row->flags & COMMAND_WRITE) in |= WRITE;
-    if (row->flags & COMMAND_ADMIN) in |= ADMIN;
-    if (strcmp(row->group, "string") == 0) in |= STRING;
-    else if (strcmp(row->group, "bitmap") == 0) in |= BITMAP;
-    else if (strcmp(row->group, "connection") == 0) in |= CONNECTION;
-    else if (strcmp(row->group, "transactions") == 0) in |= TRANSACTION;
-    else if (strcmp(row->group, "generic") == 0 || touches) in |= KEYSPACE;
-    return words_of(in, words, sizeof words / sizeof words[0], ret);
+    if (touches && !(string || bitmap || connection || transaction)) ret[n++] = "@keyspace";
+    if (row->flags & COMMAND_READ) ret[n++] = "@read";
+    if (row->flags & COMMAND_WRITE) ret[n++] = "@write";
+    if (string) ret[n++] = "@string";
+    if (bitmap) ret[n++] = "@bitmap";
+    if (row->flags & COMMAND_ADMIN) ret[n++] = "@admin";
+    ret[n++] = row->flags & COMMAND_FAST ? "@fast" : "@slow";
+    if (row->flags & COMMAND_ADMIN) ret[n++] = "@dangerous";
+    if (connection) ret[n++] = "@connection";
+    if (transaction) ret[n++] = "@transaction";
+    return n;
+}
+
+bool introspect_in_category(const struct command *row, struct slice category)
+{
+    const char *words[INTROSPECT_WORDS_MAX];
+    size_t n = introspect_categories(row, words);
+
+    while (n-- > 0)
+        if (slice_is(category, words[n] + 1)) return true;
+    return false;
 }
 
 size_t introspect_n_children(const struct command *row)
@@ -150,8 +132,9 @@ static void reply_key_specs(struct reply *reply, const struct command *row)
     }
 }
 
-static void reply_row_and(struct reply *reply, const struct command *row, size_t n_children)
+void introspect_reply_row(struct reply *reply, const struct command *row)
 {
+    size_t n_children = introspect_n_children(row);
     const char *words[INTROSPECT_WORDS_MAX];
 
     reply_array(reply, 10);
@@ -165,12 +148,5 @@ static void reply_row_and(struct reply *reply, const struct command *row, size_t
     reply_array(reply, 0); /* tips */
     reply_key_specs(reply, row);
     reply_array(reply, n_children);
-}
-
-void introspect_reply_row(struct reply *reply, const struct command *row)
-{
-    size_t n = introspect_n_children(row);
-
-    reply_row_and(reply, row, n);
-    for (size_t i = 0; i < n; i++) reply_row_and(reply, &row->children[i], 0);
+    for (size_t i = 0; i < n_children; i++) introspect_reply_row(reply, &row->children[i]);
 }

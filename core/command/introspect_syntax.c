@@ -1,235 +1,109 @@
-/* introspect_syntax.c - see introspect_syntax.h.  A recursive descent; depth and nodes bounded. */
+/* introspect_syntax.c - see introspect_syntax.h. */
 #include "core/command/introspect_syntax.h"
 
+#include <ctype.h>
 #include <string.h>
 
-#define DEPTH_MAX 8
-
-struct parser {
-    struct syntax *syntax;
-    const char *line;
-    size_t at;
-    int depth;
-    bool bad;
-};
-
-static void skip_blanks(struct parser *p)
+/* Takes the text up to the first separator outside brackets, that separator, and blanks. */
+static struct slice syntax_take(struct slice *rest, char separator)
 {
-    while (p->line[p->at] == ' ') p->at++;
-}
+    struct slice piece = slice_of(rest->at, 0);
+    size_t n = 0;
 
-static struct syntax_node *node(struct parser *p, uint8_t i) { return &p->syntax->nodes[i]; }
-
-/* A new node, or 0 when there is no room. */
-static uint8_t node_add(struct parser *p, enum syntax_kind kind, size_t start)
-{
-    uint8_t i = p->syntax->n;
-
-    if (i == SYNTAX_NODES_MAX) {
-        p->bad = true;
-        return 0;
+    for (int depth = 0; n < rest->bytes && (depth > 0 || rest->at[n] != separator); n++) {
+        depth += (strchr("[<", rest->at[n]) != NULL) - (strchr("]>", rest->at[n]) != NULL);
+        if (rest->at[n] != ' ') piece.bytes = n + 1;
     }
-    p->syntax->n++;
-    *node(p, i) = (struct syntax_node){.kind = kind, .start = start};
-    return i;
+    while (n < rest->bytes && (rest->at[n] == separator || rest->at[n] == ' ')) n++;
+    *rest = slice_of(rest->at + n, rest->bytes - n);
+    return piece;
 }
 
-/* Put what begins at first under one node, unless it is one already. */
-static uint8_t wrap(struct parser *p, enum syntax_kind kind, uint8_t first)
+/* Takes "x [x ...]" and returns x; or, if the text does not begin so, nothing. */
+static struct slice syntax_take_repeated(struct slice *rest)
 {
-    uint8_t i;
-
-    if (first == 0 || node(p, first)->next == 0) return first;
-    i = node_add(p, kind, node(p, first)->start);
-    if (i != 0) node(p, i)->child = first;
-    return i;
-}
-
-static bool is_upper(struct slice word)
-{
-    bool letter = false;
-
-    for (size_t i = 0; i < word.bytes; i++) {
-        if (word.at[i] >= 'a' && word.at[i] <= 'z') return false;
-        letter |= word.at[i] >= 'A' && word.at[i] <= 'Z';
+    for (struct slice after = *rest; after.bytes > 0;) {
+        struct slice item = syntax_take(&after, ' ');
+        if (item.at == rest->at) continue;
+        struct slice x = slice_of(rest->at, (size_t)(item.at - rest->at) - 1);
+        if (item.bytes != x.bytes + strlen("[ ...]") || memcmp(item.at + 1, x.at, x.bytes) != 0 ||
+            item.at[item.bytes - 2] != '.')
+            continue;
+        *rest = after;
+        return x;
     }
-    return letter;
+    return slice_of("", 0);
 }
 
-static struct slice word_at(struct parser *p)
+/* One node for all of the text. */
+static struct syntax_node syntax_group(struct slice text)
 {
-    size_t n = strcspn(p->line + p->at, " []<>|");
+    struct slice rest = text, repeated = syntax_take_repeated(&rest);
+    bool multiple = repeated.bytes > 0 && rest.bytes == 0;
+    struct syntax_node node = {.kind = SYNTAX_BLOCK, .children = multiple ? repeated : text};
+    struct syntax_node others = node, only;
 
-    return slice_of(p->line + p->at, n);
+    rest = node.children;
+    syntax_take(&rest, '|');
+    if (rest.bytes > 0) node.kind = SYNTAX_ONE_OF;
+    else if (syntax_next(&others, &only) && others.children.bytes == 0) node = only;
+    node.multiple |= multiple;
+    return node;
 }
 
-/* A word, and when it is a token the plain words after it, which belong to it. */
-static uint8_t parse_words(struct parser *p)
+/* A token with the arguments after it: "GET", "EX seconds", "GET encoding offset". */
+static struct syntax_node syntax_take_arguments(struct slice token, struct slice *rest)
 {
-    size_t start = p->at;
-    struct slice word = word_at(p);
-    bool token = is_upper(word);
-    uint8_t i = node_add(p, token ? SYNTAX_TOKEN : SYNTAX_ARGUMENT, start), first = 0, last = 0;
+    struct slice words = slice_of(rest->at, 0);
+    size_t n = 0;
 
-    p->at += word.bytes;
-    if (!token) {
-        node(p, i)->name = word;
-        return i;
+    for (; rest->bytes > 0 && islower((unsigned char)*rest->at); n++) {
+        struct slice word = syntax_take_repeated(rest); /* "ID id [id ...]" is told as "ID id" */
+        if (word.bytes == 0) word = syntax_take(rest, ' ');
+        words.bytes = (size_t)(word.at + word.bytes - words.at);
     }
-    node(p, i)->token = word;
-    for (;;) {
-        uint8_t child;
-        skip_blanks(p);
-        word = word_at(p);
-        if (word.bytes == 0 || is_upper(word) || word.at[0] == '.') break;
-        child = node_add(p, SYNTAX_ARGUMENT, p->at);
-        if (child == 0) return 0;
-        node(p, child)->name = word;
-        if (first == 0) first = child;
-        else node(p, last)->next = child;
-        last = child;
-        p->at += word.bytes;
-    }
-    if (first != 0 && first == last) { /* EX seconds */
-        node(p, i)->kind = SYNTAX_ARGUMENT;
-        node(p, i)->name = node(p, first)->name;
-    } else if (first != 0) { /* GET encoding offset */
-        node(p, i)->kind = SYNTAX_BLOCK;
-        node(p, i)->child = first;
-    }
-    return i;
+    if (n > 1) return (struct syntax_node){.kind = SYNTAX_BLOCK, .token = token, .children = words};
+    return (struct syntax_node){
+        .kind = n ? SYNTAX_ARGUMENT : SYNTAX_TOKEN, .token = token, .name = words};
 }
 
-/* "[x ...]" after an x: x is multiple.  Does the bracket at p->at say so?  Then it is skipped, and
- * *ret_start is where x begins. */
-static bool parse_repeat(struct parser *p, size_t *ret_start)
+bool syntax_next(struct syntax_node *parent, struct syntax_node *ret)
 {
-    const char *open = p->line + p->at, *close = open;
-    size_t end = p->at, bytes;
-    int depth = 0;
+    struct slice *rest = &parent->children, item;
 
-    do {
-        if (*close == '\0') return false;
-        if (*close == '[') depth++;
-        if (*close == ']') depth--;
-        close++;
-    } while (depth > 0);
-    bytes = (size_t)(close - open);
-    if (bytes < sizeof "[x ...]" - 1 || memcmp(close - 5, " ...]", 5) != 0) return false;
-    bytes -= sizeof "[ ...]" - 1;
-    while (end > 0 && p->line[end - 1] == ' ') end--;
-    if (end < bytes || memcmp(p->line + end - bytes, open + 1, bytes) != 0) return false;
-    p->at += (size_t)(close - open);
-    *ret_start = end - bytes;
+    if (rest->bytes == 0) return false;
+    if (parent->kind == SYNTAX_ONE_OF) {
+        *ret = syntax_group(syntax_take(rest, '|'));
+    } else if ((item = syntax_take_repeated(rest)).bytes > 0) {
+        *ret = syntax_group(item);
+        ret->multiple = true;
+    } else if (*rest->at == '[' || *rest->at == '<') {
+        item = syntax_take(rest, ' ');
+        *ret = syntax_group(slice_of(item.at + 1, item.bytes - 2));
+        ret->optional |= *item.at == '[';
+    } else if (isupper((unsigned char)*rest->at)) {
+        *ret = syntax_take_arguments(syntax_take(rest, ' '), rest);
+    } else {
+        *ret = (struct syntax_node){.kind = SYNTAX_ARGUMENT, .name = syntax_take(rest, ' ')};
+    }
+    if (rest->bytes > 0 && *rest->at == '.') { /* "x ..." */
+        syntax_take(rest, ' ');
+        ret->multiple = true;
+    }
     return true;
 }
 
-static uint8_t parse_group(struct parser *p, char close);
-
-static uint8_t parse_bracket(struct parser *p)
+bool syntax_is_valid(const char *line)
 {
-    bool optional = p->line[p->at] == '[';
-    uint8_t i;
+    char closers[8] = "";
+    size_t depth = 0;
 
-    p->at++;
-    i = parse_group(p, optional ? ']' : '>');
-    if (i != 0 && optional) node(p, i)->optional = true;
-    return i;
-}
-
-/* What begins at start, in a list that begins at *first and ends at *last, is multiple. */
-static void repeat_from(struct parser *p, size_t start, uint8_t *first, uint8_t *last)
-{
-    uint8_t from = *first, before = 0, i;
-
-    while (from != 0 && node(p, from)->start != start) {
-        before = from;
-        from = node(p, from)->next;
+    for (; *line != '\0'; line++) {
+        if (strchr("|]>", *line) != NULL && depth == 0) return false;
+        if (strchr("]>", *line) != NULL && closers[--depth] != *line) return false;
+        if (strchr("[<", *line) == NULL) continue;
+        if (depth == sizeof closers) return false;
+        closers[depth++] = *line == '[' ? ']' : '>';
     }
-    i = wrap(p, SYNTAX_BLOCK, from);
-    if (i == 0) return;
-    node(p, i)->multiple = true;
-    if (before == 0) *first = i;
-    else node(p, before)->next = i;
-    *last = i;
-}
-
-/* Elements up to | or a closing bracket; the first of them.  *ret_all: "[... ...]" repeats the
- * whole group, of which this is one alternative. */
-static uint8_t parse_sequence(struct parser *p, size_t group_start, bool *ret_all)
-{
-    uint8_t first = 0, last = 0;
-
-    while (!p->bad) {
-        size_t start;
-        uint8_t i;
-        char c;
-
-        skip_blanks(p);
-        c = p->line[p->at];
-        if (c == '\0' || strchr("|]>", c) != NULL) break;
-        if (c == '[' && parse_repeat(p, &start)) {
-            if (start == group_start) *ret_all = true;
-            else repeat_from(p, start, &first, &last);
-            continue;
-        }
-        if (last != 0 && strncmp(p->line + p->at, "...", 3) == 0) {
-            node(p, last)->multiple = true;
-            p->at += 3;
-            continue;
-        }
-        i = c == '[' || c == '<' ? parse_bracket(p) : parse_words(p);
-        if (i == 0) p->bad = true;
-        else if (first == 0) first = i;
-        else node(p, last)->next = i;
-        last = i;
-    }
-    return first;
-}
-
-/* Alternatives up to the closing bracket; one node. */
-static uint8_t parse_group(struct parser *p, char close)
-{
-    size_t start;
-    uint8_t first = 0, last = 0, i;
-    bool all = false;
-
-    if (++p->depth > DEPTH_MAX) p->bad = true;
-    skip_blanks(p);
-    start = p->at;
-    while (!p->bad) {
-        uint8_t sequence = wrap(p, SYNTAX_BLOCK, parse_sequence(p, start, &all));
-        if (sequence == 0) break;
-        if (first == 0) first = sequence;
-        else node(p, last)->next = sequence;
-        last = sequence;
-        if (p->line[p->at] != '|') break;
-        p->at++;
-    }
-    p->depth--;
-    if (p->line[p->at] != close) p->bad = true;
-    if (close != '\0' && !p->bad) p->at++;
-    i = wrap(p, SYNTAX_ONE_OF, first);
-    if (i != 0 && all) node(p, i)->multiple = true;
-    return i;
-}
-
-bool syntax_parse(const char *line, struct syntax *ret)
-{
-    struct parser p = {.syntax = ret, .line = line};
-    bool all = false;
-
-    ret->n = 0;
-    node_add(&p, SYNTAX_BLOCK, 0);
-    ret->nodes[0].child = parse_sequence(&p, SIZE_MAX, &all);
-    return !p.bad && line[p.at] == '\0';
-}
-
-struct slice syntax_name(const struct syntax *syntax, uint8_t i)
-{
-    const struct syntax_node *node = &syntax->nodes[i];
-
-    while (node->token.bytes == 0 && node->name.bytes == 0 && node->child != 0)
-        node = &syntax->nodes[node->child];
-    return node->name.bytes != 0 ? node->name : node->token;
+    return depth == 0;
 }

@@ -5,13 +5,14 @@
  *   lower case      an argument           [...]          optional
  *   UPPER CASE      a word as it stands   <a | b>        one of
  *   WORD argument   an argument after a word             [x ...]   once more, any number of times
+ *
+ * The tree is not built: a node is a piece of the line, and its children are read off that piece.
+ * Lines are constants of the program; a test asks syntax_is_valid() of each.
  */
 #ifndef CORE_COMMAND_INTROSPECT_SYNTAX_H
 #define CORE_COMMAND_INTROSPECT_SYNTAX_H
 
 #include "core/base/bytes.h"
-
-#define SYNTAX_NODES_MAX 64
 
 enum syntax_kind {
     SYNTAX_ARGUMENT, /* name; token when a word stands before it */
@@ -24,19 +25,12 @@ struct syntax_node {
     enum syntax_kind kind;
     struct slice name, token; /* of the line; empty: none */
     bool optional, multiple;
-    uint8_t child, next; /* indexes; 0: none, since node 0 is the root */
-    size_t start;        /* where it begins in the line */
+    struct slice children; /* their text; empty: none.  A whole line is that of a SYNTAX_BLOCK */
 };
 
-struct syntax {
-    struct syntax_node nodes[SYNTAX_NODES_MAX]; /* [0]: the root, a block */
-    uint8_t n;
-};
-
-/* syntax_parse - false: too long, too deep, or brackets that do not match. */
-bool syntax_parse(const char *line, struct syntax *ret);
-
-/* syntax_name - what a client calls the node: a group is called by its first member. */
-struct slice syntax_name(const struct syntax *syntax, uint8_t i);
+/* syntax_next - takes the first child off parent; false: none is left. */
+bool syntax_next(struct syntax_node *parent, struct syntax_node *ret);
+/* syntax_is_valid - brackets match, and alternatives stand inside them. */
+bool syntax_is_valid(const char *line);
 
 #endif

@@ -17,17 +17,6 @@ static void run_users(struct call *call)
 
 #define CATEGORIES_MAX 32
 
-/* Is the row in this category?  Names have an @ in front. */
-static bool is_in(const struct command *row, struct slice category)
-{
-    const char *words[INTROSPECT_WORDS_MAX];
-    size_t n = introspect_categories(row, words);
-
-    while (n-- > 0)
-        if (slice_is(category, words[n] + 1)) return true;
-    return false;
-}
-
 /* Every category that some command is in. */
 static void cat_all(struct reply *reply)
 {
@@ -52,7 +41,7 @@ static uint64_t cat_row(struct reply *reply, const struct command *row, struct s
 
     for (const struct command *c = row->children; c != NULL && c->name != NULL; c++)
         n += cat_row(reply, c, category);
-    if (row->children != NULL || !is_in(row, category)) return n;
+    if (row->children != NULL || !introspect_in_category(row, category)) return n;
     reply_text(reply, row->name);
     return n + 1;
 }

@@ -114,29 +114,28 @@ Test(introspect, every_syntax_line_can_be_parsed)
 {
     for (size_t i = 0; i < command_count(); i++) {
         const struct command *row = command_at(i);
-        struct syntax syntax;
 
-        cr_expect(syntax_parse(row->syntax, &syntax), "%s: %s", row->name, row->syntax);
+        cr_expect(syntax_is_valid(row->syntax), "%s: %s", row->name, row->syntax);
         for (size_t j = 0; j < introspect_n_children(row); j++)
-            cr_expect(syntax_parse(row->children[j].syntax, &syntax), "%s: %s", row->children[j].name,
+            cr_expect(syntax_is_valid(row->children[j].syntax), "%s: %s", row->children[j].name,
                       row->children[j].syntax);
     }
 }
 
 /* The tree written out again, with what a client would see. */
-static void show(const struct syntax *s, uint8_t i, char *to)
+static void show(struct syntax_node parent, char *to)
 {
-    for (; i != 0; i = s->nodes[i].next) {
-        const struct syntax_node *node = &s->nodes[i];
+    for (struct syntax_node child; syntax_next(&parent, &child);) {
+        const struct syntax_node *node = &child;
         static const char *const kinds[] = {"", "", "one", "block"};
 
         if (to[0] != '\0' && to[strlen(to) - 1] != '(') strcat(to, " ");
         sprintf(to + strlen(to), "%s%.*s%s%.*s", kinds[node->kind], (int)node->token.bytes,
                 node->token.bytes ? node->token.at : "", node->token.bytes && node->name.bytes ? "=" : "",
                 (int)node->name.bytes, node->name.bytes ? node->name.at : "");
-        if (node->child != 0) {
+        if (node->children.bytes != 0) {
             strcat(to, "(");
-            show(s, node->child, to);
+            show(child, to);
             strcat(to, ")");
         }
         if (node->optional) strcat(to, "?");
@@ -147,11 +146,10 @@ static void show(const struct syntax *s, uint8_t i, char *to)
 static const char *tree(const char *line)
 {
     static char shown[1024];
-    struct syntax syntax;
 
     shown[0] = '\0';
-    if (!syntax_parse(line, &syntax)) return "bad";
-    show(&syntax, syntax.nodes[0].child, shown);
+    if (!syntax_is_valid(line)) return "bad";
+    show((struct syntax_node){.kind = SYNTAX_BLOCK, .children = {line, strlen(line)}}, shown);
     return shown;
 }
 
@@ -176,9 +174,10 @@ Test(introspect, syntax_becomes_a_tree)
     cr_expect_str_eq(tree("key [a>"), "bad");
     cr_expect_str_eq(tree("a | b"), "bad");
     cr_expect_str_eq(tree("[[[[[[[[[a]]]]]]]]]"), "bad");
-    cr_expect_str_eq(tree("a b c d e f g h a b c d e f g h a b c d e f g h a b c d e f g h "
-                          "a b c d e f g h a b c d e f g h a b c d e f g h a b c d e f g h"),
-                     "bad");
+    const char *many = "a b c d e f g h a b c d e f g h a b c d e f g h a b c d e f g h "
+                       "a b c d e f g h a b c d e f g h a b c d e f g h a b c d e f g h";
+
+    cr_expect_str_eq(tree(many), many);
 }
 
 Test(introspect, docs)

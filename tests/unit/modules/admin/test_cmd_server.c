@@ -17,14 +17,13 @@
 
 static void check_row(const struct command *row, const char *parent)
 {
-    struct syntax syntax;
     size_t n = parent ? strlen(parent) : 0;
 
     cr_expect_not_null(row->run, "%s", row->name);
     cr_expect_neq(row->arity, 0, "%s", row->name);
     cr_expect(row->group && *row->group && row->since && *row->since, "%s", row->name);
     cr_assert_not_null(row->syntax, "%s", row->name);
-    cr_expect(syntax_parse(row->syntax, &syntax), "%s: %s", row->name, row->syntax);
+    cr_expect(syntax_is_valid(row->syntax), "%s: %s", row->name, row->syntax);
     cr_assert_not_null(row->summary, "%s", row->name);
     cr_expect_eq(row->summary[strlen(row->summary) - 1], '.', "%s", row->name);
     cr_expect_eq(row->children != NULL, (row->flags & COMMAND_SUBCOMMANDS) != 0, "%s", row->name);
