@@ -5,5 +5,5 @@ extern const struct module admin_module, observe_module, durable_module, cluster
 
 /* They start in this order and close in reverse: cluster stands on durable. */
 const struct module *const modules[] = {
-    &admin_module, &observe_module, &durable_module, &cluster_module, NULL,
+    &admin_module, &durable_module, &cluster_module, &observe_module, NULL,
 };

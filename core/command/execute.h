@@ -44,7 +44,7 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* Keep this command, unchecked; execute it when the session's requests are done. */
     void (*hold)(void *arg, struct call *call);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
-    int64_t (*clock_skew_s)(void);
+    int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;
 };
 
@@ -64,6 +64,7 @@ struct executor {
     uint32_t keys_room;
     uint32_t n_untimed; /* since apply_ns was measured */
     struct error_stats errors;
+    void *owner; /* of the room above, for the commands that it has registered */
 };
 
 int executor_open(struct executor *x, struct store *store, struct error *error);
@@ -71,7 +72,7 @@ void executor_close(struct executor *x);
 
 static inline int64_t executor_clock_skew_s(const struct executor *x)
 {
-    return x != NULL && x->hooks.clock_skew_s != NULL ? x->hooks.clock_skew_s() : 0;
+    return x != NULL && x->hooks.clock_skew_s != NULL ? x->hooks.clock_skew_s(x) : 0;
 }
 
 struct execute_item {

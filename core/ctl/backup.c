@@ -1,7 +1,7 @@
 /* backup.c - `loomctl backup FILE`: from a node that runs into a file that is whole or not there.
  *
- * LOOM.BACKUP of the node (modules/durable/cmd_backup.h) takes a snapshot, pins it and hands out its
- * files; here they become an archive (core/journal/archive.h) under FILE.part, which is synced,
+ * LOOM.BACKUP of the node (modules/durable/cmd_backup.h) takes a snapshot, pins it and hands out
+ * its files; here they become an archive (core/journal/archive.h) under FILE.part, which is synced,
  * read back, and then gets its name.
  */
 #include "core/ctl/backup.h"

@@ -1,4 +1,4 @@
-/* cmd_rows.h - the subcommands of this room's commands, file by file, and what they share. */
+/* cmd_rows.h - how the modules write the rows of their commands. */
 #ifndef CORE_SERVER_CMD_ROWS_H
 #define CORE_SERVER_CMD_ROWS_H
 
@@ -26,20 +26,7 @@
      .children = children_}
 #define CMD_END {.name = NULL}
 
-extern const struct command cmd_rows_acl[];
-extern const struct command cmd_rows_backup[];
-extern const struct command cmd_rows_client[];
-extern const struct command cmd_rows_cluster[];
-extern const struct command cmd_rows_config[];
-extern const struct command cmd_rows_debug[];
-extern const struct command cmd_rows_latency[];
-extern const struct command cmd_rows_loom_cluster[];
-extern const struct command cmd_rows_memory[];
-extern const struct command cmd_rows_module[];
-extern const struct command cmd_rows_plugin[];
-extern const struct command cmd_rows_slowlog[];
-
-/* cmd_help - HELP of any of them, from its rows. */
+/* cmd_help - HELP of any container, from its rows. */
 void cmd_help(struct call *call);
 
 #endif

@@ -29,20 +29,25 @@ static char *reserve(struct text *text, size_t bytes)
     return text->at + text->used;
 }
 
+void text_add_va(struct text *text, const char *format, va_list args)
+{
+    va_list measured;
+
+    va_copy(measured, args);
+    int n = vsnprintf(NULL, 0, format, measured);
+    char *at = n < 0 ? NULL : reserve(text, (size_t)n + 1);
+
+    va_end(measured);
+    if (at != NULL) text->used += (size_t)vsnprintf(at, (size_t)n + 1, format, args);
+}
+
 void text_add(struct text *text, const char *format, ...)
 {
     va_list args;
-    char *at;
-    int n;
 
     va_start(args, format);
-    n = vsnprintf(NULL, 0, format, args);
+    text_add_va(text, format, args);
     va_end(args);
-    if (n < 0 || (at = reserve(text, (size_t)n + 1)) == NULL) return;
-    va_start(args, format);
-    vsnprintf(at, (size_t)n + 1, format, args);
-    va_end(args);
-    text->used += (size_t)n;
 }
 
 void text_add_bytes(struct text *text, const char *from, size_t bytes)

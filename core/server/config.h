@@ -143,10 +143,9 @@ void config_free(struct config *config);
 
 /* config_check - what `loomcache --check-config FILE` does: load, say so, exit code 0 or 2. */
 int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
-/* config_describe - what `loomcache --describe` does, plugins of the path included.  The core's
- * metrics come from the caller.  Exit code 0 or 2. */
-int config_describe(const struct config_args *args, char *const *environment,
-                    const struct describe_metric *metrics, size_t n_metrics, FILE *out, FILE *err);
+/* config_describe - what `loomcache --describe` does, plugins of the path included.  Exit code
+ * 0 or 2. */
+int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
 
 /* config_settings - the keys set for one plugin, to hand to plugin_instance_create(). */
 const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,

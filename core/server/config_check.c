@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "core/server/config_private.h"
+#include "core/server/facts.h"
 
 #define EXIT_CONFIG 2
 
@@ -45,8 +46,7 @@ static void config_describe_row(FILE *out, enum describe_format format,
     describe_option(out, format, &option);
 }
 
-int config_describe(const struct config_args *args, char *const *environment,
-                    const struct describe_metric *metrics, size_t n_metrics, FILE *out, FILE *err)
+int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err)
 {
     enum describe_format format = args->json ? DESCRIBE_JSON : DESCRIBE_TEXT;
     struct error error = {0};
@@ -54,7 +54,10 @@ int config_describe(const struct config_args *args, char *const *environment,
     int rc;
 
     if (config == NULL) return EXIT_CONFIG;
-    rc = registry_load_all(config->registry, &error);
+    size_t n_metrics;
+    const struct describe_metric *metrics = facts_describe(config, &n_metrics);
+
+    rc = metrics != NULL ? registry_load_all(config->registry, &error) : config_no_memory(&error);
     for (size_t i = 0; i < config->state->n_rows; i++)
         config_describe_row(out, format, &config->state->keys[i].row);
     for (size_t i = 0; i < n_metrics; i++) describe_metric(out, format, &metrics[i]);

@@ -25,9 +25,8 @@
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
 #include "core/server/listen.h"
+#include "core/server/module.h"
 #include "core/wire/http.h"
-#include "modules/durable/cmd_backup.h"
-#include "modules/observe/health.h"
 
 #define WRITE_PIECES 64
 #define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */
@@ -61,7 +60,7 @@ static void unlink_conn(struct conn *conn)
      * takes the two the other way round. */
     transaction_free(&conn->session);
     requests_drop(conn);
-    backup_client_gone(conn->session.id);
+    MODULES_TELL(client_closed, loop->server, conn->session.id);
     pthread_mutex_lock(&loop->conns_lock);
     if (loop->idle_cursor == conn) loop->idle_cursor = conn->next;
     if (conn->prev != NULL) conn->prev->next = conn->next;
@@ -289,7 +288,7 @@ void conn_send_reply(struct conn *conn, bool close)
     }
     flush(conn);
     if (conn->closing == CONN_FINISHING || (close && conn->closing == CONN_OPEN)) conn_finish(conn);
-    /* What nobody will read, up to the output limit of it, must not wait for the next command. */
+    /* What no client reads, up to the output limit of it, must not wait for the next command. */
     if (conn->closing == CONN_CLOSED) reply_begin(&conn->loop->reply, 2, 0);
 }
 
@@ -321,10 +320,9 @@ static void answer_http(struct conn *conn, struct slice line)
     reply_begin(&body, 2, 65536);
     bool head_only = status == HTTP_OK && request.head;
 
-    if (status == HTTP_OK && health_render(conn->loop->server, request.path, &sink, &status) != 0)
-        status = 503;
+    if (status == HTTP_OK) status = modules_http_page(conn->loop->server, request.path, &sink);
     if (status == HTTP_MORE) status = 400;
-    if (reply_waiting(&body) > 0) type = HEALTH_CONTENT_TYPE;
+    if (reply_waiting(&body) > 0) type = "application/json";
     else reply_raw(&body, http_reason(status), strlen(http_reason(status)));
     reply_raw(reply, head, http_head(head, status, type, reply_waiting(&body)));
     if (!head_only) reply_raw(reply, body.at, reply_waiting(&body));
@@ -555,7 +553,7 @@ void conn_resume_reading(struct conn *conn)
     if (conn->closing == CONN_OPEN) start_reading(conn);
 }
 
-static void give_up(struct loop *loop, int fd, struct conn *conn)
+static void abandon_socket(struct loop *loop, int fd, struct conn *conn)
 {
     close(fd);
     mem_free(MEM_CONN, conn);
@@ -569,7 +567,7 @@ void conn_open(struct loop *loop, int fd)
     struct conn *conn = mem_zalloc(MEM_CONN, sizeof *conn);
 
     if (conn == NULL || uv_tcp_init(&loop->uv, &conn->tcp) != 0) {
-        give_up(loop, fd, conn);
+        abandon_socket(loop, fd, conn);
         return;
     }
     listen_set_options(server, fd);

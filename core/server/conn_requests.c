@@ -7,7 +7,6 @@
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/stats.h"
-#include "modules/cluster/options.h"
 
 /* What one connection may have under way before it is not read any more. */
 #define REQUESTS_MAX 4096u
@@ -94,7 +93,7 @@ static void make_ready(struct conn_requests *t)
     loop->ready = t;
 }
 
-static void add(struct conn_requests *t, struct request *request)
+static void append_request(struct conn_requests *t, struct request *request)
 {
     request->owner = t;
     request->after = NULL;
@@ -119,7 +118,7 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
         return EXECUTE_TAKEN;
     }
     way = submit_queue_propose(loop->queue, call, key, &request);
-    if (way == EXECUTE_TAKEN && request != NULL) add(t, request);
+    if (way == EXECUTE_TAKEN && request != NULL) append_request(t, request);
     if (way == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = request_peek_reply(request);
 
@@ -186,14 +185,14 @@ static void on_done(void *arg, struct request *request)
     else request_free(request);
 }
 
-static bool is_alone(void *arg)
+static bool is_idle_thread(void *arg)
 {
     const struct loop *loop = arg;
 
     return METRIC_READ(loop->n_conns) == 1;
 }
 
-static void on_wake(void *arg)
+static void wake_for_queue(void *arg)
 {
     struct loop *loop = arg;
 
@@ -215,7 +214,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
         return;
     }
     if (had_requests) {
-        add(t, said);
+        append_request(t, said);
         return;
     }
     said->owner = t;
@@ -330,7 +329,7 @@ void requests_pause_if_full(struct conn *conn)
     loop->paused = t;
 }
 
-static void settle(struct conn_requests *t)
+static void settle_requests(struct conn_requests *t)
 {
     struct conn *conn = t->conn;
     struct loop *loop = conn->loop;
@@ -350,7 +349,7 @@ static void settle_ready(struct loop *loop)
 
         loop->ready = t->next_ready;
         t->ready = false;
-        if (t->conn->closing != CONN_CLOSED) settle(t);
+        if (t->conn->closing != CONN_CLOSED) settle_requests(t);
     }
 }
 
@@ -395,7 +394,7 @@ struct request *requests_defer(const struct call *call)
     if (request == NULL) return NULL;
     request->done = false;
     request->silent = call->silent;
-    add(t, request);
+    append_request(t, request);
     return request;
 }
 
@@ -447,7 +446,7 @@ void requests_drop(struct conn *conn)
 int requests_open(struct loop *loop, struct error *error)
 {
     const struct submit_queue_hooks hooks = {
-        .wake = on_wake, .done = on_done, .idle_thread = is_alone, .arg = loop};
+        .wake = wake_for_queue, .done = on_done, .idle_thread = is_idle_thread, .arg = loop};
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 
     if (rc != 0)
@@ -457,7 +456,7 @@ int requests_open(struct loop *loop, struct error *error)
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
     loop->executor.hooks.hold = on_hold;
-    loop->executor.propose_reads = cluster_config(loop->server->config)->enabled;
+    loop->executor.propose_reads = loop->server->routes_reads;
     return 0;
 }
 

@@ -36,10 +36,10 @@ void requests_turn(struct loop *loop);
 bool requests_tick(struct loop *loop, uint32_t budget_us);
 /* requests_defer - the command that runs now is answered later: it writes no reply, what follows is
  * answered after it.  NULL: no memory.  requests_answer - with what reply holds (moved); the
- * connection may be gone, then nobody hears it. */
+ * connection may be gone, then the reply is dropped. */
 struct request *requests_defer(const struct call *call);
 void requests_answer(struct request *request, struct loop *loop, struct reply *reply);
-/* requests_drop - the connection closes: nobody waits for these any more. */
+/* requests_drop - the connection closes: no client waits for these any more. */
 void requests_drop(struct conn *conn);
 
 #endif

@@ -1,6 +1,6 @@
 /* conn_stranger.h - connections that have not yet run a command as an admitted client.
  *
- * Anybody who reaches the port can be one, so strangers must cost little and keep nobody out:
+ * Any host that reaches the port can be one, so strangers must cost little and keep no client out:
  *   - when server.max_clients is reached, the oldest stranger makes way for a new connection;
  *   - one without the password is closed after STRANGER_COMMANDS_MAX commands, which bounds the
  *     work that it causes and the replies that it may leave unread (4 KiB of input count as one);

@@ -74,8 +74,8 @@ static struct post *take_posts(struct ext_loop *ext)
     return posts;
 }
 
-/* What run() posts is for the next turn, so a plugin that posts from its posts starves nobody. */
-static void on_wake(uv_async_t *wake)
+/* What run() posts is for the next turn, so posts from posts cannot starve the event loop. */
+static void run_plugin_posts(uv_async_t *wake)
 {
     struct ext_loop *ext = wake->data;
     struct post *post, *next;
@@ -184,7 +184,7 @@ uint64_t ext_loop_timer(struct ext_loop *ext, uint32_t first_ms, uint32_t repeat
 
 /* ---- watches -------------------------------------------------------------------------------- */
 
-static void on_ready(uv_poll_t *poll, int status, int events)
+static void on_watch_ready(uv_poll_t *poll, int status, int events)
 {
     struct waiter *waiter = poll->data;
     uint64_t id = waiter->id;
@@ -196,7 +196,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
     waiter->ready(waiter->arg, waiter->fd, events & UV_READABLE, events & UV_WRITABLE);
     /* libuv has stopped a watch with an error.  Go on, unless the plugin ended or replaced it. */
     if (status != 0 && waiter->id == id && waiter->n_errors < WATCH_ERRORS_MAX)
-        uv_poll_start(poll, waiter->events, on_ready);
+        uv_poll_start(poll, waiter->events, on_watch_ready);
 }
 
 static struct waiter *watch_of(struct ext_loop *ext, int fd)
@@ -220,7 +220,7 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
         waiter = waiter_new(ext);
         if (waiter == NULL) return 0;
         if (uv_poll_init(ext->uv, &waiter->handle.poll, fd) != 0) {
-            mem_free(MEM_PLUGIN, waiter); /* not a socket, not open, or somebody else's */
+            mem_free(MEM_PLUGIN, waiter); /* not a socket, not open, or watched already */
             return 0;
         }
         waiter->is_watch = true;
@@ -233,7 +233,7 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
     waiter->events = (readable ? UV_READABLE : 0) | (writable ? UV_WRITABLE : 0);
     if (waiter->events == 0) { /* nothing to wait for, for now: it keeps its id */
         uv_poll_stop(&waiter->handle.poll);
-    } else if (uv_poll_start(&waiter->handle.poll, waiter->events, on_ready) != 0) {
+    } else if (uv_poll_start(&waiter->handle.poll, waiter->events, on_watch_ready) != 0) {
         waiter_end(waiter);
         return 0;
     }
@@ -266,7 +266,7 @@ int ext_loop_open(uv_loop_t *uv, uint64_t *now_ms, struct ext_loop **ret, struct
     ext->uv = uv;
     ext->now_ms = now_ms;
     ext->posts_tail = &ext->posts;
-    rc = uv_async_init(uv, &ext->wake, on_wake);
+    rc = uv_async_init(uv, &ext->wake, run_plugin_posts);
     if (rc != 0) {
         mem_free(MEM_PLUGIN, ext);
         return error_set(error, LOOM_E_IO, "no wake-up for a plugin: %s", uv_strerror(rc));

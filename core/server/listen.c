@@ -54,7 +54,7 @@ void listen_set_options(const struct server *server, int fd)
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
 }
 
-static void refuse(struct server *server, int fd, const char *sentence)
+static void refuse_client(struct server *server, int fd, const char *sentence)
 {
     ssize_t ignored = send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
 
@@ -128,7 +128,7 @@ static void newcomer_arrives(struct loop *loop, void *arg)
                loop_post(loop, newcomer_arrives, newcomer) == 0) {
         return;
     } else {
-        refuse(loop->server, newcomer->fd, no_place);
+        refuse_client(loop->server, newcomer->fd, no_place);
     }
     mem_free(MEM_CONN, newcomer);
     __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
@@ -145,7 +145,7 @@ static void newcomer_send(struct loop *loop, int fd)
         __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
     }
     mem_free(MEM_CONN, newcomer);
-    refuse(loop->server, fd, no_place);
+    refuse_client(loop->server, fd, no_place);
 }
 
 static int accept_reserved(struct listeners *all, int listening)
@@ -158,7 +158,8 @@ static int accept_reserved(struct listeners *all, int listening)
         LOG_WARN("server",
                  "out of file descriptors: a client was refused; raise the limit (ulimit -n) "
                  "or lower server.max_clients");
-        refuse(all->server, fd, "-ERR max number of clients reached: out of file descriptors\r\n");
+        refuse_client(all->server, fd,
+                      "-ERR max number of clients reached: out of file descriptors\r\n");
     }
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     return fd;
@@ -193,7 +194,7 @@ static void accept_some(struct listener *listener)
     }
 }
 
-static void on_ready(uv_poll_t *poll, int status, int events)
+static void on_listener_ready(uv_poll_t *poll, int status, int events)
 {
     (void)events;
     if (status == 0) accept_some(poll->data);
@@ -334,7 +335,7 @@ int listeners_start(struct listeners *all, struct error *error)
         listener->poll.data = listener;
         if (rc == 0) {
             all->n_closing++;
-            rc = uv_poll_start(&listener->poll, UV_READABLE, on_ready);
+            rc = uv_poll_start(&listener->poll, UV_READABLE, on_listener_ready);
         }
         if (rc != 0)
             return error_set(error, LOOM_E_IO, "cannot watch a listener: %s", uv_strerror(rc));
@@ -342,7 +343,7 @@ int listeners_start(struct listeners *all, struct error *error)
     return 0;
 }
 
-static void on_closed(uv_handle_t *handle)
+static void on_listener_closed(uv_handle_t *handle)
 {
     struct listener *listener = handle->data;
     struct listeners *all = listener->all;
@@ -365,5 +366,5 @@ void listeners_close(struct listeners *all)
         close(all->reserve_fd);
         mem_free(MEM_OTHER, all);
     }
-    for (uint32_t i = 0; i < n; i++) uv_close((uv_handle_t *)&all->at[i].poll, on_closed);
+    for (uint32_t i = 0; i < n; i++) uv_close((uv_handle_t *)&all->at[i].poll, on_listener_closed);
 }

@@ -10,10 +10,8 @@
 #include "core/base/mem.h"
 #include "core/server/conn.h"
 #include "core/server/conn_requests.h"
+#include "core/server/module.h"
 #include "core/server/timekeeping.h"
-#include "modules/observe/info.h"
-#include "modules/observe/latency.h"
-#include "modules/observe/slowlog.h"
 
 #define IDLE_SWEEP 512 /* connections looked at per tick */
 
@@ -39,7 +37,7 @@ int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void
     return 0;
 }
 
-static void on_wake(uv_async_t *wake)
+static void run_loop_posts(uv_async_t *wake)
 {
     struct loop *loop = wake->data;
     struct loop_request *request;
@@ -120,7 +118,7 @@ static void on_housekeeping(uv_timer_t *timer)
     uint64_t ns = loop->pace.ended_ns - start_ns;
 
     if (ns > METRIC_READ(loop->stats.turn_max_ns)) METRIC_SET(loop->stats.turn_max_ns, ns);
-    if (expired > 0) latency_add(loop->server->latency, "expire-cycle", ns);
+    if (expired > 0) MODULES_TELL(keys_expired, loop->server, ns);
 }
 
 static void on_tick(uv_timer_t *timer)
@@ -129,11 +127,11 @@ static void on_tick(uv_timer_t *timer)
     struct server *server = loop->server;
 
     if (__atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE) <= loop->index)
-        return; /* whoever starts the threads has not counted this one yet */
+        return; /* the control thread has not counted this one yet */
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
-    if (loop->index == 0) info_tick(server, uv_timer_get_repeat(timer));
+    if (loop->index == 0) MODULES_TELL(tick, server, uv_timer_get_repeat(timer));
 }
 
 void loop_set_tick(struct loop *loop, void *arg)
@@ -142,22 +140,15 @@ void loop_set_tick(struct loop *loop, void *arg)
     uv_timer_again(&loop->tick);
 }
 
-/* ---- slow commands --------------------------------------------------------------------------- */
-
 static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
-    struct loop *loop = arg;
-    char peer[64] = "";
-
-    latency_add(loop->server->latency, "command", ns);
-    if (call->command == NULL || (call->command->flags & COMMAND_NO_SLOWLOG)) return;
-    if (!call->detached) conn_peer(conn_of(call->session), peer, sizeof peer);
-    slowlog_add(loop->server->slowlog, call, ns, peer, call->detached ? NULL : call->session->name);
+    (void)arg;
+    MODULES_TELL(slow_command, call, ns);
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-static void *run(void *arg)
+static void *loop_main(void *arg)
 {
     struct loop *loop = arg;
     char name[16];
@@ -193,10 +184,12 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     int rc = executor_open(&loop->executor, server->store, error);
 
     if (rc != 0) return rc;
+    loop->executor.owner = server;
+    loop->executor.loading = server->n_loading > 0;
     loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);
-    if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, on_wake);
+    if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, run_loop_posts);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->tick);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
     if (rc == 0) rc = uv_check_init(&loop->uv, &loop->turn_end);
@@ -224,7 +217,7 @@ struct loop *loop_start(struct server *server, uint32_t index, struct error *err
         loop_free(loop);
         return NULL;
     }
-    if (pthread_create(&loop->thread, NULL, run, loop) != 0) {
+    if (pthread_create(&loop->thread, NULL, loop_main, loop) != 0) {
         error_set(error, LOOM_E_IO, "cannot start I/O thread %u: the limit on threads?", index);
         loop_free(loop);
         return NULL;
@@ -277,11 +270,4 @@ void loop_release(struct loop *loop)
     uv_loop_close(&loop->uv);
     requests_close(loop);
     loop_free(loop);
-}
-
-void loop_stop(struct loop *loop)
-{
-    if (loop == NULL) return;
-    loop_join(loop);
-    loop_release(loop);
 }

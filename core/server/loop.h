@@ -19,7 +19,7 @@ struct conn;
 struct conn_requests; /* conn_requests.h */
 struct submit_queue;  /* core/replica/stream/submit_queue.h */
 
-struct loop_stats { /* written by the loop, read by anybody (METRIC_READ) */
+struct loop_stats { /* written by the loop, read by any thread (METRIC_READ) */
     uint64_t bytes_in, bytes_out;
     uint64_t commands;
     uint64_t protocol_errors, output_overruns, idle_closed;
@@ -79,7 +79,6 @@ void loop_set_tick(struct loop *loop, void *arg);
 void loop_leave(struct loop *loop);
 /* loop_drain - close each connection as soon as its replies are out.  [any-thread] */
 void loop_drain(struct loop *loop);
-void loop_stop(struct loop *loop); /* loop_join(), loop_release() */
 /* loop_join - close what is left, end the thread.  Others may still post and wake until
  * loop_release(), which frees the loop. */
 void loop_join(struct loop *loop);

@@ -9,26 +9,25 @@
 #include "core/server/healthcheck.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
-#include "modules/observe/metrics.h"
 
 #define EXIT_CONFIG 2 /* the configuration is not acceptable */
 
 extern char **environ;
 
-static int say(const struct error *error)
+static int report_failure(const struct error *error)
 {
     fprintf(stderr, "loomcache: %s\n", error->text);
     return error->code == LOOM_E_CONFIG ? EXIT_CONFIG : EXIT_START;
 }
 
-static int run(const struct config_args *args)
+static int run_node(const struct config_args *args)
 {
     static struct server server;
     struct config *config;
     struct error error = {0};
 
     if (config_load(args, environ, &config, &error) != 0) {
-        say(&error);
+        report_failure(&error);
         return EXIT_CONFIG;
     }
     const struct log_setup settings = {
@@ -36,13 +35,13 @@ static int run(const struct config_args *args)
     int code = 0;
 
     if (log_setup(&settings, &error) != 0) {
-        code = say(&error);
+        code = report_failure(&error);
         config_free(config);
         return code;
     }
     for (size_t i = 0; i < config->n_warnings; i++) LOG_WARN("config", "%s", config->warnings[i]);
     if (server_open(&server, config, &error) == 0) code = server_run(&server);
-    else code = say(&error);
+    else code = report_failure(&error);
     server_close(&server);
     config_free(config);
     return code;
@@ -70,8 +69,6 @@ int main(int argc, char **argv)
 {
     struct config_args args;
     struct error error = {0};
-    size_t n_metrics;
-    const struct describe_metric *metrics;
 
     process_keep_arguments(argv);
     if (config_args_parse(argc, argv, &args, &error) != 0) {
@@ -81,15 +78,13 @@ int main(int argc, char **argv)
     switch (args.mode) {
     case CONFIG_HELP: config_usage(stdout); return 0;
     case CONFIG_COMMANDS:
-        if (server_register_commands(&error) != 0) return say(&error);
+        if (server_register_commands(&error) != 0) return report_failure(&error);
         command_document(stdout);
         return 0;
     case CONFIG_HEALTHCHECK: return healthcheck(&args);
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;
     case CONFIG_CHECK: return config_check(&args, environ, stdout, stderr);
-    case CONFIG_DESCRIBE:
-        metrics = metrics_describe(&n_metrics);
-        return config_describe(&args, environ, metrics, n_metrics, stdout, stderr);
-    default: return run(&args);
+    case CONFIG_DESCRIBE: return config_describe(&args, environ, stdout, stderr);
+    default: return run_node(&args);
     }
 }

@@ -1,21 +1,76 @@
-/* module.h - all that the server knows of a module: one table.  modules/README.md is the guide. */
+/* module.h - all that the server knows of a module: one table, of which every slot may be empty.
+ * What a module needs of the server it calls by name.  modules/README.md is the guide.
+ *
+ * Thread: [control], but for what is marked.
+ */
 #ifndef CORE_SERVER_MODULE_H
 #define CORE_SERVER_MODULE_H
 
-#include "core/command/command.h"
+#include "core/server/config_table.h"
+#include "core/server/facts.h"
+#include "core/server/server.h"
+#include "core/server/shutdown.h"
 
-struct config_table;
+/* Each step is taken by all modules, in their order, before the next.  A failure ends the start. */
+enum module_start {
+    MODULE_OPEN,   /* the store is there, threads are not: take ports, folders, memory */
+    MODULE_ATTACH, /* the I/O threads run, clients are not accepted yet: start plugins */
+    MODULE_LOAD,   /* signals are heard: begin what takes long (server->n_loading) */
+    MODULE_SERVE,  /* the data are there, commands get them next */
+    MODULE_STARTS
+};
+
+/* In the reverse order of the modules; also after a start that has failed anywhere. */
+enum module_stop {
+    MODULE_CANCEL, /* before the first phase of a shutdown: give up loading */
+    MODULE_DETACH, /* after its phases, while the I/O threads run: end plugins */
+    MODULE_HALT,   /* the I/O threads have ended and are freed next: end threads that wake them */
+    MODULE_CLOSE,  /* free the rest; the state lives until its libuv handles have closed */
+    MODULE_STOPS
+};
 
 struct module {
     const char *name;
+    size_t state_bytes; /* of module_state(), which begins zeroed */
 
-    const struct config_table *options;    /* its settings: config_table.h; NULL: none */
+    const struct config_table *options;    /* its settings */
     const struct command *const *commands; /* tables of rows, up to NULL */
+    const struct fact_source *facts;       /* up to a zeroed one */
+    const struct shutdown_phase *phases;   /* likewise */
+
+    int (*start[MODULE_STARTS])(struct server *server, struct error *error);
+    void (*stop[MODULE_STOPS])(struct server *server);
+
+    /* Events of the I/O threads, on those; none is on the path of an ordinary command. */
+    void (*tick)(struct server *server, uint64_t every_ms); /* housekeeping of the first thread */
+    void (*keys_expired)(struct server *server, uint64_t took_ns);
+    void (*slow_command)(const struct call *call, uint64_t took_ns); /* executor.slow_ns or more */
+    void (*client_closed)(struct server *server, uint64_t client_id);
+    int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
+    /* An HTTP request on the clients' port: write JSON.  Returns what the sink refused with. */
+    int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out,
+                     int *ret_status);
+
+    /* For node-wide plugins (host_services.h): the extension of this id, or NULL; and their end. */
+    const void *(*extension)(const char *id);
+    void (*plugin_closed)(struct server *server, const void *services);
 };
 
 /* The modules of this program, up to NULL: modules/modules.c. */
 extern const struct module *const modules[];
 
 #define MODULES_EACH(m) for (const struct module *const *at_ = modules, *m; (m = *at_); at_++)
+#define MODULES_TELL(event, ...)                                                                   \
+    MODULES_EACH (told_) told_->event != NULL ? told_->event(__VA_ARGS__) : (void)0
+
+/* modules_create, modules_free - the states.  LOOM_E_NOMEM: free them all the same. */
+int modules_create(struct server *server, struct error *error);
+void modules_free(struct server *server);
+void *module_state(const struct server *server, const struct module *module); /* [any-thread] */
+
+int modules_start(struct server *server, enum module_start step, struct error *error);
+void modules_stop(struct server *server, enum module_stop step);
+/* modules_http_page - of the first module that has pages; returns the HTTP status.  [any-thread] */
+int modules_http_page(struct server *server, struct slice path, const struct loom_sink *out);
 
 #endif

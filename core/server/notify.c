@@ -13,7 +13,7 @@
 #define WAIT_S 1
 
 /* "/path", or "@name" for a name that is in no folder: it begins with a zero byte. */
-static socklen_t address_of(const char *text, struct sockaddr_un *ret)
+static socklen_t manager_address(const char *text, struct sockaddr_un *ret)
 {
     size_t n = strlen(text);
 
@@ -34,7 +34,7 @@ int notify_send(const char *lines, struct error *error)
     int fd, code;
 
     if (where == NULL || *where == '\0') return 0;
-    n_to = address_of(where, &to);
+    n_to = manager_address(where, &to);
     if (n_to == 0)
         return error_set(error, LOOM_E_IO,
                          "NOTIFY_SOCKET is %.100s: expected /path or @name of a socket", where);

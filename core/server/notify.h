@@ -11,7 +11,7 @@
 #define NOTIFY_STOPPING "STOPPING=1\nSTATUS=stopping"
 
 /* notify_send - hands over lines such as NOTIFY_READY; waits a second at most.  Without
- * NOTIFY_SOCKET there is nobody to tell: 0.  LOOM_E_IO: it was not taken.
+ * NOTIFY_SOCKET there is no manager to tell: 0.  LOOM_E_IO: it was not taken.
  * Thread: any; calls getenv(). */
 int notify_send(const char *lines, struct error *error);
 

@@ -2,11 +2,17 @@
 #include "core/server/process.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
-#include <sys/resource.h>
 #include <unistd.h>
+
+#include "core/base/log.h"
+
+#define RSS_INTERVAL_MS 100
+/* The guard lets go below 98 %: a node at its limit should not change its mind with every look. */
+#define RSS_RELEASE(max) ((max) - (max) / 50)
 
 uint64_t process_rss_bytes(void)
 {
@@ -24,20 +30,35 @@ uint64_t process_rss_bytes(void)
     return (uint64_t)resident_pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-double process_cpu_seconds(void)
+static void on_rss(uv_timer_t *timer)
 {
-    struct rusage usage;
+    struct server *server = timer->data;
+    struct store *store = server->store;
+    struct config *config = server->config;
+    bool guarded = !store_can_write(store), refuse;
+    uint64_t max, rss;
 
-    if (getrusage(RUSAGE_SELF, &usage) != 0) return 0;
-    return (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
-           1e-6 * (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
+    config_lock(config);
+    max = config->storage.rss_max_bytes;
+    config_unlock(config);
+    if (max == 0 && !guarded) return;
+    rss = max == 0 ? 0 : process_rss_bytes();
+    refuse = rss > (guarded ? RSS_RELEASE(max) : max);
+    if (refuse == guarded) return;
+    store_set_write_guard(store, refuse);
+    if (refuse)
+        LOG_WARN("server",
+                 "the resident memory is %" PRIu64 " bytes, over storage.rss_max = "
+                 "%" PRIu64 ": writes that need memory are refused",
+                 rss, max);
+    else LOG_INFO("server", "the resident memory is under its guard again: writes are taken");
 }
 
-uint64_t process_max_fds(void)
+void process_guard_rss(struct server *server)
 {
-    struct rlimit limit;
-
-    return getrlimit(RLIMIT_NOFILE, &limit) == 0 ? (uint64_t)limit.rlim_cur : 0;
+    uv_timer_init(&server->uv, &server->rss_guard);
+    server->rss_guard.data = server;
+    uv_timer_start(&server->rss_guard, on_rss, 0, RSS_INTERVAL_MS);
 }
 
 static char **kept_argv;

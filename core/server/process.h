@@ -2,14 +2,13 @@
 #ifndef CORE_SERVER_PROCESS_H
 #define CORE_SERVER_PROCESS_H
 
-#include <stdint.h>
+#include "core/server/server.h"
 
 /* process_rss_bytes - the resident set; 0: the kernel does not say.  About 10 us. */
 uint64_t process_rss_bytes(void);
-/* process_cpu_seconds - user and system time of all threads. */
-double process_cpu_seconds(void);
-/* process_max_fds - the limit on open files. */
-uint64_t process_max_fds(void);
+/* process_guard_rss - until server->rss_guard is closed, have the store refuse writes while the
+ * resident set is over storage.rss_max.  [control] */
+void process_guard_rss(struct server *server);
 
 /* process_keep_arguments - those of main(), for process_restart().  [init] */
 void process_keep_arguments(char **argv);

@@ -8,16 +8,15 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
-#include "core/server/control.h"
+#include "core/server/loop.h"
+#include "core/server/module.h"
 #include "core/server/notify.h"
 #include "core/server/shutdown.h"
-#include "modules/cluster/clustering.h"
-#include "modules/durable/durability.h"
 
 struct runner {
     struct server *server;
     uv_signal_t term, interrupt, hangup;
-    struct shutdown *shutdown;
+    struct shutdown shutdown;
     int code; /* the program's */
 };
 
@@ -46,7 +45,7 @@ static void on_stop(uv_async_t *wake)
     struct runner *runner = wake->data;
 
     tell_manager(NOTIFY_STOPPING);
-    shutdown_begin(runner->shutdown);
+    shutdown_begin(&runner->shutdown);
 }
 
 static void on_end_signal(uv_signal_t *handle, int number)
@@ -60,7 +59,7 @@ static void on_end_signal(uv_signal_t *handle, int number)
     server_stop(runner->server, strsignal(number));
 }
 
-static void said(void *arg, enum loom_log_level level, const char *sentence)
+static void log_reload(void *arg, enum loom_log_level level, const char *sentence)
 {
     (void)arg;
     LOG_AT(level, "config", "%s", sentence);
@@ -74,7 +73,7 @@ static void on_hangup(uv_signal_t *handle, int number)
     (void)number;
     if (server_log_reopen(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
     server_audit(runner->server, "SIGHUP: reading the configuration again");
-    if (config_reload(runner->server->config, said, NULL, &error) != 0)
+    if (config_reload(runner->server->config, log_reload, NULL, &error) != 0)
         LOG_ERROR("config", "%s; nothing was changed", error.text);
 }
 
@@ -94,36 +93,24 @@ static void watch_signals(struct runner *runner)
     uv_signal_start(&runner->hangup, on_hangup, SIGHUP);
 }
 
-static void on_closed(uv_handle_t *handle) { --*(int *)handle->data; }
+static void on_runner_handle_closed(uv_handle_t *handle) { --*(int *)handle->data; }
 
 /* The handles live on the stack of server_run(): wait until the loop has let go of them. */
 static void close_handles(struct runner *runner)
 {
     uv_handle_t *const handles[] = {(uv_handle_t *)&runner->term, (uv_handle_t *)&runner->interrupt,
-                                    (uv_handle_t *)&runner->hangup, (uv_handle_t *)&stop_wake};
+                                    (uv_handle_t *)&runner->hangup, (uv_handle_t *)&stop_wake,
+                                    (uv_handle_t *)&runner->shutdown.timer};
     int open = (int)(sizeof handles / sizeof *handles);
 
     for (size_t i = 0; i < sizeof handles / sizeof *handles; i++) {
         handles[i]->data = &open;
-        uv_close(handles[i], on_closed);
+        uv_close(handles[i], on_runner_handle_closed);
     }
     while (open > 0) uv_run(&runner->server->uv, UV_RUN_NOWAIT);
 }
 
 /* ---- the data -------------------------------------------------------------------------------- */
-
-static void serve(struct server *server)
-{
-    durability_gate(server, false);
-    control_ready(server, true);
-    if (server->replica == NULL)
-        LOG_INFO("persistence", "the data are in memory only and end with this process: "
-                                "server.persistence_enabled = false");
-    LOG_INFO("server", "ready: %s on %s port %u, %u I/O threads, policy %s",
-             server->config->node.id, server->config->server.bind, server->config->server.port,
-             server->n_loops, server->config->eviction.policy);
-    tell_manager(NOTIFY_READY);
-}
 
 static void cannot_serve(struct server *server, const char *what, const struct error *error)
 {
@@ -135,32 +122,28 @@ static void cannot_serve(struct server *server, const char *what, const struct e
     server_stop(server, what);
 }
 
-static void on_recovered(struct server *server, int rc, const struct error *error)
+static void begin_serving(struct server *server)
 {
-    struct error why = {0};
+    struct error error = {0};
 
-    if (METRIC_READ(server->stopping)) return; /* given up, or just too late */
-    if (rc != 0) {
-        cannot_serve(server, "the data cannot be read", error);
+    if (modules_start(server, MODULE_SERVE, &error) != 0) {
+        cannot_serve(server, "the node cannot serve", &error);
         return;
     }
-    config_lock(server->config);
-    durability_apply(server); /* what CONFIG SET has changed meanwhile */
-    config_unlock(server->config);
-    if (clustering_start(server, &why) != 0)
-        cannot_serve(server, "the node cannot join the others", &why);
-    else serve(server);
+    for (uint32_t i = 0; i < server->n_loops; i++)
+        METRIC_SET(server->loops[i]->executor.loading, false);
+    __atomic_store_n(&server->serving, true, __ATOMIC_RELEASE);
+    LOG_INFO("server", "ready: %s on %s port %u, %u I/O threads, policy %s",
+             server->config->node.id, server->config->server.bind, server->config->server.port,
+             server->n_loops, server->config->eviction.policy);
+    tell_manager(NOTIFY_READY);
 }
 
-static int begin(struct runner *runner, struct error *error)
+void server_loaded(struct server *server, const struct error *failure)
 {
-    struct server *server = runner->server;
-    int rc = shutdown_open(server, &runner->shutdown, error);
-
-    if (rc != 0) return rc;
-    if (server->replica != NULL) return durability_recover(server, on_recovered, error);
-    serve(server);
-    return 0;
+    if (METRIC_READ(server->stopping)) return; /* given up, or just too late */
+    if (failure != NULL) cannot_serve(server, "the data cannot be read", failure);
+    else if (--server->n_loading == 0) begin_serving(server);
 }
 
 int server_run(struct server *server)
@@ -171,14 +154,15 @@ int server_run(struct server *server)
     watch_signals(&runner);
     uv_async_init(&server->uv, &stop_wake, on_stop);
     stop_wake.data = &runner;
-    if (begin(&runner, &error) == 0) {
+    shutdown_init(&runner.shutdown, server);
+    if (modules_start(server, MODULE_LOAD, &error) == 0) {
+        if (server->n_loading == 0) begin_serving(server);
         uv_run(&server->uv, UV_RUN_DEFAULT);
-        if (runner.code == 0 && shutdown_failed(runner.shutdown)) runner.code = SHUTDOWN_EXIT_LATE;
+        if (runner.code == 0 && runner.shutdown.failed) runner.code = SHUTDOWN_EXIT_LATE;
     } else {
         fprintf(stderr, "loomcache: %s\n", error.text);
         runner.code = EXIT_START;
     }
     close_handles(&runner);
-    shutdown_close(runner.shutdown);
     return runner.code;
 }

@@ -12,22 +12,20 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/replica.h"
 #include "core/server/config_table.h"
-#include "core/server/control.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
+#include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/shutdown.h"
-#include "modules/cluster/clustering.h"
-#include "modules/durable/durability.h"
-#include "modules/observe/latency.h"
-#include "modules/observe/metrics.h"
-#include "modules/observe/options.h"
-#include "modules/observe/slowlog.h"
 
-struct server *server_the;
+uint64_t server_uptime_ms(const struct server *server)
+{
+    uint64_t now_ms = clock_unix_ms();
+
+    return now_ms > server->started_ms ? now_ms - server->started_ms : 0;
+}
 
 /* ---- the password ---------------------------------------------------------------------------- */
 
@@ -93,9 +91,9 @@ int server_apply_limits(struct server *server, struct error *error)
     return 0;
 }
 
-#define FILES_OWN                                                                                  \
-    256 /* descriptors of the node itself, beside two for each group: its file of a
-                       * snapshot that is written, and the log where a member reads it */
+/* Descriptors of the node itself, beside two for each group: its file of a snapshot that is
+ * written, and the log where a member reads it. */
+#define FILES_OWN 256
 
 /* clients_max - as many as are wanted, or as leave the node itself enough descriptors: it must not
  * run out of them for a crowd's sake.  Raises the limit as far as that goes. */
@@ -194,18 +192,6 @@ static int open_store(struct server *server, struct error *error)
     return server->store ? 0 : error->code;
 }
 
-static int open_recorders(struct server *server, struct error *error)
-{
-    const struct config *config = server->config;
-
-    server->slowlog = slowlog_create(observe_config(config)->slowlog_threshold_us,
-                                     observe_config(config)->slowlog_len);
-    server->latency = latency_create(observe_config(config)->latency_threshold_ms);
-    if (server->slowlog == NULL || server->latency == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the slow log");
-    return 0;
-}
-
 static int start_loops(struct server *server, struct error *error)
 {
     uint32_t n = config_threads(server->config);
@@ -218,35 +204,23 @@ static int start_loops(struct server *server, struct error *error)
     return 0;
 }
 
-static int register_tables(const struct command *const *tables, struct error *error)
-{
-    for (; tables != NULL && *tables != NULL; tables++)
-        if (command_register(*tables) != 0)
-            return error_set(error, LOOM_E_LIMIT,
-                             "a command is registered twice, or there are too many");
-    return 0;
-}
-
 int server_register_commands(struct error *error)
 {
-    static const struct command *const tables[] = {command_rows_string,
-                                                   command_rows_counter,
-                                                   command_rows_bitmap,
-                                                   command_rows_keys,
-                                                   command_rows_expire,
-                                                   command_rows_scan,
-                                                   command_rows_dump,
-                                                   command_rows_object,
-                                                   command_rows_transaction,
-                                                   command_rows_introspect,
-                                                   NULL};
+    static const struct command *const tables[] = {
+        command_rows_string,      command_rows_counter,    command_rows_bitmap, command_rows_keys,
+        command_rows_expire,      command_rows_scan,       command_rows_dump,   command_rows_object,
+        command_rows_transaction, command_rows_introspect,
+    };
 
     if (command_count() > 0) return 0; /* a second server in one process: tests */
-    int rc = register_tables(tables, error);
+    int rc = 0;
 
+    for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
+        rc = command_register(tables[i]);
     MODULES_EACH (module)
-        if (rc == 0) rc = register_tables(module->commands, error);
-    return rc;
+        for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
+            rc = command_register(module->commands[i]);
+    return rc ? error_set(error, rc, "a command is registered twice, or there are too many") : 0;
 }
 
 static void name_run(struct server *server)
@@ -262,7 +236,6 @@ int server_open(struct server *server, struct config *config, struct error *erro
     int rc;
 
     memset(server, 0, sizeof *server);
-    server_the = server;
     server->config = config;
     server->started_ms = clock_unix_ms();
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
@@ -275,18 +248,13 @@ int server_open(struct server *server, struct config *config, struct error *erro
     rc = server_password_set(server, config->server.requirepass);
     if (rc == 0) rc = server_register_commands(error);
     if (rc == 0) rc = open_store(server, error);
-    if (rc == 0) rc = open_recorders(server, error);
-    if (rc == 0) rc = metrics_open(server, &server->metrics, error);
+    if (rc == 0) rc = modules_create(server, error);
     /* The ports before the threads: a port that is taken should be known at once. */
     if (rc == 0) rc = listeners_open(server, &server->listeners, error);
-    if (rc == 0) rc = clustering_open(server, error);
-    if (rc == 0) rc = durability_open(server, error);
+    if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
     if (rc == 0) rc = start_loops(server, error);
-    if (rc == 0) durability_gate(server, true);
-    if (rc == 0) rc = observe_apply_thresholds(server, error);
-    if (rc == 0) rc = control_open(server, &server->control, error);
-    /* After discovery: it may know the name under which the others find us. */
-    if (rc == 0) rc = clustering_join(server, error);
+    if (rc == 0) rc = modules_start(server, MODULE_ATTACH, error);
+    if (rc == 0) process_guard_rss(server);
     if (rc == 0) rc = listeners_start(server->listeners, error);
     if (rc == 0) config_on_change(config, server_apply, server);
     return rc;
@@ -302,21 +270,17 @@ void server_close(struct server *server)
     config_on_change(server->config, NULL, NULL);
     listeners_close(server->listeners);
     server->listeners = NULL;
-    control_close(server->control);
-    server->control = NULL;
+    if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
+    modules_stop(server, MODULE_DETACH);
     /* The log's thread wakes loops, and loops wake each other: none goes before all have ended. */
     for (uint32_t i = 0; i < server->n_loops; i++) loop_join(server->loops[i]);
-    clustering_stop(server);
-    if (server->replica != NULL) replica_halt(server->replica);
+    modules_stop(server, MODULE_HALT);
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
-    clustering_close(server);
-    durability_close(server);
+    modules_stop(server, MODULE_CLOSE);
     shutdown_safe();
     while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
-    metrics_close(server->metrics);
-    latency_free(server->latency);
-    slowlog_free(server->slowlog);
+    modules_free(server);
     store_close(server->store);
     uv_loop_close(&server->uv);
     server_password_set(server, NULL);

@@ -20,17 +20,15 @@
 
 #define SERVER_LOOPS_MAX 64
 #define SERVER_LISTENERS_MAX 16
+#define SERVER_MODULES_MAX 32
+#define SERVER_REDIS_VERSION "7.2.4" /* what clients compare before they use a command */
 
 struct loop;
 struct slowlog;
 struct latency;
 struct listeners;
-struct control;    /* control.h: health, exporters, discovery, host extensions */
-struct metrics;    /* metrics.h: gathers a sample of everything */
-struct replica;    /* core/replica/replica.h: the log, and what it brings back */
-struct durability; /* durability.h: the recovery */
-struct mesh;       /* mesh.h: the sockets to the other nodes */
-struct cluster;    /* core/replica/cluster.h: the other nodes */
+struct replica; /* core/replica/replica.h: the log, and what it brings back */
+struct cluster; /* core/replica/cluster.h: the other nodes */
 
 /* What hot code needs of the live configuration: relaxed atomics, written by the setters. */
 struct server_limits {
@@ -56,6 +54,7 @@ struct server {
     uint64_t started_ms;           /* unix */
     struct clock_steady clocks[2]; /* the second one once the log has said how late it was */
     int64_t known_skew_s[2];       /* of each, at the last look: timekeeping.h */
+    const char *clock_dir;         /* where the second one's skew is kept */
     uint32_t clock;                /* atomic: which one */
     uint64_t next_client_id;       /* atomic */
     uint32_t n_clients;            /* atomic: connections alive */
@@ -63,22 +62,25 @@ struct server {
     struct slowlog *slowlog;
     struct latency *latency;
     struct listeners *listeners; /* listen.h; NULL once the node stops */
-    struct control *control;
-    struct metrics *metrics;
-    struct replica *replica;       /* NULL: volatile, nothing is kept on disk */
-    struct durability *durability; /* NULL: the same */
-    struct mesh *mesh;             /* NULL: a node that is alone */
-    struct cluster *cluster;       /* NULL: the same */
-    char *password;                /* NULL: none; swapped under password_lock */
+    struct replica *replica;     /* NULL: volatile, nothing is kept on disk */
+    struct cluster *cluster;     /* NULL: a standalone node */
+    bool routes_reads;           /* they go to the submit queue too; set in MODULE_OPEN */
+    void *module_states[SERVER_MODULES_MAX]; /* module.h */
+    uint32_t n_modules;
+    uint32_t n_loading;     /* modules that will call server_loaded(); counted in MODULE_OPEN */
+    uint64_t plugin_now_ms; /* what node-wide plugins see as the time */
+    uv_timer_t rss_guard;   /* process.h */
+    char *password;         /* NULL: none; swapped under password_lock */
     pthread_mutex_t password_lock;
     uint32_t expire_paused; /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
     uint32_t stopping;      /* atomic: a shutdown is under way */
     uint32_t stop_save;     /* atomic: it was asked to take a snapshot */
-    uint32_t serving;       /* atomic: clients may come; see control_ready() */
+    uint32_t serving;       /* atomic: clients may come; what /readyz says */
 };
 
-/* server_of - every command of this room finds the server here; there is one per process. */
-extern struct server *server_the;
+/* server_of - the node that runs a call.  Not for commands that a log may hold: what they do
+ * depends on the store and their arguments only. */
+static inline struct server *server_of(const struct call *call) { return call->executor->owner; }
 
 /* server_clock - the node's time for stamps and expiry, by the event loop's clock. */
 static inline const struct clock_steady *server_clock(const struct server *server)
@@ -86,6 +88,11 @@ static inline const struct clock_steady *server_clock(const struct server *serve
     return &server->clocks[__atomic_load_n(&server->clock, __ATOMIC_ACQUIRE)];
 }
 
+/* server_uptime_ms - 0 if the wall clock was set back before the start. */
+uint64_t server_uptime_ms(const struct server *server);
+/* server_loaded - a module has its data, or (failure is not NULL) cannot get them.  Until the last
+ * one has, commands that need data are answered -LOADING.  [control] */
+void server_loaded(struct server *server, const struct error *failure);
 /* server_stop - ask for an orderly shutdown; [any-thread], returns at once. */
 void server_stop(struct server *server, const char *why);
 /* server_password_set - NULL or "": none.  server_password_is - in constant time. */
@@ -100,11 +107,5 @@ int server_apply_max_clients(struct server *server, struct error *error);
 int server_apply_log(struct server *server, struct error *error);
 /* server_audit - count and log one administrative event. */
 void server_audit(struct server *server, const char *format, ...) LOOM_PRINTF(2, 3);
-
-/* Rows of this room's commands. */
-extern const struct command command_rows_connection[];  /* PING ECHO QUIT RESET HELLO AUTH CLIENT */
-extern const struct command command_rows_server[];      /* INFO CONFIG TIME SLOWLOG ... */
-extern const struct command command_rows_cluster[];     /* CLUSTER READONLY ... LOOM.CLUSTER */
-extern const struct command command_rows_persistence[]; /* LASTSAVE SAVE BGSAVE BGREWRITEAOF */
 
 #endif

@@ -10,8 +10,6 @@
 #include "core/base/log.h"
 #include "core/journal/disk.h"
 #include "core/replica/membership/cluster_time.h"
-#include "core/replica/replica.h"
-#include "modules/durable/options.h"
 
 #define CLOCK_FILE "clock"
 #define CLOCK_HEAD "loomcache clock 1 skew_s "
@@ -42,7 +40,10 @@ static int64_t skew_at(const struct clock_steady *clock, struct moment now)
     return nearest_s((int64_t)(clock_steady_ms(clock, now.loop_ms) - now.wall_ms));
 }
 
-int64_t timekeeping_skew_s(void) { return skew_at(server_clock(server_the), moment_now()); }
+int64_t timekeeping_skew_s(const struct executor *x)
+{
+    return skew_at(server_clock(x->owner), moment_now());
+}
 
 /* ---- across restarts ------------------------------------------------------------------------- */
 
@@ -84,17 +85,17 @@ static void skew_save(const char *dir, int64_t skew_s)
                  dir, strerror(-rc));
 }
 
-void timekeeping_resume(struct server *server)
+void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_ms)
 {
-    int64_t skew_ms = skew_load(durable_config(server->config)->persistence.dir) * 1000;
+    int64_t skew_ms = skew_load(dir) * 1000;
     const struct moment now = moment_now();
-    uint64_t stamp_ms = replica_newest_stamp_ms(server->replica);
     uint64_t steady_ms = (int64_t)now.wall_ms + skew_ms > 0 ? now.wall_ms + (uint64_t)skew_ms : 1;
 
     /* The log may have been written under a clock that was ahead: time must not go back.  That skew
      * is not saved, since it may be this start's clock that is wrong. */
     clock_steady_init(&server->clocks[1], steady_ms, now.loop_ms, stamp_ms);
     server->known_skew_s[1] = skew_at(&server->clocks[1], now);
+    server->clock_dir = dir;
     __atomic_store_n(&server->clock, 1, __ATOMIC_RELEASE);
     if (stamp_ms > steady_ms + AHEAD_MS)
         LOG_WARN("persistence",
@@ -112,7 +113,7 @@ void timekeeping_tick(struct server *server)
     clock_steady_slew(&server->clocks[which], now.wall_ms + (uint64_t)skew_s * 1000, now.loop_ms);
     if (skew_s == server->known_skew_s[which]) return;
     server->known_skew_s[which] = skew_s;
-    if (which == 1) skew_save(durable_config(server->config)->persistence.dir, skew_s);
+    if (which == 1) skew_save(server->clock_dir, skew_s);
     LOG_INFO("server",
              "a clock was set: the time of the data is now %+" PRId64 " s from this "
              "machine's; keys keep the time that they had left",

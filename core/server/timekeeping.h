@@ -15,9 +15,9 @@
 #include "core/server/server.h"
 
 /* timekeeping_skew_s - steady less system, now.  Three readings of a clock.  [any-thread] */
-int64_t timekeeping_skew_s(void);
-/* timekeeping_resume - the data are there: go on by their time.  [control] */
-void timekeeping_resume(struct server *server);
+int64_t timekeeping_skew_s(const struct executor *x);
+/* timekeeping_resume - the data are there: go on from their newest stamp.  [control] */
+void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_ms);
 /* timekeeping_tick - slew; when the skew has changed, say it and wait for the disk to have it.
  * [the first I/O thread] */
 void timekeeping_tick(struct server *server);

@@ -113,7 +113,7 @@ void client_list(struct call *call)
     struct listing listing = {0};
 
     if (parse_list(call, &listing)) {
-        if (!listing.none) conn_each(server_the, list_one, &listing);
+        if (!listing.none) conn_each(server_of(call), list_one, &listing);
         text_reply(call, &listing.text);
     }
     mem_free(MEM_BUFFER, listing.ids.at);
@@ -203,7 +203,7 @@ static size_t kill_found(struct call *call, const struct kill *kill)
             call->session->close_after_reply = true;
             n++;
         } else {
-            n += conn_kill(server_the, kill->found.at[i]);
+            n += conn_kill(server_of(call), kill->found.at[i]);
         }
     }
     return n;
@@ -222,13 +222,13 @@ void client_kill(struct call *call)
     }
     for (uint32_t i = 2; !old_form && i < call->argc; i += 2)
         if (!parse_filter(call, i, &kill)) return;
-    if (!kill.none) conn_each(server_the, kill_one, &kill);
+    if (!kill.none) conn_each(server_of(call), kill_one, &kill);
     if (kill.found.failed) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
         size_t n = kill_found(call, &kill);
 
-        server_audit(server_the, "CLIENT KILL by client %llu: %zu closed",
+        server_audit(server_of(call), "CLIENT KILL by client %llu: %zu closed",
                      (unsigned long long)kill.me, n);
         if (!old_form) reply_int(call->reply, (int64_t)n);
         else if (n == 0) call_error(call, "No such client");

@@ -9,7 +9,7 @@
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
 #include "core/server/conn.h"
-#include "modules/observe/info.h"
+#include "modules/admin/admin.h"
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
@@ -47,7 +47,7 @@ static void run_get(struct call *call)
     int rc = 0;
 
     for (uint32_t i = 2; rc == 0 && i < call->argc; i++)
-        rc = config_get(server_the->config, call->argv[i], get_one, &got);
+        rc = config_get(server_of(call)->config, call->argv[i], get_one, &got);
     if (rc != 0 || got.names.failed) {
         reply_rewind(call->reply, before);
         call_failed(call, LOOM_E_NOMEM);
@@ -80,7 +80,7 @@ static void audit_set(const struct call *call, int code)
 
     memcpy(name, first.at, n);
     name[n] = '\0';
-    server_audit(server_the, "CONFIG SET of %s%s by client %llu: %s",
+    server_audit(server_of(call), "CONFIG SET of %s%s by client %llu: %s",
                  option_printable(name, shown, sizeof shown), call->argc > 4 ? " and others" : "",
                  (unsigned long long)call->session->id, code == 0 ? "done" : "refused");
 }
@@ -103,7 +103,7 @@ static void run_set(struct call *call)
     }
     for (size_t i = 0; i < n; i++)
         pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
-    code = config_set(server_the->config, pairs, n, &at, &error);
+    code = config_set(server_of(call)->config, pairs, n, &at, &error);
     if (code == 0) reply_ok(call->reply);
     else reply_refused(call, pairs[at < n ? at : n - 1].name, code, &error);
     audit_set(call, code);
@@ -117,12 +117,12 @@ static void run_rewrite(struct call *call)
     struct error error = {0};
     int code;
 
-    if (config_file(server_the->config) == NULL) {
+    if (config_file(server_of(call)->config) == NULL) {
         call_error(call, "The server is running without a config file");
         return;
     }
-    code = config_rewrite(server_the->config, &error);
-    server_audit(server_the, "CONFIG REWRITE by client %llu: %s",
+    code = config_rewrite(server_of(call)->config, &error);
+    server_audit(server_of(call), "CONFIG REWRITE by client %llu: %s",
                  (unsigned long long)call->session->id, code == 0 ? "done" : "failed");
     if (code == 0) reply_ok(call->reply);
     else call_error(call, "Rewriting config file: %s", error.text);
@@ -130,8 +130,11 @@ static void run_rewrite(struct call *call)
 
 static void run_resetstat(struct call *call)
 {
-    int rc = info_reset(server_the, conn_of(call->session)->loop);
+    int rc = 0;
 
+    MODULES_EACH (module)
+        if (rc == 0 && module->reset_stats != NULL)
+            rc = module->reset_stats(server_of(call), conn_of(call->session)->loop);
     if (rc == 0) reply_ok(call->reply);
     else call_failed(call, rc);
 }

@@ -4,9 +4,8 @@
 #include "core/command/transaction.h"
 #include "core/plugin/options.h"
 #include "core/server/cmd_rows.h"
+#include "modules/admin/admin.h"
 #include "modules/admin/cmd_client.h"
-#include "modules/cluster/topology.h"
-#include "modules/observe/info.h"
 
 static void run_ping(struct call *call)
 {
@@ -36,7 +35,7 @@ static void run_reset(struct call *call)
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);
     pthread_mutex_unlock(&loop->conns_lock);
-    session->authenticated = !server_password_wanted(server_the);
+    session->authenticated = !server_password_wanted(server_of(call));
     call->reply->proto = session->proto;
     reply_simple(call->reply, "RESET");
 }
@@ -49,14 +48,15 @@ static bool authenticate(struct call *call, struct slice user, struct slice pass
     char peer[64], name[32], shown[32];
     size_t n = user.bytes < sizeof name ? user.bytes : sizeof name - 1;
 
-    if (slice_equal(user, slice_of("default", 7)) && server_password_is(server_the, password)) {
+    if (slice_equal(user, slice_of("default", 7)) &&
+        server_password_is(server_of(call), password)) {
         call->session->authenticated = true;
         return true;
     }
     memcpy(name, user.at, n);
     name[n] = '\0';
     conn_peer(conn_of(call->session), peer, sizeof peer);
-    server_audit(server_the, "login denied: user %s from %s",
+    server_audit(server_of(call), "login denied: user %s from %s",
                  option_printable(name, shown, sizeof shown), peer);
     reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
     return false;
@@ -68,7 +68,7 @@ static void run_auth(struct call *call)
         call_syntax_error(call);
         return;
     }
-    if (call->argc == 2 && !server_password_wanted(server_the)) {
+    if (call->argc == 2 && !server_password_wanted(server_of(call))) {
         call_error(call, "AUTH <password> called without any password configured for the default "
                          "user. Are you sure your configuration is correct?");
         return;
@@ -120,15 +120,18 @@ static bool parse_hello(struct call *call, struct hello *ret)
     return true;
 }
 
-/* role - as in Redis: of a node of a cluster, whether it leads anything. */
-static const char *role(void)
+/* As INFO has it: a node of a cluster that leads nothing. */
+static bool is_replica(struct server *server)
 {
-    struct topology *t = server_the->cluster != NULL ? topology_new(server_the->cluster) : NULL;
-    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL;
-    bool replica = self != NULL && topology_master(t, self) != NULL;
+    static const char line[] = "role:slave\r\n";
+    struct text text = {0};
 
-    topology_free(t);
-    return replica ? "replica" : "master";
+    if (server->cluster == NULL) return false;
+    facts_read(&(struct facts){server, .info = &text}, FACTS_REPLICATION);
+    bool found = text.used > 0 && memmem(text.at, text.used, line, sizeof line - 1) != NULL;
+
+    text_free(&text);
+    return found;
 }
 
 static void reply_hello(struct call *call)
@@ -139,15 +142,15 @@ static void reply_hello(struct call *call)
     reply_text(reply, "server");
     reply_text(reply, "loomcache");
     reply_text(reply, "version");
-    reply_text(reply, INFO_REDIS_VERSION);
+    reply_text(reply, SERVER_REDIS_VERSION);
     reply_text(reply, "proto");
     reply_int(reply, call->session->proto);
     reply_text(reply, "id");
     reply_int(reply, (int64_t)call->session->id);
     reply_text(reply, "mode");
-    reply_text(reply, server_the->cluster != NULL ? "cluster" : "standalone");
+    reply_text(reply, server_of(call)->cluster != NULL ? "cluster" : "standalone");
     reply_text(reply, "role");
-    reply_text(reply, role());
+    reply_text(reply, is_replica(server_of(call)) ? "replica" : "master");
     reply_text(reply, "modules");
     reply_array(reply, 0);
 }

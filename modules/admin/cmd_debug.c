@@ -17,8 +17,8 @@
 
 static void audit(const struct call *call)
 {
-    server_audit(server_the, "DEBUG %s by client %" PRIu64, call->command->name + strlen("debug|"),
-                 call->session->id);
+    server_audit(server_of(call), "DEBUG %s by client %" PRIu64,
+                 call->command->name + strlen("debug|"), call->session->id);
 }
 
 static void run_sleep(struct call *call)
@@ -32,7 +32,7 @@ static void run_sleep(struct call *call)
     }
     audit(call);
     for (int64_t left_ms = (int64_t)(seconds * 1000); left_ms > 0; left_ms -= SLEEP_SLICE_MS) {
-        if (__atomic_load_n(&server_the->stopping, __ATOMIC_RELAXED)) break;
+        if (__atomic_load_n(&server_of(call)->stopping, __ATOMIC_RELAXED)) break;
         if (left_ms < SLEEP_SLICE_MS) slice.tv_nsec = (long)left_ms * 1000000L;
         nanosleep(&slice, NULL);
     }
@@ -45,7 +45,7 @@ static void run_active_expire(struct call *call)
 
     if (!call_i64(call, 2, &on)) return;
     audit(call);
-    METRIC_SET(server_the->expire_paused, on == 0);
+    METRIC_SET(server_of(call)->expire_paused, on == 0);
     reply_ok(call->reply);
 }
 
@@ -103,7 +103,7 @@ static void run_error(struct call *call)
 
 static void run_reload(struct call *call)
 {
-    if (server_the->replica != NULL)
+    if (server_of(call)->replica != NULL)
         call_error(call, "DEBUG RELOAD is not supported: start the node again to load what is on "
                          "disk");
     else

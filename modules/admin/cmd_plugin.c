@@ -116,7 +116,7 @@ static void reply_plugin(struct reply *reply, const struct plugin *plugin)
 
 static void run_list(struct call *call)
 {
-    const struct registry *registry = server_the->config->registry;
+    const struct registry *registry = server_of(call)->config->registry;
     size_t n = registry_count(registry);
 
     reply_array(call->reply, n);
@@ -136,9 +136,9 @@ static bool is_named(const struct plugin *plugin, struct slice name)
     return slice_is(name, full);
 }
 
-static void run_info(struct call *call)
+static void run_plugin_info(struct call *call)
 {
-    const struct registry *registry = server_the->config->registry;
+    const struct registry *registry = server_of(call)->config->registry;
     struct slice name = call->argv[2];
 
     for (size_t i = 0; i < registry_count(registry); i++) {
@@ -155,7 +155,7 @@ static void run_info(struct call *call)
 
 const struct command cmd_rows_plugin[] = {
     ROW("help", cmd_help, 2, "", "Lists the subcommands."),
-    ROW("info", run_info, 3, "name",
+    ROW("info", run_plugin_info, 3, "name",
         "Replies one plugin's settings, memory and counters; name as sieve or eviction.sieve."),
     ROW("list", run_list, 2, "", "Replies which plugins are loaded."),
     CMD_END,

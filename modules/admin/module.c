@@ -1,7 +1,5 @@
 /* module.c - what the module "admin" hands to the server. */
-#include "core/server/module.h"
-
-#include "core/server/server.h"
+#include "modules/admin/admin.h"
 
 const struct module admin_module = {
     .name = "admin",

@@ -1,10 +1,4 @@
-/* clustering.h - the server's side of a cluster: what the configuration says becomes a mesh and a
- * cluster, and what discovery says reaches them.
- *
- *   clustering_open()   the peers' port is taken, before there are threads
- *   clustering_join()   the cluster, after the replica and discovery, before the recovery
- *   clustering_start()  the data are there: take part
- *   clustering_stop()   the mesh's thread ends; clustering_close() after the loops and the log
+/* clustering.h - what the files of this module share.
  *
  * Addresses.  Discovery says where clients reach a node (node-1=host:7654); its peers' port is
  * taken to be 10000 more (CLUSTER_PORT_OFFSET).  A node whose [cluster] port is another one says so
@@ -12,20 +6,35 @@
  * that a node gives of itself is cluster.host; else the host that discovery has for its node.id;
  * else "localhost", if it listens nowhere else; else the machine's name.
  *
- * Every function does nothing on a node that is alone.  Thread: [control].
+ * Thread: [control].
  */
 #ifndef MODULES_CLUSTER_CLUSTERING_H
 #define MODULES_CLUSTER_CLUSTERING_H
 
-#include "core/server/control.h"
+#include "core/server/host_services.h"
+#include "core/server/module.h"
 #include "modules/cluster/mesh.h"
+#include "modules/cluster/peers.h"
 
-int clustering_open(struct server *server, struct error *error);
-int clustering_join(struct server *server, struct error *error);
-int clustering_start(struct server *server, struct error *error);
-/* clustering_discovered - control's peers are others now. */
-void clustering_discovered(struct server *server, struct control *control);
-void clustering_stop(struct server *server);
-void clustering_close(struct server *server);
+struct clustering {    /* the module's state */
+    struct mesh *mesh; /* NULL: a standalone node */
+    struct host_services discovery;
+    struct loom_discovery_sink sink; /* lent to the discovery until fini() */
+    struct peers peers;
+    uint64_t warnings_hash; /* of what was said about the last set of peers */
+};
+
+extern const struct module cluster_module;
+extern const struct fact_source cluster_facts[];
+extern const struct command command_rows_cluster[], cmd_rows_loom_cluster[];
+
+static inline struct clustering *clustering_of(const struct server *server)
+{
+    return module_state(server, &cluster_module);
+}
+
+/* discovery_open - start the plugin, if one is configured; what it finds goes to the mesh. */
+int discovery_open(struct server *server, struct error *error);
+void discovery_close(struct server *server);
 
 #endif

@@ -6,7 +6,7 @@
 #include "core/base/clock.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
-#include "core/server/server.h"
+#include "modules/cluster/clustering.h"
 #include "modules/cluster/topology.h"
 
 #define STEPS_PER_LOCK 256u
@@ -14,7 +14,7 @@
 
 static bool clustered(struct call *call)
 {
-    if (server_the->cluster != NULL) return true;
+    if (server_of(call)->cluster != NULL) return true;
     call_error(call, "This instance has cluster support disabled");
     return false;
 }
@@ -25,12 +25,12 @@ static struct topology *topology_asked(struct call *call)
     struct topology *t;
 
     if (!clustered(call)) return NULL;
-    t = topology_new(server_the->cluster);
+    t = topology_new(server_of(call)->cluster);
     if (t == NULL) call_failed(call, LOOM_E_NOMEM);
     return t;
 }
 
-/* map_asked - and whoever asks for the map knows what MOVED means, from now on. */
+/* map_asked - and a client that asks for the map knows what MOVED means, from now on. */
 static struct topology *map_asked(struct call *call)
 {
     struct topology *t = topology_asked(call);
@@ -159,6 +159,29 @@ static void run_failure_reports(struct call *call)
     topology_free(t);
 }
 
+static void run_role(struct call *call)
+{
+    if (server_of(call)->cluster == NULL) {
+        reply_array(call->reply, 3);
+        reply_text(call->reply, "master");
+        reply_int(call->reply, 0);
+        reply_array(call->reply, 0);
+        return;
+    }
+    struct topology *t = topology_asked(call);
+
+    if (t != NULL) topology_reply_role(t, call->reply);
+    topology_free(t);
+}
+
+static void run_replicaof(struct call *call)
+{
+    if (slice_is(call->argv[1], "no") && slice_is(call->argv[2], "one")) reply_ok(call->reply);
+    else if (server_of(call)->cluster != NULL)
+        call_error(call, "REPLICAOF not allowed in cluster mode.");
+    else call_error(call, "REPLICAOF is not supported: this node is always a master");
+}
+
 /* ---- slots --------------------------------------------------------------------------------- */
 
 static void run_keyslot(struct call *call)
@@ -281,7 +304,7 @@ static void run_asking(struct call *call)
     CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
             "Refused: see loomctl cluster.")
 
-const struct command cmd_rows_cluster[] = {
+static const struct command cmd_rows_cluster[] = {
     ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
     ROW("myid", run_myid, 2, "3.0.0", "", "Replies this node's id."),
     ROW("myshardid", run_myshardid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
@@ -328,5 +351,11 @@ const struct command command_rows_cluster[] = {
     CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back."),
     CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
             "Accepted, without effect: slots do not move key by key."),
+    CMD_ROW("role", run_role, 1, FAST, "server", "2.8.12", "",
+            "Replies whether this node leads anything, and who follows."),
+    CMD_ROW("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
+            "NO ONE is accepted, anything else refused."),
+    CMD_ROW("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
+            "The same as REPLICAOF."),
     CMD_END,
 };

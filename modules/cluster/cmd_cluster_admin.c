@@ -7,7 +7,7 @@
 
 #include "core/replica/check/check.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/server.h"
+#include "modules/cluster/clustering.h"
 #include "modules/cluster/topology.h"
 
 #define SUSPECT_PHI 8.0
@@ -16,7 +16,7 @@
 
 static bool clustered(struct call *call)
 {
-    if (server_the->cluster != NULL) return true;
+    if (server_of(call)->cluster != NULL) return true;
     call_error(call, "this node is not part of a cluster: cluster.enabled = no");
     return false;
 }
@@ -26,7 +26,7 @@ static struct topology *topology_asked(struct call *call)
     struct topology *t;
 
     if (!clustered(call)) return NULL;
-    t = topology_new(server_the->cluster);
+    t = topology_new(server_of(call)->cluster);
     if (t == NULL) call_failed(call, LOOM_E_NOMEM);
     return t;
 }
@@ -118,10 +118,10 @@ static void reply_group(const struct topology *t, const struct cluster_group *gr
 }
 
 /* Snapshots of groups on their way from or to this node. */
-static void write_installs(const struct topology *t, struct text *out)
+static void write_installs(struct cluster *cluster, const struct topology *t, struct text *out)
 {
     struct cluster_install all[INSTALLS_SHOWN];
-    size_t n = cluster_installs(server_the->cluster, all, INSTALLS_SHOWN);
+    size_t n = cluster_installs(cluster, all, INSTALLS_SHOWN);
 
     for (size_t i = 0; i < n; i++) {
         uint64_t percent = all[i].all_bytes ? all[i].done_bytes * 100 / all[i].all_bytes : 0;
@@ -133,11 +133,11 @@ static void write_installs(const struct topology *t, struct text *out)
 }
 
 /* Each in a line of its own; what there is none of is not mentioned. */
-static void write_progress(const struct topology *t, struct text *out)
+static void write_progress(struct cluster *cluster, const struct topology *t, struct text *out)
 {
     struct cluster_progress now;
 
-    cluster_progress(server_the->cluster, &now);
+    cluster_progress(cluster, &now);
     if (now.n_joining > 0)
         text_add(out, "%u %s\n", now.n_joining, now.n_joining > 1 ? "nodes join" : "node joins");
     if (now.n_leaving > 0)
@@ -148,15 +148,15 @@ static void write_progress(const struct topology *t, struct text *out)
                  now.n_away);
     if (now.n_unknown > 0)
         text_add(out, "%u of the groups have not said yet how far they are\n", now.n_unknown);
-    write_installs(t, out);
+    write_installs(cluster, t, out);
 }
 
-static void reply_status(const struct topology *t, struct reply *reply)
+static void reply_status(struct cluster *cluster, const struct topology *t, struct reply *reply)
 {
     const struct cluster_view *v = &t->view;
     struct text progress = {0};
 
-    write_progress(t, &progress);
+    write_progress(cluster, t, &progress);
     reply_map(reply, 15);
     say_text(reply, "cluster", v->id_text);
     say_int(reply, "formed", v->formed);
@@ -186,7 +186,7 @@ static void run_status(struct call *call)
 {
     struct topology *t = topology_asked(call);
 
-    if (t != NULL) reply_status(t, call->reply);
+    if (t != NULL) reply_status(server_of(call)->cluster, t, call->reply);
     topology_free(t);
 }
 
@@ -320,14 +320,14 @@ static void run_check(struct call *call)
     if (!clustered(call)) return;
     size_t place = reply_later(call->reply);
 
-    check_view(server_the->cluster, &view);
+    check_view(server_of(call)->cluster, &view);
     look_at_copies(&f, &view);
     if (f.n == 0)
         find(&f,
              "ok no group is known to differ here; %" PRIu64 " checksums of entries and %" PRIu64
              " scrubs have agreed since the start",
              view.n_compared, view.n_scrubs);
-    for (uint32_t i = 0; check_evidence(server_the->cluster, i, line); i++)
+    for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++)
         find(&f, "note %s", line);
     reply_array_at(call->reply, place, f.n);
 }
@@ -345,7 +345,7 @@ static void run_doctor(struct call *call)
     look_at_nodes(&f, t);
     look_at_groups(&f, t);
     look_at_balance(&f, t);
-    check_view(server_the->cluster, &checks);
+    check_view(server_of(call)->cluster, &checks);
     look_at_copies(&f, &checks);
     if (checks.n_divergences > 0)
         find(&f, "warn this node has differed from others since the start: loomctl cluster check");
@@ -385,8 +385,9 @@ static void run_remove(struct call *call)
 
     if (!clustered(call)) return;
     text_of(call->argv[2], name);
-    server_audit(server_the, "LOOM.CLUSTER REMOVE %s by client %" PRIu64, name, call->session->id);
-    reply_outcome(call, cluster_leave(server_the->cluster, name, &error), &error);
+    server_audit(server_of(call), "LOOM.CLUSTER REMOVE %s by client %" PRIu64, name,
+                 call->session->id);
+    reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
 }
 
 /* may_lead - false: the reply says that it has nothing of the group, and who has. */
@@ -428,9 +429,9 @@ static void run_transfer(struct call *call)
     if (!clustered(call) || !group_asked(call, &group)) return;
     text_of(call->argv[3], name);
     if (!may_lead(call, (uint32_t)group, name)) return;
-    server_audit(server_the, "LOOM.CLUSTER TRANSFER %" PRId64 " %s by client %" PRIu64, group, name,
-                 call->session->id);
-    reply_outcome(call, cluster_transfer(server_the->cluster, (uint32_t)group, name, &error),
+    server_audit(server_of(call), "LOOM.CLUSTER TRANSFER %" PRId64 " %s by client %" PRIu64, group,
+                 name, call->session->id);
+    reply_outcome(call, cluster_transfer(server_of(call)->cluster, (uint32_t)group, name, &error),
                   &error);
 }
 
@@ -439,8 +440,8 @@ static void run_rebalance(struct call *call)
     struct error error = {0};
 
     if (!clustered(call)) return;
-    server_audit(server_the, "LOOM.CLUSTER REBALANCE by client %" PRIu64, call->session->id);
-    reply_outcome(call, cluster_rebalance(server_the->cluster, &error), &error);
+    server_audit(server_of(call), "LOOM.CLUSTER REBALANCE by client %" PRIu64, call->session->id);
+    reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
 }
 
 static void run_drain(struct call *call)
@@ -455,16 +456,16 @@ static void run_drain(struct call *call)
         return;
     }
     text_of(call->argv[2], name);
-    server_audit(server_the, "LOOM.CLUSTER DRAIN %s %s by client %" PRIu64, name, on ? "on" : "off",
-                 call->session->id);
-    reply_outcome(call, cluster_drain(server_the->cluster, name, on, &error), &error);
+    server_audit(server_of(call), "LOOM.CLUSTER DRAIN %s %s by client %" PRIu64, name,
+                 on ? "on" : "off", call->session->id);
+    reply_outcome(call, cluster_drain(server_of(call)->cluster, name, on, &error), &error);
 }
 
 static void run_scrub(struct call *call)
 {
     if (!clustered(call)) return;
-    server_audit(server_the, "LOOM.CLUSTER SCRUB by client %" PRIu64, call->session->id);
-    check_ask_scrub(server_the->cluster);
+    server_audit(server_of(call), "LOOM.CLUSTER SCRUB by client %" PRIu64, call->session->id);
+    check_ask_scrub(server_of(call)->cluster);
     reply_ok(call->reply);
 }
 
@@ -479,10 +480,10 @@ static void run_reinstall(struct call *call)
     if (t == NULL) return;
     const struct cluster_node *source = topology_named(t, text_of(call->argv[3], name));
 
-    server_audit(server_the, "LOOM.CLUSTER REINSTALL %" PRId64 " %s by client %" PRIu64, group,
+    server_audit(server_of(call), "LOOM.CLUSTER REINSTALL %" PRId64 " %s by client %" PRIu64, group,
                  name, call->session->id);
     if (source == NULL) rc = error_set(&error, LOOM_E_INVALID, "no member is called '%s'", name);
-    else rc = check_ask_reinstall(server_the->cluster, (uint32_t)group, source->id, &error);
+    else rc = check_ask_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
     reply_outcome(call, rc, &error);
     topology_free(t);
 }
@@ -503,9 +504,9 @@ static void run_recover(struct call *call)
                          "say UNSAFE");
         return;
     }
-    server_audit(server_the, "LOOM.CLUSTER RECOVER UNSAFE%s by client %" PRIu64,
+    server_audit(server_of(call), "LOOM.CLUSTER RECOVER UNSAFE%s by client %" PRIu64,
                  partial ? " PARTIAL" : "", call->session->id);
-    reply_outcome(call, cluster_recover_unsafe(server_the->cluster, partial, &error), &error);
+    reply_outcome(call, cluster_recover_unsafe(server_of(call)->cluster, partial, &error), &error);
 }
 
 /* ---- the table ----------------------------------------------------------------------------- */

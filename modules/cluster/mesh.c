@@ -1,6 +1,6 @@
 /* mesh.c - the mesh's thread and its turn; see mesh.h.
  *
- * The handles that others wake live until mesh_close(), after everybody who wakes has ended: so
+ * The handles that others wake live until mesh_close(), after every waking thread has ended: so
  * mesh_wake() and the submit queue's hook need no lock.
  */
 #include "modules/cluster/mesh.h"
@@ -226,7 +226,7 @@ static uint64_t look_around(struct mesh *mesh)
 static void on_timer(uv_timer_t *timer) { (void)timer; /* a turn comes next */ }
 
 /* Right before the loop waits, so that it waits no longer than for the timer that a turn sets: from
- * a turn after the wait the timer might run before the next one, and then nobody would come. */
+ * a turn after the wait the timer might run before the next one, and then no turn would come. */
 static void turn(void *arg)
 {
     struct mesh *mesh = arg;
@@ -308,6 +308,7 @@ int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error)
     if (server == NULL) return 0;
     rc = executor_open(&mesh->executor, server->store, error);
     if (rc != 0) return rc;
+    mesh->executor.owner = server;
     mesh->executor.hooks.clock_skew_s = timekeeping_skew_s;
     mesh->queue = submit_queue_open(server->replica, &mesh->executor, &hooks, error);
     if (mesh->queue != NULL) return 0;

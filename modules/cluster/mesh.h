@@ -50,7 +50,7 @@ struct mesh_settings {
     const struct mesh_calls *calls;
 };
 
-struct mesh_stats { /* written by the mesh's thread, read by anybody (METRIC_READ) */
+struct mesh_stats { /* written by the mesh's thread, read by any thread (METRIC_READ) */
     uint64_t bytes_in, bytes_out;
     uint64_t dialled, accepted; /* attempts; connections */
     uint64_t refused;           /* by us: strangers, and too many of them */
@@ -61,7 +61,7 @@ struct mesh_stats { /* written by the mesh's thread, read by anybody (METRIC_REA
 
 struct mesh;
 
-/* mesh_open - the ports are taken; nobody is listened to yet.  LOOM_E_IO, LOOM_E_CONFIG,
+/* mesh_open - the ports are taken; no peer is accepted yet.  LOOM_E_IO, LOOM_E_CONFIG,
  * LOOM_E_NOMEM, with a sentence.  [init] */
 int mesh_open(const struct mesh_settings *settings, struct mesh **ret, struct error *error);
 uint16_t mesh_port(const struct mesh *mesh);

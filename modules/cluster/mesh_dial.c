@@ -97,7 +97,7 @@ static void connect_to(struct mesh_dial *dial, const struct sockaddr *address)
     mesh_conn_close(conn, NULL);
 }
 
-/* The next one that can be tried; when there is none and nobody may answer any more: failed. */
+/* The next one that can be tried; when there is none and no attempt is pending: failed. */
 static void next_address(struct mesh_dial *dial)
 {
     uint32_t before = dial->n_connecting;

@@ -1,5 +1,5 @@
 /* mesh_listen.c - the peers' port: taken early, so that a port in use is known at once, listened to
- * when the data are there: until then whoever dials is refused by the kernel, and comes again. */
+ * when the data are there: until then a peer is refused by the kernel, and comes again. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>

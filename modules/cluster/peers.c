@@ -12,23 +12,10 @@
 #define TEXT_MAX 255 /* of a name or host, as DNS has it */
 #define SAID_MAX 16  /* changes that are told one by one */
 
-/* One block: the set, its peers, then their texts. */
-struct peers_set {
-    size_t n;
-    struct control_peer all[];
-};
-
-void peers_open(struct peers *peers)
+void peers_free(struct peers *peers)
 {
-    pthread_mutex_init(&peers->lock, NULL);
-    peers->now = NULL;
-}
-
-void peers_close(struct peers *peers)
-{
-    mem_free(MEM_OTHER, peers->now);
-    peers->now = NULL;
-    pthread_mutex_destroy(&peers->lock);
+    mem_free(MEM_OTHER, peers->all);
+    *peers = (struct peers){0};
 }
 
 static bool text_is_fine(const char *text)
@@ -43,12 +30,12 @@ static bool is_peer(const struct loom_peer *peer)
     return text_is_fine(peer->name) && text_is_fine(peer->host);
 }
 
-static int by_name(const struct control_peer *a, const struct control_peer *b)
+static int by_name(const struct loom_peer *a, const struct loom_peer *b)
 {
     return strcmp(a->name, b->name);
 }
 
-static int by_place(const struct control_peer *a, const struct control_peer *b)
+static int by_place(const struct loom_peer *a, const struct loom_peer *b)
 {
     int order = strcmp(a->host, b->host);
 
@@ -72,7 +59,7 @@ static char *copy_text(char **at, const char *text)
 }
 
 /* Sorted, each once.  Several places may have one name: what stands behind a DNS name. */
-static void sort_and_unite(struct peers_set *set)
+static void sort_and_unite(struct peers *set)
 {
     size_t n = 0;
 
@@ -83,30 +70,29 @@ static void sort_and_unite(struct peers_set *set)
     set->n = n;
 }
 
-static struct peers_set *set_new(const struct loom_peer *all, size_t n)
+/* One block: the peers, then their texts.  false: no memory. */
+static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
 {
-    size_t bytes = sizeof(struct peers_set), n_good = 0;
-    struct peers_set *set;
+    size_t bytes = 0, n_good = 0;
     char *texts;
 
-    for (size_t i = 0; i < n && n_good < CONTROL_PEERS_MAX; i++) {
+    for (size_t i = 0; i < n && n_good < PEERS_MAX; i++) {
         if (!is_peer(&all[i])) continue;
         bytes += sizeof set->all[0] + strlen(all[i].name) + strlen(all[i].host) + 2;
         n_good++;
     }
-    set = mem_alloc(MEM_OTHER, bytes);
-    if (set == NULL) return NULL;
-    set->n = 0;
+    *set = (struct peers){.all = mem_alloc(MEM_OTHER, bytes)};
+    if (set->all == NULL) return false;
     texts = (char *)&set->all[n_good];
     for (size_t i = 0; i < n && set->n < n_good; i++) {
         if (!is_peer(&all[i])) continue;
-        struct control_peer *peer = &set->all[set->n++];
+        struct loom_peer *peer = &set->all[set->n++];
         peer->name = copy_text(&texts, all[i].name);
         peer->host = copy_text(&texts, all[i].host);
         peer->port = all[i].port ? all[i].port : PORT_DEFAULT;
     }
     sort_and_unite(set);
-    return set;
+    return true;
 }
 
 /* ---- changes -------------------------------------------------------------------------------- */
@@ -116,13 +102,13 @@ struct changes {
 };
 
 static void say_change(const struct changes *changes, const char *what,
-                       const struct control_peer *peer)
+                       const struct loom_peer *peer)
 {
     if (changes->n_came + changes->n_gone + changes->n_moved <= SAID_MAX)
         LOG_INFO("discovery", "peer %s at %s port %u %s", peer->name, peer->host, peer->port, what);
 }
 
-static bool is_alone(const struct peers_set *set, size_t i)
+static bool has_one_place(const struct peers *set, size_t i)
 {
     return (i == 0 || by_name(&set->all[i - 1], &set->all[i]) != 0) &&
            (i + 1 == set->n || by_name(&set->all[i], &set->all[i + 1]) != 0);
@@ -131,25 +117,25 @@ static bool is_alone(const struct peers_set *set, size_t i)
 /* Below 0: the old one is gone; above: the new one came; 0: they are one peer, which may have
  * moved.  A name with one place, then and now, is one peer; of a name with several, places come and
  * go. */
-static int match(const struct peers_set *old, size_t i, const struct peers_set *new, size_t k)
+static int match(const struct peers *old, size_t i, const struct peers *new, size_t k)
 {
     int order;
 
-    if (old == NULL || i == old->n) return 1;
+    if (i == old->n) return 1;
     if (k == new->n) return -1;
     order = by_name(&old->all[i], &new->all[k]);
-    if (order == 0 && !(is_alone(old, i) && is_alone(new, k)))
+    if (order == 0 && !(has_one_place(old, i) && has_one_place(new, k)))
         order = by_place(&old->all[i], &new->all[k]);
     return order;
 }
 
 /* Both are sorted: walk them side by side. */
-static struct changes compare(const struct peers_set *old, const struct peers_set *new)
+static struct changes compare(const struct peers *old, const struct peers *new)
 {
-    size_t n_old = old ? old->n : 0, i = 0, k = 0;
+    size_t i = 0, k = 0;
     struct changes changes = {0, 0, 0};
 
-    while (i < n_old || k < new->n) {
+    while (i < old->n || k < new->n) {
         int order = match(old, i, new, k);
         if (order < 0) {
             changes.n_gone++;
@@ -158,7 +144,7 @@ static struct changes compare(const struct peers_set *old, const struct peers_se
             changes.n_came++;
             say_change(&changes, "was found", &new->all[k++]);
         } else {
-            const struct control_peer *a = &old->all[i++], *b = &new->all[k++];
+            const struct loom_peer *a = &old->all[i++], *b = &new->all[k++];
             if (by_place(a, b) == 0) continue;
             changes.n_moved++;
             say_change(&changes, "has moved", b);
@@ -169,34 +155,20 @@ static struct changes compare(const struct peers_set *old, const struct peers_se
 
 int peers_set(struct peers *peers, const struct loom_peer *all, size_t n)
 {
-    struct peers_set *new = set_new(all, n), *old = peers->now;
+    struct peers new;
     struct changes changes;
 
-    if (new == NULL) return LOOM_E_NOMEM;
-    if (new->n < n)
+    if (!copy_peers(&new, all, n)) return LOOM_E_NOMEM;
+    if (new.n < n)
         LOG_WARN("discovery",
                  "%zu of %zu peers were left out: no name or host, the same one "
                  "twice, or more than %d",
-                 n - new->n, n, CONTROL_PEERS_MAX);
-    changes = compare(old, new);
+                 n - new.n, n, PEERS_MAX);
+    changes = compare(peers, &new);
     if (changes.n_came + changes.n_gone + changes.n_moved > 0)
-        LOG_INFO("discovery", "%zu peers: %zu new, %zu gone, %zu moved", new->n, changes.n_came,
+        LOG_INFO("discovery", "%zu peers: %zu new, %zu gone, %zu moved", new.n, changes.n_came,
                  changes.n_gone, changes.n_moved);
-    pthread_mutex_lock(&peers->lock);
-    peers->now = new;
-    pthread_mutex_unlock(&peers->lock);
-    mem_free(MEM_OTHER, old);
+    peers_free(peers);
+    *peers = new;
     return 0;
-}
-
-size_t peers_each(struct peers *peers, void (*each)(void *arg, const struct control_peer *peer),
-                  void *arg)
-{
-    size_t n;
-
-    pthread_mutex_lock(&peers->lock);
-    n = peers->now ? peers->now->n : 0;
-    for (size_t i = 0; i < n && each != NULL; i++) each(arg, &peers->now->all[i]);
-    pthread_mutex_unlock(&peers->lock);
-    return n;
 }

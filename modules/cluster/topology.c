@@ -1,4 +1,4 @@
-/* topology.c - the picture, and what can be read from it; see topology.h.  Its forms are
+/* topology.c - the copy, and what can be read from it; see topology.h.  Its forms are
  * topology_redis.c. */
 #include "modules/cluster/topology.h"
 

@@ -3,13 +3,13 @@
  *
  * A node of this cluster leads some groups and follows in others; a node of Redis' is a master or a
  * replica, and several clients keep the first role that they read of it.  So each node has one role
- * here: one that leads anything is a master, with the slots that it leads, and is nobody's replica;
+ * here: one that leads anything is a master, with the slots that it leads, and never a replica;
  * one that leads nothing is a replica of those that lead where it is a member.
  *
  * The map has no holes, since clients give up where it has: while a group has no leader that can be
  * reached, a member stands in for it.  That one keeps commands until there is a leader again.
  *
- * Thread: [any-thread]; a topology is a picture of one moment.
+ * Thread: [any-thread]; a topology is a copy of one moment.
  */
 #ifndef MODULES_CLUSTER_TOPOLOGY_H
 #define MODULES_CLUSTER_TOPOLOGY_H

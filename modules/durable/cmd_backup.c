@@ -13,14 +13,14 @@
 #include "core/journal/disk.h"
 #include "core/replica/cluster.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/server.h"
-#include "modules/durable/options.h"
+#include "modules/durable/durable.h"
 
 #define NAME_MAX_BYTES 128
 #define PATH_MAX_BYTES 4096
 #define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
 
 struct backup {
+    struct server *server;
     uint64_t owner; /* client's id; 0: free */
     uint64_t touched_ms;
     uint64_t barrier; /* of the cluster, before the snapshot; 0: not asked for */
@@ -40,7 +40,7 @@ static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
 static void drop(struct backup *backup)
 {
-    if (backup->sequence != 0) replica_snapshot_unpin(server_the->replica, backup->owner);
+    if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
     *backup = (struct backup){0};
     __atomic_fetch_sub(&n_backups, 1, __ATOMIC_RELAXED);
 }
@@ -65,25 +65,26 @@ static struct backup *find_free(void)
 }
 
 /* The client's, or a new one; NULL: too many. */
-static struct backup *find_or_take(uint64_t owner)
+static struct backup *find_or_take(struct server *server, uint64_t owner)
 {
     struct backup *backup = find(owner);
 
     if (backup == NULL) {
         backup = find_free();
         if (backup == NULL) return NULL;
-        backup->owner = owner;
+        *backup = (struct backup){server, .owner = owner};
         __atomic_fetch_add(&n_backups, 1, __ATOMIC_RELAXED);
-        server_audit(server_the, "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
+        server_audit(server, "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
     backup->touched_ms = now_ms();
     return backup;
 }
 
-void backup_client_gone(uint64_t client_id)
+void backup_client_gone(struct server *server, uint64_t client_id)
 {
     struct backup *backup;
 
+    (void)server;
     if (__atomic_load_n(&n_backups, __ATOMIC_RELAXED) == 0) return;
     pthread_mutex_lock(&lock);
     backup = find(client_id);
@@ -132,25 +133,23 @@ static int compare_files(const void *a, const void *b)
 }
 
 /* A descriptor, or a negative errno. */
-static int open_file(const char *name)
+static int open_file(const char *dir, const char *name)
 {
     char path[PATH_MAX_BYTES];
-    int n = snprintf(path, sizeof path, "%s/%s",
-                     durable_config(server_the->config)->persistence.dir, name);
+    int n = snprintf(path, sizeof path, "%s/%s", dir, name);
 
     if (n < 0 || (size_t)n >= sizeof path) return -ENAMETOOLONG;
     return disk_real()->ops->open(disk_real(), path, DISK_READ);
 }
 
 /* 0 or a negative errno or LOOM_E_NOMEM; both are below zero, and both mean that it failed. */
-static int list_files(struct files *files)
+static int list_files(const char *dir, struct files *files)
 {
     struct disk *disk = disk_real();
-    int rc =
-        disk->ops->list(disk, durable_config(server_the->config)->persistence.dir, add_file, files);
+    int rc = disk->ops->list(disk, dir, add_file, files);
 
     for (size_t i = 0; i < files->n && rc == 0; i++) {
-        int fd = open_file(files->at[i].name);
+        int fd = open_file(dir, files->at[i].name);
         int64_t bytes = fd < 0 ? fd : disk->ops->size(disk, fd);
         if (fd >= 0) disk->ops->close(disk, fd);
         if (bytes < 0) rc = (int)bytes;
@@ -164,7 +163,7 @@ static int list_files(struct files *files)
 
 static bool is_on(struct call *call)
 {
-    if (server_the->replica != NULL) return true;
+    if (server_of(call)->replica != NULL) return true;
     call_error(call, "there is nothing to back up: persistence is off "
                      "(server.persistence_enabled)");
     return false;
@@ -174,7 +173,7 @@ static void reply_pending(struct call *call)
 {
     struct replica_status status;
 
-    replica_status(server_the->replica, &status);
+    replica_status(server_of(call)->replica, &status);
     reply_map(call->reply, 2);
     reply_text(call->reply, "state");
     reply_text(call->reply, "pending");
@@ -185,7 +184,7 @@ static void reply_pending(struct call *call)
 static void reply_ready(struct call *call, uint64_t sequence)
 {
     struct files files = {.sequence = sequence};
-    int rc = list_files(&files);
+    int rc = list_files(durable_dir(server_of(call)), &files);
 
     if (rc != 0) {
         call_error(call, "the snapshot's files cannot be listed: %s",
@@ -211,7 +210,7 @@ static void reply_ready(struct call *call, uint64_t sequence)
  * does; LOOM_E_TIMEOUT: not yet; else the sentence says why not. */
 static int catch_up(struct backup *backup, struct error *error)
 {
-    struct cluster *cluster = server_the->cluster;
+    struct cluster *cluster = backup->server->cluster;
     int rc = backup->barrier == 0 ? cluster_holds_all(cluster, error) : 0;
 
     if (rc != 0) return rc;
@@ -233,8 +232,8 @@ static int catch_up(struct backup *backup, struct error *error)
  * says why not.  A snapshot that was running at BEGIN is older than BEGIN: ours comes after it. */
 static int advance(struct backup *backup, bool partial, struct error *error)
 {
-    struct replica *replica = server_the->replica;
-    bool whole = server_the->cluster != NULL && !partial;
+    struct replica *replica = backup->server->replica;
+    bool whole = backup->server->cluster != NULL && !partial;
     int rc;
 
     if (backup->sequence == 0) {
@@ -246,7 +245,7 @@ static int advance(struct backup *backup, bool partial, struct error *error)
             return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
         }
         rc = replica_snapshot_wait(replica, 0, error);
-        if (rc == 0 && whole) rc = cluster_holds_all(server_the->cluster, error);
+        if (rc == 0 && whole) rc = cluster_holds_all(backup->server->cluster, error);
         if (rc != 0) return rc;
     }
     return replica_snapshot_pin(replica, backup->owner, backup->sequence, BACKUP_LEASE_MS,
@@ -267,7 +266,7 @@ static void run_begin(struct call *call)
         return;
     }
     pthread_mutex_lock(&lock);
-    backup = find_or_take(call->session->id);
+    backup = find_or_take(server_of(call), call->session->id);
     if (backup == NULL)
         error_set(&error, rc, "%u backups are under way already; try again later", BACKUPS_MAX);
     else rc = advance(backup, partial, &error);
@@ -293,7 +292,7 @@ static bool may_read(struct call *call, const char *name)
         why = snapshot_is_of(name, backup->sequence) ? NULL : "this file is not part of the backup";
         backup->touched_ms = now_ms();
         if (why == NULL &&
-            replica_snapshot_pin(server_the->replica, backup->owner, backup->sequence,
+            replica_snapshot_pin(server_of(call)->replica, backup->owner, backup->sequence,
                                  BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
             drop(backup);
             why = "the backup has expired: begin again";
@@ -341,7 +340,7 @@ static void run_read(struct call *call)
     /* Cut at NAME_MAX_BYTES or at a zero, it is no name of ours either. */
     snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
     if (!may_read(call, name)) return;
-    fd = open_file(name);
+    fd = open_file(durable_dir(server_of(call)), name);
     rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
     if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
     if (rc != 0) call_error(call, "%s cannot be read: %s", name, strerror(-rc));
@@ -350,7 +349,7 @@ static void run_read(struct call *call)
 static void run_end(struct call *call)
 {
     if (!is_on(call)) return;
-    backup_client_gone(call->session->id);
+    backup_client_gone(server_of(call), call->session->id);
     reply_ok(call->reply);
 }
 

@@ -18,7 +18,7 @@
 #ifndef MODULES_DURABLE_CMD_BACKUP_H
 #define MODULES_DURABLE_CMD_BACKUP_H
 
-#include <stdint.h>
+#include "core/server/server.h"
 
 #define BACKUP_READ_MAX (1u << 20)
 #define BACKUP_LEASE_MS 300000u
@@ -26,6 +26,6 @@
 
 /* backup_client_gone - a connection has closed.  One relaxed load while there is no backup.
  * [any-thread] */
-void backup_client_gone(uint64_t client_id);
+void backup_client_gone(struct server *server, uint64_t client_id);
 
 #endif

@@ -1,14 +1,15 @@
-/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF.
+/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF WAITAOF.
  *
  * Redis' two files are one thing here: a snapshot lets the log before it be forgotten, so BGSAVE
  * and BGREWRITEAOF both begin one.  Data are safe without: the log has every write. */
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
+#include "modules/durable/durable.h"
 
 static bool durable(struct call *call)
 {
-    if (server_the->replica != NULL) return true;
+    if (server_of(call)->replica != NULL) return true;
     call_error(call, "nothing can be saved: persistence is off (server.persistence_enabled)");
     return false;
 }
@@ -18,8 +19,8 @@ static void run_lastsave(struct call *call)
 {
     struct replica_status status = {0};
 
-    if (server_the->replica != NULL) replica_status(server_the->replica, &status);
-    if (status.snapshot_last_ms == 0) status.snapshot_last_ms = server_the->started_ms;
+    if (server_of(call)->replica != NULL) replica_status(server_of(call)->replica, &status);
+    if (status.snapshot_last_ms == 0) status.snapshot_last_ms = server_of(call)->started_ms;
     reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
 }
 
@@ -30,7 +31,7 @@ static void begin(struct call *call, const char *began, const char *busy)
     int rc;
 
     if (!durable(call)) return;
-    rc = replica_snapshot_start(server_the->replica, &error);
+    rc = replica_snapshot_start(server_of(call)->replica, &error);
     if (rc == 0) reply_simple(call->reply, began);
     else if (rc == LOOM_E_BUSY) call_error(call, "%s", busy);
     else call_error(call, "%s", error.text[0] != '\0' ? error.text : error_name(rc));
@@ -55,7 +56,7 @@ static void run_bgrewriteaof(struct call *call)
 
 #define LOOK_MS 10
 
-/* A client that waits for its snapshot; nobody else does. */
+/* A client that waits for its snapshot; the others are served meanwhile. */
 struct saving {
     uv_timer_t timer;
     struct loop *loop;
@@ -117,16 +118,64 @@ static void run_save(struct call *call)
     int rc;
 
     if (!durable(call)) return;
-    rc = replica_snapshot_start(server_the->replica, &error);
+    rc = replica_snapshot_start(server_of(call)->replica, &error);
     if (rc == LOOM_E_BUSY) call_error(call, "Background save already in progress");
     else if (rc != 0) call_error(call, "%s", error.text);
     if (rc != 0) return;
-    replica_status(server_the->replica, &status);
+    replica_status(server_of(call)->replica, &status);
     if (!status.snapshot_running) { /* it is over already, and counted */
         if (status.snapshot_last_ok) status.snapshots--;
         else status.snapshot_failures--;
     }
     if (!wait_for(call, &status)) call_failed(call, LOOM_E_NOMEM);
+}
+
+/* ---- WAIT, WAITAOF --------------------------------------------------------------------------- */
+
+static bool parse_timeout(struct call *call, uint32_t arg)
+{
+    int64_t timeout;
+
+    if (!bytes_to_i64(call->argv[arg], &timeout)) {
+        call_error(call, "timeout is not an integer or out of range");
+        return false;
+    }
+    if (timeout >= 0) return true;
+    call_error(call, "timeout is negative");
+    return false;
+}
+
+/* Waiting would not bring replicas: the answer is known at once. */
+static void run_wait(struct call *call)
+{
+    int64_t replicas;
+
+    if (call_i64(call, 1, &replicas) && parse_timeout(call, 2)) reply_int(call->reply, 0);
+}
+
+/* With sync = always what was answered is on disk: there is nothing to wait for. */
+static void run_waitaof(struct call *call)
+{
+    int64_t local, replicas;
+
+    if (!call_i64(call, 1, &local)) return;
+    if (local < 0 || local > 1) {
+        call_error(call, "value is out of range, value must between 0 and 1");
+        return;
+    }
+    if (!call_i64(call, 2, &replicas) || !parse_timeout(call, 3)) return;
+    if (local != 0 && server_of(call)->replica == NULL) {
+        call_error(call, "WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
+        return;
+    }
+    if (local != 0 && durable_sync(server_of(call)) != LOG_SYNC_ALWAYS) {
+        call_error(call, "WAITAOF with numlocal wants persistence.sync = always");
+        return;
+    }
+    reply_array(call->reply, 2);
+    reply_int(call->reply,
+              server_of(call)->replica != NULL && durable_sync(server_of(call)) == LOG_SYNC_ALWAYS);
+    reply_int(call->reply, 0);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -143,5 +192,11 @@ const struct command command_rows_persistence[] = {
         "Begins a snapshot; refused while one is being taken, and without persistence."),
     ROW("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
         "Begins a snapshot, after which the log before it can go."),
+    CMD_ROW("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
+            "Replies 0 at once: there are no replicas."),
+    CMD_ROW("waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
+            "Replies at once: 1 when every write that was answered is on disk, and 0 replicas."),
+    CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
+                  "Hands out a snapshot, for loomctl backup."),
     CMD_END,
 };

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "modules/durable/durability.h"
+#include "modules/durable/durable.h"
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* the default of snapshot.entries */
 
@@ -51,7 +51,7 @@ static int check_persistence(const struct config *config, struct error *error)
 static int apply_to_log(struct server *server, struct error *error)
 {
     (void)error;
-    durability_apply(server);
+    durable_reconfigure(server);
     return 0;
 }
 

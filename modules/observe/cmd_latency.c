@@ -14,7 +14,7 @@ static void run_latest(struct call *call)
     size_t place = reply_later(call->reply), n = 0;
     struct latency_event event;
 
-    for (; latency_read(server_the->latency, n, &event); n++) {
+    for (; latency_read(server_of(call)->latency, n, &event); n++) {
         const struct latency_sample *last = &event.samples[event.n - 1];
 
         reply_array(call->reply, 4);
@@ -30,7 +30,7 @@ static void run_history(struct call *call)
 {
     struct latency_event event = {0};
 
-    latency_find(server_the->latency, call->argv[2], &event);
+    latency_find(server_of(call)->latency, call->argv[2], &event);
     reply_array(call->reply, event.n);
     for (uint32_t i = 0; i < event.n; i++) {
         reply_array(call->reply, 2);
@@ -43,9 +43,9 @@ static void run_reset(struct call *call)
 {
     size_t n = 0;
 
-    if (call->argc == 2) n = latency_reset(server_the->latency, NULL);
+    if (call->argc == 2) n = latency_reset(server_of(call)->latency, NULL);
     for (uint32_t i = 2; i < call->argc; i++)
-        n += latency_reset(server_the->latency, &call->argv[i]);
+        n += latency_reset(server_of(call)->latency, &call->argv[i]);
     reply_int(call->reply, (int64_t)n);
 }
 
@@ -86,27 +86,28 @@ static void run_doctor(struct call *call)
     struct text text = {0};
     size_t n = 0;
 
-    for (; latency_read(server_the->latency, n, &event); n++) doctor_event(&text, n, &event);
-    if (n == 0 && latency_threshold_ms(server_the->latency) == 0)
+    for (; latency_read(server_of(call)->latency, n, &event); n++) doctor_event(&text, n, &event);
+    if (n == 0 && latency_threshold_ms(server_of(call)->latency) == 0)
         text_add(&text, "Spikes are not watched for: CONFIG SET latency-monitor-threshold "
                         "<milliseconds> switches that on.\n");
     else if (n == 0)
         text_add(&text, "Nothing took %u ms or longer since the last reset.\n",
-                 latency_threshold_ms(server_the->latency));
+                 latency_threshold_ms(server_of(call)->latency));
     text_reply(call, &text);
 }
 
 /* ---- HISTOGRAM ------------------------------------------------------------------------------- */
 
 /* Upper edges are powers of two of 1.024 us, as everybody's parser has learned from Redis. */
-static bool reply_histogram(struct reply *reply, const struct command *command)
+static bool reply_histogram(struct call *call, const struct command *command)
 {
+    struct reply *reply = call->reply;
     struct command_stats sum;
     struct histogram latency = {0};
     uint64_t before = 0, n = 0;
     size_t place;
 
-    info_command(server_the, command_index(command), &sum, &latency);
+    info_command(server_of(call), command_index(command), &sum, &latency);
     if (latency.count == 0) return false;
     reply_text(reply, command->name);
     reply_map(reply, 2);
@@ -134,11 +135,11 @@ static void run_histogram(struct call *call)
     uint64_t n = 0;
 
     for (size_t i = 0; call->argc == 2 && i < command_count(); i++)
-        n += reply_histogram(call->reply, command_at(i));
+        n += reply_histogram(call, command_at(i));
     for (uint32_t i = 2; i < call->argc; i++) {
         const struct command *command = command_find(call->argv[i]);
 
-        if (command != NULL) n += reply_histogram(call->reply, command);
+        if (command != NULL) n += reply_histogram(call, command);
     }
     reply_map_at(call->reply, place, n);
 }

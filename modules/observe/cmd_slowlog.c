@@ -34,19 +34,19 @@ static void run_get(struct call *call)
         return;
     }
     place = reply_later(call->reply);
-    n = slowlog_each(server_the->slowlog, count < 0 ? SIZE_MAX : (size_t)count, reply_entry,
+    n = slowlog_each(server_of(call)->slowlog, count < 0 ? SIZE_MAX : (size_t)count, reply_entry,
                      call->reply);
     reply_array_at(call->reply, place, n);
 }
 
 static void run_len(struct call *call)
 {
-    reply_int(call->reply, (int64_t)slowlog_count(server_the->slowlog));
+    reply_int(call->reply, (int64_t)slowlog_count(server_of(call)->slowlog));
 }
 
 static void run_reset(struct call *call)
 {
-    slowlog_reset(server_the->slowlog);
+    slowlog_reset(server_of(call)->slowlog);
     reply_ok(call->reply);
 }
 

@@ -27,7 +27,7 @@
 /* health_render - the body for a path (without query), and its HTTP status; 404, and a body that
  * says so, for a path that is none of the three.  Returns 0, or what the sink refused with;
  * *ret_status is then untouched.  Thread: [any-thread]; allocates nothing. */
-int health_render(const struct server *server, struct slice path, const struct loom_sink *out,
+int health_render(struct server *server, struct slice path, const struct loom_sink *out,
                   int *ret_status);
 
 #endif

@@ -1,62 +1,44 @@
-/* info.c - INFO chooses among the sections; see info.h. */
-#include "modules/observe/info.h"
+/* info.c - INFO: the facts of the sections that are asked for, in any case, each once. */
+#include "modules/observe/observe.h"
 
-#include "core/base/clock.h"
-
-struct section {
+static const struct {
     const char *name, *title;
     bool usual; /* shown when no section is named */
-    void (*write)(const struct info_view *view, struct text *out);
+} sections[FACTS_SECTIONS] = {
+    [FACTS_SERVER] = {"server", "Server", true},
+    [FACTS_CLIENTS] = {"clients", "Clients", true},
+    [FACTS_MEMORY] = {"memory", "Memory", true},
+    [FACTS_PERSISTENCE] = {"persistence", "Persistence", true},
+    [FACTS_STATS] = {"stats", "Stats", true},
+    [FACTS_REPLICATION] = {"replication", "Replication", true},
+    [FACTS_CPU] = {"cpu", "CPU", true},
+    [FACTS_COMMANDSTATS] = {"commandstats", "Commandstats", false},
+    [FACTS_ERRORSTATS] = {"errorstats", "Errorstats", true},
+    [FACTS_LATENCYSTATS] = {"latencystats", "Latencystats", false},
+    [FACTS_CLUSTER] = {"cluster", "Cluster", true},
+    [FACTS_KEYSPACE] = {"keyspace", "Keyspace", true},
+    [FACTS_LOOMCACHE] = {"loomcache", "LoomCache", true},
 };
 
-static const struct section sections[] = {
-    {"server", "Server", true, info_section_server},
-    {"clients", "Clients", true, info_section_clients},
-    {"memory", "Memory", true, info_section_memory},
-    {"persistence", "Persistence", true, info_section_persistence},
-    {"stats", "Stats", true, info_section_stats},
-    {"replication", "Replication", true, info_section_replication},
-    {"cpu", "CPU", true, info_section_cpu},
-    {"commandstats", "Commandstats", false, info_section_commandstats},
-    {"errorstats", "Errorstats", true, info_section_errorstats},
-    {"latencystats", "Latencystats", false, info_section_latencystats},
-    {"cluster", "Cluster", true, info_section_cluster},
-    {"keyspace", "Keyspace", true, info_section_keyspace},
-    {"loomcache", "LoomCache", true, info_section_loomcache},
-};
-#define SECTIONS (sizeof sections / sizeof *sections)
-
-static bool asked_for(const struct section *section, const struct slice *names, size_t n)
+static bool is_asked_for(const struct call *call, enum fact_section section)
 {
-    if (n == 0) return section->usual;
-    for (size_t i = 0; i < n; i++) {
-        if (slice_is(names[i], section->name)) return true;
-        if (slice_is(names[i], "all") || slice_is(names[i], "everything")) return true;
-        if (slice_is(names[i], "default") && section->usual) return true;
+    for (uint32_t i = 1; i < call->argc; i++) {
+        if (slice_is(call->argv[i], sections[section].name)) return true;
+        if (slice_is(call->argv[i], "all") || slice_is(call->argv[i], "everything")) return true;
+        if (slice_is(call->argv[i], "default") && sections[section].usual) return true;
     }
-    return false;
-}
-
-void info_write(struct server *server, const struct slice *names, size_t n, struct text *out)
-{
-    struct info_view view = {.server = server, .now_us = clock_unix_us()};
-    bool first = true;
-
-    info_totals(server, &view.totals);
-    info_memory(server, &view.memory);
-    store_stats(server->store, &view.stats);
-    for (size_t i = 0; i < SECTIONS; i++) {
-        if (!asked_for(&sections[i], names, n)) continue;
-        text_add(out, "%s# %s\r\n", first ? "" : "\r\n", sections[i].title);
-        sections[i].write(&view, out);
-        first = false;
-    }
+    return call->argc == 1 && sections[section].usual;
 }
 
 void info_run(struct call *call)
 {
     struct text text = {0};
+    struct facts facts = {.server = server_of(call), .info = &text};
 
-    info_write(server_the, call->argv + 1, call->argc - 1, &text);
+    for (enum fact_section i = 0; i < FACTS_SECTIONS; i++) {
+        if (!is_asked_for(call, i)) continue;
+        facts_line(&facts, "%s# %s", text.used == 0 ? "" : "\r\n", sections[i].title);
+        facts_read(&facts, i);
+    }
     text_reply(call, &text);
 }

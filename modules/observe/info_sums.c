@@ -5,6 +5,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/stats.h"
+#include "core/server/process.h"
 #include "modules/observe/info.h"
 
 #define SAMPLES 32
@@ -33,7 +34,7 @@ static uint32_t loops_of(const struct server *server)
     return __atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE);
 }
 
-void info_totals(const struct server *server, struct info_totals *ret)
+struct info_totals info_totals(const struct server *server)
 {
     struct info_totals sum = {0};
 
@@ -51,7 +52,7 @@ void info_totals(const struct server *server, struct info_totals *ret)
         sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);
         if (turn_ns > sum.turn_max_ns) sum.turn_max_ns = turn_ns;
     }
-    *ret = sum;
+    return sum;
 }
 
 void info_errors(const struct server *server, struct error_stats *ret)
@@ -89,22 +90,23 @@ void info_command(const struct server *server, size_t index, struct command_stat
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static uint64_t raise_peak(uint64_t used, uint64_t *ret_startup)
+static uint64_t info_rss_bytes(void)
 {
-    pthread_mutex_lock(&state.lock);
-    if (state.startup == 0) state.startup = used;
-    if (used > state.peak) state.peak = used;
-    uint64_t peak = state.peak;
+    static uint64_t bytes, read_ns; /* atomics; two threads may both read, to the same end */
+    uint64_t now_ns = clock_monotonic_ns(), fresh;
 
-    *ret_startup = state.startup;
-    pthread_mutex_unlock(&state.lock);
-    return peak;
+    if (now_ns - METRIC_READ(read_ns) < SAMPLE_EVERY_NS) return METRIC_READ(bytes);
+    fresh = process_rss_bytes();
+    METRIC_SET(bytes, fresh);
+    METRIC_SET(read_ns, now_ns);
+    return fresh;
 }
 
-void info_memory(const struct server *server, struct info_memory *ret)
+struct info_memory info_memory(const struct server *server)
 {
     struct info_memory m = {.rss = info_rss_bytes()};
 
+    if (server->store == NULL) return m;
     for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
         const struct arena *arena = &store_partition(server->store, i)->arena;
 
@@ -117,17 +119,23 @@ void info_memory(const struct server *server, struct info_memory *ret)
     /* Read one after another while others write. */
     if (m.dataset > m.used) m.dataset = m.used;
     if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
-    m.peak = raise_peak(m.used, &m.startup);
-    *ret = m;
+    m.active = m.used - m.arena_used + m.arena_spans;
+    m.clients = mem_used(MEM_CONN) + mem_used(MEM_BUFFER);
+    pthread_mutex_lock(&state.lock);
+    if (state.startup == 0) state.startup = m.used;
+    if (m.used > state.peak) state.peak = m.used;
+    m.startup = state.startup;
+    m.peak = state.peak;
+    pthread_mutex_unlock(&state.lock);
+    return m;
 }
 
 /* ---- rates ----------------------------------------------------------------------------------- */
 
 static struct sample sample_now(const struct server *server)
 {
-    struct info_totals totals;
+    struct info_totals totals = info_totals(server);
 
-    info_totals(server, &totals);
     return (struct sample){clock_monotonic_ns(), totals.commands, totals.bytes_in,
                            totals.bytes_out};
 }
@@ -142,7 +150,6 @@ uint32_t info_hz(void)
 void info_tick(struct server *server, uint64_t every_ms)
 {
     struct sample now = sample_now(server);
-    struct info_memory memory;
 
     METRIC_SET(state.tick_ms, every_ms);
     pthread_mutex_lock(&state.lock);
@@ -155,22 +162,7 @@ void info_tick(struct server *server, uint64_t every_ms)
         if (state.n < SAMPLES) state.n++;
     }
     pthread_mutex_unlock(&state.lock);
-    if (due) info_memory(server, &memory); /* for the peak */
-}
-
-/* The youngest sample that is old enough to measure from, else the oldest there is. */
-static bool sample_before(uint64_t now_ns, struct sample *ret)
-{
-    bool found = false;
-
-    pthread_mutex_lock(&state.lock);
-    for (uint32_t i = 1; i <= state.n; i++) {
-        *ret = state.samples[(state.next + SAMPLES - i) % SAMPLES];
-        found = true;
-        if (now_ns - ret->at_ns >= WINDOW_NS) break;
-    }
-    pthread_mutex_unlock(&state.lock);
-    return found;
+    if (due) info_memory(server); /* for the peak */
 }
 
 static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
@@ -179,17 +171,20 @@ static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
     return (uint64_t)((double)(now - before) * 1e9 / (double)ns);
 }
 
-void info_rates(const struct server *server, struct info_rates *ret)
+/* Since the youngest sample that is old enough to measure from, else the oldest there is. */
+struct info_rates info_rates(const struct server *server)
 {
-    struct sample now = sample_now(server), before;
+    pthread_mutex_lock(&state.lock);
+    struct sample now = sample_now(server), before = now;
 
-    *ret = (struct info_rates){0};
-    if (!sample_before(now.at_ns, &before)) return;
+    for (uint32_t i = 1; i <= state.n && now.at_ns - before.at_ns < WINDOW_NS; i++)
+        before = state.samples[(state.next + SAMPLES - i) % SAMPLES];
+    pthread_mutex_unlock(&state.lock);
     uint64_t ns = now.at_ns - before.at_ns;
 
-    ret->commands = rate(before.commands, now.commands, ns);
-    ret->bytes_in = rate(before.bytes_in, now.bytes_in, ns);
-    ret->bytes_out = rate(before.bytes_out, now.bytes_out, ns);
+    return (struct info_rates){rate(before.commands, now.commands, ns),
+                               rate(before.bytes_in, now.bytes_in, ns),
+                               rate(before.bytes_out, now.bytes_out, ns)};
 }
 
 /* ---- from zero again ------------------------------------------------------------------------- */

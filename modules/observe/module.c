@@ -1,11 +1,197 @@
 /* module.c - what the module "observe" hands to the server. */
-#include "core/server/module.h"
+#include <string.h>
 
-#include "core/server/server.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/conn.h"
+#include "modules/observe/health.h"
+#include "modules/observe/info.h"
+#include "modules/observe/latency.h"
+#include "modules/observe/observe.h"
 #include "modules/observe/options.h"
+#include "modules/observe/slowlog.h"
+
+/* ---- what was slow --------------------------------------------------------------------------- */
+
+static int open_recorders(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+
+    server->slowlog = slowlog_create(observe_config(config)->slowlog_threshold_us,
+                                     observe_config(config)->slowlog_len);
+    server->latency = latency_create(observe_config(config)->latency_threshold_ms);
+    if (server->slowlog == NULL || server->latency == NULL)
+        return error_set(error, LOOM_E_NOMEM, "no memory for the slow log");
+    return 0;
+}
+
+static void on_slow_command(const struct call *call, uint64_t ns)
+{
+    struct server *server = server_of(call);
+    char peer[64] = "";
+
+    latency_add(server->latency, "command", ns);
+    if (call->command == NULL || (call->command->flags & COMMAND_NO_SLOWLOG)) return;
+    if (!call->detached) conn_peer(conn_of(call->session), peer, sizeof peer);
+    slowlog_add(server->slowlog, call, ns, peer, call->detached ? NULL : call->session->name);
+}
+
+static void on_keys_expired(struct server *server, uint64_t ns)
+{
+    latency_add(server->latency, "expire-cycle", ns);
+}
+
+/* ---- HTTP: health, and the pages of plugins -------------------------------------------------- */
+
+static int health_body(void *arg, const struct loom_sink *out)
+{
+    const struct health_page *page = arg;
+    int status, rc;
+
+    rc = health_render(page->server, slice_of(page->path, strlen(page->path)), out, &status);
+    return rc == 0 ? status : rc;
+}
+
+static int open_health(struct server *server, struct error *error)
+{
+    static const char *const health_paths[HEALTH_PATHS] = {"/health", "/livez", "/readyz"};
+    struct observe *observe = observe_of(server);
+    const struct config *config = server->config;
+    int rc = 0;
+
+    for (size_t i = 0; i < HEALTH_PATHS && rc == 0; i++) {
+        observe->pages[i] = (struct health_page){server, health_paths[i]};
+        rc = httpd_serve(observe->httpd,
+                         &(struct httpd_route){.bind = observe_config(config)->health.bind,
+                                               .port = observe_config(config)->health.port,
+                                               .path = health_paths[i],
+                                               .content_type = HEALTH_CONTENT_TYPE,
+                                               .body = health_body,
+                                               .arg = &observe->pages[i],
+                                               .owner = observe},
+                         error);
+    }
+    return rc == 0 ? 0 : error_wrap(error, "[health]");
+}
+
+static int host_serve(const struct loom_host *host, const char *bind, uint32_t port,
+                      const char *path, const char *content_type,
+                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+{
+    const struct host_services *services = plugin_host_arg(host);
+    const struct httpd_route route = {.bind = bind,
+                                      .port = port,
+                                      .path = path,
+                                      .content_type = content_type,
+                                      .body = body,
+                                      .arg = arg,
+                                      .owner = services};
+    struct error error;
+    int rc = httpd_serve(observe_of(services->server)->httpd, &route, &error);
+
+    return rc == 0 ? 0 : host->fail(host, rc, "%s", error.text);
+}
+
+static const void *http_extension(const char *id)
+{
+    static const struct loom_http http = {.struct_size = sizeof http, .serve = host_serve};
+
+    return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
+}
+
+static void on_plugin_closed(struct server *server, const void *services)
+{
+    httpd_forget(observe_of(server)->httpd, services);
+}
+
+/* ---- exporters ------------------------------------------------------------------------------- */
+
+static const struct loom_metric *const *sample_for_exporter(void *server, size_t *ret_n)
+{
+    return metrics_sample(&observe_of(server)->metrics, server, ret_n);
+}
+
+static int open_exporter(struct server *server, const struct plugin *plugin, struct error *error)
+{
+    struct observe *observe = observe_of(server);
+    struct host_services *exporter = &observe->exporters[observe->n_exporters];
+    const struct loom_exporter_ops *ops = plugin->ops;
+    int rc = host_services_open(exporter, server, plugin, error);
+
+    if (rc != 0) return rc;
+    rc = ops->init(exporter->instance->self, &exporter->instance->host, &observe->source);
+    if (rc != 0) return host_services_failed(exporter, rc, error);
+    observe->n_exporters++;
+    return 0;
+}
+
+static void close_exporters(struct server *server)
+{
+    struct observe *observe = observe_of(server);
+
+    while (observe->n_exporters > 0) {
+        struct host_services *exporter = &observe->exporters[--observe->n_exporters];
+        const struct loom_exporter_ops *ops = exporter->instance->plugin->ops;
+
+        ops->fini(exporter->instance->self);
+        host_services_close(exporter);
+    }
+}
+
+/* ---- the module ------------------------------------------------------------------------------ */
+
+static int observe_open(struct server *server, struct error *error)
+{
+    struct observe *observe = observe_of(server);
+    struct httpd_settings settings = HTTPD_SETTINGS;
+    int rc = open_recorders(server, error);
+
+    observe->source =
+        (struct loom_metrics_source){sizeof observe->source, sample_for_exporter, server};
+    settings.uv = &server->uv;
+    settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
+    return rc != 0 ? rc : httpd_open(&settings, &observe->httpd, error);
+}
+
+static int observe_attach(struct server *server, struct error *error)
+{
+    int rc = open_health(server, error);
+
+    if (rc == 0) rc = observe_apply_thresholds(server, error);
+    for (size_t i = 0; rc == 0 && i < server->config->n_exporters; i++)
+        rc = open_exporter(server, server->config->exporter_plugins[i], error);
+    return rc;
+}
+
+static void observe_close(struct server *server)
+{
+    httpd_close(observe_of(server)->httpd);
+    metrics_free(&observe_of(server)->metrics);
+    latency_free(server->latency);
+    slowlog_free(server->slowlog);
+}
+
+static const struct command observe_commands[] = {
+    CMD_ROW("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
+            "Replies what the node says of itself, as lines of name:value in sections."),
+    CMD_CONTAINER("latency", cmd_rows_latency, "server", "2.8.13", "When the node was slow."),
+    CMD_CONTAINER("memory", cmd_rows_memory, "server", "4.0.0", "Where the memory is."),
+    CMD_CONTAINER("slowlog", cmd_rows_slowlog, "server", "2.2.12", "Commands that were slow."),
+    CMD_END,
+};
 
 const struct module observe_module = {
     .name = "observe",
     .options = &observe_options,
-    .commands = (const struct command *const[]){NULL},
+    .state_bytes = sizeof(struct observe),
+    .commands = (const struct command *const[]){observe_commands, NULL},
+    .facts = observe_facts,
+    .start = {[MODULE_OPEN] = observe_open, [MODULE_ATTACH] = observe_attach},
+    .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = observe_close},
+    .tick = info_tick,
+    .keys_expired = on_keys_expired,
+    .slow_command = on_slow_command,
+    .reset_stats = info_reset,
+    .http_page = health_render,
+    .extension = http_extension,
+    .plugin_closed = on_plugin_closed,
 };

@@ -17,6 +17,7 @@ FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes t
     "replica": 4,
     "server": 5, "ctl": 5, "check": 5,
 }
+STANDS_ON = {("cluster", "durable")}  # other modules do not know each other
 ONLY_IN = [  # (library header, where it may appear)
     (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
     (re.compile(r"raft(/.*)?\.h"), "core/replica/raft/"),
@@ -35,8 +36,8 @@ def wrong_in_core(path, quote, target):
     here, there = room_of(path), room_of(target)
     if here not in FLOORS:
         return f"core/{here}/ is no room; rooms are {', '.join(FLOORS)}"
-    if here == "server" and target.startswith("modules/"):
-        return None
+    if target.startswith("modules/"):
+        return "the core knows a module by its table only: core/server/module.h"
     if there is None:
         if quote == '"':
             return 'say #include "core/<room>/<file>.h", a path from the repository\'s root'
@@ -51,6 +52,17 @@ def wrong_in_core(path, quote, target):
     return None
 
 
+def wrong_in_module(path, quote, target):
+    """Why a file of a module may not include target, or None."""
+    if target.startswith("modules/"):
+        pair = path.split("/")[1], target.split("/")[1]
+        known = pair[0] == pair[1] or pair in STANDS_ON
+        return None if known else "modules do not know each other"
+    if quote == '"' and (not target.startswith("core/") or target.startswith("core/ctl/")):
+        return "a module includes its own folder and the node's rooms, by their whole paths"
+    return None
+
+
 def wrong(root, path, quote, target):
     """Why path may not include target, or None."""
     top = path.split("/")[0]
@@ -59,6 +71,8 @@ def wrong(root, path, quote, target):
             return f"only {owner} may know this library"
     if top == "core":
         return wrong_in_core(path, quote, target)
+    if top == "modules":
+        return wrong_in_module(path, quote, target)
     if top == "include":
         if target.startswith("loomcache/") or (quote == "<" and "/" not in target):
             return None

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/server/module.h"
 #include "core/server/run.h"
 #include "core/wire/inline.h"
 #include "modules/observe/latency.h"
@@ -57,6 +58,7 @@ static void open_loop(struct cmd_kit *kit)
     cr_assert_eq(executor_open(&loop->executor, kit->server.store, &error), 0, "%s", error.text);
     cr_assert_eq(uv_loop_init(&loop->uv), 0);
     cr_assert_eq(uv_tcp_init(&loop->uv, &kit->conn.tcp), 0);
+    loop->executor.owner = &kit->server;
     kit->conn.loop = loop;
     kit->conn.created_ms = kit->conn.active_ms = NOW_MS;
     session_init(&kit->conn.session, 1);
@@ -83,7 +85,7 @@ void cmd_kit_open(struct cmd_kit *kit, const char *set)
     server->latency = latency_create(0);
     cr_assert(server->slowlog != NULL && server->latency != NULL);
     open_loop(kit);
-    server_the = server;
+    cr_assert_eq(modules_create(server, NULL), 0);
 }
 
 void cmd_kit_close(struct cmd_kit *kit)
@@ -104,7 +106,7 @@ void cmd_kit_close(struct cmd_kit *kit)
     server_password_set(server, NULL);
     pthread_mutex_destroy(&server->password_lock);
     config_free(server->config);
-    server_the = NULL;
+    modules_free(server);
 }
 
 /* ---- saying ---------------------------------------------------------------------------------- */

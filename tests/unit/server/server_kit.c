@@ -7,12 +7,15 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/server/module.h"
 
 static void open_config(struct server *server, const char *const *sets)
 {
     static char path[4096];
     static const char *const always[] = {"exporter.plugins=",
                                          "health.port=0",
+                                         "server.persistence_enabled=false",
+                                         "cluster.enabled=no",
                                          "discovery.plugin=static",
                                          "discovery.static.nodes=a,b",
                                          "storage.partitions=4",
@@ -35,7 +38,7 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     struct error error = {0};
 
     memset(kit, 0, sizeof *kit);
-    server_the = server;
+    cr_assert_eq(modules_create(server, NULL), 0);
     open_config(server, sets);
     config = server->config;
     server->started_ms = clock_unix_ms();
@@ -60,6 +63,7 @@ void server_kit_close(struct server_kit *kit)
     uv_run(&server->uv, UV_RUN_DEFAULT);
     cr_assert_eq(uv_loop_close(&server->uv), 0, "a handle is left");
     for (int i = 0; i < 2; i++) executor_close(&kit->loops[i].executor);
+    modules_free(server);
     store_close(server->store);
     server_password_set(server, NULL);
     pthread_mutex_destroy(&server->password_lock);

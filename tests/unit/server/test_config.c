@@ -539,12 +539,11 @@ Test(config, describe_names_everything)
 {
     static char said[65536];
     struct config_args args = fixture_args(NULL);
-    struct describe_metric metric = {"loomcache_items", "gauge", "Items.", "partition"};
     FILE *out = fmemopen(said, sizeof said, "w");
     char want[300];
 
     args.json = true;
-    cr_assert(config_describe(&args, NULL, &metric, 1, out, stderr) == 0);
+    cr_assert(config_describe(&args, NULL, out, stderr) == 0);
     fclose(out);
     for (size_t i = 0; row_at(i) != NULL; i++) {
         const struct config_row *row = row_at(i);
@@ -556,8 +555,8 @@ Test(config, describe_names_everything)
     }
     cr_expect(strstr(said, "\"accepts\":\"none or lz4\"") != NULL);
     cr_expect(strstr(said, "\"accepts\":\"a power of two from 1 to 256\"") != NULL);
-    cr_expect(strstr(said, "{\"type\":\"metric\",\"name\":\"loomcache_items\",\"kind\":\"gauge\","
-                           "\"labels\":\"partition\",\"help\":\"Items.\"}\n") != NULL);
+    cr_expect(strstr(said, "{\"type\":\"metric\",\"name\":\"loomcache_raft_term\",\"kind\":\"gauge\","
+                           "\"labels\":\"group\",\"help\":\"Term of each Raft group.\"}\n") != NULL);
     cr_expect(strstr(said, "\"section\":\"eviction.toy\",\"key\":\"small_ratio\"") != NULL);
     cr_expect(strstr(said, "loomcache_plugin_toy_hits_total") != NULL);
 }

@@ -61,7 +61,8 @@ static void open_loop(void)
 
 static void close_loop(void)
 {
-    loop_stop(loop);
+    loop_join(loop);
+    loop_release(loop);
     server_kit_close(&kit);
 }
 

@@ -1,4 +1,4 @@
-/* test_control.c - the control thread's guests: who is started, what they get, how they leave; the
+/* test_control.c - the control thread's plugins: who is started, what they get, how they leave; the
  * peers; health; the guard on memory.  The plugins here are made of this file's functions. */
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
@@ -11,10 +11,11 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/server/control.h"
-#include "core/server/guest.h"
+#include "core/server/host_services.h"
+#include "core/server/process.h"
+#include "modules/cluster/clustering.h"
 #include "modules/observe/health.h"
-#include "modules/observe/metrics.h"
+#include "modules/observe/observe.h"
 #include "tests/unit/server/http_kit.h"
 #include "tests/unit/server/server_kit.h"
 
@@ -149,13 +150,11 @@ static struct plugin plugin_a, plugin_b, plugin_d;
 static void open_with(const char *const *sets)
 {
     struct config *config;
-    struct error error = {0};
 
     memset(&world, 0, sizeof world);
     story[0] = '\0';
     used_before = used_bytes();
     server_kit_open(&kit, sets);
-    cr_assert_eq(metrics_open(&kit.server, &kit.server.metrics, &error), 0, "%s", error.text);
     config = kit.server.config;
     plugin_a = toy_plugin(PLUGIN_EXPORTER, "a", &ops_a);
     plugin_b = toy_plugin(PLUGIN_EXPORTER, "b", &ops_b);
@@ -166,10 +165,24 @@ static void open_with(const char *const *sets)
     config->discovery_plugin = &plugin_d;
 }
 
+/* As server_close() does; the modules are as new afterwards. */
+static void stop(void)
+{
+    for (int step = 0; step < MODULE_STOPS; step++) modules_stop(&kit.server, step);
+    uv_run(&kit.server.uv, UV_RUN_DEFAULT);
+    MODULES_EACH (module) memset(module_state(&kit.server, module), 0, module->state_bytes);
+    kit.server.slowlog = NULL;
+    kit.server.latency = NULL;
+}
+
 static int start(struct error *error)
 {
     *error = (struct error){0};
-    return control_open(&kit.server, &kit.server.control, error);
+    int rc = modules_start(&kit.server, MODULE_OPEN, error);
+
+    if (rc == 0) rc = modules_start(&kit.server, MODULE_ATTACH, error);
+    if (rc != 0) stop();
+    return rc;
 }
 
 static void must_start(void)
@@ -181,9 +194,7 @@ static void must_start(void)
 
 static void close_all(void)
 {
-    control_close(kit.server.control);
-    kit.server.control = NULL;
-    metrics_close(kit.server.metrics);
+    stop();
     server_kit_close(&kit);
     cr_assert_eq(used_bytes(), used_before);
 }
@@ -220,54 +231,47 @@ static int get(uint32_t port, const char *request)
         cr_assert(condition);                                                                                          \
     } while (0)
 
-/* ---- guests --------------------------------------------------------------------------------- */
+/* ---- plugins --------------------------------------------------------------------------------- */
 
-Test(control, guests_come_in_order_and_leave_in_reverse)
+Test(control, plugins_come_in_order_and_leave_in_reverse)
 {
     world.port = free_port();
     must_start();
-    cr_assert_str_eq(story, "+a+b+d");
+    cr_assert_str_eq(story, "+d+a+b");
     cr_assert_eq(get(world.port, GET("/a")), 200);
     cr_assert_not_null(strstr(client.in, "\r\n\r\na "), "%s", client.in);
     cr_assert_eq(get(world.port, GET("/b")), 200, "two plugins, one port");
     UNTIL(world.n_fired >= 6);
-    control_close(kit.server.control);
-    kit.server.control = NULL;
-    cr_assert_str_eq(story, "+a+b+d-d-b-a");
     world.n_fired = 0;
-    uv_run(&kit.server.uv, UV_RUN_DEFAULT); /* ends: nothing is left that could keep it */
-    cr_assert_eq(world.n_fired, 0, "timers that were never cancelled went with their guests");
+    stop(); /* ends: nothing is left that could keep the loop turning */
+    cr_assert_str_eq(story, "+d+a+b-b-a-d");
+    cr_assert_eq(world.n_fired, 0, "timers that were never cancelled went with their plugins");
     cr_assert_not(client_open(&client, "127.0.0.1", world.port));
 }
 
-/* One that leaves alone, while the house stands. */
-Test(control, what_a_guest_used_goes_with_it)
+/* One that leaves while the node goes on. */
+Test(control, what_a_plugin_used_goes_with_it)
 {
-    struct httpd_settings settings = HTTPD_SETTINGS;
     struct httpd_stats stats;
-    uint64_t now_ms = 0;
-    struct guest_house house = {.uv = &kit.server.uv, .now_ms = &now_ms};
-    struct guest guest;
+    struct host_services services;
     struct error error = {0};
 
-    settings.uv = house.uv;
     world.port = free_port();
-    cr_assert_eq(httpd_open(&settings, &house.httpd, &error), 0);
-    cr_assert_eq(guest_open(&guest, &house, &plugin_a, NULL, 0, &error), 0, "%s", error.text);
-    cr_assert_eq(ops_a.init(guest.instance->self, &guest.instance->host, NULL), 0);
+    cr_assert_eq(modules_start(&kit.server, MODULE_OPEN, &error), 0);
+    cr_assert_eq(host_services_open(&services, &kit.server, &plugin_a, &error), 0, "%s", error.text);
+    cr_assert_eq(ops_a.init(services.instance->self, &services.instance->host, NULL), 0);
     UNTIL(world.n_fired >= 3);
-    ops_a.fini(guest.instance->self);
-    guest_close(&guest);
+    ops_a.fini(services.instance->self);
+    host_services_close(&services);
     world.n_fired = 0;
     uv_run(&kit.server.uv, UV_RUN_DEFAULT);
     cr_assert_eq(world.n_fired, 0);
-    httpd_stats(house.httpd, &stats);
+    httpd_stats(observe_of(&kit.server)->httpd, &stats);
     cr_assert_eq(stats.n_listeners, 0u);
-    guest_close(&guest); /* empty: nothing happens */
-    httpd_close(house.httpd);
+    host_services_close(&services); /* empty: nothing happens */
 }
 
-Test(control, a_guest_that_refuses_stops_the_start)
+Test(control, a_plugin_that_refuses_stops_the_start)
 {
     struct error error;
 
@@ -275,8 +279,7 @@ Test(control, a_guest_that_refuses_stops_the_start)
     world.refuse = LOOM_E_CONFIG;
     cr_assert_eq(start(&error), LOOM_E_CONFIG);
     cr_assert_not_null(strstr(error.text, "toy b does not like it here"), "%s", error.text);
-    cr_assert_null(kit.server.control);
-    cr_assert_str_eq(story, "+a+b-a");
+    cr_assert_str_eq(story, "+d+a+b-a-d");
     uv_run(&kit.server.uv, UV_RUN_DEFAULT);
     cr_assert_eq(world.n_fired, 0);
     cr_assert_not(client_open(&client, "127.0.0.1", world.port));
@@ -314,8 +317,7 @@ Test(control, any_allocation_may_fail)
         rc = start(&error);
         n = mem_count();
         if (rc != 0) cr_assert_eq(rc, LOOM_E_NOMEM, "k %d: %s", (int)k, error.text);
-        control_close(kit.server.control);
-        kit.server.control = NULL;
+        stop();
         uv_run(&kit.server.uv, UV_RUN_DEFAULT);
         cr_assert_eq(used_bytes(), used, "k %d", (int)k);
     } while (k <= n);
@@ -328,18 +330,19 @@ Test(control, any_allocation_may_fail)
 
 static char listed[512];
 
-static void list(void *arg, const struct control_peer *peer)
+static void list(const struct loom_peer *peer)
 {
     size_t n = strlen(listed);
 
-    (void)arg;
     snprintf(listed + n, sizeof listed - n, "%s=%s:%u ", peer->name, peer->host, peer->port);
 }
 
 static const char *peers_now(void)
 {
+    const struct peers *peers = &clustering_of(&kit.server)->peers;
+
     listed[0] = '\0';
-    control_peers(kit.server.control, list, NULL);
+    for (size_t i = 0; i < peers->n; i++) list(&peers->all[i]);
     return listed;
 }
 
@@ -368,7 +371,7 @@ Test(control, peers_are_the_last_good_answer)
     found(bad, 5);
     cr_assert_str_eq(peers_now(), "c=hc:1 ");
     found(first, 3);
-    cr_assert_eq(control_peers(kit.server.control, NULL, NULL), 2u, "a peer is there once");
+    cr_assert_eq(clustering_of(&kit.server)->peers.n, 2u, "a peer is there once");
     found(NULL, 0);
     cr_assert_str_eq(peers_now(), "", "an empty set is an answer too");
 }
@@ -390,23 +393,23 @@ Test(control, peers_may_share_a_name)
 
 Test(control, peers_are_bounded)
 {
-    static struct loom_peer many[CONTROL_PEERS_MAX + 100];
-    static char names[CONTROL_PEERS_MAX + 100][16];
+    static struct loom_peer many[PEERS_MAX + 100];
+    static char names[PEERS_MAX + 100][16];
 
-    for (size_t i = 0; i < CONTROL_PEERS_MAX + 100; i++) {
+    for (size_t i = 0; i < PEERS_MAX + 100; i++) {
         snprintf(names[i], sizeof names[i], "n%zu", i);
         many[i] = (struct loom_peer){names[i], "host", 1};
     }
     must_start();
-    found(many, CONTROL_PEERS_MAX + 100);
-    cr_assert_eq(control_peers(kit.server.control, NULL, NULL), CONTROL_PEERS_MAX);
+    found(many, PEERS_MAX + 100);
+    cr_assert_eq(clustering_of(&kit.server)->peers.n, PEERS_MAX);
 }
 
 Test(control, without_discovery_a_node_is_alone)
 {
     kit.server.config->discovery_plugin = NULL;
     must_start();
-    cr_assert_eq(control_peers(kit.server.control, NULL, NULL), 0u);
+    cr_assert_eq(clustering_of(&kit.server)->peers.n, 0u);
 }
 
 /* ---- health --------------------------------------------------------------------------------- */
@@ -440,7 +443,7 @@ Test(health, follows_the_life_of_the_node)
     cr_assert_eq(get(health_port, GET("/readyz")), 503);
     cr_assert_eq(get(health_port, GET("/health")), 503);
     cr_assert_not_null(strstr(body(), "\"status\":\"starting\""), "%s", body());
-    control_ready(&kit.server, true);
+    kit.server.serving = true;
     cr_assert_eq(get(health_port, GET("/livez")), 200);
     cr_assert_eq(get(health_port, GET("/readyz")), 200);
     cr_assert_eq(get(health_port, GET("/health")), 200);
@@ -460,11 +463,11 @@ Test(health, follows_the_life_of_the_node)
 Test(health, gives_reasons_while_it_serves)
 {
     must_start();
-    control_ready(&kit.server, true);
+    kit.server.serving = true;
     store_set_write_guard(kit.server.store, true);
     kit.server.limits.max_clients = kit.server.n_clients = 7;
     cr_assert_eq(get(health_port, GET("/health")), 200, "a restart would not help");
-    /* The guard was not the control thread's idea: it may have lifted it by now. */
+    cr_assert_not_null(strstr(body(), "over storage.rss_max"), "%s", body());
     cr_assert_not_null(strstr(body(), "all 7 client connections"), "%s", body());
 }
 
@@ -535,7 +538,7 @@ Test(rss, writes_are_refused_while_the_process_is_too_large)
     struct error error = {0};
     size_t at;
 
-    must_start();
+    process_guard_rss(&kit.server);
     UNTIL(!store_can_write(kit.server.store));
     cr_assert_eq(config_set(kit.server.config, &much, 1, &at, &error), 0, "%s", error.text);
     UNTIL(store_can_write(kit.server.store));
@@ -543,4 +546,5 @@ Test(rss, writes_are_refused_while_the_process_is_too_large)
     UNTIL(!store_can_write(kit.server.store));
     cr_assert_eq(config_set(kit.server.config, &off, 1, &at, &error), 0, "%s", error.text);
     UNTIL(store_can_write(kit.server.store));
+    uv_close((uv_handle_t *)&kit.server.rss_guard, NULL);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/command/introspect_syntax.h"
+#include "core/server/module.h"
 #include "tests/unit/server/cmd_kit.h"
 
 #define WRONG_ARGS(name) "-ERR wrong number of arguments for '" name "' command\r\n"
@@ -33,10 +34,9 @@ static void check_row(const struct command *row, const char *parent)
 
 Test(cmd_server, rows)
 {
-    for (const struct command *c = command_rows_connection; c->name != NULL; c++) check_row(c, NULL);
-    for (const struct command *c = command_rows_persistence; c->name != NULL; c++) check_row(c, NULL);
-    for (const struct command *c = command_rows_server; c->name != NULL; c++) check_row(c, NULL);
-    for (const struct command *c = command_rows_cluster; c->name != NULL; c++) check_row(c, NULL);
+    MODULES_EACH (module)
+        for (size_t i = 0; module->commands != NULL && module->commands[i] != NULL; i++)
+            for (const struct command *c = module->commands[i]; c->name != NULL; c++) check_row(c, NULL);
 }
 
 /* Every container explains itself: a line, then two for each subcommand. */

@@ -298,17 +298,17 @@ Test(info, rates_come_from_samples)
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
-    info_rates(&kit.server, &rates);
+    rates = info_rates(&kit.server);
     cr_expect_eq(rates.commands, 0, "no sample yet");
     info_tick(&kit.server, 50);
     cr_expect_eq(info_hz(), 20);
     cr_expect_eq(number(&kit, "server", "hz"), 20);
     METRIC_ADD(kit.loop.stats.commands, 1000000000);
-    info_rates(&kit.server, &rates);
+    rates = info_rates(&kit.server);
     cr_expect_gt(rates.commands, 1000000, "a thousand million since a moment ago");
     cr_expect_eq(rates.bytes_in, 0);
     cr_assert_eq(info_reset(&kit.server, &kit.loop), 0);
-    info_rates(&kit.server, &rates);
+    rates = info_rates(&kit.server);
     cr_expect_eq(rates.commands, 0);
     cmd_kit_close(&kit);
 }

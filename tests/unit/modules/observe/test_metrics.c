@@ -1,31 +1,27 @@
 /* test_metrics.c - the table and what a sample makes of it. */
 #include <criterion/criterion.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/base/mem.h"
 #include "modules/observe/metrics.h"
-#include "modules/observe/metrics_table.h"
 #include "tests/unit/server/http_kit.h"
 #include "tests/unit/server/server_kit.h"
 
 static struct server_kit kit;
-static struct metrics *metrics;
+static struct metrics metrics;
 static uint64_t used_before;
 
 static void open_all(void)
 {
-    struct error error = {0};
-
     used_before = used_bytes();
     server_kit_open(&kit, NULL);
-    cr_assert_eq(metrics_open(&kit.server, &metrics, &error), 0, "%s", error.text);
-    kit.server.metrics = metrics;
 }
 
 static void close_all(void)
 {
-    metrics_close(metrics);
+    metrics_free(&metrics);
     server_kit_close(&kit);
     cr_assert_eq(used_bytes(), used_before);
 }
@@ -36,7 +32,7 @@ TestSuite(metrics, .init = open_all, .fini = close_all);
 static const struct loom_metric *find(const char *name, const char *labels)
 {
     size_t n;
-    const struct loom_metric *const *all = metrics_sample(metrics, &n);
+    const struct loom_metric *const *all = metrics_sample(&metrics, &kit.server, &n);
 
     for (size_t i = 0; i < n; i++)
         if (strcmp(all[i]->name, name) == 0 && strcmp(all[i]->labels, labels) == 0) return all[i];
@@ -60,11 +56,11 @@ static struct command_stats *command(int loop, const char *name)
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-Test(metrics_table, rows_are_as_prometheus_wants_them)
+Test(metrics, rows_are_as_prometheus_wants_them)
 {
     static const char *const kinds[] = {"counter", "gauge", "histogram"};
     size_t n;
-    const struct describe_metric *all = metrics_describe(&n);
+    const struct describe_metric *all = facts_describe(kit.server.config, &n);
 
     cr_assert_gt(n, 30u);
     for (size_t i = 0; i < n; i++) {
@@ -98,7 +94,7 @@ static void count_everything(void)
 static const struct describe_metric *row_of(const struct loom_metric *metric)
 {
     size_t n;
-    const struct describe_metric *all = metrics_describe(&n);
+    const struct describe_metric *all = facts_describe(kit.server.config, &n);
 
     for (size_t i = 0; i < n; i++)
         if (strcmp(all[i].name, metric->name) == 0) return &all[i];
@@ -127,11 +123,11 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
     static const char plugin[] = "loomcache_plugin_";
     bool seen[100] = {false};
     size_t n, n_rows;
-    const struct describe_metric *rows = metrics_describe(&n_rows);
+    const struct describe_metric *rows = facts_describe(kit.server.config, &n_rows);
     const struct loom_metric *const *all;
 
     count_everything();
-    all = metrics_sample(metrics, &n);
+    all = metrics_sample(&metrics, &kit.server, &n);
     for (size_t i = 0; i < n; i++) {
         const struct describe_metric *row = row_of(all[i]);
         const char *kind = all[i]->kind == LOOM_COUNTER ? "counter"
@@ -150,9 +146,10 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
         cr_assert(labels_fit(all[i]->labels, row->labels), "%s{%s}", row->name, all[i]->labels);
     }
     for (size_t i = 0; i < n_rows; i++) {
-        bool of_disk = i >= METRICS_RAFT_TERM && i <= METRICS_RECOVERY;
-        bool of_cluster = i >= METRICS_RAFT_LEADER && i <= METRICS_CHECK_SCRUBS;
-        if (i == METRICS_PEERS) continue; /* there is no discovery here */
+        bool of_disk = fnmatch("loomcache_@(wal|snapshot|recovery|raft)*", rows[i].name, FNM_EXTMATCH) == 0;
+        bool of_cluster =
+            fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain)_*", rows[i].name, FNM_EXTMATCH) == 0;
+
         cr_assert_eq(seen[i], !of_disk && !of_cluster, "%s is %s", rows[i].name,
                      seen[i] ? "sampled, without a disk or a cluster" : "not sampled");
     }
@@ -164,7 +161,7 @@ Test(metrics, series_of_a_name_stand_together_and_are_there_once)
     const struct loom_metric *const *all;
 
     count_everything();
-    all = metrics_sample(metrics, &n);
+    all = metrics_sample(&metrics, &kit.server, &n);
     for (size_t i = 0; i < n; i++) {
         bool ended = false;
         for (size_t k = i + 1; k < n; k++) {
@@ -262,10 +259,10 @@ Test(metrics, a_second_sample_allocates_nothing)
 
     count_everything();
     memory = value("loomcache_plugin_memory_bytes", "kind=\"storage\",plugin=\"memory\"");
-    metrics_sample(metrics, &n);
+    metrics_sample(&metrics, &kit.server, &n);
     used = used_bytes();
     mem_fail_at(0);
-    metrics_sample(metrics, &again);
+    metrics_sample(&metrics, &kit.server, &again);
     cr_assert_eq(mem_count(), 0u);
     cr_assert_eq(used_bytes(), used);
     cr_assert_eq(again, n);
@@ -275,28 +272,21 @@ Test(metrics, a_second_sample_allocates_nothing)
 /* Short of memory, series are missing; the others are right, and the next sample has them again. */
 Test(metrics, without_memory_a_sample_is_shorter)
 {
-    struct metrics *fresh;
+    struct metrics fresh = {0};
     size_t n, full;
 
-    metrics_sample(metrics, &full);
+    metrics_sample(&metrics, &kit.server, &full);
     for (uint64_t k = 1;; k++) {
         uint64_t before = used_bytes();
-        struct error error = {0};
-        int rc;
+
         mem_fail_at(k);
-        rc = metrics_open(&kit.server, &fresh, &error);
-        if (rc != 0) {
-            cr_assert_eq(rc, LOOM_E_NOMEM);
-            cr_assert_eq(used_bytes(), before);
-            continue;
-        }
-        metrics_sample(fresh, &n);
+        metrics_sample(&fresh, &kit.server, &n);
         cr_assert_leq(n, full);
         if (mem_count() >= k) {
-            metrics_sample(fresh, &n);
+            metrics_sample(&fresh, &kit.server, &n);
             cr_assert_eq(n, full, "k %d", (int)k);
         }
-        metrics_close(fresh);
+        metrics_free(&fresh);
         cr_assert_eq(used_bytes(), before);
         if (mem_count() < k) break;
     }

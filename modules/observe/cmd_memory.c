@@ -4,22 +4,17 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
 #include "modules/observe/info.h"
 
 /* jemalloc's, when it is linked in. */
-extern int mallctl(const char *name, void *old, size_t *old_bytes, void *new, size_t new_bytes)
-    __attribute__((weak));
 extern void malloc_stats_print(void (*write)(void *arg, const char *text), void *arg,
                                const char *options) __attribute__((weak));
 
 #define EVERY_ARENA 4096 /* MALLCTL_ARENAS_ALL */
 
 /* ---- STATS ----------------------------------------------------------------------------------- */
-
-static double ratio(uint64_t a, uint64_t b) { return b == 0 ? 0.0 : (double)a / (double)b; }
 
 static void stat_int(struct reply *reply, const char *name, uint64_t value)
 {
@@ -38,33 +33,30 @@ static void run_stats(struct call *call)
     struct reply *reply = call->reply;
     size_t place = reply_later(reply);
     uint64_t n_keys = 0, n = 0, expires;
-    struct info_memory m;
+    const struct info_memory m = info_memory(server_of(call));
 
-    info_memory(server_the, &m);
     for (uint8_t db = 0; db < STORE_DBS; db++)
-        n_keys += store_db_items(server_the->store, db, &expires);
+        n_keys += store_db_items(server_of(call)->store, db, &expires);
     stat_int(reply, "peak.allocated", m.peak), n++;
     stat_int(reply, "total.allocated", m.used), n++;
     stat_int(reply, "startup.allocated", m.startup), n++;
     stat_int(reply, "replication.backlog", 0), n++;
     stat_int(reply, "clients.slaves", 0), n++;
-    stat_int(reply, "clients.normal", mem_used(MEM_CONN) + mem_used(MEM_BUFFER)), n++;
+    stat_int(reply, "clients.normal", m.clients), n++;
     stat_int(reply, "cluster.links", 0), n++;
     stat_int(reply, "aof.buffer", 0), n++;
     stat_int(reply, "overhead.total", m.used - m.dataset), n++;
     stat_int(reply, "keys.count", n_keys), n++;
     stat_int(reply, "keys.bytes-per-key", n_keys ? m.dataset / n_keys : 0), n++;
     stat_int(reply, "dataset.bytes", m.dataset), n++;
-    stat_double(reply, "dataset.percentage", 100 * ratio(m.dataset, m.used)), n++;
-    stat_double(reply, "peak.percentage", 100 * ratio(m.used, m.peak)), n++;
+    stat_double(reply, "dataset.percentage", 100 * info_ratio(m.dataset, m.used)), n++;
+    stat_double(reply, "peak.percentage", 100 * info_ratio(m.used, m.peak)), n++;
     stat_int(reply, "allocator.allocated", m.used), n++;
-    stat_int(reply, "allocator.active", m.used - m.arena_used + m.arena_spans), n++;
+    stat_int(reply, "allocator.active", m.active), n++;
     stat_int(reply, "allocator.resident", m.rss), n++;
-    stat_double(reply, "allocator-fragmentation.ratio",
-                ratio(m.used - m.arena_used + m.arena_spans, m.used)),
-        n++;
+    stat_double(reply, "allocator-fragmentation.ratio", info_ratio(m.active, m.used)), n++;
     stat_int(reply, "allocator-fragmentation.bytes", m.arena_spans - m.arena_used), n++;
-    stat_double(reply, "fragmentation", ratio(m.rss, m.used)), n++;
+    stat_double(reply, "fragmentation", info_ratio(m.rss, m.used)), n++;
     stat_int(reply, "fragmentation.bytes", m.rss > m.used ? m.rss - m.used : 0), n++;
     reply_map_at(reply, place, n);
 }
@@ -73,16 +65,15 @@ static void run_stats(struct call *call)
 
 #define LITTLE_BYTES (5u << 20)
 
-static void run_doctor(struct call *call)
+static void run_memory_doctor(struct call *call)
 {
-    uint64_t limit = store_max_memory(server_the->store);
+    uint64_t limit = store_max_memory(server_of(call)->store);
     struct partition_stats stats;
-    struct info_memory m;
+    const struct info_memory m = info_memory(server_of(call));
     struct text text = {0};
 
-    info_memory(server_the, &m);
-    store_stats(server_the->store, &stats);
-    if (!store_can_write(server_the->store))
+    store_stats(server_of(call)->store, &stats);
+    if (!store_can_write(server_of(call)->store))
         text_add(&text, " * Writes are refused: the process is larger than storage.rss_max.\n");
     if (stats.oom > 0)
         text_add(&text,
@@ -147,7 +138,7 @@ static void run_malloc_stats(struct call *call)
     CMD_ROW("memory|" name, run, 2, 0, "server", since, "", summary)
 
 const struct command cmd_rows_memory[] = {
-    ROW("doctor", run_doctor, "4.0.0", "Says in sentences what is wrong with the memory."),
+    ROW("doctor", run_memory_doctor, "4.0.0", "Says in sentences what is wrong with the memory."),
     CMD_ROW("memory|help", cmd_help, 2, COMMAND_LOADING, "server", "4.0.0", "",
             "Lists the subcommands."),
     ROW("malloc-stats", run_malloc_stats, "4.0.0", "Replies what the allocator says of itself."),

@@ -1,0 +1,56 @@
+/* module.c - see module.h. */
+#include "core/server/module.h"
+
+#include "core/base/mem.h"
+
+int modules_create(struct server *server, struct error *error)
+{
+    MODULES_EACH (module) {
+        void *state = mem_zalloc(MEM_OTHER, module->state_bytes);
+
+        if (state == NULL)
+            return error_set(error, LOOM_E_NOMEM, "no memory for the module %s", module->name);
+        LOOM_ASSERT(server->n_modules < SERVER_MODULES_MAX);
+        server->module_states[server->n_modules++] = state;
+    }
+    return 0;
+}
+
+void modules_free(struct server *server)
+{
+    while (server->n_modules > 0) mem_free(MEM_OTHER, server->module_states[--server->n_modules]);
+}
+
+void *module_state(const struct server *server, const struct module *module)
+{
+    uint32_t i = 0;
+
+    while (i < server->n_modules && modules[i] != module) i++;
+    LOOM_ASSERT(i < server->n_modules);
+    return server->module_states[i];
+}
+
+int modules_start(struct server *server, enum module_start step, struct error *error)
+{
+    int rc = 0;
+
+    MODULES_EACH (module)
+        if (rc == 0 && module->start[step] != NULL) rc = module->start[step](server, error);
+    return rc;
+}
+
+void modules_stop(struct server *server, enum module_stop step)
+{
+    for (uint32_t i = server->n_modules; i-- > 0;)
+        if (modules[i]->stop[step] != NULL) modules[i]->stop[step](server);
+}
+
+int modules_http_page(struct server *server, struct slice path, const struct loom_sink *out)
+{
+    int status;
+
+    MODULES_EACH (module)
+        if (module->http_page != NULL)
+            return module->http_page(server, path, out, &status) == 0 ? status : 503;
+    return 404;
+}

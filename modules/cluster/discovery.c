@@ -1,0 +1,114 @@
+/* discovery.c - the discovery plugin, and which of the peers that it finds the mesh is to dial. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/hash.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/replica/transport/vetted.h"
+#include "modules/cluster/clustering.h"
+
+_Static_assert(PEERS_MAX <= VETTED_MAX, "all of them are looked at");
+
+struct vetting {
+    struct vetted_peer peers[PEERS_MAX];
+    struct vetted verdicts[PEERS_MAX];
+    struct cluster_target targets[PEERS_MAX];
+};
+
+/* Returns how many targets there are.  Says what is wrong with the other peers, unless the same was
+ * said of the last set. */
+static size_t choose_targets(struct clustering *c, struct vetting *v, const char *self)
+{
+    size_t n = 0, n_targets = 0;
+
+    for (size_t i = 0; i < c->peers.n; i++) {
+        const struct loom_peer *peer = &c->peers.all[i];
+
+        if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
+            v->peers[n++] = (struct vetted_peer){peer->name, peer->host, peer->port};
+    }
+    vetted_check(v->peers, n, self, v->verdicts);
+    uint64_t hash = c->peers.n - n;
+
+    for (size_t i = 0; i < n; i++)
+        hash = hash_key(v->verdicts[i].text, strlen(v->verdicts[i].text), 0, hash);
+    bool warn = hash != c->warnings_hash;
+
+    c->warnings_hash = hash;
+    for (size_t i = 0; i < n; i++) {
+        const struct vetted_peer *peer = &v->peers[i];
+
+        if (warn && *v->verdicts[i].text) LOG_WARN("cluster", "discovery: %s", v->verdicts[i].text);
+        if (!vetted_is_used(v->verdicts[i].verdict)) continue;
+        if (peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
+            struct cluster_target *target = &v->targets[n_targets++];
+
+            snprintf(target->name, sizeof target->name, "%s", peer->name);
+            snprintf(target->host, sizeof target->host, "%s", peer->host);
+            target->port = (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
+        } else if (warn) {
+            LOG_WARN("cluster",
+                     "discovery: '%s' at port %u has no port for peers, %u more: it is left out "
+                     "until it connects by itself",
+                     peer->name, peer->port, CLUSTER_PORT_OFFSET);
+        }
+    }
+    if (warn && n < c->peers.n)
+        LOG_WARN("cluster", "discovery: %zu peers with a name or host of more than %u bytes",
+                 c->peers.n - n, CLUSTER_NAME_BYTES - 1);
+    return n_targets;
+}
+
+static int tell_mesh(struct clustering *c, const char *self)
+{
+    struct vetting *v = mem_zalloc(MEM_OTHER, sizeof *v);
+    int rc = v ? mesh_discovered(c->mesh, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
+
+    mem_free(MEM_OTHER, v);
+    return rc;
+}
+
+static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
+{
+    const struct server *server = to;
+    struct clustering *c = clustering_of(server);
+    int rc = peers_set(&c->peers, all, n);
+
+    if (rc == 0 && c->mesh != NULL) rc = tell_mesh(c, server->config->node.id);
+    if (rc != 0) LOG_WARN("discovery", "no memory for %zu peers: the last set stays in force", n);
+}
+
+static void on_discovery_failed(void *to, int code, const char *sentence)
+{
+    (void)to;
+    LOG_WARN("discovery", "%s; the last set stays in force",
+             sentence && *sentence ? sentence : error_name(code));
+}
+
+int discovery_open(struct server *server, struct error *error)
+{
+    const struct plugin *plugin = server->config->discovery_plugin;
+    struct clustering *c = clustering_of(server);
+
+    if (plugin == NULL) return 0;
+    const struct loom_discovery_ops *ops = plugin->ops;
+    int rc = host_services_open(&c->discovery, server, plugin, error);
+
+    if (rc != 0) return rc;
+    c->sink =
+        (struct loom_discovery_sink){sizeof c->sink, on_peers_found, on_discovery_failed, server};
+    rc = ops->init(c->discovery.instance->self, &c->discovery.instance->host, &c->sink);
+    return rc == 0 ? 0 : host_services_failed(&c->discovery, rc, error);
+}
+
+void discovery_close(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+    struct plugin_instance *instance = c->discovery.instance;
+
+    if (instance != NULL)
+        ((const struct loom_discovery_ops *)instance->plugin->ops)->fini(instance->self);
+    host_services_close(&c->discovery);
+    peers_free(&c->peers);
+}

@@ -1,0 +1,53 @@
+/* durable.h - what the files of this module share.  On a volatile node server->replica is NULL,
+ * and the module only answers that it is off.  Thread: [control], but for what is marked. */
+#ifndef MODULES_DURABLE_DURABLE_H
+#define MODULES_DURABLE_DURABLE_H
+
+#include "core/replica/replica.h"
+#include "core/server/module.h"
+#include "modules/durable/options.h"
+
+/* Exit code when the node cannot go on: a write to the disk has failed, its folder is older than it
+ * was, or it was told to force a new cluster. */
+#define DURABILITY_EXIT 3
+
+struct recovery {          /* the module's state */
+    struct server *server; /* NULL: never begun */
+    uv_async_t ended;      /* from the recovery thread */
+    uv_timer_t progress;
+    pthread_t thread;
+    bool running;                   /* the thread has not been joined */
+    uint64_t seen_entries, seen_ns; /* when progress was said last */
+    int rc;                         /* the thread's, until it is joined */
+    struct error error;
+};
+
+extern const struct module durable_module;
+extern const struct fact_source durable_facts[];
+extern const struct command command_rows_persistence[], cmd_rows_backup[];
+
+static inline struct recovery *recovery_of(const struct server *server)
+{
+    return module_state(server, &durable_module);
+}
+
+/* recovery_begin - bring the data back on a thread of its own, saying once a second how far it is;
+ * then server_loaded(). */
+int recovery_begin(struct server *server, struct error *error);
+/* recovery_cancel - have it end soon.  recovery_close - and wait for that. */
+void recovery_cancel(struct server *server);
+void recovery_close(struct server *server);
+/* recovery_phase_name - "opening", "loading a snapshot" ..., for people.  [any-thread] */
+const char *recovery_phase_name(enum replica_phase phase);
+
+static inline const char *durable_dir(const struct server *server)
+{
+    return durable_config(server->config)->persistence.dir;
+}
+/* durable_reconfigure - hand the live settings to the log; before the data are there that is left
+ * for later.  [any-thread] with the configuration's lock held */
+void durable_reconfigure(struct server *server);
+/* durable_sync - persistence.sync as it is now; takes the configuration's lock.  [any-thread] */
+enum log_sync durable_sync(const struct server *server);
+
+#endif

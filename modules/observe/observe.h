@@ -1,0 +1,37 @@
+/* observe.h - what the files of this module share. */
+#ifndef MODULES_OBSERVE_OBSERVE_H
+#define MODULES_OBSERVE_OBSERVE_H
+
+#include "core/server/host_services.h"
+#include "core/server/module.h"
+#include "modules/observe/httpd.h"
+#include "modules/observe/metrics.h"
+
+#define HEALTH_PATHS 3
+
+struct health_page {
+    struct server *server;
+    const char *path;
+};
+
+struct observe {
+    struct httpd *httpd;
+    struct health_page pages[HEALTH_PATHS];
+    struct metrics metrics;
+    struct loom_metrics_source source; /* lent to the exporters until fini() */
+    struct host_services exporters[CONFIG_EXPORTERS_MAX];
+    size_t n_exporters;
+};
+
+extern const struct module observe_module;
+extern const struct fact_source observe_facts[];
+extern const struct command cmd_rows_latency[], cmd_rows_memory[], cmd_rows_slowlog[];
+
+static inline struct observe *observe_of(const struct server *server)
+{
+    return module_state(server, &observe_module);
+}
+
+void info_run(struct call *call);
+
+#endif
