@@ -24,8 +24,6 @@
 #define SERVER_REDIS_VERSION "7.2.4" /* what clients compare before they use a command */
 
 struct loop;
-struct slowlog;
-struct latency;
 struct listeners;
 struct replica; /* core/replica/replica.h: the log, and what it brings back */
 struct cluster; /* core/replica/cluster.h: the other nodes */
@@ -59,8 +57,6 @@ struct server {
     uint64_t next_client_id;       /* atomic */
     uint32_t n_clients;            /* atomic: connections alive */
     char run_id[41];
-    struct slowlog *slowlog;
-    struct latency *latency;
     struct listeners *listeners; /* listen.h; NULL once the node stops */
     struct replica *replica;     /* NULL: volatile, nothing is kept on disk */
     struct cluster *cluster;     /* NULL: a standalone node */

@@ -1,52 +1,62 @@
-/* cmd_latency.c - LATENCY: spikes that latency.h remembers, and the commands' own histograms. */
+/* cmd_latency.c - LATENCY: spikes that events.h remembers, and the commands' own histograms. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
 #include "modules/observe/info.h"
-#include "modules/observe/latency.h"
+#include "modules/observe/observe.h"
 
 /* ---- spikes ---------------------------------------------------------------------------------- */
 
 static void run_latest(struct call *call)
 {
+    struct events *events = observe_lock_events(call);
     size_t place = reply_later(call->reply), n = 0;
-    struct latency_event event;
 
-    for (; latency_read(server_of(call)->latency, n, &event); n++) {
-        const struct latency_sample *last = &event.samples[event.n - 1];
-
+    for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
+        if (r->n == 0) continue;
         reply_array(call->reply, 4);
-        reply_text(call->reply, event.name);
-        reply_int(call->reply, (int64_t)last->unix_s);
-        reply_int(call->reply, (int64_t)last->ms);
-        reply_int(call->reply, (int64_t)event.max_ms);
+        reply_text(call->reply, r->name);
+        reply_int(call->reply, r->newest->unix_s);
+        reply_int(call->reply, r->newest->took_us / 1000);
+        reply_int(call->reply, r->worst_us / 1000);
+        n++;
     }
+    pthread_mutex_unlock(&events->lock);
     reply_array_at(call->reply, place, n);
 }
 
 static void run_history(struct call *call)
 {
-    struct latency_event event = {0};
+    struct events *events = observe_lock_events(call);
+    struct event_ring found = {0};
 
-    latency_find(server_of(call)->latency, call->argv[2], &event);
-    reply_array(call->reply, event.n);
-    for (uint32_t i = 0; i < event.n; i++) {
+    for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++)
+        if (r->n > 0 && slice_is(call->argv[2], r->name)) found = *r;
+    reply_array(call->reply, found.n);
+    for (const struct event *event = found.oldest; event != NULL; event = event->newer) {
         reply_array(call->reply, 2);
-        reply_int(call->reply, (int64_t)event.samples[i].unix_s);
-        reply_int(call->reply, (int64_t)event.samples[i].ms);
+        reply_int(call->reply, event->unix_s);
+        reply_int(call->reply, event->took_us / 1000);
     }
+    pthread_mutex_unlock(&events->lock);
 }
 
 static void run_reset(struct call *call)
 {
-    size_t n = 0;
+    struct events *events = observe_lock_events(call);
+    int64_t n = 0;
 
-    if (call->argc == 2) n = latency_reset(server_of(call)->latency, NULL);
-    for (uint32_t i = 2; i < call->argc; i++)
-        n += latency_reset(server_of(call)->latency, &call->argv[i]);
-    reply_int(call->reply, (int64_t)n);
+    for (struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
+        bool named = call->argc == 2;
+        if (r->n == 0) continue;
+        for (uint32_t i = 2; i < call->argc; i++) named |= slice_is(call->argv[i], r->name);
+        if (named) event_ring_trim(r, 0);
+        n += named;
+    }
+    pthread_mutex_unlock(&events->lock);
+    reply_int(call->reply, n);
 }
 
 /* ---- DOCTOR ---------------------------------------------------------------------------------- */
@@ -57,48 +67,45 @@ static const char *advice(const char *event)
         return "SLOWLOG GET names the commands.  KEYS over many keys is better done by SCAN.";
     if (strcmp(event, "expire-cycle") == 0)
         return "Many keys expire at the same moment: spread their times to live.";
-    if (strcmp(event, "eviction-cycle") == 0)
-        return "Writes wait for victims: give the node more memory or write smaller values.";
     return "";
 }
 
-static void doctor_event(struct text *text, size_t i, const struct latency_event *event)
+static void doctor_ring(struct text *text, size_t number, const struct event_ring *ring)
 {
-    uint64_t sum = 0, deviation = 0, first = event->samples[0].unix_s;
-    uint64_t last = event->samples[event->n - 1].unix_s, mean;
+    double span_s = (double)(ring->newest->unix_s - ring->oldest->unix_s);
+    int64_t sum_ms = 0, deviation_ms = 0;
 
-    for (uint32_t k = 0; k < event->n; k++) sum += event->samples[k].ms;
-    mean = sum / event->n;
-    for (uint32_t k = 0; k < event->n; k++)
-        deviation +=
-            event->samples[k].ms > mean ? event->samples[k].ms - mean : mean - event->samples[k].ms;
+    for (const struct event *e = ring->oldest; e != NULL; e = e->newer) sum_ms += e->took_us / 1000;
+    for (const struct event *e = ring->oldest; e != NULL; e = e->newer)
+        deviation_ms += imaxabs(e->took_us / 1000 - sum_ms / ring->n);
     text_add(text,
-             "%zu. %s: %u latency spikes (average %" PRIu64 "ms, mean deviation %" PRIu64
-             "ms, period %.2f sec). Worst all time event %" PRIu64 "ms.\n   %s\n",
-             i + 1, event->name, event->n, mean, deviation / event->n,
-             event->n > 1 ? (double)(last - first) / (event->n - 1) : 0.0, event->max_ms,
-             advice(event->name));
+             "%zu. %s: %u latency spikes (average %" PRId64 "ms, mean deviation %" PRId64
+             "ms, period %.2f sec). Worst all time event %" PRId64 "ms.\n   %s\n",
+             number, ring->name, ring->n, sum_ms / ring->n, deviation_ms / ring->n,
+             ring->n > 1 ? span_s / (ring->n - 1) : 0.0, ring->worst_us / 1000, advice(ring->name));
 }
 
 static void run_doctor(struct call *call)
 {
-    struct latency_event event;
+    struct events *events = observe_lock_events(call);
     struct text text = {0};
     size_t n = 0;
 
-    for (; latency_read(server_of(call)->latency, n, &event); n++) doctor_event(&text, n, &event);
-    if (n == 0 && latency_threshold_ms(server_of(call)->latency) == 0)
+    for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++)
+        if (r->n > 0) doctor_ring(&text, ++n, r);
+    if (n == 0 && events->spike_ns == UINT64_MAX)
         text_add(&text, "Spikes are not watched for: CONFIG SET latency-monitor-threshold "
                         "<milliseconds> switches that on.\n");
     else if (n == 0)
         text_add(&text, "Nothing took %u ms or longer since the last reset.\n",
-                 latency_threshold_ms(server_of(call)->latency));
+                 (unsigned)(events->spike_ns / 1000000));
+    pthread_mutex_unlock(&events->lock);
     text_reply(call, &text);
 }
 
 /* ---- HISTOGRAM ------------------------------------------------------------------------------- */
 
-/* Upper edges are powers of two of 1.024 us, as everybody's parser has learned from Redis. */
+/* Upper edges are powers of two of 1.024 us, as clients' parsers have learned from Redis. */
 static bool reply_histogram(struct call *call, const struct command *command)
 {
     struct reply *reply = call->reply;

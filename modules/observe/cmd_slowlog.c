@@ -1,29 +1,13 @@
-/* cmd_slowlog.c - SLOWLOG: the slow commands that slowlog.h remembers. */
+/* cmd_slowlog.c - SLOWLOG: the slow commands that events.h remembers. */
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
-#include "modules/observe/slowlog.h"
+#include "modules/observe/observe.h"
 
 #define GET_DEFAULT 10
 
-static void reply_entry(void *arg, const struct slowlog_entry *entry)
-{
-    struct reply *reply = arg;
-
-    reply_array(reply, 6);
-    reply_int(reply, (int64_t)entry->id);
-    reply_int(reply, (int64_t)entry->unix_s);
-    reply_int(reply, (int64_t)entry->took_us);
-    reply_array(reply, entry->n_args);
-    for (uint32_t i = 0; i < entry->n_args; i++)
-        reply_bulk(reply, entry->args[i].at, entry->args[i].bytes);
-    reply_bulk(reply, entry->peer.at, entry->peer.bytes);
-    reply_bulk(reply, entry->name.at, entry->name.bytes);
-}
-
-static void run_get(struct call *call)
+static void slowlog_get(struct call *call)
 {
     int64_t count = GET_DEFAULT;
-    size_t place, n;
 
     if (call->argc > 3) {
         call_wrong_args(call);
@@ -33,20 +17,34 @@ static void run_get(struct call *call)
         call_error(call, "count should be greater than or equal to -1");
         return;
     }
-    place = reply_later(call->reply);
-    n = slowlog_each(server_of(call)->slowlog, count < 0 ? SIZE_MAX : (size_t)count, reply_entry,
-                     call->reply);
-    reply_array_at(call->reply, place, n);
+    struct events *events = observe_lock_events(call);
+
+    if (count < 0 || count > events->slow.n) count = events->slow.n;
+    reply_array(call->reply, (uint64_t)count);
+    for (const struct event *event = events->slow.newest; count-- > 0; event = event->older) {
+        reply_array(call->reply, 6);
+        reply_int(call->reply, event->id);
+        reply_int(call->reply, event->unix_s);
+        reply_int(call->reply, event->took_us);
+        reply_raw(call->reply, event->detail, event->detail_bytes);
+    }
+    pthread_mutex_unlock(&events->lock);
 }
 
-static void run_len(struct call *call)
+static void slowlog_len(struct call *call)
 {
-    reply_int(call->reply, (int64_t)slowlog_count(server_of(call)->slowlog));
+    struct events *events = observe_lock_events(call);
+
+    reply_int(call->reply, events->slow.n);
+    pthread_mutex_unlock(&events->lock);
 }
 
-static void run_reset(struct call *call)
+static void slowlog_reset(struct call *call)
 {
-    slowlog_reset(server_of(call)->slowlog);
+    struct events *events = observe_lock_events(call);
+
+    event_ring_trim(&events->slow, 0);
+    pthread_mutex_unlock(&events->lock);
     reply_ok(call->reply);
 }
 
@@ -55,11 +53,11 @@ static void run_reset(struct call *call)
             syntax, summary)
 
 const struct command cmd_rows_slowlog[] = {
-    ROW("get", run_get, -2, "[count]",
+    ROW("get", slowlog_get, -2, "[count]",
         "Replies the newest slow commands, 10 or count: number, time, microseconds, arguments, "
         "address and name of the client."),
     ROW("help", cmd_help, 2, "", "Lists the subcommands."),
-    ROW("len", run_len, 2, "", "Counts the slow commands that are remembered."),
-    ROW("reset", run_reset, 2, "", "Forgets them."),
+    ROW("len", slowlog_len, 2, "", "Counts the slow commands that are remembered."),
+    ROW("reset", slowlog_reset, 2, "", "Forgets them."),
     CMD_END,
 };

@@ -5,39 +5,25 @@
 #include "core/server/conn.h"
 #include "modules/observe/health.h"
 #include "modules/observe/info.h"
-#include "modules/observe/latency.h"
 #include "modules/observe/observe.h"
 #include "modules/observe/options.h"
-#include "modules/observe/slowlog.h"
 
 /* ---- what was slow --------------------------------------------------------------------------- */
 
-static int open_recorders(struct server *server, struct error *error)
-{
-    const struct config *config = server->config;
-
-    server->slowlog = slowlog_create(observe_config(config)->slowlog_threshold_us,
-                                     observe_config(config)->slowlog_len);
-    server->latency = latency_create(observe_config(config)->latency_threshold_ms);
-    if (server->slowlog == NULL || server->latency == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the slow log");
-    return 0;
-}
-
 static void on_slow_command(const struct call *call, uint64_t ns)
 {
-    struct server *server = server_of(call);
+    struct events *events = &observe_of(server_of(call))->events;
     char peer[64] = "";
 
-    latency_add(server->latency, "command", ns);
-    if (call->command == NULL || (call->command->flags & COMMAND_NO_SLOWLOG)) return;
+    events_add_spike(events, "command", ns, clock_unix_ms());
+    if (call->command == NULL) return;
     if (!call->detached) conn_peer(conn_of(call->session), peer, sizeof peer);
-    slowlog_add(server->slowlog, call, ns, peer, call->detached ? NULL : call->session->name);
+    events_add_command(events, call, ns, peer, call->detached ? NULL : call->session->name);
 }
 
 static void on_keys_expired(struct server *server, uint64_t ns)
 {
-    latency_add(server->latency, "expire-cycle", ns);
+    events_add_spike(&observe_of(server)->events, "expire-cycle", ns, clock_unix_ms());
 }
 
 /* ---- HTTP: health, and the pages of plugins -------------------------------------------------- */
@@ -143,13 +129,13 @@ static int observe_open(struct server *server, struct error *error)
 {
     struct observe *observe = observe_of(server);
     struct httpd_settings settings = HTTPD_SETTINGS;
-    int rc = open_recorders(server, error);
 
+    observe->events = (struct events)EVENTS_OFF;
     observe->source =
         (struct loom_metrics_source){sizeof observe->source, sample_for_exporter, server};
     settings.uv = &server->uv;
     settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
-    return rc != 0 ? rc : httpd_open(&settings, &observe->httpd, error);
+    return httpd_open(&settings, &observe->httpd, error);
 }
 
 static int observe_attach(struct server *server, struct error *error)
@@ -166,8 +152,7 @@ static void observe_close(struct server *server)
 {
     httpd_close(observe_of(server)->httpd);
     metrics_free(&observe_of(server)->metrics);
-    latency_free(server->latency);
-    slowlog_free(server->slowlog);
+    events_free(&observe_of(server)->events);
 }
 
 static const struct command observe_commands[] = {

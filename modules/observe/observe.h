@@ -4,6 +4,7 @@
 
 #include "core/server/host_services.h"
 #include "core/server/module.h"
+#include "modules/observe/events.h"
 #include "modules/observe/httpd.h"
 #include "modules/observe/metrics.h"
 
@@ -15,6 +16,7 @@ struct health_page {
 };
 
 struct observe {
+    struct events events;
     struct httpd *httpd;
     struct health_page pages[HEALTH_PATHS];
     struct metrics metrics;
@@ -30,6 +32,15 @@ extern const struct command cmd_rows_latency[], cmd_rows_memory[], cmd_rows_slow
 static inline struct observe *observe_of(const struct server *server)
 {
     return module_state(server, &observe_module);
+}
+
+/* observe_lock_events - for a command that reads them; it unlocks events->lock. */
+static inline struct events *observe_lock_events(const struct call *call)
+{
+    struct events *events = &observe_of(server_of(call))->events;
+
+    pthread_mutex_lock(&events->lock);
+    return events;
 }
 
 void info_run(struct call *call);

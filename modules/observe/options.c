@@ -6,20 +6,15 @@
 
 #include "core/server/loop.h"
 #include "core/server/server.h"
-#include "modules/observe/latency.h"
-#include "modules/observe/slowlog.h"
+#include "modules/observe/observe.h"
 
 int observe_apply_thresholds(struct server *server, struct error *error)
 {
     const struct observe_config *own = observe_config(server->config);
+    uint64_t ns = events_configure(&observe_of(server)->events, own->slowlog_threshold_us,
+                                   own->slowlog_len, own->latency_threshold_ms);
 
     (void)error;
-    slowlog_configure(server->slowlog, own->slowlog_threshold_us, own->slowlog_len);
-    latency_configure(server->latency, own->latency_threshold_ms);
-    uint64_t slow_ns = slowlog_threshold_ns(server->slowlog);
-    uint64_t spike_ns = latency_threshold_ns(server->latency);
-    uint64_t ns = slow_ns < spike_ns ? slow_ns : spike_ns;
-
     for (uint32_t i = 0; i < server->n_loops; i++)
         METRIC_SET(server->loops[i]->executor.slow_ns, ns);
     return 0;

@@ -10,9 +10,7 @@
 #include "core/server/module.h"
 #include "core/server/run.h"
 #include "core/wire/inline.h"
-#include "modules/observe/latency.h"
-#include "modules/observe/options.h"
-#include "modules/observe/slowlog.h"
+#include "modules/observe/observe.h"
 #include "tests/kit/scratch.h"
 
 #define NOW_MS 1700000000000ull
@@ -81,11 +79,9 @@ void cmd_kit_open(struct cmd_kit *kit, const char *set)
     pthread_mutex_init(&server->password_lock, NULL);
     cr_assert_eq(server_password_set(server, server->config->server.requirepass), 0);
     open_store(kit);
-    server->slowlog = slowlog_create(-1, observe_config(server->config)->slowlog_len);
-    server->latency = latency_create(0);
-    cr_assert(server->slowlog != NULL && server->latency != NULL);
     open_loop(kit);
     cr_assert_eq(modules_create(server, NULL), 0);
+    observe_of(server)->events = (struct events)EVENTS_OFF;
 }
 
 void cmd_kit_close(struct cmd_kit *kit)
@@ -100,12 +96,11 @@ void cmd_kit_close(struct cmd_kit *kit)
     pthread_mutex_destroy(&kit->loop.conns_lock);
     reply_free(&kit->reply);
     free(kit->text);
-    latency_free(server->latency);
-    slowlog_free(server->slowlog);
     store_close(server->store);
     server_password_set(server, NULL);
     pthread_mutex_destroy(&server->password_lock);
     config_free(server->config);
+    events_free(&observe_of(server)->events);
     modules_free(server);
 }
 

@@ -171,8 +171,6 @@ static void stop(void)
     for (int step = 0; step < MODULE_STOPS; step++) modules_stop(&kit.server, step);
     uv_run(&kit.server.uv, UV_RUN_DEFAULT);
     MODULES_EACH (module) memset(module_state(&kit.server, module), 0, module->state_bytes);
-    kit.server.slowlog = NULL;
-    kit.server.latency = NULL;
 }
 
 static int start(struct error *error)

@@ -3,77 +3,64 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "modules/observe/latency.h"
+#include "modules/observe/observe.h"
 #include "tests/unit/server/cmd_kit.h"
 
 #define MS 1000000ull
 
-static struct latency_event event_of(struct latency *latency, const char *name)
-{
-    struct latency_event event = {0};
-
-    latency_find(latency, slice_of(name, strlen(name)), &event);
-    return event;
-}
-
 Test(latency, only_what_reached_the_threshold)
 {
-    struct latency *latency = latency_create(0);
-    struct latency_event event;
+    struct events events = EVENTS_OFF;
+    const struct event_ring *ring = &events.spikes[0];
 
-    latency_add_at(latency, "command", 1000 * MS, 1);
-    cr_expect_eq(event_of(latency, "command").n, 0, "off by default");
-    latency_configure(latency, 10);
-    cr_expect_eq(latency_threshold_ns(latency), 10 * MS);
-    latency_add_at(latency, "command", 10 * MS - 1, 1);
-    cr_expect_eq(event_of(latency, "command").n, 0);
-    latency_add_at(latency, "command", 10 * MS, 1);
-    latency_add_at(latency, "command", 30 * MS, 1);
-    latency_add_at(latency, "command", 20 * MS, 1);
-    latency_add_at(latency, "command", 15 * MS, 2);
-    event = event_of(latency, "COMMAND");
-    cr_assert_eq(event.n, 2, "one sample a second");
-    cr_expect_eq(event.samples[0].unix_s, 1);
-    cr_expect_eq(event.samples[0].ms, 30, "the worst of it");
-    cr_expect_eq(event.samples[1].ms, 15);
-    cr_expect_eq(event.max_ms, 30);
-    latency_free(latency);
+    events_add_spike(&events, "command", 1000 * MS, 1000);
+    cr_expect_eq(ring->n, 0, "off by default");
+    cr_expect_eq(events_configure(&events, -1, 0, 10), 10 * MS);
+    events_add_spike(&events, "command", 10 * MS - 1, 1000);
+    cr_expect_eq(ring->n, 0);
+    events_add_spike(&events, "command", 10 * MS, 1000);
+    events_add_spike(&events, "command", 30 * MS, 1500);
+    events_add_spike(&events, "command", 20 * MS, 1999);
+    events_add_spike(&events, "command", 15 * MS, 2000);
+    cr_assert_eq(ring->n, 2, "one sample a second");
+    cr_expect_eq(ring->oldest->unix_s, 1);
+    cr_expect_eq(ring->oldest->took_us, 30000, "the worst of it");
+    cr_expect_eq(ring->newest->took_us, 15000);
+    cr_expect_eq(ring->worst_us, 30000);
+    events_free(&events);
 }
 
 Test(latency, history_is_bounded)
 {
-    struct latency *latency = latency_create(1);
-    struct latency_event event;
+    struct events events = EVENTS_OFF;
+    int64_t unix_s = 2 * LATENCY_SAMPLES + 8;
 
+    events_configure(&events, -1, 0, 1);
     for (uint64_t s = 1; s <= 3 * LATENCY_SAMPLES + 7; s++)
-        latency_add_at(latency, "command", s == 5 ? 1000 * MS : 2 * MS, s);
-    event = event_of(latency, "command");
-    cr_assert_eq(event.n, LATENCY_SAMPLES);
-    for (uint32_t i = 0; i < event.n; i++) cr_expect_eq(event.samples[i].unix_s, 2 * LATENCY_SAMPLES + 8 + i);
-    cr_expect_eq(event.max_ms, 1000, "the worst is remembered longer");
-    latency_free(latency);
+        events_add_spike(&events, "command", s == 5 ? 1000 * MS : 2 * MS, s * 1000);
+    cr_assert_eq(events.spikes[0].n, LATENCY_SAMPLES);
+    for (struct event *e = events.spikes[0].oldest; e != NULL; e = e->newer, unix_s++) cr_expect_eq(e->unix_s, unix_s);
+    cr_expect_eq(unix_s, 3 * LATENCY_SAMPLES + 8);
+    cr_expect_eq(events.spikes[0].worst_us, 1000000, "the worst is remembered longer");
+    events_free(&events);
 }
 
 Test(latency, kinds_are_bounded_and_reset)
 {
     static const char *const names[] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"};
-    struct latency *latency = latency_create(1);
-    struct latency_event event;
-    struct slice b = slice_of("b", 1);
-    size_t n = 0;
+    struct cmd_kit kit;
 
-    for (size_t i = 0; i < 10; i++) latency_add_at(latency, names[i], 2 * MS, 1);
-    while (latency_read(latency, n, &event)) n++;
-    cr_expect_eq(n, LATENCY_EVENTS);
-    cr_expect_eq(latency_reset(latency, &b), 1);
-    cr_expect_eq(latency_reset(latency, &b), 0);
-    cr_expect_eq(event_of(latency, "b").n, 0);
-    cr_expect_eq(event_of(latency, "a").n, 1);
-    cr_expect_eq(latency_reset(latency, NULL), LATENCY_EVENTS - 1);
-    cr_expect(!latency_read(latency, 0, &event));
-    latency_add_at(latency, "b", 3 * MS, 9);
-    cr_expect_eq(event_of(latency, "b").max_ms, 3);
-    latency_free(latency);
+    cmd_kit_open(&kit, NULL);
+    struct events *events = &observe_of(&kit.server)->events;
+
+    events_configure(events, -1, 0, 1);
+    for (size_t i = 0; i < 10; i++) events_add_spike(events, names[i], 5 * MS, 1000);
+    CMD_STEPS(&kit, {"LATENCY RESET b b", ":1\r\n"}, {"LATENCY RESET b", ":0\r\n"}, {"LATENCY HISTORY b", "*0\r\n"},
+              {"LATENCY HISTORY A", "*1\r\n*2\r\n:1\r\n:5\r\n"}, {"LATENCY RESET", ":7\r\n"},
+              {"LATENCY LATEST", "*0\r\n"});
+    events_add_spike(events, "b", 3 * MS, 9000);
+    CMD_STEPS(&kit, {"LATENCY LATEST", "*1\r\n*4\r\n$1\r\nb\r\n:9\r\n:3\r\n:3\r\n"});
+    cmd_kit_close(&kit);
 }
 
 Test(latency, command)
@@ -85,11 +72,11 @@ Test(latency, command)
     cr_expect_not_null(strstr(cmd_body(&kit, "LATENCY DOCTOR"), "latency-monitor-threshold"));
     CMD_STEPS(&kit, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY HISTORY command", "*0\r\n"}, {"LATENCY RESET", ":0\r\n"},
               {"LATENCY HISTOGRAM nosuch", "*0\r\n"});
-    latency_configure(kit.server.latency, 10);
+    events_configure(&observe_of(&kit.server)->events, -1, 0, 10);
     cr_expect_not_null(strstr(cmd_body(&kit, "LATENCY DOCTOR"), "10 ms"));
-    latency_add_at(kit.server.latency, "command", 20 * MS, 100);
-    latency_add_at(kit.server.latency, "command", 40 * MS, 110);
-    latency_add_at(kit.server.latency, "expire-cycle", 11 * MS, 111);
+    events_add_spike(&observe_of(&kit.server)->events, "command", 20 * MS, 100000);
+    events_add_spike(&observe_of(&kit.server)->events, "command", 40 * MS, 110000);
+    events_add_spike(&observe_of(&kit.server)->events, "expire-cycle", 11 * MS, 111000);
     CMD_STEPS(&kit,
               {"LATENCY LATEST", "*2\r\n*4\r\n$7\r\ncommand\r\n:110\r\n:40\r\n:40\r\n"
                                  "*4\r\n$12\r\nexpire-cycle\r\n:111\r\n:11\r\n:11\r\n"},

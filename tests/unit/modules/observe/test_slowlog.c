@@ -2,24 +2,25 @@
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "modules/observe/slowlog.h"
+#include "modules/observe/observe.h"
 #include "tests/unit/server/cmd_kit.h"
 
 #define LENGTH 8
 
 static const struct command row = {.name = "get"};
 
-static void add(struct slowlog *log, uint32_t argc, const struct slice *argv, uint64_t ns)
+static void add(struct events *log, uint32_t argc, const struct slice *argv, uint64_t ns)
 {
     const struct call call = {.command = &row, .argc = argc, .argv = argv, .now_ms = 1234567};
 
-    slowlog_add(log, &call, ns, "127.0.0.1:9", NULL);
+    events_add_command(log, &call, ns, "127.0.0.1:9", NULL);
 }
 
-static void add_text(struct slowlog *log, const char *text, uint64_t ns)
+static void add_text(struct events *log, const char *text, uint64_t ns)
 {
     struct slice arg = slice_of(text, strlen(text));
 
@@ -34,33 +35,40 @@ struct seen {
     char last_arg[200];
 };
 
-static void see(void *arg, const struct slowlog_entry *entry)
-{
-    struct seen *seen = arg;
-    struct slice last = entry->args[entry->n_args - 1];
-
-    cr_assert_lt(seen->n, 64);
-    if (seen->n == 0) {
-        snprintf(seen->first, sizeof seen->first, "%.*s", (int)entry->args[0].bytes, entry->args[0].at);
-        snprintf(seen->last_arg, sizeof seen->last_arg, "%.*s", (int)last.bytes, last.at);
-        seen->n_args = entry->n_args;
-        cr_expect_eq(entry->unix_s, 1234);
-    }
-    seen->ids[seen->n++] = entry->id;
-}
-
-static struct seen look(struct slowlog *log, size_t max)
+static struct seen look(struct events *log, size_t max)
 {
     struct seen seen = {0};
-    size_t n = slowlog_each(log, max, see, &seen);
 
-    cr_expect_eq(n, seen.n);
+    pthread_mutex_lock(&log->lock);
+    for (struct event *e = log->slow.newest; e != NULL && seen.n < max; e = e->older)
+        seen.ids[seen.n++] = (uint64_t)e->id;
+    if (seen.n > 0) {
+        char *at;
+
+        cr_expect_eq(log->slow.newest->unix_s, 1234);
+        seen.n_args = (uint32_t)strtol(log->slow.newest->detail + 1, &at, 10);
+        for (uint32_t i = 0; i < seen.n_args; i++) { /* CRLF $ length CRLF bytes */
+            int n = (int)strtol(at + 3, &at, 10);
+            snprintf(seen.last_arg, sizeof seen.last_arg, "%.*s", n, at + 2);
+            if (i == 0) strcpy(seen.first, seen.last_arg);
+            at += 2 + n;
+        }
+    }
+    pthread_mutex_unlock(&log->lock);
     return seen;
+}
+
+static struct events *log_of(int64_t threshold_us, uint32_t length)
+{
+    static struct events log = EVENTS_OFF;
+
+    events_configure(&log, threshold_us, length, 0);
+    return &log;
 }
 
 Test(slowlog, keeps_the_newest_and_not_more)
 {
-    struct slowlog *log = slowlog_create(0, LENGTH);
+    struct events *log = log_of(0, LENGTH);
     struct seen seen;
     char text[16];
 
@@ -68,50 +76,50 @@ Test(slowlog, keeps_the_newest_and_not_more)
         snprintf(text, sizeof text, "c%d", i);
         add_text(log, text, 5000);
     }
-    cr_expect_eq(slowlog_count(log), LENGTH);
+    cr_expect_eq(log->slow.n, LENGTH);
     seen = look(log, SIZE_MAX);
     cr_expect_eq(seen.n, LENGTH);
     cr_expect_str_eq(seen.first, "c99");
     for (size_t i = 0; i < seen.n; i++) cr_expect_eq(seen.ids[i], 99 - i);
     cr_expect_eq(look(log, 3).n, 3);
 
-    slowlog_configure(log, 0, 2);
+    events_configure(log, 0, 2, 0);
     seen = look(log, SIZE_MAX);
     cr_expect_eq(seen.n, 2);
     cr_expect_eq(seen.ids[1], 98);
-    slowlog_configure(log, 0, 0);
-    cr_expect_eq(slowlog_count(log), 0);
+    events_configure(log, 0, 0, 0);
+    cr_expect_eq(log->slow.n, 0);
     add_text(log, "lost", 5000);
-    cr_expect_eq(slowlog_count(log), 0);
+    cr_expect_eq(log->slow.n, 0);
 
-    slowlog_configure(log, 0, 2);
+    events_configure(log, 0, 2, 0);
     add_text(log, "a", 5000);
-    slowlog_reset(log);
-    cr_expect_eq(slowlog_count(log), 0);
+    event_ring_trim(&log->slow, 0);
+    cr_expect_eq(log->slow.n, 0);
     add_text(log, "b", 5000);
     cr_expect_eq(look(log, 1).ids[0], 102, "numbers go on over a reset");
-    slowlog_free(log);
+    events_free(log);
 }
 
 Test(slowlog, threshold_decides)
 {
-    struct slowlog *log = slowlog_create(10, LENGTH);
+    struct events *log = log_of(10, LENGTH);
 
-    cr_expect_eq(slowlog_threshold_ns(log), 10000);
+    cr_expect_eq(log->slow_ns, 10000);
     add_text(log, "fast", 9999);
-    cr_expect_eq(slowlog_count(log), 0);
+    cr_expect_eq(log->slow.n, 0);
     add_text(log, "slow", 10000);
-    cr_expect_eq(slowlog_count(log), 1);
-    slowlog_configure(log, -1, LENGTH);
-    cr_expect_eq(slowlog_threshold_ns(log), UINT64_MAX);
+    cr_expect_eq(log->slow.n, 1);
+    events_configure(log, -1, LENGTH, 0);
+    cr_expect_eq(log->slow_ns, UINT64_MAX);
     add_text(log, "off", 1u << 30);
-    cr_expect_eq(slowlog_count(log), 1);
-    slowlog_free(log);
+    cr_expect_eq(log->slow.n, 1);
+    events_free(log);
 }
 
 Test(slowlog, long_commands_are_cut)
 {
-    struct slowlog *log = slowlog_create(0, LENGTH);
+    struct events *log = log_of(0, LENGTH);
     struct slice argv[50];
     char big[300];
     struct seen seen;
@@ -132,21 +140,22 @@ Test(slowlog, long_commands_are_cut)
     cr_expect_eq(seen.n_args, SLOWLOG_ARGS);
     cr_expect_str_eq(seen.last_arg, "arg");
     cr_expect_eq(strlen(seen.first), SLOWLOG_ARG_BYTES);
-    slowlog_free(log);
+    events_free(log);
 }
 
 Test(slowlog, without_memory_nothing_is_kept)
 {
-    struct slowlog *log = slowlog_create(0, LENGTH);
+    struct events *log = log_of(0, LENGTH);
 
     mem_fail_at(1);
     add_text(log, "lost", 5000);
     mem_fail_at(0);
-    cr_expect_eq(slowlog_count(log), 0);
-    mem_fail_at(1);
-    cr_expect_null(slowlog_create(0, LENGTH));
+    cr_expect_eq(log->slow.n, 0);
+    mem_fail_at(2);
+    add_text(log, "lost", 5000);
+    cr_expect_eq(log->slow.n, 0);
     mem_fail_at(0);
-    slowlog_free(log);
+    events_free(log);
 }
 
 static void *add_many(void *arg)
@@ -157,17 +166,17 @@ static void *add_many(void *arg)
 
 Test(slowlog, several_threads)
 {
-    struct slowlog *log = slowlog_create(0, LENGTH);
+    struct events *log = log_of(0, LENGTH);
     pthread_t threads[2];
 
     for (int i = 0; i < 2; i++) cr_assert_eq(pthread_create(&threads[i], NULL, add_many, log), 0);
     for (int i = 0; i < 200; i++) {
         cr_expect_leq(look(log, SIZE_MAX).n, LENGTH);
-        slowlog_configure(log, 0, i % 2 ? LENGTH : LENGTH / 2);
+        events_configure(log, 0, i % 2 ? LENGTH : LENGTH / 2, 0);
     }
     for (int i = 0; i < 2; i++) pthread_join(threads[i], NULL);
     cr_expect_eq(look(log, 1).ids[0], 3999);
-    slowlog_free(log);
+    events_free(log);
 }
 
 /* ---- the command ----------------------------------------------------------------------------- */
@@ -176,7 +185,8 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
     struct cmd_kit *kit = arg;
 
-    slowlog_add(kit->server.slowlog, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9", call->session->name);
+    events_add_command(&observe_of(&kit->server)->events, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9",
+                       call->session->name);
 }
 
 Test(slowlog, command)
@@ -190,7 +200,7 @@ Test(slowlog, command)
               {"SLOWLOG GET -2", "-ERR count should be greater than or equal to -1\r\n"},
               {"SLOWLOG GET 1 2", "-ERR wrong number of arguments for 'slowlog|get' command\r\n"},
               {"CLIENT SETNAME me", OK});
-    slowlog_configure(kit.server.slowlog, 0, 100);
+    events_configure(&observe_of(&kit.server)->events, 0, 100, 0);
     kit.loop.executor.slow_ns = 0;
     kit.loop.executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = &kit};
     cmd_say(&kit, "GET short");
