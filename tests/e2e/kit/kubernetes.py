@@ -34,8 +34,8 @@ def hurry(manifest):
 
 
 class Kubernetes:
-    """The overlay's StatefulSet. What is changed: the paths, so that nothing is made outside the test's
-    folder, and the command; with quick also how long is waited."""
+    """The StatefulSet of an overlay, or of a list of manifests. What is changed: the paths, so that nothing is made
+    outside the test's folder, and the command; with quick also how long is waited."""
 
     def __init__(self, scene, overlay, subnet, quick=True):
         if os.geteuid() != 0:
@@ -67,7 +67,8 @@ class Kubernetes:
         for program in ("loomcache", "loomctl"):
             shutil.copy(where.build() / program, bin_)
         shutil.copytree(where.build() / "plugins", bin_ / "plugins")
-        text = yaml.safe_dump_all(kustomize.render(where.SOURCE / "deploy/kubernetes/overlays" / overlay))
+        text = yaml.safe_dump_all(kustomize.render(where.SOURCE / "deploy/kubernetes/overlays" / overlay)
+                                  if isinstance(overlay, str) else overlay)
         for path in ("/var/lib/loomcache", "/etc/loomcache"):
             text = text.replace(path, pod + path)
         all_ = list(yaml.safe_load_all(text))

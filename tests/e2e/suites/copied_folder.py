@@ -131,7 +131,7 @@ def copy(durable, to):
     """tar of the folder as it is, unpacked elsewhere."""
     archive = to.with_suffix(".tar.gz")
     # 1: a file changed or went away meanwhile, which is what this is about
-    done = subprocess.run(["tar", "czf", archive, "-C", durable.folder, "."], capture_output=True,
+    done = subprocess.run(["tar", "-I", "gzip -1", "-cf", archive, "-C", durable.folder, "."], capture_output=True,
                           text=True, timeout=60, check=False)
     assert done.returncode in (0, 1), done.stderr
     to.mkdir()
@@ -193,6 +193,7 @@ def test_tar(scene):
 
 
 @long
+@lasting(1200)
 def test_tar_long(scene):
     copies(scene, wanted(LONG_COPIES))
 

@@ -1,7 +1,9 @@
 """deploy/kubernetes, running (kit/kubernetes.py): what an operator does to it while clients write, as
 docs/operations.md says it. No answered write is lost, and no pod ceases to be ready that nobody ended."""
 import os
+import re
 
+from kit import where
 from kit.kubernetes import Kubernetes, Writers
 from kit.runner import lasting, long
 from kit.until import until
@@ -92,4 +94,37 @@ def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
         kubernetes.ready()
         writers.wait()
     writers.check()
+    kubernetes.finish()
+
+
+def plain_manifests():
+    """What is typed without reading any document: pods in order, and DNS records only for those that are ready."""
+    labels, probe = {"app": "loomcache"}, {"httpGet": {"path": "/health", "port": 8080}, "periodSeconds": 2}
+    env = dict(re.findall(r"^(?:ENV)? +(LOOMCACHE_\w+)=(\S+)", (where.SOURCE / "Dockerfile").read_text(), re.M),
+               LOOMCACHE_NODES=",".join(f"{pod}.loomcache-headless:7654" for pod in FIRST))
+    box = {"name": "loomcache", "image": "loomcache", "readinessProbe": probe,
+           "livenessProbe": {**probe, "initialDelaySeconds": 10, "periodSeconds": 10},
+           "volumeMounts": [{"name": "data", "mountPath": "/var/lib/loomcache/wal"}],
+           "env": [{"name": "LOOMCACHE_NODE_ID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+                   *({"name": name, "value": value} for name, value in env.items())]}
+    return [{"kind": "StatefulSet", "metadata": {"name": "loomcache"},
+             "spec": {"serviceName": "loomcache-headless", "replicas": 3, "selector": {"matchLabels": labels},
+                      "template": {"metadata": {"labels": labels}, "spec": {"containers": [box]}},
+                      "volumeClaimTemplates": [{"metadata": {"name": "data"}}]}},
+            {"kind": "Service", "metadata": {"name": "loomcache-headless"},
+             "spec": {"clusterIP": "None", "selector": labels, "ports": [{"port": 7654, "name": "cache"}]}}]
+
+
+@long
+def test_a_plain_statefulset_is_one_persistent_cluster(scene):
+    def answers(pod, want, *words):
+        with kubernetes.wire(pod) as wire:
+            until(lambda: wire.ask(*words) == want, f"{pod} to answer {words}", 90)
+
+    kubernetes = Kubernetes(scene, plain_manifests(), subnet(30), quick=False)
+    kubernetes.ready()
+    answers("loomcache-0", "OK", "SET", "kept", "1")
+    update(kubernetes)
+    for pod in FIRST:
+        answers(pod, b"1", "GET", "kept")
     kubernetes.finish()
