@@ -10,7 +10,7 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        format help package setup-build setup-test
+        cluster debug format help package setup-build setup-test
 .DEFAULT_GOAL := build
 
 ## build      the release build, in build/release/ (the default)
@@ -21,16 +21,25 @@ build: build/release/build.ninja
 run: build
 	@exec build/release/loomcache $(CONFIG) $(ARGS)
 
-## test       build the dev preset and run every test
+## test       build the dev preset and run every test; T=NAME: only that one (scripts/run-tests)
 test: build/dev/build.ninja
 	@cmake --build build/dev
-	@scripts/run-tests dev
+	@scripts/run-tests dev $(if $(T),'$(T)')
 
 ## test-asan  the same with address and undefined-behaviour sanitizers
 ## test-tsan  the same with the thread sanitizer
 test-asan test-tsan: test-%: build/%/build.ninja
 	@cmake --build build/$*
-	@scripts/run-tests $*
+	@scripts/run-tests $* $(if $(T),'$(T)')
+
+## debug      a build without optimisation and with ASan and UBSan, in build/debug/
+debug: build/debug/build.ninja
+	@cmake --build build/debug
+
+## cluster    three nodes on this machine; ARGS=--help says how to put one under gdb or rr
+cluster: build/dev/build.ninja
+	@cmake --build build/dev
+	@exec scripts/cluster $(ARGS)
 
 ## test-long  what takes longer than a coffee; the result is recorded in docs/test-long.md
 test-long: build build/dev/build.ninja
@@ -70,18 +79,19 @@ package: build
 
 ## clean      remove every build (not the unpacked tools)
 clean:
-	@rm -rf build/dev build/release build/asan build/tsan build/fuzz build/engine build/lint-*
+	@rm -rf $(addprefix build/,dev debug release asan tsan fuzz engine lint-* cluster steps)
 
 ## help       this list
 help:
 	@sed -n 's/^## //p' Makefile
 
 build/release/build.ninja: | setup-build
-build/dev/build.ninja build/asan/build.ninja build/tsan/build.ninja: | setup-test
+$(patsubst %,build/%/build.ninja,dev debug asan tsan): | setup-test
 
 build/%/build.ninja: CMakePresets.json
 	@cmake --preset $*
 	@touch $@
+	@[ $* != dev ] || ln -sf build/dev/compile_commands.json .
 
 setup-build:
 	@scripts/setup build

@@ -10,7 +10,7 @@
 #   fuzz/fuzz_<x>.c             replays fuzz/corpus/<x>/ here, libFuzzer program in the fuzz preset;
 #                               the kit and the simulator are linked in
 #   ../examples/check           the examples, against an installed prefix   examples
-#   e2e/run                     the end-to-end runner, given the build directory
+#   e2e/suites/<suite>.py       real clients and servers, by e2e/run        e2e_<suite>
 # Every test sees LOOM_BUILD_DIR (programs, plugins/) and LOOM_SOURCE_DIR in its environment.
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests)
 
@@ -82,7 +82,7 @@ function(loom_criterion name folder)
         if(LOOM_SANITIZE MATCHES thread)
             list(APPEND sources unit/tsan_arena.c)
         endif()
-        add_executable(${name} ${sources})
+        add_executable(${name} ${sources} unit/no_certificates.c)
         target_link_libraries(${name} PRIVATE
             loom_kit loom_core PkgConfig::CRITERION)
         if(name STREQUAL unit_ctl)
@@ -158,7 +158,12 @@ if(examples AND TARGET loomcache)
     loom_test(examples 300 ${examples} ${PROJECT_BINARY_DIR})
 endif()
 
-file(GLOB e2e CONFIGURE_DEPENDS e2e/run)
-if(e2e)
-    loom_test(e2e 1500 ${e2e} ${PROJECT_BINARY_DIR})
-endif()
+file(GLOB suites CONFIGURE_DEPENDS e2e/suites/[a-z]*.py)
+foreach(source IN LISTS suites)
+    cmake_path(GET source STEM suite)
+    loom_test(e2e_${suite} 1500 ${CMAKE_CURRENT_SOURCE_DIR}/e2e/run ${PROJECT_BINARY_DIR} ${suite})
+endforeach()
+
+# The longest begin first, so that none of them runs alone in the end.
+set_tests_properties(sim unit_replica e2e_cluster e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
+                     PROPERTIES COST 1000)

@@ -16,6 +16,7 @@ from kit.scene import Scene
 
 TEST_S = 60
 LONG_TEST_S = 600
+NOTHING_RAN = 77  # the exit code that ctest reports as "skipped"
 BRIEF = 500  # characters of a reason in the list at the end
 
 
@@ -96,23 +97,22 @@ def run_suite(tests):
     """What became of each test: (name, verdict, reason)."""
     found = []
     for name, test in tests:
-        at = time.monotonic()
+        at, cpu_s = time.monotonic(), sum(os.times()[:4])
         try:
             reason = run_one(test)
         except Skip as skip:
             found.append((name, "SKIPPED", str(skip)))
             continue
         verdict = "ok" if reason is None else "FAILED"
-        said = f"{verdict:6} {name} ({time.monotonic() - at:.1f} s)\n"
+        said = f"{verdict:6} {name} ({time.monotonic() - at:.1f} s, {sum(os.times()[:4]) - cpu_s:.1f} s of CPU)\n"
         # In one piece: others write, too.
         os.write(1, (said if reason is None else f"{said}       {reason}\n").encode())
         found.append((name, verdict, reason))
     return found
 
 
-def _work(number, n, suites, results):
+def _work(suites, results):
     """One of several processes that take the next suite until there is none."""
-    scene.share_ports(number, n)
     for tests in iter(suites.get, None):
         results.put((tests[0][0], run_suite(tests)))
 
@@ -123,8 +123,7 @@ def in_parallel(suites, jobs):
     queue, results = multiprocessing.SimpleQueue(), multiprocessing.Queue()
     for tests in suites + [None] * jobs:
         queue.put(tests)
-    workers = [multiprocessing.Process(target=_work, args=(i, jobs, queue, results))
-               for i in range(jobs)]
+    workers = [multiprocessing.Process(target=_work, args=(queue, results)) for _ in range(jobs)]
     for worker in workers:
         worker.start()
     left, found = {tests[0][0] for tests in suites}, []
@@ -152,7 +151,7 @@ def run_all(tests, with_long, jobs=1):
                    key=lambda found: sum(getattr(test, "limit_s", TEST_S) for _, test in found))
     sys.stdout.flush()
     if jobs > 1 and len(order) > 1:
-        found = sorted(in_parallel(order, min(jobs, len(order))))
+        found = sorted(in_parallel(order, min(jobs, len(order), scene.SHARES)))
     else:
         found = [row for suite in suites.values() for row in run_suite(suite)]
     failures = [f"{name}: {reason}" for name, verdict, reason in found if verdict == "FAILED"]
@@ -165,4 +164,4 @@ def run_all(tests, with_long, jobs=1):
     for line in failures:
         print(f"FAILED: {brief(line)}")
     print(f"{passed} passed, {len(failures)} failed")
-    return 1 if failures or not passed else 0
+    return 1 if failures else 0 if passed else NOTHING_RAN

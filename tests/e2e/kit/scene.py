@@ -1,5 +1,6 @@
 """scene.py - the servers and files of one test, gone when the test is."""
 import errno
+import functools
 import pathlib
 import random
 import shutil
@@ -10,7 +11,7 @@ from kit.node import Node
 
 
 PORTS = 10_000  # how many are chosen from
-_number, _n = 0, 1
+SHARES = 8  # of them: so many processes can run tests side by side
 _given = set()
 _random = random.Random()  # not the one that a suite may seed
 
@@ -37,10 +38,19 @@ def _is_free(port):
     return True
 
 
-def share_ports(number, n):
-    """This process is one of n, each of which has ports of its own."""
-    global _number, _n
-    _number, _n = number, n
+@functools.cache
+def _share():
+    """Which ports are this process' own.  It holds them by an abstract socket, whose name is free again
+    when the process ends.  Where all are held, two processes take the small risk of sharing."""
+    holder = socket.socket(socket.AF_UNIX)
+    for number in range(SHARES):
+        try:
+            holder.bind(f"\0loomcache-e2e-ports-{number}")
+        except OSError:
+            continue
+        holder.detach()
+        return number
+    return _random.randrange(SHARES)
 
 
 def free_port():
@@ -50,7 +60,7 @@ def free_port():
     for i in range(2 * PORTS):
         if i == PORTS:  # a long run has had them all: those of its first tests are free again
             _given.clear()
-        port = _random.randrange(first + _number, min(first + PORTS, 65536), _n)
+        port = _random.randrange(first + _share(), min(first + PORTS, 65536), SHARES)
         if port not in _given and _is_free(port):
             _given.add(port)
             return port
