@@ -107,7 +107,7 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     int rc;
 
     if (m == NULL) return LOOM_E_NOMEM;
-    __atomic_store_n(&group->member, m, __ATOMIC_RELEASE); /* threads tick already */
+    if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE); /* read unlocked */
     rc = fill_cache(m, boot, error);
     if (rc != 0) return rc;
     group->last_index = m->cache.last;

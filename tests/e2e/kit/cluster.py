@@ -78,6 +78,7 @@ class Cluster:
     @staticmethod
     def is_ready(node):
         if node.process.poll() is not None:
+            node.check_log()
             raise AssertionError(f"a node ended with {node.process.returncode}: {node.log()[-2000:]}")
         try:
             return node.http("/readyz")[0] == 200

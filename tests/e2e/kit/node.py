@@ -23,7 +23,7 @@ def check_log(log):
     """No sanitizer's report and no broken assertion in what a node said."""
     for word in ("ERROR: AddressSanitizer", "runtime error:", "ERROR: LeakSanitizer",
                  "WARNING: ThreadSanitizer", "assertion"):
-        assert word not in log, log[-4000:]
+        assert word not in log, log[max(0, log.find(word) - 200):][:4000]
 
 
 class Node:
