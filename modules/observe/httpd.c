@@ -255,6 +255,7 @@ static void listener_on_ready(uv_poll_t *poll, int status, int events)
 
     (void)status, (void)events;
     for (int i = 0; i < HTTPD_CLIENTS_MAX && fd >= 0; i++) {
+        /* cppcheck-suppress nullPointer ; accept4() takes NULL for "no address wanted" */
         fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) client_open(listener, fd);
     }
