@@ -147,6 +147,9 @@ loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${s
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 loom_test(arch 60 ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/arch/includes.py)
+if(NOT LOOM_LTO_USED) # such objects have no symbol tables
+    loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
+endif()
 loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/adapter --table)
 
 if(TARGET loomcache)

@@ -218,6 +218,20 @@ ssize_t disk_read_all(struct disk *disk, int fd, uint64_t at, void *to, size_t b
     return (ssize_t)done;
 }
 
+ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to, size_t room)
+{
+    char path[4096];
+
+    snprintf(path, sizeof path, "%s/%s", dir, name);
+    int fd = disk->ops->open(disk, path, DISK_READ);
+
+    if (fd < 0) return fd;
+    ssize_t bytes = to != NULL ? disk_read_all(disk, fd, 0, to, room) : -ENOMEM;
+
+    disk->ops->close(disk, fd);
+    return bytes;
+}
+
 int disk_zero(struct disk *disk, int fd, uint64_t from, uint64_t to)
 {
     static const char zeros[256 << 10];

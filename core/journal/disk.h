@@ -56,6 +56,8 @@ struct disk *disk_real(void);
  * count of 0 before the end is -EIO (write) or fewer bytes (read: returns how many). */
 int disk_write_all(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes);
 ssize_t disk_read_all(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes);
+/* disk_read_file - a small one, up to room: its bytes, or -errno (-ENOMEM if to is NULL). */
+ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to, size_t room);
 /* disk_zero - write zeros over [from, to).  disk_fill - and sync. */
 int disk_zero(struct disk *disk, int fd, uint64_t from, uint64_t to);
 int disk_fill(struct disk *disk, int fd, uint64_t from, uint64_t to);

@@ -2,48 +2,38 @@
 #include "core/replica/membership/reconciler.h"
 
 #include <inttypes.h>
-#include <stdio.h>
-#include <string.h>
 
-#include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/check/check.h"
+#include "core/replica/snapshot/install.h"
+#include "core/replica/stream/forward.h"
+#include "core/replica/stream/route.h"
 
 #define WAITING_MAX (16u << 20) /* bytes for the log that are in memory alone */
 
 /* ---- coming and going ------------------------------------------------------------------------ */
 
-static int copy_settings(struct cluster *c, const struct cluster_settings *settings,
-                         struct error *error)
-{
-    c->settings = *settings;
-    c->host = mem_strdup(MEM_OTHER, settings->host);
-    c->secret = settings->secret != NULL && settings->secret[0] != '\0'
-                    ? mem_strdup(MEM_OTHER, settings->secret)
-                    : NULL;
-    if (c->host == NULL ||
-        (c->secret == NULL && settings->secret != NULL && settings->secret[0] != '\0'))
-        return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
-    c->settings.host = c->host;
-    c->settings.secret = c->secret;
-    return 0;
-}
-
 int cluster_open(struct replica *replica, const struct cluster_settings *settings,
                  struct cluster **ret, struct error *error)
 {
     struct cluster *c = mem_zalloc(MEM_OTHER, sizeof *c);
-    int rc;
+    int rc = 0;
 
     if (c == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
     c->replica = replica;
     c->n_all = replica->n_groups + 1;
     pthread_mutex_init(&c->lock, NULL);
     replica->cluster = c;
-    rc = copy_settings(c, settings, error);
+    peers_open_all(c);
+    bool has_secret = settings->secret != NULL && settings->secret[0] != '\0';
+
+    c->settings = *settings;
+    c->settings.host = c->host = mem_strdup(MEM_OTHER, settings->host);
+    c->settings.secret = c->secret = has_secret ? mem_strdup(MEM_OTHER, settings->secret) : NULL;
+    if (c->host == NULL || (has_secret && c->secret == NULL))
+        rc = error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
     if (rc == 0) rc = rounds_open(c, error);
-    if (rc == 0) rc = barrier_open(c, error);
-    if (rc == 0) rc = peers_open_all(c, error);
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
@@ -65,9 +55,9 @@ void cluster_close(struct cluster *c)
     installs_close(c);
     checks_close(c);
     reconciler_close(c);
+    forward_close(c);
     peers_close_all(c);
     rounds_close(c);
-    barrier_close(c);
     message_in_free(&c->in);
     pthread_mutex_destroy(&c->lock);
     mem_free(MEM_OTHER, c->host);
@@ -98,13 +88,14 @@ static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
         if (m == NULL) continue;
         bool busy = __atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE);
 
-        if (now_ms >= METRIC_READ(m->deadline_ms) || busy) member_tick(c->queue, group, now_ms);
+        if (now_ms >= METRIC_READ(m->election.deadline_ms) || busy)
+            member_tick(c->queue, group, now_ms);
         if (METRIC_READ(m->follower.n) > 0) follower_turn(c, group, now_ms);
-        if (METRIC_READ(m->n_parked) > 0) {
+        if (METRIC_READ(m->parking.n) > 0) {
             route_parked(c->queue, group, now_ms);
-            if (METRIC_READ(m->n_parked) > 0) next_ms = now_ms + 5;
+            if (METRIC_READ(m->parking.n) > 0) next_ms = now_ms + 5;
         }
-        uint64_t deadline_ms = METRIC_READ(m->deadline_ms);
+        uint64_t deadline_ms = METRIC_READ(m->election.deadline_ms);
 
         if (deadline_ms < next_ms) next_ms = deadline_ms;
     }
@@ -126,6 +117,7 @@ static uint64_t look_around(struct cluster *c, uint64_t now_ms)
     barrier_turn(c, now_ms);
     next_ms = installs_turn(c, now_ms);
     next_ms = earlier(next_ms, checks_turn(c, now_ms));
+    forward_answer(c);
     forward_turn(c, now_ms);
     peer_gossip(c, now_ms);
     return next_ms;
@@ -153,11 +145,44 @@ void cluster_done(void *arg, struct request *request)
 {
     struct cluster *c = arg;
 
-    if (request->foreign) forward_done(c, request);
+    if (request->origin == REQUEST_OF_PEER) forward_done(c, request);
     else request_free(request); /* its client is gone */
 }
 
-/* ---- frames ---------------------------------------------------------------------------------- */
+/* ---- links and their frames ------------------------------------------------------------------ */
+
+void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
+{
+    struct peer *peer = &c->peers[i];
+
+    if (peer->link != PEER_DOWN) cluster_link_down(c, i, now_ms);
+    link_out_open(peer->out);
+    peer->connected_ms = now_ms;
+    __atomic_fetch_add(&peer->epoch, 1, __ATOMIC_RELAXED);
+    peer_set_link(peer, PEER_PROVING);
+    if (c->settings.secret != NULL) {
+        hello_prove(c, peer);
+        cluster_wake(c);
+    } else {
+        hello_accept(c, peer, now_ms);
+    }
+}
+
+void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
+{
+    struct peer *peer = &c->peers[i];
+    bool was_linked = peer_is_linked(peer);
+
+    if (peer->link == PEER_DOWN) return;
+    peer_set_link(peer, PEER_DOWN);
+    peer->down_ms = now_ms;
+    link_out_shut(peer->out);
+    if (!was_linked) return;
+    LOG_INFO("cluster", "the connection to '%s' (%016" PRIx64 ") is gone", peer->name, peer->id);
+    forward_lost(c, peer);
+    install_peer_lost(c, peer);
+    cluster_wake(c);
+}
 
 /* is_stuffed - the disk has no room for more than was set aside when the log stopped accepting, or
  * memory has enough of what should be on it: more entries count as lost, and come again.  A message
@@ -198,22 +223,38 @@ static bool has_a_say(const struct cluster *c, const struct peer *peer, uint8_t 
     return !cluster_is_removed(c) && (!peer->removed || kind == LINK_FORWARD);
 }
 
+static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u, uint64_t now_ms,
+                           struct error *error)
+{
+    switch (unpack_u8(&u)) {
+    case BOOTSTRAP_SAYS_VOTE: return bootstrap_vote_heard(c, peer, &u, now_ms, error);
+    case BOOTSTRAP_SAYS_HAVE: return log_loss_heard(c, peer, &u, error);
+    case BOOTSTRAP_SAYS_LOG_LOST: return log_loss_accused(c, peer, &u, error);
+    case BOOTSTRAP_SAYS_SENTENCE: join_refused(c, peer, unpack_rest(&u)); return 0;
+    default: return 0; /* of a later version */
+    }
+}
+
 int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stream,
                   struct slice payload, uint64_t now_ms, struct error *error)
 {
     struct peer *peer = &c->peers[index];
+    struct unpack u = unpack_of(payload);
+    bool proof = kind == LINK_BOOTSTRAP && payload.bytes > 0 && *payload.at == BOOTSTRAP_SAYS_PROOF;
 
     LOOM_ASSERT(index < c->n_peers);
-    if (!peer_admits(peer, kind))
+    if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
         return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
                          peer->name);
-    peer->heard_ms = now_ms;
-    if (kind == LINK_BOOTSTRAP) return bootstrap_heard(c, peer, kind, payload, now_ms, error);
+    if (proof)
+        return hello_proof_heard(c, peer, slice_of(payload.at + 1, payload.bytes - 1), now_ms,
+                                 error);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     switch (kind) {
     case LINK_GOSSIP: return peer_gossip_heard(c, peer, payload, now_ms, error);
-    case LINK_JOIN: return bootstrap_heard(c, peer, kind, payload, now_ms, error);
-    case LINK_MEMBERS: return reconciler_heard(c, peer, kind, payload, now_ms, error);
+    case LINK_BOOTSTRAP: return bootstrap_frame(c, peer, u, now_ms, error);
+    case LINK_JOIN: return join_heard(c, peer, payload, now_ms, error);
+    case LINK_MEMBERS: return reconciler_members_heard(c, peer, payload, error);
     default: break;
     }
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || !has_a_say(c, peer, kind)) return 0;
@@ -221,139 +262,11 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     case LINK_RAFT: return raft_frame(c, peer, stream, payload, now_ms, error);
     case LINK_ECHO: return reads_heard(c, peer, payload, now_ms, error);
     case LINK_READ: return follower_heard(c, peer, payload, error);
-    case LINK_FORWARD:
-    case LINK_REPLY: return forward_heard(c, peer, kind, stream, payload, now_ms, error);
+    case LINK_FORWARD: return forward_take(c, peer, stream, payload, error);
+    case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
     case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
-    case LINK_RECONCILE: return reconciler_heard(c, peer, kind, payload, now_ms, error);
+    case LINK_RECONCILE: reconciler_heard(c, peer, &u, now_ms); return 0;
     case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "a frame of unknown kind %u", kind);
     }
-}
-
-/* ---- looking --------------------------------------------------------------------------------- */
-
-bool cluster_is_led(struct cluster *c, uint32_t i)
-{
-    struct group *group = cluster_group_at(c, i);
-    uint64_t id = leader_of(c, i);
-    const struct peer *peer;
-    bool leads;
-
-    if (id != c->replica->self) {
-        peer = peer_of_id(c, id);
-        return peer != NULL && peer_reachable(peer);
-    }
-    pthread_mutex_lock(&group->lock); /* or did we lead it, and nobody does now? */
-    leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
-    pthread_mutex_unlock(&group->lock);
-    return leads;
-}
-
-/* leaderless - the first group that nobody leads, as far as is known here. */
-static uint32_t leaderless(struct cluster *c, uint32_t *ret_n)
-{
-    uint32_t first = c->n_all;
-
-    *ret_n = 0;
-    for (uint32_t i = c->n_all; i > 0; i--) {
-        if (cluster_is_led(c, i - 1)) continue;
-        first = i - 1;
-        (*ret_n)++;
-    }
-    return first;
-}
-
-void cluster_view(struct cluster *c, struct cluster_view *ret)
-{
-    uint32_t n = 0, first = 0;
-
-    memset(ret, 0, sizeof *ret);
-    ret->formed = bootstrap_state(c) == BOOTSTRAP_FORMED;
-    ret->n_groups = c->replica->n_groups;
-    if (ret->formed) first = leaderless(c, &n);
-    ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
-    if (!ret->formed)
-        snprintf(ret->why, sizeof ret->why,
-                 "the cluster has not formed yet: %u members are "
-                 "expected to see each other",
-                 c->settings.expect);
-    else if (cluster_is_removed(c)) snprintf(ret->why, sizeof ret->why, "%s", CLUSTER_REMOVED);
-    else if (n > 0)
-        snprintf(ret->why, sizeof ret->why,
-                 "%u of %u groups have no leader that can be reached, "
-                 "the first is %u",
-                 n, c->n_all, first);
-    if (ret->formed) id_text(bootstrap_cluster_id(c), ret->id_text);
-    ret->epoch = metadata_epoch(c);
-    ret->n_nodes = 1 + __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
-    ret->elections = METRIC_READ(c->n_elections);
-    ret->forwards = METRIC_READ(c->n_forwards);
-    ret->transfers = METRIC_READ(c->n_transfers);
-    ret->reads_index = METRIC_READ(c->n_reads_index);
-    for (uint32_t i = 0; i < __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE); i++)
-        ret->reads_lease += METRIC_READ(c->replica->queues[i]->n_reads_lease);
-    ret->uncertain = METRIC_READ(c->n_uncertain);
-}
-
-static void describe_members(const struct group *group, struct cluster_group *ret)
-{
-    struct adapter_config config;
-
-    adapter_config_now(group->adapter, &config);
-    for (int voters = 1; voters >= 0; voters--)
-        for (uint32_t i = 0; i < config.n && ret->n_members < 8; i++)
-            if ((config.members[i].role == ADAPTER_VOTER) == voters)
-                ret->members[ret->n_members++] = config.members[i].id;
-    for (uint32_t i = 0; i < config.n; i++)
-        ret->n_voters += config.members[i].role == ADAPTER_VOTER;
-}
-
-/* describe_reported - a group that this node is not in, or not any more (who is removed is not
- * always told): what its leader said last.  That does not tell learners from voters; while members
- * come and go there may be one too many. */
-static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
-{
-    const struct report *report = &c->reconciler->reports[index];
-    bool in_it = false;
-
-    pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < report->n; i++) in_it |= report->ids[i] == c->replica->self;
-    if (!ret->member || (report->n > 0 && report->term >= ret->term && !in_it)) {
-        ret->term = report->term;
-        ret->n_members = report->n < 8 ? report->n : 8;
-        memcpy(ret->members, report->ids, ret->n_members * sizeof ret->members[0]);
-        ret->n_voters = ret->n_members;
-    }
-    pthread_mutex_unlock(&c->lock);
-}
-
-bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
-{
-    struct group *group;
-
-    memset(ret, 0, sizeof *ret);
-    if (index >= c->n_all) return false;
-    group = cluster_group_at(c, index);
-    ret->group = index;
-    ret->leader = leader_of(c, index);
-    if (index < c->replica->n_groups) {
-        uint32_t each = 16384 / c->replica->n_groups;
-
-        ret->slot_first = (uint16_t)(index * each);
-        ret->slot_last = (uint16_t)((index + 1) * each - 1);
-    }
-    pthread_mutex_lock(&group->lock);
-    if (group->member != NULL && group->adapter != NULL) {
-        ret->term = adapter_term(group->adapter);
-        ret->commit = group->commit;
-        ret->applied = group->applied;
-        ret->last = group->last_index;
-        ret->leads = member_leads(group);
-        ret->member = group->member->belongs;
-        ret->installing = group->member->installing;
-        describe_members(group, ret);
-    }
-    pthread_mutex_unlock(&group->lock);
-    if (!ret->leads) describe_reported(c, index, ret);
-    return true;
 }

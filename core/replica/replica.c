@@ -2,29 +2,14 @@
 #include "core/replica/replica.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/replica/group/group.h"
-
-void replica_broken(struct replica *r, const struct error *error)
-{
-    pthread_mutex_lock(&r->status_lock);
-    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
-             error->text);
-    pthread_mutex_unlock(&r->status_lock);
-    __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);
-    r->settings.fatal(r->settings.arg, error);
-}
-
-void replica_set_phase(struct replica *r, enum replica_phase phase)
-{
-    __atomic_store_n(&r->phase, phase, __ATOMIC_RELEASE);
-}
+#include "core/replica/recovery/identity.h"
+#include "core/replica/snapshot/snapshotter.h"
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
@@ -115,7 +100,7 @@ void replica_status(const struct replica *r, struct replica_status *ret)
 
     pthread_mutex_lock(lock);
     *ret = r->status;
-    if (ret->snapshot_running) ret->snapshot_running_ms = group_now_ms() - r->snapshot_began_ms;
+    if (ret->snapshot_running) ret->snapshot_running_ms = clock_boot_ms() - r->snapshot_began_ms;
     pthread_mutex_unlock(lock);
     ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
     ret->n_groups = r->n_groups;
@@ -151,11 +136,6 @@ const struct log_stats *replica_log_stats(const struct replica *r)
     return replica_ready(r) ? log_stats(r->log) : NULL;
 }
 
-bool replica_ready(const struct replica *r)
-{
-    return __atomic_load_n(&r->phase, __ATOMIC_ACQUIRE) == REPLICA_READY;
-}
-
 uint64_t replica_newest_stamp_ms(const struct replica *r)
 {
     return METRIC_READ(r->newest_stamp_ms);
@@ -166,7 +146,7 @@ void replica_cancel(struct replica *r) { __atomic_store_n(&r->cancelled, 1, __AT
 void replica_set_sync(struct replica *r, enum log_sync sync, uint32_t interval_ms)
 {
     pthread_mutex_lock(&r->status_lock);
-    __atomic_store_n(&r->sync, sync, __ATOMIC_RELAXED);
+    METRIC_SET(r->sync, sync);
     r->settings.sync = sync;
     r->settings.interval_ms = interval_ms;
     if (replica_ready(r)) log_set_sync(r->log, sync, interval_ms);
@@ -206,10 +186,7 @@ static void free_queue(struct group *group)
 {
     for (struct entry *entry = group->head, *next; entry != NULL; entry = next) {
         next = entry->next;
-        for (struct request *request = entry->requests, *after; request != NULL; request = after) {
-            after = request->next;
-            request_free(request);
-        }
+        request_free_all(entry->requests);
         if (entry->multi_group != NULL && --entry->multi_group->n_left == 0) {
             if (!entry->multi_group->done) request_free(entry->multi_group->request);
             mem_free(MEM_CONN, entry->multi_group);

@@ -26,6 +26,7 @@
 #include "core/command/command.h"
 #include "core/replica/codec/message.h"
 #include "core/replica/state/dedup.h"
+#include "core/replica/stream/submit_queue.h"
 #include "core/wire/inline.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"

@@ -7,7 +7,8 @@
 #include <unistd.h>
 
 #include "core/plugin/registry.h"
-#include "core/replica/replica_private.h"
+#include "core/replica/state/apply.h"
+#include "core/replica/state/node.h"
 #include "core/store/logged.h"
 
 #define INPUT_MAX (16u << 10)

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/replica/stream/submit_queue.h"
 #include "core/wire/inline.h"
 #include "tests/sim/sim_private.h"
 

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "core/replica/stream/submit_queue.h"
 #include "core/wire/inline.h"
 #include "tests/sim/sim_private.h"
 

@@ -2,6 +2,7 @@
  * with code that shares nothing with the cluster's own checks. */
 #include <stdlib.h>
 
+#include "core/replica/group/member.h"
 #include "tests/sim/sim_private.h"
 
 #define REMEMBERED 4096u /* indexes of each group */
@@ -70,7 +71,7 @@ void replicas_compare(struct sim_node *node)
     for (uint32_t i = 0; i < sim->setup.n_groups; i++) {
         const struct group *g = &node->replica->groups[i];
 
-        if (g->applied == node->compared[i] || g->applied == 0 || g->member->loading) continue;
+        if (g->applied == node->compared[i] || g->applied == 0 || g->member->data == DATA_LOADING) continue;
         struct sim_state *first = &sim->states[i * REMEMBERED + g->applied % REMEMBERED];
         const struct sim_state now = {g->applied, digest_of_state(g), node->name};
 

@@ -17,27 +17,6 @@ static struct check *check_of(const struct group *group)
 
 /* ---- checksums ------------------------------------------------------------------------------- */
 
-static bool sums_open(const struct checks *all, struct check_sums *sums)
-{
-    sums->ring = mem_alloc(MEM_OTHER, all->ring_entries * sizeof *sums->ring);
-    sums->ranges = mem_zalloc(MEM_OTHER, all->n_ranges * sizeof *sums->ranges);
-    return sums->ring != NULL && sums->ranges != NULL;
-}
-
-static void sums_close(struct check_sums *sums)
-{
-    mem_free(MEM_OTHER, sums->ring);
-    mem_free(MEM_OTHER, sums->ranges);
-}
-
-void check_sum_add(const struct checks *all, struct check_sums *sums, uint64_t index, uint32_t sum)
-{
-    if (index != sums->end) sums->first = index;
-    sums->ring[index & (all->ring_entries - 1)] = sum;
-    sums->end = index + 1;
-    if (sums->end - sums->first > all->ring_entries) sums->first++;
-}
-
 void check_applying(struct group *group)
 {
     struct check *check = check_of(group);
@@ -53,53 +32,6 @@ void check_applied(struct group *group, uint64_t index)
     if (check == NULL || check->state == CHECK_QUARANTINED) return;
     check_sum_add(check->all, &check->sums, index, (uint32_t)*check->checksum);
     if (entry->type == ADAPTER_BARRIER && entry->bytes > 0) scrub_begin(check, index);
-}
-
-/* ---- the other voters ------------------------------------------------------------------------ */
-
-static void voter_drop(struct check_voter **at)
-{
-    if (*at != NULL) sums_close(&(*at)->sums);
-    mem_free(MEM_OTHER, *at);
-    *at = NULL;
-}
-
-static bool both_vote(const struct member *m, uint64_t id)
-{
-    for (uint32_t i = 0; m != NULL && i < m->n_voters; i++)
-        if (m->voters[i] == id) return m->votes;
-    return false;
-}
-
-struct check_voter *check_voter_of(struct check *check, uint64_t id)
-{
-    const struct peer *peer = peer_of_id(check->all->c, id);
-    bool votes = both_vote(check->group->member, id);
-
-    if (peer == NULL) return NULL;
-    struct check_voter **at = &check->voters[peer->index];
-
-    if (*at != NULL && (!votes || (*at)->id != id)) voter_drop(at);
-    if (*at != NULL || !votes) return *at;
-    *at = mem_zalloc(MEM_OTHER, sizeof **at);
-    if (*at != NULL && sums_open(check->all, &(*at)->sums)) (*at)->id = id;
-    else voter_drop(at);
-    return *at;
-}
-
-uint32_t check_voters(struct check *check, bool reachable,
-                      struct check_voter *ret[ADAPTER_MEMBERS_MAX])
-{
-    const struct member *m = check->group->member;
-    uint32_t n = 0;
-
-    for (uint32_t i = 0; i < m->n_voters; i++) {
-        struct check_voter *voter = check_voter_of(check, m->voters[i]);
-
-        if (voter == NULL || voter->state == CHECK_QUARANTINED) continue;
-        if (!reachable || peer_reachable(peer_of_id(check->all->c, voter->id))) ret[n++] = voter;
-    }
-    return n;
 }
 
 /* ---- coming and going ------------------------------------------------------------------------ */
@@ -126,8 +58,8 @@ int checks_open(struct cluster *c, struct error *error)
         check->group = group;
         check->checksum =
             digest_track_changes(c->replica->store, group->first_partition, group->n_partitions);
-        check->scrub.began_ms = group_now_ms();
-        good = sums_open(all, &check->sums);
+        check->scrub.began_ms = clock_boot_ms();
+        good = check_sums_open(all, &check->sums);
     }
     if (!good) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
     return evidence_load(all, error);
@@ -139,8 +71,9 @@ void checks_close(struct cluster *c)
 
     if (all == NULL) return;
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
-        sums_close(&all->groups[i].sums);
-        for (uint32_t k = 0; k < CLUSTER_NODES_MAX; k++) voter_drop(&all->groups[i].voters[k]);
+        check_sums_close(&all->groups[i].sums);
+        for (uint32_t k = 0; k < CLUSTER_NODES_MAX; k++)
+            check_voter_drop(&all->groups[i].voters[k]);
     }
     pthread_mutex_destroy(&all->lock);
     mem_free(MEM_OTHER, all->report);
@@ -166,7 +99,7 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (heir == 0) return;
     int rc = member_transfer(check->all->c->queue, group, heir, now_ms, &error);
 
-    if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) member_broken(group, &error);
+    if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
 
 uint64_t checks_turn(struct cluster *c, uint64_t now_ms)

@@ -50,7 +50,7 @@ static enum verdict ballot_verdict(const struct check *check, struct ballot *bal
     if (ballot_votes_for(ballot, rival->value) >= majority) return VERDICT_OUTVOTED;
     if (check->state == CHECK_DISPUTED) return VERDICT_OPEN; /* that has been said */
     if (ballot->since_ms == 0) ballot->since_ms = now_ms;
-    bool all = ballot->n > check->group->member->n_voters;
+    bool all = ballot->n > check->group->member->voters.n_others;
 
     return all || now_ms > ballot->since_ms + VOTES_WAIT_MS ? VERDICT_SPLIT : VERDICT_OPEN;
 }
@@ -240,7 +240,7 @@ void ballots_count(struct check *check, uint64_t now_ms)
     struct check_voter *voters[ADAPTER_MEMBERS_MAX];
     uint32_t n = check_voters(check, false, voters);
 
-    if (!check->group->member->votes || check->group->member->installing) return;
+    if (!check->group->member->voters.self || member_installing(check->group->member)) return;
     while (count_entry(check, voters, n, now_ms)) continue;
     count_scrub(check, voters, n, now_ms);
 }

@@ -144,20 +144,15 @@ static int evidence_parse(struct checks *all, const char *path, char *text, stru
 
 int evidence_load(struct checks *all, struct error *error)
 {
-    struct disk *disk = all->c->replica->disk;
-    char path[4096];
-    int fd, rc;
+    char path[4096], *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
+    ssize_t bytes =
+        disk_read_file(all->c->replica->disk, all->c->replica->dir, FILE_NAME, text, FILE_BYTES);
+    int rc = 0;
 
     snprintf(path, sizeof path, "%.4000s/" FILE_NAME, all->c->replica->dir);
-    fd = disk->ops->open(disk, path, DISK_READ);
-    if (fd == -ENOENT) return 0;
-    if (fd < 0) return error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror(-fd));
-    char *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
-    ssize_t bytes = text != NULL ? disk_read_all(disk, fd, 0, text, FILE_BYTES) : -ENOMEM;
-
-    disk->ops->close(disk, fd);
     if (bytes >= 0) rc = evidence_parse(all, path, text, error);
-    else rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
+    else if (bytes != -ENOENT)
+        rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
     mem_free(MEM_OTHER, text);
     return rc;
 }

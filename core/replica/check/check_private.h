@@ -1,6 +1,7 @@
 /* check_private.h - what check*.c share.
  *
  *   check.c             the whole: opened, its turn, the checksums of entries
+ *   check_voters.c      what each voter has computed
  *   check_report.c      what members tell each other, as bytes
  *   check_scrub.c       when a scrub begins, and its pace
  *   check_ballot.c      who differs from whom
@@ -13,7 +14,7 @@
 #define CORE_REPLICA_CHECK_CHECK_PRIVATE_H
 
 #include "core/replica/check/check.h"
-#include "core/replica/cluster_private.h"
+#include "core/replica/group/member.h"
 #include "core/store/digest.h"
 
 /* What a member has computed: the checksums of its newest entries, and its newest digest. */
@@ -86,7 +87,11 @@ struct checks {
     struct check groups[];
 };
 
-/* ---- check.c --------------------------------------------------------------------------------- */
+/* ---- check_voters.c -------------------------------------------------------------------------- */
+
+bool check_sums_open(const struct checks *all, struct check_sums *sums); /* false: no memory */
+void check_sums_close(struct check_sums *sums);
+void check_voter_drop(struct check_voter **at);
 
 static inline uint32_t check_sum_at(const struct checks *all, const struct check_sums *sums,
                                     uint64_t index)
@@ -102,7 +107,7 @@ uint32_t check_voters(struct check *check, bool reachable,
                       struct check_voter *ret[ADAPTER_MEMBERS_MAX]);
 static inline uint32_t check_majority(const struct check *check)
 {
-    return (check->group->member->n_voters + 1) / 2 + 1;
+    return (check->group->member->voters.n_others + 1) / 2 + 1;
 }
 
 /* ---- check_report.c -------------------------------------------------------------------------- */

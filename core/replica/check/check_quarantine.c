@@ -60,7 +60,7 @@ static void choose_source(struct check *check, struct check_voter *const *voters
     }
     check->scrub.asked = source == 0 && !disputed;
     /* What was proposed here is answered first. */
-    check->source = check->searched == NULL && !member_waits(check->group) ? source : 0;
+    check->source = check->searched == NULL && !group_has_waiters(check->group) ? source : 0;
 }
 
 uint64_t quarantine_turn(struct check *check, uint64_t now_ms)
@@ -71,7 +71,7 @@ uint64_t quarantine_turn(struct check *check, uint64_t now_ms)
 
     if (check->searched != NULL) search_key(check, now_ms);
     if (check->state == CHECK_SOUND) return 0;
-    if (group->member->sole_voter && !group->member->installing)
+    if (group->member->voters.sole && !member_installing(group->member))
         quarantine_set_state(check, CHECK_SOUND, 0, "no other copy is left");
     if (check->state != CHECK_QUARANTINED) return 0;
     uint32_t n = check_voters(check, true, voters);
@@ -97,7 +97,7 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
     if (group->adapter == NULL || check->state == CHECK_SOUND)
         return error_set(error, LOOM_E_STATE, "group %u is not known to differ on this node",
                          group->index);
-    if (group->member->installing)
+    if (member_installing(group->member))
         return error_set(error, LOOM_E_STATE, "group %u is being installed here", group->index);
     if (source == group->replica->self) {
         quarantine_forget_sums(check);

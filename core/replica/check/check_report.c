@@ -8,6 +8,7 @@
  * A node that does not know the version passes over the report, as do releases that know of none.
  */
 #include "core/replica/check/check_private.h"
+#include "core/replica/snapshot/install.h"
 
 #define CHECK_REPORT_VERSION 1
 #define GROUP_HEAD_BYTES 40u
@@ -35,7 +36,7 @@ static void pack_state(const struct check *check, const struct check_voter *to, 
 
     if (check->scrub.index != 0) flags |= REPORT_SCRUBBING;
     if (check->scrub.asked) flags |= REPORT_ASKS_SCRUB;
-    if (check->source == to->id && !check->group->member->installing)
+    if (check->source == to->id && !member_installing(check->group->member))
         flags |= REPORT_WANTS_SNAPSHOT | (check->forced ? REPORT_FORCED : 0);
     pack_u16(p, check->group->index);
     pack_u8(p, (uint8_t)check->state);
@@ -73,7 +74,7 @@ struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t n
     struct pack p = pack_into(all->report, check_report_bytes_max(all));
 
     pack_u8(&p, CHECK_REPORT_VERSION);
-    for (uint32_t i = 0; peer->linked && i < c->replica->n_groups; i++) {
+    for (uint32_t i = 0; peer_is_linked(peer) && i < c->replica->n_groups; i++) {
         struct check *check = &all->groups[i];
 
         pthread_mutex_lock(&check->group->lock);
@@ -87,7 +88,7 @@ struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t n
         }
         pthread_mutex_unlock(&check->group->lock);
     }
-    return slice_of(all->report, pack_done(&p, all->report));
+    return packed(&p);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -99,15 +100,6 @@ struct group_report {
     struct unpack checksums, ranges; /* in the message */
 };
 
-static struct unpack unpack_part(struct unpack *u, uint64_t bytes)
-{
-    if (bytes > unpack_left(u)) u->bad = true;
-    struct unpack part = unpack_of(slice_of(u->at, u->bad ? 0 : bytes));
-
-    u->at = part.end;
-    return part;
-}
-
 static bool unpack_group_report(const struct checks *all, struct unpack *u,
                                 struct group_report *ret)
 {
@@ -117,9 +109,9 @@ static bool unpack_group_report(const struct checks *all, struct unpack *u,
     ret->confirmed_index = unpack_u64(u);
     ret->wanted_index = unpack_u64(u);
     ret->first = unpack_u64(u);
-    ret->checksums = unpack_part(u, (uint64_t)unpack_u32(u) * 4);
+    ret->checksums = unpack_of(unpack_slice(u, (uint64_t)unpack_u32(u) * 4));
     ret->scrub_index = unpack_u64(u);
-    ret->ranges = unpack_part(u, ret->scrub_index != 0 ? all->n_ranges * 16u : 0);
+    ret->ranges = unpack_of(unpack_slice(u, ret->scrub_index != 0 ? all->n_ranges * 16u : 0));
     return !u->bad && ret->group < all->c->replica->n_groups && ret->state <= CHECK_QUARANTINED &&
            ret->first <= INT64_MAX;
 }
@@ -130,7 +122,7 @@ static void offer_snapshot(struct check *check, uint64_t id, uint64_t index)
     struct adapter_message wanted = {
         .kind = ADAPTER_INSTALL, .peer = id, .term = INSTALL_TERM_REPAIR};
 
-    if (index > check->group->applied || check->group->member->installing) return;
+    if (index > check->group->applied || member_installing(check->group->member)) return;
     wanted.install.last_index = index;
     install_wanted(check->all->c, check->group, &wanted);
 }

@@ -35,8 +35,8 @@ static bool scrub_is_asked(struct check *check)
 {
     const struct member *m = check->group->member;
 
-    for (uint32_t i = 0; i < m->n_voters; i++) {
-        const struct check_voter *voter = check_voter_of(check, m->voters[i]);
+    for (uint32_t i = 0; i < m->voters.n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, m->voters.others[i]);
 
         if (voter != NULL && voter->asks_scrub &&
             peer_reachable(peer_of_id(check->all->c, voter->id)))
@@ -63,9 +63,6 @@ void scrub_propose_if_due(struct check *check, uint64_t now_ms)
     struct group *group = check->group;
     bool asked = scrub_is_asked(check);
     uint32_t every_ms = asked ? ASKED_MS : c->settings.scrub_interval_ms;
-    struct adapter_entry entry = {.type = ADAPTER_BARRIER};
-    struct adapter_update update;
-    struct error error;
     char payload[16];
     struct pack p = pack_into(payload, sizeof payload);
 
@@ -76,10 +73,8 @@ void scrub_propose_if_due(struct check *check, uint64_t now_ms)
     pack_u8(&p, SCRUB_VERSION);
     pack_u64(&p, group_stamp(group, c->queue->now_ms));
     pack_u32(&p, asked ? 0 : every_ms / 2);
-    entry.payload = slice_of(payload, pack_done(&p, payload));
-    if (adapter_submit(group->adapter, &entry, 1, group_now_ms(), &update, &error) != 0) return;
+    if (member_submit_barrier(group, packed(&p)) == 0) return;
     check->scrub.began_ms = now_ms;
-    member_handle_ready(c->queue, group, &update, NULL);
     member_advance(c->queue, group);
 }
 
@@ -100,7 +95,7 @@ void scrub_begin(struct check *check, uint64_t index)
     uint64_t stamp_ms = unpack_u64(&u), within_ms = unpack_u32(&u);
 
     if (u.bad || version != SCRUB_VERSION) return;
-    scrub->began_ms = scrub->end_ms = group_now_ms();
+    scrub->began_ms = scrub->end_ms = clock_boot_ms();
     /* A walk that was given up would leave a mixture of marks: it is hurried to its end instead,
      * and this member, which is catching up, has no part in the new one. */
     if (scrub->index != 0) return;

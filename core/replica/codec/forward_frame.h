@@ -13,32 +13,11 @@
 #ifndef CORE_REPLICA_CODEC_FORWARD_FRAME_H
 #define CORE_REPLICA_CODEC_FORWARD_FRAME_H
 
-#include "core/replica/cluster_private.h"
+#include "core/replica/codec/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
 enum { FORWARD_NO_TOUCH = 1, FORWARD_FOLLOWS = 2, FORWARD_PROTO3 = 4, FORWARD_TIMED = 64 };
 enum { FORWARD_ANSWERED = 0, FORWARD_NOT_TAKEN = 1, FORWARD_IN_CHUNKS = 2 };
 #define FORWARD_TIME_BYTES 8u
-
-static inline char *put(char *at, uint64_t value, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
-    return at + bytes;
-}
-
-static inline uint64_t get(const char *at, size_t bytes)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(uint8_t)at[i] << (8 * i);
-    return value;
-}
-
-/* forward_take - a LINK_FORWARD came: its commands become requests of the cluster's submit
- * queue. */
-int forward_take(struct cluster *c, struct peer *peer, uint32_t group, struct slice in,
-                 struct error *error);
-/* forward_answer - what is done, and found no room in its link until now. */
-void forward_answer(struct cluster *c);
 
 #endif

@@ -5,17 +5,33 @@
 #ifndef CORE_REPLICA_CODEC_PACK_H
 #define CORE_REPLICA_CODEC_PACK_H
 
+#include <stddef.h>
 #include <string.h>
 
 #include "core/base/bytes.h"
 
+/* le_put, le_get - a number of so many bytes, where the caller has checked the bounds. */
+static inline char *le_put(char *at, uint64_t value, size_t bytes)
+{
+    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
+    return at + bytes;
+}
+
+static inline uint64_t le_get(const char *at, size_t bytes)
+{
+    uint64_t value = 0;
+
+    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(uint8_t)at[i] << (8 * i);
+    return value;
+}
+
 struct pack {
-    char *at, *end;
+    char *start, *at, *end;
     bool full; /* something did not fit: nothing of it is good */
 };
 static inline struct pack pack_into(void *at, size_t room)
 {
-    return (struct pack){(char *)at, (char *)at + room, false};
+    return (struct pack){at, at, (char *)at + room, false};
 }
 static inline void pack_bytes(struct pack *p, const void *from, size_t n)
 {
@@ -28,9 +44,9 @@ static inline void pack_bytes(struct pack *p, const void *from, size_t n)
 }
 static inline void pack_number(struct pack *p, uint64_t value, size_t n)
 {
-    unsigned char bytes[8];
+    char bytes[8];
 
-    for (size_t i = 0; i < n; i++) bytes[i] = (unsigned char)(value >> (8 * i));
+    le_put(bytes, value, n);
     pack_bytes(p, bytes, n);
 }
 static inline void pack_u8(struct pack *p, uint8_t value) { pack_number(p, value, 1); }
@@ -45,10 +61,10 @@ static inline void pack_text(struct pack *p, const char *text)
     pack_u8(p, (uint8_t)n);
     pack_bytes(p, text, n);
 }
-/* pack_done - how many bytes from start on; 0: it did not fit. */
-static inline size_t pack_done(const struct pack *p, const void *start)
+/* packed - all that was written; empty: it did not fit. */
+static inline struct slice packed(const struct pack *p)
 {
-    return p->full ? 0 : (size_t)(p->at - (const char *)start);
+    return slice_of(p->start, p->full ? 0 : (size_t)(p->at - p->start));
 }
 
 struct unpack {
@@ -72,12 +88,10 @@ static inline void unpack_bytes(struct unpack *u, void *to, size_t n)
 }
 static inline uint64_t unpack_number(struct unpack *u, size_t n)
 {
-    unsigned char bytes[8];
-    uint64_t value = 0;
+    char bytes[8];
 
     unpack_bytes(u, bytes, n);
-    for (size_t i = 0; i < n; i++) value |= (uint64_t)bytes[i] << (8 * i);
-    return value;
+    return le_get(bytes, n);
 }
 static inline uint8_t unpack_u8(struct unpack *u) { return (uint8_t)unpack_number(u, 1); }
 static inline uint16_t unpack_u16(struct unpack *u) { return (uint16_t)unpack_number(u, 2); }
@@ -101,6 +115,33 @@ static inline void unpack_text(struct unpack *u, char *to, size_t room)
 static inline struct slice unpack_rest(const struct unpack *u)
 {
     return u->bad ? slice_of("", 0) : slice_of(u->at, unpack_left(u));
+}
+
+/* unpack_slice - the next bytes, borrowed. */
+static inline struct slice unpack_slice(struct unpack *u, uint64_t bytes)
+{
+    if (bytes > unpack_left(u)) u->bad = true;
+    struct slice taken = slice_of(u->at, u->bad ? 0 : bytes);
+
+    u->at += taken.bytes;
+    return taken;
+}
+
+/* A layout lists the members of a struct as they stand on the wire, for both directions, and ends
+ * with {0}.  A member may be wider than its bytes there: unpack into a zeroed struct. */
+struct pack_field {
+    uint16_t offset, bytes;
+};
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "fields are copied as they are");
+
+static inline void pack_fields(struct pack *p, const struct pack_field *f, const void *from)
+{
+    for (; f->bytes != 0; f++) pack_bytes(p, (const char *)from + f->offset, f->bytes);
+}
+
+static inline void unpack_fields(struct unpack *u, const struct pack_field *f, void *to)
+{
+    for (; f->bytes != 0; f++) unpack_bytes(u, (char *)to + f->offset, f->bytes);
 }
 
 #endif

@@ -26,8 +26,7 @@ static bool admission_in_flight(const struct measuring *m, const struct call *ca
     for (int32_t i = row->first_key; i > 0 && i <= last; i += row->key_step) {
         struct slice name = call->argv[i];
         uint16_t slot = m->request->hashed ? m->request->key.slot : hash_slot(name.at, name.bytes);
-        const struct group *group =
-            group_of_partition(r, store_partition_of_slot(r->store, slot)->index);
+        const struct group *group = group_of_slot(r, slot);
         uint64_t *index = &r->changed_at[group->index * n_places +
                                          (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_places];
 
@@ -120,7 +119,7 @@ int admission_reserve(const struct admission *admission, struct group *group, st
 
     if (admission->bytes <= 0 && admission->items <= 0) return 0;
     /* A victim's database must not be swapped away before its record is applied. */
-    if (__atomic_load_n(&group->replica->swaps_under_way, __ATOMIC_RELAXED) > 0) return 0;
+    if (METRIC_READ(group->replica->swaps_under_way) > 0) return 0;
     if (admission->payer != NULL)
         return logged_reserve(admission->payer, admission->bytes, admission->items, reservation,
                               group_name_key, &leaving, entry->stamp_ms);

@@ -13,7 +13,7 @@
 #ifndef CORE_REPLICA_GROUP_ADMISSION_H
 #define CORE_REPLICA_GROUP_ADMISSION_H
 
-#include "core/replica/replica_private.h"
+#include "core/replica/state/node.h"
 
 struct admission {
     int64_t bytes, items;

@@ -32,8 +32,6 @@ void cache_free(struct cache *cache)
     mem_free(MEM_BUFFER, cache->ring);
     log_reading_free(&cache->reading);
     cache_init(cache, cache->bytes_max);
-    cache->ring = NULL;
-    cache->room = 0;
 }
 
 void cache_reset(struct cache *cache, uint64_t last)

@@ -2,8 +2,8 @@
 #include "core/replica/group/follower.h"
 
 #include "core/base/random.h"
-#include "core/replica/cluster_private.h"
-#include "core/replica/membership/protocol.h"
+#include "core/replica/check/check.h"
+#include "core/replica/group/member.h"
 
 enum { READ_ASK = 1, READ_INDEX = 2 };
 
@@ -43,7 +43,7 @@ static bool follows_in(const struct group *group, uint64_t term)
     const struct member *m = group->member;
 
     if (check_is_quarantined(group)) return false;
-    return m->belongs && !m->installing && group->adapter != NULL &&
+    return m->voters.belongs && !member_installing(m) && group->adapter != NULL &&
            adapter_term(group->adapter) == term &&
            adapter_state(group->adapter) == ADAPTER_FOLLOWER && adapter_leader(group->adapter) != 0;
 }
@@ -126,11 +126,9 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
         bool stay = open && !behind && all_may_stay(f, requests);
 
         if (!stay && requests->follows) recall_reads(f, client, &away);
-        for (struct request *next; requests != NULL && requests->client == client;
-             requests = next) {
-            next = requests->next;
-            if (stay) queue_read(f, requests);
-            else request_list_add(&away, requests);
+        while (requests != NULL && requests->client == client) {
+            if (stay) queue_read(f, request_pop(&requests));
+            else request_list_add(&away, request_pop(&requests));
         }
     }
     if (f->n > 0 && f->n_asked == 0) cluster_wake(c);
@@ -168,9 +166,7 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     pack_u64(&p, f->term);
     for (const struct request *request = f->first; request != NULL; request = request->next)
         pack_hits(&p, request);
-    const struct slice part = slice_of(at, pack_done(&p, at));
-
-    return peer_send(leader, LINK_READ, LINK_STREAM_READS, &part, 1);
+    return peer_tell(leader, LINK_READ, packed(&p));
 }
 
 /* keep_waiting - false: the reads are better forwarded. */
@@ -180,7 +176,7 @@ static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms
     struct peer *leader =
         follows_in(group, f->term) ? peer_of_id(c, adapter_leader(group->adapter)) : NULL;
 
-    if (leader == NULL || !peer_reachable(leader)) return false;
+    if (!peer_reachable(leader)) return false;
     if (f->n_asked == 0) return ask_index(group, leader, now_ms);
     if (now_ms < f->asked_ms + c->settings.heartbeat_ms) return true;
     f->pause_until_ms = now_ms + PAUSE_MS;
@@ -192,15 +188,22 @@ void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms)
     struct follower *f = &group->member->follower;
 
     pthread_mutex_lock(&group->lock);
-    if (f->n > 0 && !keep_waiting(c, group, now_ms)) route_park(group, follower_take(f));
+    if (f->n > 0 && !keep_waiting(c, group, now_ms)) parking_add(group, follower_take(f));
     pthread_mutex_unlock(&group->lock);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* learn_commit - the answer says what the leader's next heartbeat would, up to a heartbeat's time
+static bool has_index(const struct group *group)
+{
+    const struct follower *f = &group->member->follower;
+
+    return f->n_asked > 0 && f->index != 0 && follows_in(group, f->term);
+}
+
+/* The answer says what the leader's next heartbeat would, up to a heartbeat's time
  * later: so the engine gets it as one, once that entry is durable here. */
-static void learn_commit(struct submit_queue *queue, struct group *group)
+void follower_commit(struct group *group)
 {
     const struct member *m = group->member;
     const struct follower *f = &m->follower;
@@ -213,25 +216,13 @@ static void learn_commit(struct submit_queue *queue, struct group *group)
     struct error error;
     int rc;
 
+    if (!has_index(group) || group->commit >= f->index) return;
     if (adapter_persisted_index(group->adapter) < f->index || !cache_has(&m->cache, f->index) ||
         cache_at(&m->cache, f->index)->term != f->index_term)
         return;
-    rc = adapter_receive(group->adapter, &heartbeat, group_now_ms(), &update, &error);
-    if (rc == 0) member_handle_ready(queue, group, &update, NULL);
-    else if (rc != LOOM_E_INVALID) member_broken(group, &error);
-}
-
-static bool has_index(const struct group *group)
-{
-    const struct follower *f = &group->member->follower;
-
-    return f->n_asked > 0 && f->index != 0 && follows_in(group, f->term);
-}
-
-void follower_commit(struct submit_queue *queue, struct group *group)
-{
-    if (has_index(group) && group->commit < group->member->follower.index)
-        learn_commit(queue, group);
+    rc = adapter_receive(group->adapter, &heartbeat, clock_boot_ms(), &update, &error);
+    if (rc == 0) member_handle_ready(group, &update);
+    else if (rc != LOOM_E_INVALID) replica_broken(group->replica, &error);
 }
 
 void follower_run(struct submit_queue *queue, struct group *group)
@@ -244,7 +235,7 @@ void follower_run(struct submit_queue *queue, struct group *group)
 
     for (struct request *request = requests; request != NULL; request = request->next)
         apply_request(queue, request, NULL, f->unix_ms);
-    submit_queue_deliver_all(queue, requests);
+    request_deliver_all(queue, requests);
     __atomic_fetch_add(&c->n_reads_index, 1, __ATOMIC_RELAXED);
     if (f->n > 0) cluster_wake(c);
 }
@@ -274,11 +265,9 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
     pack_u16(&p, group->index);
     pack_u64(&p, number);
     pack_u64(&p, group->applied);
-    pack_u64(&p, group->member->applied_term);
+    pack_u64(&p, group->applied_term);
     pack_u64(&p, unix_ms);
-    const struct slice part = slice_of(at, pack_done(&p, at));
-
-    peer_send(peer, LINK_READ, LINK_STREAM_READS, &part, 1);
+    peer_tell(peer, LINK_READ, packed(&p));
     cluster_wake(group->replica->cluster);
 }
 
@@ -296,13 +285,12 @@ static void hits_heard(const struct submit_queue *queue, struct unpack *u)
 {
     while (!u->bad && unpack_left(u) > 0) {
         uint8_t db = unpack_u8(u);
-        uint16_t bytes = unpack_u16(u);
+        struct slice name = unpack_slice(u, unpack_u16(u));
         struct store_key key;
 
-        if (db >= STORE_DBS || bytes > unpack_left(u)) u->bad = true;
+        if (db >= STORE_DBS) u->bad = true;
         if (u->bad) return;
-        store_key_make(queue->replica->store, slice_of(u->at, bytes), db, &key);
-        u->at += bytes;
+        store_key_make(queue->replica->store, name, db, &key);
         partition_lock(key.partition, queue->now_ms);
         partition_find(&key, STORE_WRITE); /* an access; the follower counts the hit */
         partition_unlock(key.partition);

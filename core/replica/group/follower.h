@@ -43,7 +43,7 @@ struct follower { /* zeroed is empty */
 struct request *follower_sort(struct group *group, uint64_t term, struct request *requests);
 /* follower_commit - what the leader's answer says is committed.  follower_run - the reads for which
  * that is applied. */
-void follower_commit(struct submit_queue *queue, struct group *group);
+void follower_commit(struct group *group);
 void follower_run(struct submit_queue *queue, struct group *group);
 /* follower_take - all of them. */
 struct request *follower_take(struct follower *f);

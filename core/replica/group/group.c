@@ -6,87 +6,37 @@
  * in the queue and nothing else.  A command over several groups has an entry in each; whoever makes
  * the last of them next in its queue runs it (multi_group.c draws it).
  */
-#include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
-#include "core/base/mem.h"
 #include "core/command/transaction_log.h"
-#include "core/replica/cluster_private.h"
 #include "core/replica/group/admission.h"
-#include "core/replica/stream/upload.h"
-
-/* ---- the queue ------------------------------------------------------------------------------- */
-
-struct entry *entry_new(void)
-{
-    struct entry *entry = mem_zalloc(MEM_CONN, sizeof *entry);
-
-    return entry;
-}
-
-void entry_free(struct entry *entry)
-{
-    record_free(&entry->keys);
-    mem_free(MEM_CONN, entry);
-}
-
-void group_push(struct group *group, struct entry *entry)
-{
-    entry->next = NULL;
-    *group->tail = entry;
-    group->tail = &entry->next;
-    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
-}
-
-static void pop(struct group *group)
-{
-    struct entry *entry = group->head;
-
-    group->head = entry->next;
-    if (group->head == NULL) {
-        group->tail = &group->head;
-        __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
-    }
-    entry_free(entry);
-}
+#include "core/replica/group/member.h"
 
 /* ---- into the log ---------------------------------------------------------------------------- */
-
-uint64_t group_now_ms(void) { return clock_boot_ms(); }
-
-uint64_t group_stamp(struct group *group, uint64_t now_ms)
-{
-    if (now_ms > group->stamp_ms) METRIC_SET(group->stamp_ms, now_ms);
-    return group->stamp_ms;
-}
-
-static bool immediate(const struct replica *r)
-{
-    return __atomic_load_n(&r->sync, __ATOMIC_RELAXED) != LOG_SYNC_ALWAYS;
-}
 
 void group_commit(struct group *group, uint64_t index)
 {
     struct adapter_update update;
     struct error error;
 
-    if (adapter_persisted(group->adapter, index, group_now_ms(), &update, &error) != 0)
+    if (adapter_persisted(group->adapter, index, clock_boot_ms(), &update, &error) != 0)
         replica_broken(group->replica, &error);
     else group->commit = update.commit;
 }
 
 void group_commit_at_once(struct group *group, uint64_t index)
 {
-    if (immediate(group->replica)) group_commit(group, index);
+    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) group_commit(group, index);
 }
 
-int group_submit(struct group *group, struct slice payload, struct log_frame *ret)
+int group_submit(struct group *group, struct log_frame *ret)
 {
+    const struct slice payload = slice_of(group->buffer.at, group->buffer.bytes);
     const struct adapter_entry proposed = {.type = ADAPTER_COMMAND, .payload = payload};
     struct adapter_update update;
     struct error error;
-    int rc = adapter_submit(group->adapter, &proposed, 1, group_now_ms(), &update, &error);
+    int rc = adapter_submit(group->adapter, &proposed, 1, clock_boot_ms(), &update, &error);
 
     if (rc != 0) {
         replica_broken(group->replica, &error);
@@ -104,14 +54,14 @@ int group_submit(struct group *group, struct slice payload, struct log_frame *re
 
 /* append - the entry into the log, and the queue.  LOOM_E_BUSY, LOOM_E_STATE: not now, or not here;
  * in a cluster only. */
-static int append(struct submit_queue *queue, struct group *group, struct entry *entry)
+static int append(struct group *group, struct entry *entry)
 {
     struct replica *r = group->replica;
     struct log_frame frame;
 
-    if (r->cluster != NULL) return member_submit(queue, group, entry);
-    if (group_submit(group, slice_of(group->buffer.at, group->buffer.bytes), &frame) != 0)
-        return LOOM_E_IO;
+    if (r->cluster != NULL)
+        return member_submit(group, slice_of(group->buffer.at, group->buffer.bytes), entry);
+    if (group_submit(group, &frame) != 0) return LOOM_E_IO;
     entry->index = frame.index;
     entry->before = log_position(r->log);
     entry->position = log_gather(r->log, &frame, 1);
@@ -123,22 +73,30 @@ static int append(struct submit_queue *queue, struct group *group, struct entry 
 
 /* ---- the limit ------------------------------------------------------------------------------- */
 
-void group_name_key(void *arg, const struct loom_key *key)
-{
-    struct leaving *leaving = arg;
-
-    record_key(&leaving->group->buffer, leaving->kind, key->db, slice_of(key->at, key->bytes));
-    leaving->entry->n_keys++;
-}
-
 void group_refuse(struct submit_queue *queue, struct request *request, int rc)
 {
-    reply_begin(&queue->reply, request->proto, 0);
-    reply_error(&queue->reply, "%s",
-                rc == LOOM_E_NOSPACE ? "OOM command not allowed when used memory > 'maxmemory'."
-                                     : "OOM no memory to write this change to the log");
-    request_keep_reply(request, &queue->reply);
-    submit_queue_deliver(queue, request);
+    request_fail(queue, request,
+                 rc == LOOM_E_NOSPACE ? REQUEST_OVER_LIMIT
+                                      : "OOM no memory to write this change to the log");
+}
+
+/* upload_abort - a chunk without an owner that makes every member drop what it has staged for a
+ * request.  NULL: there is nothing, or no memory: then it expires. */
+static struct request *upload_abort(struct submit_queue *queue, const struct request *request)
+{
+    char head[STAGE_HEADS_BYTES] = {0};
+    struct pack p = pack_into(head, sizeof head);
+    struct request *chunk;
+
+    if (request->upload == 0) return NULL;
+    pack_u64(&p, request->upload);
+    pack_u64(&p, 0);
+    pack_u64(&p, UINT64_MAX); /* an offset that leaves a gap ends an upload */
+    chunk = request_new_chunk(queue, slice_of(head, sizeof head));
+    if (chunk == NULL) return NULL;
+    request_in_group(chunk, group_of_partition(queue->replica, request->first_partition));
+    submit_queue_count(queue, chunk);
+    return chunk;
 }
 
 /* reserve_all - victims come first in the payload; requests that find no room leave the list. */
@@ -147,11 +105,10 @@ static void reserve_all(struct submit_queue *queue, struct group *group, struct 
 {
     struct request **last = &entry->requests;
 
-    for (struct request *request = requests, *next; request != NULL; request = next) {
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
         struct admission admission;
 
-        next = request->next;
-        request->next = NULL;
         if (admission_measure(queue, request, now_ms, &admission) != 0 ||
             admission_reserve(&admission, group, entry, &entry->reservation) != 0) {
             struct request *refused = request;
@@ -163,48 +120,6 @@ static void reserve_all(struct submit_queue *queue, struct group *group, struct 
         *last = request;
         last = &request->next;
     }
-}
-
-bool group_keep_keys(struct group *group, struct entry *entry)
-{
-    const struct record_buffer *all = &group->buffer;
-
-    if (entry->n_keys == 0) return true;
-    entry->keys.at = mem_alloc(MEM_BUFFER, all->bytes);
-    if (entry->keys.at == NULL) return false;
-    memcpy(entry->keys.at, all->at, all->bytes);
-    entry->keys.bytes = entry->keys.room = all->bytes;
-    return true;
-}
-
-static void restore(struct group *group, const struct entry *entry,
-                    const struct record_buffer *from)
-{
-    struct replica *r = group->replica;
-    struct record_reader reader = {0};
-    struct record record;
-
-    if (entry->n_keys == 0 || record_read_begin(&reader, slice_of(from->at, from->bytes), NULL))
-        return;
-    while (record_read(&reader, &record, NULL) == 1) {
-        struct store_key key;
-
-        if (record.kind != RECORD_EVICT) continue;
-        store_key_make(r->store, record.key, record.db, &key);
-        logged_restore(&key, entry->stamp_ms);
-    }
-    record_reader_free(&reader);
-}
-
-void group_restore_keys(struct group *group, const struct entry *entry)
-{
-    restore(group, entry, &group->buffer);
-}
-
-/* restore_keys - of an entry that has kept them, else of the one in the buffer. */
-static void restore_keys(struct group *group, const struct entry *entry)
-{
-    restore(group, entry, entry->keys.at != NULL ? &entry->keys : &group->buffer);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
@@ -220,9 +135,7 @@ static bool encode(struct group *group, struct entry *entry)
     for (const struct request *t = entry->requests; t != NULL; t = t->next) {
         if (!t->logged) continue;
         any = true;
-        if (upload_encode(t, b)) continue;
-        if (t->transaction != NULL) transaction_encode(t->transaction, b);
-        else record_command(b, t->db, t->argc, t->argv);
+        request_encode(t, false, b);
         entry->n_swaps += t->swaps;
     }
     if (entry->n_swaps > 0)
@@ -230,51 +143,18 @@ static bool encode(struct group *group, struct entry *entry)
     return any;
 }
 
-void group_release(struct group *group, struct entry *entry)
+static void refuse_all(struct submit_queue *queue, struct request *requests)
 {
-    logged_settled(group->replica->store, &entry->reservation);
-    if (entry->n_swaps > 0)
-        __atomic_fetch_sub(&group->replica->swaps_under_way, entry->n_swaps, __ATOMIC_RELAXED);
-    entry->n_swaps = 0;
+    while (requests != NULL) group_refuse(queue, request_pop(&requests), LOOM_E_NOMEM);
 }
 
-void group_void(struct group *group, struct entry *entry)
-{
-    if (entry->voided) return;
-    restore_keys(group, entry);
-    group_release(group, entry);
-    entry->voided = true;
-}
-
-struct request *group_put_back(struct group *group, struct entry *entry)
-{
-    struct request *requests = entry->requests;
-
-    group_void(group, entry);
-    entry_free(entry);
-    return requests;
-}
-
-static void give_up(struct submit_queue *queue, struct group *group, struct entry *entry)
-{
-    for (struct request *request = group_put_back(group, entry), *next; request != NULL;
-         request = next) {
-        next = request->next;
-        group_refuse(queue, request, LOOM_E_NOMEM);
-    }
-}
-
-/* propose - group locked.  Returns requests for which this is not the time, or the place. */
-static struct request *propose(struct submit_queue *queue, struct group *group,
-                               struct request *requests, uint64_t now_ms)
+struct request *group_propose_locked(struct submit_queue *queue, struct group *group,
+                                     struct request *requests, uint64_t now_ms)
 {
     struct entry *entry = entry_new();
 
     if (entry == NULL) {
-        for (struct request *t = requests, *next; t != NULL; t = next) {
-            next = t->next;
-            group_refuse(queue, t, LOOM_E_NOMEM);
-        }
+        refuse_all(queue, requests);
         return NULL;
     }
     entry->stamp_ms = group_stamp(group, now_ms);
@@ -283,12 +163,12 @@ static struct request *propose(struct submit_queue *queue, struct group *group,
     bool kept = group_keep_keys(group, entry), any = encode(group, entry);
 
     if (!kept || group->buffer.failed) {
-        give_up(queue, group, entry);
+        refuse_all(queue, group_put_back(group, entry));
     } else if (any || entry->n_keys > 0) {
-        int rc = append(queue, group, entry);
+        int rc = append(group, entry);
 
         if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return group_put_back(group, entry);
-        if (rc != 0) give_up(queue, group, entry);
+        if (rc != 0) refuse_all(queue, group_put_back(group, entry));
     } else if (entry->requests != NULL && group->member == NULL) {
         group_push(group, entry);
     } else { /* in a cluster: reads are left where every change was refused */
@@ -298,85 +178,25 @@ static struct request *propose(struct submit_queue *queue, struct group *group,
     return NULL;
 }
 
-struct request *group_propose_locked(struct submit_queue *queue, struct group *group,
-                                     struct request *requests, uint64_t now_ms)
-{
-    return propose(queue, group, requests, now_ms);
-}
-
-static void advance(struct submit_queue *queue, struct group *group, struct group_set *more);
-
 void group_propose(struct submit_queue *queue, struct group *group, struct request *requests,
                    uint64_t now_ms)
 {
-    struct group_set more = {{0}};
-
     pthread_mutex_lock(&group->lock);
-    requests = propose(queue, group, requests, now_ms);
+    requests = group_propose_locked(queue, group, requests, now_ms);
     LOOM_ASSERT(requests == NULL); /* in a cluster they come by route() */
-    advance(queue, group, &more);
-    pthread_mutex_unlock(&group->lock);
-    if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(queue, more);
+    group_advance_and_unlock(queue, group);
 }
 
-void group_leave(struct submit_queue *queue, struct group *group,
-                 uint32_t (*fill)(void *arg, struct group *, struct entry *, uint64_t now_ms),
-                 void *arg, uint64_t now_ms)
+void group_propose_keys(struct group *group, struct entry *entry)
 {
-    struct group_set more = {{0}};
-    struct entry *entry = entry_new();
+    uint64_t stamp_ms = entry->stamp_ms;
 
-    if (entry == NULL) return;
-    pthread_mutex_lock(&group->lock);
-    entry->stamp_ms = now_ms = group_stamp_peek(group, now_ms);
-    record_begin(&group->buffer, entry->stamp_ms);
-    if ((group->member != NULL && !member_leads(group)) ||
-        __atomic_load_n(&group->replica->swaps_under_way, __ATOMIC_RELAXED) > 0 ||
-        fill(arg, group, entry, entry->stamp_ms) == 0) {
-        entry_free(entry);
-    } else if (!group_keep_keys(group, entry) || group->buffer.failed ||
-               append(queue, group, entry) != 0) {
-        give_up(queue, group, entry);
-    } else {
-        group_stamp(group, now_ms); /* only a stamp that is in the log binds this node's clock */
-    }
-    advance(queue, group, &more);
-    pthread_mutex_unlock(&group->lock);
-    if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(queue, more);
+    if (!group_keep_keys(group, entry) || group->buffer.failed || append(group, entry) != 0)
+        group_put_back(group, entry);
+    else group_stamp(group, stamp_ms); /* only a stamp that is in the log binds this node's clock */
 }
 
 /* ---- applying -------------------------------------------------------------------------------- */
-
-#define PREFETCH_REQUESTS 32
-
-static void prefetch(const struct request *from)
-{
-    for (int stage = 0; stage <= 2; stage++) {
-        uint32_t n = 0;
-
-        for (const struct request *t = from; t != NULL && n < PREFETCH_REQUESTS; t = t->next, n++)
-            if (t->hashed) store_prefetch(&t->key, stage);
-    }
-}
-
-void group_apply(struct submit_queue *queue, struct group *group, struct entry *entry)
-{
-    struct replica *r = group->replica;
-    uint32_t n = 0;
-
-    stage_expire(&group->stage, entry->stamp_ms);
-    queue->session.one_db = entry->one_db;
-    if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
-    for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
-        if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch(request);
-        apply_request(queue, request, &group->dedup, entry->stamp_ms);
-        next = request->next;
-        submit_queue_deliver(queue, request);
-    }
-    group_release(group, entry);
-    if (n == 0) return;
-    __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
-}
 
 /* commit_durable - tell the engine what the disk holds by now. */
 static void commit_durable(struct group *group)
@@ -414,7 +234,12 @@ static void advance(struct submit_queue *queue, struct group *group, struct grou
             METRIC_ADD(group->n_entries, 1);
             __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
         }
-        pop(group);
+        group->head = entry->next;
+        entry_free(entry);
+        if (group->head == NULL) {
+            group->tail = &group->head;
+            __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
+        }
     }
 }
 
@@ -426,7 +251,7 @@ void group_advance(struct submit_queue *queue, struct group_set set)
          i = group_set_next(&set, 0)) {
         struct group *group = &r->groups[i];
 
-        set.bits[i / 64] &= ~(1ull << (i % 64));
+        group_set_remove(&set, i);
         if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE)) continue;
         pthread_mutex_lock(&group->lock);
         advance(queue, group, &set);
@@ -434,41 +259,13 @@ void group_advance(struct submit_queue *queue, struct group_set set)
     }
 }
 
-/* ---- beside the data ------------------------------------------------------------------------- */
-
-int group_load_section(struct group *group, struct slice section, struct error *error)
-{
-    if (stage_is_section(section)) return stage_load(&group->stage, section, error);
-    if (section.bytes > 0 && section.at[0] == VERSIONS_TAG)
-        return versions_load(&group->versions, section, error);
-    return dedup_load(&group->dedup, section, error);
-}
-
-void group_clear_sections(struct group *group)
-{
-    dedup_clear(&group->dedup);
-    versions_clear(&group->versions);
-    stage_clear(&group->stage);
-}
-
 /* ---- sets ------------------------------------------------------------------------------------ */
 
-uint32_t group_set_count(const struct group_set *set)
+void group_advance_and_unlock(struct submit_queue *queue, struct group *group)
 {
-    uint32_t n = 0;
+    struct group_set more = {{0}};
 
-    for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
-        n += (uint32_t)__builtin_popcountll(set->bits[w]);
-    return n;
-}
-
-uint32_t group_set_next(const struct group_set *set, uint32_t i)
-{
-    for (uint32_t w = i / 64; w < REPLICA_GROUPS_MAX / 64; w++) {
-        uint64_t bits = set->bits[w];
-
-        if (w == i / 64) bits &= ~0ull << (i % 64);
-        if (bits != 0) return w * 64 + (uint32_t)__builtin_ctzll(bits);
-    }
-    return REPLICA_GROUPS_MAX;
+    advance(queue, group, &more);
+    pthread_mutex_unlock(&group->lock);
+    if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(queue, more);
 }

@@ -2,17 +2,12 @@
 #include "core/replica/group/housekeeping.h"
 
 #include "core/base/clock.h"
-#include "core/replica/group/group.h"
+#include "core/replica/group/member.h"
 
 #define KEYS_PER_US 2u /* that are removed, about */
 /* Clients' writes wait behind what is in flight. */
 #define KEYS_IN_FLIGHT_MAX 65536u
 #define ENTRY_BYTES_MAX (4u << 20)
-
-struct housekeeping {
-    uint32_t budget_us;
-    bool behind;
-};
 
 /* housekeeping_expire - name what has expired in one partition.  true: there is more. */
 static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uint32_t budget_us)
@@ -50,29 +45,36 @@ static bool housekeeping_evict(struct leaving *leaving, uint32_t budget_us)
     return true;
 }
 
-static uint32_t housekeeping_fill(void *arg, struct group *group, struct entry *entry,
-                                  uint64_t now_ms)
+/* housekeeping_fill - name the keys of one entry.  true: there are more. */
+static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t budget_us)
 {
-    struct housekeeping *step = arg;
     struct leaving expired = {group, entry, RECORD_EXPIRE}, victims = {group, entry, RECORD_EVICT};
-    uint32_t each_us = (step->budget_us + group->n_partitions - 1) / group->n_partitions;
+    uint32_t each_us = (budget_us + group->n_partitions - 1) / group->n_partitions;
     uint64_t n_in_flight = 0;
+    bool behind = false;
 
-    (void)now_ms; /* the entry's stamp */
     for (const struct entry *e = group->head; e != NULL; e = e->next) n_in_flight += e->n_keys;
-    step->behind = n_in_flight >= KEYS_IN_FLIGHT_MAX;
-    if (step->behind) return 0;
+    if (n_in_flight >= KEYS_IN_FLIGHT_MAX) return true;
     for (uint32_t i = 0; i < group->n_partitions; i++)
-        step->behind |= housekeeping_expire(&expired, group->first_partition + i, each_us);
-    step->behind |= housekeeping_evict(&victims, step->budget_us);
-    return entry->n_keys;
+        behind |= housekeeping_expire(&expired, group->first_partition + i, each_us);
+    return housekeeping_evict(&victims, budget_us) || behind;
 }
 
 bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                        uint32_t budget_us)
 {
-    struct housekeeping step = {.budget_us = budget_us};
+    struct entry *entry = entry_new();
+    bool behind = false;
 
-    group_leave(queue, group, housekeeping_fill, &step, now_ms);
-    return step.behind;
+    if (entry == NULL) return false;
+    pthread_mutex_lock(&group->lock);
+    entry->stamp_ms = group_stamp_peek(group, now_ms);
+    record_begin(&group->buffer, entry->stamp_ms);
+    if ((group->member == NULL || member_leads(group)) &&
+        METRIC_READ(group->replica->swaps_under_way) == 0)
+        behind = housekeeping_fill(group, entry, budget_us);
+    if (entry->n_keys > 0) group_propose_keys(group, entry);
+    else entry_free(entry);
+    group_advance_and_unlock(queue, group);
+    return behind;
 }

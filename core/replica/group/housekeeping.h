@@ -3,7 +3,7 @@
 #ifndef CORE_REPLICA_GROUP_HOUSEKEEPING_H
 #define CORE_REPLICA_GROUP_HOUSEKEEPING_H
 
-#include "core/replica/replica_private.h"
+#include "core/replica/state/node.h"
 
 /* housekeeping_step - one entry, of about as many keys as are found and removed in budget_us; 0:
  * no expiry.  Takes the group's lock.  true: more is to be done, and should not wait for a tick. */

@@ -2,13 +2,11 @@
  * committed is applied, what others look at is put out. */
 #include <inttypes.h>
 
-#include "core/base/mem.h"
-#include "core/replica/cluster_private.h"
+#include "core/replica/check/check.h"
+#include "core/replica/group/member.h"
 
 #define APPLY_AT_ONCE 512u /* entries, before others get the lock */
 #define HINT_EVERY 1024u   /* entries, between two LOG_COMMIT */
-
-static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
 
 /* ---- durable --------------------------------------------------------------------------------- */
 
@@ -25,7 +23,7 @@ static uint64_t durable_index(const struct group *group)
     return index;
 }
 
-static void tell_durable(struct submit_queue *queue, struct group *group)
+static void tell_durable(struct group *group)
 {
     uint64_t index = durable_index(group);
     struct adapter_update update;
@@ -33,9 +31,9 @@ static void tell_durable(struct submit_queue *queue, struct group *group)
 
     if (adapter_installing(group->adapter) || index <= adapter_persisted_index(group->adapter))
         return;
-    if (adapter_persisted(group->adapter, index, group_now_ms(), &update, &error) != 0)
-        member_broken(group, &error);
-    else member_handle_ready(queue, group, &update, NULL);
+    if (adapter_persisted(group->adapter, index, clock_boot_ms(), &update, &error) != 0)
+        replica_broken(group->replica, &error);
+    else member_handle_ready(group, &update);
 }
 
 /* ---- applying -------------------------------------------------------------------------------- */
@@ -49,9 +47,7 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
 
     if (rc != 0) return rc;
     if (m->metadata) return metadata_apply(cluster_of(group), index, payload, error);
-    applier_set_range(m->applier, group->first_partition, group->n_partitions);
-    applier_set_dedup(m->applier, &group->dedup);
-    applier_set_stage(m->applier, &group->stage);
+    applier_set_group(m->applier, group, true);
     rc = applier_run(m->applier, payload, &stamp_ms, &n, error);
     if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, group->index, index);
     group_stamp(group, stamp_ms);
@@ -63,7 +59,7 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
 static void again(struct group *group, struct request *requests)
 {
     if (requests == NULL) return;
-    route_park(group, requests);
+    parking_add(group, requests);
     cluster_wake(cluster_of(group));
 }
 
@@ -136,7 +132,7 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
                        "left for what the log says, and this node would differ from the others",
                        group->index, index);
     if (rc == 0) check_applied(group, index);
-    m->applied_term = at.term;
+    group->applied_term = at.term;
     METRIC_SET(group->applied, index);
     METRIC_ADD(group->n_entries, 1);
     __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
@@ -146,7 +142,7 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
 /* is_paused - entries wait for a snapshot that is to take the place of the data. */
 static bool is_paused(const struct group *group)
 {
-    return group->member->installing || check_awaits_snapshot(group);
+    return member_installing(group->member) || check_awaits_snapshot(group);
 }
 
 static void apply_committed(struct submit_queue *queue, struct group *group)
@@ -158,7 +154,7 @@ static void apply_committed(struct submit_queue *queue, struct group *group)
     for (uint32_t n = 0; n < APPLY_AT_ONCE && group->applied < group->commit; n++) {
         if (!cache_has(&m->cache, group->applied + 1)) return;
         if (apply_one(queue, group, group->applied + 1, &error) == 0) continue;
-        member_broken(group, &error);
+        replica_broken(group->replica, &error);
         return;
     }
 }
@@ -181,17 +177,18 @@ static void publish(struct group *group)
     bool ready = adapter_ready(group->adapter), leads;
 
     if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
-    leads = ready && !adapter_transferring(group->adapter) && !m->installing &&
+    leads = ready && !adapter_transferring(group->adapter) && !member_installing(m) &&
             group->applied >= m->ready_applied && !check_is_quarantined(group);
     if (leads != m->leads) {
-        __atomic_store_n(&m->leads, leads, __ATOMIC_RELAXED);
+        METRIC_SET(m->leads, leads);
         __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
         cluster_wake(cluster_of(group));
         if (leads) reads_ask_again(group);
     }
-    if (m->leader_commit <= group->applied && m->leader_commit > 0)
-        __atomic_store_n(&m->fresh_ms, m->leader_heard_ms, __ATOMIC_RELAXED);
-    bool waiting = m->held != NULL || adapter_persisted_index(group->adapter) < group->last_index ||
+    if (m->staleness.commit <= group->applied && m->staleness.commit > 0)
+        METRIC_SET(m->staleness.fresh_ms, m->staleness.heard_ms);
+    bool waiting = m->outbox.held != NULL ||
+                   adapter_persisted_index(group->adapter) < group->last_index ||
                    (group->applied < group->commit && cache_has(&m->cache, group->applied + 1));
 
     __atomic_store_n(&group->waiting, waiting, __ATOMIC_RELEASE);
@@ -202,17 +199,17 @@ void member_advance(struct submit_queue *queue, struct group *group)
 {
     struct member *m = group->member;
 
-    tell_durable(queue, group);
+    tell_durable(group);
     member_release(group);
     if (queue != NULL) {
-        follower_commit(queue, group);
+        follower_commit(group);
         apply_committed(queue, group);
         reads_run(queue, group);
         follower_run(queue, group);
     }
     /* Those behind changes of their own client wait until it is known what became of them. */
     if (m->reads.first != NULL && adapter_state(group->adapter) != ADAPTER_LEADER &&
-        !member_waits(group))
+        !group_has_waiters(group))
         again(group, reads_take(group));
     write_hint(group);
     cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);

@@ -6,13 +6,11 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/cluster_private.h"
+#include "core/replica/snapshot/install.h"
 
 /* Of one group, while term and vote cannot be made durable: the disk is full, say. */
 #define HELD_MAX 1024u
 #define HELD_BYTES_MAX (4u << 20)
-
-static struct cluster *cluster_of(const struct group *group) { return group->replica->cluster; }
 
 /* One that must not be sent before the term and the vote it speaks of are on disk. */
 struct held_message {
@@ -22,31 +20,25 @@ struct held_message {
     char at[];
 };
 
-void member_unhold(struct member *m)
-{
-    for (struct held_message *h = m->held, *next; h != NULL; h = next) {
-        next = h->next;
-        mem_free(MEM_BUFFER, h);
-    }
-    m->held = NULL;
-    m->held_last = &m->held;
-    m->n_held = m->held_bytes = 0;
-}
-
-/* drop_oldest - it counts as lost on its way. */
 static void drop_oldest(struct member *m)
 {
-    struct held_message *h = m->held;
+    struct held_message *h = m->outbox.held;
 
-    m->held = h->next;
-    m->n_held--;
-    m->held_bytes -= h->bytes;
+    m->outbox.held = h->next;
+    if (m->outbox.held == NULL) m->outbox.held_last = &m->outbox.held;
+    m->outbox.n_held--;
+    m->outbox.held_bytes -= h->bytes;
     mem_free(MEM_BUFFER, h);
+}
+
+void member_unhold(struct member *m)
+{
+    while (m->outbox.held != NULL) drop_oldest(m);
 }
 
 static bool meta_is_durable(const struct group *group)
 {
-    return log_durable_position(group->replica->log) >= group->member->meta_position;
+    return log_durable_position(group->replica->log) >= group->member->outbox.meta_position;
 }
 
 static bool hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
@@ -64,11 +56,13 @@ static bool hold(struct member *m, uint64_t peer, const struct slice *parts, siz
         if (parts[i].bytes > 0) memcpy(at, parts[i].at, parts[i].bytes);
         at += parts[i].bytes;
     }
-    *m->held_last = h;
-    m->held_last = &h->next;
-    m->n_held++;
-    m->held_bytes += bytes;
-    while (m->held != h && (m->n_held > HELD_MAX || m->held_bytes > HELD_BYTES_MAX)) drop_oldest(m);
+    *m->outbox.held_last = h;
+    m->outbox.held_last = &h->next;
+    m->outbox.n_held++;
+    m->outbox.held_bytes += bytes;
+    while (m->outbox.held != h &&
+           (m->outbox.n_held > HELD_MAX || m->outbox.held_bytes > HELD_BYTES_MAX))
+        drop_oldest(m);
     return true;
 }
 
@@ -76,29 +70,22 @@ static bool hold(struct member *m, uint64_t peer, const struct slice *parts, siz
 static bool post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
 {
     struct member *m = group->member;
-    struct peer *peer;
 
-    if (m->held != NULL || !meta_is_durable(group)) return hold(m, id, parts, n);
-    peer = peer_of_id(cluster_of(group), id);
-    return peer != NULL &&
-           peer_send(peer, LINK_RAFT, (uint16_t)(LINK_STREAM_GROUP + group->index), parts, n);
+    if (m->outbox.held != NULL || !meta_is_durable(group)) return hold(m, id, parts, n);
+    return peer_send(peer_of_id(cluster_of(group), id), LINK_RAFT,
+                     (uint16_t)(LINK_STREAM_GROUP + group->index), parts, n);
 }
 
 void member_release(struct group *group)
 {
     struct member *m = group->member;
-    struct held_message *all = m->held;
 
-    if (all == NULL || !meta_is_durable(group)) return;
-    m->held = NULL;
-    m->held_last = &m->held;
-    m->n_held = m->held_bytes = 0;
-    for (struct held_message *next; all != NULL; all = next) {
-        const struct slice part = slice_of(all->at, all->bytes);
+    if (m->outbox.held == NULL || !meta_is_durable(group)) return;
+    for (; m->outbox.held != NULL; drop_oldest(m)) {
+        const struct slice part = slice_of(m->outbox.held->at, m->outbox.held->bytes);
 
-        next = all->next;
-        post(group, all->peer, &part, 1);
-        mem_free(MEM_BUFFER, all);
+        peer_send(peer_of_id(cluster_of(group), m->outbox.held->peer), LINK_RAFT,
+                  (uint16_t)(LINK_STREAM_GROUP + group->index), &part, 1);
     }
     cluster_wake(cluster_of(group));
 }
@@ -203,8 +190,8 @@ static void post_append(struct group *group, const struct peer *peer,
                  group->index, index + 1, index + left, cache->first, cache->last);
         return;
     }
-    struct sent *sent = &group->member->sent[peer->index];
-    uint32_t n_known = left > 0 ? known(sent, peer, message, group_now_ms()) : 0;
+    struct sent *sent = &group->member->outbox.sent[peer->index];
+    uint32_t n_known = left > 0 ? known(sent, peer, message, clock_boot_ms()) : 0;
 
     if (n_known > 0 && n_known < left) {
         index += n_known;
@@ -227,14 +214,14 @@ void member_send(struct group *group, const struct adapter_message *message)
     const struct peer *peer = peer_of_id(cluster_of(group), message->peer);
     char head[MESSAGE_HEAD_MAX];
 
-    if (peer == NULL || !METRIC_READ(peer->linked)) return; /* lost on its way */
+    if (!peer_is_linked(peer)) return; /* lost on its way */
     if (message->kind == ADAPTER_INSTALL) {
         install_wanted(cluster_of(group), group, message);
     } else if (message->kind == ADAPTER_APPEND) {
         post_append(group, peer, message);
     } else {
         const struct slice part =
-            slice_of(head, message_head(message, 0, m->echo_term, m->echo_ms, head));
+            slice_of(head, message_head(message, 0, m->lease.echo.term, m->lease.echo.ms, head));
 
         post(group, message->peer, &part, 1);
     }

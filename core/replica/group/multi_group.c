@@ -8,7 +8,6 @@
  * the others cannot go on, so nothing of them comes in between; it holds its own group's lock and
  * takes the partitions' as any command does.
  */
-#include <string.h>
 
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
@@ -57,7 +56,6 @@ static struct parts *parts_new(struct replica *r, const struct group_set *set,
         entry->multi_group = multi_group;
         parts->groups[parts->n] = &r->groups[i];
         parts->entries[parts->n++] = entry;
-        if (i == REPLICA_GROUPS_MAX - 1) break;
     }
     return parts;
 }
@@ -91,11 +89,7 @@ static int fill(struct submit_queue *queue, struct parts *parts, struct multi_gr
         if (rc != 0) return rc;
         if (!group_keep_keys(group, entry)) return LOOM_E_NOMEM;
         if (i + 1 < parts->n) record_part(&group->buffer, whole);
-        else if (multi_group->request->transaction != NULL)
-            transaction_encode(multi_group->request->transaction, &group->buffer);
-        else
-            record_command(&group->buffer, multi_group->request->db, multi_group->request->argc,
-                           multi_group->request->argv);
+        else request_encode(multi_group->request, false, &group->buffer);
         if (group->buffer.failed) return LOOM_E_NOMEM;
     }
     return 0;
@@ -111,9 +105,7 @@ static bool append(struct submit_queue *queue, struct parts *parts)
     for (uint32_t i = 0; i < parts->n; i++) {
         struct group *group = parts->groups[i];
 
-        if (group_submit(group, slice_of(group->buffer.at, group->buffer.bytes),
-                         &parts->frames[i]) != 0)
-            return false;
+        if (group_submit(group, &parts->frames[i]) != 0) return false;
     }
     position = log_gather(r->log, parts->frames, parts->n);
     if (position == 0) return false;
@@ -131,26 +123,16 @@ static bool append(struct submit_queue *queue, struct parts *parts)
     return true;
 }
 
-static void refuse(struct submit_queue *queue, struct parts *parts, struct multi_group *multi_group,
-                   int rc)
-{
-    for (uint32_t i = 0; parts != NULL && i < parts->n; i++)
-        if (parts->entries[i] != NULL) group_restore_keys(parts->groups[i], parts->entries[i]);
-    logged_settled(queue->replica->store, &multi_group->reservation);
-    group_refuse(queue, multi_group->request, rc);
-}
-
 void multi_group_propose(struct submit_queue *queue, struct request *request,
                          const struct group_set *groups, uint64_t now_ms)
 {
     struct replica *r = queue->replica;
-    struct multi_group *multi_group = mem_zalloc(MEM_CONN, sizeof *multi_group),
-                       none = {.request = request};
+    struct multi_group *multi_group = mem_zalloc(MEM_CONN, sizeof *multi_group);
     struct parts *parts = multi_group != NULL ? parts_new(r, groups, multi_group) : NULL;
     int rc = LOOM_E_NOMEM;
 
     if (parts == NULL) {
-        refuse(queue, NULL, &none, rc);
+        group_refuse(queue, request, rc);
         mem_free(MEM_CONN, multi_group);
         return;
     }
@@ -162,42 +144,14 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
         if (request->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
         if (!append(queue, parts)) rc = LOOM_E_IO;
     }
-    if (rc != 0) refuse(queue, parts, multi_group, rc);
+    if (rc != 0) {
+        for (uint32_t i = 0; i < parts->n; i++)
+            group_restore_keys(parts->groups[i], parts->entries[i]);
+        logged_settled(r->store, &multi_group->reservation);
+        group_refuse(queue, request, rc);
+    }
     unlock_all(parts);
     parts_free(parts);
     if (rc == 0) group_advance(queue, *groups);
     else mem_free(MEM_CONN, multi_group);
-}
-
-static void run(struct submit_queue *queue, struct multi_group *multi_group)
-{
-    struct replica *r = queue->replica;
-
-    apply_request(queue, multi_group->request, NULL, multi_group->stamp_ms);
-    if (multi_group->request->swaps) __atomic_fetch_sub(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
-    logged_settled(r->store, &multi_group->reservation);
-    __atomic_fetch_add(&r->applied, 1, __ATOMIC_RELAXED);
-    submit_queue_deliver(queue, multi_group->request);
-}
-
-bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct group_set *more)
-{
-    struct multi_group *multi_group = entry->multi_group;
-
-    if (!entry->arrived) {
-        entry->arrived = true;
-        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
-        if (__atomic_add_fetch(&multi_group->n_arrived, 1, __ATOMIC_ACQ_REL) ==
-            multi_group->n_groups) {
-            run(queue, multi_group);
-            for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
-                more->bits[w] |= multi_group->groups.bits[w];
-            __atomic_store_n(&multi_group->done, 1, __ATOMIC_RELEASE);
-        }
-    }
-    if (!__atomic_load_n(&multi_group->done, __ATOMIC_ACQUIRE)) return false;
-    entry->multi_group = NULL;
-    if (__atomic_sub_fetch(&multi_group->n_left, 1, __ATOMIC_ACQ_REL) == 0)
-        mem_free(MEM_CONN, multi_group);
-    return true;
 }

@@ -19,12 +19,12 @@
  * trusted to run alike within a few percent, and nodes not to be stopped between the look at the
  * clock and the reading: see README.md.
  */
-#include "core/replica/cluster_private.h"
 
 #include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/replica/group/member.h"
 
 #define PING 1u
 #define PONG 2u
@@ -92,8 +92,8 @@ static bool holds_lease(const struct group *group, uint64_t now_ms)
     const struct member *m = group->member;
 
     if (!member_leads(group)) return false;
-    if (__atomic_load_n(&m->sole_voter, __ATOMIC_RELAXED)) return true;
-    return now_ms < __atomic_load_n(&m->lease_until_ms, __ATOMIC_RELAXED);
+    if (METRIC_READ(m->voters.sole)) return true;
+    return now_ms < METRIC_READ(m->lease.until_ms);
 }
 
 /* add_batch - agreed: a majority is known to be in our term.  NULL: no memory. */
@@ -121,10 +121,7 @@ void reads_add(struct submit_queue *queue, struct group *group, struct request *
     struct read_batch *batch = add_batch(queue, group, false);
 
     if (batch == NULL) {
-        for (struct request *next; requests != NULL; requests = next) {
-            next = requests->next;
-            route_answer(queue, requests, "OOM the machine has no memory left for this command");
-        }
+        while (requests != NULL) request_fail(queue, request_pop(&requests), REQUEST_NO_MEMORY);
         return;
     }
     batch->requests = requests;
@@ -137,10 +134,10 @@ void reads_confirm(struct submit_queue *queue, struct group *group, struct peer 
                    uint64_t number)
 {
     const struct member *m = group->member;
-    uint32_t n_agreed = m->votes;
+    uint32_t n_agreed = m->voters.self;
 
-    for (uint32_t i = 0; i < m->n_voters; i++) n_agreed += m->voters[i] == peer->id;
-    struct read_batch *batch = add_batch(queue, group, n_agreed > (m->n_voters + m->votes) / 2);
+    for (uint32_t i = 0; i < m->voters.n_others; i++) n_agreed += m->voters.others[i] == peer->id;
+    struct read_batch *batch = add_batch(queue, group, n_agreed >= member_majority(m));
 
     if (batch == NULL) return; /* it will forward them */
     batch->peer = peer;
@@ -169,7 +166,7 @@ static void run_first(struct submit_queue *queue, struct group *group)
 
     for (struct request *request = requests; request != NULL; request = request->next)
         apply_request(queue, request, NULL, now_ms);
-    submit_queue_deliver_all(queue, requests);
+    request_deliver_all(queue, requests);
 }
 
 void reads_run(struct submit_queue *queue, struct group *group)
@@ -181,7 +178,7 @@ void reads_run(struct submit_queue *queue, struct group *group)
 
         /* What it waited for may have been voided: then there is nothing to wait for. */
         if ((batch->index > group->applied && group->applied < group->last_index) ||
-            batch->round > m->confirmed_round)
+            batch->round > m->reads.confirmed_round)
             return;
         if (batch->round != 0)
             __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
@@ -206,11 +203,8 @@ void reads_before(struct submit_queue *queue, struct group *group, const struct 
 void reads_fail(struct submit_queue *queue, struct group *group, const struct entry *entry)
 {
     while (is_before(group->member->reads.first, entry))
-        for (struct request *request = take_first(group->member), *next; request != NULL;
-             request = next) {
-            next = request->next;
-            route_overtaken(queue, request);
-        }
+        for (struct request *reads = take_first(group->member); reads != NULL;)
+            request_fail_overtaken(queue, request_pop(&reads));
 }
 
 void reads_ask_again(struct group *group)
@@ -241,63 +235,27 @@ bool reads_lease(const struct group *group, uint64_t now_ms)
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static void put(uint8_t *at, uint64_t value, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++) at[i] = (uint8_t)(value >> (8 * i));
-}
-
-static uint64_t get(const uint8_t *at, size_t bytes)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)at[i] << (8 * i);
-    return value;
-}
-
-/* confirm - is a majority of the group's voters, ourselves included, still in our term? */
-static bool confirmed(struct cluster *c, const struct group *group, uint64_t round)
-{
-    const struct member *m = group->member;
-    uint32_t agreed = m->votes;
-
-    for (uint32_t i = 0; i < m->n_voters; i++) {
-        const struct peer *peer = peer_of_id(c, m->voters[i]);
-
-        if (peer != NULL && peer->read_round == round &&
-            group_set_has(&peer->read_agreed, group->index))
-            agreed++;
-    }
-    return agreed > (m->n_voters + m->votes) / 2;
-}
-
-/* look_at - may the reads of this group run, that came before the round began?  Group locked. */
-static bool look_at(struct cluster *c, struct group *group)
+/* round_count - group locked.  If a majority of its voters, ourselves included, is still in our
+ * term, the reads run that came before the round began.  true: the round is over for the group. */
+static bool round_count(struct cluster *c, struct group *group)
 {
     struct rounds *rounds = c->rounds;
+    struct member *m = group->member;
+    uint32_t n_agreed = m->voters.self;
 
-    if (adapter_term(group->adapter) != rounds->terms[group->index] || !member_leads(group))
-        return true;
-    if (!confirmed(c, group, rounds->current)) return false;
-    group->member->confirmed_round = rounds->current;
-    reads_run(c->queue, group);
+    if (adapter_term(group->adapter) == rounds->terms[group->index] && member_leads(group)) {
+        for (uint32_t i = 0; i < m->voters.n_others; i++) {
+            const struct peer *peer = peer_of_id(c, m->voters.others[i]);
+
+            n_agreed += peer != NULL && peer->read_round == rounds->current &&
+                        group_set_has(&peer->read_agreed, group->index);
+        }
+        if (n_agreed < member_majority(m)) return false;
+        m->reads.confirmed_round = rounds->current;
+        reads_run(c->queue, group);
+    }
+    group_set_remove(&rounds->asked, group->index);
     return true;
-}
-
-/* look - at every group of the round that is not confirmed yet. */
-static void look(struct cluster *c)
-{
-    struct rounds *rounds = c->rounds;
-
-    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
-         i = group_set_next(&rounds->asked, i + 1)) {
-        struct group *group = cluster_group_at(c, i);
-
-        pthread_mutex_lock(&group->lock);
-        bool over = look_at(c, group);
-
-        pthread_mutex_unlock(&group->lock);
-        if (over) rounds->asked.bits[i / 64] &= ~(1ull << (i % 64));
-    }
 }
 
 /* whom_to_ask - as few peers as make a majority of the group with us: those that are asked anyway
@@ -306,11 +264,11 @@ static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64
 {
     const struct member *m = group->member;
     const uint64_t preferred[] = {asked, c->rounds->quick, UINT64_MAX};
-    uint32_t need = (m->n_voters + m->votes) / 2 + 1 - m->votes;
+    uint32_t need = member_majority(m) - m->voters.self;
 
     for (size_t k = 0; k < 3; k++)
-        for (uint32_t i = 0; i < m->n_voters && need > 0; i++) {
-            const struct peer *peer = peer_of_id(c, m->voters[i]);
+        for (uint32_t i = 0; i < m->voters.n_others && need > 0; i++) {
+            const struct peer *peer = peer_of_id(c, m->voters.others[i]);
             uint64_t bit = peer != NULL ? 1ull << peer->index : 0;
 
             if (!(preferred[k] & bit) || (k > 0 && asked & bit) || !peer_reachable(peer)) continue;
@@ -324,20 +282,18 @@ static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64
 static void ping(struct cluster *c, uint64_t peers)
 {
     const struct rounds *rounds = c->rounds;
-    uint8_t at[9 + REPLICA_GROUPS_MAX * 10];
-    size_t bytes = 9;
+    char at[9 + REPLICA_GROUPS_MAX * 10];
+    struct pack p = pack_into(at, sizeof at);
 
-    at[0] = PING;
-    put(at + 1, rounds->current, 8);
-    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
-         i = group_set_next(&rounds->asked, i + 1), bytes += 10) {
-        put(at + bytes, i, 2);
-        put(at + bytes + 2, rounds->terms[i], 8);
+    pack_u8(&p, PING);
+    pack_u64(&p, rounds->current);
+    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+        if (!group_set_has(&rounds->asked, i)) continue;
+        pack_u16(&p, (uint16_t)i);
+        pack_u64(&p, rounds->terms[i]);
     }
-    const struct slice part = slice_of(at, bytes);
-
     for (; peers != 0; peers &= peers - 1)
-        peer_send(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, LINK_STREAM_READS, &part, 1);
+        peer_tell(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, packed(&p));
 }
 
 static void begin_round(struct cluster *c, uint64_t now_ms)
@@ -358,23 +314,12 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
 
         pthread_mutex_lock(&group->lock);
         rounds->terms[i] = adapter_term(group->adapter);
-        bool over = look_at(c, group); /* who is alone has its majority */
-
-        if (!over) peers = whom_to_ask(c, group, peers);
+        /* A sole voter has its majority at once. */
+        if (!round_count(c, group)) peers = whom_to_ask(c, group, peers);
         pthread_mutex_unlock(&group->lock);
-        if (over) rounds->asked.bits[i / 64] &= ~(1ull << (i % 64));
     }
     rounds->peers = peers;
     if (peers != 0) ping(c, peers);
-}
-
-static uint64_t all_linked(const struct cluster *c)
-{
-    uint64_t peers = 0;
-
-    for (uint32_t i = 0; i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++)
-        if (METRIC_READ(c->peers[i].linked)) peers |= 1ull << i;
-    return peers;
 }
 
 /* go_on - with a round that is not confirmed: ask the others as well, or give it up; then it is
@@ -383,10 +328,11 @@ static bool go_on(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
     bool said = (rounds->peers & ~rounds->answered) == 0;
-    uint64_t others;
+    uint64_t others = 0;
 
     if (!said && now_ms < rounds->began_ms + OTHERS_MS) return false;
-    others = all_linked(c) & ~rounds->peers;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (peer_is_linked(&c->peers[i])) others |= (1ull << i) & ~rounds->peers;
     if (others != 0) {
         rounds->peers |= others;
         ping(c, others);
@@ -421,49 +367,52 @@ uint64_t reads_turn(struct cluster *c, uint64_t now_ms)
     return rounds->current != 0 ? now_ms + OTHERS_MS : UINT64_MAX;
 }
 
-static void answer_ping(struct cluster *c, struct peer *peer, const uint8_t *at, size_t bytes)
+static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, struct unpack *u)
 {
-    uint8_t pong[9 + REPLICA_GROUPS_MAX * 2];
-    size_t n = 9;
+    char at[9 + REPLICA_GROUPS_MAX * 2];
+    struct pack p = pack_into(at, sizeof at);
 
-    pong[0] = PONG;
-    memcpy(pong + 1, at + 1, 8);
-    for (size_t i = 9; i + 10 <= bytes && n + 2 <= sizeof pong; i += 10) {
-        uint64_t group = get(at + i, 2);
+    pack_u8(&p, PONG);
+    pack_u64(&p, round);
+    while (unpack_left(u) >= 10 && p.at < p.end) {
+        uint16_t i = unpack_u16(u);
+        uint64_t term = unpack_u64(u);
 
-        if (group >= c->replica->n_groups ||
-            METRIC_READ(cluster_group_at(c, (uint32_t)group)->member->term_now) !=
-                get(at + i + 2, 8))
-            continue;
-        put(pong + n, group, 2);
-        n += 2;
+        if (i < c->replica->n_groups &&
+            METRIC_READ(cluster_group_at(c, i)->member->election.term) == term)
+            pack_u16(&p, i);
     }
-    const struct slice part = slice_of(pong, n);
-
-    peer_send(peer, LINK_ECHO, LINK_STREAM_READS, &part, 1);
+    peer_tell(peer, LINK_ECHO, packed(&p));
 }
 
 int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
                 struct error *error)
 {
-    const uint8_t *at = (const uint8_t *)payload.at;
+    struct unpack u = unpack_of(payload);
+    uint8_t what = unpack_u8(&u);
+    uint64_t round = unpack_u64(&u);
 
-    if (payload.bytes < 9 || (at[0] != PING && at[0] != PONG))
+    if (u.bad || (what != PING && what != PONG))
         return error_set(error, LOOM_E_INVALID, "a read round of %zu bytes", payload.bytes);
-    if (at[0] == PING) {
-        answer_ping(c, peer, at, payload.bytes);
+    if (what == PING) {
+        answer_ping(c, peer, round, &u);
         return 0;
     }
-    if (get(at + 1, 8) != c->rounds->current) return 0; /* of a round that is over */
+    if (round != c->rounds->current) return 0; /* of a round that is over */
     peer->read_round = c->rounds->current;
     c->rounds->answered |= 1ull << peer->index;
     memset(&peer->read_agreed, 0, sizeof peer->read_agreed);
-    for (size_t i = 9; i + 2 <= payload.bytes; i += 2) {
-        uint64_t group = get(at + i, 2);
+    while (unpack_left(&u) >= 2) {
+        uint16_t group = unpack_u16(&u);
 
-        if (group < c->replica->n_groups) group_set_add(&peer->read_agreed, (uint32_t)group);
+        if (group < c->replica->n_groups) group_set_add(&peer->read_agreed, group);
     }
-    look(c);
+    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+        if (!group_set_has(&c->rounds->asked, i)) continue;
+        pthread_mutex_lock(&cluster_group_at(c, i)->lock);
+        round_count(c, cluster_group_at(c, i));
+        pthread_mutex_unlock(&cluster_group_at(c, i)->lock);
+    }
     reads_turn(c, now_ms);
     return 0;
 }

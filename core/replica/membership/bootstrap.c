@@ -22,14 +22,11 @@
  *
  *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_VOTE | u8 vote | roster     the sender's; see roster.c
  */
-#include "core/replica/membership/roster.h"
-
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/replica/membership/membership.h"
 
 #define SAY_EVERY_MS 500u
 #define LOOK_EVERY_MS 50u
@@ -42,40 +39,13 @@ enum vote { VOTE_ACCEPTED = 1, VOTE_REFUSED, VOTE_FORMED };
 
 struct bootstrap {
     struct folder folder;
-    uint32_t state;    /* atomic: enum bootstrap_state */
-    uint32_t pristine; /* atomic */
-    bool looked;       /* what the log holds is known */
     uint64_t accepted; /* bit i: the roster's member i has */
-    uint8_t cluster_id[16];
     uint64_t next_say_ms, next_look_ms, next_warning_ms, quiet_until_ms;
     struct random random;
     struct roster heard; /* of the message that is being looked at */
 };
 
 /* ---- opening, looking ------------------------------------------------------------------------ */
-
-static void adopt_state(struct cluster *c)
-{
-    struct bootstrap *f = c->bootstrap;
-    static const enum bootstrap_state states[] = {[FOLDER_NOTHING] = BOOTSTRAP_NONE,
-                                                  [FOLDER_ACCEPTED] = BOOTSTRAP_ACCEPTED,
-                                                  [FOLDER_FORMED] = BOOTSTRAP_FORMED,
-                                                  [FOLDER_STARTED] = BOOTSTRAP_FORMED,
-                                                  [FOLDER_DETACHED] = BOOTSTRAP_NONE};
-    enum bootstrap_state state = states[f->folder.state];
-
-    static const uint8_t none[16];
-    const uint8_t *id = state == BOOTSTRAP_FORMED ? f->folder.roster.id : none;
-
-    /* Once it is formed others read this: it is not written again. */
-    if (memcmp(f->cluster_id, id, 16) != 0) memcpy(f->cluster_id, id, 16);
-    __atomic_store_n(&f->pristine, f->folder.state == FOLDER_NOTHING && f->looked,
-                     __ATOMIC_RELAXED);
-    __atomic_store_n(&c->protocol, f->folder.protocol != 0 ? f->folder.protocol : PROTOCOL_1,
-                     __ATOMIC_RELEASE);
-    __atomic_store_n(&f->state, state, __ATOMIC_RELEASE);
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
-}
 
 int bootstrap_open(struct cluster *c, struct error *error)
 {
@@ -85,6 +55,7 @@ int bootstrap_open(struct cluster *c, struct error *error)
     int rc;
 
     if (f == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    c->folder = &f->folder;
     random_entropy(&seed, sizeof seed);
     random_seed(&f->random, seed);
     for (const char *at = r->node_id; *at != '\0'; at++)
@@ -100,7 +71,7 @@ int bootstrap_open(struct cluster *c, struct error *error)
                       "%s: the file cluster speaks of %u groups, the file node of %u: they are not "
                       "of the same folder",
                       r->dir, f->folder.roster.n_groups, r->n_groups);
-    if (rc == 0) adopt_state(c);
+    if (rc == 0) folder_publish(c);
     return rc;
 }
 
@@ -110,66 +81,17 @@ void bootstrap_close(struct cluster *c)
     c->bootstrap = NULL;
 }
 
-enum bootstrap_state bootstrap_state(const struct cluster *c)
-{
-    return (enum bootstrap_state)__atomic_load_n(&c->bootstrap->state, __ATOMIC_ACQUIRE);
-}
-
-bool bootstrap_pristine(const struct cluster *c) { return METRIC_READ(c->bootstrap->pristine); }
-const uint8_t *bootstrap_cluster_id(const struct cluster *c) { return c->bootstrap->cluster_id; }
-
-const struct roster *bootstrap_roster(const struct cluster *c)
-{
-    return c->bootstrap != NULL && bootstrap_state(c) != BOOTSTRAP_NONE
-               ? &c->bootstrap->folder.roster
-               : NULL;
-}
-
-uint64_t bootstrap_single_until(const struct cluster *c)
-{
-    const struct folder *folder = &c->bootstrap->folder;
-
-    return folder->state == FOLDER_NOTHING ? UINT64_MAX : folder->single_until;
-}
-
-struct folder *bootstrap_folder(const struct cluster *c) { return &c->bootstrap->folder; }
-
-/* bootstrap_change - the folder says so from now on; on failure it says what it said, and so do we.
- * Where a restart could find either, what we said until then might be wrong: the node ends. */
-bool bootstrap_change(struct cluster *c, enum folder_state state)
-{
-    struct bootstrap *f = c->bootstrap;
-    enum folder_state before = f->folder.state;
-    uint32_t protocol_before = f->folder.protocol;
-    struct error error;
-    bool either;
-
-    f->folder.state = state;
-    if (state == FOLDER_FORMED || state == FOLDER_STARTED) f->folder.protocol = protocol_agreed(c);
-    if (folder_write(c->replica->disk, c->replica->dir, &f->folder, &either, &error) == 0) {
-        adopt_state(c);
-        return true;
-    }
-    f->folder.state = before;
-    f->folder.protocol = protocol_before;
-    if (either) replica_broken(c->replica, &error);
-    else LOG_ERROR("cluster", "%s", error.text);
-    return false;
-}
-
 /* ---- votes ----------------------------------------------------------------------------------- */
 
 static void send_vote(struct peer *peer, enum vote vote, const struct roster *roster)
 {
     char *at = mem_alloc(MEM_BUFFER, ROSTER_BYTES_MAX);
     struct pack p = pack_into(at, at != NULL ? ROSTER_BYTES_MAX : 0);
-    struct slice part;
 
     pack_u8(&p, BOOTSTRAP_SAYS_VOTE);
     pack_u8(&p, (uint8_t)vote);
     roster_pack(&p, roster);
-    part = slice_of(at, pack_done(&p, at));
-    if (part.bytes > 0) peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &part, 1);
+    peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
     mem_free(MEM_BUFFER, at);
 }
 
@@ -188,7 +110,7 @@ static void become_formed(struct cluster *c)
     struct roster *roster = &c->bootstrap->folder.roster;
     char id[ID_TEXT_BYTES];
 
-    if (!bootstrap_change(c, FOLDER_FORMED)) return; /* tried again with the next vote */
+    if (!folder_change(c, FOLDER_FORMED)) return; /* tried again with the next vote */
     id_text(roster->id, id);
     LOG_INFO("cluster", "the cluster %s has formed, of %u nodes, with %u groups of %u replicas", id,
              roster->n, roster->n_groups, roster->replicas);
@@ -211,7 +133,7 @@ static void accept(struct cluster *c, const struct roster *roster)
 
     if (roster != &f->folder.roster) f->folder.roster = *roster;
     f->accepted = 0;
-    if (!bootstrap_change(c, FOLDER_ACCEPTED)) return;
+    if (!folder_change(c, FOLDER_ACCEPTED)) return;
     LOG_INFO("cluster", "a cluster of %u nodes, with '%s' as the first, is being founded",
              roster->n, roster->all[0].name);
     say_vote(c, VOTE_ACCEPTED, &f->folder.roster);
@@ -239,7 +161,7 @@ static void refuse(struct cluster *c, const struct roster *roster)
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED && !was_refused(f, roster->id)) {
         note_refused(&f->folder, roster->id);
-        if (!bootstrap_change(c, f->folder.state)) {
+        if (!folder_change(c, f->folder.state)) {
             f->folder.n_refused--;
             return;
         }
@@ -253,7 +175,7 @@ static void abandon(struct cluster *c, const struct peer *by, uint64_t now_ms)
     struct bootstrap *f = c->bootstrap;
 
     note_refused(&f->folder, f->folder.roster.id);
-    if (!bootstrap_change(c, FOLDER_NOTHING)) {
+    if (!folder_change(c, FOLDER_NOTHING)) {
         f->folder.n_refused--;
         return;
     }
@@ -286,8 +208,8 @@ static bool may_accept(const struct cluster *c, const struct roster *roster)
  * the one that is voted on: that needs our vote first.) */
 static bool sees_cluster(const struct cluster *c)
 {
-    for (uint32_t i = 0; i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++)
-        if (c->peers[i].linked && c->peers[i].bootstrap == BOOTSTRAP_FORMED) return true;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (peer_is_linked(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED) return true;
     return false;
 }
 
@@ -305,13 +227,13 @@ static void vote_on_other(struct cluster *c, struct peer *peer, enum vote vote,
     }
     if (bootstrap_state(c) == BOOTSTRAP_NONE && sees_cluster(c))
         return; /* asked again, once we have joined */
-    if (bootstrap_state(c) == BOOTSTRAP_NONE && bootstrap_pristine(c) &&
+    if (bootstrap_state(c) == BOOTSTRAP_NONE && METRIC_READ(c->pristine) &&
         !was_refused(c->bootstrap, roster->id) && may_accept(c, roster)) {
         accept(c, roster);
         if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED) count_vote(c, peer->id);
         return;
     }
-    if (c->bootstrap->looked) refuse(c, roster);
+    if (c->log_known) refuse(c, roster);
 }
 
 static void vote_on_ours(struct cluster *c, struct peer *peer, enum vote vote, uint64_t now_ms)
@@ -329,8 +251,8 @@ static void vote_on_ours(struct cluster *c, struct peer *peer, enum vote vote, u
     }
 }
 
-static int vote_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms,
-                      struct error *error)
+int bootstrap_vote_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms,
+                         struct error *error)
 {
     struct bootstrap *f = c->bootstrap;
     struct roster *heard = &f->heard;
@@ -346,36 +268,12 @@ static int vote_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
     return 0;
 }
 
-int bootstrap_heard(struct cluster *c, struct peer *peer, uint8_t kind, struct slice payload,
-                    uint64_t now_ms, struct error *error)
-{
-    struct unpack u = unpack_of(payload);
-    uint8_t what;
-
-    if (kind == LINK_JOIN) return join_heard(c, peer, payload, now_ms, error);
-    what = unpack_u8(&u);
-    if (what == BOOTSTRAP_SAYS_PROOF)
-        return hello_proof_heard(c, peer, unpack_rest(&u), now_ms, error);
-    if (!peer_admits(peer, LINK_GOSSIP))
-        return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
-                         peer->name);
-    if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
-    switch (what) {
-    case BOOTSTRAP_SAYS_VOTE: return vote_heard(c, peer, &u, now_ms, error);
-    case BOOTSTRAP_SAYS_HAVE: return log_loss_heard(c, peer, &u, error);
-    case BOOTSTRAP_SAYS_LOG_LOST: return log_loss_accused(c, peer, &u, error);
-    case BOOTSTRAP_SAYS_SENTENCE: join_refused(c, peer, unpack_rest(&u)); return 0;
-    default: return 0; /* of a later version */
-    }
-}
-
-void bootstrap_link_up(struct cluster *c, struct peer *peer, uint64_t now_ms)
+void bootstrap_link_up(struct cluster *c, struct peer *peer)
 {
     const struct folder *folder = &c->bootstrap->folder;
 
-    (void)now_ms;
     log_loss_remember(c, peer);
-    if (c->bootstrap->looked) log_loss_say(c, peer);
+    if (c->log_known) log_loss_say(c, peer);
     if (folder->state == FOLDER_NOTHING || roster_find(&folder->roster, peer->id) < 0) return;
     send_vote(peer, folder->state == FOLDER_ACCEPTED ? VOTE_ACCEPTED : VOTE_FORMED,
               &folder->roster);
@@ -383,47 +281,21 @@ void bootstrap_link_up(struct cluster *c, struct peer *peer, uint64_t now_ms)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-void bootstrap_add_self(const struct cluster *c, struct roster *roster)
-{
-    const struct replica *r = c->replica;
-    struct founder *self = &roster->all[roster->n++];
-
-    *self = (struct founder){
-        .id = r->self, .peer_port = c->settings.peer_port, .client_port = c->settings.client_port};
-    memcpy(self->uuid, r->uuid, 16);
-    snprintf(self->name, sizeof self->name, "%s", r->node_id);
-    snprintf(self->host, sizeof self->host, "%s", c->settings.host);
-}
-
-static void add_peer(const struct peer *peer, struct roster *roster)
-{
-    struct founder *at = &roster->all[roster->n++];
-
-    *at = (struct founder){
-        .id = peer->id, .peer_port = peer->peer_port, .client_port = peer->client_port};
-    memcpy(at->uuid, peer->uuid, 16);
-    snprintf(at->name, sizeof at->name, "%s", peer->name);
-    snprintf(at->host, sizeof at->host, "%s", peer->host);
-}
-
 /* gather - every empty node that could begin with us.  false: somebody is further already. */
 static bool gather(struct cluster *c, struct roster *roster, uint64_t now_ms)
 {
     struct bootstrap *f = c->bootstrap;
-    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
+    uint32_t n = cluster_n_peers(c);
 
-    memset(roster, 0, sizeof *roster);
-    roster->n_groups = c->replica->n_groups;
-    roster->replicas = c->settings.replicas;
-    bootstrap_add_self(c, roster);
+    roster_init(c, roster);
     for (uint32_t i = 0; i < n && roster->n < CLUSTER_NODES_MAX; i++) {
         const struct peer *peer = &c->peers[i];
 
-        if (!peer->linked) continue;
+        if (!peer_is_linked(peer)) continue;
         if (peer->bootstrap != BOOTSTRAP_NONE) return false;
         if (!peer->pristine) continue;
         if (peer->n_groups == roster->n_groups && peer->replicas == roster->replicas) {
-            add_peer(peer, roster);
+            roster->all[roster->n++] = founder_of_peer(peer);
         } else if (now_ms >= f->next_warning_ms) {
             f->next_warning_ms = now_ms + WARN_EVERY_MS;
             LOG_WARN("cluster",
@@ -472,56 +344,34 @@ static void propose(struct cluster *c, uint64_t now_ms)
 
 /* ---- a folder with data, of a node of its own ------------------------------------------------ */
 
-/* look - is the folder empty?  *ret_sole_voter: what is in it belongs to this node alone. */
-static bool look(struct cluster *c, bool *ret_sole_voter)
+static void first_look(struct cluster *c)
 {
-    bool empty = true;
+    struct bootstrap *f = c->bootstrap;
+    struct error error;
+    bool empty = true, sole_voter = true; /* of every group that is not empty */
 
-    *ret_sole_voter = true;
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
 
         pthread_mutex_lock(&group->lock);
         if (group->last_index > 0 || group->applied > 0) {
             empty = false;
-            *ret_sole_voter &= group->member != NULL && group->member->sole_voter;
+            sole_voter &= group->member != NULL && group->member->voters.sole;
         }
         pthread_mutex_unlock(&group->lock);
     }
-    return empty;
-}
 
-/* become_one - a cluster of one: others may join it. */
-static void become_one(struct cluster *c)
-{
-    struct roster *roster = &c->bootstrap->heard;
-
-    memset(roster, 0, sizeof *roster);
-    roster->n_groups = c->replica->n_groups;
-    roster->replicas = c->settings.replicas;
-    random_entropy(roster->id, 16);
-    bootstrap_add_self(c, roster);
-    c->bootstrap->folder.roster = *roster;
-    c->bootstrap->folder.single_until = c->recovered;
-    become_formed(c);
-}
-
-static void first_look(struct cluster *c)
-{
-    struct bootstrap *f = c->bootstrap;
-    struct error error;
-    bool sole_voter, empty = look(c, &sole_voter);
-
-    f->looked = true;
-    for (uint32_t i = 0; i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++)
-        log_loss_say(c, &c->peers[i]);
+    c->log_known = true;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_say(c, &c->peers[i]);
     if (bootstrap_state(c) != BOOTSTRAP_NONE || f->folder.state == FOLDER_DETACHED) return;
     if (empty) {
-        adopt_state(c);
-    } else if (sole_voter) {
-        become_one(c);
-        f->looked =
-            bootstrap_state(c) == BOOTSTRAP_FORMED; /* or the disk has refused: tried again */
+        folder_publish(c);
+    } else if (sole_voter) { /* a cluster of one: others may join it */
+        roster_init(c, &f->folder.roster);
+        random_entropy(f->folder.roster.id, 16);
+        f->folder.single_until = c->recovered;
+        become_formed(c);
+        c->log_known = bootstrap_state(c) == BOOTSTRAP_FORMED; /* or it is tried again */
     } else {
         error_set(
             &error, LOOM_E_CORRUPT,
@@ -541,20 +391,8 @@ static void start(struct cluster *c)
     struct error error;
     int rc = roster_start(c, &c->bootstrap->folder.roster, &error);
 
-    if (rc == 0) bootstrap_change(c, FOLDER_STARTED);
+    if (rc == 0) folder_change(c, FOLDER_STARTED);
     else if (rc != LOOM_E_NOMEM) replica_broken(c->replica, &error);
-}
-
-int bootstrap_joined(struct cluster *c, const struct roster *roster, struct error *error)
-{
-    const char *why = roster_why(roster);
-
-    if (why != NULL) return error_set(error, LOOM_E_INVALID, "the cluster %s", why);
-    c->bootstrap->folder.roster = *roster;
-    return bootstrap_change(c, FOLDER_STARTED) ? 0
-                                               : error_set(error, LOOM_E_IO,
-                                                           "the file cluster cannot be "
-                                                           "written");
 }
 
 /* ---- the turn -------------------------------------------------------------------------------- */
@@ -563,11 +401,11 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
 {
     struct bootstrap *f = c->bootstrap;
 
-    if (!f->looked) {
+    if (!c->log_known) {
         f->quiet_until_ms = now_ms + LISTEN_MS;
         first_look(c);
     }
-    if (bootstrap_state(c) == BOOTSTRAP_NONE && bootstrap_pristine(c)) {
+    if (bootstrap_state(c) == BOOTSTRAP_NONE && METRIC_READ(c->pristine)) {
         join_turn(c, now_ms);
         if (bootstrap_state(c) == BOOTSTRAP_NONE) propose(c, now_ms);
     }

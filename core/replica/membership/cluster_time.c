@@ -2,9 +2,7 @@
 #include "core/replica/membership/cluster_time.h"
 
 #include "core/base/clock.h"
-#include "core/replica/cluster_private.h"
-#include "core/replica/codec/pack.h"
-#include "core/replica/membership/protocol.h"
+#include "core/replica/group/member.h"
 
 #define TELL_EVERY_MS 250
 #define WINDOW_MS 1000
@@ -29,15 +27,12 @@ int cluster_time_heard(struct cluster *c, struct slice payload, uint64_t boot_ms
 
 static void cluster_time_tell(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms)
 {
-    char at[sizeof steady_ms] = {0};
-    struct pack p = pack_into(at, sizeof at);
-    const struct slice part = slice_of(at, sizeof at);
+    char at[sizeof steady_ms];
 
     if (boot_ms < c->time.next_tell_ms || !protocol_in_force(c, PROTOCOL_2)) return;
     c->time.next_tell_ms = boot_ms + TELL_EVERY_MS;
-    pack_u64(&p, steady_ms);
-    for (uint32_t i = 0; i < METRIC_READ(c->n_peers); i++)
-        peer_send(&c->peers[i], LINK_TIME, LINK_STREAM_CONTROL, &part, 1);
+    le_put(at, steady_ms, sizeof at);
+    peers_tell_all(c, LINK_TIME, slice_of(at, sizeof at));
 }
 
 int64_t cluster_time_turn(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms)

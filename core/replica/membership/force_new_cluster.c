@@ -24,31 +24,41 @@
  */
 #include "core/replica/membership/reconciler.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/base/sm.h"
 
 #define SAY_EVERY_MS 1000u
 #define SETTLE_TIMES 10u /* election timeouts in which leaders are elected, or known to be gone */
 #define ANSWER_MS 500u   /* between the answer to the operator and the end of the process */
 #define LOG_END_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
-#define BEING_ASKED UINT64_MAX /* force_ms */
+#define LOG_END_LOADING UINT64_MAX
+
+struct log_end {
+    uint64_t term, index; /* 0: nothing */
+};
+
+/* The operator's thread moves it to CHECKING and out of it; the cluster's thread from there on.
+ * force.groups and force.granted_ms do not change after CHECKING. */
+static const struct sm_state states[] = {
+    [FORCE_IDLE] = {"idle", SM_TO(FORCE_CHECKING)},
+    [FORCE_CHECKING] = {"checking", SM_TO(FORCE_GRANTED) | SM_TO(FORCE_IDLE)},
+    [FORCE_GRANTED] = {"granted", SM_TO(FORCE_SAVED) | SM_TO(FORCE_IDLE)},
+    [FORCE_SAVED] = {"saved", 0}, /* it is in the file: the process ends */
+};
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-bool force_is_new_cluster(const struct cluster *c)
-{
-    return bootstrap_folder(c)->state == FOLDER_DETACHED;
-}
+bool force_is_new_cluster(const struct cluster *c) { return c->folder->state == FOLDER_DETACHED; }
 
 bool force_is_sole_voter(const struct cluster *c, uint32_t group)
 {
     return force_is_new_cluster(c) ||
-           (group < REPLICA_GROUPS_MAX && group_set_has(&bootstrap_folder(c)->forced, group));
+           (group < REPLICA_GROUPS_MAX && group_set_has(&c->folder->forced, group));
 }
 
 static int not_written(const struct cluster *c, struct error *error)
@@ -58,7 +68,7 @@ static int not_written(const struct cluster *c, struct error *error)
 
 int force_new_cluster(struct cluster *c, struct error *error)
 {
-    struct folder *folder = bootstrap_folder(c), *was = mem_alloc(MEM_OTHER, sizeof *was);
+    struct folder *folder = c->folder, *was = mem_alloc(MEM_OTHER, sizeof *was);
     struct roster *roster = &folder->roster;
     bool member = folder->state != FOLDER_NOTHING;
     uint32_t replicas = member ? roster->replicas : c->settings.replicas;
@@ -66,12 +76,10 @@ int force_new_cluster(struct cluster *c, struct error *error)
     if (was == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to write the file cluster");
     *was = *folder;
     if (!member) folder->single_until = c->recovered;
-    memset(roster, 0, sizeof *roster);
-    roster->n_groups = c->replica->n_groups;
+    roster_init(c, roster);
     roster->replicas = replicas;
     random_entropy(roster->id, 16);
-    bootstrap_add_self(c, roster);
-    if (!bootstrap_change(c, FOLDER_DETACHED)) *folder = *was;
+    if (!folder_change(c, FOLDER_DETACHED)) *folder = *was;
     mem_free(MEM_OTHER, was);
     return force_is_new_cluster(c) ? 0 : not_written(c, error);
 }
@@ -80,20 +88,20 @@ int force_new_cluster(struct cluster *c, struct error *error)
  * member. */
 static int force_sole_voter(struct cluster *c, const struct group_set *groups, struct error *error)
 {
-    struct folder *folder = bootstrap_folder(c);
+    struct folder *folder = c->folder;
 
     folder->forced = *groups;
-    if (bootstrap_change(c, folder->state)) return 0;
+    if (folder_change(c, folder->state)) return 0;
     folder->forced = (struct group_set){0};
     return not_written(c, error);
 }
 
 int force_done(struct cluster *c, struct error *error)
 {
-    struct folder *folder = bootstrap_folder(c);
+    struct folder *folder = c->folder;
 
     folder->forced = (struct group_set){0};
-    return bootstrap_change(c, force_is_new_cluster(c) ? FOLDER_STARTED : folder->state)
+    return folder_change(c, force_is_new_cluster(c) ? FOLDER_STARTED : folder->state)
                ? 0
                : not_written(c, error);
 }
@@ -102,7 +110,7 @@ int force_done(struct cluster *c, struct error *error)
 
 int force_command(struct cluster *c, char *at, struct error *error)
 {
-    const struct roster *roster = &bootstrap_folder(c)->roster;
+    const struct roster *roster = &c->folder->roster;
     struct members_command command;
     uint32_t n_others = 0;
 
@@ -131,14 +139,14 @@ static struct log_end log_end_of(struct group *group)
     struct log_end log_end = {0};
 
     pthread_mutex_lock(&group->lock);
-    if (group->member != NULL && group->member->installing) {
+    if (group->member != NULL && member_installing(group->member)) {
         log_end.index = LOG_END_LOADING;
     } else if (group->member != NULL && group->adapter != NULL && group->last_index > 0) {
         const struct cache *cache = &group->member->cache;
 
         log_end.index = group->last_index;
         log_end.term = cache_has(cache, log_end.index) ? cache_at(cache, log_end.index)->term
-                                                       : group->member->applied_term;
+                                                       : group->applied_term;
     }
     pthread_mutex_unlock(&group->lock);
     return log_end;
@@ -165,7 +173,7 @@ static void say(struct cluster *c)
         pack_u64(&p, log_end.term);
         pack_u64(&p, log_end.index);
     }
-    reconciler_broadcast(c, &p, at);
+    peers_tell_all(c, LINK_RECONCILE, packed(&p));
 }
 
 void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
@@ -189,11 +197,8 @@ static int check_groups(struct cluster *c, bool partial, struct error *error)
 {
     uint32_t n = 0, first = 0;
 
-    for (uint32_t i = c->replica->n_groups; i > 0; i--)
-        if (log_end_of(cluster_group_at(c, i - 1)).index == 0) {
-            first = i - 1;
-            n++;
-        }
+    for (uint32_t i = 0; i < c->replica->n_groups; i++)
+        if (log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0) first = i;
     if (n == 0 || partial) return 0;
     return error_set(error, LOOM_E_STATE,
                      "this node has nothing of %u groups, the first is %u: their keys would be "
@@ -231,7 +236,7 @@ static bool has_more(struct log_end theirs, struct log_end ours)
 /* is_here - and belongs to the cluster: who was removed may be linked, to be told so. */
 static bool is_here(const struct peer *peer)
 {
-    return METRIC_READ(peer->linked) && !METRIC_READ(peer->removed);
+    return peer_is_linked(peer) && !METRIC_READ(peer->removed);
 }
 
 /* check_peer - does another survivor have what we do not? */
@@ -249,18 +254,6 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
     return 0;
 }
 
-static int check_peers(struct cluster *c, struct error *error)
-{
-    int rc = 0;
-
-    for (uint32_t i = 0; rc == 0 && i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++) {
-        const struct peer *peer = &c->peers[i];
-
-        if (is_here(peer) && peer->bootstrap == BOOTSTRAP_FORMED) rc = check_peer(c, peer, error);
-    }
-    return rc;
-}
-
 /* ---- in some groups only --------------------------------------------------------------------- */
 
 /* check_lost - a voter that cannot be reached.  0: it never comes back, a majority has said so. */
@@ -269,12 +262,9 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
 {
     struct members_command command = {.kind = MEMBERS_REMOVE, .id = member->id};
     char bytes[MEMBERS_COMMAND_BYTES];
-    enum member_state state;
+    enum member_state state = metadata_state(c, member->id);
     int n;
 
-    pthread_mutex_lock(&c->lock);
-    state = members_state(c->members, member->id);
-    pthread_mutex_unlock(&c->lock);
     if (state == MEMBER_REMOVED) return 0;
     if (state != MEMBER_LEAVING)
         return error_set(
@@ -307,7 +297,7 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {
         const struct adapter_member *member = &config.members[k];
         const struct peer *peer = peer_of_id(c, member->id);
-        bool self = member->id == c->replica->self, here = peer != NULL && is_here(peer);
+        bool self = member->id == c->replica->self, here = is_here(peer);
 
         if (member->role == ADAPTER_VOTER) n_voters++, n_here += self || here;
         if (self || (!here && member->role != ADAPTER_VOTER)) continue;
@@ -335,8 +325,7 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
-        if (cluster_is_led(c, i) || m == NULL || !__atomic_load_n(&m->belongs, __ATOMIC_RELAXED))
-            continue;
+        if (cluster_is_led(c, i) || m == NULL || !METRIC_READ(m->voters.belongs)) continue;
         if (check_forced_group(c, i, error) == 0) group_set_add(ret, i);
         else rc = error->code;
     }
@@ -363,7 +352,7 @@ static int check_self(struct cluster *c, struct error *error)
         return error_set(error, LOOM_E_STATE,
                          "every group has a leader, so no majority is lost: loomctl cluster remove "
                          "lets a member go, and a new one may take its place");
-    if (!is_over(c, METRIC_READ(c->leaderless_ms)))
+    if (!is_over(c, METRIC_READ(c->force.leaderless_ms)))
         return error_set(
             error, LOOM_E_BUSY,
             "a leader was lost only now, and others may be elected: ask again in a few "
@@ -391,7 +380,7 @@ static bool missing(struct cluster *c, char *ret, size_t room)
         const struct peer *peer = peer_of_id(c, registry.members[i]);
         const struct members_node *node;
 
-        if (registry.members[i] == c->replica->self || (peer != NULL && is_here(peer))) {
+        if (registry.members[i] == c->replica->self || (is_here(peer))) {
             n_here++;
             continue;
         }
@@ -411,7 +400,7 @@ static int check_registry(struct cluster *c, struct error *error)
     char who[256];
     bool majority = missing(c, who, sizeof who);
 
-    if (!majority && is_over(c, METRIC_READ(c->headless_ms))) return 0;
+    if (!majority && is_over(c, METRIC_READ(c->force.headless_ms))) return 0;
     return error_set(error, LOOM_E_BUSY,
                      "the group that keeps the registry has no leader, and may elect one%s%s: ask "
                      "again in a few seconds",
@@ -427,24 +416,27 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
     if (cluster_is_led(c, c->replica->n_groups)) return choose_forced_groups(c, ret, error);
     rc = check_registry(c, error);
     if (rc == 0) rc = check_groups(c, partial, error);
-    return rc == 0 && !partial ? check_peers(c, error) : rc;
+    for (uint32_t i = 0; rc == 0 && !partial && i < cluster_n_peers(c); i++)
+        if (is_here(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
+            rc = check_peer(c, &c->peers[i], error);
+    return rc;
 }
 
 int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
 {
     struct group_set groups = {0};
-    uint64_t asked_ms = 0;
+    enum force_state idle = FORCE_IDLE;
     int rc;
 
-    if (!__atomic_compare_exchange_n(&c->force_ms, &asked_ms, BEING_ASKED, false, __ATOMIC_ACQ_REL,
-                                     __ATOMIC_ACQUIRE))
+    if (!__atomic_compare_exchange_n(&c->force.state, &idle, FORCE_CHECKING, false,
+                                     __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
         return error_set(error, LOOM_E_BUSY,
                          "somebody has asked for that just now: if the node does not end, ask "
                          "again in a few seconds");
     rc = check_all(c, partial, &groups, error);
-    if (rc == 0) c->force_groups = groups;
-    asked_ms = rc == 0 ? METRIC_READ(c->now_ms) | 1 : 0;
-    __atomic_store_n(&c->force_ms, asked_ms, __ATOMIC_RELEASE);
+    c->force.groups = groups;
+    c->force.granted_ms = METRIC_READ(c->now_ms) | 1;
+    SM_MOVE(states, c->force.state, rc == 0 ? FORCE_GRANTED : FORCE_IDLE);
     if (rc == 0) cluster_wake(c);
     return rc;
 }
@@ -453,13 +445,12 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
  * at the start. */
 static bool begin(struct cluster *c)
 {
-    uint32_t n = group_set_count(&c->force_groups);
+    uint32_t n = group_set_count(&c->force.groups);
     struct error error;
 
-    if ((n > 0 ? force_sole_voter(c, &c->force_groups, &error) : force_new_cluster(c, &error)) !=
+    if ((n > 0 ? force_sole_voter(c, &c->force.groups, &error) : force_new_cluster(c, &error)) !=
         0) {
         LOG_ERROR("cluster", "%s", error.text);
-        __atomic_store_n(&c->force_ms, 0, __ATOMIC_RELEASE);
         return false;
     }
     if (n > 0) LOG_WARN("cluster", "an operator lets this node go on alone in %u groups", n);
@@ -478,25 +469,25 @@ static void look(struct cluster *c, uint64_t now_ms)
 {
     bool whole;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_log_ends_ms) return;
-    c->next_log_ends_ms = now_ms + SAY_EVERY_MS;
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_tell_ms) return;
+    c->force.next_tell_ms = now_ms + SAY_EVERY_MS;
     whole = is_whole(c);
-    note_gap(&c->leaderless_ms, whole, now_ms);
-    note_gap(&c->headless_ms, whole || cluster_is_led(c, c->replica->n_groups), now_ms);
+    note_gap(&c->force.leaderless_ms, whole, now_ms);
+    note_gap(&c->force.headless_ms, whole || cluster_is_led(c, c->replica->n_groups), now_ms);
     if (!whole) say(c);
 }
 
 void force_turn(struct cluster *c, uint64_t now_ms)
 {
-    uint64_t asked_ms = __atomic_load_n(&c->force_ms, __ATOMIC_ACQUIRE);
+    enum force_state state = __atomic_load_n(&c->force.state, __ATOMIC_ACQUIRE);
     struct error error;
 
-    if (asked_ms == 0 || asked_ms == BEING_ASKED) {
-        look(c, now_ms);
-        return;
+    if (state == FORCE_IDLE || state == FORCE_CHECKING) look(c, now_ms);
+    if (state == FORCE_GRANTED) {
+        state = begin(c) ? FORCE_SAVED : FORCE_IDLE;
+        SM_MOVE(states, c->force.state, state);
     }
-    if (!c->force_saved) c->force_saved = begin(c);
-    if (!c->force_saved || now_ms < asked_ms + ANSWER_MS) return;
+    if (state != FORCE_SAVED || now_ms < c->force.granted_ms + ANSWER_MS) return;
     error_set(&error, LOOM_E_STATE,
               "%s: lost members were given up, and this node goes on alone: start it again",
               c->replica->dir);

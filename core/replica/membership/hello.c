@@ -17,8 +17,7 @@
  * worth nothing.  Until then nothing else is believed, and nothing else is said.  What follows is
  * neither encrypted nor authenticated: the secret keeps strangers out, not who sits on the wire.
  */
-#include "core/replica/cluster_private.h"
-#include "core/replica/placement/members.h"
+#include "core/replica/membership/membership.h"
 
 #include <inttypes.h>
 #include <openssl/evp.h>
@@ -51,12 +50,12 @@ struct hello {
 
 static void pack_connected(struct cluster *c, struct pack *p)
 {
-    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_RELAXED), n_connected = 0;
+    uint32_t n = METRIC_READ(c->n_peers), n_connected = 0;
 
-    for (uint32_t i = 0; i < n; i++) n_connected += c->peers[i].connected;
+    for (uint32_t i = 0; i < n; i++) n_connected += c->peers[i].link != PEER_DOWN;
     pack_u8(p, (uint8_t)n_connected);
     for (uint32_t i = 0; i < n; i++)
-        if (c->peers[i].connected) pack_u64(p, c->peers[i].id);
+        if (c->peers[i].link != PEER_DOWN) pack_u64(p, c->peers[i].id);
 }
 
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
@@ -64,7 +63,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     const struct cluster_settings *s = &c->settings;
     const struct replica *r = c->replica;
     uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
-                     (bootstrap_pristine(c) ? FLAG_EMPTY : 0) |
+                     (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
                      (cluster_is_removed(c) ? FLAG_GONE : 0);
     struct pack p = pack_into(at, room);
 
@@ -75,7 +74,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_u16(&p, (uint16_t)flags);
     pack_u64(&p, r->self);
     pack_bytes(&p, r->uuid, 16);
-    pack_bytes(&p, bootstrap_cluster_id(c), 16);
+    pack_bytes(&p, c->id, 16);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
     pack_u16(&p, (uint16_t)r->n_groups);
     pack_u16(&p, (uint16_t)s->replicas);
@@ -87,7 +86,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_text(&p, r->node_id);
     pack_text(&p, s->host);
     pack_connected(c, &p);
-    return pack_done(&p, at);
+    return packed(&p).bytes;
 }
 
 /* ---- theirs ---------------------------------------------------------------------------------- */
@@ -169,7 +168,7 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
                          "wipe its folder, and it may join as a new node",
                          h->name, h->id);
     }
-    if (holder != NULL && holder->linked && named->state != MEMBER_LEAVING)
+    if (peer_is_linked(holder) && named->state != MEMBER_LEAVING)
         return error_set(error, LOOM_E_INVALID,
                          "two nodes are called '%s': %016" PRIx64
                          " at %s, which is a member and is "
@@ -196,8 +195,8 @@ static int check(struct cluster *c, const struct hello *h, struct error *error)
                          "another name",
                          h->name, h->host, h->peer_port);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED && h->bootstrap == BOOTSTRAP_FORMED &&
-        memcmp(bootstrap_cluster_id(c), h->cluster_id, 16) != 0) {
-        id_text(bootstrap_cluster_id(c), ours);
+        memcmp(c->id, h->cluster_id, 16) != 0) {
+        id_text(c->id, ours);
         id_text(h->cluster_id, theirs);
         return error_set(
             error, LOOM_E_INVALID,
@@ -265,7 +264,7 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
         return CLUSTER_MEET_REFUSED;
     }
     *ret_peer = peer->index;
-    if (peer->connected && !stays(c, peer, &h, dialled, now_ms)) return CLUSTER_MEET_SECOND;
+    if (peer->link != PEER_DOWN && !stays(c, peer, &h, dialled, now_ms)) return CLUSTER_MEET_SECOND;
     note(c, peer, &h, dialled);
     return CLUSTER_MEET_KEEP;
 }
@@ -286,7 +285,7 @@ static void prove(const struct cluster *c, uint64_t from, uint64_t to, const uin
     pack_bytes(&p, nonce, 16);
     /* NULL: the library has no memory, or no SHA-256.  Then nobody is believed. */
     if (HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
-             pack_done(&p, text), ret, &n) == NULL)
+             packed(&p).bytes, ret, &n) == NULL)
         memset(ret, 0, PROOF_BYTES);
 }
 
@@ -306,7 +305,7 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, 
     static const uint8_t spent[16], none[PROOF_BYTES];
     uint8_t right[PROOF_BYTES];
 
-    if (c->settings.secret == NULL || peer->linked) return 0;
+    if (c->settings.secret == NULL || peer_is_linked(peer)) return 0;
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
         if (memcmp(c->nonces[i], spent, 16) == 0) continue;
         prove(c, peer->id, c->replica->self, c->nonces[i], right);
@@ -314,8 +313,30 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, 
             memcmp(right, none, sizeof none) == 0)
             continue;
         memset(c->nonces[i], 0, 16);
-        peer_linked(c, peer, now_ms);
+        hello_accept(c, peer, now_ms);
         return 0;
     }
     return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
+}
+
+void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    pthread_mutex_lock(&c->lock);
+    peer->linked_ms = now_ms;
+    peer->members_epoch = peer->members_sent_ms = 0;
+    METRIC_SET(peer->removed, members_state(c->members, peer->id) == MEMBER_REMOVED);
+    METRIC_SET(peer->stopping, false);
+    detector_init(&peer->detector, &(struct detector_settings){0});
+    detector_heartbeat(&peer->detector, now_ms);
+    pthread_mutex_unlock(&c->lock);
+    pthread_mutex_lock(&peer->forward_lock);
+    breaker_init(&peer->breaker, &(struct breaker_settings){0});
+    pthread_mutex_unlock(&peer->forward_lock);
+    METRIC_SET(peer->suspected, false);
+    peer_set_link(peer, PEER_LINKED);
+    LOG_INFO("cluster", "'%s' (%016" PRIx64 ") is there, at %s:%u", peer->name, peer->id,
+             peer->host, peer->peer_port);
+    bootstrap_link_up(c, peer);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    cluster_wake(c);
 }

@@ -6,13 +6,13 @@
  * the place of the member that had its name (whose disk is gone).  Members send their registry to
  * who asks; once it stands in there, the folder belongs to the cluster.
  */
-#include "core/replica/membership/roster.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/membership/reconciler.h"
+#include "core/replica/recovery/identity.h"
 
 #define ASK_EVERY_MS 500u
 #define SENTENCE_BYTES 400u
@@ -21,19 +21,12 @@
 
 static void ask(struct cluster *c, struct peer *peer)
 {
-    const struct replica *r = c->replica;
+    const struct founder self = founder_of_self(c);
     char at[2 * CLUSTER_NAME_BYTES + 64];
     struct pack p = pack_into(at, sizeof at);
-    struct slice part;
 
-    pack_u64(&p, r->self);
-    pack_bytes(&p, r->uuid, 16);
-    pack_u16(&p, c->settings.peer_port);
-    pack_u16(&p, c->settings.client_port);
-    pack_text(&p, c->settings.host);
-    pack_text(&p, r->node_id);
-    part = slice_of(at, pack_done(&p, at));
-    if (part.bytes > 0) peer_send(peer, LINK_JOIN, LINK_STREAM_CONTROL, &part, 1);
+    founder_pack(&p, &self);
+    peer_tell(peer, LINK_JOIN, packed(&p));
 }
 
 /* regroup - the folder is empty but made for another number of groups. */
@@ -50,7 +43,7 @@ static void regroup(struct cluster *c, const struct peer *peer)
                   peer->name, peer->n_groups, store_n_partitions(r->store));
         return;
     }
-    if (identity_regroup(r, peer->n_groups, &error) == 0) {
+    if (identity_write(r, peer->n_groups, &error) == 0) {
         LOG_INFO("cluster", "the cluster has %u groups: this empty node starts anew with as many",
                  peer->n_groups);
         if (c->settings.restart != NULL) c->settings.restart();
@@ -67,10 +60,10 @@ static void regroup(struct cluster *c, const struct peer *peer)
 static struct peer *choose(struct cluster *c, uint64_t turn)
 {
     struct peer *members[CLUSTER_NODES_MAX];
-    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE), n_members = 0;
+    uint32_t n = cluster_n_peers(c), n_members = 0;
 
     for (uint32_t i = 0; i < n; i++)
-        if (c->peers[i].linked && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
+        if (peer_is_linked(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
             members[n_members++] = &c->peers[i];
     for (uint32_t i = 1; i < n_members; i++)
         if (memcmp(members[i]->cluster_id, members[0]->cluster_id, 16) != 0) {
@@ -81,18 +74,6 @@ static struct peer *choose(struct cluster *c, uint64_t turn)
             return NULL;
         }
     return n_members > 0 ? members[turn % n_members] : NULL;
-}
-
-static void become_founder(const struct members_node *node, struct founder *ret)
-{
-    uint16_t port;
-    char host[CLUSTER_NAME_BYTES];
-
-    *ret = (struct founder){.id = node->id};
-    memcpy(ret->uuid, node->uuid, 16);
-    snprintf(ret->name, sizeof ret->name, "%s", node->name);
-    if (peer_address_split(node->peer, ret->host, sizeof ret->host, &port)) ret->peer_port = port;
-    if (peer_address_split(node->client, host, sizeof host, &port)) ret->client_port = port;
 }
 
 /* registered - the registry has us: ret says who was there then.  Successors share a name with
@@ -111,7 +92,7 @@ static bool registered(struct cluster *c, const struct peer *peer, struct roster
     ret->replicas = m->replicas;
     for (uint32_t i = 0; found && i < m->n; i++)
         if (m->all[i].state != MEMBER_LEAVING || m->all[i].id == c->replica->self)
-            become_founder(&m->all[i], &ret->all[ret->n++]);
+            ret->all[ret->n++] = founder_of_member(&m->all[i]);
     pthread_mutex_unlock(&c->lock);
     return found;
 }
@@ -120,7 +101,6 @@ void join_turn(struct cluster *c, uint64_t now_ms)
 {
     struct peer *peer = choose(c, now_ms / ASK_EVERY_MS);
     struct roster *roster;
-    struct error error;
 
     if (peer == NULL) return;
     if (peer->n_groups != c->replica->n_groups) {
@@ -131,9 +111,12 @@ void join_turn(struct cluster *c, uint64_t now_ms)
     if (roster == NULL) return;
     if (registered(c, peer, roster)) {
         roster_sort(roster);
-        if (bootstrap_joined(c, roster, &error) == 0)
+        const char *why = roster_why(roster);
+
+        if (why == NULL) c->folder->roster = *roster;
+        if (why != NULL) LOG_ERROR("cluster", "the cluster %s", why);
+        else if (folder_change(c, FOLDER_STARTED))
             LOG_INFO("cluster", "this node is a member of the cluster of '%s' now", peer->name);
-        else LOG_ERROR("cluster", "%s", error.text);
     } else if (now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + ASK_EVERY_MS;
         ask(c, peer);
@@ -179,8 +162,7 @@ static int answer(struct cluster *c, const struct founder *founder, struct membe
     founder_command(founder, ret);
     if (named == NULL) return 0;
     holder = peer_of_id(c, named->id);
-    if (named->id == c->replica->self ||
-        (holder != NULL && holder->linked && named->state != MEMBER_LEAVING))
+    if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
         return error_set(error, LOOM_E_STATE,
                          "two nodes are called '%s': %016" PRIx64
                          ", which is a member and is there, "
@@ -191,29 +173,18 @@ static int answer(struct cluster *c, const struct founder *founder, struct membe
     return 0;
 }
 
-static bool parse(struct slice payload, struct founder *ret)
-{
-    struct unpack u = unpack_of(payload);
-
-    *ret = (struct founder){.id = unpack_u64(&u)};
-    unpack_bytes(&u, ret->uuid, 16);
-    ret->peer_port = unpack_u16(&u);
-    ret->client_port = unpack_u16(&u);
-    unpack_text(&u, ret->host, sizeof ret->host);
-    unpack_text(&u, ret->name, sizeof ret->name);
-    return !u.bad;
-}
-
 int join_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
                struct error *error)
 {
     struct members_command command;
     char bytes[MEMBERS_COMMAND_BYTES];
+    struct unpack u = unpack_of(payload);
     struct founder founder;
     struct error why;
     int rc;
 
-    if (!parse(payload, &founder) || founder.id != peer->id)
+    founder_unpack(&u, &founder);
+    if (u.bad || founder.id != peer->id)
         return error_set(error, LOOM_E_INVALID, "'%s' asks to join in words that cannot be",
                          peer->name);
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || metadata_epoch(c) == 0)

@@ -17,12 +17,12 @@
  * agreed to that.  The engine of a leader would wait for ever for what it thinks the peer has; so
  * it hands over, and whoever leads next begins anew with the peer.
  */
-#include "core/replica/cluster_private.h"
 
 #include <inttypes.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/membership/membership.h"
 
 #define HAVE_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
 
@@ -51,7 +51,6 @@ void log_loss_say(struct cluster *c, struct peer *peer)
 {
     char at[HAVE_BYTES];
     struct pack p = pack_into(at, sizeof at);
-    struct slice part;
 
     pack_u8(&p, BOOTSTRAP_SAYS_HAVE);
     pack_u16(&p, (uint16_t)c->n_all);
@@ -60,7 +59,7 @@ void log_loss_say(struct cluster *c, struct peer *peer)
         uint64_t term = UINT64_MAX, last = 0; /* says nothing */
 
         pthread_mutex_lock(&group->lock);
-        if (group->member != NULL && group->adapter != NULL && !group->member->installing) {
+        if (group->member != NULL && group->adapter != NULL && !member_installing(group->member)) {
             term = adapter_term(group->adapter);
             last = adapter_persisted_index(group->adapter);
         }
@@ -69,15 +68,13 @@ void log_loss_say(struct cluster *c, struct peer *peer)
         pack_u64(&p, last);
         if (peer->acked != NULL) peer->acked[i].said = term == UINT64_MAX ? term : last;
     }
-    part = slice_of(at, pack_done(&p, at));
-    if (part.bytes > 0) peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &part, 1);
+    peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
 static void accuse(struct peer *peer, uint32_t group, uint64_t last, uint64_t index)
 {
     char at[16];
     struct pack p = pack_into(at, sizeof at);
-    struct slice part;
 
     LOG_ERROR("cluster",
               "'%s' has lost a part of its disk: in group %u it ends at entry %" PRIu64
@@ -86,8 +83,7 @@ static void accuse(struct peer *peer, uint32_t group, uint64_t last, uint64_t in
     pack_u8(&p, BOOTSTRAP_SAYS_LOG_LOST);
     pack_u16(&p, (uint16_t)group);
     pack_u64(&p, index);
-    part = slice_of(at, pack_done(&p, at));
-    peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &part, 1);
+    peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
 /* leads_still - in the term in which the peer's acknowledgements were counted. */
@@ -114,7 +110,7 @@ static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t i
         const struct peer *peer = peer_of_id(c, config.members[i].id);
 
         if (config.members[i].role == ADAPTER_VOTER && peer != NULL && peer->id != id &&
-            peer->linked)
+            peer_is_linked(peer))
             return peer->id;
     }
     return 0;

@@ -20,6 +20,7 @@
 #include <stdio.h>
 
 #include "core/base/log.h"
+#include "core/replica/check/check.h"
 
 #define MOVING_MAX 2u            /* groups that catch up at once, of those led here */
 #define STEPS_MAX 4u             /* changes in one turn */
@@ -30,7 +31,7 @@
 #define SILENT_ELECTIONS 4u /* election timeouts without a leader's word */
 
 /* A group as it is now. */
-struct look {
+struct group_view {
     struct adapter_config config;
     uint64_t last, term;
     uint64_t match[ADAPTER_MEMBERS_MAX];
@@ -49,16 +50,15 @@ static uint64_t answered_ms(const struct group *group, uint64_t id, uint64_t ter
 {
     const struct peer *peer = peer_of_id(group->replica->cluster, id);
 
-    if (peer == NULL || group->member->echoes[peer->index].term != term) return 0;
-    return check_may_lead(group, id) ? group->member->echoes[peer->index].ms : 0;
+    if (peer == NULL || group->member->lease.echoes[peer->index].term != term) return 0;
+    return check_may_lead(group, id) ? group->member->lease.echoes[peer->index].ms : 0;
 }
 
-static bool look_at(struct group *group, struct look *ret)
+static bool look_at(struct group *group, struct group_view *ret)
 {
-    bool leads;
-
+    if (group->member == NULL || !member_leads(group)) return false;
     pthread_mutex_lock(&group->lock);
-    leads = group->member != NULL && group->adapter != NULL && member_leads(group);
+    bool leads = group->adapter != NULL && member_leads(group);
     if (leads) {
         adapter_config_now(group->adapter, &ret->config);
         ret->last = group->last_index;
@@ -71,11 +71,6 @@ static bool look_at(struct group *group, struct look *ret)
     }
     pthread_mutex_unlock(&group->lock);
     return leads;
-}
-
-static bool is_led(const struct group *group)
-{
-    return group->member != NULL && member_leads(group);
 }
 
 static bool has(const uint64_t *ids, uint32_t n, uint64_t id)
@@ -97,7 +92,7 @@ static bool is_linked(struct cluster *c, uint64_t id)
 {
     const struct peer *peer = peer_of_id(c, id);
 
-    return peer != NULL && peer->linked && !peer->removed;
+    return peer_is_linked(peer) && !peer->removed;
 }
 
 /* can_lead - it would, if it were asked to. */
@@ -105,22 +100,23 @@ static bool can_lead(struct cluster *c, uint64_t id)
 {
     const struct peer *peer = peer_of_id(c, id);
 
-    return peer != NULL && peer->linked && !peer->stopping;
+    return peer_is_linked(peer) && !peer->stopping;
 }
 
 /* answers - does it still?  Its link may be dead without our knowing.  Who hands over to a node
  * that is cut off serves nobody for an election timeout, and then tries again. */
-static bool answers(const struct cluster *c, const struct look *look, uint32_t i, uint64_t now_ms)
+static bool answers(const struct cluster *c, const struct group_view *view, uint32_t i,
+                    uint64_t now_ms)
 {
-    return look->sent_ms[i] + c->settings.election_ms >= now_ms;
+    return view->sent_ms[i] + c->settings.election_ms >= now_ms;
 }
 
-static bool is_done(const struct look *look, const uint64_t *want, uint32_t n_want)
+static bool is_done(const struct group_view *view, const uint64_t *want, uint32_t n_want)
 {
-    if (look->config.n != n_want) return false;
+    if (view->config.n != n_want) return false;
     for (uint32_t i = 0; i < n_want; i++)
-        if (look->config.members[i].role != ADAPTER_VOTER ||
-            !has(want, n_want, look->config.members[i].id))
+        if (view->config.members[i].role != ADAPTER_VOTER ||
+            !has(want, n_want, view->config.members[i].id))
             return false;
     return true;
 }
@@ -147,14 +143,14 @@ static int step(struct turn *t, struct group *group, enum adapter_change change,
     return rc;
 }
 
-static bool membership_standby(struct turn *t, struct group *group, const struct look *look,
+static bool membership_standby(struct turn *t, struct group *group, const struct group_view *view,
                                uint32_t i, bool wanted)
 {
-    const struct adapter_member *member = &look->config.members[i];
+    const struct adapter_member *member = &view->config.members[i];
 
     if (!wanted) return step(t, group, ADAPTER_REMOVE, member) == 0;
     if (!is_linked(t->c, member->id)) return false;
-    switch (look->catching[i]) {
+    switch (view->catching[i]) {
     case ADAPTER_CATCH_RUNNING: return true;
     case ADAPTER_CATCH_FINISHED:
         if (step(t, group, ADAPTER_PROMOTE, member) != LOOM_E_STATE) return true;
@@ -179,10 +175,10 @@ static bool is_replaced(struct cluster *c, uint64_t id)
     return replaced;
 }
 
-static bool remove_lost(struct turn *t, struct group *group, const struct look *look)
+static bool remove_lost(struct turn *t, struct group *group, const struct group_view *view)
 {
-    for (uint32_t i = 0; i < look->config.n; i++) {
-        const struct adapter_member *member = &look->config.members[i];
+    for (uint32_t i = 0; i < view->config.n; i++) {
+        const struct adapter_member *member = &view->config.members[i];
 
         if (member->role == ADAPTER_VOTER && member->id != t->c->replica->self &&
             !is_linked(t->c, member->id) && is_replaced(t->c, member->id))
@@ -209,14 +205,14 @@ static void name_of(struct cluster *c, const struct adapter_config *config, uint
         }
 }
 
-static bool add_missing(struct turn *t, struct group *group, const struct look *look,
+static bool add_missing(struct turn *t, struct group *group, const struct group_view *view,
                         const uint64_t *want, uint32_t n_want)
 {
     for (uint32_t i = 0; i < n_want && t->n_moving < MOVING_MAX; i++) {
         struct adapter_member member = {.id = want[i]};
 
-        if (find(&look->config, want[i]) != NULL || !is_linked(t->c, want[i])) continue;
-        name_of(t->c, &look->config, want[i], member.address);
+        if (find(&view->config, want[i]) != NULL || !is_linked(t->c, want[i])) continue;
+        name_of(t->c, &view->config, want[i], member.address);
         if (member.address[0] == '\0' || step(t, group, ADAPTER_ADD, &member) != 0) continue;
         t->n_moving++;
         return true;
@@ -225,21 +221,21 @@ static bool add_missing(struct turn *t, struct group *group, const struct look *
 }
 
 /* best - the voter among ids (NULL: of all) that is closest to having everything; 0: none. */
-static uint64_t best(struct cluster *c, const struct look *look, const uint64_t *ids, uint32_t n,
-                     uint64_t now_ms)
+static uint64_t best(struct cluster *c, const struct group_view *view, const uint64_t *ids,
+                     uint32_t n, uint64_t now_ms)
 {
     uint64_t best_id = 0, best_match = 0;
 
-    for (uint32_t i = 0; i < look->config.n; i++) {
-        const struct adapter_member *member = &look->config.members[i];
+    for (uint32_t i = 0; i < view->config.n; i++) {
+        const struct adapter_member *member = &view->config.members[i];
 
         if (member->role != ADAPTER_VOTER || member->id == c->replica->self ||
             (ids != NULL && !has(ids, n, member->id)) || !can_lead(c, member->id) ||
-            !answers(c, look, i, now_ms))
+            !answers(c, view, i, now_ms))
             continue;
-        if (best_id != 0 && look->match[i] <= best_match) continue;
+        if (best_id != 0 && view->match[i] <= best_match) continue;
         best_id = member->id;
-        best_match = look->match[i];
+        best_match = view->match[i];
     }
     return best_id;
 }
@@ -259,19 +255,19 @@ static bool hand_over(struct cluster *c, struct group *group, uint64_t id, uint6
 }
 
 /* remove_extra - all that are wanted vote; those that are away go first. */
-static bool remove_extra(struct turn *t, struct group *group, const struct look *look,
+static bool remove_extra(struct turn *t, struct group *group, const struct group_view *view,
                          const uint64_t *want, uint32_t n_want)
 {
     const struct adapter_member *extra = NULL;
     struct cluster *c = t->c;
 
     for (uint32_t i = 0; i < n_want; i++) {
-        const struct adapter_member *member = find(&look->config, want[i]);
+        const struct adapter_member *member = find(&view->config, want[i]);
 
         if (member == NULL || member->role != ADAPTER_VOTER) return false;
     }
-    for (uint32_t i = 0; i < look->config.n; i++) {
-        const struct adapter_member *member = &look->config.members[i];
+    for (uint32_t i = 0; i < view->config.n; i++) {
+        const struct adapter_member *member = &view->config.members[i];
 
         if (member->id == c->replica->self || has(want, n_want, member->id)) continue;
         if (extra == NULL || !is_linked(c, member->id)) extra = member;
@@ -279,35 +275,31 @@ static bool remove_extra(struct turn *t, struct group *group, const struct look 
     if (extra != NULL) return step(t, group, ADAPTER_REMOVE, extra) == 0;
     if (has(want, n_want, c->replica->self) || t->now_ms < c->reconciler->next_transfer_ms)
         return false;
-    return hand_over(c, group, best(c, look, want, n_want, t->now_ms), t->now_ms);
+    return hand_over(c, group, best(c, view, want, n_want, t->now_ms), t->now_ms);
 }
 
 /* ---- going home ------------------------------------------------------------------------------ */
 
-static bool may_transfer_to_preferred(struct cluster *c, const struct look *look,
+static bool may_transfer_to_preferred(struct cluster *c, const struct group_view *view,
                                       uint64_t preferred, uint64_t now_ms)
 {
-    enum member_state state;
 
     if (preferred == 0 || preferred == c->replica->self || !can_lead(c, preferred)) return false;
-    pthread_mutex_lock(&c->lock);
-    state = members_state(c->members, preferred);
-    pthread_mutex_unlock(&c->lock);
-    if (state != MEMBER_ACTIVE) return false;
-    for (uint32_t i = 0; i < look->config.n; i++)
-        if (look->config.members[i].id == preferred)
-            return look->config.members[i].role == ADAPTER_VOTER && answers(c, look, i, now_ms) &&
-                   look->last - look->match[i] <= PREFERRED_LAG;
+    if (metadata_state(c, preferred) != MEMBER_ACTIVE) return false;
+    for (uint32_t i = 0; i < view->config.n; i++)
+        if (view->config.members[i].id == preferred)
+            return view->config.members[i].role == ADAPTER_VOTER && answers(c, view, i, now_ms) &&
+                   view->last - view->match[i] <= PREFERRED_LAG;
     return false;
 }
 
-static void transfer_to_preferred(struct turn *t, struct group *group, const struct look *look,
-                                  bool at_once)
+static void transfer_to_preferred(struct turn *t, struct group *group,
+                                  const struct group_view *view, bool at_once)
 {
     struct membership_change *change = &t->c->reconciler->changes[group->index];
     uint64_t preferred = reconciler_preferred_leader(t->c, group->index);
 
-    if (!may_transfer_to_preferred(t->c, look, preferred, t->now_ms) ||
+    if (!may_transfer_to_preferred(t->c, view, preferred, t->now_ms) ||
         (t->now_ms < change->hold_until_ms && !at_once)) {
         change->preferred_since_ms = 0;
         return;
@@ -322,42 +314,42 @@ static void transfer_to_preferred(struct turn *t, struct group *group, const str
 
 /* ---- all groups ------------------------------------------------------------------------------ */
 
-static bool wished(struct turn *t, struct group *group, const struct look *look)
+static bool wished(struct turn *t, struct group *group, const struct group_view *view)
 {
     uint64_t id =
         __atomic_exchange_n(&t->c->reconciler->changes[group->index].wish, 0, __ATOMIC_RELAXED);
 
-    if (id == 0 || id == t->c->replica->self || find(&look->config, id) == NULL) return false;
+    if (id == 0 || id == t->c->replica->self || find(&view->config, id) == NULL) return false;
     return hand_over(t->c, group, id, t->now_ms);
 }
 
-static void membership_group(struct turn *t, struct group *group, const struct look *look,
+static void membership_group(struct turn *t, struct group *group, const struct group_view *view,
                              bool at_once)
 {
     const uint64_t *want;
     uint32_t n_want = reconciler_wants(t->c, group->index, &want);
 
-    if (wished(t, group, look) || n_want == 0 || remove_lost(t, group, look)) return;
-    for (uint32_t i = 0; i < look->config.n; i++)
-        if (look->config.members[i].role == ADAPTER_STANDBY &&
-            membership_standby(t, group, look, i, has(want, n_want, look->config.members[i].id)))
+    if (wished(t, group, view) || n_want == 0 || remove_lost(t, group, view)) return;
+    for (uint32_t i = 0; i < view->config.n; i++)
+        if (view->config.members[i].role == ADAPTER_STANDBY &&
+            membership_standby(t, group, view, i, has(want, n_want, view->config.members[i].id)))
             return;
-    if (add_missing(t, group, look, want, n_want)) return;
-    if (remove_extra(t, group, look, want, n_want)) return;
-    if (is_done(look, want, n_want)) transfer_to_preferred(t, group, look, at_once);
+    if (add_missing(t, group, view, want, n_want)) return;
+    if (remove_extra(t, group, view, want, n_want)) return;
+    if (is_done(view, want, n_want)) transfer_to_preferred(t, group, view, at_once);
 }
 
 /* count_moving - groups of ours with a standby that is there. */
 static uint32_t count_moving(struct cluster *c)
 {
     uint32_t n_moving = 0;
-    struct look look;
+    struct group_view view;
 
     for (uint32_t i = 0; i < c->n_all; i++) {
-        if (!is_led(cluster_group_at(c, i)) || !look_at(cluster_group_at(c, i), &look)) continue;
-        for (uint32_t k = 0; k < look.config.n; k++)
-            if (look.config.members[k].role == ADAPTER_STANDBY &&
-                is_linked(c, look.config.members[k].id)) {
+        if (!look_at(cluster_group_at(c, i), &view)) continue;
+        for (uint32_t k = 0; k < view.config.n; k++)
+            if (view.config.members[k].role == ADAPTER_STANDBY &&
+                is_linked(c, view.config.members[k].id)) {
                 n_moving++;
                 break;
             }
@@ -365,67 +357,12 @@ static uint32_t count_moving(struct cluster *c)
     return n_moving;
 }
 
-static uint32_t give_everything(struct cluster *c, uint64_t now_ms);
-
-void membership_turn(struct cluster *c, uint64_t now_ms)
-{
-    struct turn t = {.c = c, .now_ms = now_ms, .n_moving = count_moving(c)};
-    bool at_once = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
-    uint32_t first = (uint32_t)(now_ms / RECONCILE_EVERY_MS) % c->n_all; /* each gets its turn */
-    struct look look;
-
-    if (METRIC_READ(c->stopping)) return;
-    if (reconciler_drained(c)) give_everything(c, now_ms);
-    if (at_once)
-        for (uint32_t i = 0; i < c->n_all; i++) {
-            c->reconciler->changes[i].hold_until_ms = 0;
-            c->reconciler->changes[i].preferred_since_ms = 1; /* for long enough */
-        }
-    for (uint32_t i = 0; i < c->n_all && t.n_steps < STEPS_MAX; i++) {
-        struct group *group = cluster_group_at(c, (first + i) % c->n_all);
-
-        if (is_led(group) && look_at(group, &look)) membership_group(&t, group, &look, at_once);
-        else if (!at_once) c->reconciler->changes[group->index].preferred_since_ms = 0;
-    }
-}
-
-size_t membership_report(struct cluster *c, uint64_t now_ms, char *at, size_t room)
-{
-    struct pack p = pack_into(at, room);
-    char *n_at;
-    uint16_t n = 0;
-    struct look look;
-
-    (void)now_ms;
-    pack_u64(&p, c->reconciler->placed_epoch);
-    n_at = p.at;
-    pack_u16(&p, 0);
-    for (uint32_t i = 0; i < c->n_all; i++) {
-        const uint64_t *want = NULL;
-        uint32_t n_want = reconciler_wants(c, i, &want), n_ids;
-
-        if (!is_led(cluster_group_at(c, i)) || !look_at(cluster_group_at(c, i), &look)) continue;
-        n_ids = look.config.n < RECONCILE_MEMBERS_MAX ? look.config.n : RECONCILE_MEMBERS_MAX;
-        pack_u16(&p, (uint16_t)i);
-        pack_u64(&p, look.term);
-        pack_u8(&p, n_want > 0 && is_done(&look, want, n_want));
-        pack_u8(&p, (uint8_t)n_ids);
-        for (uint32_t k = 0; k < n_ids; k++) pack_u64(&p, look.config.members[k].id);
-        n++;
-    }
-    n_at[0] = (char)(n & 0xff);
-    n_at[1] = (char)(n >> 8);
-    return pack_done(&p, at);
-}
-
-/* ---- handing everything over ----------------------------------------------------------------- */
-
 /* has_heir - somebody could take it, and may answer soon. */
-static bool has_heir(struct cluster *c, const struct look *look)
+static bool has_heir(struct cluster *c, const struct group_view *view)
 {
-    for (uint32_t i = 0; i < look->config.n; i++)
-        if (look->config.members[i].role == ADAPTER_VOTER &&
-            can_lead(c, look->config.members[i].id))
+    for (uint32_t i = 0; i < view->config.n; i++)
+        if (view->config.members[i].role == ADAPTER_VOTER &&
+            can_lead(c, view->config.members[i].id))
             return true;
     return false;
 }
@@ -435,7 +372,7 @@ static bool has_heir(struct cluster *c, const struct look *look)
 static uint32_t give_everything(struct cluster *c, uint64_t now_ms)
 {
     uint32_t n = 0;
-    struct look look;
+    struct group_view view;
 
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
@@ -449,16 +386,67 @@ static uint32_t give_everything(struct cluster *c, uint64_t now_ms)
         }
         pthread_mutex_unlock(&group->lock);
         if (!leads) continue;
-        if (transferring || !look_at(group, &look)) {
+        if (transferring || !look_at(group, &view)) {
             n += transferring;
             continue;
         }
-        to = best(c, &look, NULL, 0, now_ms);
+        to = best(c, &view, NULL, 0, now_ms);
         if (to != 0) hand_over(c, group, to, now_ms);
-        n += to != 0 || has_heir(c, &look);
+        n += to != 0 || has_heir(c, &view);
     }
     return n;
 }
+
+void membership_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct turn t = {.c = c, .now_ms = now_ms, .n_moving = count_moving(c)};
+    bool at_once = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
+    uint32_t first = (uint32_t)(now_ms / RECONCILE_EVERY_MS) % c->n_all; /* each gets its turn */
+    struct group_view view;
+
+    if (METRIC_READ(c->stopping)) return;
+    if (reconciler_drained(c)) give_everything(c, now_ms);
+    if (at_once)
+        for (uint32_t i = 0; i < c->n_all; i++) {
+            c->reconciler->changes[i].hold_until_ms = 0;
+            c->reconciler->changes[i].preferred_since_ms = 1; /* for long enough */
+        }
+    for (uint32_t i = 0; i < c->n_all && t.n_steps < STEPS_MAX; i++) {
+        struct group *group = cluster_group_at(c, (first + i) % c->n_all);
+
+        if (look_at(group, &view)) membership_group(&t, group, &view, at_once);
+        else if (!at_once) c->reconciler->changes[group->index].preferred_since_ms = 0;
+    }
+}
+
+size_t membership_report(struct cluster *c, char *at, size_t room)
+{
+    struct pack p = pack_into(at, room);
+    char *n_at;
+    uint16_t n = 0;
+    struct group_view view;
+
+    pack_u64(&p, c->reconciler->placed_epoch);
+    n_at = p.at;
+    pack_u16(&p, 0);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        const uint64_t *want = NULL;
+        uint32_t n_want = reconciler_wants(c, i, &want), n_ids;
+
+        if (!look_at(cluster_group_at(c, i), &view)) continue;
+        n_ids = view.config.n < RECONCILE_MEMBERS_MAX ? view.config.n : RECONCILE_MEMBERS_MAX;
+        pack_u16(&p, (uint16_t)i);
+        pack_u64(&p, view.term);
+        pack_u8(&p, n_want > 0 && is_done(&view, want, n_want));
+        pack_u8(&p, (uint8_t)n_ids);
+        for (uint32_t k = 0; k < n_ids; k++) pack_u64(&p, view.config.members[k].id);
+        n++;
+    }
+    le_put(n_at, n, 2);
+    return packed(&p).bytes;
+}
+
+/* ---- handing everything over ----------------------------------------------------------------- */
 
 uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
 {
@@ -484,10 +472,10 @@ static bool is_remainder(struct cluster *c, uint32_t i, uint64_t now_ms)
     if (n_want == 0 || has(want, n_want, c->replica->self)) return false;
     pthread_mutex_lock(&group->lock);
     remainder =
-        group->member != NULL && group->adapter != NULL && !group->member->installing &&
+        group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
         adapter_state(group->adapter) != ADAPTER_LEADER &&
         (group->last_index > 0 || group->applied > 0) &&
-        now_ms - group->member->leader_heard_ms > SILENT_ELECTIONS * c->settings.election_ms;
+        now_ms - group->member->staleness.heard_ms > SILENT_ELECTIONS * c->settings.election_ms;
     pthread_mutex_unlock(&group->lock);
     return remainder;
 }
@@ -497,19 +485,12 @@ void membership_forget(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct membership_change *change = &c->reconciler->changes[i];
         struct peer *peer;
-        char at[16];
-        struct pack p = pack_into(at, sizeof at);
-        struct slice part;
 
         if (now_ms - change->asked_ms < ASK_EVERY_MS || !is_remainder(c, i, now_ms)) continue;
         peer = peer_of_id(c, leader_of(c, i));
         if (peer == NULL) continue;
         change->asked_ms = now_ms;
-        pack_u8(&p, RECONCILE_ASK);
-        pack_u16(&p, (uint16_t)i);
-        pack_u64(&p, now_ms);
-        part = slice_of(at, pack_done(&p, at));
-        peer_send(peer, LINK_RECONCILE, LINK_STREAM_CONTROL, &part, 1);
+        reconcile_tell(peer, RECONCILE_ASK, i, &now_ms, 1);
     }
 }
 
@@ -529,21 +510,13 @@ static bool is_out(struct group *group, uint64_t id)
 void membership_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)
 {
     struct group *group = cluster_group_at(c, i);
-    char at[16];
-    struct pack p = pack_into(at, sizeof at);
-    struct slice part;
     bool out;
 
     pthread_mutex_lock(&group->lock);
     out = group->member != NULL && group->adapter != NULL && member_leads(group) &&
           is_out(group, peer->id);
     pthread_mutex_unlock(&group->lock);
-    if (!out) return;
-    pack_u8(&p, RECONCILE_GONE);
-    pack_u16(&p, (uint16_t)i);
-    pack_u64(&p, when_ms);
-    part = slice_of(at, pack_done(&p, at));
-    peer_send(peer, LINK_RECONCILE, LINK_STREAM_CONTROL, &part, 1);
+    if (out) reconcile_tell(peer, RECONCILE_GONE, i, &when_ms, 1);
 }
 
 void membership_gone(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t now_ms)

@@ -6,8 +6,6 @@
  */
 #include "core/replica/membership/reconciler.h"
 
-#include <stdio.h>
-
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
@@ -19,65 +17,17 @@ int reconciler_open(struct cluster *c, struct error *error)
 {
     struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
 
-    c->members = mem_zalloc(MEM_OTHER, sizeof *c->members);
-    if (s != NULL) s->applied = mem_zalloc(MEM_OTHER, sizeof *s->applied);
-    if (s != NULL) s->incoming = mem_zalloc(MEM_OTHER, sizeof *s->incoming);
-    if (s == NULL || c->members == NULL || s->applied == NULL || s->incoming == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    c->members = &s->newest;
+    c->applied_members = &s->applied;
     registry_read(c);
     metadata_changed(c);
     return 0;
 }
 
-void reconciler_close(struct cluster *c)
-{
-    if (c->reconciler != NULL) {
-        mem_free(MEM_OTHER, c->reconciler->applied);
-        mem_free(MEM_OTHER, c->reconciler->incoming);
-    }
-    mem_free(MEM_OTHER, c->reconciler);
-    mem_free(MEM_OTHER, c->members);
-    c->reconciler = NULL;
-    c->members = NULL;
-}
-
-void metadata_changed(struct cluster *c)
-{
-    __atomic_store_n(&c->removed, members_state(c->members, c->replica->self) == MEMBER_REMOVED,
-                     __ATOMIC_RELEASE);
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
-}
-
-bool cluster_is_removed(const struct cluster *c)
-{
-    return __atomic_load_n(&c->removed, __ATOMIC_ACQUIRE) && bootstrap_state(c) == BOOTSTRAP_FORMED;
-}
-
-/* Who has no room for changes would refuse them for everybody, if it led. */
-bool reconciler_drained(const struct cluster *c)
-{
-    return METRIC_READ(c->reconciler->drained) || !log_accepts(c->replica->log);
-}
+void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 
 /* ---- where groups belong --------------------------------------------------------------------- */
-
-uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret)
-{
-    const struct reconciler *s = c->reconciler;
-
-    if (s->placed_epoch == 0) return 0;
-    *ret = group == c->replica->n_groups ? s->metadata : s->ring.members[group];
-    return group == c->replica->n_groups ? s->n_metadata : s->ring.n_members;
-}
-
-uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group)
-{
-    const struct reconciler *s = c->reconciler;
-
-    if (s->placed_epoch == 0) return 0;
-    if (group < c->replica->n_groups) return s->leaders[group];
-    return s->n_metadata > 0 ? s->metadata[0] : 0;
-}
 
 /* place - once for each registry.  Not while it is being made: it names some of the founders only,
  * and the others would lose their groups. */
@@ -111,32 +61,23 @@ static void place(struct cluster *c)
 /* is_fresh - nobody who is linked knows a newer registry. */
 static bool is_fresh(struct cluster *c)
 {
-    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
+    uint32_t n = cluster_n_peers(c);
 
     for (uint32_t i = 0; i < n; i++)
-        if (c->peers[i].linked && c->peers[i].members_epoch > c->reconciler->placed_epoch)
+        if (peer_is_linked(&c->peers[i]) && c->peers[i].members_epoch > c->reconciler->placed_epoch)
             return false;
     return c->reconciler->placed_epoch > 0;
 }
 
 /* ---- the turn -------------------------------------------------------------------------------- */
 
-void reconciler_broadcast(struct cluster *c, const struct pack *p, const char *from)
-{
-    const struct slice part = slice_of(from, pack_done(p, from));
-    uint32_t n = __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE);
-
-    for (uint32_t i = 0; part.bytes > 0 && i < n; i++)
-        peer_send(&c->peers[i], LINK_RECONCILE, LINK_STREAM_CONTROL, &part, 1);
-}
-
-static void note_report(struct cluster *c, uint64_t from, struct unpack *u, uint64_t now_ms)
+static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 {
     uint64_t epoch = unpack_u64(u);
 
     pthread_mutex_lock(&c->lock);
     for (uint32_t n = unpack_u16(u); n > 0 && !u->bad; n--) {
-        struct report report = {.heard_ms = now_ms, .epoch = epoch, .from = from};
+        struct report report = {.heard_ms = now_ms, .epoch = epoch};
         uint32_t group = unpack_u16(u);
 
         report.term = unpack_u64(u);
@@ -161,13 +102,12 @@ static void report(struct cluster *c, uint64_t now_ms)
     at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
     if (at == NULL) return;
     at[0] = RECONCILE_REPORT;
-    bytes = membership_report(c, now_ms, at + 1, REPORT_BYTES - 1);
+    bytes = membership_report(c, at + 1, REPORT_BYTES - 1);
     if (bytes > 0) {
         struct unpack u = unpack_of(slice_of(at + 1, bytes));
-        const struct pack p = {at + 1 + bytes, at + REPORT_BYTES, false};
 
-        note_report(c, c->replica->self, &u, now_ms);
-        reconciler_broadcast(c, &p, at);
+        note_report(c, &u, now_ms);
+        peers_tell_all(c, LINK_RECONCILE, slice_of(at, 1 + bytes));
     }
     mem_free(MEM_BUFFER, at);
 }
@@ -177,8 +117,8 @@ static void check_file(struct cluster *c)
 {
     c->reconciler->checked = true;
     pthread_mutex_lock(&c->lock);
-    if (memcmp(c->members->cluster, bootstrap_cluster_id(c), 16) != 0 && c->members->epoch > 0)
-        *c->members = *c->reconciler->applied;
+    if (memcmp(c->members->cluster, c->id, 16) != 0 && c->members->epoch > 0)
+        *c->members = *c->applied_members;
     metadata_changed(c);
     pthread_mutex_unlock(&c->lock);
 }
@@ -211,12 +151,11 @@ void reconciler_turn(struct cluster *c, uint64_t now_ms)
 
 /* ---- what others say ------------------------------------------------------------------------- */
 
-static int members_heard(struct cluster *c, struct peer *peer, struct slice payload,
-                         struct error *error)
+int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
+                             struct error *error)
 {
-    struct members *m = c->reconciler->incoming;
-    const uint8_t *ours =
-        bootstrap_state(c) == BOOTSTRAP_FORMED ? bootstrap_cluster_id(c) : peer->cluster_id;
+    struct members *m = &c->reconciler->incoming;
+    const uint8_t *ours = bootstrap_state(c) == BOOTSTRAP_FORMED ? c->id : peer->cluster_id;
 
     if (peer->bootstrap != BOOTSTRAP_FORMED) return 0;
     if (members_decode(payload, m, error) != 0) {
@@ -242,15 +181,17 @@ static void drain(struct cluster *c, bool on)
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
-static void reconciler_message(struct cluster *c, struct peer *peer, struct unpack *u,
-                               uint64_t now_ms)
+void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
     uint8_t kind = unpack_u8(u);
     uint32_t group;
 
     switch (kind) {
-    case RECONCILE_PROPOSE: registry_proposed(c, unpack_rest(u)); return;
-    case RECONCILE_REPORT: note_report(c, peer->id, u, now_ms); return;
+    case RECONCILE_PROPOSE: /* never passed on: two nodes may take each other for the leader */
+        if (leader_of(c, c->replica->n_groups) == c->replica->self)
+            registry_propose(c, unpack_rest(u));
+        return;
+    case RECONCILE_REPORT: note_report(c, u, now_ms); return;
     case RECONCILE_DRAIN: drain(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
     case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;
@@ -267,14 +208,4 @@ static void reconciler_message(struct cluster *c, struct peer *peer, struct unpa
     case RECONCILE_HOLD: c->reconciler->changes[group].hold_until_ms = now_ms + HOLD_MS; break;
     default: break; /* of a later version */
     }
-}
-
-int reconciler_heard(struct cluster *c, struct peer *peer, uint8_t kind, struct slice payload,
-                     uint64_t now_ms, struct error *error)
-{
-    struct unpack u = unpack_of(payload);
-
-    if (kind == LINK_MEMBERS) return members_heard(c, peer, payload, error);
-    if (bootstrap_state(c) == BOOTSTRAP_FORMED) reconciler_message(c, peer, &u, now_ms);
-    return 0;
 }

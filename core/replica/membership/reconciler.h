@@ -17,7 +17,7 @@
 #ifndef CORE_REPLICA_MEMBERSHIP_RECONCILER_H
 #define CORE_REPLICA_MEMBERSHIP_RECONCILER_H
 
-#include "core/replica/membership/roster.h"
+#include "core/replica/membership/membership.h"
 
 #define RECONCILE_EVERY_MS 200u
 #define RECONCILE_REPORT_MS 1000u
@@ -41,7 +41,7 @@ enum reconciler_kind {
 /* What a group's leader said last of it. */
 struct report {
     uint64_t heard_ms; /* 0: nothing */
-    uint64_t term, epoch, from;
+    uint64_t term, epoch;
     bool done; /* its members are those that the ring wants */
     uint32_t n;
     uint64_t ids[RECONCILE_MEMBERS_MAX];
@@ -59,9 +59,18 @@ struct absence {
     uint64_t id, since_ms;
 };
 
+struct barrier {              /* barrier.c */
+    uint64_t wanted, reached; /* atomic: numbers of rounds */
+    uint64_t running;         /* the cluster's thread's; it is over when it is reached */
+    struct barrier_place {
+        uint64_t asked_ms, term, index; /* index 0: the leader has not answered */
+        bool done;
+    } places[CLUSTER_GROUPS_MAX];
+};
+
 struct reconciler {
-    struct members *applied;  /* what the metadata group's log says; cluster->lock */
-    struct members *incoming; /* of the message that is being looked at */
+    struct members newest, applied; /* what struct cluster points to */
+    struct members incoming;        /* of the message that is being looked at */
     /* Where groups belong, by the registry of this epoch. */
     uint64_t placed_epoch;
     struct ring ring;
@@ -71,6 +80,7 @@ struct reconciler {
     struct report reports[CLUSTER_GROUPS_MAX]; /* cluster->lock */
     struct membership_change changes[CLUSTER_GROUPS_MAX];
     struct absence absences[CLUSTER_NODES_MAX];
+    struct barrier barrier;
     uint32_t drained, rebalance; /* atomic */
     bool checked;                /* the file `members` was found to be of this cluster */
     uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_transfer_ms;
@@ -83,25 +93,47 @@ struct reconciler {
 uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret);
 /* reconciler_preferred_leader - who should lead it; 0: nobody. */
 uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group);
-/* reconciler_broadcast - to every node that is linked. */
-void reconciler_broadcast(struct cluster *c, const struct pack *p, const char *from);
+/* reconcile_tell - a message about a group, with n numbers of 64 bits: at most three. */
+void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,
+                    const uint64_t *numbers, size_t n);
+/* report_names - is the node a member, as that report says? */
+bool report_names(const struct report *report, uint64_t id);
+/* cluster_is_led - by a node that can be reached, as far as is known.  Takes the group's lock. */
+bool cluster_is_led(struct cluster *c, uint32_t group);
 
 /* registry_turn - the metadata group's leader proposes what is due. */
 void registry_turn(struct cluster *c, uint64_t now_ms);
 /* registry_read, registry_save - the file `members`: what was known before a restart. */
 void registry_read(struct cluster *c);
 void registry_save(struct cluster *c, uint64_t now_ms);
-/* registry_proposed - another node wants this proposed. */
-void registry_proposed(struct cluster *c, struct slice command);
 
 /* membership_turn - one step for groups led here. */
 void membership_turn(struct cluster *c, uint64_t now_ms);
 /* membership_report - write what we lead. */
-size_t membership_report(struct cluster *c, uint64_t now_ms, char *at, size_t room);
+size_t membership_report(struct cluster *c, char *at, size_t room);
 /* membership_forget - ask about groups that we seem not to be in any more.  membership_asked,
  * membership_gone - what another node asks, and what it answers. */
 void membership_forget(struct cluster *c, uint64_t now_ms);
 void membership_asked(struct cluster *c, struct peer *peer, uint32_t group, uint64_t when_ms);
 void membership_gone(struct cluster *c, uint32_t group, uint64_t when_ms, uint64_t now_ms);
+
+void barrier_turn(struct cluster *c, uint64_t now_ms);
+/* barrier_asked - a peer wants one of a group that we lead, it thinks.  barrier_heard - its answer.
+ */
+void barrier_asked(struct cluster *c, struct peer *peer, uint32_t group, uint64_t number);
+void barrier_heard(struct cluster *c, uint32_t group, struct unpack *u);
+
+int reconciler_open(struct cluster *c, struct error *error);
+void reconciler_close(struct cluster *c);
+void reconciler_turn(struct cluster *c, uint64_t now_ms);
+void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
+int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
+                             struct error *error); /* LINK_MEMBERS */
+/* reconciler_drained - this node is to lead nothing: an operator wants it so, or its disk is
+ * full. */
+bool reconciler_drained(const struct cluster *c);
+/* registry_propose - have a command of members.h proposed by the metadata group's leader, wherever
+ * it is.  0: on its way. */
+int registry_propose(struct cluster *c, struct slice command);
 
 #endif

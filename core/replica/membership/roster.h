@@ -24,6 +24,19 @@
 #define ROSTER_REFUSED_MAX 64u /* the oldest is forgotten */
 #define ROSTER_BYTES_MAX (64u + CLUSTER_NODES_MAX * 300u)
 
+/* Who was there when this node's cluster was founded, or when it joined it. */
+struct founder {
+    uint64_t id;
+    uint8_t uuid[16];
+    uint16_t peer_port, client_port;
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+};
+struct roster {
+    uint8_t id[16]; /* the cluster's */
+    uint32_t n_groups, replicas, n;
+    struct founder all[CLUSTER_NODES_MAX]; /* by name */
+};
+
 enum folder_state {
     FOLDER_NOTHING,
     FOLDER_ACCEPTED,
@@ -47,12 +60,22 @@ int folder_read(struct disk *disk, const char *dir, struct folder *ret, struct e
 int folder_write(struct disk *disk, const char *dir, const struct folder *folder, bool *ret_either,
                  struct error *error);
 
-/* Of bootstrap.c: bootstrap_folder - the cluster's own.  bootstrap_change - the folder says so from
- * now on, durably; on failure (false; it has been logged) it says what it said, or the node ends.
- * bootstrap_add_self - this node, as it is. */
-struct folder *bootstrap_folder(const struct cluster *c);
-bool bootstrap_change(struct cluster *c, enum folder_state state);
-void bootstrap_add_self(const struct cluster *c, struct roster *roster);
+/* folder_change - c->folder says so from now on, durably; on failure (false; it has been logged) it
+ * says what it said, or the node ends.  folder_publish - other threads see what it says. */
+bool folder_change(struct cluster *c, enum folder_state state);
+void folder_publish(struct cluster *c);
+/* bootstrap_roster - NULL: there is none. */
+const struct roster *bootstrap_roster(const struct cluster *c);
+/* protocol_turn - put a newer version of protocol.h in force, once all members speak it. */
+void protocol_turn(struct cluster *c, uint64_t now_ms);
+
+struct founder founder_of_self(const struct cluster *c);
+struct founder founder_of_peer(const struct peer *peer);
+struct founder founder_of_member(const struct members_node *node);
+void founder_pack(struct pack *p, const struct founder *a);
+void founder_unpack(struct unpack *u, struct founder *ret);
+/* roster_init - without an id, and with this node as its only member. */
+void roster_init(const struct cluster *c, struct roster *ret);
 
 /* roster_why - what is wrong with it, or NULL. */
 const char *roster_why(const struct roster *roster);
@@ -63,8 +86,6 @@ bool roster_unpack(struct unpack *u, struct roster *ret);
 void roster_sort(struct roster *roster);
 /* roster_find - the place of a member, or -1. */
 int roster_find(const struct roster *roster, uint64_t id);
-/* roster_members - the registry that this roster begins with. */
-int roster_members(const struct roster *roster, struct members *ret, struct error *error);
 /* roster_start - its first configuration, for every group that is still empty and that the ring
  * gives to this node. */
 int roster_start(struct cluster *c, const struct roster *roster, struct error *error);

@@ -4,6 +4,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/replica/cluster_private.h"
+
 /* Where the metadata group's point is: never moves, however many data groups there are. */
 #define METADATA_KEY UINT64_MAX
 

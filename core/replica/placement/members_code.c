@@ -18,42 +18,17 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/replica/placement/members.h"
+#include "core/replica/cluster_private.h"
 
 #define FORMAT 1
 #define EPOCH_MAX (UINT64_MAX / 2) /* it must be able to rise */
 
-/* ---- writing: counts on when there is no room, so that the caller learns it once, at the end - */
-
-struct writer {
-    char *at, *end;
-    bool full;
-};
-
-static void put(struct writer *w, const void *bytes, size_t n)
-{
-    if ((size_t)(w->end - w->at) < n) {
-        w->full = true;
-        return;
-    }
-    memcpy(w->at, bytes, n);
-    w->at += n;
-}
-
-static void put_number(struct writer *w, uint64_t value, size_t n)
-{
-    unsigned char bytes[8];
-
-    for (size_t i = 0; i < n; i++) bytes[i] = (unsigned char)(value >> (8 * i));
-    put(w, bytes, n);
-}
-
-static void put_text(struct writer *w, const char *text)
+static void put_text(struct pack *w, const char *text)
 {
     size_t n = strlen(text);
 
-    put_number(w, n, 2);
-    put(w, text, n);
+    pack_number(w, n, 2);
+    pack_bytes(w, text, n);
 }
 
 /* ---- reading: the first thing that is wrong is remembered, the rest reads zeros -------------- */
@@ -76,12 +51,10 @@ static void get(struct reader *r, void *ret, size_t n)
 
 static uint64_t get_number(struct reader *r, size_t n)
 {
-    unsigned char bytes[8];
-    uint64_t value = 0;
+    char bytes[8];
 
     get(r, bytes, n);
-    for (size_t i = n; i-- > 0;) value = value << 8 | bytes[i];
-    return value;
+    return le_get(bytes, n);
 }
 
 static void wrong(struct reader *r, const char *why)
@@ -192,29 +165,29 @@ static const char *command_why(const struct members_command *c)
 
 int members_command_encode(const struct members_command *c, void *at, struct error *error)
 {
-    struct writer w = {at, (char *)at + MEMBERS_COMMAND_BYTES, false};
+    struct pack w = pack_into(at, MEMBERS_COMMAND_BYTES);
     unsigned parts = parts_of(c->kind);
     const char *why = command_why(c);
 
     if (why != NULL) return error_set(error, LOOM_E_INVALID, "a command of the cluster %s", why);
-    put_number(&w, FORMAT, 1);
-    put_number(&w, c->kind, 1);
-    if (parts & CLUSTER) put(&w, c->cluster, sizeof c->cluster);
+    pack_number(&w, FORMAT, 1);
+    pack_number(&w, c->kind, 1);
+    if (parts & CLUSTER) pack_bytes(&w, c->cluster, sizeof c->cluster);
     if (parts & GEOMETRY) {
-        put_number(&w, c->n_groups, 4);
-        put_number(&w, c->replicas, 4);
+        pack_number(&w, c->n_groups, 4);
+        pack_number(&w, c->replicas, 4);
     }
-    if (parts & EPOCH) put_number(&w, c->epoch, 8);
-    if (parts & OLD) put_number(&w, c->old, 8);
-    if (parts & ID) put_number(&w, c->id, 8);
-    if (parts & UUID) put(&w, c->uuid, sizeof c->uuid);
+    if (parts & EPOCH) pack_number(&w, c->epoch, 8);
+    if (parts & OLD) pack_number(&w, c->old, 8);
+    if (parts & ID) pack_number(&w, c->id, 8);
+    if (parts & UUID) pack_bytes(&w, c->uuid, sizeof c->uuid);
     if (parts & NAME) put_text(&w, c->name);
     if (parts & ADDRESSES) {
         put_text(&w, c->client);
         put_text(&w, c->peer);
     }
     if (parts & LINE) {
-        put_number(&w, c->at_ms, 8);
+        pack_number(&w, c->at_ms, 8);
         put_text(&w, c->text);
     }
     LOOM_ASSERT(!w.full);
@@ -264,12 +237,12 @@ static uint64_t first_audit(uint64_t n_audits)
     return n_audits < MEMBERS_AUDITS_MAX ? 0 : n_audits - MEMBERS_AUDITS_MAX;
 }
 
-static void put_member(struct writer *w, const struct members_node *member)
+static void put_member(struct pack *w, const struct members_node *member)
 {
-    put_number(w, member->id, 8);
-    put_number(w, member->joined, 8);
-    put_number(w, member->state, 1);
-    put(w, member->uuid, sizeof member->uuid);
+    pack_number(w, member->id, 8);
+    pack_number(w, member->joined, 8);
+    pack_number(w, member->state, 1);
+    pack_bytes(w, member->uuid, sizeof member->uuid);
     put_text(w, member->name);
     put_text(w, member->client);
     put_text(w, member->peer);
@@ -277,25 +250,25 @@ static void put_member(struct writer *w, const struct members_node *member)
 
 size_t members_encode(const struct members *members, void *at, size_t room)
 {
-    struct writer w = {at, (char *)at + room, false};
+    struct pack w = pack_into(at, room);
 
-    put_number(&w, FORMAT, 1);
-    put(&w, members->cluster, sizeof members->cluster);
-    put_number(&w, members->n_groups, 4);
-    put_number(&w, members->replicas, 4);
-    put_number(&w, members->epoch, 8);
-    put_number(&w, members->n_joined, 8);
-    put_number(&w, members->n, 4);
+    pack_number(&w, FORMAT, 1);
+    pack_bytes(&w, members->cluster, sizeof members->cluster);
+    pack_number(&w, members->n_groups, 4);
+    pack_number(&w, members->replicas, 4);
+    pack_number(&w, members->epoch, 8);
+    pack_number(&w, members->n_joined, 8);
+    pack_number(&w, members->n, 4);
     for (uint32_t i = 0; i < members->n; i++) put_member(&w, &members->all[i]);
-    put_number(&w, members->n_removed, 4);
-    for (uint32_t i = 0; i < members->n_removed; i++) put_number(&w, members->removed[i], 8);
-    put_number(&w, members->n_audits, 8);
+    pack_number(&w, members->n_removed, 4);
+    for (uint32_t i = 0; i < members->n_removed; i++) pack_number(&w, members->removed[i], 8);
+    pack_number(&w, members->n_audits, 8);
     for (uint64_t i = first_audit(members->n_audits); i < members->n_audits; i++) {
         const struct members_audit *line = &members->audits[i % MEMBERS_AUDITS_MAX];
-        put_number(&w, line->at_ms, 8);
+        pack_number(&w, line->at_ms, 8);
         put_text(&w, line->text);
     }
-    return w.full ? 0 : (size_t)(w.at - (char *)at);
+    return packed(&w).bytes;
 }
 
 static void get_head(struct reader *r, struct members *ret)

@@ -1,6 +1,5 @@
 /* adapter.c - the adapter's life: opened, started from what the disk says, asked to propose, told
  * what is durable and what time it is.  The engine itself is only called in adapter_step.c. */
-#include <string.h>
 
 #include "core/base/mem.h"
 #include "core/replica/raft/adapter_private.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/replica/membership/roster.h"
+#include "core/replica/membership/membership.h"
 
 /* One group, as far as the log has been read. */
 struct past {
@@ -43,7 +43,8 @@ struct history *history_open(struct replica *r, struct applier *applier, struct 
     }
     h->r = r;
     h->applier = applier;
-    h->single_until = bootstrap_single_until(r->cluster);
+    h->single_until =
+        r->cluster->folder->state == FOLDER_NOTHING ? UINT64_MAX : r->cluster->folder->single_until;
     return h;
 }
 
@@ -172,10 +173,7 @@ static int apply_entry(struct history *h, uint16_t group, const struct adapter_e
     int rc = 0;
 
     if (entry->type != ADAPTER_COMMAND) return 0;
-    applier_set_range(h->applier, h->single ? 0 : g->first_partition,
-                      h->single ? 0 : g->n_partitions);
-    applier_set_dedup(h->applier, &g->dedup);
-    applier_set_stage(h->applier, &g->stage);
+    applier_set_group(h->applier, g, !h->single);
     if (group == h->r->n_groups)
         rc = metadata_apply(h->r->cluster, entry->index, entry->payload, error);
     else rc = applier_run(h->applier, entry->payload, &stamp_ms, &n, error);
@@ -227,21 +225,6 @@ static void fold(struct past *past)
     cut(past, 0);
 }
 
-static void clear(struct history *h, uint16_t group)
-{
-    struct group *g = &h->r->groups[group];
-
-    group_clear_sections(g);
-    if (group == h->r->n_groups) metadata_load(h->r->cluster, slice_of("", 0), NULL);
-    for (uint32_t i = 0; i < g->n_partitions; i++) {
-        struct partition *p = store_partition(h->r->store, g->first_partition + i);
-
-        partition_apply(p, 0);
-        partition_clear(p, -1);
-        partition_unlock(p);
-    }
-}
-
 /* reset - index 0: the node left the group, whose log ended at term (member_forget()).  Is the
  * snapshot that was loaded of before, or did the node come back, and it is of after that?  Of
  * something newer than that log it is of after; else what follows tells: coming back begins with a
@@ -271,7 +254,8 @@ static void leave(struct history *h, uint16_t group)
     uint64_t term = past->current_term, vote = past->vote;
 
     if (!past->left) return;
-    clear(h, group);
+    group_clear(&h->r->groups[group]);
+    if (group == h->r->n_groups) metadata_load(h->r->cluster, slice_of("", 0), NULL);
     past_free(past);
     past->current_term = term;
     past->vote = vote;
@@ -319,8 +303,7 @@ static int raise_term(struct history *h, uint32_t i, struct past *past, struct e
 
     past->current_term++;
     past->vote = r->self;
-    if (log_append(r->log, &frame, 1) != 0 && log_flush(r->log, 60000) == 0) return 0;
-    return error_set(error, LOOM_E_IO, "%s: the first write to the log failed", r->dir);
+    return replica_write_durably(r, &frame, 1, error);
 }
 
 static struct adapter_boot boot_of(struct past *past)
@@ -368,7 +351,7 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
 {
     struct adapter_config config;
 
-    *ret = h->foreign && bootstrap_folder(h->r->cluster)->state == FOLDER_NOTHING;
+    *ret = h->foreign && h->r->cluster->folder->state == FOLDER_NOTHING;
     for (uint32_t i = 0; *ret && i <= h->r->n_groups; i++) {
         struct adapter_boot boot = boot_of(&h->past[i]);
         int rc = adapter_boot_config(&boot, &config, error);
@@ -426,18 +409,6 @@ static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error
     return rc;
 }
 
-/* take_in - what has been written, as if it had been read. */
-static int take_in(struct history *h, const struct log_frame *frames, size_t n,
-                   uint64_t *ret_stamp_ms, struct error *error)
-{
-    int rc = 0;
-
-    h->bundle = frames[0].position;
-    for (size_t i = 0; rc == 0 && i < n; i++)
-        if (frames[i].kind == LOG_ENTRY) rc = add_entry(h, &frames[i], error);
-    return rc == 0 ? commit_forced(h, ret_stamp_ms, error) : rc;
-}
-
 static int detach(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
 {
     struct replica *r = h->r;
@@ -452,9 +423,11 @@ static int detach(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     if (rc == 0 && force_is_new_cluster(r->cluster))
         rc = say_removed(h, frames, &n, command, error);
     if (rc == 0 && n > 0) {
-        if (log_append(r->log, frames, n) == 0 || log_flush(r->log, 60000) != 0)
-            rc = error_set(error, LOOM_E_IO, "%s: the first write to the log failed", r->dir);
-        if (rc == 0) rc = take_in(h, frames, n, ret_stamp_ms, error);
+        rc = replica_write_durably(r, frames, n, error);
+        h->bundle = frames[0].position; /* what has been written counts as if it had been read */
+        for (size_t i = 0; rc == 0 && i < n; i++)
+            if (frames[i].kind == LOG_ENTRY) rc = add_entry(h, &frames[i], error);
+        if (rc == 0) rc = commit_forced(h, ret_stamp_ms, error);
         if (rc == 0) rc = force_done(r->cluster, error);
     }
     mem_free(MEM_OTHER, frames);

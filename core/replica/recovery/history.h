@@ -13,6 +13,7 @@
 #define CORE_REPLICA_RECOVERY_HISTORY_H
 
 #include "core/replica/cluster_private.h"
+#include "core/replica/state/apply.h"
 
 struct history;
 struct history *history_open(struct replica *r, struct applier *applier, struct error *error);

@@ -7,7 +7,6 @@
  *   crc 89abcdef            CRC32C of the lines before, in hex
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,33 +17,12 @@
 #include "core/base/random.h"
 #include "core/journal/segment.h"
 #include "core/replica/placement/members.h"
+#include "core/replica/recovery/identity.h"
 #include "core/replica/recovery/remains.h"
-#include "core/replica/replica_private.h"
 
 #define FILE_NAME "node"
 #define FILE_BYTES 1024
 #define PATH_BYTES 4096
-
-static int failed(struct error *error, const char *path, const char *what, int rc)
-{
-    return error_set(error, LOOM_E_IO, "%s: %s: %s", path, what, strerror(-rc));
-}
-
-void id_text(const uint8_t id[16], char ret[ID_TEXT_BYTES])
-{
-    for (int i = 0; i < 16; i++) snprintf(ret + 2 * i, 3, "%02x", id[i]);
-}
-
-bool id_parse(const char *text, uint8_t ret[16])
-{
-    for (int i = 0; i < 16; i++) {
-        unsigned byte;
-
-        if (sscanf(text + 2 * i, "%2x", &byte) != 1) return false;
-        ret[i] = (uint8_t)byte;
-    }
-    return true;
-}
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -85,7 +63,7 @@ static int parse(struct replica *r, const char *path, char *text, struct error *
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static int write_file(struct replica *r, uint32_t n_groups, struct error *error)
+int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
 {
     char text[FILE_BYTES], uuid[ID_TEXT_BYTES];
     int n, rc;
@@ -98,17 +76,6 @@ static int write_file(struct replica *r, uint32_t n_groups, struct error *error)
     if (rc == 0) return 0;
     return error_set(error, LOOM_E_IO, "%s/%s: cannot be written: %s", r->dir, FILE_NAME,
                      strerror(-rc));
-}
-
-static int create(struct replica *r, struct error *error)
-{
-    random_entropy(r->uuid, sizeof r->uuid);
-    return write_file(r, r->n_groups, error);
-}
-
-int identity_regroup(struct replica *r, uint32_t n_groups, struct error *error)
-{
-    return write_file(r, n_groups, error);
 }
 
 /* ---- a folder without the file --------------------------------------------------------------- */
@@ -225,22 +192,19 @@ static int look_below(void *arg, const char *name)
 int identity_open(struct replica *r, struct error *error)
 {
     char path[PATH_BYTES], text[FILE_BYTES + 1];
-    int fd, rc = 0;
+    ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
+    int rc;
 
     snprintf(path, sizeof path, "%s/%s", r->dir, FILE_NAME);
-    fd = r->disk->ops->open(r->disk, path, DISK_READ);
-    if (fd == -ENOENT) {
+    if (bytes == -ENOENT) {
         rc = check_no_log(r, error);
         if (rc == 0) rc = groups_of_snapshot(r, error);
-        if (rc == 0) rc = create(r, error);
+        if (rc == 0) random_entropy(r->uuid, sizeof r->uuid);
+        if (rc == 0) rc = identity_write(r, r->n_groups, error);
         if (rc == 0) r->disk->ops->list(r->disk, r->dir, look_below, r);
-    } else if (fd < 0) {
-        rc = failed(error, path, "cannot be read", fd);
+    } else if (bytes < 0) {
+        rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
     } else {
-        ssize_t bytes = disk_read_all(r->disk, fd, 0, text, FILE_BYTES);
-
-        r->disk->ops->close(r->disk, fd);
-        if (bytes < 0) return failed(error, path, "cannot be read", (int)bytes);
         text[bytes] = '\0';
         rc = parse(r, path, text, error);
     }

@@ -12,8 +12,11 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/group/group.h"
+#include "core/replica/group/metadata.h"
 #include "core/replica/recovery/history.h"
 #include "core/replica/recovery/remains.h"
+#include "core/replica/snapshot/snapshotter.h"
 
 #define LOAD_THREADS_MAX 8
 
@@ -30,8 +33,7 @@ struct recovery {
     struct past past[CLUSTER_GROUPS_MAX];
     struct history *history; /* on a node of a cluster, instead of past */
     struct applier *applier;
-    uint64_t position;       /* to read the log from */
-    uint64_t snapshot_bytes; /* of progress: loading comes first */
+    uint64_t position; /* to read the log from */
     uint64_t stamp_ms, sequence;
     uint64_t used;      /* sequence of the snapshot that was loaded; 0: none */
     struct error unfit; /* what is wrong with the first one that was passed over */
@@ -61,11 +63,10 @@ static int cancelled(struct replica *r, struct error *error)
 struct load {
     struct recovery *recovery;
     const struct snapshot_found *found;
-    uint32_t next;  /* atomic: group to load next */
-    uint64_t bytes; /* atomic: of records loaded */
-    int rc;         /* atomic: the first failure */
-    struct error error;
-    pthread_mutex_t lock;
+    uint32_t next;      /* atomic: group to load next */
+    uint64_t bytes;     /* atomic: of records loaded */
+    int rc;             /* atomic: the first failure */
+    struct error error; /* written by the thread that set rc */
 };
 
 static int load_section(void *arg, struct slice piece, struct error *error)
@@ -104,13 +105,9 @@ static void *load_groups(void *arg)
             return NULL;
         rc = snapshot_load(r->disk, r->dir, load->found, load->found->cut.groups[i].group,
                            load_block, load, &error);
-        if (rc == 0) continue;
-        pthread_mutex_lock(&load->lock);
-        if (load->rc == 0) {
+        if (rc != 0 && __atomic_compare_exchange_n(&load->rc, &(int){0}, rc, false,
+                                                   __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
             load->error = error;
-            __atomic_store_n(&load->rc, rc, __ATOMIC_RELEASE);
-        }
-        pthread_mutex_unlock(&load->lock);
     }
 }
 
@@ -125,27 +122,11 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
                                                        : (uint32_t)n_cpus;
 
     if (recovery->r->settings.inline_snapshots) want = 1; /* a simulation has one thread */
-    pthread_mutex_init(&load.lock, NULL);
     while (n + 1 < want && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
     load_groups(&load);
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
-    pthread_mutex_destroy(&load.lock);
     if (load.rc != 0 && error != NULL) *error = load.error;
     return load.rc;
-}
-
-static void clear_all(struct replica *r)
-{
-    struct store *store = r->store;
-
-    for (uint32_t i = 0; i < r->n_groups; i++) group_clear_sections(&r->groups[i]);
-    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
-        struct partition *p = store_partition(store, i);
-
-        partition_apply(p, 0); /* the log's time, not ours */
-        partition_clear(p, -1);
-        partition_unlock(p);
-    }
 }
 
 /* is_foreign - the folder was restored from a backup, and nothing newer has been taken since. */
@@ -183,14 +164,14 @@ static int adopt(struct recovery *recovery, const struct snapshot_found *found, 
     return rc;
 }
 
-static void pass_over(struct recovery *recovery, const char *sentence)
+static void pass_over(void *arg, const char *sentence)
 {
+    struct recovery *recovery = arg;
+
     LOG_WARN("replica", "snapshot passed over: %s", sentence);
     if (recovery->unfit.text[0] == '\0')
         error_set(&recovery->unfit, LOOM_E_CORRUPT, "%s", sentence);
 }
-
-static void bad_manifest(void *arg, const char *sentence) { pass_over(arg, sentence); }
 
 static int check_groups(const struct replica *r, const struct snapshot_found *found,
                         struct error *error)
@@ -224,7 +205,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     }
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
     pass_over(recovery, why.text);
-    clear_all(r);
+    for (uint32_t i = 0; i < r->n_groups; i++) group_clear(&r->groups[i]);
     return 0;
 }
 
@@ -235,7 +216,7 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     struct replica *r = recovery->r;
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, bad_manifest, recovery, error);
+    int rc = snapshot_list(r->disk, r->dir, found, &n, pass_over, recovery, error);
 
     for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
         if (found[i].cut.sequence > recovery->sequence) recovery->sequence = found[i].cut.sequence;
@@ -266,8 +247,7 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
                          "group %u: entry %" PRIu64 " comes twice: this folder was written by a "
                          "node of a cluster",
                          frame->group, frame->index);
-    applier_set_dedup(recovery->applier, &recovery->r->groups[frame->group].dedup);
-    applier_set_stage(recovery->applier, &recovery->r->groups[frame->group].stage);
+    applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
     if (frame->type == ADAPTER_COMMAND)
         rc = applier_run(recovery->applier, frame->payload, &stamp_ms, &n, error);
     /* Groups have clocks of their own: the last entry is not always the latest. */
@@ -380,23 +360,14 @@ static int open_log(struct recovery *recovery, struct error *error)
 
 static int encode_config(struct replica *r, struct error *error)
 {
-    struct adapter_config *config = &r->config;
+    struct adapter_config config = {.n = 1, .members = {{.id = r->self, .role = ADAPTER_VOTER}}};
 
-    config->n = 1;
-    config->members[0] = (struct adapter_member){.id = r->self, .role = ADAPTER_VOTER};
-    snprintf(config->members[0].address, ADAPTER_ADDRESS_BYTES, "%s", r->node_id);
-    r->config_bytes = adapter_config_encode(config, r->config_payload, sizeof r->config_payload);
+    snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", r->node_id);
+    r->config_bytes = adapter_config_encode(&config, r->config_payload, sizeof r->config_payload);
     if (r->config_bytes == 0)
         return error_set(error, LOOM_E_CONFIG, "node.id is too long: the limit is %u bytes",
                          ADAPTER_ADDRESS_BYTES - 1);
     return 0;
-}
-
-static int write_durably(struct replica *r, struct log_frame *frames, size_t n, struct error *error)
-{
-    int rc = log_append(r->log, frames, n) == 0 ? LOOM_E_IO : log_flush(r->log, 60000);
-
-    return rc == 0 ? 0 : error_set(error, rc, "%s: the first write to the log failed", r->dir);
 }
 
 /* raise_terms - one bundle: the first configuration where there is none yet, and the next term. */
@@ -428,7 +399,7 @@ static int raise_terms(struct recovery *recovery, struct error *error)
                                          .index = past->vote,
                                          .term = past->current_term};
     }
-    int rc = write_durably(r, frames, n, error);
+    int rc = replica_write_durably(r, frames, n, error);
 
     mem_free(MEM_OTHER, frames);
     return rc;
@@ -457,7 +428,7 @@ static int start_group(struct recovery *recovery, uint32_t i, struct log_frame *
 
     snprintf(settings.address, sizeof settings.address, "%s", r->node_id);
     rc = adapter_open(&settings, &group->adapter, error);
-    if (rc == 0) rc = adapter_start(group->adapter, &boot, group_now_ms(), &update, error);
+    if (rc == 0) rc = adapter_start(group->adapter, &boot, clock_boot_ms(), &update, error);
     if (rc != 0) return rc;
     group->applied = group->commit = group->last_index = past->index;
     group->applied_term = past->term;
@@ -495,7 +466,7 @@ static int start_groups(struct recovery *recovery, struct error *error)
 
     for (uint32_t i = 0; rc == 0 && i < r->n_groups; i++)
         rc = start_group(recovery, i, &frames[i], error);
-    if (rc == 0) rc = write_durably(r, frames, r->n_groups, error);
+    if (rc == 0) rc = replica_write_durably(r, frames, r->n_groups, error);
     if (rc == 0) commit_barriers(r, frames);
     mem_free(MEM_OTHER, frames);
     return rc;
@@ -528,7 +499,7 @@ static void finished(struct recovery *recovery)
     struct replica *r = recovery->r;
     uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
 
-    __atomic_store_n(&r->newest_stamp_ms, recovery->stamp_ms, __ATOMIC_RELAXED);
+    METRIC_SET(r->newest_stamp_ms, recovery->stamp_ms);
     r->sequence = recovery->sequence;
     pthread_mutex_lock(&r->status_lock);
     r->status.recovery_ms = took_ms;

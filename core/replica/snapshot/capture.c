@@ -6,7 +6,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/cluster_private.h"
+#include "core/replica/snapshot/install.h"
 
 /* Entries before a snapshot that are kept for members that are a little behind, so that they need
  * not be sent all of it: as many as lie in so much of the log, and at most so many. */
@@ -18,6 +18,7 @@
  * make a snapshot of it news to the engine.  Its leader adds one when the log has grown by that
  * much; others stop waiting for that when it has grown by so many times as much. */
 #define IDLE_TIMES 16
+#define CONFIG_BYTES 8192u /* the largest configuration, and more */
 
 static uint64_t trailing_bytes(const struct replica *r)
 {
@@ -60,17 +61,6 @@ static void position_standalone(struct capture *t, struct group *group)
 
 /* ---- a node of a cluster --------------------------------------------------------------------- */
 
-/* keep_config - a copy: the adapter's own is good until its next call.  Not more than was made room
- * for: *configs does not move. */
-static int keep_config(struct capture *t, struct snapshot_group *g, struct slice config)
-{
-    if (t->configs_room - t->configs_bytes < config.bytes) return LOOM_E_NOMEM;
-    g->config = slice_of(t->configs + t->configs_bytes, config.bytes);
-    if (config.bytes > 0) memcpy(t->configs + t->configs_bytes, config.at, config.bytes);
-    t->configs_bytes += config.bytes;
-    return 0;
-}
-
 /* position_of_member - the group is locked. */
 static int position_of_member(struct capture *t, struct group *group)
 {
@@ -82,16 +72,22 @@ static int position_of_member(struct capture *t, struct group *group)
     *g = (struct snapshot_group){.group = group->index};
     if (m == NULL || group->adapter == NULL) return 0; /* it has never been a member */
     g->current_term = adapter_term(group->adapter);
-    g->vote = m->vote;
+    g->vote = m->election.vote;
     if (cache_has(&m->cache, index + 1)) { /* only where a bundle begins may a recovery */
         bundle = cache_at(&m->cache, index + 1)->position - cache_at(&m->cache, index + 1)->back;
         if (bundle < t->cut.position) t->cut.position = bundle;
     }
     if (index == 0) return 0;
     g->index = index;
-    g->term = m->applied_term;
+    g->term = group->applied_term;
     g->config_index = adapter_config_committed(group->adapter, index, &config);
-    return keep_config(t, g, config);
+    /* The adapter's own bytes are good until its next call. */
+    char *copy = t->configs + group->index * (size_t)CONFIG_BYTES;
+
+    if (config.bytes > CONFIG_BYTES) return LOOM_E_NOMEM;
+    if (config.bytes > 0) memcpy(copy, config.at, config.bytes);
+    g->config = slice_of(copy, config.bytes);
+    return 0;
 }
 
 /* write_registry - the metadata group is locked. */
@@ -103,18 +99,6 @@ static int write_registry(struct capture *t)
 }
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
-
-#define CONFIG_BYTES 8192u /* the largest, and more */
-
-static int make_room(struct capture *t)
-{
-    uint32_t n = n_all(t->r);
-
-    if (t->r->cluster == NULL || t->configs != NULL) return 0;
-    t->configs_room = n * (size_t)CONFIG_BYTES;
-    t->configs = mem_alloc(MEM_OTHER, t->configs_room);
-    return t->configs != NULL ? 0 : LOOM_E_NOMEM;
-}
 
 static void drop_sections(struct capture *t, uint32_t group)
 {
@@ -139,11 +123,10 @@ static int note_position(struct capture *t, bool *ret_loading)
     int rc = 0;
 
     t->cut.position = log_position(r->log);
-    t->configs_bytes = 0;
     for (uint32_t i = 0; i < t->cut.n_groups && rc == 0; i++) {
         struct group *group = &r->groups[i];
 
-        if (group->member != NULL && group->member->loading) *ret_loading = true;
+        if (group->member != NULL && group->member->data == DATA_LOADING) *ret_loading = true;
         if (r->cluster == NULL) position_standalone(t, group);
         else rc = position_of_member(t, group);
         if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
@@ -163,8 +146,12 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
 {
     struct replica *r = t->r;
     uint32_t n = n_all(r);
-    int rc = make_room(t);
+    int rc = 0;
 
+    if (r->cluster != NULL && t->configs == NULL) {
+        t->configs = mem_alloc(MEM_OTHER, n * (size_t)CONFIG_BYTES);
+        if (t->configs == NULL) rc = LOOM_E_NOMEM;
+    }
     *ret_loading = false;
     t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .n_groups = n, .groups = t->groups};
     memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
@@ -192,18 +179,6 @@ static int write_section(struct capture *t, uint16_t group, struct slice head, s
                         error);
 }
 
-/* write_once - one group's, a piece at a time. */
-static int write_once(struct capture *t, uint16_t group, struct error *error)
-{
-    char head[DEDUP_HEAD_BYTES];
-    struct slice body;
-    int rc = 0;
-
-    while (rc == 0 && dedup_copy_next(&t->dedup[group], head, &body))
-        rc = write_section(t, group, slice_of(head, sizeof head), body, error);
-    return rc;
-}
-
 static int write_stage(struct capture *t, uint16_t group, struct error *error)
 {
     struct staged_cursor cursor = {0};
@@ -224,7 +199,11 @@ int capture_write_sections(struct capture *t, struct error *error)
     int rc = 0;
 
     for (uint32_t i = 0; i < t->r->n_groups && rc == 0; i++) {
-        rc = write_once(t, (uint16_t)i, error);
+        char head[DEDUP_HEAD_BYTES];
+        struct slice body;
+
+        while (rc == 0 && dedup_copy_next(&t->dedup[i], head, &body))
+            rc = write_section(t, (uint16_t)i, slice_of(head, sizeof head), body, error);
         if (rc == 0) rc = write_stage(t, (uint16_t)i, error);
         if (rc == 0 && t->versions[i].at != NULL)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
@@ -258,23 +237,18 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
     return high < cache->first ? cache->first : high;
 }
 
-/* stir - an idle group: see IDLE_TIMES. */
+/* propose_noop - in an idle group: see IDLE_TIMES. */
 static void propose_noop(struct group *group, uint64_t index)
 {
-    static const struct adapter_entry barrier = {.type = ADAPTER_BARRIER};
     const struct replica *r = group->replica;
     struct cache *cache = &group->member->cache;
-    struct adapter_update update;
-    struct error error;
     uint64_t idle;
 
     if (cache->first > cache->last || cache->last > index) return;
     idle = log_position(r->log) - cache_at(cache, cache->first)->position;
     if (idle < trailing_bytes(r)) return;
     if (member_leads(group)) {
-        if (adapter_submit(group->adapter, &barrier, 1, group_now_ms(), &update, &error) != 0)
-            return;
-        member_handle_ready(NULL, group, &update, NULL);
+        if (member_submit_barrier(group, slice_of(NULL, 0)) == 0) return;
         member_advance(NULL, group);
         log_sync_soon(r->log);
     } else if (idle > IDLE_TIMES * trailing_bytes(r)) {
@@ -289,16 +263,16 @@ static int tell_member(struct group *group, const struct snapshot_group *g, stru
     int rc;
 
     if (m == NULL || group->adapter == NULL || g->index == 0) return 0;
-    if (m->installing) {
+    if (member_installing(m)) {
         install_snapshot_done(group->replica->cluster, group, g->index);
         return 0;
     }
     member_advance(NULL, group); /* what is durable: a snapshot beyond that is none to the engine */
     rc = adapter_snapshot_taken(group->adapter, g->index, g->term,
                                 g->index + 1 - first_kept(group, g->index), g->config,
-                                g->config_index, group_now_ms(), &update, error);
+                                g->config_index, clock_boot_ms(), &update, error);
     if (rc != 0) return rc;
-    member_handle_ready(NULL, group, &update, NULL);
+    member_handle_ready(group, &update);
     cache_release(&m->cache, adapter_first_index(group->adapter));
     propose_noop(group, g->index);
     return 0;
@@ -309,7 +283,7 @@ static int tell_standalone(struct group *group, const struct snapshot_group *g, 
     struct adapter_update update;
 
     return adapter_snapshot_taken(group->adapter, g->index, g->term, 0, g->config, g->config_index,
-                                  group_now_ms(), &update, error);
+                                  clock_boot_ms(), &update, error);
 }
 
 void capture_tell(struct capture *t)

@@ -7,7 +7,7 @@
 #ifndef CORE_REPLICA_SNAPSHOT_CAPTURE_H
 #define CORE_REPLICA_SNAPSHOT_CAPTURE_H
 
-#include "core/replica/replica_private.h"
+#include "core/replica/state/node.h"
 
 struct capture {
     struct replica *r;
@@ -16,8 +16,7 @@ struct capture {
     struct snapshot_group groups[REPLICA_GROUPS_MAX + 1];
     uint64_t n_entries[REPLICA_GROUPS_MAX + 1]; /* that were new at the checkpoint */
     char *configs;                              /* of groups in a cluster */
-    size_t configs_bytes, configs_room;
-    struct checkpoint_records registry; /* the metadata group's state */
+    struct checkpoint_records registry;         /* the metadata group's state */
     struct dedup_copy dedup[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
     struct capture_versions {

@@ -16,12 +16,26 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
+#include "core/replica/check/check.h"
+#include "core/replica/snapshot/snapshotter.h"
 
 #define TOGETHER_MS 10000u /* the first that is complete waits so long for the others */
 #define IDLE_MS 600000u    /* a part file that nobody goes on with */
 #define AGAIN_MS 100u
 
 /* ---- accepting ------------------------------------------------------------------------------- */
+
+static void member_set_data(struct member *m, enum member_data data)
+{
+    static const struct sm_state states[] = {
+        [DATA_LIVE] = {"live", SM_TO(DATA_LOADING)},
+        [DATA_LOADING] = {"loading", SM_TO(DATA_UNSAVED)},
+        [DATA_UNSAVED] = {"unsaved", SM_TO(DATA_LIVE)},
+    };
+
+    LOOM_ASSERT(!m->leads); /* only live data are served */
+    SM_MOVE(states, m->data, data);
+}
 
 /* restart_log - group locked: its log begins after the snapshot. */
 static void restart_log(struct group *group, const struct install_offer *offer)
@@ -43,26 +57,24 @@ static void start_over(struct installs *all, struct group *group, const struct i
 {
     struct member *m = group->member;
 
+    METRIC_SET(m->leads, 0);
+    member_set_data(m, DATA_LOADING);
     member_drop_queue(all->c->queue, group); /* the snapshot may hold it, or not */
     group_clear_sections(group);
     if (adapter_installing(group->adapter)) restart_log(group, offer);
-    __atomic_store_n(&m->installing, true, __ATOMIC_RELAXED);
     METRIC_SET(group->applied, offer->last_index);
-    m->applied_term = offer->last_term;
+    group->applied_term = offer->last_term;
     group_stamp(group, offer->stamp_ms);
-    m->loading = true;
-    __atomic_store_n(&m->leads, 0, __ATOMIC_RELAXED);
     __atomic_fetch_add(&all->n_loading, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
 }
 
 /* offer_it - group locked.  true: the engine takes it. */
-static bool offer_it(struct installs *all, struct group *group, struct arriving *a, uint64_t now_ms)
+static bool offer_it(struct group *group, struct arriving *a, uint64_t now_ms)
 {
     const struct adapter_message message = arriving_message(&a->offer, a->peer_id);
     struct adapter_update update;
     struct error error;
-    bool install;
     int rc = adapter_install(group->adapter, &message, now_ms, &update, &error);
 
     if (rc != 0) {
@@ -70,10 +82,8 @@ static bool offer_it(struct installs *all, struct group *group, struct arriving 
         else replica_broken(group->replica, &error);
         return false;
     }
-    install = update.install; /* the update is good until the adapter is asked again */
-    if (install) __atomic_store_n(&group->member->installing, true, __ATOMIC_RELAXED);
-    member_handle_ready(all->c->queue, group, &update, NULL);
-    return install;
+    member_handle_ready(group, &update);
+    return update.install;
 }
 
 static void accept(struct installs *all, struct arriving *a, uint64_t now_ms)
@@ -88,7 +98,7 @@ static void accept(struct installs *all, struct arriving *a, uint64_t now_ms)
         why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
                                                : INSTALL_LATER;
     else if (adapter_term(group->adapter) > a->offer.term) why = INSTALL_STALE;
-    else if (!offer_it(all, group, a, now_ms)) why = INSTALL_NOT_NEEDED;
+    else if (!offer_it(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
         start_over(all, group, &a->offer);
         arriving_set(a, ARRIVING_CLEAR, now_ms);
@@ -154,16 +164,9 @@ static void begin_load(struct installs *all, struct arriving *a, uint64_t now_ms
 static void clear(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
-    struct partition *p;
 
-    if (a->next_partition < group->n_partitions && !group->member->metadata) {
-        p = store_partition(all->c->replica->store, group->first_partition + a->next_partition++);
-        partition_apply(p, 0); /* nothing is looked up: no time is needed */
-        partition_clear(p, -1);
-        partition_unlock(p);
-    } else {
-        begin_load(all, a, now_ms);
-    }
+    if (a->next_partition < group->n_partitions) group_clear_partition(group, a->next_partition++);
+    else begin_load(all, a, now_ms);
     cluster_wake(all->c);
 }
 
@@ -175,7 +178,7 @@ static void loaded(struct installs *all, struct arriving *a, uint64_t now_ms)
     arriving_close(all, a);
     (void)disk->ops->unlink(disk, a->path);
     pthread_mutex_lock(&group->lock);
-    group->member->loading = false;
+    member_set_data(group->member, DATA_UNSAVED);
     arriving_set(a, ARRIVING_LOADED, now_ms);
     pthread_mutex_unlock(&group->lock);
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
@@ -206,12 +209,12 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
         return;
     bool repair = !adapter_installing(group->adapter);
 
-    if (!repair && adapter_installed(group->adapter, group_now_ms(), &update, &error) != 0) {
+    if (!repair && adapter_installed(group->adapter, clock_boot_ms(), &update, &error) != 0) {
         replica_broken(group->replica, &error);
         return;
     }
-    __atomic_store_n(&group->member->installing, false, __ATOMIC_RELAXED);
-    if (!repair) member_handle_ready(NULL, group, &update, NULL);
+    member_set_data(group->member, DATA_LIVE);
+    if (!repair) member_handle_ready(group, &update);
     check_replaced(group);
     member_advance(NULL, group);
     __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE); /* the cluster's thread may free it now */

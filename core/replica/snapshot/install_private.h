@@ -37,13 +37,16 @@
 #ifndef CORE_REPLICA_SNAPSHOT_INSTALL_PRIVATE_H
 #define CORE_REPLICA_SNAPSHOT_INSTALL_PRIVATE_H
 
-#include "core/replica/cluster_private.h"
+#include "core/base/sm.h"
+#include "core/replica/snapshot/install.h"
 
 #define INSTALL_CHUNK_BYTES (256u << 10)
 #define INSTALL_WINDOW_BYTES (4u * INSTALL_CHUNK_BYTES) /* sent and not acknowledged */
 #define INSTALL_CONFIG_MAX 8192u
 #define INSTALL_HEAD_MAX 160u /* of any of them, without configuration and bytes */
 #define INSTALL_PATH_BYTES 4096u
+#define PART_START "transfer-g"
+#define PART_END ".part"
 
 enum install_what {
     INSTALL_BEGIN = 1,
@@ -132,6 +135,8 @@ struct arriving {      /* one per group at most */
     struct snapshot_reader *reader;
     uint32_t next_partition;
 };
+
+extern const struct sm_state sending_states[], arriving_states[];
 
 struct installs {
     struct cluster *c;

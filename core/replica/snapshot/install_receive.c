@@ -13,6 +13,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/check/check.h"
 
 /* ---- ending ---------------------------------------------------------------------------------- */
 
@@ -57,9 +58,19 @@ void arriving_lost(struct installs *all, const struct peer *peer)
             all->arriving[i]->peer = NULL; /* what there is of it stays: see resume() */
 }
 
+const struct sm_state arriving_states[] = {
+    [ARRIVING_CHUNKS] = {"receiving", SM_TO(ARRIVING_CHECK)},
+    [ARRIVING_CHECK] = {"checking", SM_TO(ARRIVING_READY)},
+    [ARRIVING_READY] = {"ready", SM_TO(ARRIVING_CLEAR)},
+    [ARRIVING_CLEAR] = {"clearing", SM_TO(ARRIVING_LOAD)},
+    [ARRIVING_LOAD] = {"loading", SM_TO(ARRIVING_LOADED)},
+    [ARRIVING_LOADED] = {"waiting for a snapshot", 0},
+};
+
 void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms)
 {
-    METRIC_SET(a->state, state);
+    LOOM_ASSERT(a->got == a->offer.file.file_bytes);
+    SM_MOVE(arriving_states, a->state, state);
     a->touched_ms = now_ms;
 }
 
@@ -88,7 +99,7 @@ struct adapter_message arriving_message(const struct install_offer *offer, uint6
 
 /* answer_at_once - group locked, and has committed all of the snapshot: the engine refuses it, and
  * says how far it is, which is what its leader wants to know. */
-static void answer_at_once(struct installs *all, struct group *group, const struct peer *peer,
+static void answer_at_once(struct group *group, const struct peer *peer,
                            const struct install_offer *offer, uint64_t now_ms)
 {
     const struct adapter_message message = arriving_message(offer, peer->id);
@@ -103,7 +114,7 @@ static void answer_at_once(struct installs *all, struct group *group, const stru
                        group->index, offer->last_index, adapter_commit(group->adapter));
     if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
     else if (rc != 0) replica_broken(group->replica, &error);
-    else member_handle_ready(all->c->queue, group, &update, NULL);
+    else member_handle_ready(group, &update);
 }
 
 enum install_why arriving_unfit_for_repair(const struct group *group,
@@ -124,7 +135,7 @@ static enum install_why unwanted(struct installs *all, const struct peer *peer,
     int64_t left;
 
     pthread_mutex_lock(&group->lock);
-    if (group->adapter == NULL || group->member == NULL || group->member->installing) {
+    if (group->adapter == NULL || group->member == NULL || member_installing(group->member)) {
         why = INSTALL_LATER;
     } else if (offer->term == INSTALL_TERM_REPAIR) {
         why = arriving_unfit_for_repair(group, offer);
@@ -132,7 +143,7 @@ static enum install_why unwanted(struct installs *all, const struct peer *peer,
         why = INSTALL_STALE;
     } else if (offer->last_index <= adapter_commit(group->adapter)) {
         why = INSTALL_NOT_NEEDED;
-        answer_at_once(all, group, peer, offer, now_ms);
+        answer_at_once(group, peer, offer, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
     if (why != 0) return why;
@@ -154,6 +165,12 @@ static void take_offer(struct arriving *a, struct peer *peer, const struct insta
     a->offer.config = slice_of(a->config, frame->offer.config.bytes);
 }
 
+void install_part_path(const struct installs *all, uint32_t group, char ret[INSTALL_PATH_BYTES])
+{
+    snprintf(ret, INSTALL_PATH_BYTES, "%.4000s/" PART_START "%03u" PART_END, all->c->replica->dir,
+             group);
+}
+
 /* begin - a new part file. */
 static enum install_why begin(struct installs *all, struct peer *peer,
                               const struct install_frame *frame, uint64_t now_ms)
@@ -172,7 +189,7 @@ static enum install_why begin(struct installs *all, struct peer *peer,
         mem_free(MEM_OTHER, a);
         return INSTALL_NO_SPACE;
     }
-    arriving_set(a, ARRIVING_CHUNKS, now_ms);
+    a->touched_ms = now_ms;
     pthread_mutex_lock(&all->lock);
     all->arriving[group] = a;
     pthread_mutex_unlock(&all->lock);

@@ -12,6 +12,8 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/replica/check/check.h"
+#include "core/replica/snapshot/snapshotter.h"
 
 #define WANTED_MS 30000u  /* the engine says it with each heartbeat; then it wants it no more */
 #define SILENCE_MS 30000u /* of the other side, while it is its turn */
@@ -55,8 +57,8 @@ void install_wanted(struct cluster *c, struct group *group, const struct adapter
     }
     /* A member that lags behind the log needs what the engine wants, which repairs it as well. */
     if (s != NULL && (message->term >= s->wanted_term ||
-                      group_now_ms() > s->wanted_ms + 10 * (uint64_t)c->settings.election_ms)) {
-        s->wanted_ms = group_now_ms();
+                      clock_boot_ms() > s->wanted_ms + 10 * (uint64_t)c->settings.election_ms)) {
+        s->wanted_ms = clock_boot_ms();
         s->wanted_index = message->install.last_index;
         s->wanted_term = message->term;
     }
@@ -88,9 +90,26 @@ static struct sending *first(struct installs *all)
 
 static uint64_t pin_owner(const struct sending *s) { return s->transfer | UINT64_C(1) << 63; }
 
+/* Once it is announced it may be given up at any time, or the other side may have all of it. */
+#define TO_AN_END (SM_TO(SENDING_QUEUED) | SM_TO(SENDING_TAKEN) | SM_TO(SENDING_DONE))
+const struct sm_state sending_states[] = {
+    [SENDING_QUEUED] = {"queued", SM_TO(SENDING_BEGUN) | SM_TO(SENDING_QUEUED)},
+    [SENDING_BEGUN] = {"announced", SM_TO(SENDING_CHUNKS) | TO_AN_END},
+    [SENDING_CHUNKS] = {"sending", SM_TO(SENDING_ENDED) | TO_AN_END},
+    [SENDING_ENDED] = {"checked there", TO_AN_END},
+    [SENDING_TAKEN] = {"loaded there", TO_AN_END},
+    [SENDING_DONE] = {"done", SM_TO(SENDING_QUEUED)},
+};
+
+static bool is_under_way(const struct sending *s)
+{
+    return s->state >= SENDING_BEGUN && s->state <= SENDING_ENDED;
+}
+
 static void set_state(struct sending *s, enum sending_state state, uint64_t now_ms)
 {
-    METRIC_SET(s->state, state);
+    SM_MOVE(sending_states, s->state, state);
+    LOOM_ASSERT(is_under_way(s) == (s->fd >= 0));
     s->touched_ms = now_ms;
 }
 
@@ -224,11 +243,6 @@ static int prepare(struct installs *all, struct sending *s, struct error *error)
     mem_free(MEM_OTHER, found);
     if (rc == LOOM_E_STATE) snapshotter_want(r);
     return rc;
-}
-
-static bool is_under_way(const struct sending *s)
-{
-    return s->state >= SENDING_BEGUN && s->state <= SENDING_ENDED;
 }
 
 static bool is_busy(struct installs *all, const struct peer *peer)
@@ -423,7 +437,7 @@ static bool turn(struct installs *all, struct sending *s, uint64_t now_ms)
         give_up(all, s, now_ms, 0); /* it lags behind again */
     }
     if (s->state == SENDING_QUEUED) {
-        if (wanted && now_ms >= s->not_before_ms && METRIC_READ(s->peer->linked) &&
+        if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
             !is_busy(all, s->peer))
             begin(all, s, now_ms);
         return wanted;

@@ -6,7 +6,7 @@
 #ifndef CORE_REPLICA_SNAPSHOT_PRUNE_H
 #define CORE_REPLICA_SNAPSHOT_PRUNE_H
 
-#include "core/replica/replica_private.h"
+#include "core/replica/state/node.h"
 
 /* prune_leave_bytes - what a snapshot must leave free: the log needs it to go on, and changes must
  * not be refused for its sake.  0 once they are refused: then a snapshot is the way out. */

@@ -8,18 +8,19 @@
  *                      released, and snapshots older than that one are deleted
  */
 #include <inttypes.h>
-#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/cluster_private.h"
+#include "core/base/sm.h"
 #include "core/replica/snapshot/capture.h"
+#include "core/replica/snapshot/install.h"
 #include "core/replica/snapshot/pins.h"
 #include "core/replica/snapshot/prune.h"
 #include "core/replica/snapshot/retry.h"
+#include "core/replica/snapshot/snapshotter.h"
 
 #define STEP_BYTES (256u << 10)
 #define STEP_BUDGET_US 100
@@ -27,15 +28,25 @@
 #define LOADING_MS 20
 #define FLUSH_TIMEOUT_MS 60000
 
+/* AGAIN: the next one was asked for in the last moments of the one that runs. */
+enum snapshotter_state { SNAPSHOT_IDLE, SNAPSHOT_WANTED, SNAPSHOT_RUNNING, SNAPSHOT_AGAIN };
+static const struct sm_state states[] = {
+    [SNAPSHOT_IDLE] = {"idle", SM_TO(SNAPSHOT_WANTED)},
+    [SNAPSHOT_WANTED] = {"wanted", SM_TO(SNAPSHOT_RUNNING)},
+    [SNAPSHOT_RUNNING] = {"running", SM_TO(SNAPSHOT_IDLE) | SM_TO(SNAPSHOT_AGAIN)},
+    [SNAPSHOT_AGAIN] = {"again", SM_TO(SNAPSHOT_WANTED)},
+};
+
 struct snapshotter {
     struct replica *r;
     pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    bool wanted, running, stop;
-    struct error result;     /* of the last one */
-    struct retry retry;      /* when one may begin by itself again */
-    struct capture *capture; /* the thread's, for the one under way */
+    enum snapshotter_state state; /* WANTED and AGAIN imply status.snapshot_running */
+    bool stop;                    /* atomic reads */
+    struct error result;          /* of the last one */
+    struct retry retry;           /* when one may begin by itself again */
+    struct capture capture;       /* the thread's, for the one under way */
     struct pins pins;
     uint64_t newest;            /* sequence, of those taken since the start; 0: none */
     uint64_t log_bytes_at_last; /* position of the last checkpoint */
@@ -44,16 +55,6 @@ struct snapshotter {
 };
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
-
-static bool stopping(struct snapshotter *s)
-{
-    bool stop;
-
-    pthread_mutex_lock(&s->lock);
-    stop = s->stop;
-    pthread_mutex_unlock(&s->lock);
-    return stop;
-}
 
 static struct timespec after_ms(uint64_t ms)
 {
@@ -89,7 +90,7 @@ static bool is_pinned(void *arg, uint64_t sequence)
     bool pinned;
 
     pthread_mutex_lock(&s->lock);
-    pinned = pins_held(&s->pins, sequence, group_now_ms());
+    pinned = pins_held(&s->pins, sequence, clock_boot_ms());
     pthread_mutex_unlock(&s->lock);
     return pinned;
 }
@@ -114,7 +115,7 @@ static int begin(struct capture *t, struct error *error)
     int rc = capture_begin(t, &loading, error);
 
     while (rc == 0 && loading) {
-        if (r->settings.inline_snapshots || stopping(t->s)) return given_up(error);
+        if (r->settings.inline_snapshots || METRIC_READ(t->s->stop)) return given_up(error);
         wait_ms(t->s, LOADING_MS);
         rc = capture_begin(t, &loading, error);
     }
@@ -132,7 +133,7 @@ static int begin(struct capture *t, struct error *error)
 static int tidy(struct capture *t, struct error *error)
 {
     while (!checkpoint_tidy(t->r->store, STEP_BUDGET_US, clock_unix_ms()))
-        if (stopping(t->s)) return given_up(error);
+        if (METRIC_READ(t->s->stop)) return given_up(error);
     return 0;
 }
 
@@ -140,18 +141,18 @@ static int tidy(struct capture *t, struct error *error)
 
 static void show_progress(struct capture *t)
 {
-    struct checkpoint_stats cut;
+    struct checkpoint_stats stats;
 
-    checkpoint_stats(t->r->store, &cut);
+    checkpoint_stats(t->r->store, &stats);
     uint64_t percent = t->raw_bytes * 100 / t->expected_bytes;
 
     pthread_mutex_lock(&t->r->status_lock);
     t->r->status.snapshot_percent = percent > 99 ? 99 : (uint32_t)percent;
-    t->r->status.snapshot_lock_max_ns = cut.lock_max_ns;
-    t->r->status.snapshot_lock_max_cpu_ns = cut.lock_max_cpu_ns;
+    t->r->status.snapshot_lock_max_ns = stats.lock_max_ns;
+    t->r->status.snapshot_lock_max_cpu_ns = stats.lock_max_cpu_ns;
     t->r->status.snapshot_cut_ns = t->held_ns;
     t->r->status.snapshot_cut_cpu_ns = t->held_cpu_ns;
-    t->r->status.snapshot_memory_max_bytes = cut.preimage_bytes_max;
+    t->r->status.snapshot_memory_max_bytes = stats.preimage_bytes_max;
     pthread_mutex_unlock(&t->r->status_lock);
 }
 
@@ -174,7 +175,7 @@ static void pace(struct capture *t)
     uint64_t rate = METRIC_READ(r->settings.snapshot_rate_bytes);
 
     if (r->settings.inline_snapshots || (r->cluster != NULL && installs_wait(r->cluster))) return;
-    while (rate != 0 && !checkpoint_full(t->r->store) && !stopping(t->s)) {
+    while (rate != 0 && !checkpoint_full(t->r->store) && !METRIC_READ(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
         uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
 
@@ -224,7 +225,7 @@ static int write_all(struct capture *t, struct error *error)
             if (rc == 0) done[i] = true, n_left--;
             breathe(t);
             pace(t);
-            if (stopping(t->s)) return given_up(error);
+            if (METRIC_READ(t->s->stop)) return given_up(error);
         }
         show_progress(t);
     }
@@ -278,9 +279,9 @@ static bool log_reached(const struct capture *t)
 static int take(struct snapshotter *s, struct error *error)
 {
     struct replica *r = s->r;
-    struct capture *t = s->capture;
+    struct capture *t = &s->capture;
     struct snapshot_totals totals = {0};
-    uint64_t applied = __atomic_load_n(&r->applied, __ATOMIC_RELAXED);
+    uint64_t applied = METRIC_READ(r->applied);
     int rc;
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
@@ -319,8 +320,8 @@ static void note_result(struct snapshotter *s, int rc, const struct error *error
     s->result = (struct error){0}; /* not what was passed over on the way */
     if (rc != 0) s->result = *error;
     if (rc == 0 && log_accepts(s->r->log)) s->retry = (struct retry){0};
-    else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, group_now_ms());
-    else retry_failed(&s->retry, group_now_ms());
+    else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
+    else retry_failed(&s->retry, clock_boot_ms());
 }
 
 /* take_wanted - lock is held, but not while it is being taken. */
@@ -329,12 +330,11 @@ static int take_wanted(struct snapshotter *s)
     struct error error = {0};
     int rc;
 
-    s->wanted = false;
-    s->running = true;
+    SM_MOVE(states, s->state, SNAPSHOT_RUNNING);
     pthread_mutex_unlock(&s->lock);
     rc = take(s, &error);
     pthread_mutex_lock(&s->lock);
-    s->running = false;
+    SM_MOVE(states, s->state, s->state == SNAPSHOT_AGAIN ? SNAPSHOT_WANTED : SNAPSHOT_IDLE);
     note_result(s, rc, &error);
     pthread_cond_broadcast(&s->changed);
     return rc;
@@ -347,7 +347,7 @@ static void *run(void *arg)
     pthread_setname_np(pthread_self(), "snapshot");
     pthread_mutex_lock(&s->lock);
     while (!s->stop) {
-        if (s->wanted) take_wanted(s);
+        if (s->state == SNAPSHOT_WANTED) take_wanted(s);
         else pthread_cond_wait(&s->changed, &s->lock);
     }
     pthread_mutex_unlock(&s->lock);
@@ -362,7 +362,7 @@ bool replica_snapshot_step(struct replica *r)
     if (s == NULL || (r->cluster != NULL && installs_load(r->cluster))) return false;
     LOOM_ASSERT(r->settings.inline_snapshots);
     pthread_mutex_lock(&s->lock);
-    if (s->wanted && !s->stop) taken = take_wanted(s) == 0;
+    if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_wanted(s) == 0;
     pthread_mutex_unlock(&s->lock);
     return taken;
 }
@@ -372,11 +372,7 @@ int snapshotter_open(struct replica *r, struct error *error)
     struct snapshotter *s = mem_zalloc(MEM_OTHER, sizeof *s);
     pthread_condattr_t monotonic;
 
-    if (s != NULL) s->capture = mem_alloc(MEM_OTHER, sizeof *s->capture);
-    if (s == NULL || s->capture == NULL) {
-        mem_free(MEM_OTHER, s);
-        return error_set(error, LOOM_E_NOMEM, "no memory for the snapshot thread");
-    }
+    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the snapshot thread");
     s->r = r;
     pthread_mutex_init(&s->lock, NULL);
     pthread_condattr_init(&monotonic);
@@ -386,7 +382,6 @@ int snapshotter_open(struct replica *r, struct error *error)
     s->log_bytes_at_last = log_oldest(r->log);
     s->spare = true;
     if (!r->settings.inline_snapshots && pthread_create(&s->thread, NULL, run, s) != 0) {
-        mem_free(MEM_OTHER, s->capture);
         mem_free(MEM_OTHER, s);
         return error_set(error, LOOM_E_IO, "cannot start the snapshot thread");
     }
@@ -409,14 +404,14 @@ void snapshotter_close(struct replica *r)
 
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
-    s->stop = true;
+    METRIC_SET(s->stop, true);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
     if (!r->settings.inline_snapshots) pthread_join(s->thread, NULL);
     /* The peers' thread goes on for a while, and may be about to ask it. */
     r->snapshotter_ended = s;
     __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
-    if (s->wanted) never_begun(r);
+    if (s->state == SNAPSHOT_WANTED) never_begun(r);
 }
 
 void snapshotter_free(struct replica *r)
@@ -426,7 +421,6 @@ void snapshotter_free(struct replica *r)
     if (s == NULL) return;
     pthread_cond_destroy(&s->changed);
     pthread_mutex_destroy(&s->lock);
-    mem_free(MEM_OTHER, s->capture);
     mem_free(MEM_OTHER, s);
 }
 
@@ -438,10 +432,10 @@ static void want(struct snapshotter *s)
 {
     struct replica *r = s->r;
 
-    s->wanted = true;
+    SM_MOVE(states, s->state, s->state == SNAPSHOT_RUNNING ? SNAPSHOT_AGAIN : SNAPSHOT_WANTED);
     pthread_mutex_lock(&r->status_lock);
     r->status.snapshot_running = true;
-    r->snapshot_began_ms = group_now_ms();
+    r->snapshot_began_ms = clock_boot_ms();
     r->status.snapshot_percent = 0;
     pthread_mutex_unlock(&r->status_lock);
     pthread_cond_broadcast(&s->changed);
@@ -453,7 +447,7 @@ static void want(struct snapshotter *s)
 static bool worth_it(struct snapshotter *s, uint64_t last_bytes, uint64_t last_records)
 {
     uint64_t bytes = log_position(s->r->log) - s->log_bytes_at_last;
-    uint64_t n = __atomic_load_n(&s->r->applied, __ATOMIC_RELAXED) - s->applied_at_last;
+    uint64_t n = METRIC_READ(s->r->applied) - s->applied_at_last;
 
     return bytes >= last_bytes && (n >= last_records || bytes / 2 >= last_bytes);
 }
@@ -479,7 +473,7 @@ void snapshotter_due(struct replica *r)
     pthread_mutex_lock(&s->lock);
     if (__atomic_exchange_n(&r->space_news, 0, __ATOMIC_ACQ_REL)) s->retry = (struct retry){0};
     /* On a full disk what counts is whether there is anything to be got rid of. */
-    if (!s->wanted && !s->running && retry_due(&s->retry, group_now_ms()) &&
+    if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) &&
         (full ? s->spare || log_position(r->log) - log_oldest(r->log) > r->settings.segment_bytes
               : worth_it(s, last_bytes, last_records)))
         want(s);
@@ -493,9 +487,9 @@ int replica_snapshot_start(struct replica *r, struct error *error)
 
     if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
     pthread_mutex_lock(&s->lock);
-    /* Not s->running, which lasts a moment longer: who was told that one is done may ask again. */
+    /* RUNNING lasts a moment longer: a client that was told that one is done may ask again. */
     pthread_mutex_lock(&r->status_lock);
-    busy = s->wanted || r->status.snapshot_running;
+    busy = s->state == SNAPSHOT_WANTED || r->status.snapshot_running;
     pthread_mutex_unlock(&r->status_lock);
     if (!busy) {
         s->retry = (struct retry){0}; /* who asks may have made room */
@@ -512,7 +506,7 @@ bool snapshotter_want(struct replica *r)
 
     if (s == NULL) return false;
     pthread_mutex_lock(&s->lock);
-    if (!s->wanted && !s->running && !s->stop && retry_due(&s->retry, group_now_ms())) {
+    if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
         want(s);
         begun = true;
     }
@@ -527,7 +521,7 @@ bool snapshotter_idle(struct replica *r)
 
     if (s == NULL) return false;
     pthread_mutex_lock(&s->lock);
-    idle = !s->wanted && !s->running;
+    idle = s->state == SNAPSHOT_IDLE;
     pthread_mutex_unlock(&s->lock);
     return idle;
 }
@@ -542,7 +536,7 @@ int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *
     if (r->settings.inline_snapshots) replica_snapshot_step(r);
     until = after_ms(timeout_ms);
     pthread_mutex_lock(&s->lock);
-    while (rc == 0 && !s->stop && (s->wanted || s->running))
+    while (rc == 0 && !s->stop && s->state != SNAPSHOT_IDLE)
         rc = pthread_cond_timedwait(&s->changed, &s->lock, &until);
     if (rc != 0) rc = error_set(error, LOOM_E_TIMEOUT, "the snapshot is not finished yet");
     else if (s->result.code != 0) {
@@ -559,7 +553,7 @@ int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, u
                          uint64_t *ret_sequence, struct error *error)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
-    uint64_t now_ms = group_now_ms();
+    uint64_t now_ms = clock_boot_ms();
     int rc = 0;
 
     if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
@@ -577,7 +571,7 @@ int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, u
 bool snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
-    uint64_t now_ms = group_now_ms();
+    uint64_t now_ms = clock_boot_ms();
     int rc;
 
     if (s == NULL) return false;

@@ -3,11 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/clock.h"
 #include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
-#include "core/replica/replica_private.h"
+#include "core/replica/state/apply.h"
 
 #define DISCARD_MAX 4096 /* of a reply that nobody will read */
 
@@ -213,15 +212,13 @@ void applier_close(struct applier *a)
     mem_free(MEM_OTHER, a);
 }
 
-void applier_set_range(struct applier *a, uint32_t first, uint32_t n)
+void applier_set_group(struct applier *a, struct group *group, bool confined)
 {
-    a->first_partition = first;
-    a->n_partitions = n;
+    a->first_partition = confined ? group->first_partition : 0;
+    a->n_partitions = confined ? group->n_partitions : 0;
+    a->dedup = &group->dedup;
+    a->stage = &group->stage;
 }
-
-void applier_set_dedup(struct applier *a, struct request_dedup *dedup) { a->dedup = dedup; }
-
-void applier_set_stage(struct applier *a, struct stage *stage) { a->stage = stage; }
 
 static int unknown(const struct record *record, struct error *error)
 {
@@ -306,15 +303,6 @@ static int check_leaving(const struct record *record, struct error *error)
                      record->key.bytes, record->db);
 }
 
-/* run_leaving - a key that leaves, as far as there can be such a key. */
-static int run_leaving(struct applier *a, const struct record *record, struct error *error)
-{
-    int rc = check_leaving(record, error);
-
-    if (rc == 0) apply_key(a->store, record, a->reader.stamp_ms);
-    return rc;
-}
-
 int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms, uint64_t *ret_n,
                 struct error *error)
 {
@@ -332,9 +320,12 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
             continue;
         }
         n++;
-        if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE)
-            rc = run_leaving(a, &record, error);
-        else if (record.kind != RECORD_PART) rc = run_record(a, &record, error);
+        if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE) {
+            rc = check_leaving(&record, error);
+            if (rc == 0) apply_key(a->store, &record, a->reader.stamp_ms);
+        } else if (record.kind != RECORD_PART) {
+            rc = run_record(a, &record, error);
+        }
         if (a->upload != 0) stage_release(a->stage);
         a->upload = 0;
     }

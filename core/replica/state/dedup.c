@@ -6,6 +6,7 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/replica/codec/pack.h"
 
 #define CHUNK_BYTES (64u << 10)
 #define ENTRY_HEAD 11u
@@ -22,22 +23,9 @@ struct dedup_chunk {
     char at[CHUNK_BYTES];
 };
 
-static void put(char *at, uint64_t value, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
-}
-
-static uint64_t get(const char *at, size_t bytes)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(uint8_t)at[i] << (8 * i);
-    return value;
-}
-
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static uint64_t stamp_of(const char *entry) { return get(entry, 8); }
+static uint64_t stamp_of(const char *entry) { return le_get(entry, 8); }
 
 static struct slice idempotency_key_of(const char *entry)
 {
@@ -46,7 +34,7 @@ static struct slice idempotency_key_of(const char *entry)
 
 static struct slice reply_of(const char *entry)
 {
-    size_t bytes = get(entry + 9, 2);
+    size_t bytes = le_get(entry + 9, 2);
 
     if (bytes == TOO_LONG) return slice_of(NULL, 0);
     return slice_of(entry + ENTRY_HEAD + (uint8_t)entry[8], bytes);
@@ -201,9 +189,9 @@ static void add(struct request_dedup *dedup, uint64_t stamp_ms, struct slice ide
     char *entry = dedup->last->at + dedup->last->used;
     bool too_long = reply.at == NULL || reply.bytes > DEDUP_REPLY_MAX;
 
-    put(entry, stamp_ms, 8);
-    put(entry + 8, idempotency_key.bytes, 1);
-    put(entry + 9, too_long ? TOO_LONG : reply.bytes, 2);
+    le_put(entry, stamp_ms, 8);
+    le_put(entry + 8, idempotency_key.bytes, 1);
+    le_put(entry + 9, too_long ? TOO_LONG : reply.bytes, 2);
     memcpy(entry + ENTRY_HEAD, idempotency_key.at, idempotency_key.bytes);
     if (!too_long) memcpy(entry + ENTRY_HEAD + idempotency_key.bytes, reply.at, reply.bytes);
     dedup->slots[slot_find(dedup, idempotency_key)] = entry;
@@ -241,7 +229,7 @@ bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struc
         return false;
     }
     head[0] = VERSION;
-    put(head + 1, copy->clock_ms, 8);
+    le_put(head + 1, copy->clock_ms, 8);
     *ret_body = slice_of("", 0);
     if (chunk == NULL) { /* nothing but what time it is */
         copy->more = false;
@@ -297,7 +285,7 @@ int dedup_load(struct request_dedup *dedup, struct slice piece, struct error *er
 
     if (piece.bytes < DEDUP_HEAD_BYTES) return corrupt(error, "it is cut off");
     if (piece.at[0] != VERSION) return corrupt(error, "its version is not known to this release");
-    dedup->clock_ms = get(piece.at + 1, 8);
+    dedup->clock_ms = le_get(piece.at + 1, 8);
     for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < piece.bytes; at += bytes)
         rc = load_entry(dedup, piece.at + at, piece.bytes - at, &bytes, error);
     return rc;

@@ -5,8 +5,10 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
+#include "core/command/record.h"
 #include "core/command/transaction_log.h"
-#include "core/replica/cluster_private.h"
+#include "core/replica/stream/forward.h"
+#include "core/replica/stream/scatter.h"
 #include "core/replica/stream/upload.h"
 
 struct request *request_new(struct submit_queue *queue, const struct call *call,
@@ -35,6 +37,38 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
         request->hashed = true;
     }
     return request;
+}
+
+struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk)
+{
+    struct request *request = mem_alloc(MEM_CONN, sizeof *request + chunk.bytes);
+
+    if (request == NULL) return NULL;
+    *request = (struct request){.queue = queue,
+                                .bytes = sizeof *request + chunk.bytes,
+                                .chunk_bytes = (uint32_t)chunk.bytes,
+                                .logged = true,
+                                .proto = 2};
+    if (chunk.at != NULL) memcpy(request + 1, chunk.at, chunk.bytes);
+    return request;
+}
+
+void request_set_transaction(struct request *request, struct transaction *transaction)
+{
+    request->transaction = transaction;
+    request->logged = true;
+    request->swaps = transaction_swaps(transaction);
+    request->bytes += transaction_bytes(transaction);
+}
+
+void request_encode(const struct request *request, bool whole, struct record_buffer *to)
+{
+    if (request->upload != 0) record_upload(to, request->upload);
+    if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
+    else if (request->transaction == NULL)
+        record_command(to, request->db, request->argc, request->argv);
+    else if (whole) transaction_encode_whole(request->transaction, to);
+    else transaction_encode(request->transaction, to);
 }
 
 struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent)
@@ -72,7 +106,7 @@ struct reply request_peek_reply(struct request *request)
     return (struct reply){.at = request->said, .bytes = request->said_bytes};
 }
 
-static bool request_says(struct request *request, const char *prefix)
+bool request_says(struct request *request, const char *prefix)
 {
     const struct reply said = request_peek_reply(request);
 
@@ -124,11 +158,24 @@ void request_take_reply(struct request *request, struct reply *to)
 
 void request_free(struct request *request)
 {
-    if (request->part) scatter_forget(request);
-    if (request->uploads) upload_forget(request);
-    if (request->foreign) forward_forget(request);
+    if (request->origin == REQUEST_OF_SCATTER) scatter_forget(request);
+    if (request->origin == REQUEST_OF_UPLOAD) upload_forget(request);
+    if (request->origin == REQUEST_OF_PEER) forward_forget(request);
     drop_long_reply(request);
     arguments_drop(request->argc, request->blobs);
     if (request->transaction != NULL) transaction_forget(request->transaction);
     mem_free(MEM_CONN, request);
+}
+
+void request_free_all(struct request *chain)
+{
+    while (chain != NULL) request_free(request_pop(&chain));
+}
+
+uint32_t request_count(const struct request *chain)
+{
+    uint32_t n = 0;
+
+    for (; chain != NULL; chain = chain->next) n++;
+    return n;
 }

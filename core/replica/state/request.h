@@ -12,9 +12,20 @@
 #include "core/command/execute.h"
 
 struct submit_queue;
+struct record_buffer;
 struct transaction;
 
 #define REQUEST_SAID_BYTES 120 /* a reply up to this size is kept inside the request */
+#define REQUEST_NO_MEMORY "OOM the machine has no memory left for this command"
+#define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
+
+/* Where a request comes from, and so what its owner points to. */
+enum request_origin {
+    REQUEST_OF_CLIENT,
+    REQUEST_OF_PEER,    /* another node has forwarded it: forward_in.c */
+    REQUEST_OF_SCATTER, /* a part of a command over several groups: scatter.c */
+    REQUEST_OF_UPLOAD   /* a chunk of a large value: upload.c */
+};
 
 struct request {
     struct request *next;
@@ -35,11 +46,9 @@ struct request {
     bool concludes;   /* its outcome changes its session: request_conclude() */
     bool done, silent, no_touch;
     bool follows;         /* in a cluster: its client has others under way, before it */
-    bool foreign;         /* in a cluster: another node has forwarded it; owner is forward.c's */
-    bool bounced;         /* and gets it back: we do not lead */
-    bool timed;           /* and wants to be told took_ns */
-    bool part;            /* in a cluster: of a command over several groups; owner is scatter.c's */
-    bool uploads;         /* in a cluster: a chunk of an upload of this node; owner is upload.c's */
+    uint8_t origin;       /* enum request_origin */
+    bool bounced;         /* of a peer, which gets it back: this node does not lead */
+    bool timed;           /* of a peer that wants to be told took_ns */
     uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
     uint64_t upload;      /* in a cluster: its values have gone ahead under this id; 0: none have */
     uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
@@ -76,5 +85,34 @@ void request_reply(struct request *request, struct reply *to);
 /* request_take_reply - the same, so that it may keep another. */
 void request_take_reply(struct request *request, struct reply *to);
 void request_free(struct request *request);
+
+/* request_new_chunk - the chunk is copied; with chunk.at NULL there is only room for it. */
+struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk);
+/* request_set_transaction - it is an EXEC, and owns the transaction from now on. */
+void request_set_transaction(struct request *request, struct transaction *transaction);
+/* request_encode - append its records.  whole: with a transaction's reads, for another node. */
+void request_encode(const struct request *request, bool whole, struct record_buffer *to);
+bool request_says(struct request *request, const char *prefix); /* does its reply begin so? */
+
+struct request_list { /* empty: {NULL, &list.first} */
+    struct request *first, **last;
+};
+static inline void request_list_add(struct request_list *list, struct request *request)
+{
+    request->next = NULL;
+    *list->last = request;
+    list->last = &request->next;
+}
+/* request_pop - take the first one off a chain that is not empty. */
+static inline struct request *request_pop(struct request **chain)
+{
+    struct request *request = *chain;
+
+    *chain = request->next;
+    request->next = NULL;
+    return request;
+}
+uint32_t request_count(const struct request *chain);
+void request_free_all(struct request *chain);
 
 #endif

@@ -67,7 +67,7 @@ size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, c
         pack_bytes(&p, value->bytes.at + cursor->within, bytes);
         move_cursor(staged, cursor, bytes);
     }
-    return pack_done(&p, at);
+    return packed(&p).bytes;
 }
 
 bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)

@@ -8,18 +8,17 @@
  * group is led elsewhere meanwhile, what reads goes there at once; the rest is waited for as long
  * as for a leader.
  */
-#include "core/replica/cluster_private.h"
 
 #include <string.h>
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
-#include "core/replica/codec/forward_frame.h"
-#include "core/replica/stream/upload.h"
+#include "core/replica/stream/forward.h"
 
-#define ANSWER_MS 10000u /* a batch without an answer for so long is given up */
-#define LOOK_MS 20u      /* between two looks at what is not answered */
+#define CLUSTER_FORWARDS_MAX 1024u /* batches under way to one peer */
+#define ANSWER_MS 10000u           /* a batch without an answer for so long is given up */
+#define LOOK_MS 20u                /* between two looks at what is not answered */
 
 /* What was sent and waits for its answer. */
 struct forward_batch {
@@ -45,61 +44,22 @@ static void free_batch(struct forward_batch *batch)
 static struct request *take_requests(struct forward_batch *batch, const struct group *group,
                                      uint32_t *ret_n)
 {
-    struct request *requests = NULL, **last = &requests;
+    struct request_list taken = {NULL, &taken.first};
 
     *ret_n = 0;
     for (uint32_t i = 0; i < batch->n; i++) {
         struct request *request = batch->requests[i];
 
         if (request == NULL) continue;
-        if (group != NULL && (request->logged || !route_may_repeat(group, request))) continue;
+        if (group != NULL && (request->logged || !away_may_repeat(group, request))) continue;
         batch->requests[i] = NULL;
-        request->next = NULL;
-        *last = request;
-        last = &request->next;
+        request_list_add(&taken, request);
         ++*ret_n;
     }
-    return requests;
+    return taken.first;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
-
-static uint32_t count(const struct request *requests)
-{
-    uint32_t n = 0;
-
-    for (; requests != NULL; requests = requests->next) n++;
-    return n;
-}
-
-static uint8_t flags_of(const struct request *request)
-{
-    return (uint8_t)((request->no_touch ? FORWARD_NO_TOUCH : 0) |
-                     (request->follows ? FORWARD_FOLLOWS : 0) |
-                     (request->proto == 3 ? FORWARD_PROTO3 : 0) | FORWARD_TIMED);
-}
-
-static bool encode(const struct forward_batch *batch, struct record_buffer *b, char **ret_head,
-                   size_t *ret_head_bytes)
-{
-    size_t head_bytes = FORWARD_HEAD_BYTES + batch->n;
-    char *head = mem_alloc(MEM_BUFFER, head_bytes), *at = head;
-
-    if (head == NULL) return false;
-    at = put(put(put(at, batch->id, 8), batch->way.term, 8), batch->n, 4);
-    record_begin(b, 0);
-    for (uint32_t i = 0; i < batch->n; i++) {
-        const struct request *t = batch->requests[i];
-
-        at = put(at, flags_of(t), 1);
-        if (upload_encode(t, b)) continue;
-        if (t->transaction != NULL) transaction_encode_whole(t->transaction, b);
-        else record_command(b, t->db, t->argc, t->argv);
-    }
-    *ret_head = head;
-    *ret_head_bytes = head_bytes;
-    return !b->failed;
-}
 
 /* enlist - the newest first: reroute() relies on it. */
 static void enlist(struct peer *peer, struct forward_batch *batch)
@@ -143,9 +103,21 @@ static bool may_send(struct peer *peer, uint64_t now_ms)
 static bool send(struct peer *peer, struct forward_batch *batch)
 {
     struct record_buffer b = {0};
-    char *head = NULL;
-    size_t head_bytes = 0;
-    bool sent = encode(batch, &b, &head, &head_bytes);
+    size_t head_bytes = FORWARD_HEAD_BYTES + batch->n;
+    char *head = mem_alloc(MEM_BUFFER, head_bytes), *flags;
+
+    if (head == NULL) return false;
+    flags = le_put(le_put(le_put(head, batch->id, 8), batch->way.term, 8), batch->n, 4);
+    record_begin(&b, 0);
+    for (uint32_t i = 0; i < batch->n; i++) {
+        const struct request *r = batch->requests[i];
+
+        flags[i] =
+            (char)((r->no_touch ? FORWARD_NO_TOUCH : 0) | (r->follows ? FORWARD_FOLLOWS : 0) |
+                   (r->proto == 3 ? FORWARD_PROTO3 : 0) | FORWARD_TIMED);
+        request_encode(r, true, &b);
+    }
+    bool sent = !b.failed;
     const struct slice parts[] = {slice_of(head, head_bytes), slice_of(b.at, b.bytes)};
     uint16_t stream = (uint16_t)(LINK_STREAM_FORWARD + batch->group);
     uint64_t id = batch->id;
@@ -162,9 +134,9 @@ struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint
                              const struct forward_way *way, struct request *requests)
 {
     struct cluster *c = queue->replica->cluster;
-    uint64_t now_ms = group_now_ms();
+    uint64_t now_ms = clock_boot_ms();
     struct forward_batch *batch;
-    uint32_t n = count(requests), n_left = 0;
+    uint32_t n = request_count(requests), n_left = 0;
 
     if (!may_send(peer, now_ms)) return requests;
     batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
@@ -196,7 +168,7 @@ static void said(struct cluster *c, struct request *request, const char *at, siz
     reply_begin(reply, request->proto, 0);
     reply_raw(reply, at, bytes);
     request_keep_reply(request, reply);
-    submit_queue_deliver(c->queue, request);
+    request_deliver(c->queue, request);
 }
 
 /* read_replies - each request up to end gets its own.  false: the message is too short; the rest
@@ -204,34 +176,29 @@ static void said(struct cluster *c, struct request *request, const char *at, siz
 static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_t end,
                          struct slice in)
 {
-    struct request *not_taken = NULL, **last = &not_taken;
+    struct request_list not_taken = {NULL, &not_taken.first};
     uint32_t n = 0, i = batch->n_answered;
     size_t at = 12;
 
     for (; i < end; i++) {
         struct request *request = batch->requests[i];
 
-        if (in.bytes - at < 5 || get(in.at + at + 1, 4) > in.bytes - at - 5) break;
-        size_t bytes = get(in.at + at + 1, 4);
+        if (in.bytes - at < 5 || le_get(in.at + at + 1, 4) > in.bytes - at - 5) break;
+        size_t bytes = le_get(in.at + at + 1, 4);
         bool timed = in.at[at] & FORWARD_TIMED;
         int how = in.at[at] & ~FORWARD_TIMED;
 
         if (timed && bytes < FORWARD_TIME_BYTES) break;
-        if (timed && request != NULL) request->took_ns = get(in.at + at + 5, FORWARD_TIME_BYTES);
+        if (timed && request != NULL) request->took_ns = le_get(in.at + at + 5, FORWARD_TIME_BYTES);
         at += 5 + bytes;
         if (timed) bytes -= FORWARD_TIME_BYTES;
         if (request == NULL || how == FORWARD_IN_CHUNKS) continue;
         batch->requests[i] = NULL;
-        request->next = NULL;
         n++;
-        if (how == FORWARD_ANSWERED) {
-            said(c, request, in.at + at - bytes, bytes);
-        } else {
-            *last = request;
-            last = &request->next;
-        }
+        if (how == FORWARD_ANSWERED) said(c, request, in.at + at - bytes, bytes);
+        else request_list_add(&not_taken, request);
     }
-    if (n > 0) route_return(cluster_group_at(c, batch->group), batch->way.way, n, not_taken);
+    if (n > 0) away_return(cluster_group_at(c, batch->group), batch->way.way, n, not_taken.first);
     batch->n_answered = i;
     return i == end && at == in.bytes;
 }
@@ -245,8 +212,8 @@ static void said_large(struct cluster *c, struct forward_batch *batch)
     reply_begin(&c->queue->reply, request->proto, 0);
     reply_relay(&c->queue->reply, batch->large);
     request_keep_reply(request, &c->queue->reply);
-    submit_queue_deliver(c->queue, request);
-    route_return(cluster_group_at(c, batch->group), batch->way.way, 1, NULL);
+    request_deliver(c->queue, request);
+    away_return(cluster_group_at(c, batch->group), batch->way.way, 1, NULL);
 }
 
 /* read_chunk - false: it is none.  After a gap, or without memory, the answer counts as lost. */
@@ -286,38 +253,32 @@ static bool is_answered(const struct forward_batch *batch)
 static void lose(struct cluster *c, struct forward_batch *batch)
 {
     struct group *group = cluster_group_at(c, batch->group);
-    struct request *reads = NULL, **last = &reads, *next;
+    struct request_list reads = {NULL, &reads.first};
     uint32_t n;
 
-    for (struct request *request = take_requests(batch, NULL, &n); request != NULL;
-         request = next) {
-        next = request->next;
-        request->next = NULL;
-        if (request->logged) {
-            route_uncertain(c->queue, request);
-        } else if (!route_may_repeat(group, request)) {
-            route_overtaken(c->queue, request);
-        } else {
-            *last = request;
-            last = &request->next;
-        }
+    for (struct request *lost = take_requests(batch, NULL, &n); lost != NULL;) {
+        struct request *request = request_pop(&lost);
+
+        if (request->logged) request_fail_uncertain(c->queue, request);
+        else if (!away_may_repeat(group, request)) request_fail_overtaken(c->queue, request);
+        else request_list_add(&reads, request);
     }
-    if (n > 0) route_return(group, batch->way.way, n, reads);
+    if (n > 0) away_return(group, batch->way.way, n, reads.first);
     free_batch(batch);
 }
 
-static int replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
-                   struct error *error)
+int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
+                    struct error *error)
 {
     struct forward_batch *batch;
 
     if (in.bytes < 12) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
-    batch = delist(peer, get(in.at, 8));
+    batch = delist(peer, le_get(in.at, 8));
     if (batch == NULL) return 0; /* given up meanwhile */
     pthread_mutex_lock(&peer->forward_lock);
     breaker_success(&peer->breaker, now_ms);
     pthread_mutex_unlock(&peer->forward_lock);
-    uint64_t n = get(in.at + 8, 4);
+    uint64_t n = le_get(in.at + 8, 4);
 
     if (n > batch->n - batch->n_answered ||
         !(n == 0 ? read_chunk(c, batch, in)
@@ -335,7 +296,7 @@ static int replied(struct cluster *c, struct peer *peer, struct slice in, uint64
 }
 
 /* What is looked for among those that are not answered. */
-struct look {
+struct forward_scan {
     struct cluster *c;
     struct peer *peer;
     uint64_t now_ms;
@@ -344,109 +305,92 @@ struct look {
 };
 
 /* is_moved - the peer does not lead the group any more, or says nothing. */
-static bool is_moved(const struct look *look, const struct forward_batch *batch)
+static bool is_moved(const struct forward_scan *scan, const struct forward_batch *batch)
 {
-    const struct leader_hint *leader = &look->leaders[batch->group];
+    const struct leader_hint *leader = &scan->leaders[batch->group];
 
-    return leader->id != look->peer->id || leader->term != batch->way.term ||
-           !peer_reachable(look->peer);
+    return leader->id != scan->peer->id || leader->term != batch->way.term ||
+           !peer_reachable(scan->peer);
 }
 
-static bool is_over(const struct look *look, const struct forward_batch *batch)
+static bool is_over(const struct forward_scan *scan, const struct forward_batch *batch)
 {
-    uint64_t wait_ms = look->c->settings.wait_ms;
+    uint64_t wait_ms = scan->c->settings.wait_ms;
 
-    if (look->all || look->now_ms > batch->sent_ms + ANSWER_MS) return true;
-    return look->now_ms > batch->sent_ms + wait_ms && is_moved(look, batch);
+    if (scan->all || scan->now_ms > batch->sent_ms + ANSWER_MS) return true;
+    return scan->now_ms > batch->sent_ms + wait_ms && is_moved(scan, batch);
 }
 
-/* take_over - those out of the list. */
-static struct forward_batch *take_over(const struct look *look)
+/* give_up_overdue - batches that will not be answered. */
+static void give_up_overdue(const struct forward_scan *scan)
 {
-    struct forward_batch **at = &look->peer->forwards, *taken = NULL;
+    struct forward_batch **at = &scan->peer->forwards, *taken = NULL;
 
-    pthread_mutex_lock(&look->peer->forward_lock);
+    pthread_mutex_lock(&scan->peer->forward_lock);
     while (*at != NULL) {
         struct forward_batch *batch = *at;
 
-        if (!is_over(look, batch)) {
+        if (!is_over(scan, batch)) {
             at = &batch->next;
             continue;
         }
         *at = batch->next;
         batch->next = taken;
         taken = batch;
-        METRIC_SET(look->peer->n_forwards, look->peer->n_forwards - 1);
-        breaker_failure(&look->peer->breaker, look->now_ms);
+        METRIC_SET(scan->peer->n_forwards, scan->peer->n_forwards - 1);
+        breaker_failure(&scan->peer->breaker, scan->now_ms);
     }
-    pthread_mutex_unlock(&look->peer->forward_lock);
-    return taken;
+    pthread_mutex_unlock(&scan->peer->forward_lock);
+    for (struct forward_batch *next; taken != NULL; taken = next) {
+        next = taken->next;
+        lose(scan->c, taken);
+    }
 }
 
 /* reroute - what reads and is with somebody who does not lead any more; the next batch of those
  * before id.  0: there is none. */
-static uint64_t reroute(const struct look *look, uint64_t id)
+static uint64_t reroute(const struct forward_scan *scan, uint64_t id)
 {
     struct group *group = NULL;
     struct request *reads = NULL;
     uint64_t way = 0;
     uint32_t n = 0;
 
-    pthread_mutex_lock(&look->peer->forward_lock);
-    for (struct forward_batch *batch = look->peer->forwards; batch != NULL && n == 0;
+    pthread_mutex_lock(&scan->peer->forward_lock);
+    for (struct forward_batch *batch = scan->peer->forwards; batch != NULL && n == 0;
          batch = batch->next) {
-        if (batch->id >= id || !is_moved(look, batch)) continue;
-        group = cluster_group_at(look->c, batch->group);
+        if (batch->id >= id || !is_moved(scan, batch)) continue;
+        group = cluster_group_at(scan->c, batch->group);
         reads = take_requests(batch, group, &n);
         way = batch->way.way;
         id = batch->id;
     }
-    pthread_mutex_unlock(&look->peer->forward_lock);
+    pthread_mutex_unlock(&scan->peer->forward_lock);
     if (n == 0) return 0;
-    route_return(group, way, n, reads);
+    away_return(group, way, n, reads);
     return id;
-}
-
-static void look_at(const struct look *look)
-{
-    for (struct forward_batch *batch = take_over(look), *next; batch != NULL; batch = next) {
-        next = batch->next;
-        lose(look->c, batch);
-    }
 }
 
 void forward_lost(struct cluster *c, struct peer *peer)
 {
-    const struct look look = {.c = c, .peer = peer, .now_ms = group_now_ms(), .all = true};
+    const struct forward_scan scan = {.c = c, .peer = peer, .now_ms = clock_boot_ms(), .all = true};
 
-    look_at(&look);
+    give_up_overdue(&scan);
 }
 
 void forward_turn(struct cluster *c, uint64_t now_ms)
 {
-    struct look look = {.c = c, .now_ms = now_ms};
+    struct forward_scan scan = {.c = c, .now_ms = now_ms};
 
-    forward_answer(c);
     if (now_ms < c->next_look_ms) return;
     c->next_look_ms = now_ms + LOOK_MS;
     pthread_mutex_lock(&c->lock);
-    memcpy(look.leaders, c->leaders, sizeof look.leaders);
+    memcpy(scan.leaders, c->leaders, sizeof scan.leaders);
     pthread_mutex_unlock(&c->lock);
-    for (uint32_t i = 0; i < __atomic_load_n(&c->n_peers, __ATOMIC_ACQUIRE); i++) {
-        look.peer = &c->peers[i];
-        if (METRIC_READ(look.peer->n_forwards) == 0) continue;
-        look_at(&look);
-        for (uint64_t id = UINT64_MAX; id != 0;) id = reroute(&look, id);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        scan.peer = &c->peers[i];
+        if (METRIC_READ(scan.peer->n_forwards) == 0) continue;
+        give_up_overdue(&scan);
+        for (uint64_t id = UINT64_MAX; id != 0;) id = reroute(&scan, id);
     }
-}
-
-int forward_heard(struct cluster *c, struct peer *peer, uint8_t kind, uint16_t stream,
-                  struct slice payload, uint64_t now_ms, struct error *error)
-{
-    uint32_t group = (uint32_t)stream - LINK_STREAM_FORWARD;
-
-    if (kind == LINK_REPLY) return replied(c, peer, payload, now_ms, error);
-    if (stream < LINK_STREAM_FORWARD || group >= c->replica->n_groups)
-        return error_set(error, LOOM_E_INVALID, "a command is forwarded on stream %u", stream);
-    return forward_take(c, peer, group, payload, error);
 }

@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
-#include "core/replica/codec/forward_frame.h"
+#include "core/replica/stream/forward.h"
+#include "core/replica/stream/route.h"
 #include "core/replica/stream/upload.h"
 
 #define REQUESTS_MAX 65536u
@@ -45,7 +45,7 @@ uint64_t forward_term(const struct request *request)
 static void free_slot(struct slot *slot)
 {
     if (slot->request == NULL) return;
-    slot->request->foreign = false;
+    slot->request->origin = REQUEST_OF_CLIENT;
     request_free(slot->request);
     slot->request = NULL;
 }
@@ -87,8 +87,8 @@ static char *put_reply(const struct slot *slot, char *at)
     uint8_t how = request->bounced ? FORWARD_NOT_TAKEN : FORWARD_ANSWERED;
 
     if (slot->in_chunks) how = FORWARD_IN_CHUNKS;
-    at = put(put(at, how | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
-    at = put(at, request->took_ns, time_bytes);
+    at = le_put(le_put(at, how | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
+    at = le_put(at, request->took_ns, time_bytes);
     if (bytes == 0) return at;
     if (request->long_reply == NULL) {
         memcpy(at, request->said, bytes);
@@ -154,7 +154,7 @@ static bool say_some(struct submit_queue *queue, struct peer *peer, struct forei
     char *all = mem_alloc(MEM_BUFFER, bytes), *at = all;
 
     if (all == NULL) return false;
-    at = put(put(at, foreign->id, 8), n, 4);
+    at = le_put(le_put(at, foreign->id, 8), n, 4);
     for (uint32_t i = 0; i < n; i++) at = put_reply(&slots[i], at);
     const struct slice whole = slice_of(all, (size_t)(at - all));
     bool sent =
@@ -174,12 +174,13 @@ static void say_chunk(const struct cluster *c, struct peer *peer, struct foreign
     struct slot *slot = &foreign->slots[foreign->chunk_slot];
     struct reply *reply = slot->request->long_reply;
     struct iovec pieces[CHUNK_IOVECS];
-    char head[HEAD_BYTES + 12], *at = put(put(head, foreign->id, 8), 0, 4);
+    char head[HEAD_BYTES + 12], *at = le_put(le_put(head, foreign->id, 8), 0, 4);
     struct slice parts[1 + CHUNK_IOVECS] = {slice_of(head, sizeof head)};
     size_t n = reply_iovecs(reply, 0, pieces, CHUNK_IOVECS), bytes = 0;
 
-    at = put(put(at, foreign->chunk_slot, 4), foreign->chunk_offset + reply_waiting(reply), 4);
-    put(at, foreign->chunk_offset, 4);
+    at =
+        le_put(le_put(at, foreign->chunk_slot, 4), foreign->chunk_offset + reply_waiting(reply), 4);
+    le_put(at, foreign->chunk_offset, 4);
     for (size_t i = 0; i < n; i++) {
         size_t room = upload_chunk_bytes(c) - bytes;
 
@@ -201,7 +202,7 @@ static void say_chunk(const struct cluster *c, struct peer *peer, struct foreign
 static bool say(struct cluster *c, struct foreign *foreign)
 {
     struct peer *peer = &c->peers[foreign->peer];
-    bool waits = peer->epoch == foreign->epoch && METRIC_READ(peer->linked);
+    bool waits = peer->epoch == foreign->epoch && peer_is_linked(peer);
 
     while (waits && foreign->n_said < foreign->n)
         if (!link_accepts(peer->out, LINK_REPLY) || !say_some(c->queue, peer, foreign))
@@ -234,20 +235,14 @@ void forward_close(struct cluster *c)
     c->answers = NULL;
 }
 
-static bool whole(const struct foreign *foreign)
-{
-    for (uint32_t i = 0; i < foreign->n; i++)
-        if (foreign->slots[i].request == NULL) return false;
-    return true;
-}
-
 void forward_done(struct cluster *c, struct request *request)
 {
     struct foreign *foreign = ((struct slot *)request->owner)->foreign, **last = &c->answers;
 
     if (!last_of(foreign)) return;
-    if (!whole(foreign)) { /* this node is going */
-        foreign_free(foreign);
+    for (uint32_t i = 0; i < foreign->n; i++) {
+        if (foreign->slots[i].request != NULL) continue;
+        foreign_free(foreign); /* one was dropped: this node is going */
         return;
     }
     if (say(c, foreign)) return;
@@ -281,12 +276,7 @@ static struct request *new_refusal(struct intake *t, const char *why)
 static struct request *new_request(struct intake *t, const struct record *record)
 {
     struct submit_queue *queue = t->c->queue;
-    struct call call = {.store = t->c->replica->store,
-                        .session = &t->session,
-                        .executor = queue->executor,
-                        .reply = &queue->reply,
-                        .argc = record->argc,
-                        .argv = record->argv};
+    struct call call = {.session = &t->session, .argc = record->argc, .argv = record->argv};
     const struct command *command = command_resolve(record->argc, record->argv);
     struct store_key key, *of = NULL;
     struct call inner;
@@ -339,10 +329,7 @@ static struct request *new_exec(struct intake *t, const struct record *record, s
         transaction_forget(transaction);
         return NULL;
     }
-    request->transaction = transaction;
-    request->logged = true;
-    request->swaps = transaction_swaps(transaction);
-    request->bytes += transaction_bytes(transaction);
+    request_set_transaction(request, transaction);
     return request;
 }
 
@@ -365,14 +352,14 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     error->code = 0;
     if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) request = new_request(t, &record);
     else if (record.kind == RECORD_EXEC) request = new_exec(t, &record, error);
-    else if (record.kind == RECORD_CHUNK) request = upload_request(t->c->queue, record.chunk);
+    else if (record.kind == RECORD_CHUNK) request = request_new_chunk(t->c->queue, record.chunk);
     else error_set(error, LOOM_E_INVALID, "a forwarded record of kind %d", (int)record.kind);
     if (request == NULL)
         return error->code != 0
                    ? error->code
                    : error_set(error, LOOM_E_NOMEM, "no memory for a forwarded command");
     if (request->logged && request->chunk_bytes == 0) request->upload = upload;
-    request->foreign = true;
+    request->origin = REQUEST_OF_PEER;
     request->owner = slot;
     request->follows = flags & FORWARD_FOLLOWS;
     request->timed = flags & FORWARD_TIMED;
@@ -380,10 +367,14 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     return 0;
 }
 
-int forward_take(struct cluster *c, struct peer *peer, uint32_t group, struct slice in,
+int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct slice in,
                  struct error *error)
 {
-    uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)get(in.at + 16, 4) : 0;
+    uint32_t group = (uint32_t)stream - LINK_STREAM_FORWARD;
+
+    if (group >= c->replica->n_groups)
+        return error_set(error, LOOM_E_INVALID, "a command is forwarded on stream %u", stream);
+    uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
     struct intake t = {.c = c, .group = cluster_group_at(c, group)};
     int rc = 0;
 
@@ -396,20 +387,15 @@ int forward_take(struct cluster *c, struct peer *peer, uint32_t group, struct sl
                                   .n = n,
                                   .n_left = n,
                                   .epoch = peer->epoch,
-                                  .id = get(in.at, 8),
-                                  .term = get(in.at + 8, 8)};
+                                  .id = le_get(in.at, 8),
+                                  .term = le_get(in.at + 8, 8)};
     session_init(&t.session, 0);
     t.session.authenticated = true;
     rc = record_read_begin(
         &t.reader, slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n),
         error);
-    uint32_t made = 0;
-
-    while (rc == 0 && made < n) {
-        rc =
-            take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + made], &t.foreign->slots[made], error);
-        if (rc == 0) made++;
-    }
+    for (uint32_t i = 0; rc == 0 && i < n; i++)
+        rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.foreign->slots[i], error);
     record_reader_free(&t.reader);
     if (rc != 0) {
         foreign_free(t.foreign);
@@ -419,7 +405,7 @@ int forward_take(struct cluster *c, struct peer *peer, uint32_t group, struct sl
         struct request *request = t.foreign->slots[i].request;
 
         submit_queue_count(c->queue, request);
-        if (request->done) submit_queue_deliver(c->queue, request);
+        if (request->done) request_deliver(c->queue, request);
         else submit_queue_add(c->queue, request, group, c->queue->now_ms);
     }
     return 0;

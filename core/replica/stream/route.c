@@ -10,12 +10,13 @@
  * commands that follow others are parked until every command that went another way is answered, or
  * has come back.  Those that follow nobody need not wait.
  */
-#include "core/replica/cluster_private.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "core/base/clock.h"
+#include "core/replica/check/check.h"
+#include "core/replica/stream/forward.h"
+#include "core/replica/stream/route.h"
 
 #define RETRY_MS 5 /* of parked requests that somebody could have taken, and did not */
 /* Of those that go on together, as one entry of the log or one message to another node. */
@@ -23,115 +24,6 @@
 #define TOGETHER_BYTES (4u << 20)
 
 /* ---- answers --------------------------------------------------------------------------------- */
-
-void route_answer(struct submit_queue *queue, struct request *request, const char *error)
-{
-    reply_begin(&queue->reply, request->proto, 0);
-    reply_error(&queue->reply, "%s", error);
-    request_keep_reply(request, &queue->reply);
-    submit_queue_deliver(queue, request);
-}
-
-void route_uncertain(struct submit_queue *queue, struct request *request)
-{
-    if (request->command != NULL && (request->command->flags & COMMAND_WATCHES)) {
-        route_answer(queue, request,
-                     "TRYAGAIN the leader was lost before it answered WATCH: EXEC will refuse");
-        return;
-    }
-    __atomic_fetch_add(&queue->replica->cluster->n_uncertain, 1, __ATOMIC_RELAXED);
-    route_answer(queue, request,
-                 "UNCERTAIN the leader was lost before it answered: this command may have been "
-                 "carried out, or not");
-}
-
-void route_overtaken(struct submit_queue *queue, struct request *request)
-{
-    route_answer(queue, request,
-                 "TRYAGAIN the leader was lost before it answered this read, and changes that this "
-                 "connection sent behind it may have been carried out");
-}
-
-static void no_leader(struct submit_queue *queue, const struct group *group,
-                      struct request *request)
-{
-    char why[200];
-
-    snprintf(why, sizeof why,
-             "CLUSTERDOWN no leader of group %u can be reached: fewer than a majority of its "
-             "members are there, or an election takes long",
-             group->index);
-    route_answer(queue, request, why);
-}
-
-/* bounce - forwarded to us, but we do not lead: whoever sent them looks elsewhere. */
-static void bounce(struct submit_queue *queue, struct request *requests)
-{
-    for (struct request *next; requests != NULL; requests = next) {
-        next = requests->next;
-        requests->bounced = true;
-        submit_queue_deliver(queue, requests);
-    }
-}
-
-/* ---- parking --------------------------------------------------------------------------------- */
-
-static void number(struct member *m, struct request *request)
-{
-    if (request->order == 0) request->order = ++m->last_order;
-}
-
-/* Where a request that is parked goes: they are in the order in which they came.  The last ones are
- * often next to each other. */
-static struct request **parked_place(struct member *m, const struct request *request)
-{
-    struct request **at = &m->parked;
-
-    if (m->parked_last != NULL && m->parked_last->order < request->order)
-        return &m->parked_last->next;
-    if (m->parked_near != NULL && m->parked_near->order < request->order)
-        at = &m->parked_near->next;
-    while (*at != NULL && (*at)->order < request->order) at = &(*at)->next;
-    return at;
-}
-
-/* wait_until - some that are parked wait no longer than this. */
-static void wait_until(struct member *m, uint64_t ms)
-{
-    if (m->parked_until_ms == 0 || ms < m->parked_until_ms) METRIC_SET(m->parked_until_ms, ms);
-}
-
-void route_park(struct group *group, struct request *requests)
-{
-    struct member *m = group->member;
-    uint64_t until_ms = group_now_ms() + group->replica->cluster->settings.wait_ms, n = 0;
-
-    for (struct request *request = requests, *next; request != NULL; request = next, n++) {
-        next = request->next;
-        number(m, request);
-        if (request->until_ms == 0) request->until_ms = until_ms;
-        wait_until(m, request->until_ms);
-        struct request **at = parked_place(m, request);
-
-        request->next = *at;
-        *at = request;
-        m->parked_near = request;
-        if (request->next == NULL) m->parked_last = request;
-        m->parked_foreign |= request->foreign;
-    }
-    if (n > 0) METRIC_SET(m->n_parked, m->n_parked + n);
-}
-
-static struct request *unpark(struct member *m)
-{
-    struct request *requests = m->parked;
-
-    m->parked = m->parked_last = m->parked_near = NULL;
-    m->parked_foreign = false;
-    METRIC_SET(m->n_parked, 0);
-    METRIC_SET(m->parked_until_ms, 0);
-    return requests;
-}
 
 /* cut - the first ones of a list.  Without it: whatever has gathered while there was no leader
  * would be one entry, or one message. */
@@ -150,33 +42,6 @@ static struct request *cut(struct request **requests)
     return first;
 }
 
-/* take_expired - those that have waited long enough; the others stay. */
-static struct request *take_expired(struct member *m, uint64_t now_ms)
-{
-    struct request *expired = NULL, **last = &expired, **at = &m->parked;
-
-    if (now_ms < m->parked_until_ms) return NULL;
-    METRIC_SET(m->parked_until_ms, 0);
-    m->parked_last = NULL;
-    while (*at != NULL) {
-        struct request *request = *at;
-
-        if (now_ms < request->until_ms) {
-            wait_until(m, request->until_ms);
-            m->parked_last = request;
-            at = &request->next;
-            continue;
-        }
-        if (m->parked_near == request) m->parked_near = m->parked_last;
-        *at = request->next;
-        *last = request;
-        last = &request->next;
-        METRIC_SET(m->n_parked, m->n_parked - 1);
-    }
-    *last = NULL;
-    return expired;
-}
-
 /* ---- the way --------------------------------------------------------------------------------- */
 
 /* Where a group is led, as far as this node knows. */
@@ -186,21 +51,13 @@ struct place {
     uint64_t term;
 };
 
-static struct peer *leading_peer(struct cluster *c, uint32_t group, uint64_t *ret_term)
-{
-    struct leader_hint hint = leader_now(c, group);
-    struct peer *peer = hint.id == c->replica->self ? NULL : peer_of_id(c, hint.id);
-
-    *ret_term = hint.term;
-    return peer != NULL && peer_reachable(peer) ? peer : NULL;
-}
-
 static struct place place_of(const struct group *group)
 {
-    struct place to = {.here = member_leads(group)};
+    if (member_leads(group)) return (struct place){.here = true};
+    struct leader_hint hint = leader_now(cluster_of(group), group->index);
+    struct peer *peer = peer_of_id(cluster_of(group), hint.id);
 
-    if (!to.here) to.peer = leading_peer(group->replica->cluster, group->index, &to.term);
-    return to;
+    return (struct place){.peer = peer_reachable(peer) ? peer : NULL, .term = hint.term};
 }
 
 /* is_elsewhere - has any command of this node's clients gone another way, and is not answered? */
@@ -211,231 +68,153 @@ static bool is_elsewhere(const struct group *group, const struct place *to)
 
     if (follower->n > 0 && (to->peer == NULL || to->term != follower->term)) return true;
     if (to->here) return away->n > 0;
-    if (member_waits(group) || group->member->reads.first != NULL) return true;
+    if (group_has_waiters(group) || group->member->reads.first != NULL) return true;
     if (to->peer == NULL || away->id != to->peer->id || away->term != to->term) return away->n > 0;
     return away->n > away->n_there;
 }
 
-/* mark_change - several clients may share a mark, and what was parked goes late: it only rises. */
-static void mark_change(struct away *away, const struct request *request)
+/* submit_local - this node leads, its group is locked.  Returns the requests that must wait. */
+static struct request *submit_local(struct submit_queue *queue, struct group *group,
+                                    struct request *requests, uint64_t now_ms)
 {
-    uint64_t *mark = &away->changes[request->client % AWAY_CLIENTS];
-
-    if (request->order > *mark) METRIC_SET(*mark, request->order);
-}
-
-/* go_away - these are sent to a peer.  Returns what route_return() wants to know. */
-static uint64_t go_away(struct member *m, const struct place *to, const struct request *requests)
-{
-    struct away *away = &m->away;
-    uint32_t n = 0;
-
-    for (; requests != NULL; requests = requests->next, n++)
-        if (requests->logged && requests->follows) mark_change(away, requests);
-
-    if (away->id != to->peer->id || away->term != to->term) {
-        away->id = to->peer->id;
-        away->term = to->term;
-        away->n_there = 0;
-        away->way++;
-    }
-    away->n += n;
-    away->n_there += n;
-    return away->way;
-}
-
-bool route_may_repeat(const struct group *group, const struct request *request)
-{
-    return METRIC_READ(group->member->away.changes[request->client % AWAY_CLIENTS]) <
-           request->order;
-}
-
-void route_return(struct group *group, uint64_t way, uint32_t n, struct request *requests)
-{
-    struct away *away = &group->member->away;
-
-    pthread_mutex_lock(&group->lock);
-    LOOM_ASSERT(away->n >= n);
-    away->n -= n;
-    if (away->way == way) away->n_there -= n;
-    route_park(group, requests);
-    pthread_mutex_unlock(&group->lock);
-    if (requests != NULL) cluster_wake(group->replica->cluster);
-}
-
-static bool refuse_full(struct submit_queue *queue, struct request *request)
-{
-    char why[400];
-    const char *refused = submit_queue_refusal(queue->replica, why, sizeof why);
-
-    if (refused == NULL || !request->logged) return false;
-    route_answer(queue, request, refused);
-    return true;
-}
-
-/* here - this node leads, its group is locked.  Returns what must wait. */
-static struct request *here(struct submit_queue *queue, struct group *group,
-                            struct request *requests, uint64_t now_ms)
-{
-    struct request *all = NULL, **last = &all;
+    struct request_list taken = {NULL, &taken.first};
     bool changes = false, follows = false;
+    char why[400];
+    const char *refusal = replica_refusal(queue->replica, why, sizeof why);
 
-    for (struct request *request = requests, *next; request != NULL; request = next) {
-        next = request->next;
-        request->next = NULL;
-        if (refuse_full(queue, request)) continue;
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
+
+        if (refusal != NULL && request->logged) {
+            request_fail(queue, request, refusal);
+            continue;
+        }
         changes |= request->logged;
         follows |= request->follows;
-        *last = request;
-        last = &request->next;
+        request_list_add(&taken, request);
     }
-    if (all == NULL) return NULL;
-    if (changes) return group_propose_locked(queue, group, all, now_ms);
-    reads_add(queue, group, all, follows);
+    if (changes) return group_propose_locked(queue, group, taken.first, now_ms);
+    if (taken.first != NULL) reads_add(queue, group, taken.first, follows);
     return NULL;
 }
 
-/* What becomes of requests. */
-struct ways {
-    struct request_list here, there, back, wait;
-};
-
-/* foreign_way - another node has sent it to the leader of a term.  A term is led by one node, once:
- * when it is over here, this and everything sent to it later goes back; until then all of it is
- * taken, and waits while it must.  So nothing overtakes what has gone back. */
-static struct request_list *foreign_way(const struct group *group, const struct request *request,
-                                        bool behind, struct ways *ways)
-{
-    uint64_t term = adapter_term(group->adapter), wanted = forward_term(request);
-
-    if (wanted < term || (wanted == term && adapter_state(group->adapter) == ADAPTER_FOLLOWER))
-        return &ways->back;
-    return wanted == term && member_leads(group) && !behind ? &ways->here : &ways->wait;
-}
-
-/* own_way - of a client of this node. */
-static struct request_list *own_way(const struct place *to, const struct request *request,
-                                    bool behind, bool elsewhere, struct ways *ways)
-{
-    /* Who follows nobody may pass those that wait for answers from elsewhere, and only those. */
-    if (request->follows ? behind || elsewhere : behind && !elsewhere) return &ways->wait;
-    if (to->here) return &ways->here;
-    return to->peer != NULL ? &ways->there : &ways->wait;
-}
-
-/* Whether others wait that came before: of this node's clients, of other nodes. */
-struct before {
+/* Whether requests wait that came earlier: of this node's clients, of other nodes. */
+struct earlier {
     bool own, foreign;
 };
 
-static void sort_out(struct group *group, const struct place *to, struct request *requests,
-                     const struct before *before, struct ways *ret)
-{
-    bool elsewhere = is_elsewhere(group, to);
+enum verdict { GO_LOCAL, GO_FORWARD, GO_BACK, GO_WAIT, VERDICTS };
 
-    memset(ret, 0, sizeof *ret);
-    ret->here.last = &ret->here.first;
-    ret->there.last = &ret->there.first;
-    ret->back.last = &ret->back.first;
-    ret->wait.last = &ret->wait.first;
-    for (struct request *request = requests, *next; request != NULL; request = next) {
-        next = request->next;
-        number(group->member, request);
-        request_list_add(request->foreign ? foreign_way(group, request, before->foreign, ret)
-                                          : own_way(to, request, before->own, elsewhere, ret),
-                         request);
+/* route_decide - the whole decision for one request.  elsewhere: see is_elsewhere(). */
+static enum verdict route_decide(const struct group *group, const struct request *request,
+                                 const struct place *to, struct earlier earlier, bool elsewhere)
+{
+    /* Another node has sent it to the leader of a term.  A term is led by one node, once: when it
+     * is over here, this and everything sent to it later goes back; until then all of it is taken,
+     * and waits while it must.  So nothing overtakes what has gone back. */
+    if (request->origin == REQUEST_OF_PEER) {
+        uint64_t term = adapter_term(group->adapter), wanted = forward_term(request);
+
+        if (wanted < term || (wanted == term && adapter_state(group->adapter) == ADAPTER_FOLLOWER))
+            return GO_BACK;
+        return wanted == term && to->here && !earlier.foreign ? GO_LOCAL : GO_WAIT;
     }
+    /* The first of its connection may pass those that wait for answers from elsewhere, only. */
+    if (request->follows ? earlier.own || elsewhere : earlier.own && !elsewhere) return GO_WAIT;
+    if (to->here) return GO_LOCAL;
+    return to->peer != NULL ? GO_FORWARD : GO_WAIT;
 }
 
-static uint32_t count(const struct request *requests)
-{
-    uint32_t n = 0;
-
-    for (; requests != NULL; requests = requests->next) n++;
-    return n;
-}
-
-/* stay - group locked: these cannot go now, and what comes after them may not pass.  Returns
- * whether there are any. */
-static bool stay(struct group *group, struct request *requests, struct before *before)
+/* hold_back - park these; what comes after them may not pass.  Returns whether there are any. */
+static bool hold_back(struct group *group, struct request *requests, struct earlier *earlier)
 {
     for (const struct request *request = requests; request != NULL; request = request->next)
-        *(request->foreign ? &before->foreign : &before->own) = true;
-    route_park(group, requests);
+        *(request->origin == REQUEST_OF_PEER ? &earlier->foreign : &earlier->own) = true;
+    parking_add(group, requests);
     return requests != NULL;
 }
 
-/* go - each its way.  before: of those that were parked, the ones that come before these and wait
- * again; some of these may be added.  NULL: these have just come. */
-static void go(struct submit_queue *queue, struct group *group, struct request *requests,
-               uint64_t now_ms, struct before *before)
+/* route_batch - each request its way.  earlier: for requests that were parked, what has been parked
+ * again before them, and is kept up to date.  NULL: these have just come. */
+static void route_batch(struct submit_queue *queue, struct group *group, struct request *requests,
+                        uint64_t now_ms, struct earlier *earlier)
 {
     struct member *m = group->member;
-    struct ways ways;
-    uint64_t way = 0;
+    struct request_list lists[VERDICTS];
 
+    for (int i = 0; i < VERDICTS; i++) lists[i] = (struct request_list){NULL, &lists[i].first};
     pthread_mutex_lock(&group->lock);
     const struct place to = place_of(group);
-    const bool any = m->parked != NULL || m->moving;
-    struct before all = {any, any};
+    const bool elsewhere = is_elsewhere(group, &to),
+               any = m->parking.first != NULL || m->parking.moving;
+    struct earlier all = {any, any};
 
-    if (before == NULL) before = &all;
-    sort_out(group, &to, requests, before, &ways);
-    bool some = stay(group, ways.wait.first, before);
+    if (earlier == NULL) earlier = &all;
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
 
-    if (ways.here.first != NULL) {
-        some |= stay(group, here(queue, group, ways.here.first, now_ms), before);
+        if (request->order == 0) request->order = ++m->parking.last_order;
+        request_list_add(&lists[route_decide(group, request, &to, *earlier, elsewhere)], request);
+    }
+    struct request *local = lists[GO_LOCAL].first, *remote = lists[GO_FORWARD].first;
+    struct forward_way way = {.term = to.term};
+    bool parked = hold_back(group, lists[GO_WAIT].first, earlier);
+
+    if (local != NULL) {
+        parked |= hold_back(group, submit_local(queue, group, local, now_ms), earlier);
         member_advance(queue, group);
     }
-    if (ways.there.first != NULL)
-        ways.there.first = follower_sort(group, to.term, ways.there.first);
-    if (ways.there.first != NULL) way = go_away(m, &to, ways.there.first);
+    if (remote != NULL) remote = follower_sort(group, to.term, remote);
+    if (remote != NULL) way.way = away_add(&m->away, to.peer->id, to.term, remote);
     pthread_mutex_unlock(&group->lock);
-    if (some) cluster_wake(queue->replica->cluster);
-    bounce(queue, ways.back.first);
-    if (ways.there.first == NULL) return;
-    const struct forward_way sent = {.term = to.term, .way = way};
 
-    struct request *rest = forward_send(queue, to.peer, group->index, &sent, ways.there.first);
-
-    if (rest == NULL) return;
-    before->own = true;
-    route_return(group, way, count(rest), rest);
+    if (parked) cluster_wake(cluster_of(group));
+    for (struct request *r = lists[GO_BACK].first; r != NULL; r = r->next) r->bounced = true;
+    request_deliver_all(queue, lists[GO_BACK].first);
+    if (remote != NULL) remote = forward_send(queue, to.peer, group->index, &way, remote);
+    if (remote == NULL) return;
+    earlier->own = true; /* the link has not taken these */
+    away_return(group, way.way, request_count(remote), remote);
 }
 
 void route(struct submit_queue *queue, struct group *group, struct request *requests,
            uint64_t now_ms)
 {
-    go(queue, group, requests, now_ms, NULL);
+    route_batch(queue, group, requests, now_ms, NULL);
 }
 
 void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_ms)
 {
     struct member *m = group->member;
     struct request *expired, *requests = NULL;
-    struct before before = {false, false};
+    struct earlier earlier = {false, false};
 
-    if (METRIC_READ(m->n_parked) == 0 ||
-        (now_ms < m->retry_ms && now_ms < METRIC_READ(m->parked_until_ms)))
+    if (METRIC_READ(m->parking.n) == 0 ||
+        (now_ms < m->parking.retry_ms && now_ms < METRIC_READ(m->parking.until_ms)))
         return;
     pthread_mutex_lock(&group->lock);
     const struct place to = place_of(group);
 
-    expired = take_expired(m, now_ms);
-    if (now_ms >= m->retry_ms && (to.here || to.peer != NULL || m->parked_foreign)) {
-        requests = unpark(m);
-        m->moving = true; /* nobody overtakes them meanwhile */
-        m->retry_ms = now_ms + RETRY_MS;
+    expired = parking_take_expired(&m->parking, now_ms);
+    if (now_ms >= m->parking.retry_ms && (to.here || to.peer != NULL || m->parking.has_foreign)) {
+        requests = parking_take_all(&m->parking);
+        m->parking.moving = true; /* nobody overtakes them meanwhile */
+        m->parking.retry_ms = now_ms + RETRY_MS;
     }
     pthread_mutex_unlock(&group->lock);
-    for (struct request *next; expired != NULL; expired = next) {
-        next = expired->next;
-        no_leader(queue, group, expired);
+    while (expired != NULL) {
+        char why[200];
+
+        snprintf(why, sizeof why,
+                 "CLUSTERDOWN no leader of group %u can be reached: fewer than a majority of its "
+                 "members are there, or an election takes long",
+                 group->index);
+        request_fail(queue, request_pop(&expired), why);
     }
     if (requests == NULL) return;
-    while (requests != NULL) go(queue, group, cut(&requests), queue->now_ms, &before);
+    while (requests != NULL) route_batch(queue, group, cut(&requests), queue->now_ms, &earlier);
     pthread_mutex_lock(&group->lock);
-    m->moving = false;
+    m->parking.moving = false;
     pthread_mutex_unlock(&group->lock);
 }
 
@@ -446,8 +225,7 @@ static bool moved(struct submit_queue *queue, const struct call *call, struct gr
 {
     struct cluster *c = queue->replica->cluster;
     bool wants = c->settings.redirect || call->session->cluster_client;
-    uint64_t term;
-    struct peer *peer = wants && !member_leads(group) ? leading_peer(c, group->index, &term) : NULL;
+    const struct peer *peer = wants ? place_of(group).peer : NULL;
     uint32_t few[1];
 
     if (peer == NULL || command_keys(call->command, call->argc, call->argv, few, 1) < 1)
@@ -467,9 +245,11 @@ static bool stale_read(const struct submit_queue *queue, const struct call *call
 {
     const struct member *m = group->member;
 
-    return call->session->readonly && METRIC_READ(m->belongs) && !METRIC_READ(m->installing) &&
+    return call->session->readonly && METRIC_READ(m->voters.belongs) && !member_installing(m) &&
            !check_is_quarantined(group) &&
-           METRIC_READ(m->fresh_ms) + queue->replica->cluster->settings.max_staleness_ms >= now_ms;
+           METRIC_READ(m->staleness.fresh_ms) +
+                   queue->replica->cluster->settings.max_staleness_ms >=
+               now_ms;
 }
 
 enum route_way route_look(struct submit_queue *queue, const struct call *call, bool exec,

@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/stream/gather.h"
+#include "core/replica/stream/route.h"
 #include "core/replica/stream/upload.h"
 
 /* Of a cluster's SCAN: see core/command/scan.c. */
@@ -56,25 +57,6 @@ static const struct way *way_of(const struct command *command)
     return NULL;
 }
 
-static uint32_t group_of_slot(struct replica *r, uint16_t slot)
-{
-    return group_of_partition(r, store_partition_of_slot(r->store, slot)->index)->index;
-}
-
-static bool leads(const struct replica *r, uint32_t i)
-{
-    const struct member *member = r->groups[i].member;
-
-    return member != NULL && __atomic_load_n(&member->leads, __ATOMIC_RELAXED);
-}
-
-static bool leads_any(const struct replica *r)
-{
-    for (uint32_t i = 0; i < r->n_groups; i++)
-        if (leads(r, i)) return true;
-    return false;
-}
-
 /* ---- looking --------------------------------------------------------------------------------- */
 
 /* What its keys say. */
@@ -103,7 +85,7 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
         if (name.bytes > STORE_KEY_MAX) return false;
         if (i == 0) ret->first_slot = slot;
         if (slot == ret->first_slot) continue;
-        ret->groups |= group_of_slot(r, slot) != group_of_slot(r, ret->first_slot);
+        ret->groups |= group_of_slot(r, slot)->index != group_of_slot(r, ret->first_slot)->index;
     }
     return true;
 }
@@ -117,7 +99,7 @@ static enum scatter_where look_exec(struct replica *r, const struct call *call, 
     struct group_set groups;
 
     if (session_in_multi(call->session)) transaction_partitions(call, &partitions);
-    submit_queue_groups_of(r, &partitions, &groups);
+    groups = groups_of_partitions(r, &partitions);
     if (group_set_count(&groups) == 0) return SCATTER_NOWHERE;
     if (group_set_count(&groups) > 1) {
         *ret_error = crossslot;
@@ -154,7 +136,7 @@ enum scatter_where scatter_look(struct replica *r, const struct call *call, bool
     if (!(call->command->flags & COMMAND_ROUTED)) return look_exec(r, call, ret_group, ret_error);
     if (call->command->first_key == 0) return look_all(r, call, way_of(call->command), ret_error);
     if (!spread_of(r, call, &spread)) return SCATTER_NOWHERE;
-    *ret_group = group_of_slot(r, spread.first_slot);
+    *ret_group = group_of_slot(r, spread.first_slot)->index;
     if (!spread.groups) return SCATTER_ONE;
     way = way_of(call->command);
     if (way == NULL || strict) {
@@ -168,7 +150,7 @@ enum scatter_where scatter_look(struct replica *r, const struct call *call, bool
 
 struct plan {
     uint32_t n_parts;
-    struct group_set scope; /* of a SCAN: the groups that it is about */
+    struct group_set scope; /* without keys: the groups that it is about */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* of each part */
 };
@@ -194,25 +176,18 @@ static void scatter_free(struct scatter *scatter)
         struct request *request = scatter->parts[i].request;
 
         if (request == NULL) continue;
-        request->part = false;
+        request->origin = REQUEST_OF_CLIENT;
         request_free(request);
     }
     reply_free(&scatter->page.keys);
     mem_free(MEM_CONN, scatter);
 }
 
-static enum execute_way no_memory(struct submit_queue *queue, struct call *call,
-                                  struct request **ret)
-{
-    return submit_queue_refuse(queue, call, "OOM the machine has no memory left for this command",
-                               ret);
-}
-
 static void adopt_part(struct scatter *scatter, uint32_t i, struct request *request,
                        const struct group *group)
 {
     scatter->parts[i] = (struct part){scatter, request};
-    request->part = true;
+    request->origin = REQUEST_OF_SCATTER;
     request->owner = &scatter->parts[i];
     request_in_group(request, group);
 }
@@ -225,7 +200,7 @@ static enum execute_way send(struct submit_queue *queue, struct call *call, stru
 
     if (parent == NULL) {
         scatter_free(scatter);
-        return no_memory(queue, call, ret);
+        return submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     }
     scatter->parent = *ret = parent;
     for (uint32_t i = 0; i < scatter->n_parts; i++) {
@@ -256,7 +231,7 @@ static void plan_keys(struct replica *r, const struct call *call, uint32_t step,
     plan->n_parts = 0;
     for (uint32_t i = 0; i < n_keys; i++) {
         struct slice name = key_at(call, step, i);
-        uint32_t group = group_of_slot(r, hash_slot(name.at, name.bytes));
+        uint32_t group = group_of_slot(r, hash_slot(name.at, name.bytes))->index;
 
         if (part_of[group] == 0xffff) {
             part_of[group] = (uint16_t)plan->n_parts;
@@ -302,22 +277,6 @@ static bool words_of(const struct call *call, uint32_t step, const struct scatte
     return true;
 }
 
-/* make_parts - false: *ret says why not, or the reply does. */
-static bool make_parts(struct submit_queue *queue, struct call *call, struct scatter *scatter,
-                       const struct words *w, struct request **ret)
-{
-    for (uint32_t p = 0; p < scatter->n_parts; p++) {
-        struct call part = *call;
-
-        part.argc = w->n[p];
-        part.argv = w->argv + w->from[p];
-        part.blobs = w->blobs != NULL ? w->blobs + w->from[p] : NULL;
-        scatter->parts[p].request = submit_queue_request(queue, &part, NULL, ret);
-        if (scatter->parts[p].request == NULL) return false;
-    }
-    return true;
-}
-
 static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
                                 const struct way *way, struct request **ret)
 {
@@ -338,8 +297,17 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
     if (scatter != NULL) memcpy(scatter->order, order, spread.n_keys * sizeof *order);
     mem_free(MEM_BUFFER, order);
     if (scatter == NULL || !words_of(call, spread.step, scatter, &plan, &words))
-        no_memory(queue, call, ret);
-    else made = make_parts(queue, call, scatter, &words, ret);
+        submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
+    else made = true;
+    for (uint32_t p = 0; made && p < scatter->n_parts; p++) {
+        struct call part = *call;
+
+        part.argc = words.n[p];
+        part.argv = words.argv + words.from[p];
+        part.blobs = words.blobs != NULL ? words.blobs + words.from[p] : NULL;
+        scatter->parts[p].request = submit_queue_request(queue, &part, NULL, ret);
+        made = scatter->parts[p].request != NULL;
+    }
     mem_free(MEM_BUFFER, words.argv);
     mem_free(MEM_BUFFER, words.blobs);
     if (made) return send(queue, call, scatter, &plan, ret);
@@ -349,18 +317,6 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
 
 /* ---- without keys ---------------------------------------------------------------------------- */
 
-/* plan_groups - RANDOMKEY has two parts in each: the second counts the keys, for a fair draw. */
-static void plan_groups(const struct replica *r, const struct way *way, bool strict,
-                        struct plan *plan)
-{
-    *plan = (struct plan){0};
-    for (uint32_t i = 0; i < r->n_groups; i++) {
-        if (strict && !leads(r, i)) continue;
-        plan->groups[plan->n_parts++] = (uint16_t)i;
-        if (way->gather == GATHER_ANY) plan->groups[plan->n_parts++] = (uint16_t)i;
-    }
-}
-
 static enum execute_way same_to_all(struct submit_queue *queue, struct call *call,
                                     const struct way *way, const struct plan *plan,
                                     struct request **ret)
@@ -368,7 +324,7 @@ static enum execute_way same_to_all(struct submit_queue *queue, struct call *cal
     struct scatter *scatter = scatter_new(way, plan->n_parts, 0);
     static const struct slice dbsize = {"dbsize", 6};
 
-    if (scatter == NULL) return no_memory(queue, call, ret);
+    if (scatter == NULL) return submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     scatter->scope = plan->scope;
     for (uint32_t i = 0; i < plan->n_parts; i++) {
         struct call part = *call;
@@ -404,21 +360,20 @@ static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
 static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
 {
     uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
-    uint32_t group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)));
+    uint32_t group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)))->index;
 
     while (group < r->n_groups && !group_set_has(scope, group)) group++;
     return group;
 }
 
 static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
-                                  const struct way *way, bool strict, struct request **ret)
+                                  const struct way *way, struct group_set scope,
+                                  struct request **ret)
 {
-    struct plan plan = {.n_parts = 1};
+    struct plan plan = {.n_parts = 1, .scope = scope};
     uint64_t cursor = 0;
 
     bytes_to_u64(call->argv[1], &cursor);
-    for (uint32_t i = 0; i < queue->replica->n_groups; i++)
-        if (!strict || leads(queue->replica, i)) group_set_add(&plan.scope, i);
     plan.groups[0] = (uint16_t)group_of_cursor(queue->replica, cursor, &plan.scope);
     if (plan.groups[0] == queue->replica->n_groups) return end_scan(queue, call, ret);
     call->session->in_steps = queue->replica->n_groups > 1;
@@ -474,7 +429,7 @@ static bool scan_on(struct submit_queue *queue, struct scatter *scatter)
         if (next != NULL) {
             next->follows = part->follows;
             scatter->parent->took_ns += part->took_ns;
-            part->part = false;
+            part->origin = REQUEST_OF_CLIENT;
             request_free(part);
             adopt_part(scatter, 0, next, &r->groups[group]);
             submit_queue_continue(queue, next, group);
@@ -489,16 +444,26 @@ static bool scan_on(struct submit_queue *queue, struct scatter *scatter)
 enum execute_way scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
                                  struct request **ret)
 {
+    const struct replica *r = queue->replica;
     const struct way *way = way_of(call->command);
-    struct plan plan;
 
     *ret = NULL;
     LOOM_ASSERT(way != NULL);
     if (way->by == BY_KEYS) return by_keys(queue, call, way, ret);
-    if (way->by == BY_CURSOR)
-        return by_cursor(queue, call, way, strict && leads_any(queue->replica), ret);
-    plan_groups(queue->replica, way, strict, &plan);
-    if (plan.n_parts == 0) plan_groups(queue->replica, way, false, &plan);
+    struct plan plan = {0};
+
+    for (uint32_t i = 0; strict && i < r->n_groups; i++)
+        if (r->groups[i].member != NULL && member_leads(&r->groups[i]))
+            group_set_add(&plan.scope, i);
+    if (group_set_count(&plan.scope) == 0)
+        for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(&plan.scope, i);
+    if (way->by == BY_CURSOR) return by_cursor(queue, call, way, plan.scope, ret);
+    for (uint32_t i = 0; i < r->n_groups; i++) {
+        if (!group_set_has(&plan.scope, i)) continue;
+        plan.groups[plan.n_parts++] = (uint16_t)i;
+        /* RANDOMKEY has a second part that counts the keys, for a fair draw. */
+        if (way->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
+    }
     return same_to_all(queue, call, way, &plan, ret);
 }
 

@@ -22,7 +22,7 @@
 #ifndef CORE_REPLICA_STREAM_SCATTER_H
 #define CORE_REPLICA_STREAM_SCATTER_H
 
-#include "core/replica/replica_private.h"
+#include "core/replica/state/node.h"
 
 enum scatter_where {
     SCATTER_NOWHERE, /* it touches no data, or is ill-formed: run it here, it answers so */

@@ -1,24 +1,19 @@
 /* submit_queue.c - see submit_queue.h. */
 #include "core/replica/stream/submit_queue.h"
 
-#include <stdio.h>
 #include <string.h>
 
-#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
-#include "core/replica/cluster_private.h"
 #include "core/replica/group/housekeeping.h"
+#include "core/replica/snapshot/snapshotter.h"
+#include "core/replica/stream/route.h"
+#include "core/replica/stream/scatter.h"
 #include "core/replica/stream/upload.h"
 
 /* What may be under way before clients are asked to wait. */
 #define QUEUE_REQUESTS_MAX 65536u
 #define QUEUE_BYTES_MAX (128ull << 20)
-/* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
-#define QUEUE_ENTRY_BYTES (4u << 20)
-/* One command, with room for the victims that make room for it. */
-#define QUEUE_COMMAND_MAX (LOG_PAYLOAD_MAX - (128u << 20))
-
 /* ---- coming and going ------------------------------------------------------------------------ */
 
 static void list_clear(struct request_list *list)
@@ -34,7 +29,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
 
     LOOM_ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
     if (queue == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory for an I/O thread's log lane");
+        error_set(error, LOOM_E_NOMEM, "no memory for an I/O thread's submit queue");
         return NULL;
     }
     queue->replica = replica;
@@ -55,10 +50,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
 
 static void free_all(struct request_list *list)
 {
-    for (struct request *request = list->first, *next; request != NULL; request = next) {
-        next = request->next;
-        request_free(request);
-    }
+    request_free_all(list->first);
     list_clear(list);
 }
 
@@ -79,14 +71,6 @@ void submit_queue_mute(struct submit_queue *queue)
     pthread_mutex_unlock(&queue->inbox_lock);
 }
 
-void submit_queue_wake(struct submit_queue *queue)
-{
-    if (METRIC_READ(queue->n_under_way) == 0 && !METRIC_READ(queue->always)) return;
-    pthread_mutex_lock(&queue->inbox_lock);
-    if (queue->open) queue->hooks.wake(queue->hooks.arg);
-    pthread_mutex_unlock(&queue->inbox_lock);
-}
-
 void submit_queue_free(struct submit_queue *queue)
 {
     pthread_mutex_destroy(&queue->inbox_lock);
@@ -94,16 +78,6 @@ void submit_queue_free(struct submit_queue *queue)
 }
 
 /* ---- which groups ---------------------------------------------------------------------------- */
-
-void submit_queue_groups_of(struct replica *r, const struct partition_set *set,
-                            struct group_set *ret)
-{
-    memset(ret, 0, sizeof *ret);
-    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
-        for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
-            group_set_add(ret,
-                          group_of_partition(r, w * 64 + (uint32_t)__builtin_ctzll(bits))->index);
-}
 
 /* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
 static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
@@ -125,78 +99,12 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
         struct slice name = call->argv[arg];
 
         if (name.bytes > STORE_KEY_MAX) return false;
-        group_set_add(
-            ret, group_of_partition(
-                     r, store_partition_of_slot(r->store, hash_slot(name.at, name.bytes))->index)
-                     ->index);
+        group_set_add(ret, group_of_slot(r, hash_slot(name.at, name.bytes))->index);
     }
     return true;
 }
 
 /* ---- taking commands ------------------------------------------------------------------------- */
-
-const char *submit_queue_refusal(struct replica *r, char *room, size_t bytes)
-{
-    if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
-    if (METRIC_READ(r->stopping)) return "MISCONF this node is shutting down: no more changes";
-    pthread_mutex_lock(&r->status_lock);
-    snprintf(room, bytes,
-             "MISCONF the log cannot grow (%s): changes are refused until it can, "
-             "reads go on",
-             r->status.refusal[0] != '\0' ? r->status.refusal : "the log of the node says why");
-    pthread_mutex_unlock(&r->status_lock);
-    return room;
-}
-
-static const char too_large[] =
-    "ERR the command is larger than an entry of the log may be (896 MiB)";
-
-enum execute_way submit_queue_refuse(struct submit_queue *queue, struct call *call,
-                                     const char *error, struct request **ret)
-{
-    reply_begin(&queue->reply, call->session->proto, 0);
-    reply_error(&queue->reply, "%s", error);
-    *ret = request_said(queue, &queue->reply, call->silent);
-    if (*ret == NULL) call_failed(call, LOOM_E_NOMEM);
-    return EXECUTE_TAKEN;
-}
-
-static void submit_gathered(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
-{
-    struct request *requests = queue->batches[i].first;
-
-    queue->batch_bytes[i] = 0;
-    queue->dirty.bits[i / 64] &= ~(1ull << (i % 64));
-    if (requests == NULL) return;
-    list_clear(&queue->batches[i]);
-    if (queue->replica->cluster != NULL) route(queue, &queue->replica->groups[i], requests, now_ms);
-    else group_propose(queue, &queue->replica->groups[i], requests, now_ms);
-}
-
-void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,
-                      uint64_t now_ms)
-{
-    if (queue->batch_bytes[group] + request->bytes > QUEUE_ENTRY_BYTES)
-        submit_gathered(queue, group, now_ms);
-    if (queue->replica->cluster != NULL) request_in_group(request, &queue->replica->groups[group]);
-    request_list_add(&queue->batches[group], request);
-    queue->batch_bytes[group] += request->bytes;
-    group_set_add(&queue->dirty, group);
-}
-
-void submit_queue_count(struct submit_queue *queue, const struct request *request)
-{
-    METRIC_ADD(queue->n_under_way, 1);
-    queue->bytes_under_way += request->bytes;
-    METRIC_ADD(queue->n_proposed, 1);
-}
-
-void submit_queue_continue(struct submit_queue *queue, struct request *request, uint32_t group)
-{
-    submit_queue_count(queue, request);
-    submit_queue_add(queue, request, group, queue->now_ms);
-    submit_queue_wake(queue); /* this turn's requests may have been proposed already */
-}
 
 /* take - the request is on its way. */
 static void take(struct submit_queue *queue, struct request *request,
@@ -213,7 +121,7 @@ static void take(struct submit_queue *queue, struct request *request,
     }
     /* What was gathered before comes before. */
     for (uint32_t i = first; i < queue->replica->n_groups; i++)
-        if (group_set_has(groups, i)) submit_gathered(queue, i, now_ms);
+        if (group_set_has(groups, i)) submit_queue_flush(queue, i, now_ms);
     multi_group_propose(queue, request, groups, now_ms);
 }
 
@@ -236,11 +144,8 @@ static enum execute_way propose_exec(struct submit_queue *queue, struct call *ca
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
-    request->transaction = t;
-    request->logged = true;
-    request->swaps = transaction_swaps(t);
-    request->bytes += transaction_bytes(t);
-    submit_queue_groups_of(queue->replica, &partitions, &groups);
+    request_set_transaction(request, t);
+    groups = groups_of_partitions(queue->replica, &partitions);
     if (group_set_next(&groups, 0) == REPLICA_GROUPS_MAX) group_set_add(&groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
     request->db = db;
@@ -250,29 +155,6 @@ static enum execute_way propose_exec(struct submit_queue *queue, struct call *ca
     take(queue, request, &groups, call);
     *ret = request;
     return EXECUTE_TAKEN;
-}
-
-struct request *submit_queue_request(struct submit_queue *queue, struct call *call,
-                                     const struct store_key *key, struct request **ret_refused)
-{
-    bool logged = call->command->flags & COMMAND_LOGGED;
-    struct request *request = request_new(queue, call, key);
-
-    *ret_refused = NULL;
-    if (request == NULL) {
-        submit_queue_refuse(queue, call, "OOM the machine has no memory left for this command",
-                            ret_refused);
-        return NULL;
-    }
-    if (logged && request->bytes > QUEUE_COMMAND_MAX) {
-        request_free(request);
-        submit_queue_refuse(queue, call, too_large, ret_refused);
-        return NULL;
-    }
-    request->logged = logged;
-    request->swaps = key == NULL && strcmp(call->command->name, "swapdb") == 0;
-    request->follows = call->session->waiting != SESSION_CLEAR;
-    return request;
 }
 
 /* propose_request - it touches these groups. */
@@ -368,92 +250,13 @@ enum execute_way submit_queue_propose(struct submit_queue *queue, struct call *c
     if (key != NULL) group_set_add(&groups, group_of_partition(r, key->partition->index)->index);
     else if (!exec && !groups_of(r, call, &groups)) return here_or_held(call);
     if (!logged && group_set_count(&groups) != 1) return EXECUTE_HOLD;
-    refused = logged ? submit_queue_refusal(r, why, sizeof why) : NULL;
+    refused = logged ? replica_refusal(r, why, sizeof why) : NULL;
     if (refused != NULL) return submit_queue_refuse(queue, call, refused, ret);
     if (exec) return propose_exec(queue, call, ret);
     return propose_request(queue, call, key, &groups, ret);
 }
 
 /* ---- delivering ------------------------------------------------------------------------------ */
-
-static void splice(struct request_list *list, struct request *first, struct request *last)
-{
-    last->next = NULL;
-    *list->last = first;
-    list->last = &last->next;
-}
-
-/* hand_in - these are done, first to last, all of one submit queue. */
-static void hand_in(struct submit_queue *queue, struct request *first, struct request *last)
-{
-    bool idle, open;
-
-    pthread_mutex_lock(&queue->inbox_lock);
-    open = queue->open;
-    idle = queue->inbox.first == NULL;
-    if (open) splice(&queue->inbox, first, last);
-    if (open && idle) queue->hooks.wake(queue->hooks.arg);
-    pthread_mutex_unlock(&queue->inbox_lock);
-    if (open) return;
-    last->next = NULL;
-    for (struct request *next; first != NULL; first = next) {
-        next = first->next;
-        request_free(first);
-    }
-}
-
-void submit_queue_deliver_all(struct submit_queue *from, struct request *requests)
-{
-    while (requests != NULL) {
-        struct request *first = requests, *last = requests;
-
-        while (last->next != NULL && last->next->queue == first->queue) last = last->next;
-        requests = last->next;
-        if (first->queue == from) splice(&from->done, first, last);
-        else hand_in(first->queue, first, last);
-    }
-}
-
-void submit_queue_deliver(struct submit_queue *from, struct request *request)
-{
-    request->next = NULL;
-    submit_queue_deliver_all(from, request);
-}
-
-static void take_inbox(struct submit_queue *queue)
-{
-    struct request *requests;
-
-    pthread_mutex_lock(&queue->inbox_lock);
-    requests = queue->inbox.first;
-    list_clear(&queue->inbox);
-    pthread_mutex_unlock(&queue->inbox_lock);
-    for (struct request *next; requests != NULL; requests = next) {
-        next = requests->next;
-        request_list_add(&queue->done, requests);
-    }
-}
-
-static void deliver_all(struct submit_queue *queue)
-{
-    while (queue->done.first != NULL) {
-        struct request *requests = queue->done.first;
-
-        list_clear(&queue->done);
-        for (struct request *request = requests, *next; request != NULL; request = next) {
-            next = request->next;
-            request->done = true;
-            METRIC_SET(queue->n_under_way, queue->n_under_way - 1);
-            queue->bytes_under_way -= request->bytes;
-            if (request->uploads) {
-                upload_done(queue, request);
-                continue;
-            }
-            if (request->part) request = scatter_done(queue, request);
-            if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
-        }
-    }
-}
 
 /* deliver - what is done is answered once the log has it: with sync = interval or never that means
  * the kernel.  While the disk has no room the answers stay here; a tick, or space, tries again. */
@@ -462,7 +265,24 @@ static void deliver(struct submit_queue *queue)
     struct replica *r = queue->replica;
 
     if (METRIC_READ(r->sync) != LOG_SYNC_ALWAYS && log_write(r->log) != 0) return;
-    deliver_all(queue);
+    while (queue->done.first != NULL) {
+        struct request *requests = queue->done.first;
+
+        list_clear(&queue->done);
+        while (requests != NULL) {
+            struct request *request = request_pop(&requests);
+
+            request->done = true;
+            METRIC_SET(queue->n_under_way, queue->n_under_way - 1);
+            queue->bytes_under_way -= request->bytes;
+            if (request->origin == REQUEST_OF_UPLOAD) {
+                upload_done(queue, request);
+                continue;
+            }
+            if (request->origin == REQUEST_OF_SCATTER) request = scatter_done(queue, request);
+            if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
+        }
+    }
 }
 
 /* ---- the turn -------------------------------------------------------------------------------- */
@@ -506,7 +326,7 @@ void submit_queue_turn(struct submit_queue *queue, uint64_t now_ms)
     for (uint32_t k = 0; k < n; k++) {
         uint32_t i = (start + k) % n;
 
-        if (group_set_has(&queue->dirty, i)) submit_gathered(queue, i, now_ms);
+        if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
     }
     /* Reads of a cluster put nothing into the log. */
     if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS &&
@@ -518,7 +338,12 @@ void submit_queue_turn(struct submit_queue *queue, uint64_t now_ms)
 void submit_queue_run(struct submit_queue *queue)
 {
     advance_all(queue);
-    take_inbox(queue);
+    pthread_mutex_lock(&queue->inbox_lock);
+    struct request *inbox = queue->inbox.first;
+
+    list_clear(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    while (inbox != NULL) request_list_add(&queue->done, request_pop(&inbox));
     deliver(queue);
 }
 

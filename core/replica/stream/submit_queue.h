@@ -32,6 +32,8 @@ void submit_queue_mute(struct submit_queue *queue);
 /* submit_queue_close - its thread does not run it any more; others may go on.  Before the replica's
  * end. */
 void submit_queue_close(struct submit_queue *queue);
+/* submit_queue_free - by replica_close(): until then other threads may hold its requests. */
+void submit_queue_free(struct submit_queue *queue);
 
 /* submit_queue_propose - the executor's hook: what becomes of this command.  EXECUTE_TAKEN: *ret is
  * its request, gathered or (refused) done already; NULL: the reply has been written instead. */

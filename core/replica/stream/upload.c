@@ -4,8 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/command/transaction.h"
-#include "core/replica/cluster_private.h"
-#include "core/replica/membership/protocol.h"
+#include "core/replica/stream/route.h"
 
 #define CHUNK_BYTES (512u << 10)
 #define LARGE_CHUNKS 4u        /* less is not worth the round trips */
@@ -73,52 +72,6 @@ static bool walk_values(const struct cluster *c, struct request *request, struct
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-/* chunk_request - with room for the chunk behind it. */
-static struct request *chunk_request(struct submit_queue *queue, size_t room)
-{
-    struct request *request = mem_alloc(MEM_CONN, sizeof *request + room);
-
-    if (request == NULL) return NULL;
-    *request = (struct request){.queue = queue,
-                                .bytes = sizeof *request + room,
-                                .chunk_bytes = (uint32_t)room,
-                                .logged = true,
-                                .proto = 2};
-    return request;
-}
-
-struct request *upload_request(struct submit_queue *queue, struct slice chunk)
-{
-    struct request *request = chunk_request(queue, chunk.bytes);
-
-    if (request != NULL) memcpy(request + 1, chunk.at, chunk.bytes);
-    return request;
-}
-
-struct request *upload_abort(struct submit_queue *queue, const struct request *request)
-{
-    char head[STAGE_HEADS_BYTES] = {0};
-    struct pack p = pack_into(head, sizeof head);
-    struct request *chunk;
-
-    if (request->upload == 0) return NULL;
-    pack_u64(&p, request->upload);
-    pack_u64(&p, 0);
-    pack_u64(&p, UINT64_MAX); /* an offset that leaves a gap ends an upload */
-    chunk = upload_request(queue, slice_of(head, sizeof head));
-    if (chunk == NULL) return NULL;
-    request_in_group(chunk, group_of_partition(queue->replica, request->first_partition));
-    submit_queue_count(queue, chunk);
-    return chunk;
-}
-
-bool upload_encode(const struct request *request, struct record_buffer *b)
-{
-    if (request->upload != 0) record_upload(b, request->upload);
-    if (request->chunk_bytes != 0) record_chunk(b, request_chunk(request));
-    return request->chunk_bytes != 0;
-}
-
 /* end_upload - its request is the caller's. */
 static struct request *end_upload(struct upload *upload)
 {
@@ -129,38 +82,27 @@ static struct request *end_upload(struct upload *upload)
     return request;
 }
 
-/* fail_upload - the command is not carried out, for the reason that is in the submit queue's reply.
- * What has been staged of it expires. */
-static void fail_upload(struct submit_queue *queue, struct upload *upload)
-{
-    struct request *request = end_upload(upload);
-
-    request_keep_reply(request, &queue->reply);
-    submit_queue_count(queue, request);
-    submit_queue_deliver(queue, request);
-}
-
+/* refuse_upload - the command is not carried out; what has been staged of it expires. */
 static void refuse_upload(struct submit_queue *queue, struct upload *upload, const char *error)
 {
-    reply_begin(&queue->reply, upload->request->proto, 0);
-    reply_error(&queue->reply, "%s", error);
-    fail_upload(queue, upload);
+    submit_queue_count(queue, upload->request);
+    request_fail(queue, end_upload(upload), error);
 }
 
 static void upload_chunk(struct submit_queue *queue, struct upload *upload)
 {
     size_t room = STAGE_HEADS_BYTES + upload_chunk_bytes(queue->replica->cluster);
-    struct request *chunk = chunk_request(queue, room);
+    struct request *chunk = request_new_chunk(queue, slice_of(NULL, room));
 
     if (chunk == NULL) {
-        refuse_upload(queue, upload, "OOM the machine has no memory left for this command");
+        refuse_upload(queue, upload, REQUEST_NO_MEMORY);
         return;
     }
     upload->to = upload->from;
     upload->n_tries++;
     chunk->chunk_bytes =
         (uint32_t)staged_chunk(&upload->values, &upload->to, (char *)(chunk + 1), room);
-    chunk->uploads = true;
+    chunk->origin = REQUEST_OF_UPLOAD;
     chunk->owner = upload;
     submit_queue_continue(queue, chunk, upload->group);
 }
@@ -189,34 +131,31 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
     values->end = (struct staged_cursor){.value = values->n, .offset = values->bytes};
     request->upload = values->id;
     call->session->in_steps = true;
-    submit_queue_time(queue, call->now_ms);
+    queue->now_ms = call->now_ms;
     /* Its leader would say the same, after every member had staged all of it. */
     if (max_bytes != 0 && values->bytes > max_bytes)
-        refuse_upload(queue, upload, "OOM command not allowed when used memory > 'maxmemory'.");
+        refuse_upload(queue, upload, REQUEST_OVER_LIMIT);
     else upload_chunk(queue, upload);
     return true;
-}
-
-static bool reply_begins(const struct reply *reply, const char *text)
-{
-    return reply->bytes - reply->start >= strlen(text) &&
-           memcmp(reply->at + reply->start, text, strlen(text)) == 0;
 }
 
 void upload_done(struct submit_queue *queue, struct request *chunk)
 {
     struct upload *upload = chunk->owner;
     uint32_t group = upload->group;
+    bool staged = request_says(chunk, "+OK"), lost = request_says(chunk, "-UNCERTAIN");
 
     reply_begin(&queue->reply, upload->request->proto, 0);
     request_reply(chunk, &queue->reply);
-    chunk->uploads = false;
+    chunk->origin = REQUEST_OF_CLIENT;
     request_free(chunk);
-    if (reply_begins(&queue->reply, "+OK")) {
+    if (staged) {
         upload->from = upload->to;
         upload->n_tries = 0;
-    } else if (!reply_begins(&queue->reply, "-UNCERTAIN")) {
-        fail_upload(queue, upload);
+    } else if (!lost) { /* the chunk's error is the command's */
+        request_keep_reply(upload->request, &queue->reply);
+        submit_queue_count(queue, upload->request);
+        request_deliver(queue, end_upload(upload));
         return;
     }
     if (upload->from.offset == upload->values.bytes)

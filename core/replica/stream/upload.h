@@ -12,7 +12,7 @@
 #ifndef CORE_REPLICA_STREAM_UPLOAD_H
 #define CORE_REPLICA_STREAM_UPLOAD_H
 
-#include "core/replica/replica_private.h"
+#include "core/replica/state/node.h"
 
 /* upload_is_large - do values or a reply of this size travel in chunks?  [any-thread] */
 bool upload_is_large(const struct cluster *c, uint64_t bytes);
@@ -26,15 +26,5 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
 void upload_done(struct submit_queue *queue, struct request *chunk);
 /* upload_forget - one is freed without having been done: its submit queue is closed. */
 void upload_forget(struct request *chunk);
-
-/* upload_abort - a chunk, counted and nobody's, that makes every member drop what it has staged for
- * a request.  NULL: there is nothing, or no memory: then it expires. */
-struct request *upload_abort(struct submit_queue *queue, const struct request *request);
-
-/* upload_request - of a chunk (copied) that another node has forwarded.  NULL: no memory. */
-struct request *upload_request(struct submit_queue *queue, struct slice chunk);
-/* upload_encode - the record of a chunk (true: that is all of the request), or the one that stands
- * before a command whose values went ahead. */
-bool upload_encode(const struct request *request, struct record_buffer *b);
 
 #endif

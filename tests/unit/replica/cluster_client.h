@@ -33,7 +33,7 @@ static inline void on_done(void *arg, struct request *request)
     struct asked *asked = request->owner;
     struct reply reply = {0};
 
-    if (request->foreign || asked == NULL) {
+    if (request->origin == REQUEST_OF_PEER || asked == NULL) {
         cluster_done(((struct kit_node *)arg)->cluster, request);
         return;
     }

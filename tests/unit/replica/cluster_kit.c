@@ -382,8 +382,8 @@ bool kit_all_led(struct kit *kit)
         if (!kit->nodes[i].up) continue;
         cluster_view(kit->nodes[i].cluster, &view);
         if (!view.formed || !view.quorum) return false;
-        if (id != NULL && memcmp(id, bootstrap_cluster_id(kit->nodes[i].cluster), 16) != 0) return false;
-        id = bootstrap_cluster_id(kit->nodes[i].cluster);
+        if (id != NULL && memcmp(id, kit->nodes[i].cluster->id, 16) != 0) return false;
+        id = kit->nodes[i].cluster->id;
     }
     return true;
 }
@@ -409,8 +409,8 @@ void kit_same_cluster(struct kit *kit)
     for (uint32_t i = 0; i < kit->n; i++) {
         if (!kit->nodes[i].up) continue;
         cr_assert_eq(bootstrap_state(kit->nodes[i].cluster), BOOTSTRAP_FORMED, "%s", kit->nodes[i].name);
-        if (id != NULL) cr_assert_arr_eq(bootstrap_cluster_id(kit->nodes[i].cluster), id, 16);
-        id = bootstrap_cluster_id(kit->nodes[i].cluster);
+        if (id != NULL) cr_assert_arr_eq(kit->nodes[i].cluster->id, id, 16);
+        id = kit->nodes[i].cluster->id;
     }
 }
 
@@ -442,7 +442,7 @@ bool kit_change(struct kit *kit, const char *command, const char *name, const ch
         pthread_mutex_lock(&group->lock);
         record_begin(&group->buffer, unix_ms(kit));
         record_command(&group->buffer, 0, 3, argv);
-        rc = member_submit(node->queue, group, NULL);
+        rc = member_submit(group, slice_of(group->buffer.at, group->buffer.bytes), NULL);
         index = group->last_index;
         __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
         pthread_mutex_unlock(&group->lock);

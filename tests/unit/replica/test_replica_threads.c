@@ -7,7 +7,8 @@
 #include <time.h>
 
 #include "core/base/random.h"
-#include "core/replica/replica_private.h"
+#include "core/replica/snapshot/snapshotter.h"
+#include "core/replica/state/node.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
 

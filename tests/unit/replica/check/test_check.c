@@ -1,6 +1,7 @@
 /* Members whose memory is damaged: found, named, kept from serving, reinstalled; or left alone. */
 #include <stdio.h>
 
+#include "core/replica/check/check.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/cluster_kit.h"
 

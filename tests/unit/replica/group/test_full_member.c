@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/random.h"
+#include "core/replica/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/cluster_kit.h"
 

@@ -33,8 +33,7 @@ Test(nonsense, who_is_accused_of_what_it_never_said_does_not_stop)
         pack_u8(&p, BOOTSTRAP_SAYS_LOG_LOST);
         pack_u16(&p, (uint16_t)group);
         pack_u64(&p, group == 0 ? 0 : 1000000);
-        cr_assert_eq(hear(&kit, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, slice_of(at, pack_done(&p, at)), &error),
-                     LOOM_E_INVALID);
+        cr_assert_eq(hear(&kit, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, packed(&p), &error), LOOM_E_INVALID);
         cr_assert_not_null(strstr(error.text, "cannot follow from what it was told"), "%s", error.text);
         cr_assert_not(kit.nodes[0].dead, "%s", kit.nodes[0].fatal);
     }

@@ -113,8 +113,8 @@ Test(bootstrap, those_who_have_just_started_listen_first)
     }
     kit_run(&kit, 5000);
     for (uint32_t i = 0; i < 3; i++)
-        cr_assert(state_of(&kit, i) != BOOTSTRAP_FORMED || memcmp(bootstrap_cluster_id(kit.nodes[i].cluster),
-                                                                  bootstrap_cluster_id(kit.nodes[4].cluster), 16) == 0);
+        cr_assert(state_of(&kit, i) != BOOTSTRAP_FORMED ||
+                  memcmp(kit.nodes[i].cluster->id, kit.nodes[4].cluster->id, 16) == 0);
     kit_close(&kit);
 }
 
@@ -128,11 +128,11 @@ Test(bootstrap, a_write_that_may_have_happened_ends_the_node)
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
     disk_sim_fail(kit.nodes[0].disk, SIM_RENAME, 1, 1, -EIO);
-    cr_assert_not(bootstrap_change(kit.nodes[0].cluster, FOLDER_STARTED));
+    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED));
     cr_assert_not(kit.nodes[0].dead);
-    cr_assert(bootstrap_change(kit.nodes[0].cluster, FOLDER_STARTED));
+    cr_assert(folder_change(kit.nodes[0].cluster, FOLDER_STARTED));
     disk_sim_fail(kit.nodes[0].disk, SIM_SYNC_DIR, 1, 1, -EIO);
-    cr_assert_not(bootstrap_change(kit.nodes[0].cluster, FOLDER_STARTED));
+    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED));
     cr_assert(kit.nodes[0].dead);
     cr_assert(strstr(kit.nodes[0].fatal, "/cluster: cannot be written") != NULL, "%s", kit.nodes[0].fatal);
     kit_close(&kit);
@@ -223,8 +223,8 @@ static void vote(struct kit *kit, uint32_t to, uint32_t from, uint8_t how, const
     pack_u8(&p, BOOTSTRAP_SAYS_VOTE);
     pack_u8(&p, how);
     roster_pack(&p, f);
-    cr_assert_eq(bootstrap_heard(c, peer_of_id(c, kit->nodes[from].replica->self), LINK_BOOTSTRAP,
-                                 slice_of(at, pack_done(&p, at)), kit->now_us / 1000, &error),
+    cr_assert_eq(cluster_frame(c, peer_of_id(c, kit->nodes[from].replica->self)->index, LINK_BOOTSTRAP,
+                               LINK_STREAM_CONTROL, packed(&p), kit->now_us / 1000, &error),
                  0, "%s", error.text);
 }
 
@@ -286,8 +286,8 @@ Test(bootstrap, later_nodes_join_and_groups_move_to_them)
         for (uint32_t g = 0; g < 8; g++) {
             struct group *group = cluster_group_at(kit.nodes[i].cluster, g);
 
-            n_members += group->member->belongs;
-            if (!group->member->belongs) cr_assert_eq(group->applied, 0, "node %u, group %u", i, g);
+            n_members += group->member->voters.belongs;
+            if (!group->member->voters.belongs) cr_assert_eq(group->applied, 0, "node %u, group %u", i, g);
         }
     cr_assert_eq(n_members, 24);
     for (int i = 0; i < 20; i++) {

@@ -53,9 +53,9 @@ static void survivor(struct kit *kit)
     kit_run(kit, 1000);
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY, "%s", error.text);
     kit_run(kit, 5000);
-    kit->nodes[0].cluster->force_ms = UINT64_MAX; /* another operator is being answered */
+    kit->nodes[0].cluster->force.state = FORCE_CHECKING; /* another operator is being answered */
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY);
-    kit->nodes[0].cluster->force_ms = 0;
+    kit->nodes[0].cluster->force.state = FORCE_IDLE;
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), 0, "%s", error.text);
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY);
     kit_run(kit, 2000);
@@ -133,7 +133,7 @@ Test(force_new_cluster, two_halves_never_become_one)
 
 static void loads(struct kit *kit, uint32_t i, bool on)
 {
-    cluster_group_at(kit->nodes[i].cluster, 0)->member->installing = on;
+    cluster_group_at(kit->nodes[i].cluster, 0)->member->data = on ? DATA_UNSAVED : DATA_LIVE;
     kit_run(kit, 1500); /* it says so once a second */
 }
 
@@ -156,7 +156,7 @@ Test(force_new_cluster, the_survivor_that_has_most)
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[1].cluster, false, &error), LOOM_E_BUSY);
     cr_assert(strstr(error.text, "loads a snapshot of group 0") != NULL, "%s", error.text);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, true, &error), 0, "%s", error.text);
-    kit.nodes[0].cluster->force_ms = 0;
+    kit.nodes[0].cluster->force.state = FORCE_IDLE;
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, false, &error), LOOM_E_BUSY);
     cr_assert(strstr(error.text, "'node-b' is there too, and has not said") != NULL, "%s", error.text);
     loads(&kit, 1, false);
@@ -317,7 +317,7 @@ Test(force_new_cluster, groups_that_lost_their_majority_go_on_where_a_copy_is)
     uint8_t id[16];
 
     open_five(&kit, lost);
-    memcpy(id, bootstrap_cluster_id(kit.nodes[0].cluster), 16);
+    memcpy(id, kit.nodes[0].cluster->id, 16);
     for (int i = 0; i < 2; i++) lose_disk(&kit, lost[i]);
     kit_run(&kit, 3000);
     for (uint32_t i = 0; i < 5; i++) { /* nobody has given them up */
@@ -330,7 +330,7 @@ Test(force_new_cluster, groups_that_lost_their_majority_go_on_where_a_copy_is)
     cr_assert_not(kit_all_led(&kit));
     force(&kit);
     kit_until(&kit, kit_settled, 60000);
-    cr_assert_arr_eq(bootstrap_cluster_id(kit.nodes[0].cluster), id, 16);
+    cr_assert_arr_eq(kit.nodes[0].cluster->id, id, 16);
     kit_run(&kit, 1000);
     check_moved(&kit);
     kit_close(&kit);

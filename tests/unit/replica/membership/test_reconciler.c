@@ -46,7 +46,7 @@ Test(reconciler, a_node_that_is_to_go_is_emptied_then_removed)
     kit_run(&kit, 15000);
     cr_assert_eq(members_state(kit.nodes[1].cluster->members, id), MEMBER_REMOVED);
     for (uint32_t g = 0; g <= 4; g++)
-        for (uint32_t i = 0; i < 3; i++) cr_assert(cluster_group_at(kit.nodes[i].cluster, g)->member->belongs);
+        for (uint32_t i = 0; i < 3; i++) cr_assert(cluster_group_at(kit.nodes[i].cluster, g)->member->voters.belongs);
     cr_assert(strstr(kit.refused, "removed") != NULL, "%s", kit.refused);
     kit_stop(&kit, 3);
     kit_until(&kit, kit_settled, 10000);
@@ -175,7 +175,7 @@ Test(reconciler, the_registry_outlives_everybody)
         const struct cluster *c = kit.nodes[i].cluster;
 
         cr_assert_eq(c->members->epoch, epoch);
-        if (cluster_group_at(c, 4)->member->belongs) cr_assert_eq(c->reconciler->applied->epoch, epoch);
+        if (cluster_group_at(c, 4)->member->voters.belongs) cr_assert_eq(c->applied_members->epoch, epoch);
     }
     kit_close(&kit);
 }

@@ -9,6 +9,8 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/replica/check/check.h"
+#include "core/replica/membership/reconciler.h"
 #include "core/replica/membership/roster.h"
 #include "core/replica/placement/members.h"
 #include "core/replica/snapshot/install_private.h"
@@ -160,11 +162,11 @@ static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payloa
         from->n_frames[(uint8_t)bytes[0]]++;
         if (bytes[0] == INSTALL_CHUNK) from->bytes += payload.bytes - 21;
         if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil) bytes[payload.bytes / 2] ^= 1;
-        return install_heard(c, &c->peers[0], payload, group_now_ms(), error);
+        return install_heard(c, &c->peers[0], payload, clock_boot_ms(), error);
     }
     cr_assert_eq(kind, LINK_RAFT);
     return member_receive(c->queue, cluster_group_at(c, stream - LINK_STREAM_GROUP), &c->peers[0], payload,
-                          group_now_ms(), error);
+                          clock_boot_ms(), error);
 }
 
 /* carry - at most so many bytes of frames from a node; false: there was nothing. */
@@ -186,8 +188,8 @@ static void turn(struct node *node)
     struct cluster *c = &node->cluster;
 
     cr_assert_eq(log_flush(node->kit.replica->log, 20000), 0);
-    for (uint32_t i = 0; i < c->n_all; i++) member_tick(c->queue, cluster_group_at(c, i), group_now_ms());
-    installs_turn(c, group_now_ms());
+    for (uint32_t i = 0; i < c->n_all; i++) member_tick(c->queue, cluster_group_at(c, i), clock_boot_ms());
+    installs_turn(c, clock_boot_ms());
     replica_snapshot_step(node->kit.replica);
     cr_assert_eq(node->kit.n_fatal, 0, "%s", node->kit.fatal.text);
 }
@@ -215,7 +217,7 @@ static void cut_link(void)
         if (ins[k] == NULL) continue;
         link_in_free(ins[k]);
         ins[k] = NULL;
-        peer->linked = false;
+        peer->link = PEER_DOWN;
         link_out_shut(peer->out);
         if (nodes[k].kit.replica != NULL) install_peer_lost(&nodes[k].cluster, peer);
     }
@@ -226,7 +228,7 @@ static void join_link(void)
     for (uint32_t k = 0; k < 2; k++) {
         ins[k] = link_in_new();
         link_out_open(nodes[k].cluster.peers[0].out);
-        nodes[k].cluster.peers[0].linked = true;
+        nodes[k].cluster.peers[0].link = PEER_LINKED;
     }
 }
 
@@ -255,7 +257,7 @@ static void set(uint32_t group, uint32_t i, uint32_t bytes)
     pthread_mutex_lock(&g->lock);
     record_begin(&g->buffer, group_stamp(g, clock_unix_ms()));
     record_command(&g->buffer, 0, 3, argv);
-    cr_assert_eq(member_submit(nodes[0].cluster.queue, g, NULL), 0);
+    cr_assert_eq(member_submit(g, slice_of(g->buffer.at, g->buffer.bytes), NULL), 0);
     pthread_mutex_unlock(&g->lock);
     free(value);
 }
@@ -275,7 +277,7 @@ static bool applied(void)
         const struct group *one = cluster_group_at(&nodes[0].cluster, i);
         const struct group *two = cluster_group_at(&nodes[1].cluster, i);
 
-        if (two->applied != one->last_index || two->member->installing) return false;
+        if (two->applied != one->last_index || member_installing(two->member)) return false;
     }
     return true;
 }
@@ -305,8 +307,8 @@ static void submit(struct group *group, enum adapter_type type, struct slice pay
     struct error error;
 
     pthread_mutex_lock(&group->lock);
-    cr_assert_eq(adapter_submit(group->adapter, &entry, 1, group_now_ms(), &update, &error), 0);
-    member_handle_ready(NULL, group, &update, NULL);
+    cr_assert_eq(adapter_submit(group->adapter, &entry, 1, clock_boot_ms(), &update, &error), 0);
+    member_handle_ready(group, &update);
     pthread_mutex_unlock(&group->lock);
 }
 
@@ -422,7 +424,7 @@ Test(install, goes_on_where_a_lost_link_left_it)
 static bool any_install(void)
 {
     for (uint32_t i = 0; i < GROUPS; i++)
-        if (cluster_group_at(&nodes[1].cluster, i)->member->installing) return true;
+        if (member_installing(cluster_group_at(&nodes[1].cluster, i)->member)) return true;
     return false;
 }
 
@@ -486,7 +488,7 @@ Test(install, checks_the_whole_file)
     join_link();
     pass(3000, NULL);
     cr_assert_geq(nodes[1].n_frames[INSTALL_REFUSE], 1);
-    cr_assert(!cluster_group_at(&nodes[1].cluster, 0)->member->installing);
+    cr_assert(!member_installing(cluster_group_at(&nodes[1].cluster, 0)->member));
     cr_assert_eq(cluster_group_at(&nodes[1].cluster, 0)->applied, 0);
     fill(0, 5000, 10, 10);
     snapshot(&nodes[0]); /* a newer one is good */

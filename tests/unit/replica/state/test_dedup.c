@@ -6,7 +6,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "core/replica/replica_private.h"
+#include "core/replica/state/apply.h"
+#include "core/replica/state/node.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/replica_kit.h"
 
@@ -403,7 +404,6 @@ Test(dedup, an_entry_that_carries_something_else_is_refused)
     struct disk_sim *sim = disk_sim_new();
     struct error error = {0};
     struct node node;
-    struct request_dedup dedup = {0};
 
     scratch_open();
     starts(&node, sim);
@@ -414,7 +414,7 @@ Test(dedup, an_entry_that_carries_something_else_is_refused)
 
     record_begin(&b, T0);
     record_command(&b, 0, 4, argv);
-    applier_set_dedup(applier, &dedup);
+    applier_set_group(applier, &node.replica->groups[0], false);
     cr_expect_eq(applier_run(applier, slice_of(b.at, b.bytes), &stamp_ms, &n, &error), LOOM_E_CORRUPT);
     record_free(&b);
     applier_close(applier);

@@ -42,7 +42,7 @@ Test(route, who_leaves_a_group_does_not_know_what_became_of_its_entries)
     cr_assert_eq(member_forget(leader->queue, group, &error), 0, "%s", error.text);
     kit_run(&kit, 10);
     cr_assert_eq(strncmp(asked.said, "-UNCERTAIN", 10), 0, "'%s'", asked.said);
-    cr_assert_eq(group->member->n_parked, 0);
+    cr_assert_eq(group->member->parking.n, 0);
     kit_close(&kit);
 }
 
@@ -92,7 +92,7 @@ static void replaced(bool comes_back, const char *answer, uint64_t n_parked)
     append(leader, b, term + 1, &(struct adapter_entry){index, term + 1, ADAPTER_BARRIER, slice_of(NULL, 0)}, 1, before,
            index - 1);
     cr_assert_eq(cache_at(&group->member->cache, index)->term, term + 1, "it is replaced");
-    cr_assert_eq(group->member->n_parked, 0, "too early to try again");
+    cr_assert_eq(group->member->parking.n, 0, "too early to try again");
     if (comes_back) {
         const struct adapter_entry entries[] = {{index, term, ADAPTER_COMMAND, payload},
                                                 {index + 1, term + 2, ADAPTER_BARRIER, slice_of(NULL, 0)}};
@@ -106,7 +106,7 @@ static void replaced(bool comes_back, const char *answer, uint64_t n_parked)
     cr_assert_eq(group->applied, index + 1);
     submit_queue_run(leader->queue);
     cr_assert_str_eq(asked.said, answer);
-    cr_assert_eq(group->member->n_parked, n_parked);
+    cr_assert_eq(group->member->parking.n, n_parked);
     cr_assert_eq(kit_has(&kit, leader->index, "key"), comes_back);
     kit_close(&kit);
 }
@@ -143,9 +143,9 @@ Test(route, a_leader_that_says_nothing_gets_nothing)
         kit.now_us += 20000;
         cluster_turn(from->cluster, kit.now_us / 1000);
     }
-    cr_assert(METRIC_READ(peer->linked) && !peer_reachable(peer));
+    cr_assert(peer_is_linked(peer) && !peer_reachable(peer));
     ask(from, &asked, "INCR key");
-    cr_assert_eq(cluster_group_at(from->cluster, 0)->member->n_parked, 1);
+    cr_assert_eq(cluster_group_at(from->cluster, 0)->member->parking.n, 1);
     cluster_view(from->cluster, &view);
     cr_assert(!view.quorum);
     leader->dead = false;
@@ -168,7 +168,7 @@ Test(route, however_many_have_waited_they_all_go)
         say(&asked, "GET key");
         submit_queue_turn(from->queue, clock_unix_ms());
     }
-    cr_assert_eq(cluster_group_at(from->cluster, 0)->member->n_parked, n);
+    cr_assert_eq(cluster_group_at(from->cluster, 0)->member->parking.n, n);
     kit_isolate(&kit, from->index, false);
     until_answered(&kit, &asked, n);
     cr_assert_str_eq(asked.said, "$-1\r\n");
@@ -192,14 +192,14 @@ Test(route, what_has_waited_is_not_one_entry)
     kit_isolate(&kit, leader->index, true); /* for no time at all */
     begin(leader, &asked);
     leader->cluster->settings.wake = on_wake;
-    for (; m->n_parked == 0; n++) {
+    for (; m->parking.n == 0; n++) {
         n_wakes = 0;
         say(&asked, "INCR key");
         submit_queue_turn(leader->queue, clock_unix_ms());
         cr_assert_lt(n, 5000);
     }
     cr_assert_gt(n_wakes, 0, "who waits is looked after by another thread");
-    for (first = group->last_index + 1; m->n_parked < 10000; n++) {
+    for (first = group->last_index + 1; m->parking.n < 10000; n++) {
         say(&asked, "INCR key");
         submit_queue_turn(leader->queue, clock_unix_ms());
     }
@@ -361,12 +361,12 @@ Test(route, each_waits_for_its_own_time)
     cr_assert_eq(early.n, 0);
     kit_run(&kit, 40);
     cr_assert_eq(strncmp(early.said, "-CLUSTERDOWN", 12), 0, "'%s'", early.said);
-    cr_assert(late.n == 0 && m->n_parked == 1 && m->parked_last == m->parked);
+    cr_assert(late.n == 0 && m->parking.n == 1 && m->parking.last == m->parking.first);
     kit_run(&kit, 960);
     cr_assert_eq(late.n, 0);
     kit_run(&kit, 40);
     cr_assert_eq(late.n, 1);
-    cr_assert(m->n_parked == 0 && m->parked_last == NULL && m->parked_near == NULL);
+    cr_assert(m->parking.n == 0 && m->parking.last == NULL && m->parking.newest == NULL);
     kit_close(&kit);
 }
 
@@ -382,7 +382,7 @@ Test(route, a_later_change_is_not_forgotten_for_an_earlier_one)
     asked.session.waiting = SESSION_REQUESTS;
     say(&asked, "INCR key");
     submit_queue_turn(from->queue, clock_unix_ms());
-    cr_assert_eq(*mark, group->member->last_order);
+    cr_assert_eq(*mark, group->member->parking.last_order);
     *mark = 1000; /* another client's, sent while these were parked */
     say(&asked, "INCR key");
     submit_queue_turn(from->queue, clock_unix_ms());
@@ -405,11 +405,11 @@ Test(route, what_is_heard_late_is_not_fresh)
     const struct adapter_message message = {
         .kind = ADAPTER_APPEND,
         .term = adapter_term(group->adapter),
-        .append = {.prev_index = last, .prev_term = m->applied_term, .commit = last}};
+        .append = {.prev_index = last, .prev_term = group->applied_term, .commit = last}};
     char bytes[MESSAGE_HEAD_MAX];
     struct error error = {0};
 
-    cr_assert(m->fresh_ms + 200 >= now_ms && m->fresh_ms <= now_ms);
+    cr_assert(m->staleness.fresh_ms + 200 >= now_ms && m->staleness.fresh_ms <= now_ms);
     kit_isolate(&kit, leader->index, true);
     kit_run(&kit, 100);
     /* As if it had lain in a buffer since then. */
@@ -419,7 +419,8 @@ Test(route, what_is_heard_late_is_not_fresh)
     cr_assert_eq(member_receive(node->queue, group, peer_of_id(node->cluster, leader->replica->self), said,
                                 clock_boot_ms(), &error),
                  0, "%s", error.text);
-    cr_assert(m->fresh_ms >= now_ms && m->fresh_ms < now_ms + 100, "%lu, %lu", m->fresh_ms, now_ms);
+    cr_assert(m->staleness.fresh_ms >= now_ms && m->staleness.fresh_ms < now_ms + 100, "%lu, %lu",
+              m->staleness.fresh_ms, now_ms);
     kit_close(&kit);
 }
 
@@ -430,9 +431,9 @@ Test(route, who_has_left_a_group_has_nothing_fresh)
     struct group *group = cluster_group_at(node->cluster, 0);
     struct error error;
 
-    cr_assert_gt(group->member->fresh_ms, 0);
+    cr_assert_gt(group->member->staleness.fresh_ms, 0);
     cr_assert_eq(member_forget(node->queue, group, &error), 0, "%s", error.text);
-    cr_assert(!group->member->belongs && group->member->fresh_ms == 0);
+    cr_assert(!group->member->voters.belongs && group->member->staleness.fresh_ms == 0);
     kit_close(&kit);
 }
 
@@ -444,16 +445,16 @@ Test(route, what_waits_for_a_full_disk_is_bounded)
     struct kit_node *leader = open_three(&kit), *to = other(&kit, leader);
     struct group *group = cluster_group_at(leader->cluster, 0);
     struct member *m = group->member;
-    uint64_t position = m->meta_position, before = mem_used(MEM_BUFFER);
+    uint64_t position = m->outbox.meta_position, before = mem_used(MEM_BUFFER);
     const struct adapter_message message = {
         .kind = ADAPTER_VOTE_RESULT, .peer = to->replica->self, .term = adapter_term(group->adapter)};
 
-    m->meta_position = UINT64_MAX; /* it will not be */
+    m->outbox.meta_position = UINT64_MAX; /* it will not be */
     for (int i = 0; i < 100000; i++) member_send(group, &message);
-    cr_assert(m->n_held > 0 && m->n_held <= 1024, "%zu messages", m->n_held);
+    cr_assert(m->outbox.n_held > 0 && m->outbox.n_held <= 1024, "%zu messages", m->outbox.n_held);
     cr_assert_lt(mem_used(MEM_BUFFER), before + (1u << 20));
-    m->meta_position = position;
+    m->outbox.meta_position = position;
     member_release(group);
-    cr_assert(m->held == NULL && m->n_held == 0 && m->held_bytes == 0);
+    cr_assert(m->outbox.held == NULL && m->outbox.n_held == 0 && m->outbox.held_bytes == 0);
     kit_close(&kit);
 }

@@ -8,6 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/replica/stream/route.h"
 #include "core/replica/stream/scatter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/replica_kit.h"
@@ -401,11 +402,11 @@ Test(scatter, an_entry_clears_its_group_alone)
     cr_assert_gt(before, 0);
     record_begin(&b, clock_unix_ms());
     record_command(&b, 0, 1, argv);
-    applier_set_range(applier, 2, 1);
+    applier_set_group(applier, &node.replica->groups[2], true);
     cr_assert_eq(applier_run(applier, slice_of(b.at, b.bytes), &stamp_ms, &n, &error), 0);
     for (uint32_t i = 0; i < NODE_PARTITIONS; i++)
         cr_assert_eq(METRIC_READ(store_partition(node.store, i)->stats.n_items) == 0, i == 2);
-    applier_set_range(applier, 0, 0);
+    applier_set_group(applier, &node.replica->groups[2], false);
     cr_assert_eq(applier_run(applier, slice_of(b.at, b.bytes), &stamp_ms, &n, &error), 0);
     says("DBSIZE", ":0\r\n");
     applier_close(applier);

@@ -6,7 +6,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "core/replica/replica_private.h"
+#include "core/replica/state/delivery.h"
+#include "core/replica/state/node.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
 

@@ -1,5 +1,6 @@
 /* Large values go ahead of their command in chunks, here of 4 bytes. */
 #include "core/base/mem.h"
+#include "core/replica/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/cluster_client.h"
 

@@ -168,7 +168,7 @@ static bool all_linked(struct kit *kit)
         const struct cluster *c = kit->nodes[i].cluster;
         uint32_t n = 0;
 
-        for (uint32_t k = 0; k < c->n_peers; k++) n += c->peers[k].linked;
+        for (uint32_t k = 0; k < c->n_peers; k++) n += peer_is_linked(&c->peers[k]);
         if (n + 1 < kit->n) return false;
     }
     return true;
@@ -236,13 +236,13 @@ Test(peer, a_proof_is_good_once)
     cr_assert_eq(cluster_frame(c, peer, LINK_GOSSIP, 0, slice_of(at, 40), 1000, &error), LOOM_E_INVALID);
     for (uint8_t kind = LINK_HELLO; kind < LINK_KINDS; kind++)
         cr_assert_eq(peer_admits(&c->peers[peer], kind), kind == LINK_BOOTSTRAP, "kind %u", kind);
-    cr_assert_not(c->peers[peer].linked);
+    cr_assert_not(peer_is_linked(&c->peers[peer]));
     cr_assert_eq(hello_proof_heard(c, &c->peers[peer], proof, 1000, &error), 0, "%s", error.text);
-    cr_assert(c->peers[peer].linked);
+    cr_assert(peer_is_linked(&c->peers[peer]));
     cluster_link_down(c, peer, 2000);
     cluster_link_up(c, peer, 2000);
     cr_assert_eq(hello_proof_heard(c, &c->peers[peer], proof, 2000, &error), LOOM_E_INVALID);
-    cr_assert_not(c->peers[peer].linked);
+    cr_assert_not(peer_is_linked(&c->peers[peer]));
     cluster_link_down(c, peer, 2000);
     in = link_in_new();
     link_in_free(in);

@@ -6,8 +6,8 @@
  * `cluster`, and a node of an older release is turned away with a sentence.  Until then an upgrade
  * can be rolled back.  (As etcd's cluster version.)
  */
-#ifndef CORE_REPLICA_MEMBERSHIP_PROTOCOL_H
-#define CORE_REPLICA_MEMBERSHIP_PROTOCOL_H
+#ifndef CORE_REPLICA_CODEC_PROTOCOL_H
+#define CORE_REPLICA_CODEC_PROTOCOL_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -18,17 +18,5 @@ enum protocol {
     PROTOCOL_OLDEST = PROTOCOL_1, /* a release speaks that of the one before as well */
     PROTOCOL_NEWEST = PROTOCOL_2
 };
-
-struct cluster;
-
-/* protocol_in_force - every member understands this version, and always will.  Nodes learn of it
- * one after the other: ask before sending or proposing, never when receiving or applying.
- * [any-thread], one load. */
-bool protocol_in_force(const struct cluster *c, enum protocol version);
-
-/* The cluster's thread.  protocol_agreed - the version that may be put in force now.
- * protocol_turn - do so, if it is newer. */
-enum protocol protocol_agreed(struct cluster *c);
-void protocol_turn(struct cluster *c, uint64_t now_ms);
 
 #endif

@@ -1,0 +1,154 @@
+/* entry.c - an entry between its proposal and its application; see group.h. */
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/replica/group/group.h"
+
+#define PREFETCH_REQUESTS 32
+
+struct entry *entry_new(void) { return mem_zalloc(MEM_CONN, sizeof(struct entry)); }
+
+void entry_free(struct entry *entry)
+{
+    record_free(&entry->keys);
+    mem_free(MEM_CONN, entry);
+}
+
+void group_push(struct group *group, struct entry *entry)
+{
+    entry->next = NULL;
+    *group->tail = entry;
+    group->tail = &entry->next;
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+}
+
+void group_name_key(void *arg, const struct loom_key *key)
+{
+    struct leaving *leaving = arg;
+
+    record_key(&leaving->group->buffer, leaving->kind, key->db, slice_of(key->at, key->bytes));
+    leaving->entry->n_keys++;
+}
+
+bool group_keep_keys(struct group *group, struct entry *entry)
+{
+    const struct record_buffer *all = &group->buffer;
+
+    if (entry->n_keys == 0) return true;
+    entry->keys.at = mem_alloc(MEM_BUFFER, all->bytes);
+    if (entry->keys.at == NULL) return false;
+    memcpy(entry->keys.at, all->at, all->bytes);
+    entry->keys.bytes = entry->keys.room = all->bytes;
+    return true;
+}
+
+void group_restore_keys(struct group *group, const struct entry *entry)
+{
+    const struct record_buffer *from = entry->keys.at != NULL ? &entry->keys : &group->buffer;
+    struct replica *r = group->replica;
+    struct record_reader reader = {0};
+    struct record record;
+
+    if (entry->n_keys == 0 || record_read_begin(&reader, slice_of(from->at, from->bytes), NULL))
+        return;
+    while (record_read(&reader, &record, NULL) == 1) {
+        struct store_key key;
+
+        if (record.kind != RECORD_EVICT) continue;
+        store_key_make(r->store, record.key, record.db, &key);
+        logged_restore(&key, entry->stamp_ms);
+    }
+    record_reader_free(&reader);
+}
+
+void group_release(struct group *group, struct entry *entry)
+{
+    logged_settled(group->replica->store, &entry->reservation);
+    if (entry->n_swaps > 0)
+        __atomic_fetch_sub(&group->replica->swaps_under_way, entry->n_swaps, __ATOMIC_RELAXED);
+    entry->n_swaps = 0;
+}
+
+void group_void(struct group *group, struct entry *entry)
+{
+    if (entry->voided) return;
+    group_restore_keys(group, entry);
+    group_release(group, entry);
+    entry->voided = true;
+}
+
+struct request *group_put_back(struct group *group, struct entry *entry)
+{
+    struct request *requests = entry->requests;
+
+    group_void(group, entry);
+    entry_free(entry);
+    return requests;
+}
+
+static void prefetch(const struct request *from)
+{
+    for (int stage = 0; stage <= 2; stage++) {
+        uint32_t n = 0;
+
+        for (const struct request *t = from; t != NULL && n < PREFETCH_REQUESTS; t = t->next, n++)
+            if (t->hashed) store_prefetch(&t->key, stage);
+    }
+}
+
+void group_apply(struct submit_queue *queue, struct group *group, struct entry *entry)
+{
+    struct replica *r = group->replica;
+    uint32_t n = 0;
+
+    stage_expire(&group->stage, entry->stamp_ms);
+    queue->session.one_db = entry->one_db;
+    if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
+    for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
+        if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch(request);
+        apply_request(queue, request, &group->dedup, entry->stamp_ms);
+        next = request->next;
+        request_deliver(queue, request);
+    }
+    group_release(group, entry);
+    if (n == 0) return;
+    __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
+}
+
+static void run(struct submit_queue *queue, struct multi_group *multi)
+{
+    struct replica *r = queue->replica;
+
+    apply_request(queue, multi->request, NULL, multi->stamp_ms);
+    if (multi->request->swaps) __atomic_fetch_sub(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
+    logged_settled(r->store, &multi->reservation);
+    __atomic_fetch_add(&r->applied, 1, __ATOMIC_RELAXED);
+    request_deliver(queue, multi->request);
+}
+
+bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct group_set *more)
+{
+    struct multi_group *multi = entry->multi_group;
+
+    if (!entry->arrived) {
+        entry->arrived = true;
+        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
+        if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
+            run(queue, multi);
+            for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
+                more->bits[w] |= multi->groups.bits[w];
+            __atomic_store_n(&multi->done, 1, __ATOMIC_RELEASE);
+        }
+    }
+    if (!__atomic_load_n(&multi->done, __ATOMIC_ACQUIRE)) return false;
+    entry->multi_group = NULL;
+    if (__atomic_sub_fetch(&multi->n_left, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_CONN, multi);
+    return true;
+}
+
+bool group_has_waiters(const struct group *group)
+{
+    for (const struct entry *e = group->head; e != NULL; e = e->next)
+        if (e->requests != NULL) return true;
+    return false;
+}

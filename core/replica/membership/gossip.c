@@ -1,0 +1,173 @@
+/* gossip.c - what nodes tell each other about themselves, and about the groups that they lead.
+ *
+ *   LINK_GOSSIP  u8 flags | u8 form | cluster id[16] | u64 epoch of the registry | u16 n |
+ *                n x (u16 group | u64 term)    that it leads, and is ready in
+ *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force
+ *   LINK_MEMBERS the registry, as members_encode() writes it
+ *
+ * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
+ *
+ * Gossip goes to everybody, every heartbeat, and at once when something has changed.  It steers
+ * forwarding and what operators see; Raft does not depend on it.
+ */
+#include <inttypes.h>
+
+#include "core/base/mem.h"
+#include "core/replica/check/check.h"
+#include "core/replica/membership/reconciler.h"
+
+#define MEMBERS_EVERY_MS 1000u /* the registry to one peer */
+#define FAREWELL_MS 3000u      /* for a removed node to learn that it was */
+#define FLAG_STOPPING 1u
+#define FLAG_EMPTY 2u
+#define FLAG_PROTOCOL_2 4u
+#define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
+
+/* it_leads - exactly these; of the others that we took it to lead, nobody knows. */
+static void it_leads(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
+{
+    bool leads[CLUSTER_GROUPS_MAX] = {false};
+
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t group = unpack_u16(u);
+        uint64_t term = unpack_u64(u);
+
+        if (u->bad || group >= c->n_all) return;
+        leads[group] = true;
+        leader_heard(c, group, term, peer->id);
+    }
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < c->n_all; i++)
+        if (c->leaders[i].id == peer->id && !leads[i]) c->leaders[i].id = 0;
+    pthread_mutex_unlock(&c->lock);
+}
+
+static size_t write_gossip(struct cluster *c, char *at, size_t room)
+{
+    struct pack p = pack_into(at, room);
+    bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
+                     (protocol_in_force(c, PROTOCOL_2) ? FLAG_PROTOCOL_2 : 0);
+    char *n_at;
+    uint16_t n = 0;
+
+    pack_u8(&p, (uint8_t)flags);
+    pack_u8(&p, (uint8_t)bootstrap_state(c));
+    pack_bytes(&p, c->id, 16);
+    pack_u64(&p, metadata_epoch(c));
+    n_at = p.at;
+    pack_u16(&p, 0);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        const struct member *m = cluster_group_at(c, i)->member;
+
+        if (m == NULL || !METRIC_READ(m->leads)) continue;
+        pack_u16(&p, (uint16_t)i);
+        pack_u64(&p, METRIC_READ(m->election.term));
+        n++;
+    }
+    le_put(n_at, n, 2);
+    return packed(&p).bytes;
+}
+
+void peer_gossip(struct cluster *c, uint64_t now_ms)
+{
+    char at[GOSSIP_BYTES];
+    struct slice parts[2];
+
+    if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
+        return;
+    c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
+    parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        parts[1] = check_report(c, &c->peers[i], now_ms);
+        peer_send(&c->peers[i], LINK_GOSSIP, LINK_STREAM_CONTROL, parts, 2);
+    }
+}
+
+void peer_send_members(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    char *at;
+    struct slice part;
+
+    if (peer->members_sent_ms != 0 && now_ms - peer->members_sent_ms < MEMBERS_EVERY_MS) return;
+    at = mem_alloc(MEM_BUFFER, MEMBERS_BYTES_MAX);
+    if (at == NULL) return;
+    peer->members_sent_ms = now_ms;
+    pthread_mutex_lock(&c->lock);
+    part = slice_of(at, members_encode(c->members, at, MEMBERS_BYTES_MAX));
+    pthread_mutex_unlock(&c->lock);
+    peer_tell(peer, LINK_MEMBERS, part);
+    mem_free(MEM_BUFFER, at);
+}
+
+/* check_belongs - they may have become members of clusters, or been removed, since they met.  Who
+ * was removed, be it while it was down, hears of it from us before the link ends. */
+static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, struct error *error)
+{
+    enum member_state state;
+    uint64_t epoch;
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return 0;
+    if (peer->version < c->protocol)
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' speaks version %u of the peer protocol, the cluster %u: update it",
+                         peer->name, peer->version, c->protocol);
+    if (peer->bootstrap == BOOTSTRAP_FORMED && memcmp(peer->cluster_id, c->id, 16) != 0)
+        return error_set(error, LOOM_E_INVALID, "'%s' has become a member of another cluster",
+                         peer->name);
+    pthread_mutex_lock(&c->lock);
+    state = members_state(c->members, peer->id);
+    epoch = c->members->epoch;
+    pthread_mutex_unlock(&c->lock);
+    METRIC_SET(peer->removed, state == MEMBER_REMOVED);
+    if (peer->bootstrap == BOOTSTRAP_FORMED && peer->members_epoch < epoch)
+        peer_send_members(c, peer, now_ms);
+    if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= FAREWELL_MS &&
+        (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * FAREWELL_MS))
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' (%016" PRIx64 ") was removed from the cluster", peer->name,
+                         peer->id);
+    return 0;
+}
+
+int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                      struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint8_t flags = unpack_u8(&u), bootstrap = unpack_u8(&u), id[16];
+    uint64_t epoch;
+    uint32_t n;
+
+    unpack_bytes(&u, id, 16);
+    epoch = unpack_u64(&u);
+    n = unpack_u16(&u);
+    if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX || unpack_left(&u) < n * 10)
+        return error_set(error, LOOM_E_INVALID, "gossip of %zu bytes is damaged", payload.bytes);
+    pthread_mutex_lock(&c->lock);
+    detector_heartbeat(&peer->detector, now_ms);
+    peer->bootstrap = bootstrap;
+    memcpy(peer->cluster_id, id, 16);
+    peer->members_epoch = epoch;
+    peer->upgraded = (flags & FLAG_PROTOCOL_2) != 0;
+    METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
+    METRIC_SET(peer->pristine, (flags & FLAG_EMPTY) != 0);
+    pthread_mutex_unlock(&c->lock);
+    if (bootstrap_state(c) == BOOTSTRAP_FORMED && bootstrap == BOOTSTRAP_FORMED && !peer->removed &&
+        memcmp(id, c->id, 16) == 0) {
+        it_leads(c, peer, &u, n);
+        if (check_report_heard(c, peer, &u, error) != 0) return LOOM_E_INVALID;
+    }
+    return check_belongs(c, peer, now_ms, error);
+}
+
+void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,
+                    const uint64_t *numbers, size_t n)
+{
+    char at[3 + 3 * 8];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, (uint8_t)kind);
+    pack_u16(&p, (uint16_t)group);
+    for (size_t i = 0; i < n; i++) pack_u64(&p, numbers[i]);
+    peer_tell(peer, LINK_RECONCILE, packed(&p));
+}

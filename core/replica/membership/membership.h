@@ -1,0 +1,75 @@
+/* membership.h - how nodes meet, form a cluster, join it, or part from it.  Thread: the cluster's,
+ * or the recovery's before that runs. */
+#ifndef CORE_REPLICA_MEMBERSHIP_MEMBERSHIP_H
+#define CORE_REPLICA_MEMBERSHIP_MEMBERSHIP_H
+
+#include "core/replica/group/member.h"
+#include "core/replica/membership/roster.h"
+
+/* ---- hello.c, gossip.c, targets.c ------------------------------------------------------------ */
+
+/* hello_prove - say that we know the secret.  hello_proof_heard - so it says. */
+void hello_prove(struct cluster *c, struct peer *peer);
+int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, uint64_t now_ms,
+                      struct error *error);
+/* hello_accept - it may be talked to from now on. */
+void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);
+int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                      struct error *error);
+void peer_gossip(struct cluster *c, uint64_t now_ms); /* to everybody, when due */
+/* peer_send_members - our registry, unless it was sent a moment ago. */
+void peer_send_members(struct cluster *c, struct peer *peer, uint64_t now_ms);
+/* peer_most_are_here - are we connected with so many nodes that, with us, they are more than half
+ * of those that discovery names? */
+bool peer_most_are_here(struct cluster *c, uint32_t *ret_here, uint32_t *ret_all);
+
+/* ---- bootstrap.c, join.c --------------------------------------------------------------------- */
+
+int bootstrap_open(struct cluster *c, struct error *error); /* reads the folder */
+void bootstrap_close(struct cluster *c);
+/* bootstrap_link_up - tell the peer what it has to know. */
+void bootstrap_link_up(struct cluster *c, struct peer *peer);
+/* What a LINK_BOOTSTRAP message says, its first byte. */
+enum bootstrap_says {
+    BOOTSTRAP_SAYS_PROOF = 1,
+    BOOTSTRAP_SAYS_VOTE,
+    BOOTSTRAP_SAYS_SENTENCE,
+    BOOTSTRAP_SAYS_HAVE,
+    BOOTSTRAP_SAYS_LOG_LOST
+};
+void bootstrap_turn(struct cluster *c, uint64_t now_ms);
+int bootstrap_vote_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms,
+                         struct error *error);
+/* join_turn - nothing is known here, and there is a cluster: ask to become a member. */
+void join_turn(struct cluster *c, uint64_t now_ms);
+int join_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+               struct error *error); /* LINK_JOIN */
+/* join_refused - what a BOOTSTRAP_SAYS_SENTENCE says. */
+void join_refused(struct cluster *c, const struct peer *peer, struct slice sentence);
+
+/* ---- log_loss.c ------------------------------------------------------------------------------ */
+
+/* log_loss_remember - what the peer has acknowledged to us so far.  log_loss_say - what our disk
+ * holds. Both when the link is there. */
+void log_loss_remember(struct cluster *c, struct peer *peer);
+void log_loss_say(struct cluster *c, struct peer *peer);
+int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struct error *error);
+int log_loss_accused(struct cluster *c, const struct peer *peer, struct unpack *u,
+                     struct error *error);
+
+/* ---- force_new_cluster.c --------------------------------------------------------------------- */
+
+/* force_new_cluster - durably: a new cluster, of this node alone; its groups do not know it yet.
+ * force_is_new_cluster - so it is.  force_is_sole_voter - of this group this node is to be the only
+ * member: with all others, or in the cluster that there is.  force_done - the groups know it. */
+int force_new_cluster(struct cluster *c, struct error *error);
+bool force_is_new_cluster(const struct cluster *c);
+bool force_is_sole_voter(const struct cluster *c, uint32_t group);
+int force_done(struct cluster *c, struct error *error);
+/* force_command - what the metadata group's log is to say of it: into at, room for
+ * MEMBERS_COMMAND_BYTES; how many. */
+int force_command(struct cluster *c, char *at, struct error *error);
+void force_turn(struct cluster *c, uint64_t now_ms);
+void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
+
+#endif

@@ -1,0 +1,97 @@
+#!/usr/bin/env python3
+"""calls.py BUILD_DIR - inside core/replica, calls go down the floors.
+
+Reads the symbol tables of the compiled objects.  An arrow is a pair of files of which the first
+uses a function or variable that the second defines; it runs up if the second stands later in FLOORS.
+Those that do are listed in UPWARD, which may only shrink: a new one fails, and so does one that is
+listed and gone.  Says each finding, then "N passed, N failed" in arrows.
+"""
+import collections
+import json
+import pathlib
+import shlex
+import subprocess
+import sys
+
+REPLICA = pathlib.Path(__file__).resolve().parents[2] / "core/replica"
+
+FLOORS = [  # from the bottom up: (room, its files from the bottom up)
+    ("raft", "adapter_config adapter_step adapter adapter_change adapter_receive adapter_snapshot"),
+    ("codec", "message"),
+    ("placement", "ring members_code members"),
+    ("state", "dedup dedup_command stage node request delivery apply"),
+    ("transport", "link link_in detector breaker vetted peer"),
+    ("group", "cache metadata entry admission parking member_post member_ready reads follower member_advance "
+              "member group multi_group housekeeping"),
+    ("check", "check_voters check_evidence check_quarantine check_ballot check_scrub check_report check"),
+    ("snapshot", "pins retry capture prune snapshotter install_frame install_send install_receive install_load "
+                 "install"),
+    ("stream", "gather forward route batch upload scatter forward_in submit_queue"),
+    ("membership", "roster folder view targets gossip cluster_time log_loss registry join bootstrap hello barrier "
+                   "membership_change force_new_cluster operate reconciler"),
+    ("recovery", "remains identity history recover"),
+    (".", "replica cluster"),
+]
+UPWARD = {  # caller: callees
+    "adapter_step": "adapter adapter_change",
+    "adapter": "adapter_change",
+    "members_code": "members",
+    "request": "forward_in scatter upload",
+    "member_post": "install_send",
+    "reads": "follower",
+    "follower": "member_advance check",
+    "member_advance": "check",
+    "member": "check",
+    "check_report": "install_send",
+    "capture": "install_load install_send",
+    "snapshotter": "install",
+    "route": "forward_in",
+    "join": "identity",
+}
+
+
+def objects_of(build):
+    """{source: object} of the files under core/replica."""
+    objects = {}
+    for entry in json.loads((build / "compile_commands.json").read_text()):
+        source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])
+        if source.is_relative_to(REPLICA):
+            objects[source] = pathlib.Path(entry["directory"], words[words.index("-o") + 1])
+    return objects
+
+
+def arrows_of(objects):
+    """{(caller, callee): symbols}, by the files' stems."""
+    home, uses, arrows = {}, [], collections.defaultdict(list)
+    for source, path in objects.items():
+        for line in subprocess.check_output(["nm", "-gP", path], text=True).splitlines():
+            symbol, kind = line.split()[:2]
+            if kind == "U":
+                uses.append((source.stem, symbol))
+            else:
+                home[symbol] = source.stem
+    for caller, symbol in uses:
+        if symbol in home:
+            arrows[caller, home[symbol]].append(symbol)
+    return arrows
+
+
+def main(build):
+    objects = objects_of(build)
+    order = [REPLICA / room / f"{name}.c" for room, names in FLOORS for name in names.split()]
+    failed = [f"{path}: FLOORS and the build must both have it" for path in sorted(set(order) ^ set(objects))]
+    arrows = {}
+    if not failed:
+        height = {path.stem: i for i, path in enumerate(order)}
+        arrows = arrows_of(objects)
+        upward = {(a, b) for a, b in arrows if height[b] > height[a]}
+        listed = {(a, b) for a, callees in UPWARD.items() for b in callees.split()}
+        failed += [f"{a}.c calls up to {b}.c: {', '.join(arrows[a, b])}" for a, b in sorted(upward - listed)]
+        failed += [f"{a}.c no longer calls up to {b}.c: take it out of UPWARD" for a, b in sorted(listed - upward)]
+        print(f"{len(upward)} of {len(arrows)} arrows run up")
+    print(*failed, f"{max(len(arrows) - len(failed), 0)} passed, {len(failed)} failed", sep="\n")
+    return bool(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main(pathlib.Path(sys.argv[1])) if len(sys.argv) == 2 else "usage: calls.py BUILD_DIR")
