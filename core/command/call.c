@@ -153,6 +153,17 @@ bool call_edit(struct call *call, uint32_t i, loom_entry *e, uint64_t bytes, cha
     return false;
 }
 
+#define SPARE_MIN_BYTES (1u << 20)
+
+struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg)
+{
+    struct loom_blob *blob = call->blobs != NULL && call->applying ? call->blobs[arg] : NULL;
+
+    if (blob == NULL || blob->bytes < SPARE_MIN_BYTES || call->keys[0].partition->dry_run != NULL)
+        return NULL;
+    return __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) == 1 ? blob : NULL;
+}
+
 bool call_room(struct call *call, uint64_t offset, uint64_t bytes)
 {
     if (offset <= STORE_VALUE_MAX && bytes <= STORE_VALUE_MAX - offset) return true;

@@ -27,6 +27,10 @@ static inline struct loom_blob *call_blob(const struct call *call, uint32_t arg)
 bool call_put(struct call *call, uint32_t i, uint32_t arg, loom_entry *old);
 /* call_edit - partition_edit() of key i with its errors written. */
 bool call_edit(struct call *call, uint32_t i, loom_entry *e, uint64_t bytes, char **ret_at);
+/* call_spare_blob - the blob of a large argument, if its bytes may be destroyed: they are in the
+ * log already, and it has no other reference.  Else NULL.  Building a value in it is several times
+ * faster than in new pages, and a whole group waits meanwhile. */
+struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg);
 /* call_room - may a string become this long?  Writes the error when not. */
 bool call_room(struct call *call, uint64_t offset, uint64_t bytes);
 /* call_range - start and end as clients give them, negative ones from the end, to positions in n

@@ -1,5 +1,6 @@
 /* dump.c - DUMP and RESTORE: values that travel between us and Redis, in its format (rdb.h). */
 #include "core/base/blob.h"
+#include "core/command/call.h"
 #include "core/command/command.h"
 #include "core/command/rdb.h"
 
@@ -110,19 +111,12 @@ static bool parse_ttl(struct call *call, struct restore *ret)
     return true;
 }
 
-#define REUSE_MIN_BYTES (1u << 20)
-
-/* reuse_payload - a large one becomes the value where it lies, if it is in the log already and
- * the blob has no other reference: new pages take several times as long, with a whole group
- * waiting. */
+/* reuse_payload - a large one becomes the value where it lies. */
 static void reuse_payload(const struct call *call, struct store_put *put)
 {
-    struct loom_blob *blob = call->blobs != NULL ? call->blobs[3] : NULL;
+    struct loom_blob *blob = call_spare_blob(call, 3);
 
-    if (blob == NULL || put->value.bytes < REUSE_MIN_BYTES || !call->applying ||
-        call->keys[0].partition->dry_run != NULL ||
-        __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1)
-        return;
+    if (blob == NULL) return;
     put->value.at = memmove(loom_blob_at(blob), put->value.at, put->value.bytes);
     blob->bytes = put->value.bytes;
     put->blob = blob;

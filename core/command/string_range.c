@@ -6,12 +6,22 @@
 #include "core/command/call.h"
 #include "core/command/string.h"
 
+/* write_argument - at an offset of the key's value.  false: the error has been replied. */
+static bool write_argument(struct call *call, loom_entry *e, uint64_t offset, uint32_t arg)
+{
+    if (!call_room(call, offset, call->argv[arg].bytes)) return false;
+    int rc =
+        partition_write(&call->keys[0], e, offset, call->argv[arg], call_spare_blob(call, arg));
+
+    if (rc != 0) call_failed(call, rc);
+    return rc == 0;
+}
+
 void string_append(struct call *call)
 {
     struct slice more = call->argv[2];
     uint64_t bytes;
     loom_entry *e;
-    char *at;
 
     if (!call_string(call, 0, STORE_WRITE, &e)) return;
     if (e == NULL) {
@@ -19,11 +29,7 @@ void string_append(struct call *call)
         return;
     }
     bytes = value_bytes(call->keys[0].partition, e);
-    if (more.bytes != 0) {
-        if (!call_room(call, bytes, more.bytes)) return;
-        if (!call_edit(call, 0, e, bytes + more.bytes, &at)) return;
-        memcpy(at + bytes, more.at, more.bytes);
-    }
+    if (more.bytes != 0 && !write_argument(call, e, bytes, 2)) return;
     reply_int(call->reply, (int64_t)(bytes + more.bytes));
 }
 
@@ -55,7 +61,6 @@ void string_setrange(struct call *call)
     uint64_t bytes = 0;
     int64_t offset;
     loom_entry *e;
-    char *at;
 
     if (!call_i64(call, 2, &offset)) return;
     if (offset < 0) {
@@ -66,10 +71,8 @@ void string_setrange(struct call *call)
     if (e != NULL) bytes = value_bytes(call->keys[0].partition, e);
     if (part.bytes != 0) { /* writing nothing creates and changes nothing */
         uint64_t needed = (uint64_t)offset + part.bytes;
-        if (!call_room(call, (uint64_t)offset, part.bytes)) return;
+        if (!write_argument(call, e, (uint64_t)offset, 3)) return;
         if (needed > bytes) bytes = needed;
-        if (!call_edit(call, 0, e, bytes, &at)) return;
-        memcpy(at + offset, part.at, part.bytes);
     }
     reply_int(call->reply, (int64_t)bytes);
 }

@@ -270,6 +270,11 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
  * the old length are kept, new ones are zero.  e may be NULL: a new key.  The entry may move.
  * *ret_at is good until the lock is released or the next call.  Errors as partition_put. */
 int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at);
+/* partition_write - put part at an offset of the value, which grows as partition_edit() lets it.
+ * spare: NULL, or the blob in which part lies, if its bytes may be destroyed; it becomes the value
+ * where that saves new pages.  Value and checksum are the same either way. */
+int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,
+                    struct loom_blob *spare);
 
 /* partition_expire - set (0: remove) the expiry; the entry may move, *ret (may be NULL) is it. */
 int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,

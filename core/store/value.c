@@ -219,14 +219,19 @@ static int edit_moving(const struct store_key *key, loom_entry *e, uint64_t byte
     return rc;
 }
 
+static void edit_begin(struct partition *p, loom_entry *e, uint64_t bytes)
+{
+    if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
+    if (e != NULL && p->checksum != NULL) digest_add_edit(p, e, bytes);
+}
+
 int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at)
 {
     struct partition *p = key->partition;
     char *at = NULL;
 
     if (p->dry_run != NULL) return edit_dry_run(key, e, bytes);
-    if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
-    if (e != NULL && p->checksum != NULL) digest_add_edit(p, e, bytes);
+    edit_begin(p, e, bytes);
     if (e != NULL) at = edit_in_place(p, e, bytes);
     if (at == NULL) {
         int rc = edit_moving(key, e, bytes, &e);
@@ -241,4 +246,44 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     watch_changed(p, e, key->key.hash);
     *ret_at = at;
     return 0;
+}
+
+/* write_into_spare - part ends the value: it moves up in its blob, and the old bytes go before. */
+static int write_into_spare(const struct store_key *key, loom_entry *e, uint64_t offset,
+                            struct slice part, struct loom_blob *spare)
+{
+    struct partition *p = key->partition;
+    char *at = loom_blob_at(spare);
+    struct loom_value v = {.at = at, .bytes = offset + part.bytes, .blob = spare};
+    struct value_view old = {0};
+    int rc;
+
+    edit_begin(p, e, v.bytes);
+    if (e != NULL && (rc = value_read(p, e, &old)) != 0) return rc;
+    uint64_t n_keep = old.bytes < offset ? old.bytes : offset;
+
+    memmove(at + offset, part.at, part.bytes);
+    if (n_keep > 0) memcpy(at, old.at, n_keep);
+    memset(at + n_keep, 0, offset - n_keep);
+    value_release(&old);
+    spare->bytes = v.bytes;
+    if (e != NULL) v.expires_ms = loom_entry_expires_ms(e);
+    rc = partition_install(key, e, &v, ROOM_EVICT, &e);
+    if (rc == 0) watch_changed(p, e, key->key.hash);
+    return rc;
+}
+
+int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,
+                    struct loom_blob *spare)
+{
+    uint64_t was = e != NULL ? value_bytes(key->partition, e) : 0, end = offset + part.bytes;
+    char *at;
+    int rc;
+
+    if (spare != NULL && end > was && end > key->partition->store->inline_max &&
+        end <= blob_room(spare))
+        return write_into_spare(key, e, offset, part, spare);
+    rc = partition_edit(key, e, end > was ? end : was, &at);
+    if (rc == 0) memcpy(at + offset, part.at, part.bytes);
+    return rc;
 }

@@ -33,6 +33,17 @@ def test_large_values(scene):
     cluster.stop_all()
 
 
+def test_a_large_part_is_written_behind_a_small_value(scene):
+    cluster, wires = three(scene)
+    part = hashlib.shake_128(b"part").digest(3_000_000)
+    ask_all(wires[1], [("SET", "a", "old", "EX", 1000), ("APPEND", "a", part), ("MSET", "b", "old", "c", "old"),
+                       ("SETRANGE", "b", 5, part), ("SETRANGE", "c", 1, part), ("SETRANGE", "d", 2, part)])
+    for wire in wires:
+        assert wire.ask("MGET", *"abcd") == [head + part for head in (b"old", b"old\0\0", b"o", b"\0\0")]
+        assert wire.ask("TTL", "a") > 0
+    cluster.stop_all()
+
+
 def test_what_is_read_at_a_follower_is_not_evicted(scene):
     cluster, (leader, follower, _) = three(scene, eviction__policy="lru", storage__max_items=100,
                                            storage__partitions=1)
