@@ -207,9 +207,9 @@ void member_advance(struct submit_queue *queue, struct group *group)
         reads_run(queue, group);
         follower_run(queue, group);
     }
-    /* Those behind changes of their own client wait until it is known what became of them. */
-    if (m->reads.first != NULL && adapter_state(group->adapter) != ADAPTER_LEADER &&
-        !group_has_waiters(group))
+    /* Parked reads have a deadline; a leader that cannot commit in its term would keep them for
+     * ever.  Those behind changes of their own client wait until the outcome of these is known. */
+    if (m->reads.first != NULL && !adapter_ready(group->adapter) && !group_has_waiters(group))
         again(group, reads_take(group));
     write_hint(group);
     cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
