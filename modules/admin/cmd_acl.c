@@ -66,8 +66,7 @@ static void run_cat(struct call *call)
     reply_array_at(call->reply, place, n);
     if (n > 0) return;
     reply_rewind(call->reply, before);
-    call_error(call, "Unknown category '%.*s'",
-               (int)(call->argv[2].bytes < 128 ? call->argv[2].bytes : 128), call->argv[2].at);
+    call_error(call, "Unknown category '%.*s'", CMD_SHOWN(call->argv[2], 128));
 }
 
 #define ROW(name, run, arity, flags, syntax, summary)                                              \

@@ -74,8 +74,7 @@ static void run_setinfo(struct call *call)
         what = "lib-ver";
         field = &session->lib_version;
     } else {
-        call_error(call, "Unrecognized option '%.*s'",
-                   (int)(option.bytes < 128 ? option.bytes : 128), option.at);
+        call_error(call, "Unrecognized option '%.*s'", CMD_SHOWN(option, 128));
         return;
     }
     if (client_text_check(call, what, call->argv[3]) && client_text_set(call, field, call->argv[3]))
@@ -192,8 +191,7 @@ static void run_trackinginfo(struct call *call)
     reply_text(reply, "flags");
     reply_set(reply, 1);
     reply_text(reply, "off");
-    reply_text(reply, "redirect");
-    reply_int(reply, -1);
+    reply_pair_int(reply, "redirect", -1);
     reply_text(reply, "prefixes");
     reply_array(reply, 0);
 }

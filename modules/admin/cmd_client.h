@@ -14,10 +14,6 @@ bool client_text_check(struct call *call, const char *what, struct slice text);
  * the lock under which CLIENT LIST reads.  false: no memory, said so. */
 bool client_text_set(struct call *call, char **field, struct slice text);
 
-enum client_type { CLIENT_NORMAL, CLIENT_MASTER, CLIENT_REPLICA, CLIENT_PUBSUB };
-/* client_type_parse - "normal" and so on; writes the error. */
-bool client_type_parse(struct call *call, struct slice text, enum client_type *ret);
-
 void client_list(struct call *call);
 void client_kill(struct call *call);
 

@@ -6,21 +6,18 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
 #include "modules/admin/cmd_client.h"
 
-bool client_type_parse(struct call *call, struct slice text, enum client_type *ret)
+/* Every client here is a normal one: Redis' other types fit none. */
+static bool parse_client_type(struct call *call, struct slice text, bool *none)
 {
-    if (slice_is(text, "normal")) *ret = CLIENT_NORMAL;
-    else if (slice_is(text, "master")) *ret = CLIENT_MASTER;
-    else if (slice_is(text, "replica") || slice_is(text, "slave")) *ret = CLIENT_REPLICA;
-    else if (slice_is(text, "pubsub")) *ret = CLIENT_PUBSUB;
-    else {
-        call_error(call, "Unknown client type '%.*s'", (int)(text.bytes < 128 ? text.bytes : 128),
-                   text.at);
-        return false;
-    }
-    return true;
+    if (slice_is(text, "normal")) return true;
+    *none = slice_is(text, "master") || slice_is(text, "replica") || slice_is(text, "slave") ||
+            slice_is(text, "pubsub");
+    if (!*none) call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
+    return *none;
 }
 
 /* ---- numbers of connections ------------------------------------------------------------------ */
@@ -69,15 +66,11 @@ struct listing {
 
 static bool parse_list(struct call *call, struct listing *listing)
 {
-    enum client_type type;
     uint64_t id;
 
     if (call->argc == 2) return true;
-    if (call->argc == 4 && slice_is(call->argv[2], "type")) {
-        if (!client_type_parse(call, call->argv[3], &type)) return false;
-        listing->none = type != CLIENT_NORMAL;
-        return true;
-    }
+    if (call->argc == 4 && slice_is(call->argv[2], "type"))
+        return parse_client_type(call, call->argv[3], &listing->none);
     if (call->argc < 4 || !slice_is(call->argv[2], "id")) {
         call_syntax_error(call);
         return false;
@@ -140,20 +133,16 @@ static bool parse_positive(struct call *call, uint32_t arg, const char *what, ui
 static bool parse_filter(struct call *call, uint32_t i, struct kill *kill)
 {
     struct slice name = call->argv[i], value = call->argv[i + 1];
-    enum client_type type;
     uint64_t seconds;
 
     if (slice_is(name, "id")) return parse_positive(call, i + 1, "client-id", &kill->id);
+    if (slice_is(name, "type")) return parse_client_type(call, value, &kill->none);
     if (slice_is(name, "maxage")) {
         if (!parse_positive(call, i + 1, "maxage", &seconds)) return false;
         kill->max_age_ms = seconds < UINT64_MAX / 1000 ? seconds * 1000 : UINT64_MAX;
-    } else if (slice_is(name, "type")) {
-        if (!client_type_parse(call, value, &type)) return false;
-        if (type != CLIENT_NORMAL) kill->none = true;
     } else if (slice_is(name, "user")) {
         if (!slice_equal(value, slice_of("default", 7))) {
-            call_error(call, "No such user '%.*s'", (int)(value.bytes < 128 ? value.bytes : 128),
-                       value.at);
+            call_error(call, "No such user '%.*s'", CMD_SHOWN(value, 128));
             return false;
         }
     } else if (slice_is(name, "addr")) {

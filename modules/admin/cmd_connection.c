@@ -110,9 +110,7 @@ static bool parse_hello(struct call *call, struct hello *ret)
             hello.name = &call->argv[++i];
             if (!client_text_check(call, "Client names", *hello.name)) return false;
         } else {
-            call_error(call, "Syntax error in HELLO option '%.*s'",
-                       (int)(call->argv[i].bytes < 128 ? call->argv[i].bytes : 128),
-                       call->argv[i].at);
+            call_error(call, "Syntax error in HELLO option '%.*s'", CMD_SHOWN(call->argv[i], 128));
             return false;
         }
     }
@@ -139,18 +137,12 @@ static void reply_hello(struct call *call)
     struct reply *reply = call->reply;
 
     reply_map(reply, 7);
-    reply_text(reply, "server");
-    reply_text(reply, "loomcache");
-    reply_text(reply, "version");
-    reply_text(reply, SERVER_REDIS_VERSION);
-    reply_text(reply, "proto");
-    reply_int(reply, call->session->proto);
-    reply_text(reply, "id");
-    reply_int(reply, (int64_t)call->session->id);
-    reply_text(reply, "mode");
-    reply_text(reply, server_of(call)->cluster != NULL ? "cluster" : "standalone");
-    reply_text(reply, "role");
-    reply_text(reply, is_replica(server_of(call)) ? "replica" : "master");
+    reply_pair_text(reply, "server", "loomcache");
+    reply_pair_text(reply, "version", SERVER_REDIS_VERSION);
+    reply_pair_int(reply, "proto", call->session->proto);
+    reply_pair_int(reply, "id", (int64_t)call->session->id);
+    reply_pair_text(reply, "mode", server_of(call)->cluster != NULL ? "cluster" : "standalone");
+    reply_pair_text(reply, "role", is_replica(server_of(call)) ? "replica" : "master");
     reply_text(reply, "modules");
     reply_array(reply, 0);
 }

@@ -97,8 +97,7 @@ static void run_stringmatch(struct call *call)
 
 static void run_error(struct call *call)
 {
-    reply_error(call->reply, "%.*s", (int)(call->argv[2].bytes < 480 ? call->argv[2].bytes : 480),
-                call->argv[2].at);
+    reply_error(call->reply, "%.*s", CMD_SHOWN(call->argv[2], 480));
 }
 
 static void run_reload(struct call *call)

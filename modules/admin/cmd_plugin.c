@@ -62,30 +62,23 @@ static void reply_options(void *arg, const struct plugin_instance *instance)
     if (instance->plugin != g->plugin || g->options_done) return;
     for (size_t i = 0; i < options_count(table); i++) {
         option_load(&table[i], instance->self, &value);
-        reply_text(g->reply, table[i].key);
-        reply_text(g->reply, option_format(&value, text, sizeof text));
+        reply_pair_text(g->reply, table[i].key, option_format(&value, text, sizeof text));
     }
     g->options_done = true;
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-static void pair(struct reply *reply, const char *key, const char *value)
-{
-    reply_text(reply, key);
-    reply_text(reply, value);
-}
-
 #define IDENTITY 7
 static void reply_identity(struct reply *reply, const struct plugin *plugin)
 {
-    pair(reply, "name", plugin->name);
-    pair(reply, "kind", plugin_kind_name(plugin->kind));
-    pair(reply, "version", plugin->version);
-    pair(reply, "vendor", plugin->vendor);
-    pair(reply, "license", plugin->license);
-    pair(reply, "about", plugin->about);
-    pair(reply, "file", plugin->file);
+    reply_pair_text(reply, "name", plugin->name);
+    reply_pair_text(reply, "kind", plugin_kind_name(plugin->kind));
+    reply_pair_text(reply, "version", plugin->version);
+    reply_pair_text(reply, "vendor", plugin->vendor);
+    reply_pair_text(reply, "license", plugin->license);
+    reply_pair_text(reply, "about", plugin->about);
+    reply_pair_text(reply, "file", plugin->file);
 }
 
 static void reply_plugin(struct reply *reply, const struct plugin *plugin)
@@ -96,21 +89,18 @@ static void reply_plugin(struct reply *reply, const struct plugin *plugin)
     plugin_instances_each(registry, gather, &g);
     reply_map(reply, IDENTITY + 4);
     reply_identity(reply, plugin);
-    reply_text(reply, "instances");
-    reply_int(reply, g.n_instances);
-    reply_text(reply, "memory-bytes");
-    reply_int(reply, (int64_t)g.bytes);
+    reply_pair_int(reply, "instances", g.n_instances);
+    reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
     reply_text(reply, "options");
     reply_map(reply, options_count(plugin->options));
     plugin_instances_each(registry, reply_options, &g);
     /* Loaded but not in use: what it would start with. */
     for (size_t i = 0; !g.options_done && i < options_count(plugin->options); i++)
-        pair(reply, plugin->options[i].key, plugin->options[i].preset);
+        reply_pair_text(reply, plugin->options[i].key, plugin->options[i].preset);
     reply_text(reply, "counters");
     reply_map(reply, g.n_counters);
     for (uint32_t i = 0; i < g.n_counters; i++) {
-        reply_text(reply, g.counters[i].name);
-        reply_int(reply, (int64_t)g.counters[i].value);
+        reply_pair_int(reply, g.counters[i].name, (int64_t)g.counters[i].value);
     }
 }
 
@@ -146,7 +136,7 @@ static void run_plugin_info(struct call *call)
         reply_plugin(call->reply, registry_at(registry, i));
         return;
     }
-    call_error(call, "No such plugin '%.*s'", (int)(name.bytes < 128 ? name.bytes : 128), name.at);
+    call_error(call, "No such plugin '%.*s'", CMD_SHOWN(name, 128));
 }
 
 #define ROW(name, run, arity, syntax, summary)                                                     \

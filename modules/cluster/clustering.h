@@ -26,7 +26,7 @@ struct clustering {    /* the module's state */
 
 extern const struct module cluster_module;
 extern const struct fact_source cluster_facts[];
-extern const struct command command_rows_cluster[], cmd_rows_loom_cluster[];
+extern const struct command command_rows_cluster[];
 
 static inline struct clustering *clustering_of(const struct server *server)
 {

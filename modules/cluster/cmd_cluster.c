@@ -1,26 +1,22 @@
 /* cmd_cluster.c - CLUSTER, READONLY, READWRITE, ASKING: what clients of Redis Cluster ask.  What
  * they would change is the cluster's own affair here; operators have loomctl cluster. */
-#include <stdio.h>
-#include <string.h>
+#include "modules/cluster/cmd_cluster.h"
 
-#include "core/base/clock.h"
-#include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
-#include "modules/cluster/clustering.h"
-#include "modules/cluster/topology.h"
+#include <string.h>
 
 #define STEPS_PER_LOCK 256u
 #define SLOTS 16384
 
-static bool clustered(struct call *call)
+bool clustered(struct call *call)
 {
     if (server_of(call)->cluster != NULL) return true;
-    call_error(call, "This instance has cluster support disabled");
+    if (strncmp(call->command->name, "loom.", 5) == 0)
+        call_error(call, "this node is not part of a cluster: cluster.enabled = no");
+    else call_error(call, "This instance has cluster support disabled");
     return false;
 }
 
-/* topology - NULL: not of a cluster, or no memory; the reply says so. */
-static struct topology *topology_asked(struct call *call)
+struct topology *topology_asked(struct call *call)
 {
     struct topology *t;
 
@@ -30,42 +26,35 @@ static struct topology *topology_asked(struct call *call)
     return t;
 }
 
-/* map_asked - and a client that asks for the map knows what MOVED means, from now on. */
-static struct topology *map_asked(struct call *call)
+void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply))
 {
     struct topology *t = topology_asked(call);
 
-    if (t != NULL) call->session->cluster_client = true;
-    return t;
-}
-
-/* ---- the map ------------------------------------------------------------------------------- */
-
-static void run_slots(struct call *call)
-{
-    struct topology *t = map_asked(call);
-
-    if (t != NULL) topology_reply_slots(t, call->reply);
+    if (t != NULL) form(t, call->reply);
     topology_free(t);
 }
 
-static void run_shards(struct call *call)
+static void reply_lines(struct call *call, void (*form)(const struct topology *t, struct text *out))
 {
-    struct topology *t = map_asked(call);
-
-    if (t != NULL) topology_reply_shards(t, call->reply);
-    topology_free(t);
-}
-
-static void run_nodes(struct call *call)
-{
-    struct topology *t = map_asked(call);
+    struct topology *t = topology_asked(call);
     struct text text = {0};
 
     if (t == NULL) return;
-    topology_write_nodes(t, &text);
+    form(t, &text);
     text_reply(call, &text);
     topology_free(t);
+}
+
+/* ---- the map --------------------------------------------------------------------------------- */
+
+/* A client that asks for the map, in any form, knows what MOVED means from now on. */
+static void run_map(struct call *call)
+{
+    if (!clustered(call)) return;
+    call->session->cluster_client = true;
+    if (slice_is(call->argv[1], "slots")) reply_topology(call, topology_reply_slots);
+    else if (slice_is(call->argv[1], "shards")) reply_topology(call, topology_reply_shards);
+    else reply_lines(call, topology_write_nodes);
 }
 
 /* named - the node of argv[2]; NULL: the reply says that there is none. */
@@ -73,9 +62,7 @@ static const struct cluster_node *named(struct call *call, const struct topology
 {
     const struct cluster_node *node = topology_of_id(t, call->argv[2]);
 
-    if (node == NULL)
-        call_error(call, "Unknown node %.*s",
-                   (int)(call->argv[2].bytes < 64 ? call->argv[2].bytes : 64), call->argv[2].at);
+    if (node == NULL) call_error(call, "Unknown node %.*s", CMD_SHOWN(call->argv[2], 64));
     return node;
 }
 
@@ -110,44 +97,18 @@ static void run_replicas(struct call *call)
 
 /* ---- oneself ------------------------------------------------------------------------------- */
 
-static void run_info(struct call *call)
-{
-    struct topology *t = topology_asked(call);
-    struct text text = {0};
+static void run_info(struct call *call) { reply_lines(call, topology_write_info); }
+static void run_links(struct call *call) { reply_topology(call, topology_reply_links); }
 
-    if (t == NULL) return;
-    topology_write_info(t, &text);
-    text_reply(call, &text);
-    topology_free(t);
-}
-
+/* Also MYSHARDID: a shard has the name of the node that leads it. */
 static void run_myid(struct call *call)
 {
     struct topology *t = topology_asked(call);
-    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL;
+    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL, *master = NULL;
 
-    if (self != NULL) reply_text(call->reply, self->id_text);
-    else if (t != NULL) call_error(call, "this node has no id yet");
-    topology_free(t);
-}
-
-/* A shard has the name of the node that leads it. */
-static void run_myshardid(struct call *call)
-{
-    struct topology *t = topology_asked(call);
-    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL;
-    const struct cluster_node *master = self != NULL ? topology_master(t, self) : NULL;
-
+    if (self != NULL && slice_is(call->argv[1], "myshardid")) master = topology_master(t, self);
     if (self != NULL) reply_text(call->reply, master != NULL ? master->id_text : self->id_text);
     else if (t != NULL) call_error(call, "this node has no id yet");
-    topology_free(t);
-}
-
-static void run_links(struct call *call)
-{
-    struct topology *t = topology_asked(call);
-
-    if (t != NULL) topology_reply_links(t, call->reply);
     topology_free(t);
 }
 
@@ -161,17 +122,8 @@ static void run_failure_reports(struct call *call)
 
 static void run_role(struct call *call)
 {
-    if (server_of(call)->cluster == NULL) {
-        reply_array(call->reply, 3);
-        reply_text(call->reply, "master");
-        reply_int(call->reply, 0);
-        reply_array(call->reply, 0);
-        return;
-    }
-    struct topology *t = topology_asked(call);
-
-    if (t != NULL) topology_reply_role(t, call->reply);
-    topology_free(t);
+    if (server_of(call)->cluster != NULL) reply_topology(call, topology_reply_role);
+    else topology_reply_role(&topology_empty, call->reply);
 }
 
 static void run_replicaof(struct call *call)
@@ -307,10 +259,10 @@ static void run_asking(struct call *call)
 static const struct command cmd_rows_cluster[] = {
     ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
     ROW("myid", run_myid, 2, "3.0.0", "", "Replies this node's id."),
-    ROW("myshardid", run_myshardid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
-    ROW("nodes", run_nodes, 2, "3.0.0", "", "Lists the nodes, one per line."),
-    ROW("slots", run_slots, 2, "3.0.0", "", "Replies which nodes have which slots."),
-    ROW("shards", run_shards, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
+    ROW("myshardid", run_myid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
+    ROW("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
+    ROW("slots", run_map, 2, "3.0.0", "", "Replies which nodes have which slots."),
+    ROW("shards", run_map, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
     ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node."),
     ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS."),
     ROW("links", run_links, 2, "7.0.0", "", "Lists the links to other nodes."),

@@ -6,42 +6,10 @@
 #include <string.h>
 
 #include "core/replica/check/check.h"
-#include "core/server/cmd_rows.h"
-#include "modules/cluster/clustering.h"
-#include "modules/cluster/topology.h"
+#include "modules/cluster/cmd_cluster.h"
 
-#define SUSPECT_PHI 8.0
 #define LAG_MANY 10000u
 #define INSTALLS_SHOWN 8
-
-static bool clustered(struct call *call)
-{
-    if (server_of(call)->cluster != NULL) return true;
-    call_error(call, "this node is not part of a cluster: cluster.enabled = no");
-    return false;
-}
-
-static struct topology *topology_asked(struct call *call)
-{
-    struct topology *t;
-
-    if (!clustered(call)) return NULL;
-    t = topology_new(server_of(call)->cluster);
-    if (t == NULL) call_failed(call, LOOM_E_NOMEM);
-    return t;
-}
-
-static void say_text(struct reply *reply, const char *name, const char *text)
-{
-    reply_text(reply, name);
-    reply_text(reply, text);
-}
-
-static void say_int(struct reply *reply, const char *name, uint64_t value)
-{
-    reply_text(reply, name);
-    reply_int(reply, (int64_t)value);
-}
 
 /* ---- STATUS, MEMBERS ----------------------------------------------------------------------- */
 
@@ -62,17 +30,17 @@ static void reply_member(const struct topology *t, const struct cluster_node *no
 
     snprintf(phi, sizeof phi, "%.2f", node->phi);
     reply_map(reply, 11);
-    say_text(reply, "name", node->name);
-    say_text(reply, "id", node->id_text);
-    say_text(reply, "host", node->host);
-    say_int(reply, "port", node->client_port);
-    say_int(reply, "peer_port", node->peer_port);
-    say_text(reply, "state", state_of(node));
-    say_int(reply, "leads", topology_leads(t, node));
-    say_int(reply, "groups", node->n_member);
-    say_int(reply, "lag", node->lag);
-    say_text(reply, "phi", phi);
-    say_text(reply, "breaker", breakers[node->breaker % 3]);
+    reply_pair_text(reply, "name", node->name);
+    reply_pair_text(reply, "id", node->id_text);
+    reply_pair_text(reply, "host", node->host);
+    reply_pair_int(reply, "port", node->client_port);
+    reply_pair_int(reply, "peer_port", node->peer_port);
+    reply_pair_text(reply, "state", state_of(node));
+    reply_pair_int(reply, "leads", topology_leads(t, node));
+    reply_pair_int(reply, "groups", node->n_member);
+    reply_pair_int(reply, "lag", node->lag);
+    reply_pair_text(reply, "phi", phi);
+    reply_pair_text(reply, "breaker", breakers[node->breaker % 3]);
 }
 
 static void reply_members(const struct topology *t, struct reply *reply)
@@ -81,13 +49,7 @@ static void reply_members(const struct topology *t, struct reply *reply)
     for (size_t i = 0; i < t->n_nodes; i++) reply_member(t, &t->nodes[i], reply);
 }
 
-static void run_members(struct call *call)
-{
-    struct topology *t = topology_asked(call);
-
-    if (t != NULL) reply_members(t, call->reply);
-    topology_free(t);
-}
+static void run_members(struct call *call) { reply_topology(call, reply_members); }
 
 static const char *name_of(const struct topology *t, uint64_t id)
 {
@@ -102,12 +64,12 @@ static void reply_group(const struct topology *t, const struct cluster_group *gr
     uint32_t n = group->n_members < 8 ? group->n_members : 8;
 
     reply_map(reply, 8);
-    say_int(reply, "group", group->group);
-    say_text(reply, "leader", name_of(t, group->leader));
-    say_int(reply, "term", group->term);
-    say_int(reply, "commit", group->commit);
-    say_int(reply, "first_slot", group->slot_first);
-    say_int(reply, "last_slot", group->slot_last);
+    reply_pair_int(reply, "group", group->group);
+    reply_pair_text(reply, "leader", name_of(t, group->leader));
+    reply_pair_int(reply, "term", group->term);
+    reply_pair_int(reply, "commit", group->commit);
+    reply_pair_int(reply, "first_slot", group->slot_first);
+    reply_pair_int(reply, "last_slot", group->slot_last);
     reply_text(reply, "voters");
     reply_array(reply, group->n_voters < n ? group->n_voters : n);
     for (uint32_t i = 0; i < n && i < group->n_voters; i++)
@@ -151,24 +113,28 @@ static void write_progress(struct cluster *cluster, const struct topology *t, st
     write_installs(cluster, t, out);
 }
 
-static void reply_status(struct cluster *cluster, const struct topology *t, struct reply *reply)
+static void run_status(struct call *call)
 {
-    const struct cluster_view *v = &t->view;
+    struct topology *t = topology_asked(call);
+    struct reply *reply = call->reply;
     struct text progress = {0};
 
-    write_progress(cluster, t, &progress);
+    if (t == NULL) return;
+    const struct cluster_view *v = &t->view;
+
+    write_progress(server_of(call)->cluster, t, &progress);
     reply_map(reply, 15);
-    say_text(reply, "cluster", v->id_text);
-    say_int(reply, "formed", v->formed);
-    say_int(reply, "quorum", v->quorum);
-    say_text(reply, "why", v->why);
-    say_int(reply, "epoch", v->epoch);
-    say_int(reply, "elections", v->elections);
-    say_int(reply, "forwards", v->forwards);
-    say_int(reply, "transfers", v->transfers);
-    say_int(reply, "reads_index", v->reads_index);
-    say_int(reply, "reads_lease", v->reads_lease);
-    say_int(reply, "uncertain", v->uncertain);
+    reply_pair_text(reply, "cluster", v->id_text);
+    reply_pair_int(reply, "formed", v->formed);
+    reply_pair_int(reply, "quorum", v->quorum);
+    reply_pair_text(reply, "why", v->why);
+    reply_pair_int(reply, "epoch", v->epoch);
+    reply_pair_int(reply, "elections", v->elections);
+    reply_pair_int(reply, "forwards", v->forwards);
+    reply_pair_int(reply, "transfers", v->transfers);
+    reply_pair_int(reply, "reads_index", v->reads_index);
+    reply_pair_int(reply, "reads_lease", v->reads_lease);
+    reply_pair_int(reply, "uncertain", v->uncertain);
     reply_text(reply, "progress");
     reply_bulk(reply, progress.at, progress.failed ? 0 : progress.used);
     text_free(&progress);
@@ -180,13 +146,6 @@ static void reply_status(struct cluster *cluster, const struct topology *t, stru
     reply_text(reply, "registry"); /* one, as those are */
     reply_array(reply, 1);
     reply_group(t, &t->registry, reply);
-}
-
-static void run_status(struct call *call)
-{
-    struct topology *t = topology_asked(call);
-
-    if (t != NULL) reply_status(server_of(call)->cluster, t, call->reply);
     topology_free(t);
 }
 
@@ -198,8 +157,8 @@ struct findings {
     uint64_t n;
 };
 
-static void find(struct findings *f, const char *format, ...) LOOM_PRINTF(2, 3);
-static void find(struct findings *f, const char *format, ...)
+static void report(struct findings *f, const char *format, ...) LOOM_PRINTF(2, 3);
+static void report(struct findings *f, const char *format, ...)
 {
     char line[512];
     va_list args;
@@ -216,18 +175,18 @@ static void look_at_nodes(struct findings *f, const struct topology *t)
     for (size_t i = 0; i < t->n_nodes; i++) {
         const struct cluster_node *node = &t->nodes[i];
 
-        if (!node->self && !node->linked)
-            find(f, "bad %s (%s:%u) cannot be reached: is it running, and is its port open?",
-                 node->name, node->host, node->peer_port);
+        if (!node_is_reachable(node))
+            report(f, "bad %s (%s:%u) cannot be reached: is it running, and is its port open?",
+                   node->name, node->host, node->peer_port);
         else if (node->phi >= SUSPECT_PHI)
-            find(f, "warn %s has been silent for longer than it usually is (phi %.1f)", node->name,
-                 node->phi);
+            report(f, "warn %s has been silent for longer than it usually is (phi %.1f)",
+                   node->name, node->phi);
         if (node->lag >= LAG_MANY)
-            find(f, "warn %s is %" PRIu64 " entries behind: is its disk, or the way to it, slow?",
-                 node->name, node->lag);
+            report(f, "warn %s is %" PRIu64 " entries behind: is its disk, or the way to it, slow?",
+                   node->name, node->lag);
         if (node->breaker == 1)
-            find(f, "warn commands are not forwarded to %s for now: too many have failed",
-                 node->name);
+            report(f, "warn commands are not forwarded to %s for now: too many have failed",
+                   node->name);
     }
 }
 
@@ -249,32 +208,29 @@ static void look_at_groups(struct findings *f, const struct topology *t)
         const struct cluster_group *g = &t->groups[k];
         uint32_t up = 0;
 
-        for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++) {
-            const struct cluster_node *node = topology_node(t, g->members[i]);
-
-            up += node != NULL && (node->self || node->linked);
-        }
+        for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++)
+            up += node_is_reachable(topology_node(t, g->members[i]));
         const struct cluster_node *leader = topology_leader(t, k);
 
-        if (leader == NULL || !(leader->self || leader->linked) ||
-            (g->n_voters > 0 && up <= g->n_voters / 2))
+        if (!node_is_reachable(leader) || (g->n_voters > 0 && up <= g->n_voters / 2))
             troubled(&no_leader, k);
         if (g->n_voters > 1 && up == g->n_voters / 2 + 1 && up < g->n_voters) troubled(&thin, k);
         if (g->n_voters == 2) troubled(&pairs, k);
     }
     if (no_leader.n > 0)
-        find(f,
-             "bad %u groups have no leader, or no majority, that can be reached, the first is "
-             "%u: keys of theirs cannot be used",
-             no_leader.n, no_leader.first);
+        report(f,
+               "bad %u groups have no leader, or no majority, that can be reached, the first is "
+               "%u: keys of theirs cannot be used",
+               no_leader.n, no_leader.first);
     if (thin.n > 0)
-        find(f,
-             "warn %u groups, the first is %u, have no more members within reach than they "
-             "need: one more lost, and they stop",
-             thin.n, thin.first);
+        report(f,
+               "warn %u groups, the first is %u, have no more members within reach than they "
+               "need: one more lost, and they stop",
+               thin.n, thin.first);
     if (pairs.n > 0)
-        find(f, "warn %u groups, the first is %u, have two members: they stop when either is lost",
-             pairs.n, pairs.first);
+        report(f,
+               "warn %u groups, the first is %u, have two members: they stop when either is lost",
+               pairs.n, pairs.first);
 }
 
 static void look_at_balance(struct findings *f, const struct topology *t)
@@ -284,30 +240,30 @@ static void look_at_balance(struct findings *f, const struct topology *t)
     for (size_t i = 0; i < t->n_nodes; i++) {
         uint32_t n = topology_leads(t, &t->nodes[i]);
 
-        if (t->nodes[i].leaving || t->nodes[i].joining || !(t->nodes[i].self || t->nodes[i].linked))
+        if (t->nodes[i].leaving || t->nodes[i].joining || !node_is_reachable(&t->nodes[i]))
             continue;
         n_nodes++;
         if (n < least) least = n;
         if (n > most) most = n;
     }
     if (n_nodes > 1 && most - least > 2 + t->n_groups / n_nodes / 2)
-        find(f, "warn leaders are spread unevenly, %u to %u of a node: loomctl cluster rebalance",
-             least, most);
+        report(f, "warn leaders are spread unevenly, %u to %u of a node: loomctl cluster rebalance",
+               least, most);
 }
 
 static void look_at_copies(struct findings *f, const struct check_view *view)
 {
     for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) {
         if (view->states[i] == CHECK_QUARANTINED)
-            find(f,
-                 "bad group %u differs here from the majority: this copy serves nobody until "
-                 "it is reinstalled, which needs a majority of equal members within reach",
-                 i);
+            report(f,
+                   "bad group %u differs here from the majority: this copy serves nobody until "
+                   "it is reinstalled, which needs a majority of equal members within reach",
+                   i);
         if (view->states[i] == CHECK_DISPUTED)
-            find(f,
-                 "bad the members of group %u differ and no majority agrees: nothing is "
-                 "overwritten; choose a copy with loomctl cluster reinstall",
-                 i);
+            report(f,
+                   "bad the members of group %u differ and no majority agrees: nothing is "
+                   "overwritten; choose a copy with loomctl cluster reinstall",
+                   i);
     }
 }
 
@@ -323,12 +279,12 @@ static void run_check(struct call *call)
     check_view(server_of(call)->cluster, &view);
     look_at_copies(&f, &view);
     if (f.n == 0)
-        find(&f,
-             "ok no group is known to differ here; %" PRIu64 " checksums of entries and %" PRIu64
-             " scrubs have agreed since the start",
-             view.n_compared, view.n_scrubs);
+        report(&f,
+               "ok no group is known to differ here; %" PRIu64 " checksums of entries and %" PRIu64
+               " scrubs have agreed since the start",
+               view.n_compared, view.n_scrubs);
     for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++)
-        find(&f, "note %s", line);
+        report(&f, "note %s", line);
     reply_array_at(call->reply, place, f.n);
 }
 
@@ -341,22 +297,23 @@ static void run_doctor(struct call *call)
     if (t == NULL) return;
     size_t place = reply_later(call->reply);
 
-    if (!t->view.formed) find(&f, "bad %s", t->view.why);
+    if (!t->view.formed) report(&f, "bad %s", t->view.why);
     look_at_nodes(&f, t);
     look_at_groups(&f, t);
     look_at_balance(&f, t);
     check_view(server_of(call)->cluster, &checks);
     look_at_copies(&f, &checks);
     if (checks.n_divergences > 0)
-        find(&f, "warn this node has differed from others since the start: loomctl cluster check");
+        report(&f,
+               "warn this node has differed from others since the start: loomctl cluster check");
     if (t->view.uncertain > 0)
-        find(&f,
-             "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
-             "lost while they were under way",
-             t->view.uncertain);
+        report(&f,
+               "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
+               "lost while they were under way",
+               t->view.uncertain);
     if (f.n == 0)
-        find(&f, "ok %zu nodes, %u %s with a leader; nothing is wrong", t->n_nodes, t->n_groups,
-             t->n_groups == 1 ? "group" : "groups, each");
+        report(&f, "ok %zu nodes, %u %s with a leader; nothing is wrong", t->n_nodes, t->n_groups,
+               t->n_groups == 1 ? "group" : "groups, each");
     reply_array_at(call->reply, place, f.n);
     topology_free(t);
 }

@@ -5,15 +5,11 @@
 #include "modules/cluster/clustering.h"
 #include "modules/cluster/topology.h"
 
-/* What a standalone node has, and what is shown when there is no memory for more.  Never
- * written. */
-static struct topology no_topology;
-
 static void replication_facts(struct facts *f)
 {
     if (f->info == NULL) return;
     struct topology *own = f->server->cluster != NULL ? topology_new(f->server->cluster) : NULL;
-    const struct topology *t = own != NULL ? own : &no_topology;
+    const struct topology *t = own != NULL ? own : &topology_empty;
 
     topology_write_replication(t, f->info);
     facts_line(f, "master_replid:%s", f->server->run_id);
@@ -63,7 +59,7 @@ static void peer_facts(struct facts *f)
 {
     if (f->metric == NULL) return;
     struct topology *own = f->server->cluster != NULL ? topology_new(f->server->cluster) : NULL;
-    const struct topology *t = own != NULL ? own : &no_topology;
+    const struct topology *t = own != NULL ? own : &topology_empty;
     char number[12];
 
     FACT(f, NULL, clustering_of(f->server)->peers.n,

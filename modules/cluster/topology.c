@@ -6,6 +6,8 @@
 
 #include "core/base/mem.h"
 
+const struct topology topology_empty = {0};
+
 static bool votes_in(const struct cluster_group *group, const struct cluster_node *node)
 {
     for (uint32_t i = 0; i < group->n_voters && i < group->n_members; i++)
@@ -18,7 +20,7 @@ static uint64_t whom_to_ask(const struct topology *t, uint32_t group)
 {
     const struct cluster_node *leader = topology_leader(t, group), *self = topology_self(t);
 
-    if (leader != NULL && (leader->self || leader->linked)) return leader->id;
+    if (node_is_reachable(leader)) return leader->id;
     if (self != NULL && votes_in(&t->groups[group], self)) return self->id;
     for (size_t i = 0; i < t->n_nodes; i++)
         if (t->nodes[i].linked && votes_in(&t->groups[group], &t->nodes[i])) return t->nodes[i].id;

@@ -18,6 +18,8 @@
 #include "core/server/cmd_text.h"
 #include "core/wire/reply.h"
 
+#define SUSPECT_PHI 8.0 /* from here on a silent node is suspected */
+
 struct topology {
     struct cluster_view view;
     size_t n_nodes;
@@ -28,11 +30,19 @@ struct topology {
     uint64_t asked[REPLICA_GROUPS_MAX]; /* whom clients are to ask: the leader, or its stand-in */
 };
 
+extern const struct topology topology_empty; /* of a standalone node: a master without replicas */
+
 /* topology_new - NULL: no memory.  Free with topology_free(). */
 struct topology *topology_new(struct cluster *cluster);
 void topology_free(struct topology *topology);
 /* topology_choose - asked[], from the rest. */
 void topology_choose(struct topology *topology);
+
+/* node_is_reachable - it may be given to clients.  NULL is not. */
+static inline bool node_is_reachable(const struct cluster_node *node)
+{
+    return node != NULL && (node->self || node->linked);
+}
 
 const struct cluster_node *topology_node(const struct topology *t, uint64_t id); /* NULL: none */
 const struct cluster_node *topology_of_id(const struct topology *t, struct slice id_text);

@@ -5,8 +5,6 @@
 
 #include "modules/cluster/topology.h"
 
-#define SUSPECT_PHI 8.0
-
 /* Slots that the same node leads and the same replicas follow, one range. */
 struct range {
     uint16_t first, last;
@@ -14,21 +12,6 @@ struct range {
     const struct cluster_node *replicas[CLUSTER_NODES_MAX];
     uint32_t n_replicas;
 };
-
-/* reachable - it may be given to clients. */
-static bool reachable(const struct cluster_node *node) { return node->self || node->linked; }
-
-static void replicas_of(const struct topology *t, uint32_t group, struct range *ret)
-{
-    const struct cluster_group *g = &t->groups[group];
-
-    for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++) {
-        const struct cluster_node *node = topology_node(t, g->members[i]);
-
-        if (node != NULL && reachable(node) && topology_serves(t, node) == 0)
-            ret->replicas[ret->n_replicas++] = node;
-    }
-}
 
 static bool has_replica(const struct range *range, const struct cluster_node *node)
 {
@@ -47,12 +30,16 @@ static bool same_nodes(const struct range *a, const struct range *b)
 
 static bool range_of(const struct topology *t, uint32_t group, struct range *ret)
 {
-    *ret = (struct range){.first = t->groups[group].slot_first,
-                          .last = t->groups[group].slot_last,
-                          .leader = topology_node(t, t->asked[group])};
-    if (ret->leader == NULL) return false;
-    replicas_of(t, group, ret);
-    return true;
+    const struct cluster_group *g = &t->groups[group];
+
+    *ret = (struct range){g->slot_first, g->slot_last, .leader = topology_node(t, t->asked[group])};
+    for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++) {
+        const struct cluster_node *node = topology_node(t, g->members[i]);
+
+        if (node_is_reachable(node) && topology_serves(t, node) == 0)
+            ret->replicas[ret->n_replicas++] = node;
+    }
+    return ret->leader != NULL;
 }
 
 /* range_next - from this group on, in the order of slots, which groups are in.  false: no more. */
@@ -97,7 +84,7 @@ void topology_write_info(const struct topology *t, struct text *out)
         uint32_t n = t->groups[i].slot_last - t->groups[i].slot_first + 1u;
 
         assigned += n;
-        if (leader != NULL && reachable(leader)) ok += n;
+        if (node_is_reachable(leader)) ok += n;
     }
     for (size_t i = 0; i < t->n_nodes; i++) size += topology_leads(t, &t->nodes[i]) > 0;
     text_add(out, "cluster_state:%s\r\n", t->view.formed && t->view.quorum ? "ok" : "fail");
@@ -113,13 +100,6 @@ void topology_write_info(const struct topology *t, struct text *out)
 
 /* ---- CLUSTER NODES ------------------------------------------------------------------------- */
 
-static void write_flags(const struct cluster_node *node, bool leads, bool replica, struct text *out)
-{
-    text_add(out, "%s%s", node->self ? "myself," : "", replica && !leads ? "slave" : "master");
-    if (reachable(node)) return;
-    text_add(out, node->phi >= SUSPECT_PHI || node->breaker == 1 ? ",fail" : ",fail?");
-}
-
 void topology_write_node(const struct topology *t, const struct cluster_node *node,
                          struct text *out)
 {
@@ -130,10 +110,12 @@ void topology_write_node(const struct topology *t, const struct cluster_node *no
 
     text_add(out, "%s %s:%u@%u", node->id_text, node->host, node->client_port, node->peer_port);
     text_add(out, ",%s ", is_name(node->host) ? node->host : "");
-    write_flags(node, topology_serves(t, node) > 0, master != NULL, out);
+    text_add(out, "%s%s", node->self ? "myself," : "", master != NULL ? "slave" : "master");
+    if (!node_is_reachable(node))
+        text_add(out, node->phi >= SUSPECT_PHI || node->breaker == 1 ? ",fail" : ",fail?");
     text_add(out, " %s 0 0 %" PRIu64 " %s", master != NULL ? master->id_text : "-",
              epoch_of(t, master != NULL ? master : node),
-             reachable(node) ? "connected" : "disconnected");
+             node_is_reachable(node) ? "connected" : "disconnected");
     while (range_next(t, &at, &range)) {
         if (range.leader != node) continue;
         if (first >= 0 && range.first == last + 1) {
@@ -191,22 +173,17 @@ static void reply_shard_node(const struct topology *t, const struct cluster_node
     bool named = is_name(node->host);
 
     reply_map(reply, named ? 8 : 7);
-    reply_text(reply, "id");
-    reply_text(reply, node->id_text);
-    reply_text(reply, "port");
-    reply_int(reply, node->client_port);
-    reply_text(reply, "ip");
-    reply_text(reply, node->host);
-    reply_text(reply, "endpoint");
-    reply_text(reply, node->host);
-    if (named) reply_text(reply, "hostname");
-    if (named) reply_text(reply, node->host);
-    reply_text(reply, "role");
-    reply_text(reply, leads ? "master" : "replica");
-    reply_text(reply, "replication-offset");
-    reply_int(reply, (int64_t)topology_offset(t));
-    reply_text(reply, "health");
-    reply_text(reply, node->joining ? "loading" : reachable(node) ? "online" : "fail");
+    reply_pair_text(reply, "id", node->id_text);
+    reply_pair_int(reply, "port", node->client_port);
+    reply_pair_text(reply, "ip", node->host);
+    reply_pair_text(reply, "endpoint", node->host);
+    if (named) reply_pair_text(reply, "hostname", node->host);
+    reply_pair_text(reply, "role", leads ? "master" : "replica");
+    reply_pair_int(reply, "replication-offset", (int64_t)topology_offset(t));
+    reply_pair_text(reply, "health",
+                    node->joining             ? "loading"
+                    : node_is_reachable(node) ? "online"
+                                              : "fail");
 }
 
 static void reply_shard_slots(const struct topology *t, const struct cluster_node *node,
@@ -269,33 +246,18 @@ void topology_reply_links(const struct topology *t, struct reply *reply)
     for (size_t i = 0; i < t->n_nodes; i++) {
         if (!t->nodes[i].linked || t->nodes[i].self) continue;
         reply_map(reply, 6);
-        reply_text(reply, "direction");
-        reply_text(reply, "to");
-        reply_text(reply, "node");
-        reply_text(reply, t->nodes[i].id_text);
-        reply_text(reply, "create-time");
-        reply_int(reply, 0);
-        reply_text(reply, "events");
-        reply_text(reply, "rw");
-        reply_text(reply, "send-buffer-allocated");
-        reply_int(reply, 0);
-        reply_text(reply, "send-buffer-used");
-        reply_int(reply, 0);
+        reply_pair_text(reply, "direction", "to");
+        reply_pair_text(reply, "node", t->nodes[i].id_text);
+        reply_pair_int(reply, "create-time", 0);
+        reply_pair_text(reply, "events", "rw");
+        reply_pair_int(reply, "send-buffer-allocated", 0);
+        reply_pair_int(reply, "send-buffer-used", 0);
         n++;
     }
     reply_array_at(reply, place, n);
 }
 
 /* ---- ROLE, INFO ---------------------------------------------------------------------------- */
-
-static void reply_role_replica(struct reply *reply, const struct cluster_node *node,
-                               uint64_t offset)
-{
-    reply_array(reply, 3);
-    reply_text(reply, node->host);
-    reply_bulk_int(reply, node->client_port);
-    reply_bulk_int(reply, (int64_t)offset);
-}
 
 void topology_reply_role(const struct topology *t, struct reply *reply)
 {
@@ -308,7 +270,7 @@ void topology_reply_role(const struct topology *t, struct reply *reply)
         reply_text(reply, "slave");
         reply_text(reply, master->host);
         reply_int(reply, master->client_port);
-        reply_text(reply, reachable(master) ? "connected" : "connect");
+        reply_text(reply, node_is_reachable(master) ? "connected" : "connect");
         reply_int(reply, (int64_t)offset);
         return;
     }
@@ -319,7 +281,10 @@ void topology_reply_role(const struct topology *t, struct reply *reply)
 
     for (size_t i = 0; self != NULL && i < t->n_nodes; i++) {
         if (!topology_follows(t, &t->nodes[i], self)) continue;
-        reply_role_replica(reply, &t->nodes[i], offset);
+        reply_array(reply, 3);
+        reply_text(reply, t->nodes[i].host);
+        reply_bulk_int(reply, t->nodes[i].client_port);
+        reply_bulk_int(reply, (int64_t)offset);
         n++;
     }
     reply_array_at(reply, place, n);
@@ -331,13 +296,13 @@ static void write_replicas(const struct topology *t, const struct cluster_node *
     uint32_t n = 0;
 
     for (size_t i = 0; self != NULL && i < t->n_nodes; i++)
-        n += reachable(&t->nodes[i]) && topology_follows(t, &t->nodes[i], self);
+        n += node_is_reachable(&t->nodes[i]) && topology_follows(t, &t->nodes[i], self);
     text_add(out, "connected_slaves:%u\r\n", n);
     n = 0;
     for (size_t i = 0; self != NULL && i < t->n_nodes; i++) {
         const struct cluster_node *node = &t->nodes[i];
 
-        if (!reachable(node) || !topology_follows(t, node, self)) continue;
+        if (!node_is_reachable(node) || !topology_follows(t, node, self)) continue;
         text_add(out, "slave%u:ip=%s,port=%u,state=online,offset=%" PRIu64 ",lag=0\r\n", n++,
                  node->host, node->client_port,
                  topology_offset(t) - (node->lag < topology_offset(t) ? node->lag : 0));
@@ -352,7 +317,7 @@ void topology_write_replication(const struct topology *t, struct text *out)
     text_add(out, "role:%s\r\n", master != NULL ? "slave" : "master");
     if (master != NULL) {
         text_add(out, "master_host:%s\r\nmaster_port:%u\r\nmaster_link_status:%s\r\n", master->host,
-                 master->client_port, reachable(master) ? "up" : "down");
+                 master->client_port, node_is_reachable(master) ? "up" : "down");
         text_add(out, "master_last_io_seconds_ago:0\r\nmaster_sync_in_progress:0\r\n");
         text_add(out, "slave_repl_offset:%" PRIu64 "\r\nslave_read_only:1\r\n", topology_offset(t));
     }

@@ -175,10 +175,8 @@ static void reply_pending(struct call *call)
 
     replica_status(server_of(call)->replica, &status);
     reply_map(call->reply, 2);
-    reply_text(call->reply, "state");
-    reply_text(call->reply, "pending");
-    reply_text(call->reply, "percent");
-    reply_int(call->reply, status.snapshot_running ? status.snapshot_percent : 0);
+    reply_pair_text(call->reply, "state", "pending");
+    reply_pair_int(call->reply, "percent", status.snapshot_running ? status.snapshot_percent : 0);
 }
 
 static void reply_ready(struct call *call, uint64_t sequence)
@@ -191,10 +189,8 @@ static void reply_ready(struct call *call, uint64_t sequence)
                    rc == LOOM_E_NOMEM ? error_name(rc) : strerror(-rc));
     } else {
         reply_map(call->reply, 3);
-        reply_text(call->reply, "state");
-        reply_text(call->reply, "ready");
-        reply_text(call->reply, "sequence");
-        reply_int(call->reply, (int64_t)sequence);
+        reply_pair_text(call->reply, "state", "ready");
+        reply_pair_int(call->reply, "sequence", (int64_t)sequence);
         reply_text(call->reply, "files");
         reply_array(call->reply, files.n);
         for (size_t i = 0; i < files.n; i++) {

@@ -7,13 +7,6 @@
 #include "core/server/conn_requests.h"
 #include "modules/durable/durable.h"
 
-static bool durable(struct call *call)
-{
-    if (server_of(call)->replica != NULL) return true;
-    call_error(call, "nothing can be saved: persistence is off (server.persistence_enabled)");
-    return false;
-}
-
 /* As Redis: when there was none yet, when the node started. */
 static void run_lastsave(struct call *call)
 {
@@ -24,17 +17,21 @@ static void run_lastsave(struct call *call)
     reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
 }
 
-/* begin - a snapshot; what is answered when it began, or one is being taken already. */
-static void begin(struct call *call, const char *began, const char *busy)
+/* false: the reply says why not; busy, if one is being taken already. */
+static bool begin_snapshot(struct call *call, const char *busy)
 {
+    struct replica *replica = server_of(call)->replica;
     struct error error = {0};
-    int rc;
 
-    if (!durable(call)) return;
-    rc = replica_snapshot_start(server_of(call)->replica, &error);
-    if (rc == 0) reply_simple(call->reply, began);
-    else if (rc == LOOM_E_BUSY) call_error(call, "%s", busy);
-    else call_error(call, "%s", error.text[0] != '\0' ? error.text : error_name(rc));
+    if (replica == NULL) {
+        call_error(call, "nothing can be saved: persistence is off (server.persistence_enabled)");
+        return false;
+    }
+    int rc = replica_snapshot_start(replica, &error);
+
+    if (rc == LOOM_E_BUSY) call_error(call, "%s", busy);
+    else if (rc != 0) call_error(call, "%s", error.text[0] != '\0' ? error.text : error_name(rc));
+    return rc == 0;
 }
 
 static void run_bgsave(struct call *call)
@@ -43,13 +40,14 @@ static void run_bgsave(struct call *call)
         call_syntax_error(call);
         return;
     }
-    begin(call, "Background saving started", "Background save already in progress");
+    if (begin_snapshot(call, "Background save already in progress"))
+        reply_simple(call->reply, "Background saving started");
 }
 
 static void run_bgrewriteaof(struct call *call)
 {
-    begin(call, "Background append only file rewriting started",
-          "Background append only file rewriting already in progress");
+    if (begin_snapshot(call, "Background append only file rewriting already in progress"))
+        reply_simple(call->reply, "Background append only file rewriting started");
 }
 
 /* ---- SAVE ------------------------------------------------------------------------------------ */
@@ -114,14 +112,8 @@ static bool wait_for(struct call *call, const struct replica_status *before)
 static void run_save(struct call *call)
 {
     struct replica_status status;
-    struct error error = {0};
-    int rc;
 
-    if (!durable(call)) return;
-    rc = replica_snapshot_start(server_of(call)->replica, &error);
-    if (rc == LOOM_E_BUSY) call_error(call, "Background save already in progress");
-    else if (rc != 0) call_error(call, "%s", error.text);
-    if (rc != 0) return;
+    if (!begin_snapshot(call, "Background save already in progress")) return;
     replica_status(server_of(call)->replica, &status);
     if (!status.snapshot_running) { /* it is over already, and counted */
         if (status.snapshot_last_ok) status.snapshots--;
@@ -192,10 +184,10 @@ const struct command command_rows_persistence[] = {
         "Begins a snapshot; refused while one is being taken, and without persistence."),
     ROW("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
         "Begins a snapshot, after which the log before it can go."),
-    CMD_ROW("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
-            "Replies 0 at once: there are no replicas."),
-    CMD_ROW("waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
-            "Replies at once: 1 when every write that was answered is on disk, and 0 replicas."),
+    ROW("wait", run_wait, 3, 0, "3.0.0", "numreplicas timeout",
+        "Replies 0 at once: there are no replicas."),
+    ROW("waitaof", run_waitaof, 4, 0, "7.2.0", "numlocal numreplicas timeout",
+        "Replies at once: 1 when every write that was answered is on disk, and 0 replicas."),
     CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
                   "Hands out a snapshot, for loomctl backup."),
     CMD_END,

@@ -16,12 +16,6 @@ extern void malloc_stats_print(void (*write)(void *arg, const char *text), void 
 
 /* ---- STATS ----------------------------------------------------------------------------------- */
 
-static void stat_int(struct reply *reply, const char *name, uint64_t value)
-{
-    reply_text(reply, name);
-    reply_int(reply, (int64_t)value);
-}
-
 static void stat_double(struct reply *reply, const char *name, double value)
 {
     reply_text(reply, name);
@@ -31,34 +25,32 @@ static void stat_double(struct reply *reply, const char *name, double value)
 static void run_stats(struct call *call)
 {
     struct reply *reply = call->reply;
-    size_t place = reply_later(reply);
-    uint64_t n_keys = 0, n = 0, expires;
+    uint64_t n_keys = 0, expires;
     const struct info_memory m = info_memory(server_of(call));
 
-    for (uint8_t db = 0; db < STORE_DBS; db++)
-        n_keys += store_db_items(server_of(call)->store, db, &expires);
-    stat_int(reply, "peak.allocated", m.peak), n++;
-    stat_int(reply, "total.allocated", m.used), n++;
-    stat_int(reply, "startup.allocated", m.startup), n++;
-    stat_int(reply, "replication.backlog", 0), n++;
-    stat_int(reply, "clients.slaves", 0), n++;
-    stat_int(reply, "clients.normal", m.clients), n++;
-    stat_int(reply, "cluster.links", 0), n++;
-    stat_int(reply, "aof.buffer", 0), n++;
-    stat_int(reply, "overhead.total", m.used - m.dataset), n++;
-    stat_int(reply, "keys.count", n_keys), n++;
-    stat_int(reply, "keys.bytes-per-key", n_keys ? m.dataset / n_keys : 0), n++;
-    stat_int(reply, "dataset.bytes", m.dataset), n++;
-    stat_double(reply, "dataset.percentage", 100 * info_ratio(m.dataset, m.used)), n++;
-    stat_double(reply, "peak.percentage", 100 * info_ratio(m.used, m.peak)), n++;
-    stat_int(reply, "allocator.allocated", m.used), n++;
-    stat_int(reply, "allocator.active", m.active), n++;
-    stat_int(reply, "allocator.resident", m.rss), n++;
-    stat_double(reply, "allocator-fragmentation.ratio", info_ratio(m.active, m.used)), n++;
-    stat_int(reply, "allocator-fragmentation.bytes", m.arena_spans - m.arena_used), n++;
-    stat_double(reply, "fragmentation", info_ratio(m.rss, m.used)), n++;
-    stat_int(reply, "fragmentation.bytes", m.rss > m.used ? m.rss - m.used : 0), n++;
-    reply_map_at(reply, place, n);
+    for (uint8_t db = 0; db < STORE_DBS; db++) n_keys += store_db_items(call->store, db, &expires);
+    reply_map(reply, 21);
+    reply_pair_int(reply, "peak.allocated", m.peak);
+    reply_pair_int(reply, "total.allocated", m.used);
+    reply_pair_int(reply, "startup.allocated", m.startup);
+    reply_pair_int(reply, "replication.backlog", 0);
+    reply_pair_int(reply, "clients.slaves", 0);
+    reply_pair_int(reply, "clients.normal", m.clients);
+    reply_pair_int(reply, "cluster.links", 0);
+    reply_pair_int(reply, "aof.buffer", 0);
+    reply_pair_int(reply, "overhead.total", m.used - m.dataset);
+    reply_pair_int(reply, "keys.count", n_keys);
+    reply_pair_int(reply, "keys.bytes-per-key", n_keys ? m.dataset / n_keys : 0);
+    reply_pair_int(reply, "dataset.bytes", m.dataset);
+    stat_double(reply, "dataset.percentage", 100 * info_ratio(m.dataset, m.used));
+    stat_double(reply, "peak.percentage", 100 * info_ratio(m.used, m.peak));
+    reply_pair_int(reply, "allocator.allocated", m.used);
+    reply_pair_int(reply, "allocator.active", m.active);
+    reply_pair_int(reply, "allocator.resident", m.rss);
+    stat_double(reply, "allocator-fragmentation.ratio", info_ratio(m.active, m.used));
+    reply_pair_int(reply, "allocator-fragmentation.bytes", m.arena_spans - m.arena_used);
+    stat_double(reply, "fragmentation", info_ratio(m.rss, m.used));
+    reply_pair_int(reply, "fragmentation.bytes", m.rss > m.used ? m.rss - m.used : 0);
 }
 
 /* ---- DOCTOR ---------------------------------------------------------------------------------- */
@@ -67,13 +59,13 @@ static void run_stats(struct call *call)
 
 static void run_memory_doctor(struct call *call)
 {
-    uint64_t limit = store_max_memory(server_of(call)->store);
+    uint64_t limit = store_max_memory(call->store);
     struct partition_stats stats;
     const struct info_memory m = info_memory(server_of(call));
     struct text text = {0};
 
-    store_stats(server_of(call)->store, &stats);
-    if (!store_can_write(server_of(call)->store))
+    store_stats(call->store, &stats);
+    if (!store_can_write(call->store))
         text_add(&text, " * Writes are refused: the process is larger than storage.rss_max.\n");
     if (stats.oom > 0)
         text_add(&text,
