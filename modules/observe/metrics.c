@@ -20,7 +20,7 @@ struct series {
 /* As the exposition format wants them: a="1",b="2".  Values that have no room are cut. */
 static void render_labels(const struct fact *fact, char *at)
 {
-    const char *end = at + LABELS_BYTES - FACT_LABELS_MAX * LABEL_NAME_BYTES;
+    const char *end = at + (LABELS_BYTES - FACT_LABELS_MAX * LABEL_NAME_BYTES);
     const char *name = fact->labels != NULL ? fact->labels : "";
 
     for (int i = 0; i < FACT_LABELS_MAX && *name != '\0'; i++) {

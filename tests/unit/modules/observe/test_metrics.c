@@ -292,3 +292,21 @@ Test(metrics, without_memory_a_sample_is_shorter)
     }
     mem_fail_at(0);
 }
+
+Test(metrics, label_values_are_escaped_and_bounded)
+{
+    static char name[2000] = "a\n\\";
+    const char *saved = kit.server.config->node.id, *labels = "";
+    size_t n;
+
+    memset(name + 3, '"', sizeof name - 4);
+    kit.server.config->node.id = name;
+    const struct loom_metric *const *all = metrics_sample(&metrics, &kit.server, &n);
+
+    kit.server.config->node.id = saved;
+    for (size_t i = 0; i < n; i++)
+        if (strcmp(all[i]->name, "loomcache_info") == 0) labels = all[i]->labels;
+    cr_assert_not_null(strstr(labels, ",node=\"a\\n\\\\\\\""), "%s", labels);
+    cr_assert_not_null(strstr(labels, "\\\"\",policy=\""), "not cut inside an escape: %s", labels);
+    cr_assert_lt(strlen(labels), sizeof name);
+}
