@@ -9,8 +9,8 @@
  * --describe reads a blank server: settings, but no store or threads; zeroed module states.  So
  * that it meets every metric there, conditions are written with facts_if(), loops with FACTS_EACH.
  *
- * Thread: [any-thread], also inside EXEC: a source must not lock a partition.  Metrics are
- * read on the control thread.
+ * Thread: [any-thread], also inside EXEC: a source must not lock a partition or the
+ * configuration.  Metrics are read on the control thread.
  */
 #ifndef CORE_SERVER_FACTS_H
 #define CORE_SERVER_FACTS_H

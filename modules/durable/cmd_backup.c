@@ -19,21 +19,6 @@
 #define PATH_MAX_BYTES 4096
 #define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
 
-struct backup {
-    struct server *server;
-    uint64_t owner; /* client's id; 0: free */
-    uint64_t touched_ms;
-    uint64_t barrier; /* of the cluster, before the snapshot; 0: not asked for */
-    uint64_t begun_ms;
-    bool started;      /* the snapshot that will hold everything acknowledged before BEGIN */
-    uint64_t sequence; /* of the pinned snapshot; 0: not there yet */
-};
-
-/* Few, seldom, and from any I/O thread: one lock, held for moments, never while reading a file. */
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct backup backups[BACKUPS_MAX];
-static uint32_t n_backups; /* atomic for backup_client_gone() */
-
 static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
 /* ---- who has one under way ------------------------------------------------------------------- */
@@ -41,25 +26,25 @@ static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 static void drop(struct backup *backup)
 {
     if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
+    __atomic_fetch_sub(&durable_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
     *backup = (struct backup){0};
-    __atomic_fetch_sub(&n_backups, 1, __ATOMIC_RELAXED);
 }
 
 /* NULL: none. */
-static struct backup *find(uint64_t owner)
+static struct backup *find(struct backups *backups, uint64_t owner)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++)
-        if (backups[i].owner == owner) return &backups[i];
+        if (backups->all[i].owner == owner) return &backups->all[i];
     return NULL;
 }
 
 /* A place that is free, or whose client has not been heard of for too long; NULL: none. */
-static struct backup *find_free(void)
+static struct backup *find_free(struct backups *backups)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
-        if (backups[i].owner != 0 && now_ms() - backups[i].touched_ms > BACKUP_LEASE_MS)
-            drop(&backups[i]);
-        if (backups[i].owner == 0) return &backups[i];
+        if (backups->all[i].owner != 0 && now_ms() - backups->all[i].touched_ms > BACKUP_LEASE_MS)
+            drop(&backups->all[i]);
+        if (backups->all[i].owner == 0) return &backups->all[i];
     }
     return NULL;
 }
@@ -67,13 +52,14 @@ static struct backup *find_free(void)
 /* The client's, or a new one; NULL: too many. */
 static struct backup *find_or_take(struct server *server, uint64_t owner)
 {
-    struct backup *backup = find(owner);
+    struct backups *backups = &durable_of(server)->backups;
+    struct backup *backup = find(backups, owner);
 
     if (backup == NULL) {
-        backup = find_free();
+        backup = find_free(backups);
         if (backup == NULL) return NULL;
         *backup = (struct backup){server, .owner = owner};
-        __atomic_fetch_add(&n_backups, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
         server_audit(server, "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
     backup->touched_ms = now_ms();
@@ -82,14 +68,14 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
 
 void backup_client_gone(struct server *server, uint64_t client_id)
 {
+    struct backups *backups = &durable_of(server)->backups;
     struct backup *backup;
 
-    (void)server;
-    if (__atomic_load_n(&n_backups, __ATOMIC_RELAXED) == 0) return;
-    pthread_mutex_lock(&lock);
-    backup = find(client_id);
+    if (__atomic_load_n(&backups->n, __ATOMIC_RELAXED) == 0) return;
+    pthread_mutex_lock(&backups->lock);
+    backup = find(backups, client_id);
     if (backup != NULL) drop(backup);
-    pthread_mutex_unlock(&lock);
+    pthread_mutex_unlock(&backups->lock);
 }
 
 /* ---- the snapshot's files -------------------------------------------------------------------- */
@@ -250,6 +236,7 @@ static int advance(struct backup *backup, bool partial, struct error *error)
 
 static void run_begin(struct call *call)
 {
+    struct backups *backups = &durable_of(server_of(call))->backups;
     struct error error = {0};
     struct backup *backup;
     uint64_t sequence = 0;
@@ -261,14 +248,14 @@ static void run_begin(struct call *call)
         call_syntax_error(call);
         return;
     }
-    pthread_mutex_lock(&lock);
+    pthread_mutex_lock(&backups->lock);
     backup = find_or_take(server_of(call), call->session->id);
     if (backup == NULL)
         error_set(&error, rc, "%u backups are under way already; try again later", BACKUPS_MAX);
     else rc = advance(backup, partial, &error);
     if (rc == 0) sequence = backup->sequence;
     else if (backup != NULL && rc != LOOM_E_TIMEOUT) drop(backup);
-    pthread_mutex_unlock(&lock);
+    pthread_mutex_unlock(&backups->lock);
     if (rc == 0) reply_ready(call, sequence);
     else if (rc == LOOM_E_TIMEOUT) reply_pending(call);
     else call_error(call, "no backup: %s", *error.text ? error.text : error_name(rc));
@@ -279,11 +266,12 @@ static void run_begin(struct call *call)
 /* Is name one of the client's snapshot?  Prolongs its lease. */
 static bool may_read(struct call *call, const char *name)
 {
+    struct backups *backups = &durable_of(server_of(call))->backups;
     const char *why = "no backup is ready on this connection: LOOM.BACKUP BEGIN comes first";
     struct backup *backup;
 
-    pthread_mutex_lock(&lock);
-    backup = find(call->session->id);
+    pthread_mutex_lock(&backups->lock);
+    backup = find(backups, call->session->id);
     if (backup != NULL && backup->sequence != 0) {
         why = snapshot_is_of(name, backup->sequence) ? NULL : "this file is not part of the backup";
         backup->touched_ms = now_ms();
@@ -294,7 +282,7 @@ static bool may_read(struct call *call, const char *name)
             why = "the backup has expired: begin again";
         }
     }
-    pthread_mutex_unlock(&lock);
+    pthread_mutex_unlock(&backups->lock);
     if (why != NULL) call_error(call, "%s", why);
     return why == NULL;
 }

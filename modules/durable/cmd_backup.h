@@ -24,6 +24,23 @@
 #define BACKUP_LEASE_MS 300000u
 #define BACKUPS_MAX 4u /* under way at once */
 
+struct backup {
+    struct server *server;
+    uint64_t owner; /* client's id; 0: free */
+    uint64_t touched_ms;
+    uint64_t barrier; /* of the cluster, before the snapshot; 0: not asked for */
+    uint64_t begun_ms;
+    bool started;      /* the snapshot that will hold everything acknowledged before BEGIN */
+    uint64_t sequence; /* of the pinned snapshot; 0: not there yet */
+};
+
+/* Few, seldom, and from any I/O thread: one lock, held for moments, never while reading a file. */
+struct backups {
+    pthread_mutex_t lock;
+    struct backup all[BACKUPS_MAX];
+    uint32_t n; /* atomic for backup_client_gone() */
+};
+
 /* backup_client_gone - a connection has closed.  One relaxed load while there is no backup.
  * [any-thread] */
 void backup_client_gone(struct server *server, uint64_t client_id);

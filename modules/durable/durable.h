@@ -5,13 +5,14 @@
 
 #include "core/replica/replica.h"
 #include "core/server/module.h"
+#include "modules/durable/cmd_backup.h"
 #include "modules/durable/options.h"
 
 /* Exit code when the node cannot go on: a write to the disk has failed, its folder is older than it
  * was, or it was told to force a new cluster. */
 #define DURABILITY_EXIT 3
 
-struct recovery {          /* the module's state */
+struct recovery {
     struct server *server; /* NULL: never begun */
     uv_async_t ended;      /* from the recovery thread */
     uv_timer_t progress;
@@ -22,11 +23,17 @@ struct recovery {          /* the module's state */
     struct error error;
 };
 
+struct durable { /* the module's state */
+    struct recovery recovery;
+    struct backups backups;
+    uint32_t sync; /* atomic: persistence.sync */
+};
+
 extern const struct module durable_module;
 extern const struct fact_source durable_facts[];
 extern const struct command command_rows_persistence[], cmd_rows_backup[];
 
-static inline struct recovery *recovery_of(const struct server *server)
+static inline struct durable *durable_of(const struct server *server)
 {
     return module_state(server, &durable_module);
 }
@@ -47,7 +54,8 @@ static inline const char *durable_dir(const struct server *server)
 /* durable_reconfigure - hand the live settings to the log; before the data are there that is left
  * for later.  [any-thread] with the configuration's lock held */
 void durable_reconfigure(struct server *server);
-/* durable_sync - persistence.sync as it is now; takes the configuration's lock.  [any-thread] */
+/* durable_sync - persistence.sync as it is now.  Without the configuration's lock: inside EXEC
+ * partitions are held, for which CONFIG SET may be waiting with that lock.  [any-thread] */
 enum log_sync durable_sync(const struct server *server);
 
 #endif

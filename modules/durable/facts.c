@@ -69,8 +69,7 @@ static void log_facts(struct facts *f, const struct replica_status *s, const str
     static const uint64_t batches[FACT_BOUNDS] = {1,  2,   4,   8,   16,   32,
                                                   64, 128, 256, 512, 1024, 4096};
 
-    /* For INFO only: a probe must not wait for the configuration's lock. */
-    if (f->info != NULL) facts_line(f, "wal_sync:%s", syncs[durable_sync(f->server)]);
+    facts_line(f, "wal_sync:%s", syncs[durable_sync(f->server)]);
     FACT(f, "wal_accepts_writes", s->accepts_writes, .no_sample = log == NULL,
          GAUGE("loomcache_wal_accepts_writes",
                "1, or 0 while the disk has no room and writes are refused."));
@@ -78,7 +77,7 @@ static void log_facts(struct facts *f, const struct replica_status *s, const str
     if (!s->accepts_writes && s->phase == REPLICA_READY)
         facts_problem(f, PROBLEM_WARNING, "%s",
                       *s->refusal ? s->refusal : "the disk is full: writes are refused");
-    if (log == NULL) return;
+    if (log == NULL || f->problem != NULL) return; /* a probe has no use for the rest */
     FACT(f, "wal_bytes", METRIC_READ(log->bytes),
          COUNTER("loomcache_wal_bytes_total", "Bytes appended to the log."));
     FACT(f, "wal_frames", METRIC_READ(log->frames));

@@ -48,6 +48,8 @@ static int durable_open(struct server *server, struct error *error)
                                               .fatal = on_fatal,
                                               .arg = server};
 
+    pthread_mutex_init(&durable_of(server)->backups.lock, NULL);
+    durable_of(server)->sync = own->persistence.sync;
     if (!config->server.persistence_enabled) return 0;
     server->n_loading++;
     return replica_open(&settings, server->store, &server->replica, error);
@@ -57,6 +59,7 @@ void durable_reconfigure(struct server *server)
 {
     const struct durable_config *own = durable_config(server->config);
 
+    METRIC_SET(durable_of(server)->sync, own->persistence.sync);
     if (server->replica == NULL || !replica_ready(server->replica)) return;
     replica_set_sync(server->replica, (enum log_sync)own->persistence.sync,
                      own->persistence.interval_ms);
@@ -65,11 +68,7 @@ void durable_reconfigure(struct server *server)
 
 enum log_sync durable_sync(const struct server *server)
 {
-    config_lock(server->config);
-    enum log_sync sync = (enum log_sync)durable_config(server->config)->persistence.sync;
-
-    config_unlock(server->config);
-    return sync;
+    return (enum log_sync)METRIC_READ(durable_of(server)->sync);
 }
 
 static int durable_serve(struct server *server, struct error *error)
@@ -88,7 +87,7 @@ static int durable_serve(struct server *server, struct error *error)
 
 static bool log_is_in_use(const struct server *server)
 {
-    return server->replica != NULL && !recovery_of(server)->running &&
+    return server->replica != NULL && !durable_of(server)->recovery.running &&
            replica_ready(server->replica);
 }
 
@@ -138,7 +137,7 @@ static uint32_t stop_replication(struct shutdown *s)
 
 static bool recovery_has_ended(struct shutdown *s, bool late)
 {
-    if (!recovery_of(s->server)->running) return true;
+    if (!durable_of(s->server)->recovery.running) return true;
     if (late) shutdown_say(s, "the recovery does not end");
     s->phase_failed = late;
     return false;
@@ -165,7 +164,7 @@ static void durable_close(struct server *server)
 const struct module durable_module = {
     .name = "durable",
     .options = &durable_options,
-    .state_bytes = sizeof(struct recovery),
+    .state_bytes = sizeof(struct durable),
     .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},
     .facts = durable_facts,
     .phases = durable_phases,

@@ -82,7 +82,7 @@ static void on_ended(uv_async_t *ended)
 
 int recovery_begin(struct server *server, struct error *error)
 {
-    struct recovery *r = recovery_of(server);
+    struct recovery *r = &durable_of(server)->recovery;
     int rc;
 
     if (server->replica == NULL) return 0;
@@ -101,12 +101,12 @@ int recovery_begin(struct server *server, struct error *error)
 
 void recovery_cancel(struct server *server)
 {
-    if (recovery_of(server)->running) replica_cancel(server->replica);
+    if (durable_of(server)->recovery.running) replica_cancel(server->replica);
 }
 
 void recovery_close(struct server *server)
 {
-    struct recovery *r = recovery_of(server);
+    struct recovery *r = &durable_of(server)->recovery;
 
     if (r->server == NULL) return;
     recovery_cancel(server);

@@ -145,6 +145,18 @@ def test_info_and_metrics(scene):
         assert name not in metrics, f"{name} without a disk"
 
 
+def test_info_inside_exec_does_not_wait_for_config_set(scene):
+    """EXEC holds partitions, and a new limit waits for them with the configuration locked."""
+    node = durable(scene, server__threads=2)
+    transaction = [("MULTI",), ("GET", "k"), *[("INFO", "persistence")] * 50, ("EXEC",)]
+    with node.wire() as reader, node.wire() as setter:
+        for _ in range(20):
+            reader.send(b"".join(command(*words) for words in transaction))
+            for i in range(20):
+                assert setter.ask("CONFIG", "SET", "maxmemory", (1 << 30) + i) == "OK"
+            assert b"wal_sync:always" in [reader.reply() for _ in transaction][-1][-1]
+
+
 def test_live_settings(scene):
     node = durable(scene)
     with node.wire() as wire:
