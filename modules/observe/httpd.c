@@ -49,6 +49,7 @@ struct httpd_listener {
     struct config_address address;
     bool any; /* opened for "*", which is 0.0.0.0 without IPv6 */
     uint32_t port, n_clients;
+    uint32_t n_burst; /* accepted in this turn of the loop; they may have left already */
     struct httpd_client *clients[HTTPD_CLIENTS_MAX];
 };
 
@@ -107,10 +108,12 @@ static int page_write(void *to, const void *at, size_t bytes)
 static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
 {
     if (uv_hrtime() >= page->shared_until_ns) {
+        bool crowd = listener->n_clients >= CROWD_CLIENTS || listener->n_burst >= CROWD_CLIENTS;
+
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
         page->status =
             page->route.body(page->route.arg, &(struct loom_sink){page_write, &page->body});
-        page->shared_until_ns = listener->n_clients >= CROWD_CLIENTS ? uv_hrtime() + SHARED_NS : 0;
+        page->shared_until_ns = crowd ? uv_hrtime() + SHARED_NS : 0;
     }
     if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;
     LOG_WARN("httpd", "%s could not be rendered: %s", page->path,
@@ -254,11 +257,12 @@ static void listener_on_ready(uv_poll_t *poll, int status, int events)
     int fd = 0;
 
     (void)status, (void)events;
-    for (int i = 0; i < HTTPD_CLIENTS_MAX && fd >= 0; i++) {
+    while (fd >= 0 && listener->n_burst++ < HTTPD_CLIENTS_MAX) {
         /* cppcheck-suppress nullPointer ; accept4() takes NULL for "no address wanted" */
         fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) client_open(listener, fd);
     }
+    listener->n_burst = 0;
     /* Out of descriptors or memory: connections wait in the kernel until the next sweep. */
     if (fd < 0 && errno != EAGAIN && errno != ECONNABORTED) uv_poll_stop(poll);
     if (!uv_is_active((uv_handle_t *)sweep)) uv_timer_start(sweep, httpd_sweep, SWEEP_MS, SWEEP_MS);

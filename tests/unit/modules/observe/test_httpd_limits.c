@@ -271,6 +271,22 @@ Test(httpd_limits, a_crowd_shares_a_rendering)
     for (int i = 0; i < MANY; i++) client_end(&many[i]);
 }
 
+Test(httpd_limits, clients_that_ask_and_leave_are_a_crowd_too)
+{
+    static struct http_client one;
+    static int n_rendered;
+
+    kit_start(&kit);
+    kit_serve(&kit, "/a", say_counted, &n_rendered);
+    for (int i = 0; i < MANY; i++) {
+        cr_assert(client_open(&one, "127.0.0.1", kit.port));
+        cr_assert_gt(send(one.fd, GET("/a"), strlen(GET("/a")), 0), 0);
+        client_end(&one);
+    }
+    cr_assert_eq(ask(&kit, &one, GET("/a")), 200);
+    cr_assert_lt(n_rendered, MANY);
+}
+
 /* ---- no memory ------------------------------------------------------------------------------ */
 
 /* From nothing to an answer with the k-th allocation failing, for all k.  Whatever fails, the
