@@ -69,8 +69,8 @@ static void server_facts(struct facts *f)
     FACT(f, "server_time_usec", clock_unix_us());
     FACT(f, "uptime_in_seconds", up_ms / 1000);
     FACT(f, "uptime_in_days", up_ms / 1000 / 86400);
-    FACT(f, "hz", info_hz());
-    FACT(f, "configured_hz", info_hz());
+    FACT(f, "hz", info_hz(server));
+    FACT(f, "configured_hz", info_hz(server));
     facts_line(f, "executable:%s", executable);
     facts_line(f, "config_file:%s", config_file(config) ? config_file(config) : "");
     FACT(f, "io_threads_active", server->n_loops > 1);
@@ -144,9 +144,6 @@ static void client_facts(struct facts *f)
     FACT(f, "client_query_buffer_bytes", info_totals(f->server).query_buffer_bytes,
          GAUGE("loomcache_query_buffer_bytes", "Held by unfinished commands."));
     facts_zeros(f, "blocked_clients tracking_clients clients_in_timeout_table");
-    if (max > 0 && n >= max)
-        facts_problem(f, PROBLEM_WARNING,
-                      "all %u client connections (server.max_clients) are in use", max);
 }
 
 #define NETWORK_BYTES                                                                              \
@@ -315,10 +312,6 @@ static void loomcache_facts(struct facts *f)
          COUNTER("loomcache_oom_total", "Writes refused for lack of room."));
     FACT(f, "writes_refused", store.refuses_writes,
          GAUGE("loomcache_writes_refused", "1 while the resident memory is over storage.rss_max."));
-    if (store.refuses_writes)
-        facts_problem(
-            f, PROBLEM_WARNING,
-            "the resident memory is over storage.rss_max: writes that need memory are refused");
     FACT(f, "protocol_errors", t.protocol_errors,
          COUNTER("loomcache_protocol_errors_total",
                  "Connections closed because of malformed requests."));
@@ -334,6 +327,21 @@ static void loomcache_facts(struct facts *f)
     FACT(f, "audit_events", METRIC_READ(server->stats.audit_events),
          COUNTER("loomcache_audit_events_total",
                  "Denied logins, changes of the configuration and administrative commands."));
+}
+
+/* Apart from the numbers, so that a probe adds nothing up and opens no file. */
+static void limit_problems(struct facts *f)
+{
+    const struct server *server = f->server;
+    uint32_t max = METRIC_READ(server->limits.max_clients);
+
+    if (server->store != NULL && !store_can_write(server->store))
+        facts_problem(
+            f, PROBLEM_WARNING,
+            "the resident memory is over storage.rss_max: writes that need memory are refused");
+    if (max > 0 && METRIC_READ(server->n_clients) >= max)
+        facts_problem(f, PROBLEM_WARNING,
+                      "all %u client connections (server.max_clients) are in use", max);
 }
 
 static void purpose_facts(struct facts *f)
@@ -377,10 +385,11 @@ static void plugin_facts(struct facts *f)
 
 const struct fact_source observe_facts[] = {
     {FACTS_SERVER, .state = server_facts},
-    {FACTS_LOOMCACHE, .state = loomcache_facts, .health = true},
+    {FACTS_LOOMCACHE, .state = loomcache_facts},
+    {FACTS_LOOMCACHE, .state = limit_problems, .health = true},
     {FACTS_LOOMCACHE, .state = purpose_facts},
     {FACTS_LOOMCACHE, .state = plugin_facts},
-    {FACTS_CLIENTS, .state = client_facts, .health = true},
+    {FACTS_CLIENTS, .state = client_facts},
     {FACTS_MEMORY, .state = memory_facts},
     {FACTS_STATS, .state = stats_facts},
     {FACTS_CPU, .state = cpu_facts},

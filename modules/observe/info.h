@@ -10,6 +10,22 @@
 
 #include "core/server/loop.h"
 
+#define INFO_SAMPLES 32
+
+struct info_sample {
+    uint64_t at_ns; /* monotonic */
+    uint64_t commands, bytes_in, bytes_out;
+};
+
+struct info_history {                         /* in the module's state */
+    uint64_t tick_ms, rss_bytes, rss_read_ns; /* atomic */
+    pthread_mutex_t lock; /* of the rest; zeroed is unlocked on Linux, as --describe needs it */
+    struct info_sample samples[INFO_SAMPLES];
+    uint32_t n, next;
+    uint64_t peak, startup;
+    uint64_t received_before, rejected_before; /* the last reset */
+};
+
 /* jemalloc's, when it is linked in. */
 extern int mallctl(const char *name, void *old, size_t *old_bytes, void *new, size_t new_bytes)
     __attribute__((weak));
@@ -20,7 +36,7 @@ static inline double info_ratio(uint64_t a, uint64_t b) { return b ? (double)a /
  * and the peak, at most ten times a second. */
 void info_tick(struct server *server, uint64_t every_ms);
 /* info_hz - how often that is, per second. */
-uint32_t info_hz(void);
+uint32_t info_hz(const struct server *server);
 /* info_reset - CONFIG RESETSTAT.  own: the calling thread's loop, at zero at once; the others are a
  * moment later.  LOOM_E_NOMEM: one of those was not told. */
 int info_reset(struct server *server, struct loop *own);

@@ -6,26 +6,10 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/server/process.h"
-#include "modules/observe/info.h"
+#include "modules/observe/observe.h"
 
-#define SAMPLES 32
 #define SAMPLE_EVERY_NS 100000000ull
 #define WINDOW_NS 1000000000ull /* rates look back at least so far, if samples reach */
-
-struct sample {
-    uint64_t at_ns; /* monotonic */
-    uint64_t commands, bytes_in, bytes_out;
-};
-
-/* There is one node per process. */
-static struct {
-    pthread_mutex_t lock;
-    struct sample samples[SAMPLES];
-    uint32_t n, next;
-    uint64_t peak, startup;
-    uint64_t tick_ms;                          /* atomic */
-    uint64_t received_before, rejected_before; /* the last reset */
-} state = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* ---- loops and commands ---------------------------------------------------------------------- */
 
@@ -90,21 +74,22 @@ void info_command(const struct server *server, size_t index, struct command_stat
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static uint64_t info_rss_bytes(void)
+/* Two threads may both ask the system, to the same end. */
+static uint64_t info_rss_bytes(struct info_history *history)
 {
-    static uint64_t bytes, read_ns; /* atomics; two threads may both read, to the same end */
-    uint64_t now_ns = clock_monotonic_ns(), fresh;
+    uint64_t now_ns = clock_monotonic_ns();
 
-    if (now_ns - METRIC_READ(read_ns) < SAMPLE_EVERY_NS) return METRIC_READ(bytes);
-    fresh = process_rss_bytes();
-    METRIC_SET(bytes, fresh);
-    METRIC_SET(read_ns, now_ns);
-    return fresh;
+    if (now_ns - METRIC_READ(history->rss_read_ns) >= SAMPLE_EVERY_NS) {
+        METRIC_SET(history->rss_bytes, process_rss_bytes());
+        METRIC_SET(history->rss_read_ns, now_ns);
+    }
+    return METRIC_READ(history->rss_bytes);
 }
 
 struct info_memory info_memory(const struct server *server)
 {
-    struct info_memory m = {.rss = info_rss_bytes()};
+    struct info_history *history = &observe_of(server)->history;
+    struct info_memory m = {.rss = info_rss_bytes(history)};
 
     if (server->store == NULL) return m;
     for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
@@ -121,47 +106,49 @@ struct info_memory info_memory(const struct server *server)
     if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
     m.active = m.used - m.arena_used + m.arena_spans;
     m.clients = mem_used(MEM_CONN) + mem_used(MEM_BUFFER);
-    pthread_mutex_lock(&state.lock);
-    if (state.startup == 0) state.startup = m.used;
-    if (m.used > state.peak) state.peak = m.used;
-    m.startup = state.startup;
-    m.peak = state.peak;
-    pthread_mutex_unlock(&state.lock);
+    pthread_mutex_lock(&history->lock);
+    if (history->startup == 0) history->startup = m.used;
+    if (m.used > history->peak) history->peak = m.used;
+    m.startup = history->startup;
+    m.peak = history->peak;
+    pthread_mutex_unlock(&history->lock);
     return m;
 }
 
 /* ---- rates ----------------------------------------------------------------------------------- */
 
-static struct sample sample_now(const struct server *server)
+static struct info_sample sample_now(const struct server *server)
 {
     struct info_totals totals = info_totals(server);
 
-    return (struct sample){clock_monotonic_ns(), totals.commands, totals.bytes_in,
-                           totals.bytes_out};
+    return (struct info_sample){clock_monotonic_ns(), totals.commands, totals.bytes_in,
+                                totals.bytes_out};
 }
 
-uint32_t info_hz(void)
+uint32_t info_hz(const struct server *server)
 {
-    uint64_t ms = METRIC_READ(state.tick_ms);
+    uint64_t ms = METRIC_READ(observe_of(server)->history.tick_ms);
 
     return ms == 0 ? 0 : ms < 1000 ? (uint32_t)(1000 / ms) : 1;
 }
 
 void info_tick(struct server *server, uint64_t every_ms)
 {
-    struct sample now = sample_now(server);
+    struct info_history *history = &observe_of(server)->history;
+    struct info_sample now = sample_now(server);
 
-    METRIC_SET(state.tick_ms, every_ms);
-    pthread_mutex_lock(&state.lock);
-    const struct sample *last = &state.samples[(state.next + SAMPLES - 1) % SAMPLES];
-    bool due = state.n == 0 || now.at_ns - last->at_ns >= SAMPLE_EVERY_NS;
+    METRIC_SET(history->tick_ms, every_ms);
+    pthread_mutex_lock(&history->lock);
+    const struct info_sample *last =
+        &history->samples[(history->next + INFO_SAMPLES - 1) % INFO_SAMPLES];
+    bool due = history->n == 0 || now.at_ns - last->at_ns >= SAMPLE_EVERY_NS;
 
     if (due) {
-        state.samples[state.next] = now;
-        state.next = (state.next + 1) % SAMPLES;
-        if (state.n < SAMPLES) state.n++;
+        history->samples[history->next] = now;
+        history->next = (history->next + 1) % INFO_SAMPLES;
+        if (history->n < INFO_SAMPLES) history->n++;
     }
-    pthread_mutex_unlock(&state.lock);
+    pthread_mutex_unlock(&history->lock);
     if (due) info_memory(server); /* for the peak */
 }
 
@@ -174,12 +161,14 @@ static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
 /* Since the youngest sample that is old enough to measure from, else the oldest there is. */
 struct info_rates info_rates(const struct server *server)
 {
-    pthread_mutex_lock(&state.lock);
-    struct sample now = sample_now(server), before = now;
+    struct info_history *history = &observe_of(server)->history;
 
-    for (uint32_t i = 1; i <= state.n && now.at_ns - before.at_ns < WINDOW_NS; i++)
-        before = state.samples[(state.next + SAMPLES - i) % SAMPLES];
-    pthread_mutex_unlock(&state.lock);
+    pthread_mutex_lock(&history->lock);
+    struct info_sample now = sample_now(server), before = now;
+
+    for (uint32_t i = 1; i <= history->n && now.at_ns - before.at_ns < WINDOW_NS; i++)
+        before = history->samples[(history->next + INFO_SAMPLES - i) % INFO_SAMPLES];
+    pthread_mutex_unlock(&history->lock);
     uint64_t ns = now.at_ns - before.at_ns;
 
     return (struct info_rates){rate(before.commands, now.commands, ns),
@@ -191,10 +180,12 @@ struct info_rates info_rates(const struct server *server)
 
 void info_connections(const struct server *server, uint64_t *ret_received, uint64_t *ret_rejected)
 {
-    pthread_mutex_lock(&state.lock);
-    *ret_received = METRIC_READ(server->stats.connections_received) - state.received_before;
-    *ret_rejected = METRIC_READ(server->stats.connections_rejected) - state.rejected_before;
-    pthread_mutex_unlock(&state.lock);
+    struct info_history *history = &observe_of(server)->history;
+
+    pthread_mutex_lock(&history->lock);
+    *ret_received = METRIC_READ(server->stats.connections_received) - history->received_before;
+    *ret_rejected = METRIC_READ(server->stats.connections_rejected) - history->rejected_before;
+    pthread_mutex_unlock(&history->lock);
 }
 
 static void reset_histogram(struct histogram *histogram)
@@ -232,6 +223,7 @@ static void reset_loop(struct loop *loop, void *arg)
 
 int info_reset(struct server *server, struct loop *own)
 {
+    struct info_history *history = &observe_of(server)->history;
     int rc = 0;
 
     store_reset_stats(server->store);
@@ -241,11 +233,11 @@ int info_reset(struct server *server, struct loop *own)
         if (loop == own) reset_loop(loop, NULL);
         else if (loop_post(loop, reset_loop, NULL) != 0) rc = LOOM_E_NOMEM;
     }
-    pthread_mutex_lock(&state.lock);
-    state.n = state.next = 0;
-    state.peak = 0;
-    state.received_before = METRIC_READ(server->stats.connections_received);
-    state.rejected_before = METRIC_READ(server->stats.connections_rejected);
-    pthread_mutex_unlock(&state.lock);
+    pthread_mutex_lock(&history->lock);
+    history->n = history->next = 0;
+    history->peak = 0;
+    history->received_before = METRIC_READ(server->stats.connections_received);
+    history->rejected_before = METRIC_READ(server->stats.connections_rejected);
+    pthread_mutex_unlock(&history->lock);
     return rc;
 }

@@ -6,6 +6,7 @@
 #include "core/server/module.h"
 #include "modules/observe/events.h"
 #include "modules/observe/httpd.h"
+#include "modules/observe/info.h"
 #include "modules/observe/metrics.h"
 
 #define HEALTH_PATHS 3
@@ -17,6 +18,7 @@ struct health_page {
 
 struct observe {
     struct events events;
+    struct info_history history;
     struct httpd *httpd;
     struct health_page pages[HEALTH_PATHS];
     struct metrics metrics;

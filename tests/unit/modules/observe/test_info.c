@@ -301,7 +301,7 @@ Test(info, rates_come_from_samples)
     rates = info_rates(&kit.server);
     cr_expect_eq(rates.commands, 0, "no sample yet");
     info_tick(&kit.server, 50);
-    cr_expect_eq(info_hz(), 20);
+    cr_expect_eq(info_hz(&kit.server), 20);
     cr_expect_eq(number(&kit, "server", "hz"), 20);
     METRIC_ADD(kit.loop.stats.commands, 1000000000);
     rates = info_rates(&kit.server);
