@@ -91,7 +91,7 @@ def run_out_of_descriptors(node, write):
     began = cpu_seconds(node)
     for _ in range(20):
         try:
-            node.wire().reply()
+            node.wire().ask("PING")  # it may be let in: half requests end after some seconds
         except (Closed, ConnectionError):
             pass
     assert cpu_seconds(node) - began < 1, "it spins"
