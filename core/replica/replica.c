@@ -170,12 +170,6 @@ int replica_flush(struct replica *r, uint64_t timeout_ms, struct error *error)
     return error_set(error, rc, "the log in %s could not be flushed: %s", r->dir, error_name(rc));
 }
 
-uint32_t replica_transfer(struct replica *r, uint64_t timeout_ms)
-{
-    (void)r, (void)timeout_ms; /* the only voter of every group: there is nobody to hand over to */
-    return 0;
-}
-
 void replica_stop(struct replica *r)
 {
     __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);

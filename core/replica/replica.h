@@ -126,9 +126,6 @@ void replica_snapshot_unpin(struct replica *replica, uint64_t owner);
 
 /* replica_flush - everything proposed so far is durable.  Not on a submit queue's thread. */
 int replica_flush(struct replica *replica, uint64_t timeout_ms, struct error *error);
-/* replica_transfer - hand leadership of every group to another node (phase three of a shutdown).
- * Returns how many groups were handed over: 0 where this is the only voter. */
-uint32_t replica_transfer(struct replica *replica, uint64_t timeout_ms);
 /* replica_stop - no more proposals, no more snapshots; submit queues must have drained. */
 void replica_stop(struct replica *replica);
 /* replica_halt - every submit queue's thread has ended: the log is flushed and closed, nobody is
