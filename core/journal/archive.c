@@ -106,36 +106,6 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
     return rc;
 }
 
-int archive_file(struct archive_writer *w, struct disk *disk, const char *dir, const char *name,
-                 uint64_t bytes, struct error *error)
-{
-    char path[4096];
-    char *piece = NULL;
-    uint64_t at = 0;
-    int fd, rc;
-
-    if ((size_t)snprintf(path, sizeof path, "%s/%s", dir, name) >= sizeof path)
-        return error_set(error, LOOM_E_INVALID, "%.200s...: the path is too long", dir);
-    fd = disk->ops->open(disk, path, DISK_READ);
-    if (fd < 0) return error_set(error, LOOM_E_IO, "%s: cannot open: %s", path, strerror(-fd));
-    piece = mem_alloc(MEM_OTHER, ARCHIVE_PIECE_BYTES);
-    rc = piece != NULL ? archive_member(w, name, bytes, error)
-                       : error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
-    while (rc == 0 && at < bytes) {
-        size_t want = bytes - at < ARCHIVE_PIECE_BYTES ? (size_t)(bytes - at) : ARCHIVE_PIECE_BYTES;
-        ssize_t n = disk_read_all(disk, fd, at, piece, want);
-
-        if (n < 0 || (size_t)n != want)
-            rc = error_set(error, LOOM_E_IO, "%s: offset %" PRIu64 ": %s", path, at,
-                           n < 0 ? strerror((int)-n) : "the file became shorter while it was read");
-        else rc = archive_data(w, piece, want, error);
-        at += want;
-    }
-    mem_free(MEM_OTHER, piece);
-    disk->ops->close(disk, fd);
-    return rc;
-}
-
 int archive_end(struct archive_writer *w, struct archive_totals *ret, struct error *error)
 {
     uint8_t end[ARCHIVE_END_BYTES];

@@ -1,5 +1,5 @@
 /* archive.h - a backup as one stream of bytes: named members, each in pieces with a CRC32C, and an
- * end that repeats the totals.  A node writes one into a socket, `loomctl backup` into a file,
+ * end that repeats the totals.  `loomctl backup` writes one into a file,
  * `loomctl restore` unpacks it.  It knows nothing of what the members hold.
  *
  * The checks are chained: every CRC is seeded with the one before it, so that a piece that is
@@ -74,9 +74,6 @@ int archive_member(struct archive_writer *writer, const char *name, uint64_t byt
                    struct error *error);
 /* archive_data - some of the member's bytes; never more than were said (assertion). */
 int archive_data(struct archive_writer *writer, const void *at, size_t bytes, struct error *error);
-/* archive_file - a whole member from a file: the first bytes of dir/name; shorter: LOOM_E_IO. */
-int archive_file(struct archive_writer *writer, struct disk *disk, const char *dir,
-                 const char *name, uint64_t bytes, struct error *error);
 /* archive_end - everything announced is there (assertion): say so. */
 int archive_end(struct archive_writer *writer, struct archive_totals *ret, struct error *error);
 

@@ -265,7 +265,7 @@ uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n)
     return position;
 }
 
-/* ---- write, flush, seal ---------------------------------------------------------------------- */
+/* ---- write, flush ---------------------------------------------------------------------------- */
 
 /* Full segments wait for their sync, and this thread for that. */
 static void wait_for_retired(struct log *log)
@@ -334,26 +334,6 @@ int log_flush(struct log *log, uint64_t timeout_ms)
     while (!log->failed && log_load(&log->durable) < target && rc == 0)
         rc = pthread_cond_timedwait(&log->done, &log->lock, &deadline);
     rc = log_load(&log->durable) >= target ? 0 : log->failed ? LOOM_E_IO : LOOM_E_TIMEOUT;
-    pthread_mutex_unlock(&log->lock);
-    return rc;
-}
-
-int log_seal(struct log *log, struct error *error)
-{
-    uint64_t ticket;
-    int rc;
-
-    pthread_mutex_lock(&log->lock);
-    ticket = ++log->seals_wanted;
-    if (log->settings.inline_only) {
-        pthread_mutex_unlock(&log->lock);
-        log_work_inline(log);
-        pthread_mutex_lock(&log->lock);
-    }
-    pthread_cond_signal(&log->wake);
-    while (!log->failed && log->seals_done < ticket) pthread_cond_wait(&log->done, &log->lock);
-    rc = log->seals_done >= ticket ? log->seal_rc : LOOM_E_IO;
-    if (rc != 0 && error != NULL) *error = log->seals_done >= ticket ? log->seal_error : log->why;
     pthread_mutex_unlock(&log->lock);
     return rc;
 }

@@ -64,7 +64,7 @@ struct log_settings {
     const char *dir; /* exists, and is locked by the caller */
     enum log_sync sync;
     uint32_t interval_ms;
-    bool inline_only; /* no thread: nothing happens but in log_sync_here(), log_flush(), log_seal()
+    bool inline_only; /* no thread: nothing happens but in log_sync_here(), log_flush()
                        * and log_close(), on the caller's thread.  For simulations */
     uint64_t segment_bytes;
     uint64_t reserve_bytes; /* free space to leave on the disk: below it nothing is accepted */
@@ -170,8 +170,6 @@ bool log_accepts(const struct log *log);
 void log_release(struct log *log, uint64_t position);
 /* log_oldest - where the oldest segment begins. */
 uint64_t log_oldest(const struct log *log);
-/* log_seal - seal the current segment and begin the next: what a backup copies then is whole. */
-int log_seal(struct log *log, struct error *error);
 void log_set_sync(struct log *log, enum log_sync sync, uint32_t interval_ms);
 const struct log_stats *log_stats(const struct log *log);
 

@@ -36,7 +36,7 @@ struct log {
     /* ---- lock */
     pthread_mutex_t lock;
     pthread_cond_t wake; /* the thread */
-    pthread_cond_t done; /* for a thread that waits for a flush or a seal */
+    pthread_cond_t done; /* for a thread that waits for a flush */
     struct log_buffer append;
     enum log_sync sync;
     uint32_t interval_ms;
@@ -50,9 +50,6 @@ struct log {
     struct error why;
     uint64_t flush_to;   /* position that log_flush() waits for */
     uint64_t durable_to; /* appended while sync was always: durable() is owed */
-    uint64_t seals_wanted, seals_done;
-    int seal_rc;
-    struct error seal_error;
 
     /* ---- writing */
     pthread_mutex_t writing;

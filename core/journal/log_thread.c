@@ -28,7 +28,7 @@ void log_fail(struct log *log, const struct error *why)
 
 /* What there is to do. */
 struct work {
-    bool write, sync, seal, stop, chores;
+    bool write, sync, stop, chores;
 };
 
 /* [any thread] When what was written, or could not be, wants the thread. */
@@ -68,7 +68,6 @@ static struct work work_of(struct log *log, uint64_t now_ms, uint64_t *ret_at_ms
     if (log->failed) return work;
     work.chores = log->chores_wanted || now_ms >= log->next_chore_ms ||
                   (written != log->checked_position && now_ms >= log->next_space_ms);
-    work.seal = log->seals_wanted != log->seals_done;
     work.write = (always && log->append.used > 0) || log->flush_to > durable || stuck;
     if (stuck && now_ms < log_load(&log->retry_ms)) work.write = false;
     work.sync = work.write || (always && written > durable) ||
@@ -107,8 +106,7 @@ static struct work wait_for_work(struct log *log)
         }
         __atomic_exchange_n(&log->wakes_ms, LOG_NEVER, __ATOMIC_ACQ_REL); /* see log_nudge() */
         work = work_of(log, log_now_ms(), &at_ms);
-        if (work.write || work.sync || work.seal || work.stop || work.chores ||
-            (log->no_memory && !log->failed))
+        if (work.write || work.sync || work.stop || work.chores || (log->no_memory && !log->failed))
             break;
         wait_until(log, log->failed ? LOG_NEVER : at_ms);
     }
@@ -195,40 +193,12 @@ int log_sync_here(struct log *log)
     return rc == 0 ? 0 : LOOM_E_IO;
 }
 
-static int seal_now(struct log *log, struct error *error)
-{
-    struct error why = {0};
-    uint64_t wanted;
-    int rc;
-
-    pthread_mutex_lock(&log->lock);
-    wanted = log->seals_wanted;
-    pthread_mutex_unlock(&log->lock);
-    pthread_mutex_lock(&log->writing);
-    rc = log_pending(log, true, &why);
-    const struct segment *segment = &log->segments[log->n_segments - 1];
-    if (rc == 0 && (segment->end > segment->first || segment->sealed))
-        rc = log_rotate(log, 0, true, &why);
-    pthread_mutex_unlock(&log->writing);
-    if (rc == 0) rc = sync_all(log, &why);
-    pthread_mutex_lock(&log->lock);
-    log->seals_done = wanted;
-    log->seal_rc = rc;
-    log->seal_error = why;
-    pthread_cond_broadcast(&log->done);
-    pthread_mutex_unlock(&log->lock);
-    if (rc == 0 || rc == LOOM_E_NOSPACE) return 0;
-    *error = why;
-    return rc;
-}
-
 static int do_work(struct log *log, const struct work *work, struct error *error)
 {
     int rc = 0;
 
     if (work->write || work->stop) rc = write_all(log, error);
     if (rc == 0 && (work->sync || work->stop)) rc = sync_all(log, error);
-    if (rc == 0 && work->seal) rc = seal_now(log, error);
     if (rc != 0 || work->stop) return rc;
     bool busy = __atomic_load_n(&log->sync, __ATOMIC_RELAXED) == LOG_SYNC_ALWAYS &&
                 log_load(&log->appended) != log_load(&log->written);
@@ -243,7 +213,6 @@ int log_work_inline(struct log *log)
 
     if (log_failed(log)) return LOOM_E_IO;
     pthread_mutex_lock(&log->lock);
-    work.seal = log->seals_wanted != log->seals_done;
     log->durable_to = log->appended; /* tell */
     pthread_mutex_unlock(&log->lock);
     rc = do_work(log, &work, &error);

@@ -102,10 +102,10 @@ static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
     return next_ms;
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b) { return a < b ? a : b; }
+static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
-/* look_around - what happens by the clock, not by the command. */
-static uint64_t look_around(struct cluster *c, uint64_t now_ms)
+/* run_timers - what happens by the clock, not by the command. */
+static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms;
 
@@ -116,7 +116,7 @@ static uint64_t look_around(struct cluster *c, uint64_t now_ms)
     reconciler_turn(c, now_ms);
     barrier_turn(c, now_ms);
     next_ms = installs_turn(c, now_ms);
-    next_ms = earlier(next_ms, checks_turn(c, now_ms));
+    next_ms = earlier_ms(next_ms, checks_turn(c, now_ms));
     forward_answer(c);
     forward_turn(c, now_ms);
     peer_gossip(c, now_ms);
@@ -129,9 +129,9 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
     METRIC_SET(c->now_ms, now_ms);
-    next_ms = earlier(groups_turn(c, now_ms), reads_turn(c, now_ms));
+    next_ms = earlier_ms(groups_turn(c, now_ms), reads_turn(c, now_ms));
     /* Under load there are many turns in a millisecond: once in each is enough. */
-    next_ms = earlier(next_ms, now_ms == c->looked_ms ? now_ms + 1 : look_around(c, now_ms));
+    next_ms = earlier_ms(next_ms, now_ms == c->looked_ms ? now_ms + 1 : run_timers(c, now_ms));
     c->looked_ms = now_ms;
     submit_queue_turn(c->queue, c->queue->now_ms);
     if (c->answers != NULL) next_ms = now_ms + 1; /* the next chunks of large ones */
@@ -184,10 +184,10 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     cluster_wake(c);
 }
 
-/* is_stuffed - the disk has no room for more than was set aside when the log stopped accepting, or
- * memory has enough of what should be on it: more entries count as lost, and come again.  A message
- * without any is shorter, and always heard. */
-static bool is_stuffed(struct cluster *c)
+/* log_is_backed_up - the disk has no room for more than was set aside when the log stopped
+ * accepting, or memory has enough of what should be on it: more entries count as lost, and come
+ * again.  A message without any is shorter, and always heard. */
+static bool log_is_backed_up(struct cluster *c)
 {
     const struct log *log = c->replica->log;
     uint64_t position = log_position(log);
@@ -210,11 +210,11 @@ static int raft_frame(struct cluster *c, struct peer *peer, uint16_t stream, str
         return error_set(error, LOOM_E_INVALID, "a message for group %u, there are %u", group,
                          c->n_all);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* not started yet */
-    if (is_stuffed(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
+    if (log_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
 
-/* has_a_say - who was removed may have been down when that happened, as another one was: together
+/* has_a_say - a removed node may have been down when that happened, as another one was: together
  * they could be a majority of what a group was then.  So neither side believes the other in
  * anything that groups are about; what its clients ask is carried out until it knows. */
 static bool has_a_say(const struct cluster *c, const struct peer *peer, uint8_t kind)

@@ -39,7 +39,7 @@ struct cluster_settings {
     uint64_t transfer_rate_bytes; /* of snapshots to other nodes, a second; 0: no limit */
     uint32_t chunk_bytes;         /* of large values and replies; 0: the default.  For tests */
     bool lease;                   /* reads by the leader's lease */
-    bool redirect;                /* MOVED for everyone, instead of forwarding */
+    bool redirect;                /* MOVED for all clients, instead of forwarding */
     const char *secret;           /* all members have the same; NULL: none */
     /* [any-thread] call cluster_turn() soon, on the cluster's thread: there is something to send,
      * or to do. */
@@ -146,7 +146,8 @@ bool cluster_is_removed(const struct cluster *c);
 
 /* ---- backups: [any-thread] ------------------------------------------------------------------- */
 
-/* cluster_holds_all - 0: this node is a member of every group.  LOOM_E_STATE: it is not; who is. */
+/* cluster_holds_all - 0: this node is a member of every group.  LOOM_E_STATE: it is not; the
+ * sentence names one that is. */
 int cluster_holds_all(struct cluster *cluster, struct error *error);
 /* cluster_barrier - a number.  cluster_barrier_reached - of the groups that this node is a member
  * of it has applied everything that was answered, by any node, before it got that number. */
@@ -166,12 +167,12 @@ int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
                      struct error *error);
 /* cluster_drain - this node is to lead nothing (on), until told otherwise or restarted. */
 int cluster_drain(struct cluster *cluster, const char *name, bool on, struct error *error);
-/* cluster_rebalance - leaders go home now. */
+/* cluster_rebalance - groups go to their preferred leaders now. */
 int cluster_rebalance(struct cluster *cluster, struct error *error);
 
 struct cluster_progress {
     uint32_t n_moving;             /* groups whose members are not yet those that the ring wants */
-    uint32_t n_unknown;            /* groups nobody has told of lately */
+    uint32_t n_unknown;            /* groups without a recent report */
     uint32_t n_away;               /* groups not led by the node that should */
     uint32_t n_joining, n_leaving; /* nodes */
 };

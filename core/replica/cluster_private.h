@@ -42,6 +42,7 @@ struct cluster {
     bool log_known;              /* what the log holds has been looked at */
     bool pristine;  /* relaxed: no cluster and an empty folder: it may found one, or join one */
     uint8_t id[16]; /* zeros until formed */
+
     struct bootstrap *bootstrap;   /* bootstrap.c */
     struct reconciler *reconciler; /* reconciler.c */
     uint64_t recovered;            /* position in the log at the start */

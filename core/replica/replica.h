@@ -52,7 +52,7 @@ enum replica_phase {
     REPLICA_CLOSED
 };
 
-/* A picture for INFO, health and metrics; every number a plain copy. */
+/* For INFO, health and metrics; every number a plain copy. */
 struct replica_status {
     enum replica_phase phase;
     uint32_t percent; /* of loading and replaying together */
@@ -128,7 +128,7 @@ void replica_snapshot_unpin(struct replica *replica, uint64_t owner);
 int replica_flush(struct replica *replica, uint64_t timeout_ms, struct error *error);
 /* replica_stop - no more proposals, no more snapshots; submit queues must have drained. */
 void replica_stop(struct replica *replica);
-/* replica_halt - every submit queue's thread has ended: the log is flushed and closed, nobody is
+/* replica_halt - every submit queue's thread has ended: the log is flushed and closed, no thread is
  * woken any more.  Then submit_queue_close(), then replica_close(). */
 void replica_halt(struct replica *replica);
 /* replica_close - flush, close the log, unlock the folder. */

@@ -74,7 +74,7 @@ size_t arena_charge(size_t bytes) { return class_bytes(class_of(bytes)); }
 
 /* ---- address space ------------------------------------------------------------------------ */
 
-static void *reserve(uint64_t bytes)
+static void *reserve_addresses(uint64_t bytes)
 {
     void *at = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
@@ -92,13 +92,13 @@ int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
     for (; range_bytes >= least; range_bytes /= 2) {
         uint64_t n_slots = range_bytes / SLOT_BYTES;
 
-        arena->base = reserve(range_bytes);
+        arena->base = reserve_addresses(range_bytes);
         if (arena->base == NULL) continue;
-        arena->rows = reserve(n_slots * SLOT_UNITS * sizeof(struct arena_row));
+        arena->rows = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_row));
         if (arena->rows != NULL) {
             arena->reserved_bytes = range_bytes;
             arena->n_slots_max = (uint32_t)n_slots;
-            arena->n_slots = 1; /* the first stays unused, so that reference 0 is nobody */
+            arena->n_slots = 1; /* the first stays unused, so that reference 0 is no entry */
             return 0;
         }
         munmap(arena->base, range_bytes);
@@ -118,7 +118,7 @@ void arena_close(struct arena *arena)
     memset(arena, 0, sizeof *arena);
 }
 
-static bool commit(struct arena *arena)
+static bool commit_pages(struct arena *arena)
 {
     uint32_t from = arena->n_slots_committed, to = from + COMMIT_SLOTS;
     const size_t row_bytes = SLOT_UNITS * sizeof(struct arena_row); /* a slot's rows: 256 bytes */
@@ -166,7 +166,7 @@ static uint32_t slot_take(struct arena *arena) /* unit number; 0: none to be had
         if (arena->n_slots_cached > 0) arena->n_slots_cached--;
         return unit;
     }
-    if (arena->n_slots >= arena->n_slots_committed && !commit(arena)) return 0;
+    if (arena->n_slots >= arena->n_slots_committed && !commit_pages(arena)) return 0;
     return arena->n_slots++ * SLOT_UNITS;
 }
 

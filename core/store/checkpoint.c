@@ -54,8 +54,8 @@ static void mark_each(void *arg, loom_entry *e)
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_MARK) | p->checkpoint_mark;
 }
 
-/* tidy - one hold of the lock; false: there is more to do. */
-static bool tidy(struct partition *p, uint32_t budget_us, uint64_t now_ms)
+/* tidy_partition - one hold of the lock; false: there is more to do. */
+static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now_ms)
 {
     partition_lock(p, now_ms);
     struct hold hold = hold_begin();
@@ -77,7 +77,7 @@ bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms)
 {
     if (METRIC_READ(store->checkpoint.under_way)) return true;
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        if (!tidy(&store->partitions[i], budget_us, now_ms)) return false;
+        if (!tidy_partition(&store->partitions[i], budget_us, now_ms)) return false;
     return true;
 }
 
@@ -100,7 +100,7 @@ int checkpoint_begin(struct store *store)
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 
-        while (!tidy(p, TIDY_US, now_ms)) continue;
+        while (!tidy_partition(p, TIDY_US, now_ms)) continue;
         partition_lock(p, now_ms);
         struct hold hold = hold_begin();
 
@@ -163,7 +163,7 @@ static void push_taken(struct step *s, struct checkpoint_chunk *chunk)
     s->taken.bytes += checkpoint_chunk_bytes(chunk);
 }
 
-static bool full(const struct step *s)
+static bool step_is_full(const struct step *s)
 {
     return s->records->bytes - s->before + s->taken.bytes >= s->max_bytes;
 }
@@ -208,7 +208,7 @@ static bool write_entry(struct step *s, loom_entry *e)
     }
     if (s->rc != 0) return false;
     e->size_flags ^= LOOM_ENTRY_MARK;
-    if (full(s)) s->stop = true;
+    if (step_is_full(s)) s->stop = true;
     else if (++s->n_since >= CLOCK_ENTRIES || s->bytes_since >= CLOCK_BYTES) look_at_clock(s);
     return true;
 }
@@ -274,10 +274,10 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     struct hold hold = hold_begin();
 
     s.end_ns = hold.start_ns + budget_us * 1000ull;
-    s.rc = METRIC_READ(
-        store->checkpoint.failed); /* who clears has said so before it lets the lock go */
-    while (checkpoint->first != NULL && !full(&s)) push_taken(&s, checkpoint_take_waiting(s.p));
-    s.stop = s.rc != 0 || full(&s);
+    s.rc = METRIC_READ(store->checkpoint.failed); /* set by a clear, under the lock */
+    while (checkpoint->first != NULL && !step_is_full(&s))
+        push_taken(&s, checkpoint_take_waiting(s.p));
+    s.stop = s.rc != 0 || step_is_full(&s);
     write_residents(&s);
     more =
         !checkpoint->scanned; /* the scan goes on when nothing waits, so nothing waits at its end */

@@ -1,15 +1,14 @@
-/* checkpoint.h - a consistent picture of the data while it goes on changing: for snapshots, without
+/* checkpoint.h - a consistent copy of the data while it goes on changing: for snapshots, without
  * fork.
  *
  * checkpoint_begin() turns a bit: every resident entry is now "not yet written".  checkpoint_step()
- * walks a partition a little under its lock and packs such entries into records.  Whoever is about
- * to change or remove an entry that is not yet written packs it first (the pre-image); new entries
- * are born written.  So what comes out is exactly what was there at checkpoint_begin().
+ * walks a partition a little under its lock and packs such entries into records.  A command that is
+ * about to change or remove an entry that is not yet written packs it first (the pre-image); new
+ * entries are born written.  So what comes out is exactly what was there at checkpoint_begin().
  *
- * One checkpoint at a time per store.  Costs: one bit per entry; memory for pre-images that nobody
- * has fetched yet, counted and bounded: checkpoint_full() asks whoever accepts writes to hold back.
- * A clear of a whole partition (FLUSHALL) cancels the checkpoint: there is nothing to keep any
- * more.
+ * One checkpoint at a time per store.  Costs: one bit per entry; memory for pre-images that are not
+ * fetched yet, counted and bounded: checkpoint_full() asks the I/O threads to hold back.  A clear
+ * of a whole partition (FLUSHALL) cancels the checkpoint: there is nothing to keep any more.
  *
  * A record, as the snapshot file keeps it (integers little-endian, varints as in LEB128):
  *
@@ -52,9 +51,9 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
 /* checkpoint_end - finished or given up: forget pre-images, stop packing.  Entries need no visit
  * now. */
 void checkpoint_end(struct store *store);
-/* checkpoint_tidy - [whoever begins checkpoints] after a checkpoint that was given up half way, its
- * traces have to be wiped off before the next one: a bounded step, each hold of a lock at most
- * budget_us.  true: nothing is left.  What is left, checkpoint_begin() does itself, in
+/* checkpoint_tidy - [the thread that begins checkpoints] after a checkpoint that was given up half
+ * way, its traces have to be wiped off before the next one: a bounded step, each hold of a lock at
+ * most budget_us.  true: nothing is left.  What is left, checkpoint_begin() does itself, in
  * O(entries). */
 bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms);
 /* checkpoint_full - pre-images wait beyond the bound (relaxed, cheap). */
@@ -68,7 +67,7 @@ struct checkpoint_stats {
 void checkpoint_stats(const struct store *store, struct checkpoint_stats *ret);
 
 /* checkpoint_load - put records of a snapshot into an empty store, in bulk: no command, no victim;
- * the limit is left to whoever settles afterwards.  Takes locks.  Different threads may load
+ * the limit is left to a rebalance afterwards.  Takes locks.  Different threads may load
  * records of different partitions.  LOOM_E_CORRUPT (which record, what is wrong), LOOM_E_NOMEM.
  * other: is given the bytes of those that are not of entries, in their order; NULL: there may be
  * none.  What it returns, if not 0, ends it. */

@@ -27,8 +27,8 @@ static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
             break;
 }
 
-/* push - a chunk with room for so many bytes at the end of the queue. */
-static struct checkpoint_chunk *push(struct partition *p, size_t bytes)
+/* push_chunk - a chunk with room for so many bytes at the end of the queue. */
+static struct checkpoint_chunk *push_chunk(struct partition *p, size_t bytes)
 {
     struct checkpoint_chunk *chunk =
         checkpoint_chunk_new(bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES);
@@ -41,12 +41,14 @@ static struct checkpoint_chunk *push(struct partition *p, size_t bytes)
     return chunk;
 }
 
-static int keep(struct partition *p, const struct checkpoint_record *record, struct loom_blob *blob)
+static int keep_preimage(struct partition *p, const struct checkpoint_record *record,
+                         struct loom_blob *blob)
 {
     struct checkpoint_chunk *chunk = p->checkpoint.last;
 
     if (chunk == NULL || !checkpoint_chunk_add(chunk, record, blob)) {
-        chunk = push(p, checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0));
+        chunk = push_chunk(p, checkpoint_record_bytes(record) -
+                                  (blob != NULL ? record->value.bytes : 0));
         if (chunk == NULL) return LOOM_E_NOMEM;
         checkpoint_chunk_add(chunk, record, blob);
     }
@@ -64,7 +66,7 @@ void checkpoint_preimage(struct partition *p, loom_entry *e)
     if (METRIC_READ(p->store->checkpoint.failed) != 0) return;
     int rc = checkpoint_record_of(p, e, &record, &blob);
 
-    if (rc == 0) rc = keep(p, &record, blob);
+    if (rc == 0) rc = keep_preimage(p, &record, blob);
     if (rc == 0) e->size_flags ^= LOOM_ENTRY_MARK;
     else checkpoint_fail(p->store, rc);
 }

@@ -31,7 +31,7 @@ struct load {
     struct loaded batch[BATCH];
 };
 
-static int corrupt(const struct load *l, uint64_t i, size_t offset, const char *why)
+static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const char *why)
 {
     return error_set(l->error, LOOM_E_CORRUPT, "record %llu of %llu, at byte %zu of %zu: %s",
                      (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.bytes,
@@ -46,8 +46,8 @@ static int no_memory(const struct load *l, const struct loaded *one, uint64_t i)
                      (unsigned long long)one->value.bytes);
 }
 
-/* prepare - how this store keeps such a value. */
-static int prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
+/* load_prepare - how this store keeps such a value. */
+static int load_prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
 {
     one->value = (struct loom_value){.at = record->value.at,
                                      .bytes = record->value.bytes,
@@ -77,7 +77,7 @@ static int take_others(struct load *l)
            checkpoint_other_parse(slice_of(l->records.at + l->offset, l->records.bytes - l->offset),
                                   &other, &bytes, &why)) {
         if (why == NULL && l->other == NULL) why = "its kind is not known here";
-        if (why != NULL) return corrupt(l, l->n_done, l->offset, why);
+        if (why != NULL) return load_corrupt(l, l->n_done, l->offset, why);
         rc = l->other(l->arg, other, l->error);
         l->offset += bytes;
         l->n_done++;
@@ -97,8 +97,8 @@ static int parse_batch(struct load *l)
 
         if (in.bytes > 0 && (uint8_t)in.at[0] == CHECKPOINT_OTHER) return 0;
         why = checkpoint_record_parse(in, &record, &bytes);
-        if (why != NULL) return corrupt(l, i, l->offset, why);
-        if (prepare(l, &record, one) != 0) return no_memory(l, one, i);
+        if (why != NULL) return load_corrupt(l, i, l->offset, why);
+        if (load_prepare(l, &record, one) != 0) return no_memory(l, one, i);
         one->offset = l->offset;
         l->offset += bytes;
         l->n_batch++;
@@ -112,7 +112,7 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     loom_entry *e;
 
     if (p->storage_ops->find(p->storage, &one->key.key) != NULL)
-        return corrupt(l, i, one->offset, "its key was there before");
+        return load_corrupt(l, i, one->offset, "its key was there before");
     if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
         return no_memory(l, one, i);
     value_account(p, e, 1);
@@ -165,6 +165,6 @@ int checkpoint_load(struct store *store, struct slice records, uint64_t n,
         drop_batch(&l);
     }
     if (rc == 0 && l.offset < records.bytes)
-        rc = corrupt(&l, n, l.offset, "it should not be there");
+        rc = load_corrupt(&l, n, l.offset, "it should not be there");
     return rc;
 }

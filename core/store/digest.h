@@ -8,7 +8,8 @@
  *
  * The digest is of everything that a partition held at digest_begin(): the sum of a hash of each
  * whole entry, by range of slots.  It is made a step at a time while the data go on changing, as a
- * cut is (checkpoint.h): an entry carries a mark, and one that is about to change is added first.
+ * checkpoint is (checkpoint.h): an entry carries a mark, and one that is about to change is added
+ * first.
  *
  * Nodes compare these numbers: to compute them in another way is a new CHECK_REPORT_VERSION.
  * Every function takes the partition's lock by itself, unless it says otherwise.

@@ -6,7 +6,7 @@
 
 #define LARGE_PARTS 8   /* large: over this part of a partition's fair share */
 #define MARGIN_PARTS 64 /* of the limit: a policy's ghost list grows while it evicts */
-#define SPARED_MS 5000  /* for the write to be applied, and its debt to be paid */
+#define SPARED_MS 5000  /* for the write to be applied, and its overshoot evicted */
 
 /* ---- counting -------------------------------------------------------------------------------- */
 

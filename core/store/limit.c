@@ -4,17 +4,17 @@
 #include "core/base/clock.h"
 #include "core/store/store_private.h"
 
-#define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the richest */
+#define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the largest */
 #define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
 #define DRAWS 64              /* for one that is not claimed */
 
 #define REBALANCE_CALL_VICTIMS 8192 /* of one store_rebalance(): a few milliseconds */
 
-static int64_t load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
+static int64_t pool_load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
 
 /* The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
  * writes. */
-static void set(int64_t *at, int64_t value) { __atomic_store_n(at, value, __ATOMIC_RELAXED); }
+static void pool_set(int64_t *at, int64_t value) { __atomic_store_n(at, value, __ATOMIC_RELAXED); }
 
 /* What a partition takes from the pool at once, so that the pool's line is seldom fought over. */
 static int64_t chunk_of(int64_t max, uint32_t n_partitions)
@@ -30,13 +30,13 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
     int64_t lacking = q->used + need - q->allowance, chunk = chunk_of(max, p->store->n_partitions);
 
     if (max == 0 || lacking <= 0 || need <= 0) return 0;
-    for (int64_t have = load(pool); have >= lacking;) {
+    for (int64_t have = pool_load(pool); have >= lacking;) {
         int64_t take = lacking > chunk ? lacking : chunk;
 
         if (take > have) take = have;
         if (__atomic_compare_exchange_n(pool, &have, have - take, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED)) {
-            set(&q->allowance, q->allowance + take);
+            pool_set(&q->allowance, q->allowance + take);
             return 0;
         }
     }
@@ -45,7 +45,7 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
 
 static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
 {
-    set(&q->allowance, q->allowance + lacking);
+    pool_set(&q->allowance, q->allowance + lacking);
     __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
@@ -77,7 +77,7 @@ bool partition_evict_one(struct partition *p)
     } else {
         e = p->policy_ops->evict(p->policy);
         if (e != NULL) e->size_flags |= LOOM_ENTRY_CLAIMED;
-        else e = partition_draw(p); /* a policy can be poor; it cannot stop the server */
+        else e = partition_draw(p); /* a policy can choose badly; it cannot stop the server */
     }
     if (e == NULL) return false;
     partition_evict(
@@ -87,7 +87,7 @@ bool partition_evict_one(struct partition *p)
 
 bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode)
 {
-    int64_t max = load(&p->store->max_memory);
+    int64_t max = pool_load(&p->store->max_memory);
 
     return max == 0 || bytes <= max || mode == ROOM_BORROW || p->logged;
 }
@@ -95,7 +95,7 @@ bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode)
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode)
 {
     struct store *store = p->store;
-    int64_t max_bytes = load(&store->max_memory), max_items = load(&store->max_items);
+    int64_t max_bytes = pool_load(&store->max_memory), max_items = pool_load(&store->max_items);
     bool may_evict = LOOM_HAS(p->policy_ops, evict);
 
     if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
@@ -127,14 +127,14 @@ static void give_back(struct partition *p, struct quota *q, int64_t *pool, int64
 
     (void)p;
     if (max == 0 || slack <= keep) return;
-    set(&q->allowance, q->allowance - slack);
+    pool_set(&q->allowance, q->allowance - slack);
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
 
 void room_return(struct partition *p)
 {
     struct store *store = p->store;
-    int64_t max_bytes = load(&store->max_memory), max_items = load(&store->max_items);
+    int64_t max_bytes = pool_load(&store->max_memory), max_items = pool_load(&store->max_items);
     uint32_t n = store->n_partitions;
 
     give_back(p, &p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
@@ -145,14 +145,14 @@ void room_return_all(struct partition *p)
 {
     struct store *store = p->store;
 
-    give_back(p, &p->bytes, &store->pool_bytes, load(&store->max_memory), 0);
-    give_back(p, &p->items, &store->pool_items, load(&store->max_items), 0);
+    give_back(p, &p->bytes, &store->pool_bytes, pool_load(&store->max_memory), 0);
+    give_back(p, &p->items, &store->pool_items, pool_load(&store->max_items), 0);
 }
 
 void room_use(struct partition *p, int64_t bytes, int64_t items)
 {
-    set(&p->bytes.used, p->bytes.used + bytes);
-    set(&p->items.used, p->items.used + items);
+    pool_set(&p->bytes.used, p->bytes.used + bytes);
+    pool_set(&p->items.used, p->items.used + items);
     METRIC_SET(p->stats.used_bytes, (uint64_t)p->bytes.used);
     if (bytes < 0 && p->store->n_partitions > 1) room_return(p);
 }
@@ -167,7 +167,7 @@ int room_refuse(struct partition *p)
     return LOOM_E_NOSPACE;
 }
 
-/* After a large write the richest in bytes is one that holds a large value, and it would lose all
+/* After a large write the largest in bytes is one that holds a large value, and it would lose all
  * its small ones, new and old.  Keys are spread evenly, so the partition with the most entries has
  * the oldest: that one pays then. */
 struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
@@ -180,9 +180,9 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
 
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
-        int64_t has = evenly     ? load(&p->items.used) - load(&p->claimed_items)
-                      : by_bytes ? load(&p->bytes.allowance) - load(&p->claimed_bytes)
-                                 : load(&p->items.allowance) - load(&p->claimed_items);
+        int64_t has = evenly     ? pool_load(&p->items.used) - pool_load(&p->claimed_items)
+                      : by_bytes ? pool_load(&p->bytes.allowance) - pool_load(&p->claimed_bytes)
+                                 : pool_load(&p->items.allowance) - pool_load(&p->claimed_items);
 
         if (has <= most || (empty->bits[i / 64] >> (i % 64) & 1) != 0) continue;
         best = p;
@@ -195,13 +195,13 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
 
 static bool owes_bytes(const struct store *store, int64_t wanted_bytes)
 {
-    return load(&store->max_memory) != 0 && load(&store->pool_bytes) < wanted_bytes;
+    return pool_load(&store->max_memory) != 0 && pool_load(&store->pool_bytes) < wanted_bytes;
 }
 
 static bool owes(const struct store *store, int64_t wanted_bytes)
 {
     return owes_bytes(store, wanted_bytes) ||
-           (load(&store->max_items) != 0 && load(&store->pool_items) < 0);
+           (pool_load(&store->max_items) != 0 && pool_load(&store->pool_items) < 0);
 }
 
 /* room_collect - evict until the pool holds wanted_bytes, or so many victims have gone. */
@@ -257,8 +257,8 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 
-        set(&p->bytes.allowance, p->bytes.used);
-        set(&p->items.allowance, p->items.used);
+        pool_set(&p->bytes.allowance, p->bytes.used);
+        pool_set(&p->items.allowance, p->items.used);
         bytes -= p->bytes.used;
         items -= p->items.used;
         if (LOOM_HAS(p->policy_ops, set_capacity))
@@ -266,7 +266,7 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
                                         max_items / store->n_partitions);
     }
     METRIC_SET(store->spared.until_ms, 0); /* they fitted the old limit */
-    set(&store->pool_bytes, bytes);
-    set(&store->pool_items, items);
+    pool_set(&store->pool_bytes, bytes);
+    pool_set(&store->pool_items, items);
     partition_set_unlock(&all, store);
 }

@@ -16,9 +16,9 @@
 
 #define SPREAD_VICTIMS_MAX 65536 /* of one write; housekeeping finds the rest */
 
-static int64_t load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
+static int64_t counter_load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
 
-static void add(int64_t *at, int64_t n) { __atomic_fetch_add(at, n, __ATOMIC_RELAXED); }
+static void counter_add(int64_t *at, int64_t n) { __atomic_fetch_add(at, n, __ATOMIC_RELAXED); }
 
 void store_set_logged(struct store *store)
 {
@@ -183,18 +183,20 @@ struct side {
 
 static struct side side_bytes(struct store *store)
 {
-    return (struct side){load(&store->max_memory), &store->pool_bytes, &store->flight_bytes};
+    return (struct side){counter_load(&store->max_memory), &store->pool_bytes,
+                         &store->flight_bytes};
 }
 
 static struct side side_items(struct store *store)
 {
-    return (struct side){load(&store->max_items), &store->pool_items, &store->flight_items};
+    return (struct side){counter_load(&store->max_items), &store->pool_items, &store->flight_items};
 }
 
 static int64_t owed(const struct side *side)
 {
     if (side->max == 0) return 0;
-    return load(&side->flight->reserved) - load(&side->flight->claimed) - load(side->pool);
+    return counter_load(&side->flight->reserved) - counter_load(&side->flight->claimed) -
+           counter_load(side->pool);
 }
 
 /* claim_named - one victim more, told and counted. */
@@ -209,8 +211,8 @@ static bool claim_named(struct partition *p, struct logged_reservation *reservat
 
     reservation->claimed_bytes += bytes;
     reservation->claimed_items++;
-    add(&p->store->flight_bytes.claimed, bytes);
-    add(&p->store->flight_items.claimed, 1);
+    counter_add(&p->store->flight_bytes.claimed, bytes);
+    counter_add(&p->store->flight_items.claimed, 1);
     victim(arg, &key);
     return true;
 }
@@ -253,13 +255,13 @@ static int claim_for(struct partition *p, int64_t bytes, int64_t items,
     return 0;
 }
 
-static void reserve(struct store *store, struct logged_reservation *reservation, int64_t bytes,
-                    int64_t items)
+static void reserve_room(struct store *store, struct logged_reservation *reservation, int64_t bytes,
+                         int64_t items)
 {
     reservation->bytes += bytes;
     reservation->items += items;
-    if (bytes != 0) add(&store->flight_bytes.reserved, bytes);
-    if (items != 0) add(&store->flight_items.reserved, items);
+    if (bytes != 0) counter_add(&store->flight_bytes.reserved, bytes);
+    if (items != 0) counter_add(&store->flight_items.reserved, items);
 }
 
 int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
@@ -275,12 +277,12 @@ int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
     if (bytes == 0 && items == 0) return 0;
     bool fits = bytes <= in_bytes.max && items <= in_items.max;
 
-    reserve(p->store, reservation, bytes, items);
+    reserve_room(p->store, reservation, bytes, items);
     if (fits && owed(&in_bytes) <= 0 && owed(&in_items) <= 0) return 0;
     partition_lock(p, now_ms);
     rc = fits ? claim_for(p, bytes, items, reservation, victim, arg) : LOOM_E_NOSPACE;
     if (rc != 0) {
-        reserve(p->store, reservation, -bytes, -items);
+        reserve_room(p->store, reservation, -bytes, -items);
         METRIC_ADD(p->stats.oom, 1);
     }
     partition_unlock(p);
@@ -289,11 +291,11 @@ int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
 
 void logged_settled(struct store *store, struct logged_reservation *reservation)
 {
-    if (reservation->bytes != 0) add(&store->flight_bytes.reserved, -reservation->bytes);
-    if (reservation->items != 0) add(&store->flight_items.reserved, -reservation->items);
+    if (reservation->bytes != 0) counter_add(&store->flight_bytes.reserved, -reservation->bytes);
+    if (reservation->items != 0) counter_add(&store->flight_items.reserved, -reservation->items);
     if (reservation->claimed_items != 0) {
-        add(&store->flight_bytes.claimed, -reservation->claimed_bytes);
-        add(&store->flight_items.claimed, -reservation->claimed_items);
+        counter_add(&store->flight_bytes.claimed, -reservation->claimed_bytes);
+        counter_add(&store->flight_items.claimed, -reservation->claimed_items);
     }
     *reservation = (struct logged_reservation){0};
 }
@@ -302,7 +304,7 @@ void logged_settled(struct store *store, struct logged_reservation *reservation)
 
 static int64_t slack(const struct quota *quota)
 {
-    int64_t n = load(&quota->allowance) - load(&quota->used);
+    int64_t n = counter_load(&quota->allowance) - counter_load(&quota->used);
 
     return n > 0 ? n : 0;
 }
@@ -371,11 +373,11 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
     int64_t due_bytes = bytes * n / store->n_partitions + (old_bytes > 0 ? old_bytes : 0);
 
     if (due_bytes > bytes) due_bytes = bytes;
-    reserve(store, reservation, bytes, items);
+    reserve_room(store, reservation, bytes, items);
     if (!LOOM_HAS(store->partitions->policy_ops, evict) &&
         ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
          (items > 0 && excess(store, &in_items, false) > 0))) {
-        reserve(store, reservation, -bytes, -items);
+        reserve_room(store, reservation, -bytes, -items);
         return room_refuse(&store->partitions[first]);
     }
     for (int64_t n_claimed = 0; n_claimed < SPREAD_VICTIMS_MAX;) {

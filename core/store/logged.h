@@ -4,10 +4,10 @@
  *   - changes happen between partition_apply() and partition_unlock(), with the entry's own time
  *     stamp for a clock, and depend on state, arguments and stamp alone;
  *   - reads change nothing: an expired entry is not found, but stays until the log removes it;
- *   - nobody evicts while a change is applied: the limit is enforced before, when it is proposed
+ *   - applying a change never evicts: the limit is enforced before, when it is proposed
  *     (logged_reserve), and what is in flight is the only overshoot;
  *   - housekeeping finds expired entries (logged_expired) for a proposal instead of removing them;
- *   - store_rebalance() does nothing: who pays a debt is asked with logged_rebalance().
+ *   - store_rebalance() does nothing: victims for an overshoot are named by logged_rebalance().
  *
  * A victim is claimed (it stays and is served) until the log entry that names it is applied:
  * logged_evict(), or the proposal fails: logged_restore().  An overwrite of a claimed entry first
@@ -43,19 +43,20 @@ struct logged_reservation {
 };
 /* logged_reserve - [any-thread] before a write of about bytes and items (of growth; 0: none) into
  * partition p is proposed: where there is no room it takes the lock, claims victims of p until
- * there is, names each.  A poor partition goes over its share instead (see store.h), and nobody
- * pays for what others owe: ask logged_rebalance() for that.  At most LOGGED_VICTIMS_MAX victims
- * per call; what is still lacking then is overshoot.  Adds to debt.  O(1) without the lock while
- * there is room.
- * LOOM_E_NOSPACE: there is no room and the policy evicts nothing, or it is more than the limit as a
- * whole: refuse the write; debt is as it was. */
+ * there is, names each.  A partition under its share borrows instead (see store.h), and no
+ * partition pays for what others owe: ask logged_rebalance() for that.  At most LOGGED_VICTIMS_MAX
+ * victims per call; what is still lacking then is overshoot.  Adds to the reservation.  O(1)
+ * without the lock while there is room.  LOOM_E_NOSPACE: there is no room and the policy evicts
+ * nothing, or it is more than the limit as a whole: refuse the write; the reservation is as it
+ * was. */
 #define LOGGED_VICTIMS_MAX 1024
 int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
                    struct logged_reservation *reservation,
                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                    uint64_t now_ms);
 /* logged_reserve_spread - the same for a large write, or one of several keys: its victims are out
- * of partitions [first, first + n), which pay their share of it; the rest is the node's debt. */
+ * of partitions [first, first + n), which pay their share of it; the rest is the node's
+ * overshoot. */
 int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
                           int64_t items, struct logged_reservation *reservation,
                           void (*victim)(void *arg, const struct loom_key *key), void *arg,
@@ -66,8 +67,9 @@ void logged_settled(struct store *store,
                     struct logged_reservation *reservation); /* and sets it to zero */
 /* logged_rebalance - [any-thread] if the node is over its limit, or will be when all in flight has
  * been applied: claims victims of the partition with the largest share.  Returns that partition
- * with victims named (a hundred or so; call again), NULL: nothing is owed or nobody has more to
- * give.  Partitions only out of [first, first + n).  A few relaxed loads when nothing is owed. */
+ * with victims named (a hundred or so; call again), NULL: nothing is owed or no partition has more
+ * to give.  Partitions only out of [first, first + n).  A few relaxed loads when nothing is
+ * owed. */
 struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t n,
                                    struct logged_reservation *reservation,
                                    void (*victim)(void *arg, const struct loom_key *key), void *arg,

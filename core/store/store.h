@@ -10,11 +10,11 @@
  * time is passed in with it, one reading per loop turn.  Nothing here knows sockets or commands.
  *
  * The limit.  A node-wide pool holds what is not yet promised to a partition.  A partition that
- * needs room takes from the pool; when the pool is dry it evicts its own victims; when it is poor
- * (under half a fair share) it takes anyway, the pool goes below zero, and store_rebalance() makes
- * the richest partition pay before the reply leaves.  So one large value may use nearly all of the
- * memory, partitions drift to equal shares, and the overshoot is what is in flight.  Room for a
- * large write is made beforehand, by all partitions: dry_run.h.
+ * needs room takes from the pool; when the pool is dry it evicts its own victims; when it holds
+ * less than half a fair share it takes anyway, the pool goes below zero, and
+ * store_rebalance() makes the largest partition pay before the reply leaves.  So one large value
+ * may use nearly all of the memory, partitions drift to equal shares, and the overshoot is what is
+ * in flight.  Room for a large write is made beforehand, by all partitions: dry_run.h.
  *
  * Loans (base/loan.h).  Names and values that are handed in are copied, blobs held.  An entry, its
  * key and a view of its value are good until the partition is changed or unlocked.
@@ -52,7 +52,7 @@ struct store_settings {
     uint64_t hash_seed; /* 0: drawn from the kernel */
 };
 
-/* What changes under the lock and is read by anybody: write with METRIC_ADD/SET, read with
+/* What changes under the lock and is read by any thread: write with METRIC_ADD/SET, read with
  * METRIC_READ. */
 struct partition_stats {
     uint64_t hits, misses;
@@ -83,7 +83,7 @@ struct versions;
 /* A partition's part in a checkpoint (checkpoint.h). */
 struct checkpoint_chunk;
 struct partition_checkpoint {
-    struct checkpoint_chunk *first, *last; /* pre-images that nobody has fetched yet */
+    struct checkpoint_chunk *first, *last; /* pre-images that are not fetched yet */
     uint64_t n_waiting;                    /* records in them */
     uint64_t cursor;                       /* of the scan */
     bool scanned;                          /* to its end: every entry carries the mark */
@@ -130,7 +130,7 @@ struct partition {
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
     bool expire_behind;        /* relaxed: the last step of expiry ended where many had expired */
-    struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until somebody watches */
+    struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until a key is watched */
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct random random;
     struct arena arena;
@@ -175,14 +175,14 @@ uint8_t store_db_logical(const struct store *store, uint8_t physical);
 /* store_mark - 1 to 31, drawn anew with each store's seed: a scan's cursor means something only to
  * the store that made it. */
 uint32_t store_mark(const struct store *store);
-/* store_swap_dbs - every lock held.  A key made before it names the other database now: whoever
- * locks after making a key compares key.db with store_db() again. */
+/* store_swap_dbs - every lock held.  A key made before it names the other database now: a caller
+ * that locks after making a key compares key.db with store_db() again. */
 void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 
 /* store_prefetch - fetch a key's lock, index line (stage 0), then its entry (stage 1).  No lock. */
 void store_prefetch(const struct store_key *key, int stage);
 
-/* store_rebalance - after the locks are gone: if the pool is below zero, make the richest
+/* store_rebalance - after the locks are gone: if the pool is below zero, make the largest
  * partitions evict.  One relaxed load when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
@@ -214,7 +214,7 @@ void partition_unlock(struct partition *p);
  * writes are no accesses for the policy. */
 void partition_quiet(struct partition *p, bool quiet);
 
-/* A set of partitions, locked in ascending order so that nobody waits in a circle. */
+/* A set of partitions, locked in ascending order so that threads cannot deadlock. */
 struct partition_set {
     uint64_t bits[STORE_PARTITIONS_MAX / 64];
 };

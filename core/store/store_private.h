@@ -1,4 +1,4 @@
-/* store_private.h - what the files of this room share; nobody else includes it. */
+/* store_private.h - what the files of this room share; no other room includes it. */
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
@@ -47,7 +47,7 @@ struct store {
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum room_mode {
-    ROOM_EVICT, /* evict here, overdraw where this partition is poor */
+    ROOM_EVICT, /* evict here, borrow where this partition is under its share */
     ROOM_BORROW /* never evict or refuse here: the entry at hand must stay (EXPIRE, RENAME) */
 };
 /* room_make - let this partition grow by so much.  LOOM_E_NOSPACE: not even by eviction. */
@@ -65,8 +65,9 @@ bool room_under_share(const struct store *store, int64_t used, int64_t max);
 int room_refuse(struct partition *p);
 /* room_clear - evict, node-wide, until the pool has so much.  Volatile stores; no lock held. */
 void room_clear(struct store *store, int64_t bytes, uint64_t now_ms);
-/* room_payer - which of [first, first + n), less those in `empty`, evicts next for the node's debt,
- * and how many victims at most before the question is asked again.  NULL: none has anything. */
+/* room_payer - which of [first, first + n), less those in `empty`, evicts next for the node's
+ * overshoot, and how many victims at most before the question is asked again.  NULL: none has
+ * anything. */
 struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
                              const struct partition_set *empty, uint64_t now_ms,
                              uint32_t *ret_n_victims);
@@ -122,8 +123,8 @@ loom_entry *partition_claim(struct partition *p);
 void partition_unclaim(struct partition *p, loom_entry *e);
 /* partition_claim_over - it leaves the count of what is claimed. */
 void partition_claim_over(struct partition *p, const loom_entry *e);
-/* logged_swapped - names of these physical databases mean others now: nobody will find the victims
- * that were named by them.  Every lock held. */
+/* logged_swapped - names of these physical databases mean others now: no entry will find the
+ * victims that were named by them.  Every lock held. */
 void logged_swapped(struct store *store, uint8_t a, uint8_t b);
 
 /* ---- value.c ------------------------------------------------------------------------------ */
@@ -171,7 +172,7 @@ void checkpoint_cancel(struct partition *p, int db);
 /* ---- watch.c ------------------------------------------------------------------------------ */
 
 void watch_bump(struct partition *p, const loom_entry *e, uint64_t hash);
-/* watch_changed - e has been written, or is leaving: whoever watches it must know. */
+/* watch_changed - e has been written, or is leaving: its watchers must know. */
 static inline void watch_changed(struct partition *p, const loom_entry *e, uint64_t hash)
 {
     if (p->watches != NULL) watch_bump(p, e, hash);

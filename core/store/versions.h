@@ -4,14 +4,14 @@
  *   k changes             k is forgotten
  *   EXEC is applied       it runs if k is noted, and was when the clock said that
  *
- * So only watched keys cost memory, nobody has to say UNWATCH, and a key that was changed and
+ * So only watched keys cost memory, no client has to say UNWATCH, and a key that was changed and
  * changed back has been forgotten in between.  Forgetting is always safe: it makes an EXEC refuse.
  * That bounds the table: it has two generations, and the old one goes when the young one is full.
  * A key is known by 60 bits of a hash without a seed; two that share them change together.
  *
  * What the table holds depends on the log alone, and snapshots carry it.
- * Thread: whoever applies the group's entries.  Cost: O(1), and nothing while the table is empty;
- * 32 to 64 bytes per key, 8 MiB at most.
+ * Thread: the one that applies the group's entries.  Cost: O(1), and nothing while the table is
+ * empty; 32 to 64 bytes per key, 8 MiB at most.
  */
 #ifndef CORE_STORE_VERSIONS_H
 #define CORE_STORE_VERSIONS_H

@@ -18,8 +18,8 @@ static struct watch **chain_of(struct partition *p, uint64_t hash)
     return &p->watches[(hash >> 32) % PARTITION_WATCH_BUCKETS];
 }
 
-static struct watch *find(struct partition *p, const void *key, uint16_t bytes, uint8_t db,
-                          uint64_t hash)
+static struct watch *watch_lookup(struct partition *p, const void *key, uint16_t bytes, uint8_t db,
+                                  uint64_t hash)
 {
     for (struct watch *w = *chain_of(p, hash); w != NULL; w = w->next)
         if (w->hash == hash && w->db == db && w->key_bytes == bytes && !memcmp(w->key, key, bytes))
@@ -36,7 +36,7 @@ struct watch *partition_watch(const struct store_key *key)
         p->watches = mem_zalloc(MEM_CONN, PARTITION_WATCH_BUCKETS * sizeof *p->watches);
         if (p->watches == NULL) return NULL;
     }
-    struct watch *w = find(p, k->at, k->bytes, k->db, k->hash);
+    struct watch *w = watch_lookup(p, k->at, k->bytes, k->db, k->hash);
 
     if (w == NULL) {
         w = mem_zalloc(MEM_CONN, sizeof *w + k->bytes);
@@ -73,7 +73,7 @@ void partition_unwatch(struct partition *p, struct watch *watch)
 
 void watch_bump(struct partition *p, const loom_entry *e, uint64_t hash)
 {
-    struct watch *w = find(p, loom_entry_key(e), e->key_bytes, loom_entry_db(e), hash);
+    struct watch *w = watch_lookup(p, loom_entry_key(e), e->key_bytes, loom_entry_db(e), hash);
 
     if (w != NULL) w->version++;
 }

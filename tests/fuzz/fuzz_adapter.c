@@ -1,4 +1,4 @@
-/* fuzz_gate.c - any message in any state: no crash, no leak, and the adapter's promises hold.
+/* fuzz_adapter.c - any message in any state: no crash, no leak, and the adapter's promises hold.
  *
  *   byte 0   who we are: low 3 bits choose the beginning (alone, one of three, standby, nothing yet,
  *            from a snapshot, with a log), bit 3 the seed

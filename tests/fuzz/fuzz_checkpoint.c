@@ -1,4 +1,4 @@
-/* fuzz_cut.c - any bytes are records that load, or a sentence: checkpoint_load() into a store of the real
+/* fuzz_checkpoint.c - any bytes are records that load, or a sentence: checkpoint_load() into a store of the real
  * plugins.  The first byte says how many records there should be.  What was loaded is sound: its
  * sums are right, it can be cut, and what comes out is as long as what went in, and loads again. */
 #include <stdio.h>
@@ -28,7 +28,7 @@ static void find_plugins(struct store_plugins *ret)
     if (registry_create(path, &registry, &error) != 0 ||
         registry_find(registry, PLUGIN_STORAGE, "memory", &ret->storage, &error) != 0 ||
         registry_find(registry, PLUGIN_EVICTION, "s3fifo", &ret->policy, &error) != 0) {
-        fprintf(stderr, "fuzz_cut: %s\n", error.text);
+        fprintf(stderr, "fuzz_checkpoint: %s\n", error.text);
         exit(1);
     }
 }

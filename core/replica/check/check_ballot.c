@@ -76,11 +76,6 @@ static void ballot_lost(struct check *check, const struct ballot *ballot, enum v
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static bool sums_have(const struct check_sums *sums, uint64_t index)
-{
-    return index >= sums->first && index < sums->end;
-}
-
 /* first_difference - among the entries that both have, and have not compared yet; 0: none. */
 static uint64_t first_difference(struct check *check, struct check_voter *voter)
 {
@@ -135,7 +130,7 @@ static bool count_entry(struct check *check, struct check_voter **voters, uint32
     if (ballot->index == 0 && check->state == CHECK_SOUND) ballot_open_entry(check, voters, n);
     if (ballot->index == 0) return false;
     for (uint32_t i = 0; i < n; i++)
-        if (sums_have(&voters[i]->sums, ballot->index))
+        if (ballot->index >= voters[i]->sums.first && ballot->index < voters[i]->sums.end)
             ballot_cast(ballot, voters[i]->id,
                         check_sum_at(check->all, &voters[i]->sums, ballot->index));
     enum verdict verdict = ballot_verdict(check, ballot, now_ms);

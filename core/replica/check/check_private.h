@@ -68,7 +68,7 @@ struct check {
     } scrub;
     struct partition *searched; /* for the key that differs; NULL: none is */
     struct digest_search search;
-    uint64_t source; /* QUARANTINED: whose snapshot is awaited; 0: nobody's yet */
+    uint64_t source; /* QUARANTINED: whose snapshot is awaited; 0: none yet */
     bool forced;     /* an operator has named it */
 };
 

@@ -56,7 +56,7 @@ static inline void pack_u64(struct pack *p, uint64_t value) { pack_number(p, val
 /* pack_text - at most 255 bytes of it. */
 static inline void pack_text(struct pack *p, const char *text)
 {
-    size_t n = strnlen(text, 255);
+    size_t n = strlen(text) < 255 ? strlen(text) : 255;
 
     pack_u8(p, (uint8_t)n);
     pack_bytes(p, text, n);

@@ -5,8 +5,8 @@
  * that will change nothing, or fail, needs nothing, and an overwrite needs the difference.
  *
  * A dry run sees what has been applied.  Where a change of the same key is still in flight, the
- * command is taken to store its arguments at least; what it stores beyond that is a debt, which
- * housekeeping pays.
+ * command is taken to store its arguments at least; what it stores beyond that is overshoot, for
+ * which housekeeping evicts.
  *
  * Thread: with the locks of the request's groups held.
  */

@@ -41,8 +41,8 @@ void cache_reset(struct cache *cache, uint64_t last)
     cache->last = last;
 }
 
-/* grow - the ring keeps an entry at its index modulo its size. */
-static int grow(struct cache *cache)
+/* cache_grow - the ring keeps an entry at its index modulo its size. */
+static int cache_grow(struct cache *cache)
 {
     uint64_t n = cache->last + 1 - cache->first, room = cache->room ? cache->room * 2 : ROOM_MIN;
     struct cached *ring;
@@ -63,7 +63,7 @@ int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice 
 {
     char *copy = NULL;
 
-    if (grow(cache) != 0) return LOOM_E_NOMEM;
+    if (cache_grow(cache) != 0) return LOOM_E_NOMEM;
     if (payload.bytes > 0 && payload.at != NULL) {
         copy = mem_alloc(MEM_BUFFER, payload.bytes);
         if (copy == NULL) return LOOM_E_NOMEM;

@@ -86,7 +86,7 @@ struct request *group_put_back(struct group *group, struct entry *entry)
     return requests;
 }
 
-static void prefetch(const struct request *from)
+static void prefetch_keys(const struct request *from)
 {
     for (int stage = 0; stage <= 2; stage++) {
         uint32_t n = 0;
@@ -105,7 +105,7 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     queue->session.one_db = entry->one_db;
     if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
     for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
-        if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch(request);
+        if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch_keys(request);
         apply_request(queue, request, &group->dedup, entry->stamp_ms);
         next = request->next;
         request_deliver(queue, request);
@@ -113,17 +113,6 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     group_release(group, entry);
     if (n == 0) return;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
-}
-
-static void run(struct submit_queue *queue, struct multi_group *multi)
-{
-    struct replica *r = queue->replica;
-
-    apply_request(queue, multi->request, NULL, multi->stamp_ms);
-    if (multi->request->swaps) __atomic_fetch_sub(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
-    logged_settled(r->store, &multi->reservation);
-    __atomic_fetch_add(&r->applied, 1, __ATOMIC_RELAXED);
-    request_deliver(queue, multi->request);
 }
 
 bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct group_set *more)
@@ -134,7 +123,12 @@ bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct g
         entry->arrived = true;
         if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
         if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
-            run(queue, multi);
+            apply_request(queue, multi->request, NULL, multi->stamp_ms);
+            if (multi->request->swaps)
+                __atomic_fetch_sub(&queue->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
+            logged_settled(queue->replica->store, &multi->reservation);
+            __atomic_fetch_add(&queue->replica->applied, 1, __ATOMIC_RELAXED);
+            request_deliver(queue, multi->request);
             for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
                 more->bits[w] |= multi->groups.bits[w];
             __atomic_store_n(&multi->done, 1, __ATOMIC_RELEASE);

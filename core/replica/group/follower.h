@@ -14,7 +14,7 @@
  * forwarded after all when they have waited for a heartbeat's time, when the leader changes, and
  * when their connection sends something behind them that goes to the leader.
  *
- * Thread: whoever holds the group's lock, unless said.  Payloads are borrowed.
+ * Thread: under the group's lock, unless said.  Payloads are borrowed.
  */
 #ifndef CORE_REPLICA_GROUP_FOLLOWER_H
 #define CORE_REPLICA_GROUP_FOLLOWER_H

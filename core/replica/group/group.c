@@ -3,8 +3,8 @@
  *   queue:  [applied and gone] head -> ... -> committed -> ... -> durable -> ... -> proposed (tail)
  *
  * Reads that follow a write of their own connection are entries of index 0: they take their place
- * in the queue and nothing else.  A command over several groups has an entry in each; whoever makes
- * the last of them next in its queue runs it (multi_group.c draws it).
+ * in the queue and nothing else.  A command over several groups has an entry in each; the thread
+ * that makes the last of them next in its queue runs it (multi_group.c draws it).
  */
 
 #include "core/base/clock.h"
@@ -52,9 +52,9 @@ int group_submit(struct group *group, struct log_frame *ret)
     return 0;
 }
 
-/* append - the entry into the log, and the queue.  LOOM_E_BUSY, LOOM_E_STATE: not now, or not here;
- * in a cluster only. */
-static int append(struct group *group, struct entry *entry)
+/* group_append - the entry into the log, and the queue.  LOOM_E_BUSY, LOOM_E_STATE: not now, or not
+ * here; in a cluster only. */
+static int group_append(struct group *group, struct entry *entry)
 {
     struct replica *r = group->replica;
     struct log_frame frame;
@@ -124,7 +124,7 @@ static void reserve_all(struct submit_queue *queue, struct group *group, struct 
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-static bool encode(struct group *group, struct entry *entry)
+static bool encode_requests(struct group *group, struct entry *entry)
 {
     struct replica *r = group->replica;
     struct record_buffer *b = &group->buffer;
@@ -160,12 +160,12 @@ struct request *group_propose_locked(struct submit_queue *queue, struct group *g
     entry->stamp_ms = group_stamp(group, now_ms);
     record_begin(&group->buffer, entry->stamp_ms);
     reserve_all(queue, group, entry, requests, entry->stamp_ms);
-    bool kept = group_keep_keys(group, entry), any = encode(group, entry);
+    bool kept = group_keep_keys(group, entry), any = encode_requests(group, entry);
 
     if (!kept || group->buffer.failed) {
         refuse_all(queue, group_put_back(group, entry));
     } else if (any || entry->n_keys > 0) {
-        int rc = append(group, entry);
+        int rc = group_append(group, entry);
 
         if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return group_put_back(group, entry);
         if (rc != 0) refuse_all(queue, group_put_back(group, entry));
@@ -191,7 +191,7 @@ void group_propose_keys(struct group *group, struct entry *entry)
 {
     uint64_t stamp_ms = entry->stamp_ms;
 
-    if (!group_keep_keys(group, entry) || group->buffer.failed || append(group, entry) != 0)
+    if (!group_keep_keys(group, entry) || group->buffer.failed || group_append(group, entry) != 0)
         group_put_back(group, entry);
     else group_stamp(group, stamp_ms); /* only a stamp that is in the log binds this node's clock */
 }
@@ -211,8 +211,9 @@ static void commit_durable(struct group *group)
     if (last != 0) group_commit(group, last);
 }
 
-/* advance - group locked.  more: groups that something here let go on. */
-static void advance(struct submit_queue *queue, struct group *group, struct group_set *more)
+/* group_advance_locked - group locked.  more: groups that something here let go on. */
+static void group_advance_locked(struct submit_queue *queue, struct group *group,
+                                 struct group_set *more)
 {
     if (group->member != NULL) {
         member_advance(queue, group);
@@ -254,7 +255,7 @@ void group_advance(struct submit_queue *queue, struct group_set set)
         group_set_remove(&set, i);
         if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE)) continue;
         pthread_mutex_lock(&group->lock);
-        advance(queue, group, &set);
+        group_advance_locked(queue, group, &set);
         pthread_mutex_unlock(&group->lock);
     }
 }
@@ -265,7 +266,7 @@ void group_advance_and_unlock(struct submit_queue *queue, struct group *group)
 {
     struct group_set more = {{0}};
 
-    advance(queue, group, &more);
+    group_advance_locked(queue, group, &more);
     pthread_mutex_unlock(&group->lock);
     if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(queue, more);
 }

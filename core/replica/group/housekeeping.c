@@ -31,7 +31,7 @@ static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uin
     return behind;
 }
 
-/* housekeeping_evict - name victims for the node's debt.  true: it may not be paid yet. */
+/* housekeeping_evict - name victims for the node's overshoot.  true: more may be needed. */
 static bool housekeeping_evict(struct leaving *leaving, uint32_t budget_us)
 {
     struct group *group = leaving->group;

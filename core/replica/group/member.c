@@ -59,19 +59,6 @@ static struct member *member_new(struct group *group, struct error *error)
     return m;
 }
 
-static int fill_cache(struct member *m, const struct member_boot *boot, struct error *error)
-{
-    cache_reset(&m->cache, boot->boot.snapshot_index);
-    for (uint64_t i = 0; i < boot->boot.n_entries; i++) {
-        const struct adapter_entry *e = &boot->boot.entries[i];
-        int rc = cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload, boot->positions[i],
-                              boot->bundles[i]);
-
-        if (rc != 0) return error_set(error, rc, "no memory for the log of a group");
-    }
-    return 0;
-}
-
 int member_open(struct group *group, const struct member_boot *boot, struct error *error)
 {
     struct member *m = group->member != NULL ? group->member : member_new(group, error);
@@ -80,8 +67,14 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
 
     if (m == NULL) return LOOM_E_NOMEM;
     if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE); /* read unlocked */
-    rc = fill_cache(m, boot, error);
-    if (rc != 0) return rc;
+    cache_reset(&m->cache, boot->boot.snapshot_index);
+    for (uint64_t i = 0; i < boot->boot.n_entries; i++) {
+        const struct adapter_entry *e = &boot->boot.entries[i];
+
+        rc = cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload, boot->positions[i],
+                          boot->bundles[i]);
+        if (rc != 0) return error_set(error, rc, "no memory for the log of a group");
+    }
     group->last_index = m->cache.last;
     group->applied = boot->applied;
     group->applied_term = boot->applied_term;
@@ -89,7 +82,7 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     m->lease.started_ms = clock_boot_ms();
     rc = open_adapter(group, &boot->boot, &update, error);
     if (rc != 0) return rc;
-    group->commit = boot->commit > update.commit ? boot->commit : update.commit;
+    group->commit = boot->applied > update.commit ? boot->applied : update.commit;
     m->hinted = group->commit;
     member_read_config(group);
     member_handle_ready(group, &update);
@@ -144,8 +137,8 @@ void member_close(struct group *group)
 
 /* ---- what comes ------------------------------------------------------------------------------ */
 
-/* renew_lease - how long a majority of voters has promised to elect nobody else: their timers were
- * started after we read our clock, for at least an election timeout. */
+/* renew_lease - how long a majority of voters has promised to elect no other leader: their timers
+ * were started after we read our clock, for at least an election timeout. */
 static void renew_lease(struct group *group)
 {
     struct cluster *c = cluster_of(group);
@@ -176,8 +169,8 @@ static void note_echo(struct echo *echo, uint64_t term, uint64_t ms)
     if (term != echo->term || ms > echo->ms) *echo = (struct echo){term, ms};
 }
 
-/* Without it: this node restarts within somebody's lease, forgets that it has promised to elect
- * nobody else, and does. */
+/* Without it: this node restarts within a leader's lease, forgets that it has promised to elect
+ * no other, and does. */
 static bool owes_a_lease(const struct group *group, const struct message_in *in, uint64_t now_ms)
 {
     const struct cluster_settings *s = &cluster_of(group)->settings;
@@ -198,7 +191,7 @@ static uint64_t said_ms(struct apart *apart, const struct message_in *in, uint64
     return now_ms;
 }
 
-/* Without it: what a peer has garbled is in our log once it is committed, nobody can apply it, and
+/* Without it: what a peer has garbled is in our log once it is committed, it cannot be applied, and
  * this node ends, now and whenever it starts again. */
 static int member_check(struct group *group, const struct peer *peer,
                         const struct adapter_message *message, struct error *error)
@@ -223,8 +216,8 @@ static int member_check(struct group *group, const struct peer *peer,
     return 0;
 }
 
-static int receive(struct group *group, struct peer *peer, const struct message_in *in,
-                   uint64_t now_ms, struct error *error)
+static int member_step(struct group *group, struct peer *peer, const struct message_in *in,
+                       uint64_t now_ms, struct error *error)
 {
     struct member *m = group->member;
     struct adapter_update update;
@@ -263,23 +256,23 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
     if (in->message.kind == ADAPTER_INSTALL) return 0; /* announced with its file: install.c */
     pthread_mutex_lock(&group->lock);
     if (group->adapter != NULL) {
-        rc = receive(group, peer, in, now_ms, error);
+        rc = member_step(group, peer, in, now_ms, error);
         member_advance(queue, group);
     }
     pthread_mutex_unlock(&group->lock);
     return rc;
 }
 
-static void all_uncertain(struct submit_queue *queue, struct group *group,
-                          const struct entry *entry, struct request *requests)
+static void fail_entry(struct submit_queue *queue, struct group *group, const struct entry *entry,
+                       struct request *requests)
 {
     if (requests != NULL) reads_fail(queue, group, entry);
     while (requests != NULL) request_fail_uncertain(queue, request_pop(&requests));
 }
 
-/* uncertain - requests in entries of ours that wait for too long, since we lead no more and nobody
- * says what became of them. */
-static void uncertain(struct submit_queue *queue, struct group *group, uint64_t now_ms)
+/* fail_overdue_entries - requests in entries of ours that wait for too long, since we lead no more
+ * and no leader says what became of them. */
+static void fail_overdue_entries(struct submit_queue *queue, struct group *group, uint64_t now_ms)
 {
     uint64_t wait_ms = cluster_of(group)->settings.wait_ms;
 
@@ -288,7 +281,7 @@ static void uncertain(struct submit_queue *queue, struct group *group, uint64_t 
         struct request *requests = e->requests;
 
         e->requests = NULL;
-        all_uncertain(queue, group, e, requests);
+        fail_entry(queue, group, e, requests);
     }
 }
 
@@ -298,7 +291,7 @@ void member_drop_queue(struct submit_queue *queue, struct group *group)
         struct entry *e = group->head, was = *e;
 
         group->head = e->next;
-        all_uncertain(queue, group, &was, group_put_back(group, e));
+        fail_entry(queue, group, &was, group_put_back(group, e));
     }
     group->tail = &group->head;
     group->member->n_voided = 0;
@@ -317,7 +310,7 @@ void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_m
     }
     if (group->adapter != NULL) {
         member_advance(queue, group);
-        uncertain(queue, group, now_ms);
+        fail_overdue_entries(queue, group, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
 }
@@ -367,7 +360,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     int rc;
 
     pthread_mutex_lock(&group->lock);
-    /* As the log has them (history.c): who forgot its vote could give another. */
+    /* As the log has them (history.c): a member that forgot its vote could give another. */
     nothing.boot.current_term = adapter_term(group->adapter);
     nothing.boot.vote = group->member->election.vote;
     if (member_installing(group->member)) { /* the engine is in the middle of it; soon it is over */
@@ -376,7 +369,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     }
     reset.term = group->last_index;  /* see history.c */
     member_drop_queue(queue, group); /* others go on with what we have proposed */
-    /* Without it: who reads what may be stale is told that there is nothing. */
+    /* Without it: a READONLY client is told that there is nothing. */
     METRIC_SET(group->member->voters.belongs, false);
     METRIC_SET(group->member->staleness.fresh_ms, 0);
     cache_reset(&group->member->cache, 0);

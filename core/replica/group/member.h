@@ -96,7 +96,6 @@ static inline uint32_t member_majority(const struct member *m)
 struct member_boot {
     struct adapter_boot boot;
     uint64_t applied, applied_term;      /* entries up to here are in the store */
-    uint64_t commit;                     /* known */
     const uint64_t *positions, *bundles; /* of boot.entries: where their frames and bundles begin */
 };
 int member_open(struct group *group, const struct member_boot *boot, struct error *error);
@@ -117,8 +116,8 @@ int member_change(struct submit_queue *queue, struct group *group, enum adapter_
                   const struct adapter_member *member, uint64_t now_ms, struct error *error);
 int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
                     struct error *error);
-/* member_drop_queue - nobody will tell here what becomes of what was proposed: so their clients are
- * told. */
+/* member_drop_queue - this node will not learn what becomes of what was proposed: so their clients
+ * are told. */
 void member_drop_queue(struct submit_queue *queue, struct group *group);
 /* member_forget - this node is no member of the group any more: its data and its log are dropped.
  */

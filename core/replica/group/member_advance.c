@@ -10,27 +10,19 @@
 
 /* ---- durable --------------------------------------------------------------------------------- */
 
-static uint64_t durable_index(const struct group *group)
-{
-    const struct cache *cache = &group->member->cache;
-    uint64_t index = adapter_persisted_index(group->adapter);
-    uint64_t durable = log_durable_position(group->replica->log);
-
-    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) return group->last_index;
-    while (index < group->last_index &&
-           (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
-        index++;
-    return index;
-}
-
 static void tell_durable(struct group *group)
 {
-    uint64_t index = durable_index(group);
+    const struct cache *cache = &group->member->cache;
+    uint64_t durable = log_durable_position(group->replica->log);
+    uint64_t told = adapter_persisted_index(group->adapter), index = told;
     struct adapter_update update;
     struct error error;
 
-    if (adapter_installing(group->adapter) || index <= adapter_persisted_index(group->adapter))
-        return;
+    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) index = group->last_index;
+    while (index < group->last_index &&
+           (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
+        index++;
+    if (adapter_installing(group->adapter) || index <= told) return;
     if (adapter_persisted(group->adapter, index, clock_boot_ms(), &update, &error) != 0)
         replica_broken(group->replica, &error);
     else member_handle_ready(group, &update);
@@ -55,8 +47,8 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
     return 0;
 }
 
-/* again - these look for another way. */
-static void again(struct group *group, struct request *requests)
+/* park_again - these look for another way. */
+static void park_again(struct group *group, struct request *requests)
 {
     if (requests == NULL) return;
     parking_add(group, requests);
@@ -88,10 +80,10 @@ static struct entry *sort_voided(struct group *group, uint64_t index, uint64_t t
             continue;
         }
         any |= e->requests != NULL;
-        again(group, group_put_back(group, e));
+        park_again(group, group_put_back(group, e));
     }
     group->tail = at;
-    if (any) again(group, reads_take(group));
+    if (any) park_again(group, reads_take(group));
     return found;
 }
 
@@ -171,7 +163,7 @@ static void write_hint(struct group *group)
     m->hinted = group->commit;
 }
 
-static void publish(struct group *group)
+static void member_publish(struct group *group)
 {
     struct member *m = group->member;
     bool ready = adapter_ready(group->adapter), leads;
@@ -210,8 +202,8 @@ void member_advance(struct submit_queue *queue, struct group *group)
     /* Parked reads have a deadline; a leader that cannot commit in its term would keep them for
      * ever.  Those behind changes of their own client wait until the outcome of these is known. */
     if (m->reads.first != NULL && !adapter_ready(group->adapter) && !group_has_waiters(group))
-        again(group, reads_take(group));
+        park_again(group, reads_take(group));
     write_hint(group);
     cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
-    publish(group);
+    member_publish(group);
 }

@@ -41,7 +41,7 @@ static bool meta_is_durable(const struct group *group)
     return log_durable_position(group->replica->log) >= group->member->outbox.meta_position;
 }
 
-static bool hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
+static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
 {
     size_t bytes = 0;
 
@@ -66,12 +66,12 @@ static bool hold(struct member *m, uint64_t peer, const struct slice *parts, siz
     return true;
 }
 
-/* post - false: it is lost on its way. */
-static bool post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
+/* outbox_post - false: it is lost on its way. */
+static bool outbox_post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
 {
     struct member *m = group->member;
 
-    if (m->outbox.held != NULL || !meta_is_durable(group)) return hold(m, id, parts, n);
+    if (m->outbox.held != NULL || !meta_is_durable(group)) return outbox_hold(m, id, parts, n);
     return peer_send(peer_of_id(cluster_of(group), id), LINK_RAFT,
                      (uint16_t)(LINK_STREAM_GROUP + group->index), parts, n);
 }
@@ -121,7 +121,7 @@ static bool post_piece(struct group *group, const struct adapter_message *messag
         LOG_WARN("replica", "cannot send: %s", error.text);
         return false;
     }
-    return post(group, message->peer, parts, n_parts);
+    return outbox_post(group, message->peer, parts, n_parts);
 }
 
 /* piece_of - how many entries from index on go together: of those that lie on disk only one, they
@@ -142,14 +142,14 @@ static uint32_t piece_of(const struct cache *cache, uint64_t index, uint32_t n)
     return i;
 }
 
-/* known - how many of the message's entries the peer has been sent already.
+/* count_already_sent - how many of the message's entries the peer has been sent already.
  *
  * Without it: a member whose disk is slow, or full, buries its leader.  The engine sends all that
  * is not acknowledged anew with every heartbeat, as if it had been lost; but a connection loses
  * nothing while it lasts.  What a member has thrown away, for want of memory say, comes again after
  * a pause. */
-static uint32_t known(struct sent *sent, const struct peer *peer,
-                      const struct adapter_message *message, uint64_t now_ms)
+static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
+                                   const struct adapter_message *message, uint64_t now_ms)
 {
     uint64_t first = message->append.prev_index + 1, last = first + message->append.n - 1;
     uint64_t epoch = METRIC_READ(peer->epoch);
@@ -191,7 +191,7 @@ static void post_append(struct group *group, const struct peer *peer,
         return;
     }
     struct sent *sent = &group->member->outbox.sent[peer->index];
-    uint32_t n_known = left > 0 ? known(sent, peer, message, clock_boot_ms()) : 0;
+    uint32_t n_known = left > 0 ? count_already_sent(sent, peer, message, clock_boot_ms()) : 0;
 
     if (n_known > 0 && n_known < left) {
         index += n_known;
@@ -223,6 +223,6 @@ void member_send(struct group *group, const struct adapter_message *message)
         const struct slice part =
             slice_of(head, message_head(message, 0, m->lease.echo.term, m->lease.echo.ms, head));
 
-        post(group, message->peer, &part, 1);
+        outbox_post(group, message->peer, &part, 1);
     }
 }

@@ -156,7 +156,8 @@ void member_handle_ready(struct group *group, const struct adapter_update *updat
     if (update->n_entries > 0) take_entries(group, update);
     if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
     count_election(group, update);
-    /* Before anything is sent: whoever is told of a vote must not be told of the term before. */
+    /* Before anything is sent: a peer that is told of a vote must not be told of the term
+     * before. */
     __atomic_store_n(&m->election.term, update->term, __ATOMIC_SEQ_CST);
     for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
     if (update->n_messages > 0) cluster_wake(cluster_of(group));

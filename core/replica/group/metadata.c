@@ -19,16 +19,17 @@ bool cluster_is_removed(const struct cluster *c)
     return __atomic_load_n(&c->removed, __ATOMIC_ACQUIRE) && bootstrap_state(c) == BOOTSTRAP_FORMED;
 }
 
-/* adopt - c->lock is held: the log's state is the newest known, unless somebody told a newer one.
+/* metadata_adopt - c->lock is held: the log's state is the newest known, unless a peer told a newer
+ * one.
  */
-static void adopt(struct cluster *c)
+static void metadata_adopt(struct cluster *c)
 {
     if (c->applied_members->epoch < c->members->epoch || c->applied_members->epoch == 0) return;
     *c->members = *c->applied_members;
     metadata_changed(c);
 }
 
-static void describe(const struct members_command *command)
+static void metadata_log_change(const struct members_command *command)
 {
     switch (command->kind) {
     case MEMBERS_ADD:
@@ -57,13 +58,13 @@ int metadata_apply(struct cluster *c, uint64_t index, struct slice payload, stru
     epoch = c->applied_members->epoch;
     rc = members_apply(c->applied_members, payload, &why);
     news = epoch != c->applied_members->epoch;
-    if (rc == 0) adopt(c);
+    if (rc == 0) metadata_adopt(c);
     pthread_mutex_unlock(&c->lock);
     if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM)
         return error_set(error, rc, "the metadata group, entry %" PRIu64 ": %s", index, why.text);
     if (rc != 0) LOG_INFO("cluster", "not done: %s", why.text);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
-    if (news && members_command_decode(payload, &command, &why) == 0) describe(&command);
+    if (news && members_command_decode(payload, &command, &why) == 0) metadata_log_change(&command);
     cluster_wake(c);
     return 0;
 }
@@ -77,7 +78,7 @@ int metadata_load(struct cluster *c, struct slice records, struct error *error)
     if (rc == 0) {
         pthread_mutex_lock(&c->lock);
         *c->applied_members = *m;
-        adopt(c);
+        metadata_adopt(c);
         pthread_mutex_unlock(&c->lock);
     }
     mem_free(MEM_OTHER, m);

@@ -4,9 +4,9 @@
  *   group 7:  ... | part  | ...      together or not at all; the last group's holds the command
  *   group 9:  ... | whole | ...
  *
- * A group whose next entry is a part waits.  Whoever brings the last group there runs the command:
- * the others cannot go on, so nothing of them comes in between; it holds its own group's lock and
- * takes the partitions' as any command does.
+ * A group whose next entry is a part waits.  The thread that brings the last group there runs the
+ * command: the others cannot go on, so nothing of them comes in between; it holds its own group's
+ * lock and takes the partitions' as any command does.
  */
 
 #include "core/base/mem.h"
@@ -21,16 +21,6 @@ struct parts {
     struct entry *entries[REPLICA_GROUPS_MAX];
     struct log_frame frames[REPLICA_GROUPS_MAX];
 };
-
-static void lock_all(struct parts *parts)
-{
-    for (uint32_t i = 0; i < parts->n; i++) pthread_mutex_lock(&parts->groups[i]->lock);
-}
-
-static void unlock_all(struct parts *parts)
-{
-    for (uint32_t i = parts->n; i > 0; i--) pthread_mutex_unlock(&parts->groups[i - 1]->lock);
-}
 
 static void parts_free(struct parts *parts)
 {
@@ -60,9 +50,9 @@ static struct parts *parts_new(struct replica *r, const struct group_set *set,
     return parts;
 }
 
-/* fill - every group's payload: its victims, then its part.  LOOM_E_NOSPACE, LOOM_E_NOMEM. */
-static int fill(struct submit_queue *queue, struct parts *parts, struct multi_group *multi_group,
-                uint64_t now_ms)
+/* parts_fill - every group's payload: its victims, then its part.  LOOM_E_NOSPACE, LOOM_E_NOMEM. */
+static int parts_fill(struct submit_queue *queue, struct parts *parts,
+                      struct multi_group *multi_group, uint64_t now_ms)
 {
     struct admission left;
     uint16_t whole = parts->groups[parts->n - 1]->index;
@@ -95,9 +85,9 @@ static int fill(struct submit_queue *queue, struct parts *parts, struct multi_gr
     return 0;
 }
 
-/* append - one bundle.  After a failure here the node stops: the engine has entries that the log
- * does not. */
-static bool append(struct submit_queue *queue, struct parts *parts)
+/* parts_append - one bundle.  After a failure here the node stops: the engine has entries that the
+ * log does not. */
+static bool parts_append(struct submit_queue *queue, struct parts *parts)
 {
     struct replica *r = queue->replica;
     uint64_t before = log_position(r->log), position;
@@ -138,11 +128,11 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
     }
     *multi_group = (struct multi_group){
         .request = request, .groups = *groups, .n_groups = parts->n, .n_left = parts->n};
-    lock_all(parts);
-    rc = fill(queue, parts, multi_group, now_ms);
+    for (uint32_t i = 0; i < parts->n; i++) pthread_mutex_lock(&parts->groups[i]->lock);
+    rc = parts_fill(queue, parts, multi_group, now_ms);
     if (rc == 0) {
         if (request->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
-        if (!append(queue, parts)) rc = LOOM_E_IO;
+        if (!parts_append(queue, parts)) rc = LOOM_E_IO;
     }
     if (rc != 0) {
         for (uint32_t i = 0; i < parts->n; i++)
@@ -150,7 +140,7 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
         logged_settled(r->store, &multi_group->reservation);
         group_refuse(queue, request, rc);
     }
-    unlock_all(parts);
+    for (uint32_t i = parts->n; i > 0; i--) pthread_mutex_unlock(&parts->groups[i - 1]->lock);
     parts_free(parts);
     if (rc == 0) group_advance(queue, *groups);
     else mem_free(MEM_CONN, multi_group);

@@ -3,7 +3,7 @@
  *
  * ReadIndex: a read notes what is committed, and waits for two things: that this much is applied,
  * and that a majority of voters says, after the read came, that it still is in our term.  Then
- * nobody can have led in a later term before the read came, so nothing newer was committed then.
+ * no node can have led in a later term before the read came, so nothing newer was committed then.
  *
  *   reads of a turn -> batch, of the next round -> PING: (group, term) ...
  *                                                  PONG: the groups in which it is in that term
@@ -15,9 +15,9 @@
  * is over.  No clock is trusted.
  *
  * Lease (cluster.lease): a majority that has restarted its election timers after we read our clock
- * elects nobody for an election timeout; within nine tenths of it reads run at once.  Clocks are
- * trusted to run alike within a few percent, and nodes not to be stopped between the look at the
- * clock and the reading: see README.md.
+ * elects no other leader for an election timeout; within nine tenths of it reads run at once.
+ * Clocks are trusted to run alike within a few percent, and nodes not to be stopped between the
+ * look at the clock and the reading: see README.md.
  */
 
 #include <string.h>
@@ -35,7 +35,7 @@ struct read_batch {
     struct read_batch *next;
     struct request *requests;
     uint64_t index;      /* to be applied */
-    uint64_t round;      /* to be confirmed; 0: nobody needs to be asked */
+    uint64_t round;      /* to be confirmed; 0: no round is needed */
     uint64_t now_ms;     /* unix: what has expired is not found */
     uint64_t term, last; /* when it came: the leader's, and its last entry */
     struct peer *peer;   /* instead of requests: a follower that has asked, and its number */
@@ -192,7 +192,7 @@ static bool is_before(const struct read_batch *batch, const struct entry *entry)
                              (batch->term == entry->term && batch->last < entry->index));
 }
 
-/* The entry was proposed after those reads came, and is committed: so nobody can have led in a
+/* The entry was proposed after those reads came, and is committed: so no node can have led in a
  * later term and committed anything before they came, or the entry would have been lost.  That is
  * what a round would tell. */
 void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry)
@@ -278,8 +278,8 @@ static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64
     return asked;
 }
 
-/* ping - these peers, about every group that is not confirmed yet. */
-static void ping(struct cluster *c, uint64_t peers)
+/* round_ping - these peers, about every group that is not confirmed yet. */
+static void round_ping(struct cluster *c, uint64_t peers)
 {
     const struct rounds *rounds = c->rounds;
     char at[9 + REPLICA_GROUPS_MAX * 10];
@@ -319,12 +319,12 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
         pthread_mutex_unlock(&group->lock);
     }
     rounds->peers = peers;
-    if (peers != 0) ping(c, peers);
+    if (peers != 0) round_ping(c, peers);
 }
 
-/* go_on - with a round that is not confirmed: ask the others as well, or give it up; then it is
- * asked again.  false: there is nothing to do but to wait. */
-static bool go_on(struct cluster *c, uint64_t now_ms)
+/* round_widen - with a round that is not confirmed: ask the others as well, or give it up; then it
+ * is asked again.  false: there is nothing to do but to wait. */
+static bool round_widen(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
     bool said = (rounds->peers & ~rounds->answered) == 0;
@@ -335,7 +335,7 @@ static bool go_on(struct cluster *c, uint64_t now_ms)
         if (peer_is_linked(&c->peers[i])) others |= (1ull << i) & ~rounds->peers;
     if (others != 0) {
         rounds->peers |= others;
-        ping(c, others);
+        round_ping(c, others);
         return false;
     }
     return said || now_ms > rounds->began_ms + c->settings.heartbeat_ms;
@@ -358,7 +358,7 @@ uint64_t reads_turn(struct cluster *c, uint64_t now_ms)
     bool wanted;
 
     if (rounds->current != 0 &&
-        (group_set_next(&rounds->asked, 0) == REPLICA_GROUPS_MAX || go_on(c, now_ms)))
+        (group_set_next(&rounds->asked, 0) == REPLICA_GROUPS_MAX || round_widen(c, now_ms)))
         end_round(rounds);
     pthread_mutex_lock(&rounds->lock);
     wanted = group_set_next(&rounds->wanted, 0) != REPLICA_GROUPS_MAX;

@@ -22,19 +22,19 @@ void reads_confirm(struct submit_queue *queue, struct group *group, struct peer 
 /* reads_run - group locked: those whose time has come. */
 void reads_run(struct submit_queue *queue, struct group *group);
 /* All with the group locked.  reads_before - those that came before an entry of the queue, which is
- * applied now.  reads_ask_again - it leads, again: whoever waits wants to know whether it did when
- * he came.  reads_take - all of them, to be routed again. */
+ * applied now.  reads_ask_again - it leads, again: waiting reads need a new round.  reads_take -
+ * all of them, to be routed again. */
 void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry);
 void reads_ask_again(struct group *group);
 struct request *reads_take(struct group *group);
-/* reads_fail - group locked: nobody will know whether this entry is applied; those that came before
- * it could see it, if they were tried again. */
+/* reads_fail - group locked: this node will not learn whether this entry is applied; those that
+ * came before it could see it, if they were tried again. */
 void reads_fail(struct submit_queue *queue, struct group *group, const struct entry *entry);
 /* reads_turn - begin a round, if one is wanted.  Returns when to come again; UINT64_MAX: never. */
 uint64_t reads_turn(struct cluster *c, uint64_t now_ms);
 int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
                 struct error *error); /* LINK_ECHO */
-/* reads_lease - may a read run here and now, without asking anybody?  [any-thread] */
+/* reads_lease - may a read run here and now, without a round?  [any-thread] */
 bool reads_lease(const struct group *group, uint64_t now_ms);
 
 #endif

@@ -8,7 +8,7 @@
  *   LINK_RECONCILE  u8 RECONCILE_BARRIER    | u16 group | u64 number
  *                   u8 RECONCILE_BARRIER_AT | u16 group | u64 number | u64 term | u64 index
  *
- * One round for all groups at a time; who asks while one is under way waits for the next.
+ * One round for all groups at a time; a caller that asks while one is under way waits for the next.
  */
 #include "core/replica/membership/reconciler.h"
 
@@ -53,7 +53,7 @@ void barrier_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t nu
     reconcile_tell(peer, RECONCILE_BARRIER_AT, i, (uint64_t[]){number, term, index}, 3);
 }
 
-/* ---- who asks -------------------------------------------------------------------------------- */
+/* ---- asking ---------------------------------------------------------------------------------- */
 
 void barrier_heard(struct cluster *c, uint32_t i, struct unpack *u)
 {
@@ -65,7 +65,7 @@ void barrier_heard(struct cluster *c, uint32_t i, struct unpack *u)
     b->places[i].index = index;
 }
 
-static void ask(struct cluster *c, uint32_t i, uint64_t now_ms)
+static void barrier_ask(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
     struct barrier_place *place = &c->reconciler->barrier.places[i];
     uint64_t leader = leader_of(c, i);
@@ -112,7 +112,7 @@ void barrier_turn(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < c->n_all; i++) {
         bool done = b->places[i].done || is_past(c, i);
 
-        if (!done && b->places[i].index == 0) ask(c, i, now_ms);
+        if (!done && b->places[i].index == 0) barrier_ask(c, i, now_ms);
         n_done += done;
     }
     if (n_done == c->n_all) __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);

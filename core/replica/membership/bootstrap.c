@@ -1,6 +1,6 @@
 /* bootstrap.c - how a cluster comes to be, exactly once, whatever crashes meanwhile.
  *
- *   the node       NONE, empty ----accepts a roster----> ACCEPTED ---all have accepted---> FORMED
+ *   the node       NONE, empty -----accepts a roster-----> ACCEPTED ---all have accepted---> FORMED
  *                   ^                                         |                                |
  *                   +------- a member has refused it ---------+          every group it is in has
  *   file `cluster`: nothing                                accepted      its first entry: started
@@ -14,10 +14,10 @@
  * The decision is an atomic commit: every member votes once, durably - it accepts or it refuses,
  * and what it has refused it never accepts.  It holds one roster at a time, and lets go of it
  * only when another member has refused it: that one can never form.  So of two rosters that share
- * a node at most one forms; and none forms twice, since whoever knows all votes has seen the same
- * ones.
+ * a node at most one forms; and none forms twice, since every node that knows all votes has seen
+ * the same ones.
  *
- * Votes are repeated until everybody knows.  When all have accepted, each member starts the groups
+ * Votes are repeated until all members know.  When all have accepted, each member starts the groups
  * that the ring gives it, with the same first configuration, before it does anything else.
  *
  *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_VOTE | u8 vote | roster     the sender's; see roster.c
@@ -127,7 +127,7 @@ static void count_vote(struct cluster *c, uint64_t id)
     if (f->accepted == UINT64_MAX >> (64 - f->folder.roster.n)) become_formed(c);
 }
 
-static void accept(struct cluster *c, const struct roster *roster)
+static void accept_roster(struct cluster *c, const struct roster *roster)
 {
     struct bootstrap *f = c->bootstrap;
 
@@ -155,7 +155,7 @@ static void note_refused(struct folder *folder, const uint8_t id[16])
     memcpy(folder->refused[folder->n_refused++], id, 16);
 }
 
-static void refuse(struct cluster *c, const struct roster *roster)
+static void refuse_roster(struct cluster *c, const struct roster *roster)
 {
     struct bootstrap *f = c->bootstrap;
 
@@ -169,8 +169,8 @@ static void refuse(struct cluster *c, const struct roster *roster)
     say_vote(c, VOTE_REFUSED, roster);
 }
 
-/* abandon - a member has refused what we have accepted: it never forms. */
-static void abandon(struct cluster *c, const struct peer *by, uint64_t now_ms)
+/* abandon_roster - a member has refused what we have accepted: it never forms. */
+static void abandon_roster(struct cluster *c, const struct peer *by, uint64_t now_ms)
 {
     struct bootstrap *f = c->bootstrap;
 
@@ -204,7 +204,7 @@ static bool may_accept(const struct cluster *c, const struct roster *roster)
     return false;
 }
 
-/* sees_cluster - somebody here belongs to one: that is to be joined, and no other founded.  (Not to
+/* sees_cluster - a linked peer belongs to one: that is to be joined, and no other founded.  (Not to
  * the one that is voted on: that needs our vote first.) */
 static bool sees_cluster(const struct cluster *c)
 {
@@ -229,11 +229,11 @@ static void vote_on_other(struct cluster *c, struct peer *peer, enum vote vote,
         return; /* asked again, once we have joined */
     if (bootstrap_state(c) == BOOTSTRAP_NONE && METRIC_READ(c->pristine) &&
         !was_refused(c->bootstrap, roster->id) && may_accept(c, roster)) {
-        accept(c, roster);
+        accept_roster(c, roster);
         if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED) count_vote(c, peer->id);
         return;
     }
-    if (c->log_known) refuse(c, roster);
+    if (c->log_known) refuse_roster(c, roster);
 }
 
 static void vote_on_ours(struct cluster *c, struct peer *peer, enum vote vote, uint64_t now_ms)
@@ -246,7 +246,7 @@ static void vote_on_ours(struct cluster *c, struct peer *peer, enum vote vote, u
     }
     switch (vote) {
     case VOTE_ACCEPTED: count_vote(c, peer->id); break;
-    case VOTE_REFUSED: abandon(c, peer, now_ms); break;
+    case VOTE_REFUSED: abandon_roster(c, peer, now_ms); break;
     case VOTE_FORMED: become_formed(c); break;
     }
 }
@@ -259,7 +259,7 @@ int bootstrap_vote_heard(struct cluster *c, struct peer *peer, struct unpack *u,
     uint8_t vote = unpack_u8(u);
 
     if (!roster_unpack(u, heard) || vote < VOTE_ACCEPTED || vote > VOTE_FORMED)
-        return error_set(error, LOOM_E_INVALID, "'%s' speaks of a founding that cannot be",
+        return error_set(error, LOOM_E_INVALID, "'%s' speaks of a bootstrap that cannot be",
                          peer->name);
     if (roster_find(heard, peer->id) < 0 || roster_find(heard, c->replica->self) < 0) return 0;
     if (f->folder.state != FOLDER_NOTHING && memcmp(f->folder.roster.id, heard->id, 16) == 0)
@@ -281,8 +281,9 @@ void bootstrap_link_up(struct cluster *c, struct peer *peer)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-/* gather - every empty node that could begin with us.  false: somebody is further already. */
-static bool gather(struct cluster *c, struct roster *roster, uint64_t now_ms)
+/* collect_empty_nodes - every empty node that could begin with us.  false: a peer is further
+ * already. */
+static bool collect_empty_nodes(struct cluster *c, struct roster *roster, uint64_t now_ms)
 {
     struct bootstrap *f = c->bootstrap;
     uint32_t n = cluster_n_peers(c);
@@ -325,24 +326,24 @@ static bool is_minority(struct cluster *c, uint64_t now_ms)
     return true;
 }
 
-static void propose(struct cluster *c, uint64_t now_ms)
+static void propose_roster(struct cluster *c, uint64_t now_ms)
 {
     struct bootstrap *f = c->bootstrap;
     struct roster *roster = &f->heard;
 
     if (now_ms < f->quiet_until_ms || now_ms < f->next_look_ms) return;
     f->next_look_ms = now_ms + LOOK_EVERY_MS;
-    if (!gather(c, roster, now_ms) || roster->n < c->settings.expect) return;
+    if (!collect_empty_nodes(c, roster, now_ms) || roster->n < c->settings.expect) return;
     if (is_minority(c, now_ms)) return;
     roster_sort(roster);
     if (roster->all[0].id != c->replica->self) return;
     roster->n = c->settings.expect > 0 ? c->settings.expect : 1;
     random_entropy(roster->id, 16);
-    if (roster_why(roster) == NULL) accept(c, roster);
+    if (roster_why(roster) == NULL) accept_roster(c, roster);
     else LOG_ERROR("cluster", "no cluster can be founded: it %s", roster_why(roster));
 }
 
-/* ---- a folder with data, of a node of its own ------------------------------------------------ */
+/* ---- a folder with data, of a standalone node ------------------------------------------------ */
 
 static void first_look(struct cluster *c)
 {
@@ -384,9 +385,9 @@ static void first_look(struct cluster *c)
 
 /* ---- the first entries ----------------------------------------------------------------------- */
 
-/* start - may be done again after a crash: a group that has begun is left alone, and until this is
- * over nobody takes a group away from us. */
-static void start(struct cluster *c)
+/* start_first_groups - may be done again after a crash: a group that has begun is left alone, and
+ * until this is over no leader takes a group away from us. */
+static void start_first_groups(struct cluster *c)
 {
     struct error error;
     int rc = roster_start(c, &c->bootstrap->folder.roster, &error);
@@ -407,11 +408,11 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
     }
     if (bootstrap_state(c) == BOOTSTRAP_NONE && METRIC_READ(c->pristine)) {
         join_turn(c, now_ms);
-        if (bootstrap_state(c) == BOOTSTRAP_NONE) propose(c, now_ms);
+        if (bootstrap_state(c) == BOOTSTRAP_NONE) propose_roster(c, now_ms);
     }
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && now_ms >= f->next_say_ms) {
         f->next_say_ms = now_ms + SAY_EVERY_MS;
         say_vote(c, VOTE_ACCEPTED, &f->folder.roster);
     }
-    if (f->folder.state == FOLDER_FORMED) start(c);
+    if (f->folder.state == FOLDER_FORMED) start_first_groups(c);
 }

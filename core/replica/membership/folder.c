@@ -102,7 +102,7 @@ static bool parse_line(const char *line, struct folder *ret)
     return false;
 }
 
-static int parse(const char *path, char *text, struct folder *ret, struct error *error)
+static int folder_parse(const char *path, char *text, struct folder *ret, struct error *error)
 {
     char *crc_line = strstr(text, "\ncrc "), *line, *next;
     unsigned crc = 0;
@@ -144,7 +144,7 @@ int folder_read(struct disk *disk, const char *dir, struct folder *ret, struct e
 
     snprintf(path, sizeof path, "%s/%s", dir, FILE_NAME);
     memset(ret, 0, sizeof *ret);
-    if (bytes >= 0) rc = parse(path, text, ret, error);
+    if (bytes >= 0) rc = folder_parse(path, text, ret, error);
     else if (bytes != -ENOENT)
         rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
     mem_free(MEM_OTHER, text);

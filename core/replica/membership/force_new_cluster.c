@@ -12,8 +12,8 @@
  *                       others are removed
  *                   ->  file `cluster`.  A crash anywhere in between, and it is done again.
  *
- * The new id keeps apart what has parted: whoever comes back from before, or was forced like this
- * elsewhere, is refused with a sentence in the first words of a connection (hello.c).
+ * The new id keeps apart what has parted: a node that comes back from before, or was forced like
+ * this elsewhere, is refused with a sentence in the first words of a connection (hello.c).
  *
  * So that the right survivor goes on, those that see a group without a leader tell each other what
  * the last entry of each group's log is:
@@ -160,7 +160,7 @@ static bool is_whole(struct cluster *c)
     return view.quorum;
 }
 
-static void say(struct cluster *c)
+static void tell_log_ends(struct cluster *c)
 {
     char at[LOG_END_BYTES];
     struct pack p = pack_into(at, sizeof at);
@@ -233,7 +233,7 @@ static bool has_more(struct log_end theirs, struct log_end ours)
     return theirs.term > ours.term || (theirs.term == ours.term && theirs.index > ours.index);
 }
 
-/* is_here - and belongs to the cluster: who was removed may be linked, to be told so. */
+/* is_here - and belongs to the cluster: a removed node may be linked, to be told so. */
 static bool is_here(const struct peer *peer)
 {
     return peer_is_linked(peer) && !METRIC_READ(peer->removed);
@@ -366,9 +366,9 @@ static int check_self(struct cluster *c, struct error *error)
     return 0;
 }
 
-/* missing - of the registry's voters those that cannot be reached, as a text.  Returns whether the
- * others are a majority. */
-static bool missing(struct cluster *c, char *ret, size_t room)
+/* list_missing_voters - of the registry's voters those that cannot be reached, as a text.  Returns
+ * whether the others are a majority. */
+static bool list_missing_voters(struct cluster *c, char *ret, size_t room)
 {
     struct cluster_group registry;
     uint32_t n_here = 0;
@@ -398,7 +398,7 @@ static bool missing(struct cluster *c, char *ret, size_t room)
 static int check_registry(struct cluster *c, struct error *error)
 {
     char who[256];
-    bool majority = missing(c, who, sizeof who);
+    bool majority = list_missing_voters(c, who, sizeof who);
 
     if (!majority && is_over(c, METRIC_READ(c->force.headless_ms))) return 0;
     return error_set(error, LOOM_E_BUSY,
@@ -441,9 +441,9 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
     return rc;
 }
 
-/* begin - with a new id nothing of the old cluster is believed from here on.  The groups learn it
- * at the start. */
-static bool begin(struct cluster *c)
+/* force_save - with a new id nothing of the old cluster is believed from here on.  The groups learn
+ * it at the start. */
+static bool force_save(struct cluster *c)
 {
     uint32_t n = group_set_count(&c->force.groups);
     struct error error;
@@ -464,8 +464,9 @@ static void note_gap(uint64_t *since_ms, bool led, uint64_t now_ms)
     else if (METRIC_READ(*since_ms) == 0) METRIC_SET(*since_ms, now_ms);
 }
 
-/* look - who has a leader; and where not all have one, say what this node has. */
-static void look(struct cluster *c, uint64_t now_ms)
+/* watch_leaders - which groups have a leader; and where not all have one, say what this node
+ * has. */
+static void watch_leaders(struct cluster *c, uint64_t now_ms)
 {
     bool whole;
 
@@ -474,7 +475,7 @@ static void look(struct cluster *c, uint64_t now_ms)
     whole = is_whole(c);
     note_gap(&c->force.leaderless_ms, whole, now_ms);
     note_gap(&c->force.headless_ms, whole || cluster_is_led(c, c->replica->n_groups), now_ms);
-    if (!whole) say(c);
+    if (!whole) tell_log_ends(c);
 }
 
 void force_turn(struct cluster *c, uint64_t now_ms)
@@ -482,9 +483,9 @@ void force_turn(struct cluster *c, uint64_t now_ms)
     enum force_state state = __atomic_load_n(&c->force.state, __ATOMIC_ACQUIRE);
     struct error error;
 
-    if (state == FORCE_IDLE || state == FORCE_CHECKING) look(c, now_ms);
+    if (state == FORCE_IDLE || state == FORCE_CHECKING) watch_leaders(c, now_ms);
     if (state == FORCE_GRANTED) {
-        state = begin(c) ? FORCE_SAVED : FORCE_IDLE;
+        state = force_save(c) ? FORCE_SAVED : FORCE_IDLE;
         SM_MOVE(states, c->force.state, state);
     }
     if (state != FORCE_SAVED || now_ms < c->force.granted_ms + ANSWER_MS) return;

@@ -1,13 +1,13 @@
 /* gossip.c - what nodes tell each other about themselves, and about the groups that they lead.
  *
- *   LINK_GOSSIP  u8 flags | u8 form | cluster id[16] | u64 epoch of the registry | u16 n |
+ *   LINK_GOSSIP  u8 flags | u8 formed | cluster id[16] | u64 epoch of the registry | u16 n |
  *                n x (u16 group | u64 term)    that it leads, and is ready in
  *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force
  *   LINK_MEMBERS the registry, as members_encode() writes it
  *
  * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
  *
- * Gossip goes to everybody, every heartbeat, and at once when something has changed.  It steers
+ * Gossip goes to all peers, every heartbeat, and at once when something has changed.  It guides
  * forwarding and what operators see; Raft does not depend on it.
  */
 #include <inttypes.h>
@@ -23,7 +23,7 @@
 #define FLAG_PROTOCOL_2 4u
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 
-/* it_leads - exactly these; of the others that we took it to lead, nobody knows. */
+/* it_leads - exactly these; of the others that we took it to lead, the leader is unknown. */
 static void it_leads(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
 {
     bool leads[CLUSTER_GROUPS_MAX] = {false};

@@ -2,7 +2,7 @@
  * of two connections stays.
  *
  *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
- *               cluster id[16] | u8 form | u16 groups | u16 replicas | u16 peer port |
+ *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
  *               u8 n | n x u64 ids it is connected to
  *   version:    the newest it speaks, and the oldest: between two nodes it is the newest that both
@@ -48,16 +48,6 @@ struct hello {
 
 /* ---- ours ------------------------------------------------------------------------------------ */
 
-static void pack_connected(struct cluster *c, struct pack *p)
-{
-    uint32_t n = METRIC_READ(c->n_peers), n_connected = 0;
-
-    for (uint32_t i = 0; i < n; i++) n_connected += c->peers[i].link != PEER_DOWN;
-    pack_u8(p, (uint8_t)n_connected);
-    for (uint32_t i = 0; i < n; i++)
-        if (c->peers[i].link != PEER_DOWN) pack_u64(p, c->peers[i].id);
-}
-
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
 {
     const struct cluster_settings *s = &c->settings;
@@ -85,14 +75,19 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_bytes(&p, nonce, 16);
     pack_text(&p, r->node_id);
     pack_text(&p, s->host);
-    pack_connected(c, &p);
+    uint8_t n_connected = 0;
+
+    for (uint32_t i = 0; i < c->n_peers; i++) n_connected += c->peers[i].link != PEER_DOWN;
+    pack_u8(&p, n_connected);
+    for (uint32_t i = 0; i < c->n_peers; i++)
+        if (c->peers[i].link != PEER_DOWN) pack_u64(&p, c->peers[i].id);
     return packed(&p).bytes;
 }
 
 /* ---- theirs ---------------------------------------------------------------------------------- */
 
-static int parse(const struct cluster *c, struct slice payload, struct hello *ret,
-                 struct error *error)
+static int hello_parse(const struct cluster *c, struct slice payload, struct hello *ret,
+                       struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint16_t newest, oldest;
@@ -160,7 +155,7 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
         named != NULL && named->id != h->id ? peer_of_id(c, named->id) : NULL;
 
     if (members_state(c->members, h->id) == MEMBER_REMOVED) {
-        /* It was down when that happened: it is let in, and told so (peer.c). */
+        /* It was down when that happened: it is let in, and told so (gossip.c). */
         if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_GONE)) return 0;
         return error_set(error, LOOM_E_INVALID,
                          "'%s' (%016" PRIx64
@@ -177,7 +172,7 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
     return 0;
 }
 
-static int check(struct cluster *c, const struct hello *h, struct error *error)
+static int hello_check(struct cluster *c, const struct hello *h, struct error *error)
 {
     char ours[ID_TEXT_BYTES], theirs[ID_TEXT_BYTES];
     int rc;
@@ -214,10 +209,10 @@ static int check(struct cluster *c, const struct hello *h, struct error *error)
 
 /* ---- two connections ------------------------------------------------------------------------- */
 
-/* stays - is the new connection better than the one there is?  Both sides must come to the same
- * answer, each from what it knows, or both connections are closed. */
-static bool stays(const struct cluster *c, const struct peer *peer, const struct hello *h,
-                  bool dialled, uint64_t now_ms)
+/* new_link_wins - is the new connection better than the one there is?  Both sides must come to the
+ * same answer, each from what it knows, or both connections are closed. */
+static bool new_link_wins(const struct cluster *c, const struct peer *peer, const struct hello *h,
+                          bool dialled, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - peer->connected_ms;
 
@@ -230,7 +225,7 @@ static bool stays(const struct cluster *c, const struct peer *peer, const struct
     return !h->has_us && age_ms >= SETTLED_MS;
 }
 
-static void note(struct cluster *c, struct peer *peer, const struct hello *h, bool dialled)
+static void hello_record(struct cluster *c, struct peer *peer, const struct hello *h, bool dialled)
 {
     pthread_mutex_lock(&c->lock);
     memcpy(peer->uuid, h->uuid, 16);
@@ -256,7 +251,8 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
     struct hello h;
     struct peer *peer;
 
-    if (parse(c, payload, &h, error) != 0 || check(c, &h, error) != 0) return CLUSTER_MEET_REFUSED;
+    if (hello_parse(c, payload, &h, error) != 0 || hello_check(c, &h, error) != 0)
+        return CLUSTER_MEET_REFUSED;
     peer = peer_place(c, h.id, now_ms);
     if (peer == NULL) {
         error_set(error, LOOM_E_LIMIT, "'%s' is one node too many: the limit is %u", h.name,
@@ -264,15 +260,16 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
         return CLUSTER_MEET_REFUSED;
     }
     *ret_peer = peer->index;
-    if (peer->link != PEER_DOWN && !stays(c, peer, &h, dialled, now_ms)) return CLUSTER_MEET_SECOND;
-    note(c, peer, &h, dialled);
+    if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, dialled, now_ms))
+        return CLUSTER_MEET_SECOND;
+    hello_record(c, peer, &h, dialled);
     return CLUSTER_MEET_KEEP;
 }
 
 /* ---- the secret ------------------------------------------------------------------------------ */
 
-static void prove(const struct cluster *c, uint64_t from, uint64_t to, const uint8_t nonce[16],
-                  uint8_t ret[PROOF_BYTES])
+static void compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
+                          const uint8_t nonce[16], uint8_t ret[PROOF_BYTES])
 {
     const char *secret = c->settings.secret;
     char text[sizeof PROOF_LABEL + 32];
@@ -283,7 +280,7 @@ static void prove(const struct cluster *c, uint64_t from, uint64_t to, const uin
     pack_u64(&p, from);
     pack_u64(&p, to);
     pack_bytes(&p, nonce, 16);
-    /* NULL: the library has no memory, or no SHA-256.  Then nobody is believed. */
+    /* NULL: the library has no memory, or no SHA-256.  Then no peer is believed. */
     if (HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
              packed(&p).bytes, ret, &n) == NULL)
         memset(ret, 0, PROOF_BYTES);
@@ -295,7 +292,7 @@ void hello_prove(struct cluster *c, struct peer *peer)
     const uint8_t what = BOOTSTRAP_SAYS_PROOF;
     const struct slice parts[] = {slice_of(&what, 1), slice_of(proof, sizeof proof)};
 
-    prove(c, c->replica->self, peer->id, peer->nonce, proof);
+    compute_proof(c, c->replica->self, peer->id, peer->nonce, proof);
     link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
 }
 
@@ -308,7 +305,7 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, 
     if (c->settings.secret == NULL || peer_is_linked(peer)) return 0;
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
         if (memcmp(c->nonces[i], spent, 16) == 0) continue;
-        prove(c, peer->id, c->replica->self, c->nonces[i], right);
+        compute_proof(c, peer->id, c->replica->self, c->nonces[i], right);
         if (!bytes_equal_secret(proof, slice_of(right, sizeof right)) ||
             memcmp(right, none, sizeof none) == 0)
             continue;

@@ -4,7 +4,7 @@
  *
  * It asks any member, again and again; that one has the registry's leader add it, or let it take
  * the place of the member that had its name (whose disk is gone).  Members send their registry to
- * who asks; once it stands in there, the folder belongs to the cluster.
+ * the node that asks; once it stands in there, the folder belongs to the cluster.
  */
 
 #include <inttypes.h>
@@ -19,7 +19,7 @@
 
 /* ---- asking ---------------------------------------------------------------------------------- */
 
-static void ask(struct cluster *c, struct peer *peer)
+static void join_ask(struct cluster *c, struct peer *peer)
 {
     const struct founder self = founder_of_self(c);
     char at[2 * CLUSTER_NAME_BYTES + 64];
@@ -29,8 +29,8 @@ static void ask(struct cluster *c, struct peer *peer)
     peer_tell(peer, LINK_JOIN, packed(&p));
 }
 
-/* regroup - the folder is empty but made for another number of groups. */
-static void regroup(struct cluster *c, const struct peer *peer)
+/* adopt_group_count - the folder is empty but made for another number of groups. */
+static void adopt_group_count(struct cluster *c, const struct peer *peer)
 {
     struct replica *r = c->replica;
     uint32_t n_mine = r->n_groups;
@@ -55,9 +55,9 @@ static void regroup(struct cluster *c, const struct peer *peer)
     replica_broken(r, &error);
 }
 
-/* choose - a member to ask, another one each time; NULL: nobody belongs to a cluster, or they do to
- * different ones. */
-static struct peer *choose(struct cluster *c, uint64_t turn)
+/* choose_member - a member to ask, another one each time; NULL: no peer belongs to a cluster, or
+ * they do to different ones. */
+static struct peer *choose_member(struct cluster *c, uint64_t turn)
 {
     struct peer *members[CLUSTER_NODES_MAX];
     uint32_t n = cluster_n_peers(c), n_members = 0;
@@ -76,9 +76,9 @@ static struct peer *choose(struct cluster *c, uint64_t turn)
     return n_members > 0 ? members[turn % n_members] : NULL;
 }
 
-/* registered - the registry has us: ret says who was there then.  Successors share a name with
+/* is_registered - the registry has us: ret says who was there then.  Successors share a name with
  * those they follow; the latter are left out. */
-static bool registered(struct cluster *c, const struct peer *peer, struct roster *ret)
+static bool is_registered(struct cluster *c, const struct peer *peer, struct roster *ret)
 {
     const struct members *m = c->members;
     bool found;
@@ -99,17 +99,17 @@ static bool registered(struct cluster *c, const struct peer *peer, struct roster
 
 void join_turn(struct cluster *c, uint64_t now_ms)
 {
-    struct peer *peer = choose(c, now_ms / ASK_EVERY_MS);
+    struct peer *peer = choose_member(c, now_ms / ASK_EVERY_MS);
     struct roster *roster;
 
     if (peer == NULL) return;
     if (peer->n_groups != c->replica->n_groups) {
-        regroup(c, peer);
+        adopt_group_count(c, peer);
         return;
     }
     roster = mem_alloc(MEM_OTHER, sizeof *roster);
     if (roster == NULL) return;
-    if (registered(c, peer, roster)) {
+    if (is_registered(c, peer, roster)) {
         roster_sort(roster);
         const char *why = roster_why(roster);
 
@@ -119,7 +119,7 @@ void join_turn(struct cluster *c, uint64_t now_ms)
             LOG_INFO("cluster", "this node is a member of the cluster of '%s' now", peer->name);
     } else if (now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + ASK_EVERY_MS;
-        ask(c, peer);
+        join_ask(c, peer);
     }
     mem_free(MEM_OTHER, roster);
 }
@@ -142,10 +142,10 @@ static void say_no(struct peer *peer, const struct error *error)
     peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
 }
 
-/* answer - what is to become of it: *ret is to be proposed (0), it is a member already (1), or no,
- * for which error has the reason. */
-static int answer(struct cluster *c, const struct founder *founder, struct members_command *ret,
-                  struct error *error)
+/* join_decide - what is to become of it: *ret is to be proposed (0), it is a member already (1), or
+ * no, for which error has the reason. */
+static int join_decide(struct cluster *c, const struct founder *founder,
+                       struct members_command *ret, struct error *error)
 {
     const struct members_node *named = members_named(c->members, founder->name);
     const struct peer *holder;
@@ -190,7 +190,7 @@ int join_heard(struct cluster *c, struct peer *peer, struct slice payload, uint6
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || metadata_epoch(c) == 0)
         return 0; /* it asks again */
     pthread_mutex_lock(&c->lock);
-    rc = answer(c, &founder, &command, &why);
+    rc = join_decide(c, &founder, &command, &why);
     pthread_mutex_unlock(&c->lock);
     if (rc == 1) {
         peer_send_members(c, peer, now_ms);

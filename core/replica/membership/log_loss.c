@@ -2,10 +2,10 @@
  * that were said to be on disk were not.
  *
  *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_HAVE | u16 n | n x (u64 term | u64 last)    of every group
- *              u8 BOOTSTRAP_SAYS_LOG_LOST | u16 group | u64 index           you had so much: stop
+ *                   u8 BOOTSTRAP_SAYS_LOG_LOST | u16 group | u64 index      you had so much: stop
  *
  * What a leader has counted, to commit, must stay where it was counted: a node that came back
- * without it could elect, with others like it, somebody who does not have it either.  So each
+ * without it could elect, with others like it, a leader that does not have it either.  So each
  * leader keeps what it knew of a peer when their connection began.  Everything before that was
  * acknowledged on an earlier one, hence durable then; if the peer, asked nothing yet on the new
  * one, says that it holds less, and no later term has replaced it, its disk has lost it.  It then
@@ -15,7 +15,7 @@
  *
  * Where sync is interval or never, nodes acknowledge what is not on disk, and the operator has
  * agreed to that.  The engine of a leader would wait for ever for what it thinks the peer has; so
- * it hands over, and whoever leads next begins anew with the peer.
+ * it hands over, and the next leader begins anew with the peer.
  */
 
 #include <inttypes.h>
@@ -71,7 +71,7 @@ void log_loss_say(struct cluster *c, struct peer *peer)
     peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
-static void accuse(struct peer *peer, uint32_t group, uint64_t last, uint64_t index)
+static void log_loss_accuse(struct peer *peer, uint32_t group, uint64_t last, uint64_t index)
 {
     char at[16];
     struct pack p = pack_into(at, sizeof at);
@@ -84,18 +84,6 @@ static void accuse(struct peer *peer, uint32_t group, uint64_t last, uint64_t in
     pack_u16(&p, (uint16_t)group);
     pack_u64(&p, index);
     peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
-}
-
-/* leads_still - in the term in which the peer's acknowledgements were counted. */
-static bool leads_still(struct group *group, uint64_t term)
-{
-    bool leads;
-
-    pthread_mutex_lock(&group->lock);
-    leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER &&
-            adapter_term(group->adapter) == term;
-    pthread_mutex_unlock(&group->lock);
-    return leads;
 }
 
 /* another_voter - than the peer and ourselves, that is there; 0: none. */
@@ -130,13 +118,18 @@ static void begin_anew(struct cluster *c, const struct peer *peer, uint32_t i)
     if (rc != 0) LOG_WARN("cluster", "%s", error.text);
 }
 
-static void found(struct cluster *c, struct peer *peer, uint32_t i, uint64_t last)
+static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uint64_t last)
 {
+    struct group *group = cluster_group_at(c, i);
     uint64_t index = peer->acked[i].index;
 
-    if (!leads_still(cluster_group_at(c, i), peer->acked[i].term)) return;
+    pthread_mutex_lock(&group->lock);
+    bool leads_still = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER &&
+                       adapter_term(group->adapter) == peer->acked[i].term;
+    pthread_mutex_unlock(&group->lock);
+    if (!leads_still) return;
     if (METRIC_READ(c->replica->sync) == LOG_SYNC_ALWAYS) {
-        accuse(peer, i, last, index);
+        log_loss_accuse(peer, i, last, index);
         return;
     }
     LOG_WARN("cluster",
@@ -158,14 +151,15 @@ int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struc
         uint64_t term = unpack_u64(u), last = unpack_u64(u);
         struct acked *acked = &peer->acked[i];
 
-        if (acked->index > 0 && term <= acked->term && last < acked->index) found(c, peer, i, last);
+        if (acked->index > 0 && term <= acked->term && last < acked->index)
+            log_loss_found(c, peer, i, last);
         acked->index = 0; /* from here on the connection's own words count */
     }
     return 0;
 }
 
-/* Without it: any peer that garbles its numbers ends this node.  Whoever accuses us answers what we
- * said when the connection began. */
+/* Without it: any peer that garbles its numbers ends this node.  A leader that accuses us answers
+ * what we said when the connection began. */
 static bool is_slander(const struct cluster *c, const struct peer *peer, uint32_t group,
                        uint64_t index)
 {

@@ -16,7 +16,7 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, 
 void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);
 int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
                       struct error *error);
-void peer_gossip(struct cluster *c, uint64_t now_ms); /* to everybody, when due */
+void peer_gossip(struct cluster *c, uint64_t now_ms); /* to all peers, when due */
 /* peer_send_members - our registry, unless it was sent a moment ago. */
 void peer_send_members(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* peer_most_are_here - are we connected with so many nodes that, with us, they are more than half

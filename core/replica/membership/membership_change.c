@@ -1,4 +1,5 @@
-/* membership_change.c - members of groups come and go, one step at a time, and leaders go home.
+/* membership_change.c - members of groups come and go, one step at a time, and leadership moves to
+ * the preferred node.
  *
  * For each group that is led here, what its configuration says is compared with what the ring
  * wants, and the first of these steps that is due is taken:
@@ -10,7 +11,7 @@
  *   all that are wanted vote     one that is not is removed; this node hands over first, and the
  *                                next leader removes it
  *
- * Nobody else is removed before whoever takes its place votes.  (One that never comes back only
+ * No other voter is removed before its successor votes.  (One that never comes back only
  * makes a majority larger: of three voters without it two are needed as well, of four three.)  The
  * engine refuses what is not safe (adapter_change.c); then it is tried again.
  */
@@ -26,7 +27,7 @@
 #define STEPS_MAX 4u             /* changes in one turn */
 #define PREFERRED_AFTER_MS 2000u /* it has been possible for so long */
 #define TRANSFER_EVERY_MS 200u
-#define PREFERRED_LAG 100u /* entries that whoever takes over may lack */
+#define PREFERRED_LAG 100u /* entries that the next leader may lack */
 #define ASK_EVERY_MS 2000u
 #define SILENT_ELECTIONS 4u /* election timeouts without a leader's word */
 
@@ -54,7 +55,7 @@ static uint64_t answered_ms(const struct group *group, uint64_t id, uint64_t ter
     return check_may_lead(group, id) ? group->member->lease.echoes[peer->index].ms : 0;
 }
 
-static bool look_at(struct group *group, struct group_view *ret)
+static bool view_group(struct group *group, struct group_view *ret)
 {
     if (group->member == NULL || !member_leads(group)) return false;
     pthread_mutex_lock(&group->lock);
@@ -73,14 +74,15 @@ static bool look_at(struct group *group, struct group_view *ret)
     return leads;
 }
 
-static bool has(const uint64_t *ids, uint32_t n, uint64_t id)
+static bool ids_contain(const uint64_t *ids, uint32_t n, uint64_t id)
 {
     for (uint32_t i = 0; i < n; i++)
         if (ids[i] == id) return true;
     return false;
 }
 
-static const struct adapter_member *find(const struct adapter_config *config, uint64_t id)
+static const struct adapter_member *config_find_member(const struct adapter_config *config,
+                                                       uint64_t id)
 {
     for (uint32_t i = 0; i < config->n; i++)
         if (config->members[i].id == id) return &config->members[i];
@@ -103,10 +105,10 @@ static bool can_lead(struct cluster *c, uint64_t id)
     return peer_is_linked(peer) && !peer->stopping;
 }
 
-/* answers - does it still?  Its link may be dead without our knowing.  Who hands over to a node
- * that is cut off serves nobody for an election timeout, and then tries again. */
-static bool answers(const struct cluster *c, const struct group_view *view, uint32_t i,
-                    uint64_t now_ms)
+/* still_answers - does it still?  Its link may be dead without our knowing.  A leader that hands
+ * over to a node that is cut off serves no client for an election timeout, and then tries again. */
+static bool still_answers(const struct cluster *c, const struct group_view *view, uint32_t i,
+                          uint64_t now_ms)
 {
     return view->sent_ms[i] + c->settings.election_ms >= now_ms;
 }
@@ -116,15 +118,15 @@ static bool is_done(const struct group_view *view, const uint64_t *want, uint32_
     if (view->config.n != n_want) return false;
     for (uint32_t i = 0; i < n_want; i++)
         if (view->config.members[i].role != ADAPTER_VOTER ||
-            !has(want, n_want, view->config.members[i].id))
+            !ids_contain(want, n_want, view->config.members[i].id))
             return false;
     return true;
 }
 
 /* ---- one step -------------------------------------------------------------------------------- */
 
-static int step(struct turn *t, struct group *group, enum adapter_change change,
-                const struct adapter_member *member)
+static int membership_step(struct turn *t, struct group *group, enum adapter_change change,
+                           const struct adapter_member *member)
 {
     static const char *const names[] = {"joins", "catches up in", "votes in", "leaves"};
     struct error error;
@@ -148,16 +150,16 @@ static bool membership_standby(struct turn *t, struct group *group, const struct
 {
     const struct adapter_member *member = &view->config.members[i];
 
-    if (!wanted) return step(t, group, ADAPTER_REMOVE, member) == 0;
+    if (!wanted) return membership_step(t, group, ADAPTER_REMOVE, member) == 0;
     if (!is_linked(t->c, member->id)) return false;
     switch (view->catching[i]) {
     case ADAPTER_CATCH_RUNNING: return true;
     case ADAPTER_CATCH_FINISHED:
-        if (step(t, group, ADAPTER_PROMOTE, member) != LOOM_E_STATE) return true;
+        if (membership_step(t, group, ADAPTER_PROMOTE, member) != LOOM_E_STATE) return true;
         break;
     default: break;
     }
-    step(t, group, ADAPTER_CATCH_UP, member);
+    membership_step(t, group, ADAPTER_CATCH_UP, member);
     return true;
 }
 
@@ -182,7 +184,7 @@ static bool remove_lost(struct turn *t, struct group *group, const struct group_
 
         if (member->role == ADAPTER_VOTER && member->id != t->c->replica->self &&
             !is_linked(t->c, member->id) && is_replaced(t->c, member->id))
-            return step(t, group, ADAPTER_REMOVE, member) == 0;
+            return membership_step(t, group, ADAPTER_REMOVE, member) == 0;
     }
     return false;
 }
@@ -211,18 +213,21 @@ static bool add_missing(struct turn *t, struct group *group, const struct group_
     for (uint32_t i = 0; i < n_want && t->n_moving < MOVING_MAX; i++) {
         struct adapter_member member = {.id = want[i]};
 
-        if (find(&view->config, want[i]) != NULL || !is_linked(t->c, want[i])) continue;
+        if (config_find_member(&view->config, want[i]) != NULL || !is_linked(t->c, want[i]))
+            continue;
         name_of(t->c, &view->config, want[i], member.address);
-        if (member.address[0] == '\0' || step(t, group, ADAPTER_ADD, &member) != 0) continue;
+        if (member.address[0] == '\0' || membership_step(t, group, ADAPTER_ADD, &member) != 0)
+            continue;
         t->n_moving++;
         return true;
     }
     return false;
 }
 
-/* best - the voter among ids (NULL: of all) that is closest to having everything; 0: none. */
-static uint64_t best(struct cluster *c, const struct group_view *view, const uint64_t *ids,
-                     uint32_t n, uint64_t now_ms)
+/* best_successor - the voter among ids (NULL: of all) that is closest to having everything; 0:
+ * none. */
+static uint64_t best_successor(struct cluster *c, const struct group_view *view,
+                               const uint64_t *ids, uint32_t n, uint64_t now_ms)
 {
     uint64_t best_id = 0, best_match = 0;
 
@@ -230,8 +235,8 @@ static uint64_t best(struct cluster *c, const struct group_view *view, const uin
         const struct adapter_member *member = &view->config.members[i];
 
         if (member->role != ADAPTER_VOTER || member->id == c->replica->self ||
-            (ids != NULL && !has(ids, n, member->id)) || !can_lead(c, member->id) ||
-            !answers(c, view, i, now_ms))
+            (ids != NULL && !ids_contain(ids, n, member->id)) || !can_lead(c, member->id) ||
+            !still_answers(c, view, i, now_ms))
             continue;
         if (best_id != 0 && view->match[i] <= best_match) continue;
         best_id = member->id;
@@ -262,23 +267,23 @@ static bool remove_extra(struct turn *t, struct group *group, const struct group
     struct cluster *c = t->c;
 
     for (uint32_t i = 0; i < n_want; i++) {
-        const struct adapter_member *member = find(&view->config, want[i]);
+        const struct adapter_member *member = config_find_member(&view->config, want[i]);
 
         if (member == NULL || member->role != ADAPTER_VOTER) return false;
     }
     for (uint32_t i = 0; i < view->config.n; i++) {
         const struct adapter_member *member = &view->config.members[i];
 
-        if (member->id == c->replica->self || has(want, n_want, member->id)) continue;
+        if (member->id == c->replica->self || ids_contain(want, n_want, member->id)) continue;
         if (extra == NULL || !is_linked(c, member->id)) extra = member;
     }
-    if (extra != NULL) return step(t, group, ADAPTER_REMOVE, extra) == 0;
-    if (has(want, n_want, c->replica->self) || t->now_ms < c->reconciler->next_transfer_ms)
+    if (extra != NULL) return membership_step(t, group, ADAPTER_REMOVE, extra) == 0;
+    if (ids_contain(want, n_want, c->replica->self) || t->now_ms < c->reconciler->next_transfer_ms)
         return false;
-    return hand_over(c, group, best(c, view, want, n_want, t->now_ms), t->now_ms);
+    return hand_over(c, group, best_successor(c, view, want, n_want, t->now_ms), t->now_ms);
 }
 
-/* ---- going home ------------------------------------------------------------------------------ */
+/* ---- the preferred leader -------------------------------------------------------------------- */
 
 static bool may_transfer_to_preferred(struct cluster *c, const struct group_view *view,
                                       uint64_t preferred, uint64_t now_ms)
@@ -288,7 +293,8 @@ static bool may_transfer_to_preferred(struct cluster *c, const struct group_view
     if (metadata_state(c, preferred) != MEMBER_ACTIVE) return false;
     for (uint32_t i = 0; i < view->config.n; i++)
         if (view->config.members[i].id == preferred)
-            return view->config.members[i].role == ADAPTER_VOTER && answers(c, view, i, now_ms) &&
+            return view->config.members[i].role == ADAPTER_VOTER &&
+                   still_answers(c, view, i, now_ms) &&
                    view->last - view->match[i] <= PREFERRED_LAG;
     return false;
 }
@@ -314,12 +320,13 @@ static void transfer_to_preferred(struct turn *t, struct group *group,
 
 /* ---- all groups ------------------------------------------------------------------------------ */
 
-static bool wished(struct turn *t, struct group *group, const struct group_view *view)
+static bool transfer_as_asked(struct turn *t, struct group *group, const struct group_view *view)
 {
     uint64_t id =
         __atomic_exchange_n(&t->c->reconciler->changes[group->index].wish, 0, __ATOMIC_RELAXED);
 
-    if (id == 0 || id == t->c->replica->self || find(&view->config, id) == NULL) return false;
+    if (id == 0 || id == t->c->replica->self || config_find_member(&view->config, id) == NULL)
+        return false;
     return hand_over(t->c, group, id, t->now_ms);
 }
 
@@ -329,10 +336,11 @@ static void membership_group(struct turn *t, struct group *group, const struct g
     const uint64_t *want;
     uint32_t n_want = reconciler_wants(t->c, group->index, &want);
 
-    if (wished(t, group, view) || n_want == 0 || remove_lost(t, group, view)) return;
+    if (transfer_as_asked(t, group, view) || n_want == 0 || remove_lost(t, group, view)) return;
     for (uint32_t i = 0; i < view->config.n; i++)
         if (view->config.members[i].role == ADAPTER_STANDBY &&
-            membership_standby(t, group, view, i, has(want, n_want, view->config.members[i].id)))
+            membership_standby(t, group, view, i,
+                               ids_contain(want, n_want, view->config.members[i].id)))
             return;
     if (add_missing(t, group, view, want, n_want)) return;
     if (remove_extra(t, group, view, want, n_want)) return;
@@ -346,7 +354,7 @@ static uint32_t count_moving(struct cluster *c)
     struct group_view view;
 
     for (uint32_t i = 0; i < c->n_all; i++) {
-        if (!look_at(cluster_group_at(c, i), &view)) continue;
+        if (!view_group(cluster_group_at(c, i), &view)) continue;
         for (uint32_t k = 0; k < view.config.n; k++)
             if (view.config.members[k].role == ADAPTER_STANDBY &&
                 is_linked(c, view.config.members[k].id)) {
@@ -357,7 +365,7 @@ static uint32_t count_moving(struct cluster *c)
     return n_moving;
 }
 
-/* has_heir - somebody could take it, and may answer soon. */
+/* has_heir - a voter could take it, and may answer soon. */
 static bool has_heir(struct cluster *c, const struct group_view *view)
 {
     for (uint32_t i = 0; i < view->config.n; i++)
@@ -368,7 +376,7 @@ static bool has_heir(struct cluster *c, const struct group_view *view)
 }
 
 /* give_everything - to the best voter of each group; returns how many groups are still led here
- * that somebody could take. */
+ * that a voter could take. */
 static uint32_t give_everything(struct cluster *c, uint64_t now_ms)
 {
     uint32_t n = 0;
@@ -386,11 +394,11 @@ static uint32_t give_everything(struct cluster *c, uint64_t now_ms)
         }
         pthread_mutex_unlock(&group->lock);
         if (!leads) continue;
-        if (transferring || !look_at(group, &view)) {
+        if (transferring || !view_group(group, &view)) {
             n += transferring;
             continue;
         }
-        to = best(c, &view, NULL, 0, now_ms);
+        to = best_successor(c, &view, NULL, 0, now_ms);
         if (to != 0) hand_over(c, group, to, now_ms);
         n += to != 0 || has_heir(c, &view);
     }
@@ -414,7 +422,7 @@ void membership_turn(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < c->n_all && t.n_steps < STEPS_MAX; i++) {
         struct group *group = cluster_group_at(c, (first + i) % c->n_all);
 
-        if (look_at(group, &view)) membership_group(&t, group, &view, at_once);
+        if (view_group(group, &view)) membership_group(&t, group, &view, at_once);
         else if (!at_once) c->reconciler->changes[group->index].preferred_since_ms = 0;
     }
 }
@@ -433,7 +441,7 @@ size_t membership_report(struct cluster *c, char *at, size_t room)
         const uint64_t *want = NULL;
         uint32_t n_want = reconciler_wants(c, i, &want), n_ids;
 
-        if (!look_at(cluster_group_at(c, i), &view)) continue;
+        if (!view_group(cluster_group_at(c, i), &view)) continue;
         n_ids = view.config.n < RECONCILE_MEMBERS_MAX ? view.config.n : RECONCILE_MEMBERS_MAX;
         pack_u16(&p, (uint16_t)i);
         pack_u64(&p, view.term);
@@ -469,7 +477,7 @@ static bool is_remainder(struct cluster *c, uint32_t i, uint64_t now_ms)
     uint32_t n_want = reconciler_wants(c, i, &want);
     bool remainder;
 
-    if (n_want == 0 || has(want, n_want, c->replica->self)) return false;
+    if (n_want == 0 || ids_contain(want, n_want, c->replica->self)) return false;
     pthread_mutex_lock(&group->lock);
     remainder =
         group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
@@ -502,9 +510,10 @@ static bool is_out(struct group *group, uint64_t id)
     struct error error;
 
     adapter_config_now(group->adapter, &now);
-    return find(&now, id) == NULL &&
+    return config_find_member(&now, id) == NULL &&
            adapter_config_committed(group->adapter, group->commit, &payload) > 0 &&
-           adapter_config_decode(payload, &committed, &error) == 0 && find(&committed, id) == NULL;
+           adapter_config_decode(payload, &committed, &error) == 0 &&
+           config_find_member(&committed, id) == NULL;
 }
 
 void membership_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)

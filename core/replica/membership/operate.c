@@ -21,7 +21,8 @@ static uint64_t node_named(struct cluster *c, const char *name, struct error *er
     return id;
 }
 
-static int propose(struct cluster *c, const struct members_command *command, struct error *error)
+static int operator_propose(struct cluster *c, const struct members_command *command,
+                            struct error *error)
 {
     char bytes[MEMBERS_COMMAND_BYTES];
     int n = members_command_encode(command, bytes, error);
@@ -31,16 +32,6 @@ static int propose(struct cluster *c, const struct members_command *command, str
     return error_set(error, LOOM_E_STATE,
                      "the metadata group has no leader that can be reached: "
                      "try again, or on another node");
-}
-
-static void audit(struct cluster *c, const char *what, const char *name)
-{
-    struct members_command command = {.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
-    struct error error;
-
-    snprintf(command.text, sizeof command.text, "%s %s, asked at %s", what, name,
-             c->replica->node_id);
-    propose(c, &command, &error);
 }
 
 int cluster_leave(struct cluster *c, const char *name, struct error *error)
@@ -57,9 +48,13 @@ int cluster_leave(struct cluster *c, const char *name, struct error *error)
     if (n_left == 0)
         return error_set(error, LOOM_E_STATE, "'%s' is the last one: somebody must hold the data",
                          name);
-    rc = propose(c, &command, error);
-    if (rc == 0) audit(c, "remove", name);
-    return rc;
+    rc = operator_propose(c, &command, error);
+    if (rc != 0) return rc;
+    command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
+    snprintf(command.text, sizeof command.text, "remove %s, asked at %s", name,
+             c->replica->node_id);
+    operator_propose(c, &command, &(struct error){0});
+    return 0;
 }
 
 int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct error *error)

@@ -2,7 +2,7 @@
  *
  * Everything here is retried: a step that the engine refuses, a message that is lost, a leader that
  * is gone.  What is decided follows from the registry and from the groups' own configurations, so
- * whoever leads next goes on where the last one stopped.
+ * the next leader goes on where the last one stopped.
  */
 #include "core/replica/membership/reconciler.h"
 
@@ -29,9 +29,9 @@ void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 
 /* ---- where groups belong --------------------------------------------------------------------- */
 
-/* place - once for each registry.  Not while it is being made: it names some of the founders only,
- * and the others would lose their groups. */
-static void place(struct cluster *c)
+/* place_groups - once for each registry.  Not while it is being made: it names some of the founders
+ * only, and the others would lose their groups. */
+static void place_groups(struct cluster *c)
 {
     struct reconciler *s = c->reconciler;
     const struct roster *roster = bootstrap_roster(c);
@@ -58,7 +58,7 @@ static void place(struct cluster *c)
     pthread_mutex_unlock(&c->lock);
 }
 
-/* is_fresh - nobody who is linked knows a newer registry. */
+/* is_fresh - no linked peer knows a newer registry. */
 static bool is_fresh(struct cluster *c)
 {
     uint32_t n = cluster_n_peers(c);
@@ -91,7 +91,7 @@ static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
     pthread_mutex_unlock(&c->lock);
 }
 
-static void report(struct cluster *c, uint64_t now_ms)
+static void send_report(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
     char *at;
@@ -112,7 +112,7 @@ static void report(struct cluster *c, uint64_t now_ms)
     mem_free(MEM_BUFFER, at);
 }
 
-/* check_file - what was read at the start may be of another cluster, if somebody copies files. */
+/* check_file - what was read at the start may be of another cluster, if files were copied. */
 static void check_file(struct cluster *c)
 {
     c->reconciler->checked = true;
@@ -123,7 +123,7 @@ static void check_file(struct cluster *c)
     pthread_mutex_unlock(&c->lock);
 }
 
-/* say_removed - so that somebody who looks at this node's log understands it. */
+/* say_removed - so that an operator who reads this node's log understands it. */
 static void say_removed(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
@@ -140,8 +140,8 @@ void reconciler_turn(struct cluster *c, uint64_t now_ms)
     registry_turn(c, now_ms);
     if (now_ms < s->next_ms) return;
     s->next_ms = now_ms + RECONCILE_EVERY_MS;
-    place(c);
-    report(c, now_ms);
+    place_groups(c);
+    send_report(c, now_ms);
     registry_save(c, now_ms);
     say_removed(c, now_ms);
     if (!is_fresh(c)) return;
@@ -172,7 +172,7 @@ int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice 
     return 0;
 }
 
-static void drain(struct cluster *c, bool on)
+static void set_drained(struct cluster *c, bool on)
 {
     if (METRIC_READ(c->reconciler->drained) != on)
         LOG_INFO("cluster",
@@ -192,7 +192,7 @@ void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
             registry_propose(c, unpack_rest(u));
         return;
     case RECONCILE_REPORT: note_report(c, u, now_ms); return;
-    case RECONCILE_DRAIN: drain(c, unpack_u8(u) != 0); return;
+    case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
     case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;
     default: break;

@@ -4,14 +4,14 @@
  *   LINK_RECONCILE  u8 kind, then
  *     PROPOSE    a command of members.h, for the metadata group's leader
  *     REPORT     u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
- *                from a leader, of the groups that it leads, every second, to everybody
+ *                from a leader, of the groups that it leads, every second, to all peers
  *     ASK        u16 group | u64 when     am I still in it?
  *     GONE       u16 group | u64 when     no
  *     TRANSFER   u16 group | u64 id       hand it to this node
- *     HOLD       u16 group                do not send it home for a while
+ *     HOLD       u16 group                keep leading it for a while
  *     DRAIN      u8 on
  *     REBALANCE
- *     STAND      see force_new_cluster.c
+ *     LOG_ENDS   see force_new_cluster.c
  *     BARRIER, BARRIER_AT   see barrier.c
  */
 #ifndef CORE_REPLICA_MEMBERSHIP_RECONCILER_H
@@ -49,7 +49,7 @@ struct report {
 
 /* One group, as membership_change.c treats it. */
 struct membership_change {
-    uint64_t preferred_since_ms; /* since when its leader could be at home; 0: it cannot */
+    uint64_t preferred_since_ms; /* since when the preferred node could lead; 0: it cannot */
     uint64_t hold_until_ms;      /* an operator wants it where it is */
     uint64_t asked_ms;           /* whether we are still in it */
     uint64_t wish;               /* atomic: an operator wants this node to lead it; 0: none */
@@ -91,7 +91,7 @@ struct reconciler {
 
 /* reconciler_wants - where a group belongs; how many.  0: not known. */
 uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret);
-/* reconciler_preferred_leader - who should lead it; 0: nobody. */
+/* reconciler_preferred_leader - the node that should lead it; 0: none. */
 uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group);
 /* reconcile_tell - a message about a group, with n numbers of 64 bits: at most three. */
 void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,

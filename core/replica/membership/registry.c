@@ -143,7 +143,7 @@ static uint64_t absent_ms(struct cluster *c, uint64_t id, uint64_t now_ms)
     return 0;
 }
 
-static bool found(struct cluster *c, struct members_command *ret)
+static bool register_founders(struct cluster *c, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
     const struct roster *roster = bootstrap_roster(c);
@@ -163,7 +163,7 @@ static bool found(struct cluster *c, struct members_command *ret)
     return false;
 }
 
-static bool activate(struct cluster *c, struct members_command *ret)
+static bool activate_joined(struct cluster *c, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
 
@@ -175,8 +175,8 @@ static bool activate(struct cluster *c, struct members_command *ret)
     return false;
 }
 
-/* move - a member is at another address than the registry says. */
-static bool move(struct cluster *c, struct members_command *ret)
+/* update_address - a member is at another address than the registry says. */
+static bool update_address(struct cluster *c, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
 
@@ -196,8 +196,8 @@ static bool move(struct cluster *c, struct members_command *ret)
     return false;
 }
 
-/* replace - a member has been away for too long, and another node can take its groups. */
-static bool replace(struct cluster *c, uint64_t now_ms, struct members_command *ret)
+/* replace_absent - a member has been away for too long, and another node can take its groups. */
+static bool replace_absent(struct cluster *c, uint64_t now_ms, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
     uint32_t n_here = 0;
@@ -221,9 +221,9 @@ static bool replace(struct cluster *c, uint64_t now_ms, struct members_command *
     return found;
 }
 
-/* is_empty - no group has it as a member: every group's leader has said so lately, and knew that it
- * is to leave. */
-static bool is_empty(const struct cluster *c, uint64_t id, uint64_t now_ms)
+/* is_drained - no group has it as a member: every group's leader has said so lately, and knew that
+ * it is to leave. */
+static bool is_drained(const struct cluster *c, uint64_t id, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
@@ -241,7 +241,7 @@ static bool remove_drained(struct cluster *c, uint64_t now_ms, struct members_co
     const struct members *m = c->applied_members;
 
     for (uint32_t i = 0; i < m->n; i++)
-        if (m->all[i].state == MEMBER_LEAVING && is_empty(c, m->all[i].id, now_ms)) {
+        if (m->all[i].state == MEMBER_LEAVING && is_drained(c, m->all[i].id, now_ms)) {
             *ret = (struct members_command){.kind = MEMBERS_REMOVE, .id = m->all[i].id};
             return true;
         }
@@ -274,8 +274,9 @@ void registry_turn(struct cluster *c, uint64_t now_ms)
     if (s->proposed && s->proposed_epoch == c->applied_members->epoch)
         s->next_registry_ms = now_ms + REFUSED_PAUSE_MS;
     due = !(s->proposed && s->proposed_epoch == c->applied_members->epoch) &&
-          (found(c, &command) || activate(c, &command) || remove_drained(c, now_ms, &command) ||
-           move(c, &command) || replace(c, now_ms, &command));
+          (register_founders(c, &command) || activate_joined(c, &command) ||
+           remove_drained(c, now_ms, &command) || update_address(c, &command) ||
+           replace_absent(c, now_ms, &command));
     s->proposed = false;
     s->proposed_epoch = c->applied_members->epoch;
     pthread_mutex_unlock(&c->lock);

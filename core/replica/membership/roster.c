@@ -135,8 +135,8 @@ void founder_command(const struct founder *founder, struct members_command *ret)
         peer_address(founder->host, founder->client_port, ret->client, sizeof ret->client);
 }
 
-static int apply(struct members *members, const struct members_command *command,
-                 struct error *error)
+static int roster_apply(struct members *members, const struct members_command *command,
+                        struct error *error)
 {
     char bytes[MEMBERS_COMMAND_BYTES];
     int n = members_command_encode(command, bytes, error);
@@ -153,10 +153,10 @@ static int roster_members(const struct roster *f, struct members *ret, struct er
 
     memset(ret, 0, sizeof *ret);
     memcpy(command.cluster, f->id, 16);
-    rc = apply(ret, &command, error);
+    rc = roster_apply(ret, &command, error);
     for (uint32_t i = 0; rc == 0 && i < f->n; i++) {
         founder_command(&f->all[i], &command);
-        rc = apply(ret, &command, error);
+        rc = roster_apply(ret, &command, error);
     }
     return rc;
 }

@@ -3,7 +3,7 @@
  *   loomcache cluster 1
  *   state accepted               nothing, accepted, formed, started: see bootstrap.c;
  *                                alone: force_new_cluster.c
- *   single 81920                 where the log of a node of its own ended; not there: it was none
+ *   single 81920                 where the log of a standalone node ended; not there: it was none
  *   id 0123...                   of the cluster; with groups, replicas and members: one roster
  *   groups 16
  *   replicas 3
@@ -24,7 +24,7 @@
 #define ROSTER_REFUSED_MAX 64u /* the oldest is forgotten */
 #define ROSTER_BYTES_MAX (64u + CLUSTER_NODES_MAX * 300u)
 
-/* Who was there when this node's cluster was founded, or when it joined it. */
+/* The nodes that were there when this node's cluster was founded, or when it joined it. */
 struct founder {
     uint64_t id;
     uint8_t uuid[16];

@@ -4,7 +4,7 @@
 #include "core/replica/check/check.h"
 #include "core/replica/membership/reconciler.h"
 
-/* Who has no room for changes would refuse them for everybody, if it led. */
+/* A node that has no room for changes would refuse them for all clients, if it led. */
 bool reconciler_drained(const struct cluster *c)
 {
     return METRIC_READ(c->reconciler->drained) || !log_accepts(c->replica->log);
@@ -42,7 +42,7 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     bool leads;
 
     if (id != c->replica->self) return peer_reachable(peer_of_id(c, id));
-    pthread_mutex_lock(&group->lock); /* or did we lead it, and nobody does now? */
+    pthread_mutex_lock(&group->lock); /* or did we lead it, and no node does now? */
     leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&group->lock);
     return leads;
@@ -94,7 +94,7 @@ static void describe_members(const struct group *group, struct cluster_group *re
         ret->n_voters += config.members[i].role == ADAPTER_VOTER;
 }
 
-/* describe_reported - a group that this node is not in, or not any more (who is removed is not
+/* describe_reported - a group that this node is not in, or not any more (a removed member is not
  * always told): what its leader said last.  That does not tell learners from voters; while members
  * come and go there may be one too many. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
@@ -176,15 +176,6 @@ static void describe_node(struct founder node, struct cluster_node *ret)
     ret->peer_port = node.peer_port;
 }
 
-static void describe_peer(const struct peer *peer, uint64_t now_ms, struct cluster_node *ret)
-{
-    describe_node(founder_of_peer(peer), ret);
-    ret->linked = peer_is_linked(peer);
-    ret->phi = detector_phi(&peer->detector, now_ms);
-    ret->breaker = (uint32_t)METRIC_READ(peer->breaker.state);
-    ret->forwarded = METRIC_READ(peer->n_forwarded);
-}
-
 /* measure_lag - no lock is held. */
 static void measure_lag(struct cluster *c, struct cluster_node *all, size_t n)
 {
@@ -229,7 +220,11 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
         while (at < n && ret[at].id != peer->id) at++;
         if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == room)))
             continue;
-        describe_peer(peer, now_ms, &ret[at]);
+        describe_node(founder_of_peer(peer), &ret[at]);
+        ret[at].linked = peer_is_linked(peer);
+        ret[at].phi = detector_phi(&peer->detector, now_ms);
+        ret[at].breaker = (uint32_t)METRIC_READ(peer->breaker.state);
+        ret[at].forwarded = METRIC_READ(peer->n_forwarded);
         if (at == n) n++;
     }
     for (size_t i = 0; i < n; i++) {

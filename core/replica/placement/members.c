@@ -16,7 +16,7 @@ static bool is_on_ring(const struct members_node *member)
     return member->state == MEMBER_JOINING || member->state == MEMBER_ACTIVE;
 }
 
-static struct members_node *find(struct members *members, uint64_t id)
+static struct members_node *members_lookup(struct members *members, uint64_t id)
 {
     for (uint32_t i = 0; i < members->n; i++)
         if (members->all[i].id == id) return &members->all[i];
@@ -63,7 +63,7 @@ static bool is_known(const uint8_t *uuid)
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static int unknown(const struct members *members, uint64_t id, struct error *error)
+static int unknown_member(const struct members *members, uint64_t id, struct error *error)
 {
     return error_set(error, LOOM_E_STATE, "node %" PRIu64 " %s", id,
                      was_removed(members, id) ? "was removed" : "is not a member");
@@ -111,7 +111,8 @@ static int check_new(const struct members *members, const struct members_command
     return 0;
 }
 
-static void append(struct members *members, const struct members_command *c, const char *name)
+static void members_append(struct members *members, const struct members_command *c,
+                           const char *name)
 {
     struct members_node *member = &members->all[members->n++];
 
@@ -135,13 +136,13 @@ static int do_add(struct members *members, const struct members_command *c, stru
                          "the name '%s' is that of node %" PRIu64
                          ": replace that one, or remove it",
                          c->name, other->id);
-    append(members, c, c->name);
+    members_append(members, c, c->name);
     return 0;
 }
 
 static int do_replace(struct members *members, const struct members_command *c, struct error *error)
 {
-    struct members_node *old = find(members, c->old);
+    struct members_node *old = members_lookup(members, c->old);
     const struct members_node *heir = members_find(members, c->id);
     int rc;
 
@@ -149,7 +150,7 @@ static int do_replace(struct members *members, const struct members_command *c, 
         if (heir != NULL && is_on_ring(heir) && was_removed(members, c->old) &&
             !memcmp(heir->uuid, c->uuid, sizeof c->uuid))
             return 0; /* said again, after it was done and the old one has gone */
-        return unknown(members, c->old, error);
+        return unknown_member(members, c->old, error);
     }
     if (c->old == c->id)
         return error_set(error, LOOM_E_STATE, "node %" PRIu64 " cannot replace itself", c->id);
@@ -161,16 +162,16 @@ static int do_replace(struct members *members, const struct members_command *c, 
                          "node %" PRIu64 " ('%s') was replaced by node %" PRIu64, old->id,
                          old->name, heir->id);
     old->state = MEMBER_LEAVING;
-    append(members, c, old->name);
+    members_append(members, c, old->name);
     return 0;
 }
 
 static int do_activate(struct members *members, const struct members_command *c,
                        struct error *error)
 {
-    struct members_node *member = find(members, c->id);
+    struct members_node *member = members_lookup(members, c->id);
 
-    if (member == NULL) return unknown(members, c->id, error);
+    if (member == NULL) return unknown_member(members, c->id, error);
     if (member->state == MEMBER_LEAVING)
         return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is leaving", c->id,
                          member->name);
@@ -180,7 +181,7 @@ static int do_activate(struct members *members, const struct members_command *c,
     return 0;
 }
 
-/* Somebody must be left to hold the data. */
+/* One node must be left to hold the data. */
 static int check_last(const struct members *members, const struct members_node *member,
                       struct error *error)
 {
@@ -192,10 +193,10 @@ static int check_last(const struct members *members, const struct members_node *
 
 static int do_leave(struct members *members, const struct members_command *c, struct error *error)
 {
-    struct members_node *member = find(members, c->id);
+    struct members_node *member = members_lookup(members, c->id);
     int rc;
 
-    if (member == NULL) return unknown(members, c->id, error);
+    if (member == NULL) return unknown_member(members, c->id, error);
     if (member->state == MEMBER_LEAVING) return 0;
     rc = check_last(members, member, error);
     if (rc != 0) return rc;
@@ -214,10 +215,11 @@ static void remember_removed(struct members *members, uint64_t id)
 
 static int do_remove(struct members *members, const struct members_command *c, struct error *error)
 {
-    struct members_node *member = find(members, c->id), *end = members->all + members->n;
+    struct members_node *member = members_lookup(members, c->id), *end = members->all + members->n;
     int rc;
 
-    if (member == NULL) return was_removed(members, c->id) ? 0 : unknown(members, c->id, error);
+    if (member == NULL)
+        return was_removed(members, c->id) ? 0 : unknown_member(members, c->id, error);
     if (member->state == MEMBER_ACTIVE)
         return error_set(error, LOOM_E_STATE,
                          "node %" PRIu64 " ('%s') is active: it must leave "
@@ -234,9 +236,9 @@ static int do_remove(struct members *members, const struct members_command *c, s
 
 static int do_address(struct members *members, const struct members_command *c, struct error *error)
 {
-    struct members_node *member = find(members, c->id);
+    struct members_node *member = members_lookup(members, c->id);
 
-    if (member == NULL) return unknown(members, c->id, error);
+    if (member == NULL) return unknown_member(members, c->id, error);
     if (!strcmp(member->client, c->client) && !strcmp(member->peer, c->peer)) return 0;
     strcpy(member->client, c->client);
     strcpy(member->peer, c->peer);
@@ -253,7 +255,7 @@ static int do_audit(struct members *members, const struct members_command *c)
     return 0;
 }
 
-static void unbury(struct members *members, uint64_t id)
+static void forget_removed(struct members *members, uint64_t id)
 {
     uint32_t n = 0;
 
@@ -271,12 +273,12 @@ static int do_detach(struct members *members, const struct members_command *c)
         if (members->all[i].id != c->id) remember_removed(members, members->all[i].id);
     memset(members->all, 0, sizeof members->all);
     members->n = 0;
-    unbury(members, c->id);
+    forget_removed(members, c->id);
     memcpy(members->cluster, c->cluster, sizeof c->cluster);
     members->n_groups = c->n_groups;
     members->replicas = c->replicas;
     if (members->epoch < c->epoch) members->epoch = c->epoch;
-    append(members, c, c->name);
+    members_append(members, c, c->name);
     return do_audit(members, c);
 }
 

@@ -47,7 +47,7 @@ struct members_node {
     char peer[MEMBERS_ADDRESS_BYTES];
 };
 struct members_audit {
-    uint64_t at_ms; /* Unix time, of whoever said it */
+    uint64_t at_ms; /* Unix time, of the node that said it */
     char text[MEMBERS_TEXT_BYTES];
 };
 struct members { /* zeroed: no cluster yet.  About 80 KiB: not for a stack */
@@ -74,7 +74,7 @@ enum members_kind {
     MEMBERS_REPLACE, /* old, id, uuid, client, peer: takes over the name; the old one is LEAVING */
     MEMBERS_AUDIT,   /* at_ms, text */
     MEMBERS_DETACH /* cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms, text:
-                   * this node goes on alone, as another cluster; all others are removed */
+                    * this node goes on alone, as another cluster; all others are removed */
 };
 struct members_command { /* what the kind does not list is not looked at */
     enum members_kind kind;

@@ -6,7 +6,7 @@
  *     FOUND     16 cluster, 4 groups, 4 replicas        ACTIVATE, LEAVE, REMOVE   8 id
  *     ADD       8 id, 16 uuid, name, client, peer       ADDRESS   8 id, client, peer
  *     REPLACE   8 old, 8 id, 16 uuid, client, peer      AUDIT     8 Unix time in ms, text
- *     ALONE     16 cluster, 4 groups, 4 replicas, 8 epoch, then as ADD, then as AUDIT
+ *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, then as ADD, then as AUDIT
  *
  *   state     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 joined ever
  *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer
@@ -38,7 +38,7 @@ struct reader {
     const char *why;
 };
 
-static void get(struct reader *r, void *ret, size_t n)
+static void get_bytes(struct reader *r, void *ret, size_t n)
 {
     if (r->why == NULL && (size_t)(r->end - r->at) < n) r->why = "ends too early";
     if (r->why != NULL) {
@@ -53,11 +53,11 @@ static uint64_t get_number(struct reader *r, size_t n)
 {
     char bytes[8];
 
-    get(r, bytes, n);
+    get_bytes(r, bytes, n);
     return le_get(bytes, n);
 }
 
-static void wrong(struct reader *r, const char *why)
+static void reader_fail(struct reader *r, const char *why)
 {
     if (r->why == NULL) r->why = why;
 }
@@ -94,11 +94,11 @@ static void get_text(struct reader *r, char *ret, enum text_kind kind)
     size_t n = get_number(r, 2);
 
     ret[0] = '\0';
-    if (r->why == NULL && n >= text_rules[kind].bytes_max) wrong(r, text_rules[kind].why);
+    if (r->why == NULL && n >= text_rules[kind].bytes_max) reader_fail(r, text_rules[kind].why);
     if (r->why != NULL) return;
-    get(r, ret, n);
+    get_bytes(r, ret, n);
     ret[n] = '\0';
-    if (r->why == NULL && !text_is_fine(ret, n, kind)) wrong(r, text_rules[kind].why);
+    if (r->why == NULL && !text_is_fine(ret, n, kind)) reader_fail(r, text_rules[kind].why);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -200,10 +200,10 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
     struct members_command c = {0};
     unsigned parts;
 
-    if (get_number(&r, 1) != FORMAT) wrong(&r, "has an unknown format");
+    if (get_number(&r, 1) != FORMAT) reader_fail(&r, "has an unknown format");
     c.kind = (enum members_kind)get_number(&r, 1);
     parts = parts_of(c.kind);
-    if (parts & CLUSTER) get(&r, c.cluster, sizeof c.cluster);
+    if (parts & CLUSTER) get_bytes(&r, c.cluster, sizeof c.cluster);
     if (parts & GEOMETRY) {
         c.n_groups = (uint32_t)get_number(&r, 4);
         c.replicas = (uint32_t)get_number(&r, 4);
@@ -211,7 +211,7 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
     if (parts & EPOCH) c.epoch = get_number(&r, 8);
     if (parts & OLD) c.old = get_number(&r, 8);
     if (parts & ID) c.id = get_number(&r, 8);
-    if (parts & UUID) get(&r, c.uuid, sizeof c.uuid);
+    if (parts & UUID) get_bytes(&r, c.uuid, sizeof c.uuid);
     if (parts & NAME) get_text(&r, c.name, TEXT_NAME);
     if (parts & ADDRESSES) {
         get_text(&r, c.client, TEXT_ADDRESS_OR_NONE);
@@ -222,7 +222,7 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
         get_text(&r, c.text, TEXT_LINE);
     }
     if (r.why == NULL) r.why = command_why(&c);
-    if (r.at != r.end) wrong(&r, "has bytes after its end");
+    if (r.at != r.end) reader_fail(&r, "has bytes after its end");
     if (r.why != NULL)
         return error_set(error, LOOM_E_CORRUPT, "a command of the cluster of %zu bytes %s",
                          payload.bytes, r.why);
@@ -275,19 +275,19 @@ static void get_head(struct reader *r, struct members *ret)
 {
     const char *why;
 
-    if (get_number(r, 1) != FORMAT) wrong(r, "has an unknown format");
-    get(r, ret->cluster, sizeof ret->cluster);
+    if (get_number(r, 1) != FORMAT) reader_fail(r, "has an unknown format");
+    get_bytes(r, ret->cluster, sizeof ret->cluster);
     ret->n_groups = (uint32_t)get_number(r, 4);
     ret->replicas = (uint32_t)get_number(r, 4);
     ret->epoch = get_number(r, 8);
     ret->n_joined = get_number(r, 8);
     if (ret->epoch == 0) { /* no cluster yet: nothing at all is known */
         if (ret->n_groups != 0 || ret->replicas != 0 || ret->n_joined != 0)
-            wrong(r, "has a cluster before the first one");
+            reader_fail(r, "has a cluster before the first one");
         return;
     }
     why = geometry_why(ret->n_groups, ret->replicas);
-    if (why != NULL) wrong(r, why);
+    if (why != NULL) reader_fail(r, why);
 }
 
 static void get_member(struct reader *r, const struct members *before, struct members_node *ret)
@@ -295,32 +295,32 @@ static void get_member(struct reader *r, const struct members *before, struct me
     ret->id = get_number(r, 8);
     ret->joined = get_number(r, 8);
     ret->state = (enum member_state)get_number(r, 1);
-    get(r, ret->uuid, sizeof ret->uuid);
+    get_bytes(r, ret->uuid, sizeof ret->uuid);
     get_text(r, ret->name, TEXT_NAME);
     get_text(r, ret->client, TEXT_ADDRESS_OR_NONE);
     get_text(r, ret->peer, TEXT_ADDRESS);
     if (r->why != NULL) return;
     if (ret->id == 0 || members_find(before, ret->id) != NULL)
-        wrong(r, "has an id 0, or one twice");
+        reader_fail(r, "has an id 0, or one twice");
     if (ret->state < MEMBER_JOINING || ret->state > MEMBER_LEAVING)
-        wrong(r, "has a member in an unknown state");
+        reader_fail(r, "has a member in an unknown state");
     if (ret->joined > before->n_joined || ret->joined == 0 ||
         (before->n > 0 && before->all[before->n - 1].joined >= ret->joined))
-        wrong(r, "has members in a wrong order");
+        reader_fail(r, "has members in a wrong order");
     for (uint32_t i = 0; i < before->n && ret->state != MEMBER_LEAVING; i++)
         if (before->all[i].state != MEMBER_LEAVING && !strcmp(before->all[i].name, ret->name))
-            wrong(r, "has a name twice");
+            reader_fail(r, "has a name twice");
 }
 
 static void get_removed(struct reader *r, struct members *ret)
 {
     uint32_t n = (uint32_t)get_number(r, 4);
 
-    if (n > MEMBERS_REMOVED_MAX) wrong(r, "has too many removed ids");
+    if (n > MEMBERS_REMOVED_MAX) reader_fail(r, "has too many removed ids");
     for (uint32_t i = 0; i < n && r->why == NULL; i++) {
         uint64_t id = get_number(r, 8);
         if (r->why == NULL && (id == 0 || members_state(ret, id) != MEMBER_UNKNOWN))
-            wrong(r, "has a removed id that is a member, or there twice");
+            reader_fail(r, "has a removed id that is a member, or there twice");
         ret->removed[ret->n_removed++] = id;
     }
 }
@@ -346,7 +346,7 @@ int members_decode(struct slice bytes, struct members *ret, struct error *error)
     if (m == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
     get_head(&r, m);
     n = (uint32_t)get_number(&r, 4);
-    if (n > MEMBERS_MAX) wrong(&r, "has too many members");
+    if (n > MEMBERS_MAX) reader_fail(&r, "has too many members");
     for (uint32_t i = 0; i < n && r.why == NULL; i++) {
         get_member(&r, m, &m->all[i]);
         m->n++;
@@ -354,8 +354,8 @@ int members_decode(struct slice bytes, struct members *ret, struct error *error)
     get_removed(&r, m);
     get_audits(&r, m);
     if (m->epoch == 0 && (m->n > 0 || m->n_removed > 0 || m->n_audits > 0))
-        wrong(&r, "has members before the cluster");
-    if (r.at != r.end) wrong(&r, "has bytes after its end");
+        reader_fail(&r, "has members before the cluster");
+    if (r.at != r.end) reader_fail(&r, "has bytes after its end");
     if (r.why == NULL) *ret = *m;
     mem_free(MEM_OTHER, m);
     if (r.why == NULL) return 0;

@@ -122,7 +122,7 @@ static uint32_t first_point(const struct work *w, uint64_t at)
 }
 
 /* Nodes in the order in which their points come, up to cap. */
-static uint32_t walk(const struct work *w, uint64_t at, struct pair *ret, uint32_t cap)
+static uint32_t walk_points(const struct work *w, uint64_t at, struct pair *ret, uint32_t cap)
 {
     uint64_t seen = 0;
     uint32_t n = 0, first = w->n_points ? first_point(w, at) : 0;
@@ -144,7 +144,7 @@ static int measure_pairs(struct work *w, struct error *error)
 
     if (to == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the ring");
     for (uint32_t g = 0; g < w->n_groups; g++, to += w->n) {
-        uint32_t n = walk(w, point_of(g, 0, GROUP_SEED), to, w->n);
+        uint32_t n = walk_points(w, point_of(g, 0, GROUP_SEED), to, w->n);
         LOOM_ASSERT(n == w->n);
         for (uint32_t i = 0; i < n; i++) to[i].group = (uint16_t)g;
     }
@@ -152,18 +152,18 @@ static int measure_pairs(struct work *w, struct error *error)
     return 0;
 }
 
-static bool has(const struct work *w, uint32_t group, uint32_t node)
+static bool group_has_node(const struct work *w, uint32_t group, uint32_t node)
 {
     return memchr(w->of[group], (int)node, w->n_of[group]) != NULL;
 }
 
-static void join(struct work *w, uint32_t group, uint32_t node)
+static void assign_node(struct work *w, uint32_t group, uint32_t node)
 {
     w->of[group][w->n_of[group]++] = (uint8_t)node;
     w->load[node]++;
 }
 
-static void replace(struct work *w, uint32_t group, uint32_t old, uint32_t node)
+static void replace_node(struct work *w, uint32_t group, uint32_t old, uint32_t node)
 {
     for (uint32_t i = 0; i < w->n_of[group]; i++)
         if (w->of[group][i] == old) w->of[group][i] = (uint8_t)node;
@@ -178,18 +178,19 @@ static void squeeze_in(struct work *w, uint32_t group)
     uint32_t roomy = 0, full = 0;
 
     while (w->load[roomy] >= w->cap) roomy++;
-    LOOM_ASSERT(roomy < w->n && has(w, group, roomy));
+    LOOM_ASSERT(roomy < w->n && group_has_node(w, group, roomy));
     for (uint32_t i = 0; i < w->n_groups * w->n; i++) { /* the nearest full node */
-        if (w->pairs[i].group != group || has(w, group, w->pairs[i].node)) continue;
+        if (w->pairs[i].group != group || group_has_node(w, group, w->pairs[i].node)) continue;
         full = w->pairs[i].node;
         break;
     }
     for (uint32_t i = w->n_groups * w->n; i-- > 0;) { /* its farthest group */
         const struct pair *pair = &w->pairs[i];
-        if (pair->node != full || !has(w, pair->group, full) || has(w, pair->group, roomy))
+        if (pair->node != full || !group_has_node(w, pair->group, full) ||
+            group_has_node(w, pair->group, roomy))
             continue;
-        replace(w, pair->group, full, roomy);
-        join(w, group, full);
+        replace_node(w, pair->group, full, roomy);
+        assign_node(w, group, full);
         return;
     }
     LOOM_ASSERT(!"a full node has a group that a roomier one has not");
@@ -202,7 +203,7 @@ static void choose_members(struct work *w)
     for (uint32_t i = 0; i < w->n_groups * w->n; i++) {
         const struct pair *pair = &w->pairs[i];
         if (w->n_of[pair->group] < w->n_members && w->load[pair->node] < w->cap)
-            join(w, pair->group, pair->node);
+            assign_node(w, pair->group, pair->node);
     }
     for (uint32_t g = 0; g < w->n_groups; g++)
         while (w->n_of[g] < w->n_members) squeeze_in(w, g);
@@ -210,7 +211,7 @@ static void choose_members(struct work *w)
 
 /* ---- leaders --------------------------------------------------------------------------------- */
 
-static void lead(struct work *w, uint32_t group, uint32_t node)
+static void assign_leader(struct work *w, uint32_t group, uint32_t node)
 {
     uint8_t *members = w->of[group];
     uint32_t at = 0;
@@ -222,7 +223,7 @@ static void lead(struct work *w, uint32_t group, uint32_t node)
 
 /* From a node over a group that it leads to another member, and so on: the shortest way to a node
  * that leads at least two groups less.  Every group on the way gets the next one as its leader. */
-static bool relieve(struct work *w, uint32_t from)
+static bool relieve_leader(struct work *w, uint32_t from)
 {
     uint16_t over[RING_NODES_MAX];                     /* the group by which a node was reached */
     uint8_t by[RING_NODES_MAX], queue[RING_NODES_MAX]; /* from which node */
@@ -248,12 +249,12 @@ static bool relieve(struct work *w, uint32_t from)
     }
     w->load[from]--;
     w->load[to]++;
-    for (; to != from; to = by[to]) lead(w, over[to], to);
+    for (; to != from; to = by[to]) assign_leader(w, over[to], to);
     return true;
 }
 
 /* Each relief lowers the sum of the squares of the loads, so this ends; with no way left to relieve
- * anybody, that sum is the least there is. */
+ * any node, that sum is the least there is. */
 static void choose_leaders(struct work *w)
 {
     bool moved = true;
@@ -263,13 +264,13 @@ static void choose_leaders(struct work *w)
     while (moved) {
         moved = false;
         for (uint32_t node = 0; node < w->n; node++)
-            while (relieve(w, node)) moved = true;
+            while (relieve_leader(w, node)) moved = true;
     }
 }
 
 /* ---- the doors ------------------------------------------------------------------------------- */
 
-static int place(struct work *w, struct error *error)
+static int place_all(struct work *w, struct error *error)
 {
     uint32_t memberships = w->n_groups * w->n_members;
     int rc = measure_pairs(w, error);
@@ -294,7 +295,7 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
                          w.n_groups, settings->replicas, RING_GROUPS_MAX, RING_REPLICAS_MAX);
     w.n_members = settings->replicas < n ? settings->replicas : n;
     rc = place_points(&w, settings->vnodes, error);
-    if (rc == 0 && n > 0) rc = place(&w, error);
+    if (rc == 0 && n > 0) rc = place_all(&w, error);
     if (rc == 0) {
         *ret = (struct ring){.n_groups = w.n_groups, .n_members = w.n_members};
         for (uint32_t g = 0; g < w.n_groups; g++)
@@ -314,7 +315,7 @@ int ring_walk(const struct ring_node *nodes, uint32_t n, uint32_t vnodes, uint64
 
     if (rc == 0) rc = place_points(&w, vnodes, error);
     if (rc != 0) return rc;
-    n = walk(&w, point_of(key, 0, GROUP_SEED), pairs, cap < w.n ? cap : w.n);
+    n = walk_points(&w, point_of(key, 0, GROUP_SEED), pairs, cap < w.n ? cap : w.n);
     for (uint32_t i = 0; i < n; i++) ret_ids[i] = w.nodes[pairs[i].node].id;
     mem_free(MEM_OTHER, w.points);
     return (int)n;

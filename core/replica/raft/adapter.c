@@ -189,7 +189,8 @@ static struct raft_entry *raw_log(const struct adapter_boot *boot)
     return raw;
 }
 
-static int start(struct raft_adapter *adapter, const struct adapter_boot *boot, struct error *error)
+static int start_engine(struct raft_adapter *adapter, const struct adapter_boot *boot,
+                        struct error *error)
 {
     struct raft_snapshot_metadata snapshot = {.index = boot->snapshot_index,
                                               .term = boot->snapshot_term,
@@ -237,7 +238,7 @@ int adapter_start(struct raft_adapter *adapter, const struct adapter_boot *boot,
     rc = adapter_begin(adapter, now_ms, error);
     if (rc != 0) return rc;
     adapter->started = true;
-    rc = start(adapter, boot, error);
+    rc = start_engine(adapter, boot, error);
     if (rc != 0) return rc;
     return adapter_finish(adapter, ret, error);
 }

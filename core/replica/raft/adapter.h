@@ -127,9 +127,9 @@ struct adapter_update {
     const struct adapter_entry *entries;
     size_t n_messages; /* send, in order, once the last meta is durable; entries need not be */
     const struct adapter_message *messages;
-    bool
-        install; /* adapter_install(): accepted.  Forget the whole log and what is on its way to the
-                     * disk, put the snapshot in its place, load it, then adapter_installed() */
+    /* adapter_install(): accepted.  Forget the whole log and what is on its way to the disk, put
+     * the snapshot in its place, load it, then adapter_installed(). */
+    bool install;
     bool discarded;  /* adapter_install(), adapter_snapshot_taken(): not wanted, delete the file */
     bool state;      /* adapter_state() changed */
     bool config;     /* another configuration is committed: adapter_config_committed() */
@@ -214,7 +214,7 @@ enum adapter_catch_up {
 };
 enum adapter_catch_up adapter_catch_up(const struct raft_adapter *adapter, uint64_t id);
 
-/* adapter_transfer - hand leadership to a voter (0: whoever is closest).  Proposals are refused
+/* adapter_transfer - hand leadership to a voter (0: the most up to date).  Proposals are refused
  * until it leads, or the attempt is given up after an election timeout or two;
  * adapter_transferring() tells.  LOOM_E_STATE: there is no such voter. */
 int adapter_transfer(struct raft_adapter *adapter, uint64_t id, uint64_t now_ms,

@@ -1,7 +1,7 @@
 /* adapter_change.c - members join, are promoted and leave; leadership is handed over.
  *
  * One member and one step per change, built here from the configuration in force: the order of the
- * members stays, nobody takes another's place.  (The engine gives a new member the progress of the
+ * members stays, none takes another's place.  (The engine gives a new member the progress of the
  * one that had its place in a configuration of the same length.)
  */
 #include <string.h>
@@ -11,8 +11,8 @@
 #define VOTERS_MIN 3u
 #define PROMOTE_LAG 256u /* entries that a standby may lack when it becomes a voter */
 
-static int refuse(const struct raft_adapter *adapter, int code, struct error *error,
-                  const char *why)
+static int refuse_change(const struct raft_adapter *adapter, int code, struct error *error,
+                         const char *why)
 {
     return error_set(error, code, "group %u: %s", adapter->settings.group, why);
 }
@@ -21,16 +21,17 @@ static int refuse(const struct raft_adapter *adapter, int code, struct error *er
 static int may_change(const struct raft_adapter *adapter, struct error *error)
 {
     if (adapter->raft.state != RAFT_LEADER)
-        return refuse(adapter, LOOM_E_STATE, error, "only its leader can change its members");
+        return refuse_change(adapter, LOOM_E_STATE, error,
+                             "only its leader can change its members");
     if (!adapter_ready(adapter))
-        return refuse(adapter, LOOM_E_BUSY, error, "its leader has only just been elected");
+        return refuse_change(adapter, LOOM_E_BUSY, error, "its leader has only just been elected");
     if (adapter_transferring(adapter))
-        return refuse(adapter, LOOM_E_BUSY, error, "it is being handed over");
+        return refuse_change(adapter, LOOM_E_BUSY, error, "it is being handed over");
     if (adapter->raft.configuration_uncommitted_index != 0)
-        return refuse(adapter, LOOM_E_BUSY, error,
-                      "the last change of its members is not committed");
+        return refuse_change(adapter, LOOM_E_BUSY, error,
+                             "the last change of its members is not committed");
     if (adapter->raft.leader_state.promotee_id != 0)
-        return refuse(adapter, LOOM_E_BUSY, error, "a member is catching up");
+        return refuse_change(adapter, LOOM_E_BUSY, error, "a member is catching up");
     return 0;
 }
 
@@ -41,19 +42,21 @@ static struct adapter_member *member_of(struct adapter_config *config, uint64_t 
     return NULL;
 }
 
-static int add(const struct raft_adapter *adapter, const struct adapter_member *member,
-               struct adapter_config *config, struct error *error)
+static int add_standby(const struct raft_adapter *adapter, const struct adapter_member *member,
+                       struct adapter_config *config, struct error *error)
 {
     size_t length = strnlen(member->address, sizeof member->address);
 
     if (member->id == 0 || length == 0 || length == sizeof member->address)
-        return refuse(adapter, LOOM_E_INVALID, error, "a member needs an id and an address");
+        return refuse_change(adapter, LOOM_E_INVALID, error, "a member needs an id and an address");
     if (config->n == ADAPTER_MEMBERS_MAX)
-        return refuse(adapter, LOOM_E_LIMIT, error, "it has as many members as there can be");
+        return refuse_change(adapter, LOOM_E_LIMIT, error,
+                             "it has as many members as there can be");
     for (uint32_t i = 0; i < config->n; i++)
         if (config->members[i].id == member->id ||
             !strcmp(config->members[i].address, member->address))
-            return refuse(adapter, LOOM_E_INVALID, error, "it has a member of this id or address");
+            return refuse_change(adapter, LOOM_E_INVALID, error,
+                                 "it has a member of this id or address");
     config->members[config->n] = *member;
     config->members[config->n++].role = ADAPTER_STANDBY; /* a spare would spin the engine's timer */
     return 0;
@@ -78,27 +81,27 @@ static int may_elect(const struct raft_adapter *adapter, const struct adapter_co
         informed += adapter_match(adapter, id) >= index; /* of ourselves, it is what is durable */
     }
     if (2 * informed > voters) return 0;
-    return refuse(adapter, LOOM_E_BUSY, error,
-                  "too few voters have the last change of its members");
+    return refuse_change(adapter, LOOM_E_BUSY, error,
+                         "too few voters have the last change of its members");
 }
 
 /* Without it, the same: that a standby caught up once does not say that it still follows. */
-static bool follows(const struct raft_adapter *adapter, uint64_t id)
+static bool standby_follows(const struct raft_adapter *adapter, uint64_t id)
 {
     return adapter_last(adapter) - adapter_match(adapter, id) <= PROMOTE_LAG;
 }
 
-static int promote(const struct raft_adapter *adapter, const struct adapter_member *member,
-                   struct adapter_config *config, struct error *error)
+static int promote_standby(const struct raft_adapter *adapter, const struct adapter_member *member,
+                           struct adapter_config *config, struct error *error)
 {
     struct adapter_member *at = member_of(config, member->id);
 
     if (at == NULL || at->role == ADAPTER_VOTER)
-        return refuse(adapter, LOOM_E_INVALID, error, "no standby has this id");
+        return refuse_change(adapter, LOOM_E_INVALID, error, "no standby has this id");
     if (adapter_catch_up(adapter, member->id) != ADAPTER_CATCH_FINISHED)
-        return refuse(adapter, LOOM_E_STATE, error, "the standby has not caught up");
-    if (!follows(adapter, member->id))
-        return refuse(adapter, LOOM_E_STATE, error, "the standby has fallen behind again");
+        return refuse_change(adapter, LOOM_E_STATE, error, "the standby has not caught up");
+    if (!standby_follows(adapter, member->id))
+        return refuse_change(adapter, LOOM_E_STATE, error, "the standby has fallen behind again");
     at->role = ADAPTER_VOTER;
     return 0;
 }
@@ -112,21 +115,22 @@ static int may_leave(const struct raft_adapter *adapter, const struct adapter_me
              voters = 0;
 
     if (at->id == adapter->settings.self)
-        return refuse(adapter, LOOM_E_STATE, error,
-                      "its leader cannot leave, hand leadership over first");
+        return refuse_change(adapter, LOOM_E_STATE, error,
+                             "its leader cannot leave, hand leadership over first");
     for (uint32_t i = 0; i < config->n; i++) voters += config->members[i].role == ADAPTER_VOTER;
     if (at->role == ADAPTER_VOTER && voters <= min)
-        return refuse(adapter, LOOM_E_STATE, error, "too few voters would be left, add one first");
+        return refuse_change(adapter, LOOM_E_STATE, error,
+                             "too few voters would be left, add one first");
     return 0;
 }
 
-static int leave(const struct raft_adapter *adapter, const struct adapter_member *member,
-                 struct adapter_config *config, struct error *error)
+static int remove_member(const struct raft_adapter *adapter, const struct adapter_member *member,
+                         struct adapter_config *config, struct error *error)
 {
     struct adapter_member *at = member_of(config, member->id);
     int rc;
 
-    if (at == NULL) return refuse(adapter, LOOM_E_INVALID, error, "no member has this id");
+    if (at == NULL) return refuse_change(adapter, LOOM_E_INVALID, error, "no member has this id");
     rc = may_leave(adapter, at, config, error);
     if (rc != 0) return rc;
     config->n--;
@@ -134,8 +138,8 @@ static int leave(const struct raft_adapter *adapter, const struct adapter_member
     return 0;
 }
 
-static int propose(struct raft_adapter *adapter, const struct adapter_config *config,
-                   struct error *error)
+static int propose_config(struct raft_adapter *adapter, const struct adapter_config *config,
+                          struct error *error)
 {
     struct adapter_entry entry = {.type = ADAPTER_CONFIG};
     size_t bytes =
@@ -148,14 +152,14 @@ static int propose(struct raft_adapter *adapter, const struct adapter_config *co
 
 /* Without it: the engine looks up the member without checking that there is one, and on a follower
  * in memory that holds something else.  And it sees progress only: a standby that already has
- * everything would catch up for ever in a group that nobody writes to. */
+ * everything would catch up for ever in a group without writes. */
 static int catch_up(struct raft_adapter *adapter, uint64_t id, struct error *error)
 {
     const struct raft_server *server = adapter_server(adapter, id);
     struct raft_event event = {.type = RAFT_CATCH_UP};
 
     if (server == NULL || server->role == RAFT_VOTER)
-        return refuse(adapter, LOOM_E_INVALID, error, "no standby has this id");
+        return refuse_change(adapter, LOOM_E_INVALID, error, "no standby has this id");
     adapter->caught_up = 0;
     if (adapter_match(adapter, id) == adapter_last(adapter)) {
         adapter->caught_up = id;
@@ -165,7 +169,7 @@ static int catch_up(struct raft_adapter *adapter, uint64_t id, struct error *err
     return adapter_step(adapter, &event, error);
 }
 
-/* Without it: a standby that will never answer (its disk is lost) cannot be removed, nor anybody
+/* Without it: a standby that will never answer (its disk is lost) cannot be removed, nor any node
  * else be added, until the engine gives it up after ADAPTER_CATCH_UP_MS. */
 static void give_up_catching(struct raft_adapter *adapter, uint64_t id)
 {
@@ -189,13 +193,13 @@ int adapter_change(struct raft_adapter *adapter, enum adapter_change change,
     if (rc != 0) return rc;
     adapter_config_now(adapter, &config);
     switch (change) {
-    case ADAPTER_ADD: rc = add(adapter, member, &config, error); break;
-    case ADAPTER_PROMOTE: rc = promote(adapter, member, &config, error); break;
-    case ADAPTER_REMOVE: rc = leave(adapter, member, &config, error); break;
+    case ADAPTER_ADD: rc = add_standby(adapter, member, &config, error); break;
+    case ADAPTER_PROMOTE: rc = promote_standby(adapter, member, &config, error); break;
+    case ADAPTER_REMOVE: rc = remove_member(adapter, member, &config, error); break;
     case ADAPTER_CATCH_UP: rc = catch_up(adapter, member->id, error); break;
     }
     if (rc == 0 && change != ADAPTER_CATCH_UP) rc = may_elect(adapter, &config, error);
-    if (rc == 0 && change != ADAPTER_CATCH_UP) rc = propose(adapter, &config, error);
+    if (rc == 0 && change != ADAPTER_CATCH_UP) rc = propose_config(adapter, &config, error);
     return rc != 0 ? rc : adapter_finish(adapter, ret, error);
 }
 
@@ -240,13 +244,13 @@ int adapter_transfer(struct raft_adapter *adapter, uint64_t id, uint64_t now_ms,
     LOOM_ASSERT(adapter->started);
     if (rc != 0) return rc;
     if (adapter->raft.state != RAFT_LEADER)
-        return refuse(adapter, LOOM_E_STATE, error, "only its leader can hand it over");
+        return refuse_change(adapter, LOOM_E_STATE, error, "only its leader can hand it over");
     if (adapter_transferring(adapter))
-        return refuse(adapter, LOOM_E_BUSY, error, "it is being handed over already");
+        return refuse_change(adapter, LOOM_E_BUSY, error, "it is being handed over already");
     if (id == 0) id = closest_voter(adapter);
     server = adapter_server(adapter, id);
     if (server == NULL || server->role != RAFT_VOTER || id == adapter->settings.self)
-        return refuse(adapter, LOOM_E_STATE, error, "there is no voter to hand it over to");
+        return refuse_change(adapter, LOOM_E_STATE, error, "there is no voter to hand it over to");
     adapter->transfer_to = id;
     adapter->transfer_until = adapter->now_ms + adapter->settings.election_ms;
     adapter->transfer_begun = false;

@@ -34,7 +34,7 @@ static uint64_t get_u64(const char *at)
     return value;
 }
 
-static size_t padded(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
+static size_t padded_bytes(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
 
 size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t room)
 {
@@ -43,7 +43,7 @@ size_t adapter_config_encode(const struct adapter_config *config, void *at, size
     LOOM_ASSERT(config->n >= 1 && config->n <= ADAPTER_MEMBERS_MAX);
     for (uint32_t i = 0; i < config->n; i++)
         bytes += 8 + strlen(config->members[i].address) + 1 + 1;
-    bytes = padded(bytes);
+    bytes = padded_bytes(bytes);
     if (bytes > room) return 0;
 
     char *to = at;
@@ -104,7 +104,7 @@ static const char *get_members(struct slice payload, struct adapter_config *ret)
         voter |= member->role == ADAPTER_VOTER;
     }
     if (!voter) return "has no voter";
-    if (padded((size_t)(at - payload.at)) != payload.bytes) return "has a wrong length";
+    if (padded_bytes((size_t)(at - payload.at)) != payload.bytes) return "has a wrong length";
     for (; at < end; at++)
         if (*at != 0) return "has bytes after its end";
     return NULL;

@@ -1,4 +1,4 @@
-/* adapter_private.h - what the files of the adapter share.  Nobody else includes it, or raft.h.
+/* adapter_private.h - what the files of the adapter share.  No other file includes it, or raft.h.
  *
  *   adapter.c           open, start, submit, persisted, tick, and what can be asked
  *   adapter_change.c    members join, are promoted and leave; leadership is handed over
@@ -63,9 +63,8 @@ struct raft_adapter {
     uint64_t transfer_until; /* when to give up, until the engine has begun */
     bool transfer_begun;     /* the engine has, and watches the time itself */
     uint64_t caught_up;      /* a standby that had nothing left to catch up with, in ready_term */
-    struct raft_snapshot_metadata
-        installing; /* what the engine wants back from adapter_installed() */
-    char config_bytes[ADAPTER_CONFIG_BYTES]; /* the configuration that is being proposed */
+    struct raft_snapshot_metadata installing; /* given back by adapter_installed() */
+    char config_bytes[ADAPTER_CONFIG_BYTES];  /* the configuration that is being proposed */
 
     /* The update under way.  The arrays are kept from call to call. */
     unsigned flags; /* RAFT_UPDATE_* of the last step; 0: the engine failed */
@@ -111,7 +110,7 @@ static inline uint64_t adapter_last(const struct raft_adapter *adapter)
 {
     return raft_last_index((struct raft *)&adapter->raft);
 }
-/* adapter_no_sender, adapter_bad_term - why nobody says so, or NULL; adapter_second_leader - we
+/* adapter_no_sender, adapter_bad_term - why no member says so, or NULL; adapter_second_leader - we
  * lead in this very term: it is forged, or two nodes have one id. */
 const char *adapter_no_sender(const struct raft_adapter *adapter,
                               const struct adapter_message *message);

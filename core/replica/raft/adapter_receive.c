@@ -177,15 +177,16 @@ static uint32_t piece_of(const struct adapter_append *append)
 
 /* ---- delivery ----------------------------------------------------------------------------- */
 
-static struct raft_message addressed(const struct adapter_message *message,
-                                     enum raft_message_type type)
+static struct raft_message addressed_message(const struct adapter_message *message,
+                                             enum raft_message_type type)
 {
     /* The engine wants the sender's address, and only ever gives it back. */
     return (struct raft_message){
         .type = type, .server_id = message->peer, .server_address = "member"};
 }
 
-static int deliver(struct raft_adapter *adapter, struct raft_message *raw, struct error *error)
+static int deliver_message(struct raft_adapter *adapter, struct raft_message *raw,
+                           struct error *error)
 {
     struct raft_event event = {.type = RAFT_RECEIVE};
 
@@ -197,7 +198,7 @@ static int deliver(struct raft_adapter *adapter, struct raft_message *raw, struc
 static int deliver_piece(struct raft_adapter *adapter, const struct adapter_message *message,
                          const struct adapter_append *append, uint32_t n, struct error *error)
 {
-    struct raft_message raw = addressed(message, RAFT_APPEND_ENTRIES);
+    struct raft_message raw = addressed_message(message, RAFT_APPEND_ENTRIES);
     void *token = n > 0 ? raft_malloc(8) : NULL;
     int rc;
 
@@ -219,7 +220,7 @@ static int deliver_piece(struct raft_adapter *adapter, const struct adapter_mess
     raw.append_entries.leader_commit = append->commit;
     raw.append_entries.entries = adapter->raw;
     raw.append_entries.n_entries = n;
-    rc = deliver(adapter, &raw, error);
+    rc = deliver_message(adapter, &raw, error);
     if (adapter->flags & (RAFT_UPDATE_ENTRIES)) raft_free(token);
     return rc;
 }
@@ -253,7 +254,7 @@ static int receive_append(struct raft_adapter *adapter, const struct adapter_mes
 static int receive_append_result(struct raft_adapter *adapter,
                                  const struct adapter_message *message, struct error *error)
 {
-    struct raft_message raw = addressed(message, RAFT_APPEND_ENTRIES_RESULT);
+    struct raft_message raw = addressed_message(message, RAFT_APPEND_ENTRIES_RESULT);
     struct adapter_append_result result = message->append_result;
 
     if (clamp_rejection(adapter, message, &result)) {
@@ -264,12 +265,12 @@ static int receive_append_result(struct raft_adapter *adapter,
     raw.append_entries_result.term = message->term;
     raw.append_entries_result.rejected = result.rejected;
     raw.append_entries_result.last_log_index = result.last_index;
-    return deliver(adapter, &raw, error);
+    return deliver_message(adapter, &raw, error);
 }
 
-/* Without it: a standby has no vote.  But who asks counts on it: in a newer configuration, which
- * has not come here yet, this node is a voter; and if its vote is needed there, nobody is ever
- * elected who might send it.  NULL: nothing was lent. */
+/* Without it: a standby has no vote.  But the candidate counts on it: in a newer configuration,
+ * which has not come here yet, this node is a voter; and if its vote is needed there, no leader is
+ * ever elected who might send it.  NULL: nothing was lent. */
 static struct raft_server *lend_a_vote(struct raft_adapter *adapter)
 {
     struct raft_configuration *now = &adapter->raft.configuration;
@@ -285,7 +286,7 @@ static struct raft_server *lend_a_vote(struct raft_adapter *adapter)
 /* Without it: a member refuses its vote in favour of a leader that is gone, until its own time to
  * campaign has come: of three that have lost one, both must wait, and not the first only; and for a
  * standby that time never comes.  Here it is when no leader has been heard for an election timeout,
- * the least that anybody waits, and longer than a lease is good for. */
+ * the least that any voter waits, and longer than a lease is good for. */
 static bool is_orphan(const struct raft_adapter *adapter)
 {
     return adapter->raft.state == RAFT_FOLLOWER &&
@@ -296,17 +297,17 @@ static int receive_vote(struct raft_adapter *adapter, const struct adapter_messa
                         struct error *error)
 {
     struct raft_server *standby = lend_a_vote(adapter);
-    struct raft_message raw = addressed(message, RAFT_REQUEST_VOTE);
+    struct raft_message raw = addressed_message(message, RAFT_REQUEST_VOTE);
     int rc;
 
     raw.request_vote.version = VOTE_VERSION;
     raw.request_vote.term = message->term;
-    raw.request_vote.candidate_id = message->peer; /* nobody asks for another's votes */
+    raw.request_vote.candidate_id = message->peer; /* no candidate asks for another's votes */
     raw.request_vote.last_log_index = message->vote.last_index;
     raw.request_vote.last_log_term = message->vote.last_term;
     raw.request_vote.disrupt_leader = message->vote.disrupt || is_orphan(adapter);
     raw.request_vote.pre_vote = message->vote.pre_vote;
-    rc = deliver(adapter, &raw, error);
+    rc = deliver_message(adapter, &raw, error);
     if (standby != NULL) standby->role = RAFT_STANDBY;
     return rc;
 }
@@ -314,7 +315,7 @@ static int receive_vote(struct raft_adapter *adapter, const struct adapter_messa
 static int receive_vote_result(struct raft_adapter *adapter, const struct adapter_message *message,
                                struct error *error)
 {
-    struct raft_message raw = addressed(message, RAFT_REQUEST_VOTE_RESULT);
+    struct raft_message raw = addressed_message(message, RAFT_REQUEST_VOTE_RESULT);
 
     if (vote_result_is_late(adapter)) {
         adapter->counts.dropped++;
@@ -324,13 +325,13 @@ static int receive_vote_result(struct raft_adapter *adapter, const struct adapte
     raw.request_vote_result.term = message->term;
     raw.request_vote_result.vote_granted = message->vote_result.granted;
     raw.request_vote_result.pre_vote = message->vote_result.pre_vote;
-    return deliver(adapter, &raw, error);
+    return deliver_message(adapter, &raw, error);
 }
 
 static int receive_timeout_now(struct raft_adapter *adapter, const struct adapter_message *message,
                                struct error *error)
 {
-    struct raft_message raw = addressed(message, RAFT_TIMEOUT_NOW);
+    struct raft_message raw = addressed_message(message, RAFT_TIMEOUT_NOW);
     uint64_t before = adapter->disrupt_term;
     int rc;
 
@@ -343,7 +344,7 @@ static int receive_timeout_now(struct raft_adapter *adapter, const struct adapte
     raw.timeout_now.last_log_term = message->timeout_now.last_term;
     /* If it is obeyed, the votes for the next term are asked for in this very step. */
     adapter->disrupt_term = message->term + 1;
-    rc = deliver(adapter, &raw, error);
+    rc = deliver_message(adapter, &raw, error);
     if (adapter->raft.state != RAFT_CANDIDATE) adapter->disrupt_term = before;
     return rc;
 }

@@ -24,8 +24,8 @@ static bool config_is_right(const struct raft_adapter *adapter, uint64_t index, 
            slice_equal(config, slice_of(item->payload, item->bytes));
 }
 
-static int take(struct raft_adapter *adapter, uint64_t index, uint64_t trailing,
-                struct slice config, uint64_t config_index, struct error *error)
+static int step_snapshot(struct raft_adapter *adapter, uint64_t index, uint64_t trailing,
+                         struct slice config, uint64_t config_index, struct error *error)
 {
     struct raft_event event = {.type = RAFT_SNAPSHOT};
     int rc = adapter_config_raft(config, &event.snapshot.metadata.configuration, error);
@@ -56,7 +56,7 @@ int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_
                              "index %llu)",
                              adapter->settings.group, (unsigned long long)index,
                              (unsigned long long)config_index);
-        rc = take(adapter, index, trailing, config, config_index, error);
+        rc = step_snapshot(adapter, index, trailing, config, config_index, error);
     } else adapter->discarded = true;
     return rc != 0 ? rc : adapter_finish(adapter, ret, error);
 }
@@ -89,8 +89,8 @@ static bool install_is_late(const struct raft_adapter *adapter)
     return adapter->raft.snapshot.installing;
 }
 
-static int offer(struct raft_adapter *adapter, const struct adapter_message *message,
-                 struct error *error)
+static int offer_snapshot(struct raft_adapter *adapter, const struct adapter_message *message,
+                          struct error *error)
 {
     const struct adapter_snapshot *snapshot = &message->install;
     struct raft_message raw = {
@@ -127,7 +127,7 @@ int adapter_install(struct raft_adapter *adapter, const struct adapter_message *
                          adapter->settings.group, (unsigned long long)message->peer, why);
     if (adapter_second_leader(adapter, message) || install_is_late(adapter))
         adapter->counts.dropped++;
-    else rc = offer(adapter, message, error);
+    else rc = offer_snapshot(adapter, message, error);
     if (rc != 0) return rc;
     adapter->discarded = !adapter->install;
     if (adapter->install) {

@@ -95,7 +95,7 @@ static int gather_entries(struct raft_adapter *adapter, const struct raft_update
 
 /* Without it: the reply to a message of an old term carries whatever the stack held as last index,
  * and may look like success.  A leader that was elected again in between would count entries that
- * nobody has. */
+ * no member has. */
 static void patch_stale_reply(struct raft_adapter *adapter, struct adapter_append_result *result)
 {
     if (!adapter->stale) return;
@@ -113,9 +113,9 @@ static void withdraw_disruption(struct raft_adapter *adapter, uint64_t term,
     adapter->counts.soothed++;
 }
 
-/* Without it: a majority elects nobody for ever.  The engine answers a pre-vote with the term that
- * was asked for; so who has the longer log, but an earlier term, never learns of the newer one, and
- * votes for no shorter log. */
+/* Without it: a majority never elects a leader.  The engine answers a pre-vote with the term that
+ * was asked for; so the member with the longer log, but an earlier term, never learns of the newer
+ * one, and votes for no shorter log. */
 static uint64_t term_to_tell(const struct raft_adapter *adapter,
                              const struct raft_request_vote_result *result)
 {
@@ -137,8 +137,8 @@ static void describe_snapshot(const struct raft_adapter *adapter,
 }
 
 /* Entries, configuration and data of the engine's messages are not filled in by it. */
-static void translate(struct raft_adapter *adapter, const struct raft_message *from,
-                      struct adapter_message *to)
+static void translate_message(struct raft_adapter *adapter, const struct raft_message *from,
+                              struct adapter_message *to)
 {
     to->peer = from->server_id;
     switch (from->type) {
@@ -206,7 +206,7 @@ static void gather_messages(struct raft_adapter *adapter, const struct raft_upda
         struct adapter_message *to = &adapter->messages[adapter->n_messages++];
 
         memset(to, 0, sizeof *to);
-        translate(adapter, &update->messages.batch[i], to);
+        translate_message(adapter, &update->messages.batch[i], to);
     }
 }
 
@@ -260,8 +260,8 @@ static bool is_told(const struct raft_adapter *adapter, uint64_t id)
 
 /* Without it: a member that had nothing to answer between two ticks counts as unreachable to the
  * engine, and gets the next entry with a heartbeat only.  With a member gone there are two ticks in
- * each, and every write to an idle group took that long.  Who has all that came before is told at
- * once; what he answers is what the engine waits for. */
+ * each, and every write to an idle group took that long.  A member that has all that came before is
+ * told at once; what he answers is what the engine waits for. */
 void adapter_tell(struct raft_adapter *adapter, uint64_t before)
 {
     const struct raft_configuration *c = &adapter->raft.configuration;
@@ -370,7 +370,7 @@ static int feed_configs(struct raft_adapter *adapter, struct error *error)
 /* Without it: a timer that fires again and again.  The engine may name a time in the past (a server
  * it does not send to), and being woken early makes it give up pipelines that are in order.  A node
  * alone in its group has nothing to wait for. */
-static uint64_t deadline(const struct raft_adapter *adapter)
+static uint64_t next_deadline(const struct raft_adapter *adapter)
 {
     uint64_t earliest = adapter->now_ms + adapter->settings.heartbeat_ms / 4 + 1;
     uint64_t at = raft_timeout(&adapter->raft);
@@ -405,7 +405,7 @@ int adapter_finish(struct raft_adapter *adapter, struct adapter_update *ret, str
         .state = adapter->state,
         .config = adapter->config,
         .commit = adapter->commit,
-        .deadline_ms = deadline(adapter),
+        .deadline_ms = next_deadline(adapter),
     };
     return 0;
 }

@@ -12,10 +12,10 @@ struct past {
     uint64_t snapshot_index, snapshot_term, config_index; /* 0: there is none */
     char *config;
     size_t config_bytes;
-    bool left;    /* the group, as it seems: see reset() */
+    bool left;    /* the group, as it seems: see past_reset() */
     uint64_t gap; /* an entry of which those before are missing: what follows must make up for it */
     uint64_t current_term, vote;
-    uint64_t applied, applied_term, committed;
+    uint64_t applied, applied_term;
     /* entries after the snapshot; payloads of those that are applied lie on disk only */
     struct adapter_entry *entries;
     uint64_t *positions, *bundles;
@@ -26,7 +26,7 @@ struct history {
     struct replica *r;
     struct applier *applier;
     uint64_t bundle;       /* where the one being read begins */
-    uint64_t single_until; /* before this position the log is that of a node of its own */
+    uint64_t single_until; /* before this position the log is that of a standalone node */
     bool in_bundle;
     bool single;  /* the frame being read is */
     bool foreign; /* the snapshot is another node's */
@@ -54,14 +54,14 @@ static void drop_payload(struct adapter_entry *entry)
     entry->payload.at = NULL;
 }
 
-static void cut(struct past *past, uint64_t n)
+static void past_truncate(struct past *past, uint64_t n)
 {
     while (past->n > n) drop_payload(&past->entries[--past->n]);
 }
 
 static void past_free(struct past *past)
 {
-    cut(past, 0);
+    past_truncate(past, 0);
     mem_free(MEM_BUFFER, past->entries);
     mem_free(MEM_BUFFER, past->positions);
     mem_free(MEM_BUFFER, past->bundles);
@@ -76,7 +76,7 @@ void history_close(struct history *h)
     mem_free(MEM_OTHER, h);
 }
 
-static char *copy(struct slice bytes)
+static char *copy_payload(struct slice bytes)
 {
     char *at = mem_alloc(MEM_BUFFER, bytes.bytes + 1);
 
@@ -91,19 +91,19 @@ int history_begin(struct history *h, const struct snapshot_group *group, bool fo
 
     h->foreign = foreign;
     past_free(past);
-    past->snapshot_index = past->applied = past->committed = group->index;
+    past->snapshot_index = past->applied = group->index;
     past->snapshot_term = past->applied_term = group->term;
     past->config_index = group->config_index;
     past->current_term = group->current_term;
     past->vote = group->vote;
-    past->config = copy(group->config);
+    past->config = copy_payload(group->config);
     past->config_bytes = group->config.bytes;
     return past->config != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory to recover");
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static bool grow(struct past *past)
+static bool past_grow(struct past *past)
 {
     uint64_t room = past->room ? past->room * 2 : 64;
     void *entries, *positions, *bundles;
@@ -120,13 +120,6 @@ static bool grow(struct past *past)
     return true;
 }
 
-static int missing(uint32_t group, uint64_t index, uint64_t last, struct error *error)
-{
-    return error_set(error, LOOM_E_CORRUPT,
-                     "group %u: entry %" PRIu64 " follows entry %" PRIu64 ": some are missing",
-                     group, index, last);
-}
-
 static int add_entry(struct history *h, const struct log_frame *frame, struct error *error)
 {
     struct past *past = &h->past[frame->group];
@@ -134,7 +127,7 @@ static int add_entry(struct history *h, const struct log_frame *frame, struct er
     char *payload;
 
     if (frame->index <= past->snapshot_index) { /* it took the place of what came before it */
-        cut(past, past->applied - past->snapshot_index);
+        past_truncate(past, past->applied - past->snapshot_index);
         past->gap = 0;
         return 0;
     }
@@ -151,9 +144,9 @@ static int add_entry(struct history *h, const struct log_frame *frame, struct er
                          "group %u: entry %" PRIu64
                          " comes again, after it was said to be committed",
                          frame->group, frame->index);
-    cut(past, frame->index - past->snapshot_index - 1);
-    payload = copy(frame->payload);
-    if (payload == NULL || !grow(past)) {
+    past_truncate(past, frame->index - past->snapshot_index - 1);
+    payload = copy_payload(frame->payload);
+    if (payload == NULL || !past_grow(past)) {
         mem_free(MEM_BUFFER, payload);
         return error_set(error, LOOM_E_NOMEM, "no memory to recover");
     }
@@ -183,14 +176,13 @@ static int apply_entry(struct history *h, uint16_t group, const struct adapter_e
     return 0;
 }
 
-/* commit - apply what is known to be committed.  Configurations stay in memory: the engine wants
- * them. */
-static int commit(struct history *h, uint16_t group, uint64_t index, uint64_t *ret_stamp_ms,
-                  struct error *error)
+/* history_commit - apply what is known to be committed.  Configurations stay in memory: the engine
+ * wants them. */
+static int history_commit(struct history *h, uint16_t group, uint64_t index, uint64_t *ret_stamp_ms,
+                          struct error *error)
 {
     struct past *past = &h->past[group];
 
-    if (index > past->committed) past->committed = index;
     while (past->applied < index && past->applied < past->snapshot_index + past->n) {
         struct adapter_entry *entry = &past->entries[past->applied - past->snapshot_index];
         int rc = apply_entry(h, group, entry, ret_stamp_ms, error);
@@ -205,10 +197,10 @@ static int commit(struct history *h, uint16_t group, uint64_t index, uint64_t *r
     return 0;
 }
 
-/* fold - what is applied is as good as in a snapshot: to the engine the log begins after it.  On a
- * node of its own that is needed, too: a command that stands in several groups is nothing to be
- * sent to others. */
-static void fold(struct past *past)
+/* past_fold - what is applied is as good as in a snapshot: to the engine the log begins after it.
+ * On a standalone node that is needed, too: a command that stands in several groups is nothing to
+ * be sent to others. */
+static void past_fold(struct past *past)
 {
     for (uint64_t i = 0; i < past->n && past->entries[i].index <= past->applied; i++) {
         struct adapter_entry *entry = &past->entries[i];
@@ -222,10 +214,10 @@ static void fold(struct past *past)
     }
     past->snapshot_index = past->applied;
     past->snapshot_term = past->applied_term;
-    cut(past, 0);
+    past_truncate(past, 0);
 }
 
-/* reset - index 0: the node left the group, whose log ended at term (member_forget()).  Is the
+/* past_reset - index 0: the node left the group, whose log ended at term (member_forget()).  Is the
  * snapshot that was loaded of before, or did the node come back, and it is of after that?  Of
  * something newer than that log it is of after; else what follows tells: coming back begins with a
  * snapshot that is installed, or with entry 1.
@@ -233,22 +225,22 @@ static void fold(struct past *past)
  * Else a snapshot was to be installed.  If it was, the one that was loaded holds it (or something
  * newer, be it of before: what is committed is the same); if not, the log goes on as if nothing had
  * been. */
-static void reset(struct past *past, const struct log_frame *frame)
+static void past_reset(struct past *past, const struct log_frame *frame)
 {
     if (frame->index > 0) {
         if (frame->index > past->snapshot_index) return;
-        cut(past, 0);
+        past_truncate(past, 0);
         past->left = false;
         past->gap = 0;
     } else if (past->snapshot_index <= frame->term) {
-        fold(past);
+        past_fold(past);
         past->left = true;
         past->gap = 0;
     }
 }
 
-/* leave - it did not come back, or with nothing. */
-static void leave(struct history *h, uint16_t group)
+/* history_leave - it did not come back, or with nothing. */
+static void history_leave(struct history *h, uint16_t group)
 {
     struct past *past = &h->past[group];
     uint64_t term = past->current_term, vote = past->vote;
@@ -272,11 +264,11 @@ int history_frame(struct history *h, const struct log_frame *frame, bool last,
     h->single = frame->position < h->single_until;
     switch (frame->kind) {
     case LOG_ENTRY:
-        leave(h, frame->group);
+        history_leave(h, frame->group);
         rc = add_entry(h, frame, error);
         if (rc != 0 || !h->single || past->n == 0) break;
-        rc = commit(h, frame->group, frame->index, ret_stamp_ms, error);
-        if (rc == 0) fold(past);
+        rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error);
+        if (rc == 0) past_fold(past);
         break;
     case LOG_META:
         if (frame->term >= past->current_term) {
@@ -284,27 +276,14 @@ int history_frame(struct history *h, const struct log_frame *frame, bool last,
             past->vote = frame->index;
         }
         break;
-    case LOG_RESET: reset(past, frame); break;
-    case LOG_COMMIT: rc = commit(h, frame->group, frame->index, ret_stamp_ms, error); break;
+    case LOG_RESET: past_reset(past, frame); break;
+    case LOG_COMMIT: rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error); break;
     default: break;
     }
     return rc;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-
-/* raise_term - without it, the only voter of a group leads again in the term of before the crash,
- * and what it writes has the numbers of what a standby may already have. */
-static int raise_term(struct history *h, uint32_t i, struct past *past, struct error *error)
-{
-    struct replica *r = h->r;
-    struct log_frame frame = {
-        .kind = LOG_META, .group = (uint16_t)i, .index = r->self, .term = past->current_term + 1};
-
-    past->current_term++;
-    past->vote = r->self;
-    return replica_write_durably(r, &frame, 1, error);
-}
 
 static struct adapter_boot boot_of(struct past *past)
 {
@@ -321,23 +300,25 @@ static struct adapter_boot boot_of(struct past *past)
                                  .entries = past->entries};
 }
 
-static int start(struct history *h, uint32_t i, struct error *error)
+static int start_member(struct history *h, uint32_t i, struct error *error)
 {
     struct past *past = &h->past[i];
     struct adapter_config config;
     struct member_boot boot = {.boot = boot_of(past),
                                .applied = past->applied,
                                .applied_term = past->applied_term,
-                               .commit = past->applied,
                                .positions = past->positions,
                                .bundles = past->bundles};
-    int rc;
+    int rc = adapter_boot_config(&boot.boot, &config, error);
 
-    rc = adapter_boot_config(&boot.boot, &config, error);
+    /* Without it, the only voter of a group leads again in the term of before the crash, and what
+     * it writes has the numbers of what a standby may already have. */
     if (rc == 0 && adapter_is_sole_voter(&config, h->r->self)) {
-        rc = raise_term(h, i, past, error);
-        boot.boot.current_term = past->current_term;
-        boot.boot.vote = past->vote;
+        struct log_frame meta = {.kind = LOG_META, .group = (uint16_t)i};
+
+        meta.term = ++boot.boot.current_term;
+        meta.index = boot.boot.vote = h->r->self;
+        rc = replica_write_durably(h->r, &meta, 1, error);
     }
     if (rc == 0) rc = member_open(&h->r->groups[i], &boot, error);
     past_free(past);
@@ -397,7 +378,7 @@ static int say_removed(struct history *h, struct log_frame *frames, size_t *n, c
     return 0;
 }
 
-/* commit_forced - whoever is alone has committed what it has. */
+/* commit_forced - a sole voter has committed what it has. */
 static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
 {
     int rc = 0;
@@ -405,11 +386,11 @@ static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error
     h->single = false;
     for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++)
         if (force_is_sole_voter(h->r->cluster, i))
-            rc = commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
+            rc = history_commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
     return rc;
 }
 
-static int detach(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
+static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
 {
     struct replica *r = h->r;
     char command[MEMBERS_COMMAND_BYTES];
@@ -440,17 +421,20 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     int rc;
 
     for (uint32_t i = 0; i <= h->r->n_groups; i++) {
-        leave(h, (uint16_t)i);
+        history_leave(h, (uint16_t)i);
         if (h->past[i].gap > 0)
-            return missing(i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n, error);
+            return error_set(error, LOOM_E_CORRUPT,
+                             "group %u: entry %" PRIu64 " follows entry %" PRIu64
+                             ": some are missing",
+                             i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
     }
     h->r->cluster->recovered = log_position(h->r->log);
     rc = is_restored(h, &restored, error);
     if (rc == 0 && restored) rc = force_new_cluster(h->r->cluster, error);
-    if (rc == 0) rc = detach(h, ret_stamp_ms, error);
+    if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);
     for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++) {
         pthread_mutex_lock(&h->r->groups[i].lock);
-        rc = start(h, i, error);
+        rc = start_member(h, i, error);
         pthread_mutex_unlock(&h->r->groups[i].lock);
     }
     return rc;

@@ -1,11 +1,11 @@
 /* history.h - what the log says of the groups of a clustered node, gathered while it is read:
  * entries that may not be committed, or that another leader's have replaced.
  *
- * A node of its own has committed everything that its log holds; a member of a cluster learns from
+ * A standalone node has committed everything that its log holds; a member of a cluster learns from
  * its leader what is.  Entries are applied here only as far as the log itself says so (LOG_COMMIT);
  * the rest is applied when the group has a leader again.
  *
- * Where a node of its own becomes the first of a cluster, the log begins with what it wrote then:
+ * Where a standalone node becomes the first of a cluster, the log begins with what it wrote then:
  * all of that is committed, and is applied in the order of the log, over all groups, since one
  * command may stand in several (multi_group.c).
  */

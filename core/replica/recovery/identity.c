@@ -26,7 +26,7 @@
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static int parse(struct replica *r, const char *path, char *text, struct error *error)
+static int identity_parse(struct replica *r, const char *path, char *text, struct error *error)
 {
     char uuid[33] = "", name[256] = "", *crc_line = strstr(text, "\ncrc ");
     unsigned groups = 0, version = 0, crc = 0;
@@ -49,7 +49,7 @@ static int parse(struct replica *r, const char *path, char *text, struct error *
                          "%s: the data lie in %u groups, so storage.partitions must be at least "
                          "that; it is %u",
                          path, groups, store_n_partitions(r->store));
-    if (groups != r->n_groups) /* one is the default: then nobody has asked for anything */
+    if (groups != r->n_groups) /* one is the default: nothing was configured */
         LOG_AT(r->n_groups == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
                "the folder %s has %u groups (cluster.groups says %u): they are fixed "
                "by the first start",
@@ -119,8 +119,8 @@ static uint32_t data_groups(const struct replica *r, const struct snapshot_found
     return (n == 2 && is_registry(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
 }
 
-static int check_groups(const struct replica *r, const struct snapshot_found *found, uint32_t n,
-                        struct error *error)
+static int check_group_count(const struct replica *r, const struct snapshot_found *found,
+                             uint32_t n, struct error *error)
 {
     if (n == 0 || n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0)
         return error_set(error, LOOM_E_CORRUPT,
@@ -148,7 +148,7 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     if (rc != 0) return rc;
     if (n == 0) return remains_check(r->disk, r->dir, &why, error);
     n_groups = data_groups(r, &found[0]);
-    rc = check_groups(r, &found[0], n_groups, error);
+    rc = check_group_count(r, &found[0], n_groups, error);
     if (rc == 0) r->n_groups = n_groups;
     for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
     return rc;
@@ -206,7 +206,7 @@ int identity_open(struct replica *r, struct error *error)
         rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
     } else {
         text[bytes] = '\0';
-        rc = parse(r, path, text, error);
+        rc = identity_parse(r, path, text, error);
     }
     if (rc != 0) return rc;
     memcpy(&r->self, r->uuid, sizeof r->self);

@@ -40,7 +40,7 @@ struct recovery {
     uint64_t started_ns;
 };
 
-static void progress(struct replica *r, enum replica_phase phase, uint64_t done, uint64_t all)
+static void set_progress(struct replica *r, enum replica_phase phase, uint64_t done, uint64_t all)
 {
     pthread_mutex_lock(&r->status_lock);
     r->status.done_bytes = done;
@@ -52,7 +52,7 @@ static void progress(struct replica *r, enum replica_phase phase, uint64_t done,
     pthread_mutex_unlock(&r->status_lock);
 }
 
-static int cancelled(struct replica *r, struct error *error)
+static int check_cancelled(struct replica *r, struct error *error)
 {
     if (!METRIC_READ(r->cancelled)) return 0;
     return error_set(error, LOOM_E_CANCELLED, "recovery was given up: the node is to stop");
@@ -79,15 +79,15 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
 {
     struct load *load = arg;
     struct replica *r = load->recovery->r;
-    int rc = cancelled(r, error);
+    int rc = check_cancelled(r, error);
 
     if (rc == 0 && group == r->n_groups)
         return r->cluster != NULL ? metadata_load(r->cluster, records, error) : 0;
     if (rc == 0) rc = checkpoint_load(r->store, records, n, load_section, &r->groups[group], error);
     if (rc == 0)
-        progress(r, REPLICA_LOADING,
-                 __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),
-                 load->found->totals.raw_bytes);
+        set_progress(r, REPLICA_LOADING,
+                     __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),
+                     load->found->totals.raw_bytes);
     return rc;
 }
 
@@ -135,7 +135,8 @@ static bool is_foreign(const struct replica *r, const struct snapshot_found *fou
     return memcmp(found->cut.node_uuid, r->uuid, sizeof r->uuid) != 0;
 }
 
-static int adopt(struct recovery *recovery, const struct snapshot_found *found, struct error *error)
+static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                          struct error *error)
 {
     struct replica *r = recovery->r;
     int rc = 0;
@@ -177,7 +178,7 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
                         struct error *error)
 {
     uint32_t n = found->cut.n_groups;
-    /* A node of its own may begin with the backup of a cluster's member, not with its folder. */
+    /* A standalone node may begin with the backup of a cluster's member, not with its folder. */
     bool metadata = (r->cluster != NULL || is_foreign(r, found)) && n == r->n_groups + 1;
 
     /* They ascend: when the last one is in its place, all are. */
@@ -196,7 +197,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
 
     if (rc == 0) rc = load_snapshot(recovery, found, &why);
     if (rc == 0) {
-        rc = adopt(recovery, found, error);
+        rc = adopt_snapshot(recovery, found, error);
         if (rc != 0) return rc;
         recovery->used = found->cut.sequence;
         LOG_INFO("replica", "loaded %s: %" PRIu64 " entries, %" PRIu64 " bytes", found->name,
@@ -262,8 +263,8 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     return 0;
 }
 
-static int replay(void *arg, const struct log_frame *frame, uint64_t position, bool last,
-                  struct error *error)
+static int replay_frame(void *arg, const struct log_frame *frame, uint64_t position, bool last,
+                        struct error *error)
 {
     struct recovery *recovery = arg;
     struct past *past = &recovery->past[frame->group];
@@ -272,7 +273,7 @@ static int replay(void *arg, const struct log_frame *frame, uint64_t position, b
     if (frame->group >= recovery->r->n_groups + (recovery->history != NULL))
         return error_set(error, LOOM_E_CORRUPT, "a frame of group %u, this folder has %u",
                          frame->group, recovery->r->n_groups);
-    if (METRIC_READ(recovery->r->cancelled)) return cancelled(recovery->r, error);
+    if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
     if (recovery->history != NULL)
         return history_frame(recovery->history, frame, last, &recovery->stamp_ms, error);
     switch (frame->kind) {
@@ -290,9 +291,9 @@ static int replay(void *arg, const struct log_frame *frame, uint64_t position, b
     }
 }
 
-static void replayed(void *arg, uint64_t done, uint64_t all)
+static void on_replayed(void *arg, uint64_t done, uint64_t all)
 {
-    progress(((struct recovery *)arg)->r, REPLICA_REPLAYING, done, all);
+    set_progress(((struct recovery *)arg)->r, REPLICA_REPLAYING, done, all);
 }
 
 static void on_durable(void *arg, uint64_t position)
@@ -336,7 +337,7 @@ static int open_log(struct recovery *recovery, struct error *error)
                                     .space = on_space,
                                     .arg = r};
     const struct log_recovery from = {
-        .from = recovery->position, .each = replay, .progress = replayed, .arg = recovery};
+        .from = recovery->position, .each = replay_frame, .progress = on_replayed, .arg = recovery};
     struct log_report report = {0};
 
     memcpy(settings.node_uuid, r->uuid, sizeof settings.node_uuid);
@@ -445,18 +446,6 @@ static int start_group(struct recovery *recovery, uint32_t i, struct log_frame *
     return 0;
 }
 
-/* commit_barriers - they are on disk: each group is ready. */
-static void commit_barriers(struct replica *r, const struct log_frame *frames)
-{
-    for (uint32_t i = 0; i < r->n_groups; i++) {
-        struct group *group = &r->groups[i];
-
-        group->last_index = group->applied = frames[i].index;
-        group->applied_term = frames[i].term;
-        group_commit(group, frames[i].index);
-    }
-}
-
 static int start_groups(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
@@ -467,7 +456,11 @@ static int start_groups(struct recovery *recovery, struct error *error)
     for (uint32_t i = 0; rc == 0 && i < r->n_groups; i++)
         rc = start_group(recovery, i, &frames[i], error);
     if (rc == 0) rc = replica_write_durably(r, frames, r->n_groups, error);
-    if (rc == 0) commit_barriers(r, frames);
+    for (uint32_t i = 0; rc == 0 && i < r->n_groups; i++) { /* its barrier is on disk: ready */
+        r->groups[i].last_index = r->groups[i].applied = frames[i].index;
+        r->groups[i].applied_term = frames[i].term;
+        group_commit(&r->groups[i], frames[i].index);
+    }
     mem_free(MEM_OTHER, frames);
     return rc;
 }
@@ -494,7 +487,7 @@ static void set_aside(struct recovery *recovery)
              r->dir);
 }
 
-static void finished(struct recovery *recovery)
+static void recovery_finished(struct recovery *recovery)
 {
     struct replica *r = recovery->r;
     uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
@@ -538,7 +531,7 @@ int replica_recover(struct replica *r, struct error *error)
                  : start_groups(recovery, error);
     if (rc == 0) set_aside(recovery); /* all their data are here: not sooner */
     if (rc == 0) rc = snapshotter_open(r, error);
-    if (rc == 0) finished(recovery);
+    if (rc == 0) recovery_finished(recovery);
     history_close(recovery->history);
     applier_close(recovery->applier);
     mem_free(MEM_OTHER, recovery);

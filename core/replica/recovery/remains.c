@@ -18,7 +18,7 @@
 #define NAMES_MAX 512u       /* moved in one reading of the folder */
 #define QUARANTINE_NAMES 100 /* of the same file, set aside again and again */
 
-static int failed(struct error *error, const char *path, const char *what, int rc)
+static int remains_error(struct error *error, const char *path, const char *what, int rc)
 {
     return error_set(error, LOOM_E_IO, "%s: cannot be %s: %s", path, what, strerror(-rc));
 }
@@ -60,7 +60,7 @@ int remains_check(struct disk *disk, const char *dir, const struct error *why, s
     bool whole;
     int rc = disk->ops->list(disk, dir, note_first, first);
 
-    if (rc < 0) return failed(error, dir, "listed", rc);
+    if (rc < 0) return remains_error(error, dir, "listed", rc);
     if (first[0] == '\0') return 0;
     rc = log_is_whole(disk, dir, &whole, error);
     if (rc != 0 || whole) return rc;
@@ -83,7 +83,7 @@ struct names {
     bool manifests; /* or the files that those name */
 };
 
-static int gather(void *arg, const char *name)
+static int collect_name(void *arg, const char *name)
 {
     struct names *names = arg;
     uint64_t sequence;
@@ -99,7 +99,7 @@ static int gather(void *arg, const char *name)
     return names->n == NAMES_MAX;
 }
 
-static int move(struct disk *disk, const char *dir, const char *name, struct error *error)
+static int move_aside(struct disk *disk, const char *dir, const char *name, struct error *error)
 {
     char from[PATH_BYTES], to[PATH_BYTES];
     int fd = -EEXIST, rc;
@@ -110,13 +110,13 @@ static int move(struct disk *disk, const char *dir, const char *name, struct err
 
         if (i > 0) snprintf(more, sizeof more, ".%d", i);
         snprintf(to, sizeof to, "%s/" QUARANTINE "/%s%s", dir, name, more);
-        fd = disk->ops->open(disk, to, DISK_CREATE); /* a name that nobody has: ours now */
+        fd = disk->ops->open(disk, to, DISK_CREATE); /* an unused name: ours now */
     }
-    if (fd < 0) return failed(error, to, "made", fd);
+    if (fd < 0) return remains_error(error, to, "made", fd);
     disk->ops->close(disk, fd);
     rc = disk->ops->rename(disk, from, to);
     if (rc != 0) disk->ops->unlink(disk, to);
-    return rc == 0 ? 0 : failed(error, from, "moved to " QUARANTINE, rc);
+    return rc == 0 ? 0 : remains_error(error, from, "moved to " QUARANTINE, rc);
 }
 
 static int sync_both(struct disk *disk, const char *dir, const char *aside, struct error *error)
@@ -124,7 +124,7 @@ static int sync_both(struct disk *disk, const char *dir, const char *aside, stru
     int rc = disk->ops->sync_dir(disk, aside);
 
     if (rc == 0) rc = disk->ops->sync_dir(disk, dir);
-    return rc == 0 ? 0 : failed(error, dir, "synced", rc);
+    return rc == 0 ? 0 : remains_error(error, dir, "synced", rc);
 }
 
 static int move_all(struct disk *disk, const char *dir, struct names *names, uint32_t *ret_n,
@@ -136,13 +136,13 @@ static int move_all(struct disk *disk, const char *dir, struct names *names, uin
     snprintf(aside, sizeof aside, "%s/" QUARANTINE, dir);
     do {
         names->n = 0;
-        rc = disk->ops->list(disk, dir, gather, names);
-        if (rc < 0) return failed(error, dir, "listed", rc);
+        rc = disk->ops->list(disk, dir, collect_name, names);
+        if (rc < 0) return remains_error(error, dir, "listed", rc);
         if (names->n == 0) return 0;
         rc = disk->ops->make_dir(disk, aside);
-        if (rc != 0) return failed(error, aside, "made", rc);
+        if (rc != 0) return remains_error(error, aside, "made", rc);
         for (size_t i = 0; i < names->n && rc == 0; i++, ++*ret_n)
-            rc = move(disk, dir, names->at[i], error);
+            rc = move_aside(disk, dir, names->at[i], error);
         if (rc == 0) rc = sync_both(disk, dir, aside, error);
     } while (rc == 0 && names->n == NAMES_MAX);
     return rc;

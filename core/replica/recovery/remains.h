@@ -2,7 +2,7 @@
  *
  * A folder without a usable snapshot is not an empty one: these files say that there were data.
  *
- * Thread: the one that opens or recovers the node; nobody else writes the folder meanwhile.
+ * Thread: the one that opens or recovers the node; no other writes the folder meanwhile.
  */
 #ifndef CORE_REPLICA_RECOVERY_REMAINS_H
 #define CORE_REPLICA_RECOVERY_REMAINS_H
@@ -13,7 +13,7 @@
 /* remains_check - no snapshot of this folder can be used: may it be started all the same?  0: yes,
  * it has no file of a snapshot, or the log begins with its very first entry and says it all.
  * LOOM_E_CORRUPT, with a sentence: no, it would start without its data.  LOOM_E_IO, LOOM_E_NOMEM.
- *   why  what is wrong with the newest snapshot; its text is "" when nobody could say.
+ *   why  what is wrong with the newest snapshot; its text is "" when that is not known.
  * Changes nothing. */
 int remains_check(struct disk *disk, const char *dir, const struct error *why, struct error *error);
 

@@ -13,7 +13,7 @@
 #define TRAILING_BYTES (64ull << 20)
 #define TRAILING_ENTRIES 262144u /* shared by the groups */
 #define TRAILING_SHARES 16u      /* at most: with more groups no share is smaller */
-#define KEPT_MAX (1u << 20)      /* for somebody who is sent a snapshot; 40 MiB of places */
+#define KEPT_MAX (1u << 20)      /* for a member that is sent a snapshot; 40 MiB of places */
 /* A group in which nothing happens keeps the log from being released, for it takes a new entry to
  * make a snapshot of it news to the engine.  Its leader adds one when the log has grown by that
  * much; others stop waiting for that when it has grown by so many times as much. */
@@ -33,7 +33,7 @@ static uint64_t trailing_entries(const struct replica *r)
 
 static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }
 
-/* ---- a node of its own ----------------------------------------------------------------------- */
+/* ---- a standalone node ----------------------------------------------------------------------- */
 
 /* position_standalone - the group is locked.  A command over several groups that has run counts as
  * applied in all of them, also where its entry has not been taken off the queue yet. */
@@ -90,14 +90,6 @@ static int position_of_member(struct capture *t, struct group *group)
     return 0;
 }
 
-/* write_registry - the metadata group is locked. */
-static int write_registry(struct capture *t)
-{
-    t->registry.bytes = t->registry.n = 0;
-    if (t->groups[t->r->n_groups].index == 0) return 0;
-    return metadata_capture(t->r->cluster, &t->registry, NULL);
-}
-
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
 static void drop_sections(struct capture *t, uint32_t group)
@@ -138,7 +130,9 @@ static int note_position(struct capture *t, bool *ret_loading)
             rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
         if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
     }
-    if (rc == 0 && r->cluster != NULL) rc = write_registry(t);
+    t->registry.bytes = t->registry.n = 0;
+    if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
+        rc = metadata_capture(r->cluster, &t->registry, NULL);
     return rc;
 }
 

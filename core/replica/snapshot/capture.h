@@ -41,7 +41,7 @@ int capture_write_sections(struct capture *t, struct error *error);
 void capture_tell(struct capture *t);
 void capture_free(struct capture *t);
 /* capture_log_needed - entries that members of a group may ask this node for lie in the log from
- * this position on; UINT64_MAX: nobody can ask.  Takes each group's lock. */
+ * this position on; UINT64_MAX: no member can ask.  Takes each group's lock. */
 uint64_t capture_log_needed(struct replica *r);
 
 #endif

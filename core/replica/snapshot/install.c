@@ -37,7 +37,7 @@ static int note_part(void *arg, const char *name)
     return 0;
 }
 
-static void sweep(struct installs *all)
+static void sweep_part_files(struct installs *all)
 {
     struct replica *r = all->c->replica;
     bool found[CLUSTER_GROUPS_MAX] = {false};
@@ -59,7 +59,7 @@ int installs_open(struct cluster *c, struct error *error)
     all->c = c;
     pthread_mutex_init(&all->lock, NULL);
     all->next_transfer = clock_boot_ms() << 20; /* not those of before a restart */
-    sweep(all);
+    sweep_part_files(all);
     c->installs = all;
     return 0;
 }

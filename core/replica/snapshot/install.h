@@ -19,8 +19,8 @@ void install_peer_lost(struct cluster *c, struct peer *peer);
 /* install_snapshot_done - group locked, it is installing: the snapshotter has made a snapshot of
  * the whole node durable, in which group stands at index. */
 void install_snapshot_done(struct cluster *c, struct group *group, uint64_t index);
-/* install_keeps - from this index on entries are needed by somebody who is being sent a snapshot;
- * UINT64_MAX: nobody is.  [any-thread] */
+/* install_keeps - from this index on entries are needed by a member that is being sent a snapshot;
+ * UINT64_MAX: none is.  [any-thread] */
 uint64_t install_keeps(struct cluster *c, uint32_t group);
 /* installs_load - a group is being loaded: no checkpoint now.  installs_wait - some are, or are
  * loaded, and wait for a snapshot of this node.  [any-thread] */

@@ -20,7 +20,7 @@
 #include "core/replica/snapshot/snapshotter.h"
 
 #define TOGETHER_MS 10000u /* the first that is complete waits so long for the others */
-#define IDLE_MS 600000u    /* a part file that nobody goes on with */
+#define IDLE_MS 600000u    /* a part file that no sender goes on with */
 #define AGAIN_MS 100u
 
 /* ---- accepting ------------------------------------------------------------------------------- */
@@ -69,8 +69,8 @@ static void start_over(struct installs *all, struct group *group, const struct i
     __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
 }
 
-/* offer_it - group locked.  true: the engine takes it. */
-static bool offer_it(struct group *group, struct arriving *a, uint64_t now_ms)
+/* offer_to_engine - group locked.  true: the engine takes it. */
+static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t now_ms)
 {
     const struct adapter_message message = arriving_message(&a->offer, a->peer_id);
     struct adapter_update update;
@@ -86,7 +86,7 @@ static bool offer_it(struct group *group, struct arriving *a, uint64_t now_ms)
     return update.install;
 }
 
-static void accept(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void arriving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     enum install_why why = 0;
@@ -98,7 +98,7 @@ static void accept(struct installs *all, struct arriving *a, uint64_t now_ms)
         why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
                                                : INSTALL_LATER;
     else if (adapter_term(group->adapter) > a->offer.term) why = INSTALL_STALE;
-    else if (!offer_it(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
+    else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
         start_over(all, group, &a->offer);
         arriving_set(a, ARRIVING_CLEAR, now_ms);
@@ -140,37 +140,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
                            error);
 }
 
-/* failed - there is no way back: the group has half of its data.  A restart finds the old ones. */
-static void failed(struct installs *all, struct arriving *a, const struct error *why)
-{
-    struct error error;
-
-    error_set(&error, why->code, "group %u: the snapshot of its leader could not be loaded: %s",
-              a->offer.file.group, why->text);
-    replica_broken(all->c->replica, &error);
-}
-
-static void begin_load(struct installs *all, struct arriving *a, uint64_t now_ms)
-{
-    struct error error = {0};
-    int rc = snapshot_reader_open(all->c->replica->disk, a->path, &a->offer.file, load_block,
-                                  all->c, &a->reader, &error);
-
-    if (rc != 0) failed(all, a, &error);
-    else arriving_set(a, ARRIVING_LOAD, now_ms);
-}
-
-/* clear - one partition at a time: a large one takes a while. */
-static void clear(struct installs *all, struct arriving *a, uint64_t now_ms)
-{
-    struct group *group = cluster_group_at(all->c, a->offer.file.group);
-
-    if (a->next_partition < group->n_partitions) group_clear_partition(group, a->next_partition++);
-    else begin_load(all, a, now_ms);
-    cluster_wake(all->c);
-}
-
-static void loaded(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void load_finish(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     struct disk *disk = all->c->replica->disk;
@@ -184,16 +154,30 @@ static void loaded(struct installs *all, struct arriving *a, uint64_t now_ms)
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
 }
 
-static void load(struct installs *all, struct arriving *a, uint64_t now_ms)
+/* load_step - a partition of the old data is cleared, or some blocks of the new are loaded. */
+static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
-    struct error error = {0};
+    struct group *group = cluster_group_at(all->c, a->offer.file.group);
+    struct error why = {0}, error;
     bool more = true;
     int rc = 0;
 
-    for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
-        rc = snapshot_reader_step(a->reader, &more, &error);
-    if (rc != 0) failed(all, a, &error);
-    else if (!more) loaded(all, a, now_ms);
+    if (a->state == ARRIVING_LOAD) {
+        for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
+            rc = snapshot_reader_step(a->reader, &more, &why);
+        if (rc == 0 && !more) load_finish(all, a, now_ms);
+    } else if (a->next_partition < group->n_partitions) {
+        group_clear_partition(group, a->next_partition++);
+    } else {
+        rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, all->c,
+                                  &a->reader, &why);
+        if (rc == 0) arriving_set(a, ARRIVING_LOAD, now_ms);
+    }
+    if (rc != 0) { /* no way back: the group has half of its data.  A restart finds the old ones */
+        error_set(&error, why.code, "group %u: the snapshot of its leader could not be loaded: %s",
+                  group->index, why.text);
+        replica_broken(group->replica, &error);
+    }
     cluster_wake(all->c);
 }
 
@@ -230,7 +214,7 @@ struct tally {
     uint64_t first_ready_ms;
 };
 
-static void count(struct installs *all, struct tally *ret)
+static void arriving_tally(struct installs *all, struct tally *ret)
 {
     *ret = (struct tally){.first_ready_ms = UINT64_MAX};
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
@@ -247,12 +231,12 @@ static void count(struct installs *all, struct tally *ret)
     }
 }
 
-static void step(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void arriving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     switch (a->state) {
     case ARRIVING_CHECK: arriving_check(all, a, now_ms); break;
-    case ARRIVING_CLEAR: clear(all, a, now_ms); break;
-    case ARRIVING_LOAD: load(all, a, now_ms); break;
+    case ARRIVING_CLEAR:
+    case ARRIVING_LOAD: load_step(all, a, now_ms); break;
     case ARRIVING_LOADED:
         if (!__atomic_load_n(&a->installed, __ATOMIC_ACQUIRE)) break;
         LOG_INFO("replica", "group %u: installed, it follows the log again", a->offer.file.group);
@@ -275,7 +259,7 @@ static void accept_all(struct installs *all, const struct tally *tally, uint64_t
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->state == ARRIVING_READY &&
             all->arriving[i]->peer != NULL)
-            accept(all, all->arriving[i], now_ms);
+            arriving_accept(all, all->arriving[i], now_ms);
     cluster_wake(all->c);
 }
 
@@ -283,11 +267,11 @@ uint64_t arriving_turn(struct installs *all, uint64_t now_ms)
 {
     struct tally tally;
 
-    count(all, &tally);
+    arriving_tally(all, &tally);
     if (tally.n == 0) return UINT64_MAX;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL) step(all, all->arriving[i], now_ms);
-    count(all, &tally);
+        if (all->arriving[i] != NULL) arriving_step(all, all->arriving[i], now_ms);
+    arriving_tally(all, &tally);
     accept_all(all, &tally, now_ms);
     if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_want(all->c->replica);
     return now_ms + AGAIN_MS;

@@ -55,7 +55,7 @@ void arriving_lost(struct installs *all, const struct peer *peer)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->peer == peer)
-            all->arriving[i]->peer = NULL; /* what there is of it stays: see resume() */
+            all->arriving[i]->peer = NULL; /* what there is of it stays: see arriving_resume() */
 }
 
 const struct sm_state arriving_states[] = {
@@ -125,9 +125,9 @@ enum install_why arriving_unfit_for_repair(const struct group *group,
     return offer->last_index > adapter_commit(group->adapter) ? INSTALL_LATER : 0;
 }
 
-/* unwanted - 0: it is wanted; else why not. */
-static enum install_why unwanted(struct installs *all, const struct peer *peer,
-                                 const struct install_offer *offer, uint64_t now_ms)
+/* why_unwanted - 0: it is wanted; else why not. */
+static enum install_why why_unwanted(struct installs *all, const struct peer *peer,
+                                     const struct install_offer *offer, uint64_t now_ms)
 {
     struct replica *r = all->c->replica;
     struct group *group = cluster_group_at(all->c, offer->file.group);
@@ -153,9 +153,21 @@ static enum install_why unwanted(struct installs *all, const struct peer *peer,
     return 0;
 }
 
-/* take_offer - the configuration is copied. */
-static void take_offer(struct arriving *a, struct peer *peer, const struct install_frame *frame)
+void install_part_path(const struct installs *all, uint32_t group, char ret[INSTALL_PATH_BYTES])
 {
+    snprintf(ret, INSTALL_PATH_BYTES, "%.4000s/" PART_START "%03u" PART_END, all->c->replica->dir,
+             group);
+}
+
+/* arriving_begin - a new part file. */
+static enum install_why arriving_begin(struct installs *all, struct peer *peer,
+                                       const struct install_frame *frame, uint64_t now_ms)
+{
+    struct disk *disk = all->c->replica->disk;
+    struct arriving *a = mem_zalloc(MEM_OTHER, sizeof *a);
+    uint32_t group = frame->offer.file.group;
+
+    if (a == NULL) return INSTALL_LATER;
     a->peer = peer;
     METRIC_SET(a->peer_id, peer->id);
     a->transfer = frame->transfer;
@@ -163,24 +175,6 @@ static void take_offer(struct arriving *a, struct peer *peer, const struct insta
     if (frame->offer.config.bytes > 0)
         memcpy(a->config, frame->offer.config.at, frame->offer.config.bytes);
     a->offer.config = slice_of(a->config, frame->offer.config.bytes);
-}
-
-void install_part_path(const struct installs *all, uint32_t group, char ret[INSTALL_PATH_BYTES])
-{
-    snprintf(ret, INSTALL_PATH_BYTES, "%.4000s/" PART_START "%03u" PART_END, all->c->replica->dir,
-             group);
-}
-
-/* begin - a new part file. */
-static enum install_why begin(struct installs *all, struct peer *peer,
-                              const struct install_frame *frame, uint64_t now_ms)
-{
-    struct disk *disk = all->c->replica->disk;
-    struct arriving *a = mem_zalloc(MEM_OTHER, sizeof *a);
-    uint32_t group = frame->offer.file.group;
-
-    if (a == NULL) return INSTALL_LATER;
-    take_offer(a, peer, frame);
     install_part_path(all, group, a->path);
     (void)disk->ops->unlink(disk, a->path);
     a->fd = disk->ops->open(disk, a->path, DISK_CREATE);
@@ -200,9 +194,9 @@ static enum install_why begin(struct installs *all, struct peer *peer,
     return 0;
 }
 
-/* resume - the same file again: over a new connection, or with a newer term. */
-static void resume(struct arriving *a, struct peer *peer, const struct install_frame *frame,
-                   uint64_t now_ms)
+/* arriving_resume - the same file again: over a new connection, or with a newer term. */
+static void arriving_resume(struct arriving *a, struct peer *peer,
+                            const struct install_frame *frame, uint64_t now_ms)
 {
     if (frame->offer.term > a->offer.term) a->offer.term = frame->offer.term;
     a->peer = peer;
@@ -220,22 +214,23 @@ static void on_begin(struct installs *all, struct peer *peer, const struct insta
     enum install_why why;
 
     if (a != NULL && same_file(&a->offer, &frame->offer)) {
-        resume(a, peer, frame, now_ms);
+        arriving_resume(a, peer, frame, now_ms);
         return;
     }
     if (a != NULL && a->state >= ARRIVING_CLEAR) why = INSTALL_LATER;
     else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;
-    else why = unwanted(all, peer, &frame->offer, now_ms);
+    else why = why_unwanted(all, peer, &frame->offer, now_ms);
     if (why == 0) {
         if (a != NULL) arriving_drop(all, a); /* of an older leader, or an older snapshot */
-        why = begin(all, peer, frame, now_ms);
+        why = arriving_begin(all, peer, frame, now_ms);
     }
     if (why != 0) install_say(peer, INSTALL_REFUSE, frame->transfer, why);
 }
 
 /* ---- what comes ------------------------------------------------------------------------------ */
 
-static struct arriving *find(struct installs *all, const struct peer *peer, uint64_t transfer)
+static struct arriving *arriving_find(struct installs *all, const struct peer *peer,
+                                      uint64_t transfer)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->peer == peer &&
@@ -274,7 +269,7 @@ static int on_chunk(struct installs *all, struct arriving *a, const struct insta
     return 0;
 }
 
-static void damaged(struct installs *all, struct arriving *a, const struct error *error)
+static void refuse_damaged(struct installs *all, struct arriving *a, const struct error *error)
 {
     LOG_WARN("replica", "group %u: the snapshot that came is of no use: %s", a->offer.file.group,
              error->text);
@@ -294,7 +289,7 @@ static void on_end(struct installs *all, struct arriving *a, uint64_t now_ms)
     disk->ops->close(disk, a->fd);
     a->fd = -1;
     if (snapshot_reader_open(disk, a->path, &a->offer.file, NULL, NULL, &a->reader, &error) != 0) {
-        damaged(all, a, &error);
+        refuse_damaged(all, a, &error);
         return;
     }
     arriving_set(a, ARRIVING_CHECK, now_ms);
@@ -313,7 +308,7 @@ int arriving_heard(struct installs *all, struct peer *peer, const struct install
         on_begin(all, peer, frame, now_ms);
         return 0;
     }
-    a = find(all, peer, frame->transfer);
+    a = arriving_find(all, peer, frame->transfer);
     if (a == NULL) return 0; /* refused, or given up */
     if (frame->what == INSTALL_CHUNK) return on_chunk(all, a, frame, now_ms, error);
     on_end(all, a, now_ms);
@@ -331,7 +326,7 @@ void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms)
     for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
         rc = snapshot_reader_step(a->reader, &more, &error);
     if (rc != 0) {
-        damaged(all, a, &error);
+        refuse_damaged(all, a, &error);
         return;
     }
     cluster_wake(all->c);

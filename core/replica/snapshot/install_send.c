@@ -27,8 +27,8 @@
 
 /* ---- what is wanted -------------------------------------------------------------------------- */
 
-/* find - lock is held. */
-static struct sending *find(struct installs *all, const struct peer *peer, uint32_t group)
+/* sending_find - lock is held. */
+static struct sending *sending_find(struct installs *all, const struct peer *peer, uint32_t group)
 {
     struct sending *s = all->sendings;
 
@@ -44,7 +44,7 @@ void install_wanted(struct cluster *c, struct group *group, const struct adapter
 
     if (peer == NULL || !check_may_send_snapshot(group, peer)) return;
     pthread_mutex_lock(&all->lock);
-    s = find(all, peer, group->index);
+    s = sending_find(all, peer, group->index);
     if (s == NULL) {
         s = new = mem_zalloc(MEM_OTHER, sizeof *s);
         if (s != NULL) {
@@ -80,8 +80,8 @@ uint64_t install_keeps(struct cluster *c, uint32_t group)
     return from;
 }
 
-/* first - for the cluster's thread, which alone takes any out. */
-static struct sending *first(struct installs *all)
+/* sending_first - for the cluster's thread, which alone takes any out. */
+static struct sending *sending_first(struct installs *all)
 {
     return __atomic_load_n(&all->sendings, __ATOMIC_ACQUIRE);
 }
@@ -134,7 +134,7 @@ static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, ui
     s->not_before_ms = now_ms + pause_ms;
 }
 
-static void forget(struct installs *all, struct sending *s)
+static void sending_forget(struct installs *all, struct sending *s)
 {
     struct sending **at = &all->sendings;
 
@@ -148,23 +148,23 @@ static void forget(struct installs *all, struct sending *s)
 
 void sending_free_all(struct installs *all)
 {
-    while (all->sendings != NULL) forget(all, all->sendings);
+    while (all->sendings != NULL) sending_forget(all, all->sendings);
 }
 
 void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms)
 {
-    for (struct sending *s = first(all); s != NULL; s = s->next)
+    for (struct sending *s = sending_first(all); s != NULL; s = s->next)
         if (s->peer == peer && s->state != SENDING_QUEUED && s->state != SENDING_DONE)
             give_up(all, s, now_ms, 0);
 }
 
 /* ---- which file ------------------------------------------------------------------------------ */
 
-/* choose - the newest whole snapshot in which the group stands where the engine says, or later:
- * what a snapshot holds is committed, so the engine takes that as well.  NULL: none. */
-static const struct snapshot_found *choose(const struct snapshot_found *found, size_t n,
-                                           const struct sending *s, uint64_t index,
-                                           const struct snapshot_group **ret)
+/* choose_snapshot - the newest whole snapshot in which the group stands where the engine says, or
+ * later: what a snapshot holds is committed, so the engine takes that as well.  NULL: none. */
+static const struct snapshot_found *choose_snapshot(const struct snapshot_found *found, size_t n,
+                                                    const struct sending *s, uint64_t index,
+                                                    const struct snapshot_group **ret)
 {
     for (size_t i = 0; i < n; i++)
         for (uint32_t k = 0; k < found[i].cut.n_groups; k++) {
@@ -214,7 +214,7 @@ static int open_file(struct installs *all, struct sending *s, struct error *erro
     return error_set(error, LOOM_E_IO, "%s: cannot open: %s", path, strerror(-s->fd));
 }
 
-static int prepare(struct installs *all, struct sending *s, struct error *error)
+static int sending_prepare(struct installs *all, struct sending *s, struct error *error)
 {
     struct replica *r = all->c->replica;
     struct snapshot_found *found = mem_alloc(MEM_OTHER, SNAPSHOT_FOUND_MAX * sizeof *found);
@@ -229,7 +229,7 @@ static int prepare(struct installs *all, struct sending *s, struct error *error)
     index = s->wanted_index;
     pthread_mutex_unlock(&all->lock);
     rc = snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, error);
-    chosen = rc == 0 ? choose(found, n, s, index, &g) : NULL;
+    chosen = rc == 0 ? choose_snapshot(found, n, s, index, &g) : NULL;
     if (rc == 0 && chosen == NULL)
         rc = error_set(error, LOOM_E_STATE,
                        "group %u: there is no snapshot up to entry %" PRIu64 " to be sent to %s: "
@@ -247,16 +247,16 @@ static int prepare(struct installs *all, struct sending *s, struct error *error)
 
 static bool is_busy(struct installs *all, const struct peer *peer)
 {
-    for (const struct sending *s = first(all); s != NULL; s = s->next)
+    for (const struct sending *s = sending_first(all); s != NULL; s = s->next)
         if (s->peer == peer && is_under_way(s)) return true;
     return false;
 }
 
-static void begin(struct installs *all, struct sending *s, uint64_t now_ms)
+static void sending_begin(struct installs *all, struct sending *s, uint64_t now_ms)
 {
     struct error error;
 
-    if (prepare(all, s, &error) != 0) {
+    if (sending_prepare(all, s, &error) != 0) {
         LOG_WARN("replica", "%s", error.text);
         give_up(all, s, now_ms, AGAIN_MS);
     } else if (!install_say_begin(s->peer, s->transfer, &s->offer)) {
@@ -272,8 +272,8 @@ static void begin(struct installs *all, struct sending *s, uint64_t now_ms)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* refill - the bucket holds a quarter of a second's bytes, but a chunk at least. */
-static void refill(struct installs *all, uint64_t now_ms)
+/* bucket_refill - the bucket holds a quarter of a second's bytes, but a chunk at least. */
+static void bucket_refill(struct installs *all, uint64_t now_ms)
 {
     uint64_t rate = all->c->settings.transfer_rate_bytes, most = rate / 4;
     uint64_t passed_ms = now_ms - all->tokens_ms;
@@ -285,8 +285,8 @@ static void refill(struct installs *all, uint64_t now_ms)
     if (rate == 0 || all->tokens > (int64_t)most) all->tokens = (int64_t)most;
 }
 
-/* wait_ms - until there may be something sent again. */
-static uint64_t wait_ms(const struct installs *all)
+/* bucket_wait_ms - until there may be something sent again. */
+static uint64_t bucket_wait_ms(const struct installs *all)
 {
     uint64_t rate = all->c->settings.transfer_rate_bytes;
 
@@ -375,7 +375,7 @@ static void on_installed(struct installs *all, struct sending *s, uint64_t now_m
 int sending_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
                   uint64_t now_ms, struct error *error)
 {
-    struct sending *s = first(all);
+    struct sending *s = sending_first(all);
 
     while (s != NULL && (s->peer != peer || s->transfer != frame->transfer)) s = s->next;
     if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0; /* late */
@@ -405,32 +405,19 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
 
 /* ---- the turn -------------------------------------------------------------------------------- */
 
-static uint64_t silence_ms(const struct sending *s)
-{
-    return s->state == SENDING_ENDED || s->state == SENDING_TAKEN ? CHECK_MS : SILENCE_MS;
-}
-
-static bool may_send(struct installs *all, const struct sending *s)
+/* sending_step - false: there is nothing more to be done about it. */
+static bool sending_step(struct installs *all, struct sending *s, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, s->group);
-    bool may;
-
-    pthread_mutex_lock(&group->lock);
-    may = check_may_send_snapshot(group, s->peer);
-    pthread_mutex_unlock(&group->lock);
-    return may;
-}
-
-/* turn - false: there is nothing more to be done about it. */
-static bool turn(struct installs *all, struct sending *s, uint64_t now_ms)
-{
-    uint64_t wanted_ms;
+    uint64_t wanted_ms, silence_ms = s->state >= SENDING_ENDED ? CHECK_MS : SILENCE_MS;
     bool wanted;
 
     pthread_mutex_lock(&all->lock);
     wanted_ms = s->wanted_ms;
     pthread_mutex_unlock(&all->lock);
-    wanted = now_ms < wanted_ms + WANTED_MS && may_send(all, s);
+    pthread_mutex_lock(&group->lock);
+    wanted = now_ms < wanted_ms + WANTED_MS && check_may_send_snapshot(group, s->peer);
+    pthread_mutex_unlock(&group->lock);
     if (s->state == SENDING_DONE) {
         if (now_ms < s->touched_ms + KEEP_MS / 6 || wanted_ms <= s->touched_ms + KEEP_MS / 6)
             return now_ms < s->touched_ms + KEEP_MS;
@@ -439,10 +426,10 @@ static bool turn(struct installs *all, struct sending *s, uint64_t now_ms)
     if (s->state == SENDING_QUEUED) {
         if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
             !is_busy(all, s->peer))
-            begin(all, s, now_ms);
+            sending_begin(all, s, now_ms);
         return wanted;
     }
-    if ((!wanted && s->state != SENDING_TAKEN) || now_ms > s->touched_ms + silence_ms(s)) {
+    if ((!wanted && s->state != SENDING_TAKEN) || now_ms > s->touched_ms + silence_ms) {
         LOG_INFO("replica", "group %u: the snapshot for %s is given up: %s", s->group,
                  s->peer->name, wanted ? "no answer" : "it is not wanted any more");
         give_up(all, s, now_ms, AGAIN_MS);
@@ -456,14 +443,14 @@ uint64_t sending_turn(struct installs *all, uint64_t now_ms)
 {
     uint64_t again_ms = UINT64_MAX;
 
-    refill(all, now_ms);
-    for (struct sending *s = first(all), *next; s != NULL; s = next) {
+    bucket_refill(all, now_ms);
+    for (struct sending *s = sending_first(all), *next; s != NULL; s = next) {
         next = s->next;
-        if (!turn(all, s, now_ms)) {
-            forget(all, s);
+        if (!sending_step(all, s, now_ms)) {
+            sending_forget(all, s);
             continue;
         }
-        uint64_t wait = s->state == SENDING_CHUNKS ? wait_ms(all) : AGAIN_MS / 4;
+        uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : AGAIN_MS / 4;
 
         if (s->state == SENDING_CHUNKS && wait == 0) wait = LOOK_MS; /* at acknowledgements */
         if (now_ms + wait < again_ms) again_ms = now_ms + wait;

@@ -1,9 +1,9 @@
-/* pins.h - snapshots that somebody is reading, which must not be deleted meanwhile.
+/* pins.h - snapshots that a backup or a transfer is reading, which must not be deleted meanwhile.
  *
  * A pin is a lease: it ends by itself when its owner neither prolongs nor drops it, so that a
- * backup that died cannot fill the disk.  Who deletes snapshots asks pins_held() before each.
+ * backup that died cannot fill the disk.  Pruning asks pins_held() for each snapshot.
  *
- * Thread: whoever calls holds the lock under which snapshots are chosen and deleted.  Times are
+ * Thread: the caller holds the lock under which snapshots are chosen and deleted.  Times are
  * milliseconds of a clock that never jumps.  A table of a few: every function walks it.
  */
 #ifndef CORE_REPLICA_SNAPSHOT_PINS_H

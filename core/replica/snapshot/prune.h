@@ -11,7 +11,7 @@
 /* prune_leave_bytes - what a snapshot must leave free: the log needs it to go on, and changes must
  * not be refused for its sake.  0 once they are refused: then a snapshot is the way out. */
 uint64_t prune_leave_bytes(const struct replica *r);
-/* prune_old - delete what is not kept.  Older ones that somebody reads (is_pinned()) stay, and
+/* prune_old - delete what is not kept.  Older ones that are being read (is_pinned()) stay, and
  * while there is room those of the last persistence.retain, which may just be being copied.  true:
  * there are, or may be, some of the latter. */
 bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence), void *arg);

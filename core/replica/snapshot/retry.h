@@ -1,7 +1,7 @@
 /* retry.h - when to try something again that has failed: not at once, and each time later.
  *
  * A snapshot that fails on a full disk fills it again with every attempt, so one that begins by
- * itself waits.  Whoever asks for one gets it: they reset this first.
+ * itself waits.  One that a client asks for begins at once: that resets this.
  *
  * Thread: the caller's lock.  Times are milliseconds of a clock that never jumps.
  */

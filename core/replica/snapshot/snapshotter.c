@@ -95,7 +95,7 @@ static bool is_pinned(void *arg, uint64_t sequence)
     return pinned;
 }
 
-static void prune(struct snapshotter *s)
+static void snapshotter_prune(struct snapshotter *s)
 {
     bool spare = prune_old(s->r, is_pinned, s);
 
@@ -106,18 +106,20 @@ static void prune(struct snapshotter *s)
 
 /* ---- beginning ------------------------------------------------------------------------------- */
 
-/* begin - while a group that another node has sent is being loaded there is nothing to be cut: that
- * is over soon. */
-static int begin(struct capture *t, struct error *error)
+/* snapshotter_begin - while a group that another node has sent is being loaded there is nothing to
+ * capture: that is over soon. */
+static int snapshotter_begin(struct capture *t, struct error *error)
 {
     struct replica *r = t->r;
     bool loading = false;
-    int rc = capture_begin(t, &loading, error);
+    int rc;
 
-    while (rc == 0 && loading) {
+    /* A checkpoint that was given up left marks behind: they are wiped a little at a time. */
+    while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
+        if (METRIC_READ(t->s->stop)) return given_up(error);
+    while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
         if (r->settings.inline_snapshots || METRIC_READ(t->s->stop)) return given_up(error);
         wait_ms(t->s, LOADING_MS);
-        rc = capture_begin(t, &loading, error);
     }
     if (rc != 0) return rc;
     t->expected_bytes = store_used_bytes(r->store) + 1;
@@ -127,14 +129,6 @@ static int begin(struct capture *t, struct error *error)
         rc = snapshot_add(t->writer, (uint16_t)r->n_groups,
                           slice_of(t->registry.at, t->registry.bytes), t->registry.n, error);
     return rc == 0 ? capture_write_sections(t, error) : rc;
-}
-
-/* tidy - a checkpoint that was given up left marks behind: wiped a little at a time. */
-static int tidy(struct capture *t, struct error *error)
-{
-    while (!checkpoint_tidy(t->r->store, STEP_BUDGET_US, clock_unix_ms()))
-        if (METRIC_READ(t->s->stop)) return given_up(error);
-    return 0;
 }
 
 /* ---- writing it ------------------------------------------------------------------------------ */
@@ -156,10 +150,10 @@ static void show_progress(struct capture *t)
     pthread_mutex_unlock(&t->r->status_lock);
 }
 
-/* breathe - a thread that works without a pause is preempted in the middle of a step, with a lock
- * in its hand, and everybody waits for its next turn; one that sleeps between steps seldom is. (And
- * one of low priority would be the first to be preempted.) */
-static void breathe(struct capture *t)
+/* yield_briefly - a thread that works without a pause is preempted in the middle of a step, with a
+ * lock in its hand, and the I/O threads wait for its next turn; one that sleeps between steps
+ * seldom is. (And one of low priority would be the first to be preempted.) */
+static void yield_briefly(struct capture *t)
 {
     const struct timespec a_little = {.tv_nsec = BREATH_NS};
 
@@ -167,9 +161,9 @@ static void breathe(struct capture *t)
         nanosleep(&a_little, NULL);
 }
 
-/* pace - not faster than snapshot.rate, unless pre-images wait for room, or a group that is of no
- * use before the snapshot is there. */
-static void pace(struct capture *t)
+/* limit_rate - not faster than snapshot.rate, unless pre-images wait for room, or a group that is
+ * of no use before the snapshot is there. */
+static void limit_rate(struct capture *t)
 {
     const struct replica *r = t->r;
     uint64_t rate = METRIC_READ(r->settings.snapshot_rate_bytes);
@@ -184,23 +178,19 @@ static void pace(struct capture *t)
     }
 }
 
-/* budget_us - simulations must not depend on how fast the machine is. */
-static uint32_t budget_us(const struct replica *r)
-{
-    return r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
-}
-
-/* step - a little of one partition.  1: there is more of it. */
-static int step(struct capture *t, uint32_t partition, struct error *error)
+/* write_step - a little of one partition.  1: there is more of it. */
+static int write_step(struct capture *t, uint32_t partition, struct error *error)
 {
     struct replica *r = t->r;
     uint16_t group = group_of_partition(r, partition)->index;
+    /* Simulations must not depend on how fast the machine is. */
+    uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
     int more, rc = 0;
 
     t->records.bytes = 0;
     t->records.n = 0;
-    more = checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us(r),
-                           clock_unix_ms());
+    more =
+        checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
     if (more < 0)
         return error_set(error, more, "the snapshot was given up: %s",
                          more == LOOM_E_CANCELLED ? "the data were cleared meanwhile"
@@ -219,12 +209,12 @@ static int write_all(struct capture *t, struct error *error)
 
     while (n_left > 0) {
         for (uint32_t i = 0; i < n; i++) {
-            int rc = done[i] ? 1 : step(t, i, error);
+            int rc = done[i] ? 1 : write_step(t, i, error);
 
             if (rc < 0) return rc;
             if (rc == 0) done[i] = true, n_left--;
-            breathe(t);
-            pace(t);
+            yield_briefly(t);
+            limit_rate(t);
             if (METRIC_READ(t->s->stop)) return given_up(error);
         }
         show_progress(t);
@@ -234,8 +224,8 @@ static int write_all(struct capture *t, struct error *error)
 
 /* ---- making it the newest -------------------------------------------------------------------- */
 
-static void finished(struct capture *t, const struct snapshot_totals *totals, int rc,
-                     const struct error *error)
+static void report_result(struct capture *t, const struct snapshot_totals *totals, int rc,
+                          const struct error *error)
 {
     struct replica *r = t->r;
     uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
@@ -263,7 +253,7 @@ static void finished(struct capture *t, const struct snapshot_totals *totals, in
     else LOG_ERROR("replica", "snapshot failed: %s", error->text);
 }
 
-/* log_reached - what the snapshot holds is in the log on disk.  A node of its own with sync =
+/* log_reached - what the snapshot holds is in the log on disk.  A standalone node with sync =
  * always applies nothing sooner: then there is no need to wait for entries that came later, and
  * that may themselves wait for the room that this snapshot makes. */
 static bool log_reached(const struct capture *t)
@@ -276,7 +266,7 @@ static bool log_reached(const struct capture *t)
     return log_flush(r->log, FLUSH_TIMEOUT_MS) == 0;
 }
 
-static int take(struct snapshotter *s, struct error *error)
+static int snapshotter_take(struct snapshotter *s, struct error *error)
 {
     struct replica *r = s->r;
     struct capture *t = &s->capture;
@@ -285,9 +275,8 @@ static int take(struct snapshotter *s, struct error *error)
     int rc;
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
-    prune(s); /* their room may be what this one needs */
-    rc = tidy(t, error);
-    if (rc == 0) rc = begin(t, error);
+    snapshotter_prune(s); /* their room may be what this one needs */
+    rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_all(t, error);
     if (rc == 0 && !log_reached(t))
         rc = error_set(error, LOOM_E_TIMEOUT, "the log did not reach the disk");
@@ -300,29 +289,18 @@ static int take(struct snapshotter *s, struct error *error)
         s->newest = t->cut.sequence;
         pthread_mutex_unlock(&s->lock);
         capture_tell(t);
-        prune(s);
+        snapshotter_prune(s);
         pthread_mutex_lock(&s->lock);
         s->log_bytes_at_last = t->cut.position;
         s->applied_at_last = applied;
         pthread_mutex_unlock(&s->lock);
     }
-    finished(t, &totals, rc, error);
+    report_result(t, &totals, rc, error);
     capture_free(t);
     return rc;
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
-
-/* note_result - lock is held.  While the disk stays full there is a longer pause after each: what
- * fills it may be somebody else's. */
-static void note_result(struct snapshotter *s, int rc, const struct error *error)
-{
-    s->result = (struct error){0}; /* not what was passed over on the way */
-    if (rc != 0) s->result = *error;
-    if (rc == 0 && log_accepts(s->r->log)) s->retry = (struct retry){0};
-    else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
-    else retry_failed(&s->retry, clock_boot_ms());
-}
 
 /* take_wanted - lock is held, but not while it is being taken. */
 static int take_wanted(struct snapshotter *s)
@@ -332,15 +310,19 @@ static int take_wanted(struct snapshotter *s)
 
     SM_MOVE(states, s->state, SNAPSHOT_RUNNING);
     pthread_mutex_unlock(&s->lock);
-    rc = take(s, &error);
+    rc = snapshotter_take(s, &error);
     pthread_mutex_lock(&s->lock);
     SM_MOVE(states, s->state, s->state == SNAPSHOT_AGAIN ? SNAPSHOT_WANTED : SNAPSHOT_IDLE);
-    note_result(s, rc, &error);
+    s->result = rc != 0 ? error : (struct error){0}; /* not what was passed over on the way */
+    /* While the disk stays full the pauses grow: another program may be filling it. */
+    if (rc == 0 && log_accepts(s->r->log)) s->retry = (struct retry){0};
+    else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
+    else retry_failed(&s->retry, clock_boot_ms());
     pthread_cond_broadcast(&s->changed);
     return rc;
 }
 
-static void *run(void *arg)
+static void *snapshotter_main(void *arg)
 {
     struct snapshotter *s = arg;
 
@@ -381,7 +363,8 @@ int snapshotter_open(struct replica *r, struct error *error)
     pthread_condattr_destroy(&monotonic);
     s->log_bytes_at_last = log_oldest(r->log);
     s->spare = true;
-    if (!r->settings.inline_snapshots && pthread_create(&s->thread, NULL, run, s) != 0) {
+    if (!r->settings.inline_snapshots &&
+        pthread_create(&s->thread, NULL, snapshotter_main, s) != 0) {
         mem_free(MEM_OTHER, s);
         return error_set(error, LOOM_E_IO, "cannot start the snapshot thread");
     }
@@ -426,9 +409,9 @@ void snapshotter_free(struct replica *r)
 
 /* ---- when, and for whom ---------------------------------------------------------------------- */
 
-/* want - lock is held, and none is under way.  It is running for everybody who looks from now on:
- * whoever asked must not see the time before it as the time after it. */
-static void want(struct snapshotter *s)
+/* set_wanted - lock is held, and none is under way.  The status says "running" from now on:
+ * the client that asked must not see the time before it as the time after it. */
+static void set_wanted(struct snapshotter *s)
 {
     struct replica *r = s->r;
 
@@ -476,7 +459,7 @@ void snapshotter_due(struct replica *r)
     if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) &&
         (full ? s->spare || log_position(r->log) - log_oldest(r->log) > r->settings.segment_bytes
               : worth_it(s, last_bytes, last_records)))
-        want(s);
+        set_wanted(s);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -492,8 +475,8 @@ int replica_snapshot_start(struct replica *r, struct error *error)
     busy = s->state == SNAPSHOT_WANTED || r->status.snapshot_running;
     pthread_mutex_unlock(&r->status_lock);
     if (!busy) {
-        s->retry = (struct retry){0}; /* who asks may have made room */
-        want(s);
+        s->retry = (struct retry){0}; /* the operator may have made room */
+        set_wanted(s);
     }
     pthread_mutex_unlock(&s->lock);
     return busy ? error_set(error, LOOM_E_BUSY, "Background save already in progress") : 0;
@@ -507,7 +490,7 @@ bool snapshotter_want(struct replica *r)
     if (s == NULL) return false;
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
-        want(s);
+        set_wanted(s);
         begun = true;
     }
     pthread_mutex_unlock(&s->lock);

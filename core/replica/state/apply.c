@@ -8,7 +8,7 @@
 #include "core/command/transaction_log.h"
 #include "core/replica/state/apply.h"
 
-#define DISCARD_MAX 4096 /* of a reply that nobody will read */
+#define DISCARD_MAX 4096 /* of a reply that no client will read */
 
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
@@ -220,7 +220,7 @@ void applier_set_group(struct applier *a, struct group *group, bool confined)
     a->stage = &group->stage;
 }
 
-static int unknown(const struct record *record, struct error *error)
+static int unknown_command(const struct record *record, struct error *error)
 {
     struct slice name = record->argv[0];
 
@@ -230,24 +230,24 @@ static int unknown(const struct record *record, struct error *error)
                      (int)(name.bytes < 64 ? name.bytes : 64), name.at);
 }
 
-/* memory - what a client was told has been done must not be left out. */
-static int memory(const struct applier *a, struct error *error)
+/* check_memory - what a client was told has been done must not be left out. */
+static int check_memory(const struct applier *a, struct error *error)
 {
     if (a->executor.n_nomem == 0) return 0;
     return error_set(error, LOOM_E_NOMEM, "the machine has no memory left for what the log says");
 }
 
-/* run_once - the log's bytes are not a client's: nobody has checked what a LOOM.ONCE carries. */
-static int run_once(struct applier *a, const struct record *record, struct call *call,
-                    struct error *error)
+/* run_deduplicated - the log's bytes are not a client's: what a LOOM.ONCE carries is unchecked. */
+static int run_deduplicated(struct applier *a, const struct record *record, struct call *call,
+                            struct error *error)
 {
     struct call inner;
     char why[200];
 
     if (a->dedup == NULL || dedup_inner(call, &inner, why, sizeof why) != NULL)
-        return unknown(record, error);
+        return unknown_command(record, error);
     apply_deduplicated(a->dedup, call, NULL);
-    return memory(a, error);
+    return check_memory(a, error);
 }
 
 static struct call call_of(struct applier *a, const struct record *record)
@@ -276,24 +276,24 @@ static int run_record(struct applier *a, const struct record *record, struct err
     a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
     if (record->kind == RECORD_CHUNK) {
         apply_chunk(a->stage, record->chunk, &call);
-        return memory(a, error);
+        return check_memory(a, error);
     }
     if (record->kind == RECORD_EXEC) {
         rc = transaction_decode(&a->reader, record, &call, &t, error);
         if (rc != 0) return rc;
         if (has_values(a->stage, a->upload, &call, t)) transaction_apply(&call, t);
         transaction_forget(t);
-        return memory(a, error);
+        return check_memory(a, error);
     }
     call.command = command_find(record->argv[0]);
     if (call.command == NULL || !command_logged(call.command, record->argc) ||
         record->db >= STORE_DBS)
-        return unknown(record, error);
+        return unknown_command(record, error);
     a->session.db = record->db;
-    if (!has_values(a->stage, a->upload, &call, NULL)) return memory(a, error);
-    if (dedup_is_command(call.command)) return run_once(a, record, &call, error);
+    if (!has_values(a->stage, a->upload, &call, NULL)) return check_memory(a, error);
+    if (dedup_is_command(call.command)) return run_deduplicated(a, record, &call, error);
     execute_apply(&a->executor, &call, NULL);
-    return memory(a, error);
+    return check_memory(a, error);
 }
 
 static int check_leaving(const struct record *record, struct error *error)
@@ -361,7 +361,7 @@ static int check_record(struct applier *a, const struct record *record, struct e
     if (call.command == NULL || !command_logged(call.command, record->argc) ||
         record->db >= STORE_DBS ||
         (dedup_is_command(call.command) && dedup_inner(&call, &inner, why, sizeof why) != NULL))
-        return unknown(record, error);
+        return unknown_command(record, error);
     return 0;
 }
 

@@ -15,10 +15,10 @@
 #define SLOTS_MIN 256u
 #define VERSION 1
 
-/* Whoever has the first of a chain has all of it: each chunk holds the one behind it. */
+/* The holder of the first of a chain has all of it: each chunk holds the one behind it. */
 struct dedup_chunk {
     struct dedup_chunk *next;
-    uint32_t n_holds; /* atomic: of pictures, the table, the chunk before */
+    uint32_t n_holds; /* atomic: of copies, the table, the chunk before */
     uint32_t used;
     char at[CHUNK_BYTES];
 };
@@ -47,12 +47,12 @@ static size_t entry_bytes(const char *entry)
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-static void hold(struct dedup_chunk *chunk)
+static void chunk_hold(struct dedup_chunk *chunk)
 {
     if (chunk != NULL) __atomic_fetch_add(&chunk->n_holds, 1, __ATOMIC_RELAXED);
 }
 
-static void drop(struct dedup_chunk *chunk)
+static void chunk_drop(struct dedup_chunk *chunk)
 {
     while (chunk != NULL && __atomic_sub_fetch(&chunk->n_holds, 1, __ATOMIC_ACQ_REL) == 0) {
         struct dedup_chunk *next = chunk->next;
@@ -62,13 +62,13 @@ static void drop(struct dedup_chunk *chunk)
     }
 }
 
-/* advance - the chain begins with the next one. */
-static struct dedup_chunk *advance(struct dedup_chunk *first)
+/* dedup_advance - the chain begins with the next one. */
+static struct dedup_chunk *dedup_advance(struct dedup_chunk *first)
 {
     struct dedup_chunk *next = first->next;
 
-    hold(next);
-    drop(first);
+    chunk_hold(next);
+    chunk_drop(first);
     return next;
 }
 
@@ -125,15 +125,15 @@ static int slots_grow(struct request_dedup *dedup)
 
 void dedup_clear(struct request_dedup *dedup)
 {
-    drop(dedup->first);
+    chunk_drop(dedup->first);
     mem_free(MEM_OTHER, dedup->slots);
     *dedup = (struct request_dedup){0};
 }
 
-static const char *oldest(struct request_dedup *dedup)
+static const char *oldest_entry(struct request_dedup *dedup)
 {
     if (dedup->from == dedup->first->used) {
-        dedup->first = advance(dedup->first);
+        dedup->first = dedup_advance(dedup->first);
         dedup->from = 0;
     }
     return dedup->first->at + dedup->from;
@@ -141,7 +141,7 @@ static const char *oldest(struct request_dedup *dedup)
 
 static void forget_oldest(struct request_dedup *dedup)
 {
-    const char *entry = oldest(dedup);
+    const char *entry = oldest_entry(dedup);
 
     slot_free(dedup, slot_find(dedup, idempotency_key_of(entry)));
     dedup->n--;
@@ -155,7 +155,7 @@ bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint6
     const char *entry;
 
     if (stamp_ms > dedup->clock_ms) dedup->clock_ms = stamp_ms;
-    while (dedup->n > 0 && stamp_of(oldest(dedup)) + DEDUP_WINDOW_MS <= dedup->clock_ms)
+    while (dedup->n > 0 && stamp_of(oldest_entry(dedup)) + DEDUP_WINDOW_MS <= dedup->clock_ms)
         forget_oldest(dedup);
     if (dedup->n == 0) return false;
     entry = dedup->slots[slot_find(dedup, idempotency_key)];
@@ -182,9 +182,9 @@ int dedup_reserve(struct request_dedup *dedup)
     return 0;
 }
 
-/* add - the slot and the chunk have room. */
-static void add(struct request_dedup *dedup, uint64_t stamp_ms, struct slice idempotency_key,
-                struct slice reply)
+/* append_entry - the slot and the chunk have room. */
+static void append_entry(struct request_dedup *dedup, uint64_t stamp_ms,
+                         struct slice idempotency_key, struct slice reply)
 {
     char *entry = dedup->last->at + dedup->last->used;
     bool too_long = reply.at == NULL || reply.bytes > DEDUP_REPLY_MAX;
@@ -203,11 +203,11 @@ static void add(struct request_dedup *dedup, uint64_t stamp_ms, struct slice ide
 void dedup_add(struct request_dedup *dedup, struct slice idempotency_key, struct slice reply)
 {
     LOOM_ASSERT(idempotency_key.bytes > 0 && idempotency_key.bytes <= DEDUP_KEY_MAX);
-    add(dedup, dedup->clock_ms, idempotency_key, reply);
+    append_entry(dedup, dedup->clock_ms, idempotency_key, reply);
     while (dedup->n > DEDUP_ENTRIES_MAX || dedup->bytes > DEDUP_BYTES_MAX) forget_oldest(dedup);
 }
 
-/* ---- pictures -------------------------------------------------------------------------------- */
+/* ---- copies ---------------------------------------------------------------------------------- */
 
 void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret)
 {
@@ -217,7 +217,7 @@ void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret)
                                .until = dedup->last != NULL ? dedup->last->used : 0,
                                .clock_ms = dedup->clock_ms,
                                .more = dedup->clock_ms != 0};
-    hold(ret->first);
+    chunk_hold(ret->first);
 }
 
 bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struct slice *ret_body)
@@ -236,7 +236,7 @@ bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struc
         return true;
     }
     if (chunk != copy->last && copy->from == chunk->used) { /* read by the last call */
-        chunk = copy->first = advance(chunk);
+        chunk = copy->first = dedup_advance(chunk);
         copy->from = 0;
     }
     size_t until = chunk == copy->last ? copy->until : chunk->used;
@@ -249,11 +249,11 @@ bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struc
 
 void dedup_copy_drop(struct dedup_copy *copy)
 {
-    drop(copy->first);
+    chunk_drop(copy->first);
     *copy = (struct dedup_copy){0};
 }
 
-static int corrupt(struct error *error, const char *why)
+static int dedup_corrupt(struct error *error, const char *why)
 {
     return error_set(error, LOOM_E_CORRUPT, "what is remembered of LOOM.ONCE: %s", why);
 }
@@ -261,20 +261,20 @@ static int corrupt(struct error *error, const char *why)
 static int load_entry(struct request_dedup *dedup, const char *entry, size_t bytes,
                       size_t *ret_bytes, struct error *error)
 {
-    if (bytes < ENTRY_HEAD) return corrupt(error, "it is cut off");
+    if (bytes < ENTRY_HEAD) return dedup_corrupt(error, "it is cut off");
     struct slice idempotency_key = idempotency_key_of(entry), reply = reply_of(entry);
 
     if (idempotency_key.bytes == 0 || idempotency_key.bytes > DEDUP_KEY_MAX ||
         reply.bytes > DEDUP_REPLY_MAX)
-        return corrupt(error, "an impossible length");
-    if (bytes < entry_bytes(entry)) return corrupt(error, "it is cut off");
+        return dedup_corrupt(error, "an impossible length");
+    if (bytes < entry_bytes(entry)) return dedup_corrupt(error, "it is cut off");
     if (stamp_of(entry) > dedup->clock_ms || dedup->n == DEDUP_ENTRIES_MAX)
-        return corrupt(error, "later than the latest, or one too many");
+        return dedup_corrupt(error, "later than the latest, or one too many");
     if (dedup_reserve(dedup) != 0)
         return error_set(error, LOOM_E_NOMEM, "no memory for what is remembered of LOOM.ONCE");
     if (dedup->slots[slot_find(dedup, idempotency_key)] != NULL)
-        return corrupt(error, "a token comes twice");
-    add(dedup, stamp_of(entry), idempotency_key, reply);
+        return dedup_corrupt(error, "a token comes twice");
+    append_entry(dedup, stamp_of(entry), idempotency_key, reply);
     *ret_bytes = entry_bytes(entry);
     return 0;
 }
@@ -283,8 +283,9 @@ int dedup_load(struct request_dedup *dedup, struct slice piece, struct error *er
 {
     int rc = 0;
 
-    if (piece.bytes < DEDUP_HEAD_BYTES) return corrupt(error, "it is cut off");
-    if (piece.at[0] != VERSION) return corrupt(error, "its version is not known to this release");
+    if (piece.bytes < DEDUP_HEAD_BYTES) return dedup_corrupt(error, "it is cut off");
+    if (piece.at[0] != VERSION)
+        return dedup_corrupt(error, "its version is not known to this release");
     dedup->clock_ms = le_get(piece.at + 1, 8);
     for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < piece.bytes; at += bytes)
         rc = load_entry(dedup, piece.at + at, piece.bytes - at, &bytes, error);

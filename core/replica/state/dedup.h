@@ -1,5 +1,6 @@
-/* dedup.h - what a group remembers of LOOM.ONCE: which tokens have come, and what was said to each,
- * so that a command that is sent again after a lost answer is not carried out again.
+/* dedup.h - what a group remembers of LOOM.ONCE: which idempotency keys (its tokens) have come, and
+ * what was said to each, so that a command that is sent again after a lost answer is not carried
+ * out again.
  *
  *   first                                     last
  *   [gone|entry entry ...] -> [ ... ] -> [ ... entry|free]      chunks of entries, oldest first
@@ -10,10 +11,10 @@
  * remembers the same, also one that began with a snapshot: how long (by the stamps, which for this
  * do not go back), how many, how many bytes.  Whichever is reached first, the oldest go.
  *
- * Entries are never changed, and a chunk knows how many point to it.  So a picture of the whole for
+ * Entries are never changed, and a chunk knows how many point to it.  So a copy of the whole for
  * a snapshot is taken in a moment, whatever its size, and read later while the group goes on.
  *
- * Thread: whoever holds the group's lock, or recovers it; a picture is its owner's.
+ * Thread: the one that holds the group's lock, or recovers it; a copy is its owner's.
  * Cost: finding and adding O(1).  Memory: an entry's token and reply, 11 bytes, and 16 to 32 of
  * slots; at most DEDUP_BYTES_MAX, a chunk and 2 MiB per group.
  */
@@ -65,7 +66,7 @@ struct dedup_copy { /* zeroed holds nothing */
 #define DEDUP_HEAD_BYTES 9u
 void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret); /* O(1) */
 /* dedup_copy_next - the next piece: head, then body, which is good until the next call.  false:
- * that was all, and the picture holds nothing more. */
+ * that was all, and the copy holds nothing more. */
 bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struct slice *ret_body);
 void dedup_copy_drop(struct dedup_copy *copy);
 /* dedup_load - pieces, in their order, into an empty one.  LOOM_E_CORRUPT, LOOM_E_NOMEM: then clear

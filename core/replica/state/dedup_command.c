@@ -6,22 +6,24 @@
 
 #define FIRST 2u /* argument: the carried command's name */
 
-/* run - only where there is no log: with one, the command is proposed and comes out of it. */
-static void run(struct call *call)
+/* dedup_command_run - only where there is no log: with one, the command is proposed and comes out
+ * of it. */
+static void dedup_command_run(struct call *call)
 {
     call_error(call, "LOOM.ONCE needs a log that remembers tokens: this node keeps its data in "
                      "memory only (persistence.enabled = no), and is no member of a cluster");
 }
 
 const struct command dedup_rows[] = {
-    {"loom.once", run, -4, COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3,
-     3, 1, "cluster", "1.0.0", "token command key [argument ...]",
+    {"loom.once", dedup_command_run, -4,
+     COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
+     "1.0.0", "token command key [argument ...]",
      "Carries out a change of one key unless the token has come before; then says what was said.",
      NULL},
     {0},
 };
 
-bool dedup_is_command(const struct command *command) { return command->run == run; }
+bool dedup_is_command(const struct command *command) { return command->run == dedup_command_run; }
 
 static bool may_carry(const struct command *command)
 {

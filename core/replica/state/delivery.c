@@ -16,7 +16,7 @@ void submit_queue_wake(struct submit_queue *queue)
     pthread_mutex_unlock(&queue->inbox_lock);
 }
 
-static void splice(struct request_list *list, struct request *first, struct request *last)
+static void list_splice(struct request_list *list, struct request *first, struct request *last)
 {
     last->next = NULL;
     *list->last = first;
@@ -31,7 +31,7 @@ static void hand_in(struct submit_queue *queue, struct request *first, struct re
     pthread_mutex_lock(&queue->inbox_lock);
     open = queue->open;
     idle = queue->inbox.first == NULL;
-    if (open) splice(&queue->inbox, first, last);
+    if (open) list_splice(&queue->inbox, first, last);
     if (open && idle) queue->hooks.wake(queue->hooks.arg);
     pthread_mutex_unlock(&queue->inbox_lock);
     if (open) return;
@@ -46,7 +46,7 @@ void request_deliver_all(struct submit_queue *from, struct request *requests)
 
         while (last->next != NULL && last->next->queue == first->queue) last = last->next;
         requests = last->next;
-        if (first->queue == from) splice(&from->done, first, last);
+        if (first->queue == from) list_splice(&from->done, first, last);
         else hand_in(first->queue, first, last);
     }
 }

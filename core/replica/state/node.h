@@ -52,7 +52,7 @@ struct group {
     struct record_buffer buffer;
     uint64_t waiting;      /* atomic: 1 while head is not NULL; in a cluster: while anything is not
                             * durable, not told to the engine, or not applied */
-    struct member *member; /* in a cluster; NULL on a node of its own */
+    struct member *member; /* in a cluster; NULL on a standalone node */
 };
 
 #define REPLICA_CHANGED_PLACES 16384u
@@ -85,7 +85,7 @@ struct replica {
     uint32_t cancelled, stopping, phase; /* atomic */
     struct snapshotter *snapshotter, *snapshotter_ended;
     uint32_t space_news; /* atomic: the disk is full now, or is not any more: snapshotter_due() */
-    struct cluster *cluster; /* NULL: a node of its own.  Then groups has one more, the metadata
+    struct cluster *cluster; /* NULL: a standalone node.  Then groups has one more, the metadata
                               * group, at n_groups */
     /* admission.c: by group and a key's hash, the last entry that changes it; the group's lock */
     uint64_t changed_at[REPLICA_CHANGED_PLACES];

@@ -3,8 +3,8 @@
  *   made by the submit queue of its connection -> gathered for a group -> in an entry
  *   -> applied, perhaps by another submit queue's thread -> back to its submit queue, done
  *
- * Thread: its submit queue's while it is gathered and once it is done; between the two, whoever
- * holds its group's lock.  owner and after are the owner's and never looked at here.
+ * Thread: its submit queue's while it is gathered and once it is done; between the two, the one
+ * that holds its group's lock.  owner and after are the owner's and never looked at here.
  */
 #ifndef CORE_REPLICA_STATE_REQUEST_H
 #define CORE_REPLICA_STATE_REQUEST_H

@@ -13,7 +13,7 @@
  * member takes or refuses the same chunks, and forgets an abandoned upload at the same entry.  So
  * a command finds its values on all members, or is refused on all.
  *
- * Chunks and sections are borrowed, and copied.  Thread: whoever holds the group's lock, or
+ * Chunks and sections are borrowed, and copied.  Thread: the one that holds the group's lock, or
  * recovers it; a copy is its owner's.
  */
 #ifndef CORE_REPLICA_STATE_STAGE_H

@@ -61,8 +61,8 @@ static struct request *take_requests(struct forward_batch *batch, const struct g
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* enlist - the newest first: reroute() relies on it. */
-static void enlist(struct peer *peer, struct forward_batch *batch)
+/* batch_enlist - the newest first: reroute_reads() relies on it. */
+static void batch_enlist(struct peer *peer, struct forward_batch *batch)
 {
     struct forward_batch **at = &peer->forwards;
 
@@ -74,7 +74,7 @@ static void enlist(struct peer *peer, struct forward_batch *batch)
     pthread_mutex_unlock(&peer->forward_lock);
 }
 
-static struct forward_batch *delist(struct peer *peer, uint64_t id)
+static struct forward_batch *batch_delist(struct peer *peer, uint64_t id)
 {
     struct forward_batch **at = &peer->forwards, *batch;
 
@@ -99,8 +99,8 @@ static bool may_send(struct peer *peer, uint64_t now_ms)
     return may && !link_out_full(peer->out);
 }
 
-/* send - false: it is not under way, and the caller's. */
-static bool send(struct peer *peer, struct forward_batch *batch)
+/* batch_send - false: it is not under way, and the caller's. */
+static bool batch_send(struct peer *peer, struct forward_batch *batch)
 {
     struct record_buffer b = {0};
     size_t head_bytes = FORWARD_HEAD_BYTES + batch->n;
@@ -122,9 +122,10 @@ static bool send(struct peer *peer, struct forward_batch *batch)
     uint16_t stream = (uint16_t)(LINK_STREAM_FORWARD + batch->group);
     uint64_t id = batch->id;
 
-    if (sent) enlist(peer, batch);
+    if (sent) batch_enlist(peer, batch);
     /* If it is not there any more, its link was lost meanwhile, and so its requests are told. */
-    if (sent && !peer_send(peer, LINK_FORWARD, stream, parts, 2)) sent = delist(peer, id) == NULL;
+    if (sent && !peer_send(peer, LINK_FORWARD, stream, parts, 2))
+        sent = batch_delist(peer, id) == NULL;
     mem_free(MEM_BUFFER, head);
     record_free(&b);
     return sent;
@@ -148,7 +149,7 @@ struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint
                                     .n = n};
     for (struct request *request = requests; request != NULL; request = request->next)
         batch->requests[n_left++] = request;
-    if (!send(peer, batch)) { /* some of them may have found another way already */
+    if (!batch_send(peer, batch)) { /* some of them may have found another way already */
         requests = take_requests(batch, NULL, &n_left);
         free_batch(batch);
         return requests;
@@ -161,7 +162,7 @@ struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint
 
 /* ---- what came back -------------------------------------------------------------------------- */
 
-static void said(struct cluster *c, struct request *request, const char *at, size_t bytes)
+static void deliver_reply(struct cluster *c, struct request *request, const char *at, size_t bytes)
 {
     struct reply *reply = &c->queue->reply;
 
@@ -195,7 +196,7 @@ static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_
         if (request == NULL || how == FORWARD_IN_CHUNKS) continue;
         batch->requests[i] = NULL;
         n++;
-        if (how == FORWARD_ANSWERED) said(c, request, in.at + at - bytes, bytes);
+        if (how == FORWARD_ANSWERED) deliver_reply(c, request, in.at + at - bytes, bytes);
         else request_list_add(&not_taken, request);
     }
     if (n > 0) away_return(cluster_group_at(c, batch->group), batch->way.way, n, not_taken.first);
@@ -203,8 +204,8 @@ static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_
     return i == end && at == in.bytes;
 }
 
-/* said_large - the last chunk has come. */
-static void said_large(struct cluster *c, struct forward_batch *batch)
+/* deliver_large_reply - the last chunk has come. */
+static void deliver_large_reply(struct cluster *c, struct forward_batch *batch)
 {
     struct request *request = batch->requests[batch->large_request];
 
@@ -238,7 +239,7 @@ static bool read_chunk(struct cluster *c, struct forward_batch *batch, struct sl
     if (batch->large->bytes != bytes) return false;
     memcpy(loom_blob_at(batch->large) + offset, chunk.at, chunk.bytes);
     batch->large_bytes += (uint32_t)chunk.bytes;
-    if (batch->large_bytes == bytes) said_large(c, batch);
+    if (batch->large_bytes == bytes) deliver_large_reply(c, batch);
     return true;
 }
 
@@ -249,8 +250,8 @@ static bool is_answered(const struct forward_batch *batch)
     return true;
 }
 
-/* lose - nobody will say what became of these. */
-static void lose(struct cluster *c, struct forward_batch *batch)
+/* batch_give_up - the peer will not say what became of these. */
+static void batch_give_up(struct cluster *c, struct forward_batch *batch)
 {
     struct group *group = cluster_group_at(c, batch->group);
     struct request_list reads = {NULL, &reads.first};
@@ -273,7 +274,7 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
     struct forward_batch *batch;
 
     if (in.bytes < 12) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
-    batch = delist(peer, le_get(in.at, 8));
+    batch = batch_delist(peer, le_get(in.at, 8));
     if (batch == NULL) return 0; /* given up meanwhile */
     pthread_mutex_lock(&peer->forward_lock);
     breaker_success(&peer->breaker, now_ms);
@@ -283,7 +284,7 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
     if (n > batch->n - batch->n_answered ||
         !(n == 0 ? read_chunk(c, batch, in)
                  : read_replies(c, batch, batch->n_answered + (uint32_t)n, in))) {
-        lose(c, batch);
+        batch_give_up(c, batch);
         return error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
     }
     if (is_answered(batch)) {
@@ -291,7 +292,7 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
         return 0;
     }
     batch->sent_ms = now_ms; /* the rest is on its way */
-    enlist(peer, batch);
+    batch_enlist(peer, batch);
     return 0;
 }
 
@@ -343,13 +344,13 @@ static void give_up_overdue(const struct forward_scan *scan)
     pthread_mutex_unlock(&scan->peer->forward_lock);
     for (struct forward_batch *next; taken != NULL; taken = next) {
         next = taken->next;
-        lose(scan->c, taken);
+        batch_give_up(scan->c, taken);
     }
 }
 
-/* reroute - what reads and is with somebody who does not lead any more; the next batch of those
- * before id.  0: there is none. */
-static uint64_t reroute(const struct forward_scan *scan, uint64_t id)
+/* reroute_reads - what reads and is with a peer that does not lead any more; the next batch of
+ * those before id.  0: there is none. */
+static uint64_t reroute_reads(const struct forward_scan *scan, uint64_t id)
 {
     struct group *group = NULL;
     struct request *reads = NULL;
@@ -391,6 +392,6 @@ void forward_turn(struct cluster *c, uint64_t now_ms)
         scan.peer = &c->peers[i];
         if (METRIC_READ(scan.peer->n_forwards) == 0) continue;
         give_up_overdue(&scan);
-        for (uint64_t id = UINT64_MAX; id != 0;) id = reroute(&scan, id);
+        for (uint64_t id = UINT64_MAX; id != 0;) id = reroute_reads(&scan, id);
     }
 }

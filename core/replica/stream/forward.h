@@ -16,7 +16,7 @@ struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint
 uint64_t forward_term(const struct request *request);
 /* forward_forget - such a request is freed without having been done: this node is going. */
 void forward_forget(struct request *request);
-void forward_close(struct cluster *c);                   /* forget what nobody will be told */
+void forward_close(struct cluster *c);                   /* drop the answers that are not sent */
 void forward_lost(struct cluster *c, struct peer *peer); /* its link is gone */
 void forward_turn(struct cluster *c, uint64_t now_ms);   /* those without an answer for too long */
 

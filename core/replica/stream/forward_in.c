@@ -2,7 +2,7 @@
  *
  * They are requests of the cluster's submit queue like any other's; when the last one of a batch is
  * done the answer goes out.  One hop: they are for the leader of the term that the batch names, and
- * who is not, and will not be, says so (route.c).
+ * a node that is not, and will not be, says so (route.c).
  */
 #include <stdio.h>
 #include <string.h>
@@ -41,7 +41,7 @@ uint64_t forward_term(const struct request *request)
     return ((const struct slot *)request->owner)->foreign->term;
 }
 
-/* free_slot - its request is nobody else's. */
+/* free_slot - its request has no other holder. */
 static void free_slot(struct slot *slot)
 {
     if (slot->request == NULL) return;
@@ -56,8 +56,8 @@ static void foreign_free(struct foreign *foreign)
     mem_free(MEM_CONN, foreign);
 }
 
-/* last_of - one request less.  true: there is none left. */
-static bool last_of(struct foreign *foreign)
+/* foreign_count_down - one request less.  true: there is none left. */
+static bool foreign_count_down(struct foreign *foreign)
 {
     return __atomic_sub_fetch(&foreign->n_left, 1, __ATOMIC_ACQ_REL) == 0;
 }
@@ -67,7 +67,7 @@ void forward_forget(struct request *request)
     struct slot *slot = request->owner;
 
     slot->request = NULL;
-    if (last_of(slot->foreign)) foreign_free(slot->foreign);
+    if (foreign_count_down(slot->foreign)) foreign_free(slot->foreign);
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
@@ -106,8 +106,8 @@ static char *put_reply(const struct slot *slot, char *at)
     return at;
 }
 
-/* cut_reply - no message has room for it. */
-static void cut_reply(struct submit_queue *queue, struct request *request)
+/* replace_oversized_reply - no message has room for it. */
+static void replace_oversized_reply(struct submit_queue *queue, struct request *request)
 {
     size_t bytes = reply_bytes(request);
 
@@ -133,7 +133,7 @@ static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign
         struct request *request = slot->request;
 
         if (reply_bytes(request) > LINK_MESSAGE_MAX - HEAD_BYTES - SAID_BYTES)
-            cut_reply(queue, request);
+            replace_oversized_reply(queue, request);
         slot->in_chunks = request->long_reply != NULL &&
                           upload_is_large(queue->replica->cluster, reply_bytes(request));
         size_t more = SAID_BYTES + (slot->in_chunks ? 0 : reply_bytes(request));
@@ -145,8 +145,9 @@ static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign
     return n;
 }
 
-/* say_some - false: there is no room for it now. */
-static bool say_some(struct submit_queue *queue, struct peer *peer, struct foreign *foreign)
+/* send_next_replies - false: there is no room for it now. */
+static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
+                              struct foreign *foreign)
 {
     struct slot *slots = &foreign->slots[foreign->n_said];
     size_t bytes;
@@ -168,8 +169,8 @@ static bool say_some(struct submit_queue *queue, struct peer *peer, struct forei
     return true;
 }
 
-/* say_chunk - the next one of a large answer, if there is room for it now. */
-static void say_chunk(const struct cluster *c, struct peer *peer, struct foreign *foreign)
+/* send_reply_chunk - the next one of a large answer, if there is room for it now. */
+static void send_reply_chunk(const struct cluster *c, struct peer *peer, struct foreign *foreign)
 {
     struct slot *slot = &foreign->slots[foreign->chunk_slot];
     struct reply *reply = slot->request->long_reply;
@@ -198,18 +199,18 @@ static void say_chunk(const struct cluster *c, struct peer *peer, struct foreign
     foreign->chunk_offset = 0;
 }
 
-/* say - true: that is over.  Who has lost its link has given up waiting. */
-static bool say(struct cluster *c, struct foreign *foreign)
+/* send_replies - true: that is over.  A peer that has lost its link has given up waiting. */
+static bool send_replies(struct cluster *c, struct foreign *foreign)
 {
     struct peer *peer = &c->peers[foreign->peer];
     bool waits = peer->epoch == foreign->epoch && peer_is_linked(peer);
 
     while (waits && foreign->n_said < foreign->n)
-        if (!link_accepts(peer->out, LINK_REPLY) || !say_some(c->queue, peer, foreign))
+        if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c->queue, peer, foreign))
             return false;
     for (; waits && foreign->chunk_slot < foreign->n; foreign->chunk_slot++) {
         if (foreign->slots[foreign->chunk_slot].request == NULL) continue;
-        say_chunk(c, peer, foreign); /* one in a turn: this thread has heartbeats to send */
+        send_reply_chunk(c, peer, foreign); /* one in a turn: this thread has heartbeats to send */
         return false;
     }
     foreign_free(foreign);
@@ -221,7 +222,7 @@ void forward_answer(struct cluster *c)
     for (struct foreign **at = &c->answers, *foreign; (foreign = *at) != NULL;) {
         struct foreign *next = foreign->next;
 
-        if (say(c, foreign)) *at = next;
+        if (send_replies(c, foreign)) *at = next;
         else at = &foreign->next;
     }
 }
@@ -239,13 +240,13 @@ void forward_done(struct cluster *c, struct request *request)
 {
     struct foreign *foreign = ((struct slot *)request->owner)->foreign, **last = &c->answers;
 
-    if (!last_of(foreign)) return;
+    if (!foreign_count_down(foreign)) return;
     for (uint32_t i = 0; i < foreign->n; i++) {
         if (foreign->slots[i].request != NULL) continue;
         foreign_free(foreign); /* one was dropped: this node is going */
         return;
     }
-    if (say(c, foreign)) return;
+    if (send_replies(c, foreign)) return;
     while (*last != NULL) last = &(*last)->next;
     *last = foreign;
 }
@@ -262,7 +263,7 @@ struct intake {
 };
 
 /* new_refusal - a request that is answered already.  A command that this node does not take (a
- * newer release's, say) is its client's trouble, not that of everybody who uses the link. */
+ * newer release's, say) is its client's trouble, not that of all clients that use the link. */
 static struct request *new_refusal(struct intake *t, const char *why)
 {
     struct submit_queue *queue = t->c->queue;

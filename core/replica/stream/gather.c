@@ -51,7 +51,7 @@ static int64_t array_begun(struct reply *r)
 
 /* ---- kinds: false: a part is not what it should be ------------------------------------------- */
 
-static bool numbers(const struct gather *m, struct reply *to)
+static bool gather_numbers(const struct gather *m, struct reply *to)
 {
     int64_t sum = 0, n;
 
@@ -63,7 +63,7 @@ static bool numbers(const struct gather *m, struct reply *to)
     return true;
 }
 
-static bool values(const struct gather *m, struct reply *to)
+static bool gather_values(const struct gather *m, struct reply *to)
 {
     int64_t sum = 0;
 
@@ -85,7 +85,7 @@ static bool values(const struct gather *m, struct reply *to)
     return true;
 }
 
-static bool lists(const struct gather *m, struct reply *to)
+static bool gather_lists(const struct gather *m, struct reply *to)
 {
     uint64_t sum = 0;
 
@@ -109,7 +109,7 @@ static uint64_t weight_of(const struct gather *m, uint32_t i)
     return head_of(&m->parts[i + 1], ':', &n) != 0 && n > 0 ? (uint64_t)n : 1;
 }
 
-static void any(const struct gather *m, struct reply *to)
+static void gather_any(const struct gather *m, struct reply *to)
 {
     uint64_t sum = 0;
     uint32_t at = 0;
@@ -123,8 +123,8 @@ static void any(const struct gather *m, struct reply *to)
     reply_move_rest(to, &m->parts[at], 0);
 }
 
-/* worst - the first part that has failed or is an error; NULL: none. */
-static struct reply *worst(const struct gather *m)
+/* first_failed_part - the first part that has failed or is an error; NULL: none. */
+static struct reply *first_failed_part(const struct gather *m)
 {
     for (uint32_t i = 0; i < m->n_parts; i++)
         if (m->parts[i].failed != REPLY_WELL) return &m->parts[i];
@@ -142,10 +142,10 @@ static bool by_kind(const struct gather *m, struct reply *to)
         if (reply_waiting(&m->parts[i]) == 0) return false;
     switch (m->kind) {
     case GATHER_OK: reply_ok(to); return true;
-    case GATHER_NUMBERS: return numbers(m, to);
-    case GATHER_VALUES: return values(m, to);
-    case GATHER_LISTS: return lists(m, to);
-    case GATHER_ANY: any(m, to); return true;
+    case GATHER_NUMBERS: return gather_numbers(m, to);
+    case GATHER_VALUES: return gather_values(m, to);
+    case GATHER_LISTS: return gather_lists(m, to);
+    case GATHER_ANY: gather_any(m, to); return true;
     case GATHER_SAME:
         if (m->n_parts != 1) return false;
         reply_move_rest(to, &m->parts[0], 0);
@@ -156,7 +156,7 @@ static bool by_kind(const struct gather *m, struct reply *to)
 
 void gather_replies(const struct gather *m, struct reply *to)
 {
-    struct reply *bad = worst(m);
+    struct reply *bad = first_failed_part(m);
     size_t before = to->bytes;
 
     if (bad != NULL) {

@@ -3,12 +3,12 @@
  *   this node leads the group          changes are proposed, reads wait for a round (reads.c)
  *   another one does                   forwarded, in one message per turn and group; but a
  *                                      follower answers most reads itself (follower.h)
- *   nobody, or nobody can be reached   parked, for cluster.wait; then -CLUSTERDOWN
+ *   no leader can be reached           parked, for cluster.wait; then -CLUSTERDOWN
  *
  * A command must not overtake those that its connection has under way in the same group.  On one
- * way nobody overtakes anybody.  When the way changes, since the group is led elsewhere now, the
+ * way nothing overtakes.  When the way changes, since the group is led elsewhere now, the
  * commands that follow others are parked until every command that went another way is answered, or
- * has come back.  Those that follow nobody need not wait.
+ * has come back.  Those that follow none need not wait.
  */
 
 #include <stdio.h>
@@ -18,16 +18,16 @@
 #include "core/replica/stream/forward.h"
 #include "core/replica/stream/route.h"
 
-#define RETRY_MS 5 /* of parked requests that somebody could have taken, and did not */
+#define RETRY_MS 5 /* of parked requests that a leader could have taken, and did not */
 /* Of those that go on together, as one entry of the log or one message to another node. */
 #define TOGETHER_REQUESTS 4096u
 #define TOGETHER_BYTES (4u << 20)
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-/* cut - the first ones of a list.  Without it: whatever has gathered while there was no leader
- * would be one entry, or one message. */
-static struct request *cut(struct request **requests)
+/* take_batch - the first ones of a list.  Without it: whatever has gathered while there was no
+ * leader would be one entry, or one message. */
+static struct request *take_batch(struct request **requests)
 {
     struct request *first = *requests, **at = &first;
     size_t bytes = 0;
@@ -47,7 +47,7 @@ static struct request *cut(struct request **requests)
 /* Where a group is led, as far as this node knows. */
 struct place {
     bool here;
-    struct peer *peer; /* NULL: nobody, or it cannot be reached */
+    struct peer *peer; /* NULL: no leader, or it cannot be reached */
     uint64_t term;
 };
 
@@ -198,7 +198,7 @@ void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_
     expired = parking_take_expired(&m->parking, now_ms);
     if (now_ms >= m->parking.retry_ms && (to.here || to.peer != NULL || m->parking.has_foreign)) {
         requests = parking_take_all(&m->parking);
-        m->parking.moving = true; /* nobody overtakes them meanwhile */
+        m->parking.moving = true; /* nothing overtakes them meanwhile */
         m->parking.retry_ms = now_ms + RETRY_MS;
     }
     pthread_mutex_unlock(&group->lock);
@@ -212,7 +212,8 @@ void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_
         request_fail(queue, request_pop(&expired), why);
     }
     if (requests == NULL) return;
-    while (requests != NULL) route_batch(queue, group, cut(&requests), queue->now_ms, &earlier);
+    while (requests != NULL)
+        route_batch(queue, group, take_batch(&requests), queue->now_ms, &earlier);
     pthread_mutex_lock(&group->lock);
     m->parking.moving = false;
     pthread_mutex_unlock(&group->lock);
@@ -220,8 +221,8 @@ void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static bool moved(struct submit_queue *queue, const struct call *call, struct group *group,
-                  char *why, size_t room)
+static bool redirect_client(struct submit_queue *queue, const struct call *call,
+                            struct group *group, char *why, size_t room)
 {
     struct cluster *c = queue->replica->cluster;
     bool wants = c->settings.redirect || call->session->cluster_client;
@@ -278,6 +279,6 @@ enum route_way route_look(struct submit_queue *queue, const struct call *call, b
         if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
         return ROUTE_NOW;
     }
-    if (!exec && moved(queue, call, group, why, room)) return ROUTE_REFUSED;
+    if (!exec && redirect_client(queue, call, group, why, room)) return ROUTE_REFUSED;
     return ROUTE_ON;
 }

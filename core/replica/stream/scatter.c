@@ -192,9 +192,10 @@ static void adopt_part(struct scatter *scatter, uint32_t i, struct request *requ
     request_in_group(request, group);
 }
 
-/* send - the parts are there: on their way. */
-static enum execute_way send(struct submit_queue *queue, struct call *call, struct scatter *scatter,
-                             const struct plan *plan, struct request **ret)
+/* scatter_send - the parts are there: on their way. */
+static enum execute_way scatter_send(struct submit_queue *queue, struct call *call,
+                                     struct scatter *scatter, const struct plan *plan,
+                                     struct request **ret)
 {
     struct request *parent = request_new(queue, call, NULL); /* the one that the client waits for */
 
@@ -216,11 +217,6 @@ static enum execute_way send(struct submit_queue *queue, struct call *call, stru
 
 /* ---- by keys --------------------------------------------------------------------------------- */
 
-static struct slice key_at(const struct call *call, uint32_t step, uint32_t i)
-{
-    return call->argv[(uint32_t)call->command->first_key + i * step];
-}
-
 /* plan_keys - which key goes into which part, in the order of their first keys. */
 static void plan_keys(struct replica *r, const struct call *call, uint32_t step, uint32_t n_keys,
                       uint16_t *order, struct plan *plan)
@@ -230,7 +226,7 @@ static void plan_keys(struct replica *r, const struct call *call, uint32_t step,
     memset(part_of, 0xff, sizeof part_of);
     plan->n_parts = 0;
     for (uint32_t i = 0; i < n_keys; i++) {
-        struct slice name = key_at(call, step, i);
+        struct slice name = call->argv[(uint32_t)call->command->first_key + i * step];
         uint32_t group = group_of_slot(r, hash_slot(name.at, name.bytes))->index;
 
         if (part_of[group] == 0xffff) {
@@ -310,7 +306,7 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
     }
     mem_free(MEM_BUFFER, words.argv);
     mem_free(MEM_BUFFER, words.blobs);
-    if (made) return send(queue, call, scatter, &plan, ret);
+    if (made) return scatter_send(queue, call, scatter, &plan, ret);
     if (scatter != NULL) scatter_free(scatter);
     return EXECUTE_TAKEN;
 }
@@ -339,7 +335,7 @@ static enum execute_way same_to_all(struct submit_queue *queue, struct call *cal
             return EXECUTE_TAKEN;
         }
     }
-    return send(queue, call, scatter, plan, ret);
+    return scatter_send(queue, call, scatter, plan, ret);
 }
 
 /* end_scan - a strict client has been through all that this node leads. */
@@ -494,13 +490,13 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
     mem_free(MEM_BUFFER, gather.parts);
 }
 
-/* last_of - one part less.  true: there is none left. */
-static bool last_of(struct scatter *scatter)
+/* scatter_count_down - one part less.  true: there is none left. */
+static bool scatter_count_down(struct scatter *scatter)
 {
     return __atomic_sub_fetch(&scatter->n_left, 1, __ATOMIC_ACQ_REL) == 0;
 }
 
-static bool whole(const struct scatter *scatter)
+static bool has_all_parts(const struct scatter *scatter)
 {
     for (uint32_t i = 0; i < scatter->n_parts; i++)
         if (scatter->parts[i].request == NULL) return false;
@@ -513,8 +509,8 @@ struct request *scatter_done(struct submit_queue *queue, struct request *request
     struct request *parent = scatter->parent;
 
     if (scatter->scans && scan_on(queue, scatter)) return NULL;
-    if (!last_of(scatter)) return NULL;
-    if (whole(scatter)) {
+    if (!scatter_count_down(scatter)) return NULL;
+    if (has_all_parts(scatter)) {
         gather_parts(queue, scatter);
         parent->done = true;
     } else {
@@ -531,7 +527,7 @@ void scatter_forget(struct request *request)
     struct scatter *scatter = part->scatter;
 
     part->request = NULL;
-    if (!last_of(scatter)) return;
+    if (!scatter_count_down(scatter)) return;
     request_free(scatter->parent);
     scatter_free(scatter);
 }

@@ -1,7 +1,7 @@
 /* scatter.h - commands over several groups of a cluster.
  *
  *   MGET a b c d            MGET a c -> group 3   values of a, c --+
- *     one request, which   --< MGET b   -> group 7   value of b     --+-> values of a, b, c, d:
+ *     one request, that --< MGET b   -> group 7   value of b     --+-> values of a, b, c, d:
  *     the owner has         MGET d   -> group 9   value of d     --+   it is done
  *
  * Each part goes the way of any command: gathered for its group, proposed or read there, forwarded.

@@ -106,9 +106,9 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
 
 /* ---- taking commands ------------------------------------------------------------------------- */
 
-/* take - the request is on its way. */
-static void take(struct submit_queue *queue, struct request *request,
-                 const struct group_set *groups, const struct call *call)
+/* submit_request - the request is on its way. */
+static void submit_request(struct submit_queue *queue, struct request *request,
+                           const struct group_set *groups, const struct call *call)
 {
     uint32_t first = group_set_next(groups, 0);
     uint64_t now_ms = call->now_ms;
@@ -152,7 +152,7 @@ static enum execute_way propose_exec(struct submit_queue *queue, struct call *ca
     /* After a SELECT in it, the database of what follows depends on whether it runs. */
     request->concludes = call->session->db != db;
     if (request->concludes) call->session->waiting = SESSION_HELD;
-    take(queue, request, &groups, call);
+    submit_request(queue, request, &groups, call);
     *ret = request;
     return EXECUTE_TAKEN;
 }
@@ -165,7 +165,7 @@ static enum execute_way propose_request(struct submit_queue *queue, struct call 
     struct request *refused, *request = submit_queue_request(queue, call, key, &refused);
 
     *ret = request != NULL ? request : refused;
-    if (request != NULL) take(queue, request, groups, call);
+    if (request != NULL) submit_request(queue, request, groups, call);
     return EXECUTE_TAKEN;
 }
 
@@ -258,9 +258,10 @@ enum execute_way submit_queue_propose(struct submit_queue *queue, struct call *c
 
 /* ---- delivering ------------------------------------------------------------------------------ */
 
-/* deliver - what is done is answered once the log has it: with sync = interval or never that means
- * the kernel.  While the disk has no room the answers stay here; a tick, or space, tries again. */
-static void deliver(struct submit_queue *queue)
+/* deliver_done - what is done is answered once the log has it: with sync = interval or never that
+ * means the kernel.  While the disk has no room the answers stay here; a tick, or space, tries
+ * again. */
+static void deliver_done(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
 
@@ -298,7 +299,7 @@ static void advance_all(struct submit_queue *queue)
     group_advance(queue, waiting);
 }
 
-/* sync_on_idle_thread - with one client there is nobody to keep waiting, and two switches between
+/* sync_on_idle_thread - with one client there is no other to keep waiting, and two switches between
  * threads cost as much as half an fdatasync. */
 static bool sync_on_idle_thread(struct submit_queue *queue)
 {
@@ -332,7 +333,7 @@ void submit_queue_turn(struct submit_queue *queue, uint64_t now_ms)
     if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS &&
         log_position(r->log) != log_durable_position(r->log) && !sync_on_idle_thread(queue))
         log_write(r->log);
-    deliver(queue);
+    deliver_done(queue);
 }
 
 void submit_queue_run(struct submit_queue *queue)
@@ -344,7 +345,7 @@ void submit_queue_run(struct submit_queue *queue)
     list_clear(&queue->inbox);
     pthread_mutex_unlock(&queue->inbox_lock);
     while (inbox != NULL) request_list_add(&queue->done, request_pop(&inbox));
-    deliver(queue);
+    deliver_done(queue);
 }
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
@@ -366,7 +367,7 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
             behind |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
     }
     if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS) log_write(r->log);
-    deliver(queue);
+    deliver_done(queue);
     if (queue->index == 0) snapshotter_due(r);
     return behind;
 }

@@ -2,7 +2,7 @@
  *
  * During a turn of its loop a submit queue gathers; submit_queue_turn() makes one log entry per
  * group of what it has.  Requests come back through hooks.done(), in any order between groups;
- * whoever owns them puts the replies in order.  Thread: its loop's, except submit_queue_wake()
+ * their owner puts the replies in order.  Thread: its loop's, except submit_queue_wake()
  * inside.
  */
 #ifndef CORE_REPLICA_STREAM_SUBMIT_QUEUE_H
@@ -15,9 +15,8 @@ struct submit_queue_hooks {
     void (*wake)(
         void
             *arg); /* [any thread] call submit_queue_run() soon, on the submit queue's own thread */
-    void (*done)(void *arg,
-                 struct request *request); /* it is the owner's again: request_free() it */
-    /* Does nobody else wait for this thread?  Then it may sync by itself.  NULL: never. */
+    void (*done)(void *arg, struct request *request); /* the owner's again: to be freed */
+    /* Does no other client wait for this thread?  Then it may sync by itself.  NULL: never. */
     bool (*idle_thread)(void *arg);
     uint64_t reply_max; /* bytes of one reply; 0: no limit */
     void *arg;
@@ -26,8 +25,8 @@ struct submit_queue_hooks {
 struct submit_queue;
 struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
                                        const struct submit_queue_hooks *hooks, struct error *error);
-/* submit_queue_mute - nobody wakes it any more: call it before what wake() needs goes away.  What
- * is still under way is dropped as it is done. */
+/* submit_queue_mute - no thread wakes it any more: call it before what wake() needs goes away.
+ * What is still under way is dropped as it is done. */
 void submit_queue_mute(struct submit_queue *queue);
 /* submit_queue_close - its thread does not run it any more; others may go on.  Before the replica's
  * end. */
@@ -39,8 +38,8 @@ void submit_queue_free(struct submit_queue *queue);
  * its request, gathered or (refused) done already; NULL: the reply has been written instead. */
 enum execute_way submit_queue_propose(struct submit_queue *queue, struct call *call,
                                       const struct store_key *key, struct request **ret);
-/* submit_queue_time - what submit_queue_turn() and submit_queue_tick() are told, for who does
- * something in between. */
+/* submit_queue_time - what submit_queue_turn() and submit_queue_tick() are told, for a caller that
+ * does something in between. */
 void submit_queue_time(struct submit_queue *queue, uint64_t now_ms);
 /* submit_queue_turn - propose everything gathered; with sync = interval or never it is also applied
  * and done.  Cheap when there is nothing. */

@@ -23,7 +23,7 @@ static bool is_over(const struct breaker *breaker, uint64_t now_ms)
     return now_ms > breaker->since_ms && now_ms - breaker->since_ms >= breaker->recovery_ms;
 }
 
-static void enter(struct breaker *breaker, enum breaker_state state, uint64_t now_ms)
+static void breaker_enter(struct breaker *breaker, enum breaker_state state, uint64_t now_ms)
 {
     breaker->state = state;
     breaker->since_ms = now_ms;
@@ -37,7 +37,7 @@ bool breaker_allows(struct breaker *breaker, uint64_t now_ms)
     case BREAKER_CLOSED: return true;
     case BREAKER_OPEN:
         if (!is_over(breaker, now_ms)) return false;
-        enter(breaker, BREAKER_HALF_OPEN, now_ms);
+        breaker_enter(breaker, BREAKER_HALF_OPEN, now_ms);
         break;
     case BREAKER_HALF_OPEN:
         if (breaker->n_successes + breaker->n_probes < breaker->settings.probes) break;
@@ -59,7 +59,7 @@ void breaker_success(struct breaker *breaker, uint64_t now_ms)
         if (breaker->n_probes > 0) breaker->n_probes--;
         if (++breaker->n_successes < breaker->settings.probes) return;
         breaker->recovery_ms = breaker->settings.recovery_ms;
-        enter(breaker, BREAKER_CLOSED, now_ms);
+        breaker_enter(breaker, BREAKER_CLOSED, now_ms);
         return;
     }
 }
@@ -71,14 +71,14 @@ void breaker_failure(struct breaker *breaker, uint64_t now_ms)
     switch (breaker->state) {
     case BREAKER_CLOSED:
         if (++breaker->n_failures >= breaker->settings.failures)
-            enter(breaker, BREAKER_OPEN, now_ms);
+            breaker_enter(breaker, BREAKER_OPEN, now_ms);
         return;
     case BREAKER_OPEN: return;
     case BREAKER_HALF_OPEN:
         breaker->recovery_ms = doubled_ms < breaker->settings.recovery_max_ms
                                    ? (uint32_t)doubled_ms
                                    : breaker->settings.recovery_max_ms;
-        enter(breaker, BREAKER_OPEN, now_ms);
+        breaker_enter(breaker, BREAKER_OPEN, now_ms);
         return;
     }
 }

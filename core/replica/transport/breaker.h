@@ -1,7 +1,7 @@
 /* breaker.h - a circuit breaker for each peer (Nygard, Release It!, 2007): after some failures in a
- * row nobody waits for that peer any more, until a few probes have come through.
+ * row no request waits for that peer any more, until a few probes have come through.
  *
- *            failures in a row                     recovery_ms are over, somebody asks
+ *            failures in a row                     recovery_ms are over, a request comes
  *   CLOSED ---------------------> OPEN ----------------------------------------> HALF OPEN
  *     ^                            ^                                              |     |
  *     |                            +----- a probe fails: recovery_ms doubled -----+     |
@@ -10,7 +10,7 @@
  * In HALF OPEN only as many requests are let through as are needed to close; one that is never
  * heard of again does not block the rest: after recovery_ms others are let through.
  *
- * It steers what is forwarded; never elections nor what Raft sends.
+ * It guides what is forwarded; never elections nor what Raft sends.
  * Thread: [owner].  Times are milliseconds of a clock that never jumps; should it go back, no time
  * has passed.
  */

@@ -18,7 +18,7 @@ void detector_init(struct detector *detector, const struct detector_settings *se
     if (own->pause_ms == 0) own->pause_ms = 300;
 }
 
-static void learn(struct detector *detector, uint64_t interval_ms)
+static void detector_learn(struct detector *detector, uint64_t interval_ms)
 {
     uint32_t *place = &detector->intervals_ms[detector->next];
     uint64_t new = interval_ms < INTERVAL_MAX_MS ? interval_ms : INTERVAL_MAX_MS;
@@ -56,8 +56,8 @@ void detector_heartbeat(struct detector *detector, uint64_t now_ms)
         uint32_t first_ms = detector->settings.first_ms;
 
         detector->heard = true;
-        learn(detector, first_ms - first_ms / 4);
-        learn(detector, first_ms + first_ms / 4);
+        detector_learn(detector, first_ms - first_ms / 4);
+        detector_learn(detector, first_ms + first_ms / 4);
     } else {
         if (now_ms <= detector->last_ms) return;
         uint64_t interval_ms = now_ms - detector->last_ms;
@@ -66,7 +66,7 @@ void detector_heartbeat(struct detector *detector, uint64_t now_ms)
             uint64_t usual_ms = 2 * (uint64_t)ceil(detector_mean_ms(detector));
             if (interval_ms > usual_ms) interval_ms = usual_ms;
         }
-        learn(detector, interval_ms);
+        detector_learn(detector, interval_ms);
     }
     detector->last_ms = now_ms;
 }

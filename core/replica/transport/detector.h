@@ -6,7 +6,7 @@
  * DETECTOR_WINDOW intervals.  The tail of the normal distribution is the logistic approximation of
  * Bowling et al. (2009), computed as a logarithm, so that phi is finite however long the silence.
  *
- * It steers what is forwarded, readiness and metrics; never elections nor what Raft sends.
+ * It guides what is forwarded, readiness and metrics; never elections nor what Raft sends.
  *
  * Thread: [owner].  Times are milliseconds of a clock that never jumps; should it go back, no time
  * has passed.  Cost: O(1), sums are kept as whole numbers and never drift.
@@ -18,7 +18,7 @@
 #include <stdint.h>
 
 #define DETECTOR_WINDOW 200
-#define DETECTOR_PHI_MAX 1000.0 /* surer than that nobody needs to be */
+#define DETECTOR_PHI_MAX 1000.0 /* more certainty is of no use */
 
 struct detector_settings { /* 0: the default */
     double threshold;      /* 8: suspected from this phi on; 10 to 12 between data centres */
@@ -42,7 +42,8 @@ void detector_init(struct detector *detector, const struct detector_settings *se
  * little, a link that has become slow is learned in a few steps. */
 void detector_heartbeat(struct detector *detector, uint64_t now_ms);
 /* detector_phi - 0 to DETECTOR_PHI_MAX.  0 until the first heartbeat: nothing is known of a peer
- * that never said anything; whoever expects one of it calls detector_heartbeat() to begin with. */
+ * that never said anything; a caller that expects one of it calls detector_heartbeat() to begin
+ * with. */
 double detector_phi(const struct detector *detector, uint64_t now_ms);
 bool detector_suspects(const struct detector *detector, uint64_t now_ms);
 /* detector_mean_ms - the usual interval; 0: nothing is known yet. */

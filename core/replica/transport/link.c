@@ -76,7 +76,7 @@ static void buffer_clear(struct buffer *buffer)
 }
 
 /* Forget everything, under the lock. */
-static void clear(struct link_out *out)
+static void link_out_clear(struct link_out *out)
 {
     buffer_clear(&out->gathering);
     buffer_clear(&out->draining);
@@ -94,7 +94,7 @@ static void clear(struct link_out *out)
 void link_out_free(struct link_out *out)
 {
     if (out == NULL) return;
-    clear(out);
+    link_out_clear(out);
     pthread_mutex_destroy(&out->lock);
     mem_free(MEM_BUFFER, out);
 }
@@ -102,7 +102,7 @@ void link_out_free(struct link_out *out)
 static void set_open(struct link_out *out, bool open)
 {
     pthread_mutex_lock(&out->lock);
-    clear(out);
+    link_out_clear(out);
     __atomic_store_n(&out->open, open, __ATOMIC_RELAXED);
     pthread_mutex_unlock(&out->lock);
 }
@@ -253,7 +253,7 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t stream, const struct 
 /* ---- take --------------------------------------------------------------------------------- */
 
 /* What was gathered becomes what is taken from, if that is used up. */
-static bool refill(struct link_out *out)
+static bool link_refill(struct link_out *out)
 {
     struct buffer empty = out->draining;
 
@@ -273,7 +273,7 @@ static size_t take_small(struct link_out *out, char *to)
     struct buffer *from = &out->draining;
     size_t bytes = 0;
 
-    if (!refill(out)) return 0;
+    if (!link_refill(out)) return 0;
     while (from->head + bytes < from->tail) {
         struct link_head head;
 
@@ -289,7 +289,7 @@ static size_t take_small(struct link_out *out, char *to)
 }
 
 /* Pack a piece: u32 its length, a block.  0: it does not pay. */
-static size_t pack(struct slice piece, char *to)
+static size_t compress_piece(struct slice piece, char *to)
 {
     uint32_t raw_bytes = (uint32_t)piece.bytes;
     size_t room = piece.bytes - piece.bytes / 8 - sizeof raw_bytes;
@@ -320,7 +320,7 @@ static size_t piece_put(struct message *message, uint16_t stream, char *to)
     }
     /* Snapshots are packed already. */
     if (piece.bytes >= LINK_PACK_MIN && !message->plain && !is_bulk(stream)) {
-        packed = pack(piece, to + at);
+        packed = compress_piece(piece, to + at);
         if (packed > 0) head.flags |= LINK_PACKED;
         else message->plain = true;
     }

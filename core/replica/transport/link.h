@@ -9,7 +9,7 @@
  *
  * Messages of one stream stay in order; streams do not wait for each other: a message of more than
  * LINK_PIECE_BYTES travels in pieces, between which the pieces of others go.  So one large value
- * delays nobody's heartbeat.  Small messages go in the order in which they were put; streams with
+ * delays no heartbeat.  Small messages go in the order in which they were put; streams with
  * large ones take turns with them and with each other, LINK_PIECE_BYTES at a time (round robin).
  * Each piece is packed for itself, so that unpacking needs no more room than a piece.
  *
@@ -28,8 +28,8 @@
 #define LINK_HEAD_BYTES 12u
 #define LINK_FRAME_MAX (LINK_PIECE_BYTES + 64u) /* no frame is larger */
 #define LINK_HIGH_MAX (UINT64_C(256) << 20)     /* of a watermark */
-/* What may wait, in watermarks.  Answers have room that nobody else gets: somebody waits for them,
- * and what they say is held until they are put. */
+/* What may wait, in watermarks.  Answers have room that other messages do not get: a client waits
+ * for them, and what they say is held until they are put. */
 #define LINK_TIMES 4u
 #define LINK_TIMES_REPLY 8u
 /* What may be half arrived, of all streams of a connection: as much as a sender lets wait. */
@@ -69,7 +69,7 @@ enum link_kind {
  *
  * Cost: a message of less than LINK_PACK_MIN bytes is one append to a buffer under a lock, its
  * checksum is computed before.  A larger one, and what follows it in its stream, is a block of its
- * own; it is cut, packed and checksummed by whoever takes it, without the lock. */
+ * own; it is cut, packed and checksummed by the thread that takes it, without the lock. */
 struct link_out;
 /* link_out_new - link_out_full() above high_bytes, at most LINK_HIGH_MAX.  NULL: no memory. */
 struct link_out *link_out_new(uint64_t high_bytes);

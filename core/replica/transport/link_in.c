@@ -52,7 +52,7 @@ void link_in_free(struct link_in *in)
     mem_free(MEM_BUFFER, in);
 }
 
-static int corrupt(const struct feed *feed, const char *what)
+static int link_corrupt(const struct feed *feed, const char *what)
 {
     return error_set(feed->error, LOOM_E_CORRUPT, "%s, in the frame at byte %" PRIu64, what,
                      feed->in->offset);
@@ -79,11 +79,11 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
     struct link_in *in = feed->in;
     uint32_t total;
 
-    if (partial->total_bytes > 0) return corrupt(feed, "a message begins within another");
-    if (payload->bytes < sizeof total) return corrupt(feed, "a frame is too short");
+    if (partial->total_bytes > 0) return link_corrupt(feed, "a message begins within another");
+    if (payload->bytes < sizeof total) return link_corrupt(feed, "a frame is too short");
     memcpy(&total, payload->at, sizeof total);
     *payload = slice_of(payload->at + sizeof total, payload->bytes - sizeof total);
-    if (total <= LINK_PIECE_BYTES) return corrupt(feed, "pieces of a message that needs none");
+    if (total <= LINK_PIECE_BYTES) return link_corrupt(feed, "pieces of a message that needs none");
     if (total > feed->limit_bytes) return too_large(feed, total);
     if (in->partial_bytes + total > LINK_PARTS_MAX)
         return error_set(feed->error, LOOM_E_LIMIT,
@@ -124,7 +124,8 @@ static int partial_end(const struct feed *feed, struct partial *partial, uint16_
 /* ---- a frame ------------------------------------------------------------------------------ */
 
 /* Into to, or if that is NULL into the connection's own room. */
-static int unpack(const struct feed *feed, struct slice packed, char *to, struct slice *ret)
+static int decompress_piece(const struct feed *feed, struct slice packed, char *to,
+                            struct slice *ret)
 {
     struct link_in *in = feed->in;
     uint32_t bytes;
@@ -137,7 +138,7 @@ static int unpack(const struct feed *feed, struct slice packed, char *to, struct
     }
     if (LZ4_decompress_safe(packed.at + sizeof bytes, to, (int)(packed.bytes - sizeof bytes),
                             (int)bytes) != (int)bytes)
-        return corrupt(feed, "a block that cannot be unpacked");
+        return link_corrupt(feed, "a block that cannot be unpacked");
     *ret = slice_of(to, bytes);
     return 0;
 }
@@ -153,7 +154,8 @@ static uint32_t unpacked_bytes(const struct link_head *head, struct slice payloa
     return bytes;
 }
 
-static int piece(const struct feed *feed, const struct link_head *head, struct slice payload)
+static int receive_piece(const struct feed *feed, const struct link_head *head,
+                         struct slice payload)
 {
     struct partial *partial = &feed->in->partials[head->stream];
     bool more = (head->flags & LINK_MORE) != 0;
@@ -167,14 +169,14 @@ static int piece(const struct feed *feed, const struct link_head *head, struct s
     }
     bytes = unpacked_bytes(head, payload);
     if (partial->total_bytes == 0 || partial->kind != head->kind)
-        return corrupt(feed, "a piece without its message");
+        return link_corrupt(feed, "a piece without its message");
     if (bytes == 0 || bytes > LINK_PIECE_BYTES || bytes > partial->total_bytes - partial->bytes ||
         more == (bytes == partial->total_bytes - partial->bytes))
-        return corrupt(feed, "a piece that does not fit its message");
+        return link_corrupt(feed, "a piece that does not fit its message");
     to = partial_room(partial, bytes);
     if (to == NULL) return no_memory(feed, partial->total_bytes);
     if (head->flags & LINK_PACKED) {
-        rc = unpack(feed, payload, to, &payload);
+        rc = decompress_piece(feed, payload, to, &payload);
         if (rc) return rc;
     } else {
         memcpy(to, payload.at, bytes);
@@ -183,16 +185,17 @@ static int piece(const struct feed *feed, const struct link_head *head, struct s
     return more ? 0 : partial_end(feed, partial, head->stream);
 }
 
-static int whole(const struct feed *feed, const struct link_head *head, struct slice payload)
+static int receive_whole(const struct feed *feed, const struct link_head *head,
+                         struct slice payload)
 {
     uint32_t bytes = unpacked_bytes(head, payload);
     int rc;
 
     if (bytes > LINK_PIECE_BYTES || (bytes == 0 && (head->flags & LINK_PACKED)))
-        return corrupt(feed, "a payload of an impossible length");
+        return link_corrupt(feed, "a payload of an impossible length");
     if (bytes > feed->limit_bytes) return too_large(feed, bytes);
     if (head->flags & LINK_PACKED) {
-        rc = unpack(feed, payload, NULL, &payload);
+        rc = decompress_piece(feed, payload, NULL, &payload);
         if (rc) return rc;
     }
     struct slice lent = loan_begin(payload);
@@ -203,7 +206,7 @@ static int whole(const struct feed *feed, const struct link_head *head, struct s
 }
 
 /* A whole frame. */
-static int frame(const struct feed *feed, struct slice bytes)
+static int receive_frame(const struct feed *feed, struct slice bytes)
 {
     struct link_head head;
     struct slice payload = slice_of(bytes.at + LINK_HEAD_BYTES, bytes.bytes - LINK_HEAD_BYTES);
@@ -211,14 +214,14 @@ static int frame(const struct feed *feed, struct slice bytes)
 
     memcpy(&head, bytes.at, sizeof head);
     if (crc32c(0, bytes.at + LINK_REST_AT, head.bytes) != head.crc)
-        return corrupt(feed, "a checksum does not fit");
+        return link_corrupt(feed, "a checksum does not fit");
     if (head.kind == 0 || head.kind >= LINK_KINDS || head.stream >= LINK_STREAMS_MAX ||
         (head.flags & ~LINK_FLAGS) != 0)
-        return corrupt(feed, "an unknown kind of message");
+        return link_corrupt(feed, "an unknown kind of message");
     if ((head.flags & (LINK_FIRST | LINK_MORE)) != 0 ||
         feed->in->partials[head.stream].total_bytes > 0)
-        rc = piece(feed, &head, payload);
-    else rc = whole(feed, &head, payload);
+        rc = receive_piece(feed, &head, payload);
+    else rc = receive_whole(feed, &head, payload);
     feed->in->offset += bytes.bytes;
     return rc;
 }
@@ -232,7 +235,7 @@ static int frame_size(const struct feed *feed, const char *at, size_t *ret)
 
     memcpy(&rest, at, sizeof rest);
     if (rest < LINK_REST_MIN || rest > LINK_REST_MAX)
-        return corrupt(feed, "this is not the peers' protocol");
+        return link_corrupt(feed, "this is not the peers' protocol");
     if (rest > LINK_REST_MIN + LENGTHS_BYTES &&
         rest - LINK_REST_MIN - LENGTHS_BYTES > feed->limit_bytes)
         return too_large(feed, rest - LINK_REST_MIN);
@@ -241,7 +244,7 @@ static int frame_size(const struct feed *feed, const char *at, size_t *ret)
 }
 
 /* Take bytes until the cut frame has so many. */
-static int fill(const struct feed *feed, struct slice *bytes, size_t upto)
+static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upto)
 {
     struct link_in *in = feed->in;
     size_t n = upto - in->frame_bytes;
@@ -261,19 +264,19 @@ static int fill(const struct feed *feed, struct slice *bytes, size_t upto)
 }
 
 /* Go on with a frame that was cut. */
-static int continued(const struct feed *feed, struct slice *bytes)
+static int continue_partial(const struct feed *feed, struct slice *bytes)
 {
     struct link_in *in = feed->in;
     size_t size = 0;
     int rc = 0;
 
-    if (in->frame_bytes < sizeof(uint32_t)) rc = fill(feed, bytes, sizeof(uint32_t));
+    if (in->frame_bytes < sizeof(uint32_t)) rc = fill_partial(feed, bytes, sizeof(uint32_t));
     if (rc || in->frame_bytes < sizeof(uint32_t)) return rc;
     rc = frame_size(feed, in->frame, &size);
-    if (rc == 0) rc = fill(feed, bytes, size);
+    if (rc == 0) rc = fill_partial(feed, bytes, size);
     if (rc || in->frame_bytes < size) return rc;
     in->frame_bytes = 0;
-    return frame(feed, slice_of(in->frame, size));
+    return receive_frame(feed, slice_of(in->frame, size));
 }
 
 int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
@@ -287,16 +290,16 @@ int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
 
     while (rc == 0 && bytes.bytes > 0) {
         if (in->frame_bytes > 0 || bytes.bytes < sizeof(uint32_t)) {
-            rc = continued(&feed, &bytes);
+            rc = continue_partial(&feed, &bytes);
             continue;
         }
         rc = frame_size(&feed, bytes.at, &size);
         if (rc) break;
         if (size > bytes.bytes) {
-            rc = fill(&feed, &bytes, size);
+            rc = fill_partial(&feed, &bytes, size);
             continue;
         }
-        rc = frame(&feed, slice_of(bytes.at, size));
+        rc = receive_frame(&feed, slice_of(bytes.at, size));
         bytes = slice_of(bytes.at + size, bytes.bytes - size);
     }
     return rc;

@@ -84,7 +84,7 @@ struct leader_hint leader_now(struct cluster *c, uint32_t group); /* and in whic
 /* peer_reachable - it is linked and not suspected; false for NULL.  [any-thread] */
 bool peer_reachable(const struct peer *peer);
 void peers_suspect(struct cluster *c, uint64_t now_ms); /* ask the detectors */
-/* leader_heard - somebody (or our own engine) says that id leads in term. */
+/* leader_heard - a peer (or our own engine) says that id leads in term. */
 void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
 /* peer_admits - may a message of this kind be believed?  Before it has proven that it knows the
  * secret, the proof only. */

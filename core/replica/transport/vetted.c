@@ -107,7 +107,7 @@ const char *vetted_name_why(const char *name)
 /* ---- the list -------------------------------------------------------------------------------- */
 
 /* A text as it may stand in a log: not too long, nothing that a terminal obeys. */
-static const char *shown(const char *text, char ret[SHOWN_BYTES])
+static const char *printable_text(const char *text, char ret[SHOWN_BYTES])
 {
     size_t n = 0;
 
@@ -117,9 +117,9 @@ static const char *shown(const char *text, char ret[SHOWN_BYTES])
     return ret;
 }
 
-static void judge(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
+static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
     LOOM_PRINTF(3, 4);
-static void judge(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
+static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
 {
     va_list args;
 
@@ -136,14 +136,14 @@ static void check_one(const struct vetted_peer *peer, const char *self, struct v
     const char *why = vetted_name_why(peer->name);
 
     *ret = (struct vetted){.verdict = VETTED_FINE};
-    shown(peer->name, name);
-    shown(peer->host, host);
+    printable_text(peer->name, name);
+    printable_text(peer->host, host);
     if (why != NULL) {
-        judge(ret, VETTED_BAD_NAME, "peer '%s' at '%s': its name %s", name, host, why);
+        judge_peer(ret, VETTED_BAD_NAME, "peer '%s' at '%s': its name %s", name, host, why);
     } else if ((why = vetted_host_why(peer->host)) != NULL) {
-        judge(ret, VETTED_BAD_HOST, "peer '%s': its host '%s' %s", name, host, why);
+        judge_peer(ret, VETTED_BAD_HOST, "peer '%s': its host '%s' %s", name, host, why);
     } else if (peer->port == 0) {
-        judge(ret, VETTED_BAD_PORT, "peer '%s' at '%s': port 0 is none", name, host);
+        judge_peer(ret, VETTED_BAD_PORT, "peer '%s' at '%s': port 0 is none", name, host);
     } else if (self != NULL && !strcmp(peer->name, self)) {
         ret->verdict = VETTED_SELF;
     }
@@ -163,21 +163,23 @@ static void check_pair(const struct vetted_peer *a, struct vetted *ret_a,
 
     if (same_place(a, b)) {
         if (same_name)
-            judge(ret_b, VETTED_REPEATED, "peer '%s' is there twice", shown(b->name, second));
+            judge_peer(ret_b, VETTED_REPEATED, "peer '%s' is there twice",
+                       printable_text(b->name, second));
         else if (ret_b->verdict == VETTED_SELF)
-            judge(ret_a, VETTED_SAME_ADDRESS, SAME_ADDRESS, shown(a->name, first),
-                  shown(a->host, host), a->port, shown(b->name, second));
+            judge_peer(ret_a, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(a->name, first),
+                       printable_text(a->host, host), a->port, printable_text(b->name, second));
         else
-            judge(ret_b, VETTED_SAME_ADDRESS, SAME_ADDRESS, shown(b->name, second),
-                  shown(b->host, host), b->port, shown(a->name, first));
+            judge_peer(ret_b, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(b->name, second),
+                       printable_text(b->host, host), b->port, printable_text(a->name, first));
     } else if (same_name) {
-        judge(ret_b, VETTED_PLACE,
-              "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
-              shown(b->name, second), shown(b->host, host), b->port);
+        judge_peer(ret_b, VETTED_PLACE,
+                   "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
+                   printable_text(b->name, second), printable_text(b->host, host), b->port);
         if (ret_a->verdict == VETTED_FINE)
-            judge(ret_a, VETTED_PLACE,
-                  "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
-                  shown(a->name, second), shown(a->host, host), a->port);
+            judge_peer(
+                ret_a, VETTED_PLACE,
+                "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
+                printable_text(a->name, second), printable_text(a->host, host), a->port);
     }
 }
 
@@ -187,7 +189,7 @@ size_t vetted_check(const struct vetted_peer *peers, size_t n, const char *self,
 
     for (size_t i = 0; i < n; i++) {
         if (i >= VETTED_MAX) {
-            judge(&ret[i], VETTED_TOO_MANY, "one peer more than %d", VETTED_MAX);
+            judge_peer(&ret[i], VETTED_TOO_MANY, "one peer more than %d", VETTED_MAX);
             continue;
         }
         check_one(&peers[i], self, &ret[i]);

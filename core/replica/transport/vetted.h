@@ -1,7 +1,7 @@
-/* vetted.h - what discovery said, looked at before anybody believes it.
+/* vetted.h - what discovery said, checked before it is believed.
  *
  * Each peer gets a verdict, and unless all is well a sentence for the log.  Only what can be seen
- * in the list itself is checked: whether a name resolves and somebody listens there is found out by
+ * in the list itself is checked: whether a name resolves and a node listens there is found out by
  * connecting.
  *
  *   name = labels | address | (labels | IPv4 | "[" IPv6 "]") ":" port     as operators write it
@@ -24,7 +24,7 @@
 enum vetted_verdict {
     VETTED_FINE,
     VETTED_PLACE, /* its name is at several addresses: says where to ask, not who is there */
-    VETTED_SELF,  /* this node: counts, but nobody connects to it */
+    VETTED_SELF,  /* this node: counts, but is not dialled */
     /* from here on it is left out */
     VETTED_REPEATED,     /* the same name at the same address again */
     VETTED_SAME_ADDRESS, /* at the address of another name: the first, or our own, stays */

@@ -9,6 +9,7 @@
 
 #include "core/ctl/backup_check.h"
 #include "core/journal/archive.h"
+#include "tests/kit/archive_kit.h"
 #include "tests/kit/scratch.h"
 
 TestSuite(backup_check, .init = scratch_open, .fini = scratch_close);
@@ -77,8 +78,7 @@ static int make_backup(const char *dir, const char *without)
         all += sizes[i];
     }
     cr_assert_eq(archive_begin(&writer, &(struct archive_sink){archive_fd_put, &to}, names.n, all, NULL), 0);
-    for (uint32_t i = 0; i < names.n; i++)
-        cr_assert_eq(archive_file(&writer, disk_real(), dir, names.at[i], sizes[i], NULL), 0);
+    for (uint32_t i = 0; i < names.n; i++) archive_add_file(&writer, dir, names.at[i], sizes[i]);
     cr_assert_eq(archive_end(&writer, &totals, NULL), 0);
     return to.fd;
 }

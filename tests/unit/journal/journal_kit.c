@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "core/base/clock.h"
+#include "core/journal/log_private.h"
 
 #define PAYLOAD_MAX (4u << 20)
 
@@ -182,7 +183,7 @@ static bool live_on(struct kit *kit, uint64_t next, struct kit_released *before,
         log_release(kit->log, before->position);
     }
     *before = (struct kit_released){log_position(kit->log), next - 1};
-    return next % 131 != 0 || !over(log_seal(kit->log, NULL));
+    return next % 131 != 0 || !over(kit_seal(kit->log, NULL));
 }
 
 uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index, struct kit_released *released)
@@ -203,4 +204,35 @@ uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index, struc
     for (uint64_t i = 0; i < next - first; i++)
         if (position_of[i] != 0 && position_of[i] <= durable) *durable_index = first + i;
     return next;
+}
+
+/* borrow_log - as log_sync_here() does: its thread rests until the log is given back. */
+static bool borrow_log(struct log *log)
+{
+    pthread_mutex_lock(&log->lock);
+    bool mine = log->here = log->here || log->idle || log->failed || log->settings.inline_only;
+    pthread_mutex_unlock(&log->lock);
+    return mine;
+}
+
+int kit_seal(struct log *log, struct error *error)
+{
+    struct error why = {0};
+    int rc = log_flush(log, KIT_DEADLINE_MS);
+
+    if (rc != 0) return rc;
+    kit_until(borrow_log(log));
+    pthread_mutex_lock(&log->writing);
+    const struct segment *segment = &log->segments[log->n_segments - 1];
+    if (log_failed(log)) rc = LOOM_E_IO;
+    else if (segment->end > segment->first || segment->sealed) rc = log_rotate(log, 0, true, &why);
+    pthread_mutex_unlock(&log->writing);
+    if (rc != 0 && rc != LOOM_E_NOSPACE) log_fail(log, &why);
+    if (error != NULL) *error = why;
+    pthread_mutex_lock(&log->lock);
+    log->here = false;
+    log->chores_wanted = true;
+    pthread_cond_signal(&log->wake);
+    pthread_mutex_unlock(&log->lock);
+    return rc;
 }

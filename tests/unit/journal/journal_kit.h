@@ -63,4 +63,7 @@ uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index, struc
 uint64_t kit_now_ms(void);
 void kit_pause(void);
 
+/* kit_seal - flush, and end the current segment although it is not full. */
+int kit_seal(struct log *log, struct error *error);
+
 #endif

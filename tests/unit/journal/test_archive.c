@@ -13,6 +13,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "core/journal/archive_private.h"
+#include "tests/kit/archive_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/journal/fake_disk.h"
 
@@ -425,9 +426,7 @@ Test(archive, into_a_real_folder_and_out_of_it)
     make_buffer();
     cr_assert_eq(unpack(disk_real(), dir, &error), 0, "%s", error.text);
     cr_assert_eq(archive_begin(&writer, &(struct archive_sink){buffer_put, &again}, N_MEMBERS, all_bytes(), NULL), 0);
-    for (size_t i = 0; i < N_MEMBERS; i++)
-        cr_assert_eq(archive_file(&writer, disk_real(), dir, members[i].name, members[i].bytes, &error), 0, "%s",
-                     error.text);
+    for (size_t i = 0; i < N_MEMBERS; i++) archive_add_file(&writer, dir, members[i].name, members[i].bytes);
     cr_assert_eq(archive_end(&writer, &totals, NULL), 0);
     again.chunk = 100000;
     check_source(&(struct archive_source){buffer_get, &again}, true);
@@ -440,16 +439,11 @@ Test(archive, into_a_real_folder_and_out_of_it)
     cr_assert_eq(rmdir(dir), 0, "something else was there");
 }
 
-Test(archive, a_file_that_is_shorter_than_said)
+Test(archive, the_lock_file_is_no_member)
 {
     struct archive_writer writer;
     struct error error;
 
-    scratch_write("00000001.dat", "12345", 5);
-    cr_assert_eq(archive_begin(&writer, &to_buffer, 2, 100, NULL), 0);
-    cr_assert_eq(archive_file(&writer, disk_real(), scratch_folder(), "00000009.dat", 6, &error), LOOM_E_IO);
-    cr_assert_eq(archive_file(&writer, disk_real(), scratch_folder(), "00000001.dat", 6, &error), LOOM_E_IO);
-    cr_assert(strstr(error.text, "00000001.dat: offset 0: the file became shorter"), "%s", error.text);
     cr_assert_eq(archive_begin(&writer, &to_buffer, 2, 100, NULL), 0);
     cr_assert_eq(archive_member(&writer, "lock", 6, &error), LOOM_E_INVALID);
 }

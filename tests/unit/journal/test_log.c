@@ -325,10 +325,10 @@ Test(log, seal_ends_the_segment_at_hand)
 
     kit_init(&kit, NULL, scratch_folder());
     kit_start(&kit);
-    cr_assert_eq(log_seal(kit.log, &error), 0, "an empty one stays: %s", error.text);
+    cr_assert_eq(kit_seal(kit.log, &error), 0, "an empty one stays: %s", error.text);
     cr_assert_eq(METRIC_READ(log_stats(kit.log)->segments), 1);
     kit_append(&kit, 1, 2);
-    cr_assert_eq(log_seal(kit.log, &error), 0, "%s", error.text);
+    cr_assert_eq(kit_seal(kit.log, &error), 0, "%s", error.text);
     cr_assert_eq(METRIC_READ(log_stats(kit.log)->segments), 2);
     cr_assert_eq(log_durable_position(kit.log), log_position(kit.log));
     kit_append(&kit, 3, 1);

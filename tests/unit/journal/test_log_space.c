@@ -237,7 +237,7 @@ static void fails_for_good(enum disk_sim_call call, int rc, const char *part)
     cr_assert_eq(kit_append(&kit, 4, 1), 0);
     cr_assert_eq(log_write(kit.log), LOOM_E_IO);
     cr_assert_eq(log_flush(kit.log, 1000), LOOM_E_IO);
-    cr_assert_eq(log_seal(kit.log, NULL), LOOM_E_IO);
+    cr_assert_eq(kit_seal(kit.log, NULL), LOOM_E_IO);
     cr_assert_not(log_accepts(kit.log));
     uint64_t calls = disk_sim_calls(sim, SIM_SYNC);
     kit_stop(&kit);
@@ -289,7 +289,7 @@ Test(log_space, opening_fails_with_a_sentence)
 
     start(LOG_SYNC_ALWAYS);
     for (uint64_t i = 1; i <= 300; i++) kit_append(&kit, i, 1);
-    cr_assert_eq(log_seal(kit.log, NULL), 0);
+    cr_assert_eq(kit_seal(kit.log, NULL), 0);
     kit_stop(&kit);
     for (size_t i = 0; i < sizeof calls / sizeof *calls; i++) {
         for (uint64_t k = 1; k < 12; k++) {

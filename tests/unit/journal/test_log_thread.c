@@ -36,7 +36,7 @@ static void start_with_a_retained_segment(enum log_sync sync)
     kit_start(&kit);
     kit_append(&kit, 1, 1);
     cr_assert_eq(log_write(kit.log), 0);
-    cr_assert_eq(log_seal(kit.log, NULL), 0);
+    cr_assert_eq(kit_seal(kit.log, NULL), 0);
     log_release(kit.log, from = log_position(kit.log));
     kit_append(&kit, 2, 1);
     cr_assert_eq(log_flush(kit.log, KIT_DEADLINE_MS), 0);

@@ -1,4 +1,4 @@
-/* gate_one.h - one adapter of a group; the test plays the other members, message by message. */
+/* adapter_one.h - one adapter of a group; the test plays the other members, message by message. */
 #ifndef TESTS_UNIT_REPLICA_ADAPTER_ONE_H
 #define TESTS_UNIT_REPLICA_ADAPTER_ONE_H
 

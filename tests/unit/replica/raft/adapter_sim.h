@@ -1,4 +1,4 @@
-/* gate_sim.h - a group of up to five nodes over adapters, in one thread and in virtual time: a network
+/* adapter_sim.h - a group of up to five nodes over adapters, in one thread and in virtual time: a network
  * that delays, reorders, repeats, loses and cuts, disks that stall and lose what was not synced,
  * crashes, snapshots, members that come and go, leadership that is handed over.
  *
