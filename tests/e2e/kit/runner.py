@@ -74,7 +74,7 @@ def run_one(test):
     """None, or what went wrong. Skip passes through."""
     limit_s = getattr(test, "limit_s", LONG_TEST_S if getattr(test, "is_long", False) else TEST_S)
     if where.sanitized():
-        limit_s *= 4
+        limit_s *= 8 if "thread" in where.sanitized() else 4
     stage = Scene()
     signal.signal(signal.SIGALRM, _alarm)
     signal.alarm(limit_s)

@@ -42,9 +42,9 @@ def traces():
 
 
 def sanitized():
-    """Whether the program was built with a sanitizer, and so is several times slower."""
+    """The sanitizers that the program was built with, which make it several times slower; or ""."""
     cache = _build / "CMakeCache.txt"
     for line in cache.read_text().splitlines() if cache.exists() else []:
         if line.startswith("LOOM_SANITIZE:"):
-            return line.split("=", 1)[1] not in ("", "OFF")
-    return False
+            return line.split("=", 1)[1].replace("OFF", "")
+    return ""

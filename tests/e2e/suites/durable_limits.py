@@ -23,7 +23,7 @@ def test_large_transaction(scene):
     """What a client may queue, a restart can read: large arguments are no more than they were."""
     durable = Durable(scene, persistence__segment_size="64MiB")
     value = "x" * (30 * MIB)
-    with durable.start().wire() as wire:
+    with durable.start().wire(limit_s=300) as wire:
         assert wire.ask("MULTI") == "OK"
         for i in range(3):
             assert wire.ask("SET", f"{{k}}{i}", value) == "QUEUED"
@@ -36,7 +36,7 @@ def test_wide_command(scene):
     """As many arguments as server.args_max may allow."""
     durable = Durable(scene, persistence__segment_size="64MiB", server__args_max=4000000)
     n = 600000
-    with durable.start().wire() as wire:
+    with durable.start().wire(limit_s=300) as wire:
         assert wire.ask("MSET", *(word for i in range(n) for word in (f"k{i}", "v"))) == "OK"
     with durable.restart().wire() as wire:
         assert wire.ask("DBSIZE") == n

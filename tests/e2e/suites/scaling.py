@@ -152,7 +152,9 @@ def test_disk_full_on_one_node(scene):
         clients.wait(ENOUGH)
         disk.fill(leave=0)
         until(lambda: cluster.name(0) not in cluster.status(1)["leaders"], "others to lead", 30)
-        write_much(cluster, 100)  # what it is asked goes to them
+        # What it is asked goes to them. They send it all that it lacks again every few seconds, which under
+        # the thread sanitizer takes longer than an election timeout if it is megabytes.
+        write_much(cluster, 5 if "thread" in where.sanitized() else 100)
         clients.wait(ENOUGH)
         disk.clear()
         until(lambda: cluster.name(0) in cluster.status(1)["leaders"], "it to lead again", 30)
