@@ -243,7 +243,7 @@ int recover_settle(const struct log_settings *settings, struct recovered *recove
     else if (report->torn_bytes > 0)
         snprintf(report->note, sizeof report->note,
                  "%s: offset %" PRIu64 ": cut %" PRIu64 " bytes of a write that was interrupted; "
-                 "nobody was told that it was safe",
+                 "no client was told that it was safe",
                  name, last->offset, report->torn_bytes);
     return 0;
 }

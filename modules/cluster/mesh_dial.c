@@ -133,7 +133,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *all)
         failed(dial, status != 0 ? uv_strerror(status) : "the name has no address");
         return;
     }
-    snprintf(dial->why, sizeof dial->why, "nobody answers");
+    snprintf(dial->why, sizeof dial->why, "no answer");
     dial->until_ms = mesh->now_ms + CONNECT_MS;
     next_address(dial);
 }

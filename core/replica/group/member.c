@@ -210,7 +210,7 @@ static int member_check(struct group *group, const struct peer *peer,
         if (rc == LOOM_E_NOMEM) return error_set(error, rc, "%s", why.text);
         if (rc != 0)
             return error_set(error, LOOM_E_INVALID,
-                             "group %u: '%s' sends entry %" PRIu64 ", which nobody can apply: %s",
+                             "group %u: '%s' sends entry %" PRIu64 ", which no node can apply: %s",
                              group->index, peer->name, entry->index, why.text);
     }
     return 0;

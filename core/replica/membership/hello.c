@@ -98,7 +98,7 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     newest = unpack_u16(&u);
     oldest = unpack_u16(&u);
     if (u.bad || memcmp(magic, MAGIC, 4) != 0)
-        return error_set(error, LOOM_E_INVALID, "whoever is there is no node of loomcache");
+        return error_set(error, LOOM_E_INVALID, "the other end is no node of loomcache");
     ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
     if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,

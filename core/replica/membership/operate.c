@@ -46,7 +46,7 @@ int cluster_leave(struct cluster *c, const char *name, struct error *error)
         n_left += c->members->all[i].id != command.id && c->members->all[i].state != MEMBER_LEAVING;
     pthread_mutex_unlock(&c->lock);
     if (n_left == 0)
-        return error_set(error, LOOM_E_STATE, "'%s' is the last one: somebody must hold the data",
+        return error_set(error, LOOM_E_STATE, "'%s' is the last one: one node must hold the data",
                          name);
     rc = operator_propose(c, &command, error);
     if (rc != 0) return rc;

@@ -394,7 +394,7 @@ void snapshotter_close(struct replica *r)
     /* The peers' thread goes on for a while, and may be about to ask it. */
     r->snapshotter_ended = s;
     __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
-    if (s->state == SNAPSHOT_WANTED) never_begun(r);
+    if (METRIC_READ(s->state) == SNAPSHOT_WANTED) never_begun(r);
 }
 
 void snapshotter_free(struct replica *r)

@@ -66,7 +66,7 @@ static void entry_is_refused(struct kit *kit, uint32_t index, const char *payloa
     cr_assert_eq(hear(kit, LINK_RAFT, (uint16_t)(LINK_STREAM_GROUP + index),
                       slice_of(at, n + MESSAGE_ENTRY_HEAD + bytes), &error),
                  LOOM_E_INVALID);
-    cr_assert_not_null(strstr(error.text, "which nobody can apply"), "%s", error.text);
+    cr_assert_not_null(strstr(error.text, "which no node can apply"), "%s", error.text);
     cr_assert_not_null(strstr(error.text, word), "%s", error.text);
     cr_assert_eq(adapter_last_index(group->adapter), last, "it is not in the log");
     cr_assert_not(kit->nodes[0].dead, "%s", kit->nodes[0].fatal);
