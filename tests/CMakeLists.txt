@@ -136,12 +136,12 @@ foreach(source IN LISTS fuzzers)
               replay_${subject} ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${subject})
 endforeach()
 
-# The simulator of a whole cluster: so many seeds here, thousands by scripts/test-long.
+# The simulator of a whole cluster: so many seeds here, a hundred in .ci/run, thousands by scripts/test-long.
 add_executable(sim sim/main.c)
 target_link_libraries(sim PRIVATE loom_sim)
-set(seeds 100)
-if(LOOM_SANITIZE) # many times slower
-    set(seeds 20)
+set(seeds 10)
+if(LOOM_SANITIZE MATCHES thread) # it has one thread
+    set(seeds 1)
 endif()
 loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${seeds})
 
@@ -168,5 +168,5 @@ foreach(source IN LISTS suites)
 endforeach()
 
 # The longest begin first, so that none of them runs alone in the end.
-set_tests_properties(sim unit_replica e2e_cluster e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
+set_tests_properties(unit_replica e2e_self_check e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
                      PROPERTIES COST 1000)

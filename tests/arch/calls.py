@@ -63,13 +63,14 @@ def objects_of(build):
 def arrows_of(objects):
     """{(caller, callee): symbols}, by the files' stems."""
     home, uses, arrows = {}, [], collections.defaultdict(list)
-    for source, path in objects.items():
-        for line in subprocess.check_output(["nm", "-gP", path], text=True).splitlines():
-            symbol, kind = line.split()[:2]
-            if kind == "U":
-                uses.append((source.stem, symbol))
-            else:
-                home[symbol] = source.stem
+    stems = {str(path): source.stem for source, path in objects.items()}
+    for line in subprocess.check_output(["nm", "-gPA", *stems], text=True).splitlines():
+        path, rest = line.rsplit(": ", 1)
+        symbol, kind = rest.split()[:2]
+        if kind == "U":
+            uses.append((stems[path], symbol))
+        else:
+            home[symbol] = stems[path]
     for caller, symbol in uses:
         if symbol in home:
             arrows[caller, home[symbol]].append(symbol)

@@ -17,6 +17,8 @@ POLICIES = {"lru": "LRU", "fifo": "FIFO", "sieve": "SIEVE", "s3fifo": "S3-FIFO"}
 
 
 def keys_of(trace, limit=None):
+    if "thread" in where.sanitized():
+        raise Skip("one client replays a trace: minutes under the thread sanitizer, and nothing to race with")
     path = where.traces() / f"{trace}.csv.gz"
     if not path.exists():
         raise Skip(f"the trace {path} is absent: set LOOMCACHE_TRACES to the folder of traces")
