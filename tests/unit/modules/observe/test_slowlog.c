@@ -43,16 +43,17 @@ static struct seen look(struct events *log, size_t max)
     for (struct event *e = log->slow.newest; e != NULL && seen.n < max; e = e->older)
         seen.ids[seen.n++] = (uint64_t)e->id;
     if (seen.n > 0) {
-        char *at;
+        char *detail = strndup(log->slow.newest->detail, log->slow.newest->detail_bytes), *at;
 
         cr_expect_eq(log->slow.newest->unix_s, 1234);
-        seen.n_args = (uint32_t)strtol(log->slow.newest->detail + 1, &at, 10);
+        seen.n_args = (uint32_t)strtol(detail + 1, &at, 10);
         for (uint32_t i = 0; i < seen.n_args; i++) { /* CRLF $ length CRLF bytes */
             int n = (int)strtol(at + 3, &at, 10);
             snprintf(seen.last_arg, sizeof seen.last_arg, "%.*s", n, at + 2);
             if (i == 0) strcpy(seen.first, seen.last_arg);
             at += 2 + n;
         }
+        free(detail);
     }
     pthread_mutex_unlock(&log->lock);
     return seen;
