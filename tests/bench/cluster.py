@@ -12,15 +12,19 @@ transfer   a group's leadership is handed over under load: the slowest answer me
 dip        what a new leader's eviction policy does not know: hit ratio before and after the leader is
            killed, beside the same requests without that
 large      a value of 60 MB is written and read through each node: how long others wait meanwhile
+one_group  the default at size: where GETs at a follower cost CPU; how long writes wait during a checkpoint
 scale      server CPU per SET, all nodes together, with more groups and with more nodes
 """
 import bisect
+import contextlib
+import json
 import multiprocessing
 import os
 import random
 import re
 import socket
 import statistics
+import subprocess
 import threading
 import time
 import urllib.error
@@ -498,30 +502,39 @@ def terms(group):
         return re.findall(r"^loomcache_raft_term\S* (\d+)", page.read().decode(), re.MULTILINE)
 
 
-def large(bench):
-    say(f"cluster: values of {LARGE_BYTES} bytes")
-    group = loomcache(bench, n_groups=1)
-    cases, found = large_cases(group.port), {}
+@contextlib.contextmanager
+def bystanders(bench, group):
+    """On every thread of every node, once the preferred one leads.  Gives their slowest answer and their errors."""
+    loomctl = [os.path.join(bench.options.build, "loomctl"), "--port", str(group.port), "--json", "cluster", "status"]
+    until("the cluster to settle", lambda: not json.loads(subprocess.check_output(loomctl))["progress"])
     slowest_ms, errors = multiprocessing.Value("d"), multiprocessing.Value("i")
     others = [multiprocessing.Process(target=bystander, args=(member.port, slowest_ms, errors), daemon=True)
               for member in group.members for _ in range(bench.options.threads)]
     for other in others:
         other.start()
-    time.sleep(2)  # the leader goes home
-    before = terms(group)
-    for member in group.members:
-        for title, commands, expected in [("nothing", [(b"PING",)], b"+PONG")] + cases:
-            slowest_ms.value, began = 0, time.monotonic()
-            reply = ask_large(member.port, *commands)
-            took_ms = (time.monotonic() - began) * 1000
-            if reply != expected:
-                raise SystemExit(f"bench: {title} of a large value: {reply[:200]!r}")
-            time.sleep(.3)  # followers apply it later
-            found.setdefault(title, []).append((took_ms, slowest_ms.value))
+    yield slowest_ms, errors
+    with slowest_ms.get_lock():  # none of them dies holding it
+        for other in others:
+            other.kill()
+            other.join()
+
+
+def large(bench):
+    say(f"cluster: values of {LARGE_BYTES} bytes")
+    group = loomcache(bench, n_groups=1)
+    cases, found = large_cases(group.port), {}
+    with bystanders(bench, group) as (slowest_ms, errors):
+        before = terms(group)
+        for member in group.members:
+            for title, commands, expected in [("nothing", [(b"PING",)], b"+PONG")] + cases:
+                slowest_ms.value, began = 0, time.monotonic()
+                reply = ask_large(member.port, *commands)
+                took_ms = (time.monotonic() - began) * 1000
+                if reply != expected:
+                    raise SystemExit(f"bench: {title} of a large value: {reply[:200]!r}")
+                time.sleep(.3)  # part of what is measured: followers apply it up to a heartbeat later
+                found.setdefault(title, []).append((took_ms, slowest_ms.value))
     moved = terms(group) != before
-    for other in others:
-        other.kill()
-        other.join()
     group.discard()
     rows = [[title] + [", ".join(f"{pair[i]:.0f}" for pair in pairs) for i in (0, 1)]
             + ["met" if max(ms for _, ms in pairs) <= LARGE_TARGET_MS else "MISSED"]
@@ -530,6 +543,33 @@ def large(bench):
             f"beside small SETs at all of them: {errors.value} of those failed, and leadership "
             f"{'MOVED' if moved else 'did not move'}.\n\n"
             + table(["", "answered after ms", "slowest of the others, ms", f"at most {LARGE_TARGET_MS}"], rows))
+
+
+# ---- one group ----
+
+ONE_GROUP_KEYS, ONE_GROUP_VALUE_BYTES = 1_000_000, 500
+
+
+def one_group(bench):
+    say(f"cluster: one group of {ONE_GROUP_KEYS} keys")
+    group = loomcache(bench, n_groups=1)
+    with bystanders(bench, group) as (slowest_ms, errors):
+        before = terms(group)
+        to_leader(group)
+        fill(bench, group, ONE_GROUP_KEYS, 16, ONE_GROUP_VALUE_BYTES)
+        slowest_ms.value = 0
+        for member in group.members:
+            until("a snapshot", lambda member=member: servers.ask(member.port, "SAVE") == "OK")
+    moved = terms(group) != before
+    leader, follower, _ = sorted(group.members, key=lambda member: member.port != group.port)
+    leader_s, follower_s = leader.cpu_seconds(), follower.cpu_seconds()
+    run_get(bench, follower, 0)
+    ratio = (leader.cpu_seconds() - leader_s) / (follower.cpu_seconds() - follower_s)
+    group.discard()
+    return (f"### One large group\n\n{ONE_GROUP_KEYS} values of {ONE_GROUP_VALUE_BYTES} bytes, then a snapshot on each "
+            f"node, beside small SETs at all of them: {errors.value} of those\nfailed, the slowest during the snapshots "
+            f"took {slowest_ms.value:.0f} ms, and leadership {'MOVED' if moved else 'did not move'}.\n"
+            f"GETs at a follower cost the leader {ratio:.2f} times the follower's CPU.\n\n")
 
 
 # ---- scale ----
@@ -553,7 +593,7 @@ def scale(bench):
 
 
 PARTS = {"set": replicated_set, "get": replicated_get, "failover": failover, "transfer": transfer,
-         "dip": dip, "large": large, "scale": scale}
+         "dip": dip, "large": large, "one_group": one_group, "scale": scale}
 
 
 def cluster(bench):
