@@ -566,9 +566,9 @@ def one_group(bench):
     run_get(bench, follower, 0)
     ratio = (leader.cpu_seconds() - leader_s) / (follower.cpu_seconds() - follower_s)
     group.discard()
-    return (f"### One large group\n\n{ONE_GROUP_KEYS} values of {ONE_GROUP_VALUE_BYTES} bytes, then a snapshot on each "
-            f"node, beside small SETs at all of them: {errors.value} of those\nfailed, the slowest during the snapshots "
-            f"took {slowest_ms.value:.0f} ms, and leadership {'MOVED' if moved else 'did not move'}.\n"
+    return (f"### One large group\n\n{ONE_GROUP_KEYS} values of {ONE_GROUP_VALUE_BYTES} bytes, then a snapshot on "
+            f"each node, beside small SETs at all of them: {errors.value} of those\nfailed, the slowest during the "
+            f"snapshots took {slowest_ms.value:.0f} ms, and leadership {'MOVED' if moved else 'did not move'}.\n"
             f"GETs at a follower cost the leader {ratio:.2f} times the follower's CPU.\n\n")
 
 
