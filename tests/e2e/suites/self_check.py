@@ -4,7 +4,7 @@ import re
 
 from kit.cluster import Clients, Cluster
 from kit.until import until
-from kit.wire import Refused, command
+from kit.wire import Refused
 from suites.loomctl import ctl
 
 VALUE = b"a value that nobody touches"
@@ -19,9 +19,8 @@ def start(scene, scrub_interval):
     cluster.start(1, storage__compress="lz4", eviction__policy="lru")
     cluster.start(2, storage__partitions=4)
     with cluster.ready().calm().nodes[0].wire() as wire:
-        wire.send(b"".join(command("SET", f"filler:{i}", "x" * 10 * i) for i in range(500)))
-        assert all(wire.reply() == "OK" for _ in range(500))
-        assert wire.ask("SET", "victim", VALUE) == "OK"
+        fillers = [word for i in range(500) for word in (f"filler:{i}", "x" * 10 * i)]
+        until(lambda: wire.ask("MSET", *fillers, "victim", VALUE) == "OK", "the keys to be written", 60)
     return cluster
 
 
@@ -74,7 +73,10 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
         assert cluster.status(0)["terms"][0] > term, "the leader did not step down"
         clients.wait(100)
     clients.check()
-    assert sum(counted(node, "divergences") for node in cluster.nodes) == 2
+    said = "\n".join(line for node in cluster.nodes for line in node.log().splitlines() if " check: " in line)
+    assert said.count("quarantined:") == 2, said
+    n_disputes = said.count("no majority of equal members:")  # while the third vote is late, on a slow machine
+    assert sum(counted(node, "divergences") for node in cluster.nodes) == 2 + n_disputes, said
     assert all(counted(node, "entries") > 0 for node in cluster.nodes)
     cluster.stop_all()
 

@@ -12,6 +12,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/random.h"
 #include "modules/cluster/mesh.h"
 
 #define NODES 4
@@ -311,18 +312,19 @@ Test(mesh, a_large_message_arrives)
 
 Test(mesh, a_peer_that_does_not_read_is_waited_for_within_bounds)
 {
-    static char block[2000]; /* each wakes the mesh: small writes must not pile up either */
+    static uint64_t blocks[64][250]; /* each wakes the mesh: small writes must not pile up either */
     uint64_t sent = 0, waiting;
 
+    /* Made beforehand: the kernel ends a link whose peer has not read for some seconds. */
+    for (size_t i = 0; i < 64; i++) random_entropy(blocks[i], sizeof blocks[i]);
     seek(&a, &b);
     node_start(&a);
     node_start(&b);
     until(linked(&a, 2) && linked(&b, 1));
     __atomic_store_n(&b.cluster.hold, true, __ATOMIC_RELEASE);
     while (sent < (200u << 20) && !link_out_full(a.cluster.outs[2])) {
-        for (size_t i = 0; i < sizeof block; i++) block[i] = (char)((sent + i * 2654435761u) >> 13);
-        cr_assert(say(&a, 2, LINK_RAFT, block, sizeof block));
-        sent += sizeof block;
+        cr_assert(say(&a, 2, LINK_RAFT, blocks[sent / sizeof blocks[0] % 64], sizeof blocks[0]));
+        sent += sizeof blocks[0];
     }
     cr_assert(link_out_full(a.cluster.outs[2]));
     waiting = link_out_bytes(a.cluster.outs[2]); /* from here on only less */

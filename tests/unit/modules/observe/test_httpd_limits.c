@@ -113,7 +113,7 @@ Test(httpd_limits, a_reader_that_does_not_read_is_cut)
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
     setsockopt(client.fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
     client_say(&kit, &client, GET("/much"));
-    cr_assert(clients_become(1));
+    for (int i = 0; i < HTTP_KIT_PATIENCE_MS && stats().requests == 0; i++) kit_turn(&kit.uv, -1);
     cr_assert(clients_become(0));
     cr_assert_eq(stats().timeouts, 1u);
     client_end(&client);

@@ -297,13 +297,13 @@ Test(adapter, proposing_costs_well_under_a_microsecond)
     uint64_t best = UINT64_MAX;
 
     for (int round = 0; round < 5; round++) { /* the best of some: other processes run, too */
-        uint64_t before = clock_monotonic_ns();
+        uint64_t before = clock_thread_ns();
 
         for (int i = 0; i < CALLS; i++) {
             cr_assert_eq(adapter_submit(adapter, entries, N, 1010, &update, &error), 0);
             cr_assert_eq(adapter_persisted(adapter, adapter_last_index(adapter), 1010, &update, &error), 0);
         }
-        uint64_t took = (clock_monotonic_ns() - before) / (N * CALLS);
+        uint64_t took = (clock_thread_ns() - before) / (N * CALLS);
 
         if (took < best) best = took;
     }
