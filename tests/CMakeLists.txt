@@ -139,11 +139,7 @@ endforeach()
 # The simulator of a whole cluster: so many seeds here, a hundred in .ci/run, thousands by scripts/test-long.
 add_executable(sim sim/main.c)
 target_link_libraries(sim PRIVATE loom_sim)
-set(seeds 10)
-if(LOOM_SANITIZE MATCHES thread) # it has one thread
-    set(seeds 1)
-endif()
-loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${seeds})
+loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 10)
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 loom_test(arch 60 ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/arch/includes.py)

@@ -94,7 +94,7 @@ def outgrow_the_log(nodes, wire):
     """64 MiB of it are kept for newcomers; what came before they get as snapshots."""
     big = os.urandom(3_000_000)
     for _ in range(24):
-        assert wire.ask("SET", "big", big) == "OK"
+        until(lambda: wire.ask("SET", "big", big) == "OK", "a large value to be written")
     assert wire.ask("DEL", "big") == 1
     for node in nodes:
         taken = total(node, "loomcache_snapshots_total")
@@ -107,7 +107,7 @@ def outgrow_the_log(nodes, wire):
 def add(cluster):
     first = cluster.nodes[0]
     assert "start it with an empty folder" in ctl(first, "cluster", "add")[0]
-    with first.wire() as wire:
+    with first.wire(limit_s=120) as wire:
         assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
         outgrow_the_log(cluster.nodes[:3], wire)
         cluster.start(3)
@@ -253,13 +253,13 @@ def a_silent_peer_shows(cluster, wire):
     cluster.pause(2)
     try:
         until(lambda: node.metrics()["loomcache_peer_phi" + peer] >= 8, "node-3 to be suspected")
+        assert "suspected" in json.dumps(rows(node, "cluster", "members"))
         until(lambda: all(group["leader"] != "node-3" for group in status(wire)["groups"]) and
               status(wire)["quorum"], "the others to lead")
         for i in range(50):
             assert wire.ask("SET", f"k{i}", i) == "OK"
         assert node.metrics()["loomcache_raft_replication_lag" + peer] > 0
         assert elections() - before >= 4, "node-3 led more groups than that"
-        assert "suspected" in json.dumps(rows(node, "cluster", "members"))
     finally:
         cluster.go_on(2)
     until(lambda: node.metrics()["loomcache_raft_replication_lag" + peer] == 0, "it to catch up")

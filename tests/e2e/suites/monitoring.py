@@ -196,12 +196,13 @@ def forward_in_vain(cluster):
     def n_forwarded():
         return cluster.nodes[0].metrics()[f'loomcache_forwards_total{{peer="{cluster.name(2)}"}}']
 
-    cluster.pause(2)
+    cluster.calm()
     wires = [cluster.nodes[0].wire() for _ in range(8)]
+    n = n_forwarded()
+    cluster.pause(2)
     for wire in wires:  # one after the other: commands that come together go in one message
-        before = n_forwarded()
         wire.send(b"".join(command("SET", f"k{i}", "v") for i in range(64)))
-        until(lambda before=before: n_forwarded() > before, "commands to be forwarded")
+        n += until(lambda n=n: n_forwarded() - n, "commands to be forwarded")
     cluster.kill(2)
     for wire in wires:
         wire.close()
@@ -209,7 +210,8 @@ def forward_in_vain(cluster):
 
 @lasting(180)
 def test_a_cluster_answers_the_rest(scene):
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=16).start_all()
+    # Slow heartbeats: forward_in_vain() has the time until a few of them are missed.
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__heartbeat="500ms", cluster__groups=16).start_all()
     prometheus = Prometheus(scene, *map(at, cluster.nodes))
     until(lambda: prometheus.query("count(loomcache_cluster_quorum == 1) == 3"),
           "three nodes to see every leader", 90)

@@ -10,7 +10,11 @@
 #include "core/store/store_private.h"
 #include "tests/kit/store_kit.h"
 
+#ifdef __SANITIZE_THREAD__ /* a hundred times slower at copying values */
+#define STEPS 6000
+#else
 #define STEPS 40000
+#endif
 #define NOW_MS 1000000
 
 /* ---- the books ------------------------------------------------------------------------------- */
