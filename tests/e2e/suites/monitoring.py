@@ -193,16 +193,12 @@ def test_every_question_has_an_answer(scene):
 
 def forward_in_vain(cluster):
     """Commands on their way to a node that does not answer, and then is gone."""
-    def n_forwarded():
-        return cluster.nodes[0].metrics()[f'loomcache_forwards_total{{peer="{cluster.name(2)}"}}']
-
     cluster.calm()
     wires = [cluster.nodes[0].wire() for _ in range(8)]
-    n = n_forwarded()
     cluster.pause(2)
-    for wire in wires:  # one after the other: commands that come together go in one message
-        wire.send(b"".join(command("SET", f"k{i}", "v") for i in range(64)))
-        n += until(lambda n=n: n_forwarded() - n, "commands to be forwarded")
+    for wire in wires:  # each in a turn of its own: commands that come together go in one message
+        wire.send(command("PING") + b"".join(command("SET", f"k{i}", "v") for i in range(64)))
+        assert wire.reply() == "PONG"
     cluster.kill(2)
     for wire in wires:
         wire.close()
