@@ -21,7 +21,7 @@ build: build/release/build.ninja
 run: build
 	@exec build/release/loomcache $(CONFIG) $(ARGS)
 
-## test       build the dev preset and run every test; T=NAME: only that one (scripts/run-tests)
+## test       build the dev preset and run the tests; T=NAME: only that one; T=all: the sweeps too
 test: build/dev/build.ninja
 	@cmake --build build/dev
 	@scripts/run-tests dev $(if $(T),'$(T)')
