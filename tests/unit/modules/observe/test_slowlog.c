@@ -43,8 +43,9 @@ static struct seen look(struct events *log, size_t max)
     for (struct event *e = log->slow.newest; e != NULL && seen.n < max; e = e->older)
         seen.ids[seen.n++] = (uint64_t)e->id;
     if (seen.n > 0) {
-        char *detail = strndup(log->slow.newest->detail, log->slow.newest->detail_bytes), *at;
+        char *detail = calloc(1, log->slow.newest->detail_bytes + 1), *at;
 
+        memcpy(detail, log->slow.newest->detail, log->slow.newest->detail_bytes);
         cr_expect_eq(log->slow.newest->unix_s, 1234);
         seen.n_args = (uint32_t)strtol(detail + 1, &at, 10);
         for (uint32_t i = 0; i < seen.n_args; i++) { /* CRLF $ length CRLF bytes */
