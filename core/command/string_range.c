@@ -1,8 +1,6 @@
 /* string_range.c - a part of a value: APPEND, STRLEN, GETRANGE (SUBSTR), SETRANGE.
  *
  * What changes a part of a value keeps the key's TTL. */
-#include <string.h>
-
 #include "core/command/call.h"
 #include "core/command/string.h"
 
