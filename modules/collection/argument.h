@@ -1,0 +1,37 @@
+/* argument.h - words and numbers in a command's arguments, read as Redis reads them.
+ *
+ * Functions that return int return 0, or LOOM_E_INVALID after an error reply in Redis' words.
+ */
+#ifndef MODULES_COLLECTION_ARGUMENT_H
+#define MODULES_COLLECTION_ARGUMENT_H
+
+#include <loomcache/command.h>
+
+#define SPAN_DIGITS_BYTES 24
+
+static inline struct loom_span span_of(const void *at, size_t bytes)
+{
+    return (struct loom_span){at, bytes};
+}
+bool span_equal(struct loom_span a, struct loom_span b);
+int span_compare(struct loom_span a, struct loom_span b);
+bool span_is(struct loom_span text, const char *lower_case_word); /* in any case */
+/* span_to_int - only the digits that span_from_int() would write. */
+bool span_to_int(struct loom_span text, int64_t *ret);
+struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value);
+bool span_to_double(struct loom_span text, double *ret); /* "inf" is one, "nan" is not */
+
+int argument_syntax_error(struct loom_call *call);
+int argument_count_error(struct loom_call *call); /* wrong number of arguments for ... */
+int argument_int(struct loom_call *call, uint32_t arg, int64_t *ret);
+/* argument_range - error: what to say after "ERR ", also for no number; NULL: Redis' usual. */
+int argument_range(struct loom_call *call, uint32_t arg, int64_t least, int64_t most,
+                   const char *error, int64_t *ret);
+int argument_double(struct loom_call *call, uint32_t arg, double *ret);
+/* argument_timeout - of a blocking command: seconds with a fraction, or whole milliseconds. */
+int argument_timeout(struct loom_call *call, uint32_t arg, bool seconds, uint64_t *ret_ms);
+/* argument_ranks - start and end, both included, negative ones from the end, in n elements.
+ * Returns how many lie between them. */
+uint64_t argument_ranks(int64_t start, int64_t end, uint64_t n, uint64_t *ret_first);
+
+#endif

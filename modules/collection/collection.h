@@ -1,0 +1,96 @@
+/* collection.h - the one representation of hashes, lists, sets, sorted sets and streams.
+ *
+ * A collection is up to COLLECTION_SEQUENCES sequences of elements.  An element is found by its
+ * rank, and in a sequence that its type keeps sorted by (order, name) also by those: O(log n).
+ *
+ *   packed   small: all sequences as one run of bytes behind the key
+ *   tree     else: each sequence a counted B+-tree with packed leaves, copied on write
+ *
+ * A packed collection becomes a tree by itself, with its elements in the same places, when it would
+ * pass COLLECTION_PACKED_BYTES or COLLECTION_PACKED_ELEMENTS; never the other way.  A type that
+ * lays out the two forms differently asks collection_fits() first, and rebuilds.  The shape of a
+ * tree differs between replicas, so nothing that a command does may depend on it.
+ *
+ * A struct collection lives on the stack of one run function.  Functions that return int return 0,
+ * or a negative LOOM_E_* after an error reply.  A change ends all cursors but the one it was given,
+ * and all spans; what is inserted must not lie in the same collection.
+ */
+#ifndef MODULES_COLLECTION_COLLECTION_H
+#define MODULES_COLLECTION_COLLECTION_H
+
+#include <loomcache/command.h>
+
+#define COLLECTION_SEQUENCES 3
+#define COLLECTION_PACKED_BYTES 4096
+#define COLLECTION_PACKED_ELEMENTS 128 /* of one sequence */
+
+/* A part that is 0 or empty takes no room, or next to none. */
+struct element {
+    uint64_t order;         /* compared first */
+    struct loom_span name;  /* then this, as by memcmp(), the shorter one first */
+    struct loom_span value; /* not compared */
+};
+
+struct collection {
+    struct loom_call *call;
+    /* the rest is private */
+};
+
+/* At an element, or at none: behind the last (rank = count), or before the first. */
+struct cursor {
+    bool valid;             /* it is at an element */
+    uint64_t rank;
+    struct element element; /* borrowed */
+    /* the rest is private */
+};
+
+/* The fields of a struct loom_type whose values are collections, but for name, version, encoding,
+ * dump and restore. */
+#define COLLECTION_TYPE_FIELDS .struct_size = sizeof(struct loom_type)
+
+/* collection_open - of a key; an absent one is empty.  -WRONGTYPE. */
+int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
+                    const struct loom_type *type);
+/* collection_new - an empty one under no key: a result that is being built, or a temporary. */
+void collection_new(struct collection *c, struct loom_call *call, const struct loom_type *type);
+/* collection_commit - after the last change of an opened one.  A key whose sequences are all empty
+ * is removed.  Without a change it does nothing. */
+int collection_commit(struct collection *c);
+/* collection_store - a new one in the place of whatever the key holds; an empty one removes it.
+ * expires_ms as for loom_write().  From now on it is like one that was opened by that key. */
+int collection_store(struct collection *c, uint32_t key, uint64_t expires_ms);
+
+uint64_t collection_count(const struct collection *c, unsigned sequence);
+bool collection_is_packed(const struct collection *c);
+/* collection_fits - is it packed, and would it stay so with this element more? */
+bool collection_fits(const struct collection *c, unsigned sequence, const struct element *element);
+/* collection_unpack - make it a tree now. */
+int collection_unpack(struct collection *c);
+
+/* collection_seek - to a rank; beyond the last: behind it.  Returns ret->valid. */
+bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, struct cursor *ret);
+/* collection_find - in a sorted sequence: to the first element that is not less.  true: equal. */
+bool collection_find(struct collection *c, unsigned sequence, uint64_t order, struct loom_span name,
+                     struct cursor *ret);
+/* collection_search - in any sequence, O(n): to the first of this name; else behind the last. */
+bool collection_search(struct collection *c, unsigned sequence, struct loom_span name,
+                       struct cursor *ret);
+/* cursor_next, cursor_previous - O(1) on average.  Return cursor->valid.  From behind the last
+ * element, cursor_previous() comes to it. */
+bool cursor_next(struct cursor *cursor);
+bool cursor_previous(struct cursor *cursor);
+
+/* cursor_insert - before the cursor's place; the cursor is then at the new element. */
+int cursor_insert(struct cursor *cursor, const struct element *element);
+/* cursor_set_value - of its element. */
+int cursor_set_value(struct cursor *cursor, struct loom_span value);
+/* cursor_remove - n elements from the cursor on; it is then at what followed them. */
+int cursor_remove(struct cursor *cursor, uint64_t n);
+/* collection_append - behind the last element. */
+int collection_append(struct collection *c, unsigned sequence, const struct element *element);
+
+/* collection_hash - an order for names that need none.  32 bits, the same everywhere and for ever;
+ * names that collide cost comparisons, not the tree's balance. */
+uint64_t collection_hash(struct loom_span name);
+
+#endif
