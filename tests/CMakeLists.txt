@@ -1,6 +1,6 @@
 # Tests find themselves: a file or folder in the right place is a test, nothing to edit here.
 #   unit/<room>/*.c             one Criterion program per room             unit_<room>
-#   unit/modules/<name>/*.c     one per module, with unit/server/*_kit.c   unit_module_<name>
+#   unit/modules/<name>/*.c     one per module, with the rooms' test kits  unit_module_<name>
 #   unit/plugins/<name>/*.c     one per plugin                             unit_plugin_<name>
 #   abi/*.c                     one Criterion program                      abi
 #   abi/fixtures/<name>.c[c]    <build>/tests/fixtures/<name>.so: odd plugins for those tests
@@ -102,7 +102,7 @@ file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
 foreach(plugin IN LISTS folders)
     loom_criterion(unit_plugin_${plugin} unit/plugins/${plugin})
 endforeach()
-file(GLOB server_kit CONFIGURE_DEPENDS unit/server/*_kit.c)
+file(GLOB server_kit CONFIGURE_DEPENDS unit/server/*_kit.c unit/command/fixture.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true

@@ -2,6 +2,7 @@
 #include "core/command/admit.h"
 
 #include "core/command/transaction.h"
+#include "core/store/logged.h"
 
 static int admit_if_large(const struct call *call, const struct dry_run *dry)
 {
@@ -15,7 +16,9 @@ int admit_call(const struct call *call)
     struct dry_run dry;
 
     if (large_bytes == INT64_MAX) return 0;
-    if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes)
+    /* A little more in a large collection is a large write, once entries must leave for it. */
+    if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
+        (call->command->door == NULL || logged_has_room(call->store, large_bytes, 0)))
         return 0;
     dry_run_init(&dry);
     execute_dry_run(call, &dry);
@@ -62,7 +65,9 @@ int admit_transaction(const struct call *exec, const struct transaction *t)
 {
     struct dry_run dry;
 
-    if (!t->grows || store_max_memory(exec->store) == 0 || admit_is_doomed(exec, t)) return 0;
+    if (!(t->flags & COMMAND_GROWS) || store_max_memory(exec->store) == 0 ||
+        admit_is_doomed(exec, t))
+        return 0;
     dry_run_init(&dry);
     admit_each_write(exec, t, admit_queued, &dry);
     return admit_if_large(exec, &dry);

@@ -240,24 +240,26 @@ static void run_bitop(struct call *call)
 
 const struct command command_rows_bitmap[] = {
     {"bitcount", run_bitcount, -2, READ, 1, 1, 1, "bitmap", "2.6.0", "key [start end [BYTE | BIT]]",
-     "Counts the bits of a value that are 1, in all of it or in a range.", NULL},
+     "Counts the bits of a value that are 1, in all of it or in a range.", .children = NULL},
     {"bitfield", bitmap_field, -2, GROWS, 1, 1, 1, "bitmap", "3.2.0",
      "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | "
      "INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] "
      "<SET encoding offset value | INCRBY encoding offset increment> ...]]",
-     "Reads, writes and counts with integers of 1 to 64 bits at any bit of a value.", NULL},
+     "Reads, writes and counts with integers of 1 to 64 bits at any bit of a value.",
+     .children = NULL},
     {"bitfield_ro", bitmap_field_ro, -2, READ | FAST, 1, 1, 1, "bitmap", "6.0.0",
      "key [GET encoding offset [GET encoding offset ...]]",
-     "Reads integers of 1 to 64 bits at any bit of a value.", NULL},
+     "Reads integers of 1 to 64 bits at any bit of a value.", .children = NULL},
     {"bitop", run_bitop, -4, GROWS, 2, -1, 1, "bitmap", "2.6.0",
      "<AND | OR | XOR | NOT> destkey key [key ...]",
-     "Combines values bit by bit and stores the result.", NULL},
+     "Combines values bit by bit and stores the result.", .children = NULL},
     {"bitpos", run_bitpos, -3, READ, 1, 1, 1, "bitmap", "2.8.7",
      "key bit [start [end [BYTE | BIT]]]",
-     "Finds the first bit of a value that is 0, or 1, in all of it or in a range.", NULL},
+     "Finds the first bit of a value that is 0, or 1, in all of it or in a range.",
+     .children = NULL},
     {"getbit", run_getbit, 3, READ | FAST, 1, 1, 1, "bitmap", "2.2.0", "key offset",
-     "Returns a bit of a value; 0 beyond its end.", NULL},
+     "Returns a bit of a value; 0 beyond its end.", .children = NULL},
     {"setbit", run_setbit, 4, GROWS | FAST, 1, 1, 1, "bitmap", "2.2.0", "key offset value",
-     "Sets a bit of a value and returns what it was; the value grows as needed.", NULL},
+     "Sets a bit of a value and returns what it was; the value grows as needed.", .children = NULL},
     {0},
 };

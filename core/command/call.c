@@ -110,8 +110,7 @@ bool call_string(struct call *call, uint32_t i, enum store_look look, loom_entry
     loom_entry *e = partition_find(&call->keys[i], look);
 
     if (e != NULL && !call_is_string(e)) {
-        reply_error(call->reply,
-                    "WRONGTYPE Operation against a key holding the wrong kind of value");
+        reply_error(call->reply, CALL_WRONGTYPE);
         return false;
     }
     *ret = e;

@@ -6,6 +6,8 @@
 
 #include "core/command/command.h"
 
+#define CALL_WRONGTYPE "WRONGTYPE Operation against a key holding the wrong kind of value"
+
 static inline bool call_is_string(const loom_entry *e)
 {
     return loom_entry_type(e) <= LOOM_TYPE_STRING_LZ4;

@@ -14,6 +14,8 @@
 #ifndef CORE_COMMAND_COMMAND_H
 #define CORE_COMMAND_COMMAND_H
 
+#include <loomcache/command.h>
+
 #include "core/base/bytes.h"
 #include "core/store/store.h"
 #include "core/wire/reply.h"
@@ -32,12 +34,14 @@ enum command_flag {
                                  * call_lock() only: inside EXEC every lock is held already.  What
                                  * locks inside the store (store_set_limits) must be NO_MULTI. */
     COMMAND_LOADING = 1 << 10,  /* allowed while data is being loaded */
-    COMMAND_SUBCOMMANDS = 1 << 11,  /* argv[1] chooses: children rows */
-    COMMAND_WATCHES = 1 << 12,      /* WATCH: changes no data, but in a cluster it is logged */
-    COMMAND_NO_SLOWLOG = 1 << 13,   /* carries secrets (AUTH), or its parts are logged (EXEC) */
-    COMMAND_EXPANDS = 1 << 20,      /* GROWS, perhaps by far more than its arguments hold */
-    COMMAND_NORMALIZED = 1 << 21,   /* an argument may be rewritten on arrival: normalize.h */
-    COMMAND_KEYS_BY_COUNT = 1 << 14 /* argv[first_key - 1] says how many keys follow */
+    COMMAND_SUBCOMMANDS = 1 << 11, /* argv[1] chooses: children rows */
+    COMMAND_WATCHES = 1 << 12,     /* WATCH: changes no data, but in a cluster it is logged */
+    COMMAND_NO_SLOWLOG = 1 << 13,  /* carries secrets (AUTH), or its parts are logged (EXEC) */
+    COMMAND_EXPANDS = 1 << 20,     /* GROWS, perhaps by far more than its arguments hold */
+    COMMAND_NORMALIZED = 1 << 21,  /* an argument may be rewritten on arrival: normalize.h */
+    COMMAND_BLOCKS = 1 << 14,      /* its reply may be a notice: blocking.h */
+    COMMAND_NO_SCRIPT = 1 << 15,   /* refused in a script */
+    COMMAND_PROTOCOL_2 = 1 << 16   /* a cluster refuses it while a member may not know it */
 };
 /* What a log entry may hold; and what runs where its data are, so that nodes forward it and take it
  * from each other.  Everything else runs at the client's own node. */
@@ -56,7 +60,27 @@ struct command {
     const char *syntax;  /* after the name: "key value [NX | XX] [EX seconds]" */
     const char *summary; /* one sentence */
     const struct command *children; /* COMMAND_SUBCOMMANDS: ends with name == NULL */
+    /* Not NULL: where its keys are depends on the arguments, and it may have none.  LOOM_KEY_GROUPS
+     * of them; first_key, last_key and key_step are 1, -1, 1 then, and say only that there may be. */
+    const struct loom_keys *key_groups;
+    const struct loom_command *door; /* not NULL: the row that it was made of (door.h) ... */
+    const struct loom_type *type;    /* ... and the type that came with that */
 };
+
+/* Which arguments of one call are keys. */
+struct key_places {
+    uint32_t n, step;
+    struct {
+        uint32_t first, n;
+    } runs[LOOM_KEY_GROUPS];
+};
+static inline uint32_t key_places_at(const struct key_places *places, uint32_t i)
+{
+    size_t run = 0;
+
+    while (i >= places->runs[run].n) i -= places->runs[run++].n;
+    return places->runs[run].first + i * places->step;
+}
 
 #define CALL_KEYS_INLINE 8
 struct session;  /* core/command/session.h */
@@ -86,7 +110,7 @@ struct call {
 /* ---- the table -------------------------------------------------------------------------- */
 
 /* command_register - add copies of rows (ends with name == NULL; what they point to is static).
- * [init]  LOOM_E_LIMIT: too many, or a name over 16 bytes; LOOM_E_INVALID: there is one already. */
+ * [init]  LOOM_E_LIMIT: too many, or an empty name; LOOM_E_INVALID: there is one already. */
 int command_register(const struct command *rows);
 /* command_find - by name, any case; NULL: unknown.  A few nanoseconds.  [any-thread] */
 const struct command *command_find(struct slice name);
@@ -97,7 +121,10 @@ const struct command *command_resolve(uint32_t argc, const struct slice *argv);
 size_t command_count(void);
 const struct command *command_at(size_t i); /* in order of registration; i is also its stats id */
 size_t command_index(const struct command *command); /* a subcommand's is its parent's */
-/* command_keys - which arguments are keys: fills ret (room entries) with indexes; how many there
+/* command_key_places - false: the arguments do not fit the row, and there are no keys. */
+bool command_key_places(const struct command *command, uint32_t argc, const struct slice *argv,
+                        struct key_places *ret);
+/* command_keys - the same as a list: which arguments are keys: fills ret (room entries) with indexes; how many there
  * are, or -1 when the arguments do not fit the row. */
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
                  uint32_t *ret, uint32_t room);
@@ -130,9 +157,9 @@ extern const struct command command_rows_introspect[]; /* COMMAND */
 
 /* MEMORY USAGE, for the room that registers MEMORY: keys and locks as for any row with a key. */
 void command_memory_usage(struct call *call);
-/* command_encoding - the name of what Redis would have made of a value; *ret_rc: LOOM_E_NOMEM when
- * it could not be unpacked. */
-const char *command_encoding(struct partition *p, loom_entry *e, int *ret_rc);
+/* command_encoding - the name of what Redis would have made of e, which is key 0 of the call.
+ * NULL: the reply says why not. */
+const char *command_encoding(struct call *call, loom_entry *e);
 
 /* ---- helpers for run functions ------------------------------------------------------------- */
 

@@ -99,14 +99,16 @@ static void run_incrbyfloat(struct call *call)
 
 const struct command command_rows_counter[] = {
     {"decr", run_decr, 2, COUNTER, 1, 1, 1, "string", "1.0.0", "key",
-     "Subtracts one from the integer value of a key; an absent key counts as 0.", NULL},
+     "Subtracts one from the integer value of a key; an absent key counts as 0.", .children = NULL},
     {"decrby", run_decrby, 3, COUNTER, 1, 1, 1, "string", "1.0.0", "key decrement",
-     "Subtracts a number from the integer value of a key; an absent key counts as 0.", NULL},
+     "Subtracts a number from the integer value of a key; an absent key counts as 0.",
+     .children = NULL},
     {"incr", run_incr, 2, COUNTER, 1, 1, 1, "string", "1.0.0", "key",
-     "Adds one to the integer value of a key; an absent key counts as 0.", NULL},
+     "Adds one to the integer value of a key; an absent key counts as 0.", .children = NULL},
     {"incrby", run_incrby, 3, COUNTER, 1, 1, 1, "string", "1.0.0", "key increment",
-     "Adds a number to the integer value of a key; an absent key counts as 0.", NULL},
+     "Adds a number to the integer value of a key; an absent key counts as 0.", .children = NULL},
     {"incrbyfloat", run_incrbyfloat, 3, COUNTER, 1, 1, 1, "string", "2.6.0", "key increment",
-     "Adds a floating-point number to the value of a key; an absent key counts as 0.", NULL},
+     "Adds a floating-point number to the value of a key; an absent key counts as 0.",
+     .children = NULL},
     {0},
 };

@@ -1,8 +1,11 @@
 /* dump.c - DUMP and RESTORE: values that travel between us and Redis, in its format (rdb.h). */
 #include "core/base/blob.h"
+#include "core/base/mem.h"
 #include "core/command/call.h"
-#include "core/command/command.h"
+#include "core/command/door.h"
 #include "core/command/rdb.h"
+#include "core/command/session.h"
+#include "core/store/types.h"
 
 #define DUMP_SMALL_BYTES 1024u
 
@@ -25,6 +28,20 @@ static int reply_dump(struct call *call, struct slice value)
     return 0;
 }
 
+static void dump_typed(struct call *call, const struct loom_type *type)
+{
+    static const char tail[RDB_TAIL_BYTES];
+    struct object_buffer rdb = OBJECT_BUFFER;
+    uint16_t version;
+
+    if (door_dump(call, type, &rdb.writer, &version) == 0) {
+        object_buffer_write(&rdb.writer, tail, sizeof tail);
+        if (rdb.failed) call_failed(call, LOOM_E_NOMEM);
+        else reply_bulk(call->reply, rdb.at, rdb_seal(rdb.at, rdb.bytes - sizeof tail, version));
+    }
+    mem_free(MEM_BUFFER, rdb.at);
+}
+
 static void run_dump(struct call *call)
 {
     struct partition *p = call->keys[0].partition;
@@ -34,6 +51,10 @@ static void run_dump(struct call *call)
 
     if (e == NULL) {
         reply_null(call->reply);
+        return;
+    }
+    if (!call_is_string(e)) {
+        dump_typed(call, value_type(p, e));
         return;
     }
     rc = value_read(p, e, &view);
@@ -149,6 +170,21 @@ out:
     return rc;
 }
 
+static void restore_typed(struct call *call, uint64_t expires_ms)
+{
+    const struct store_key *key = &call->keys[0];
+    struct slice payload = call->argv[3];
+    int rc = 0;
+
+    if (door_restore(call, slice_of(payload.at, payload.bytes - RDB_TAIL_BYTES)) != 0) return;
+    loom_entry *e = expires_ms != 0 ? partition_find(key, STORE_PEEK) : NULL;
+
+    if (e != NULL && expires_ms > call->now_ms) rc = partition_expire(key, e, expires_ms, NULL);
+    if (e != NULL && (expires_ms <= call->now_ms || rc != 0)) partition_remove(key, e);
+    if (rc != 0) call_failed(call, rc);
+    else reply_ok(call->reply);
+}
+
 static void run_restore(struct call *call)
 {
     struct restore restore = {0};
@@ -166,6 +202,11 @@ static void run_restore(struct call *call)
         return;
     }
     rc = rdb_parse(call->argv[3], STORE_VALUE_MAX, &string);
+    /* one_db: members of the release before may apply this entry too, and know only strings. */
+    if (rc == LOOM_E_UNSUPPORTED && !call->session->one_db) {
+        restore_typed(call, restore.expires_ms);
+        return;
+    }
     if (rc == 0) rc = store_restored(call, &restore, &string);
     if (rc == LOOM_E_UNSUPPORTED || rc == LOOM_E_CORRUPT) call_error(call, "Bad data format");
     else if (rc != 0) call_failed(call, rc);

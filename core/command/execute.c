@@ -7,6 +7,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/admit.h"
+#include "core/command/blocking.h"
 #include "core/command/normalize.h"
 #include "core/command/stats.h"
 #include "core/store/logged.h"
@@ -76,7 +77,8 @@ static void count_batch(struct executor *x, const struct prepared *all, size_t n
 static bool one_key(const struct command *command, uint32_t argc)
 {
     return command->first_key > 0 && command->first_key == command->last_key &&
-           argc > (uint32_t)command->first_key && !(command->flags & COMMAND_SUBCOMMANDS);
+           argc > (uint32_t)command->first_key &&
+           !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS));
 }
 
 static bool key_fits(struct call *call, struct slice name)
@@ -89,32 +91,32 @@ static bool key_fits(struct call *call, struct slice name)
 /* keys_make - hash every key of the call into the executor's scratch; false: replied why not. */
 static bool keys_make(struct executor *x, struct call *call)
 {
-    uint32_t few[64], *at = few;
-    int n = command_keys(call->command, call->argc, call->argv, few, 64);
-    bool good = n >= 0;
+    struct key_places places;
 
-    if (!good) call_syntax_error(call);
-    if (good && n > 64) {
-        at = mem_alloc(MEM_BUFFER, (size_t)n * sizeof *at);
-        if (at != NULL) command_keys(call->command, call->argc, call->argv, at, (uint32_t)n);
+    call->n_keys = 0;
+    if (!command_key_places(call->command, call->argc, call->argv, &places)) {
+        call_syntax_error(call);
+        return false;
     }
-    if (good && (uint32_t)n > x->keys_room) {
-        void *to = mem_realloc(MEM_BUFFER, x->keys, (size_t)n * sizeof *x->keys);
+    if (places.n > x->keys_room) {
+        void *to = mem_realloc(MEM_BUFFER, x->keys, places.n * sizeof *x->keys);
 
-        if (to != NULL) x->keys = to, x->keys_room = (uint32_t)n;
+        if (to == NULL) {
+            call_failed(call, LOOM_E_NOMEM);
+            return false;
+        }
+        x->keys = to;
+        x->keys_room = places.n;
     }
-    if (good && (at == NULL || (uint32_t)n > x->keys_room)) {
-        call_failed(call, LOOM_E_NOMEM);
-        good = false;
-    }
-    for (int i = 0; good && i < n; i++) {
-        good = key_fits(call, call->argv[at[i]]);
-        if (good) store_key_make(x->store, call->argv[at[i]], call->session->db, &x->keys[i]);
+    for (uint32_t i = 0; i < places.n; i++) {
+        struct slice name = call->argv[key_places_at(&places, i)];
+
+        if (!key_fits(call, name)) return false;
+        store_key_make(x->store, name, call->session->db, &x->keys[i]);
     }
     call->keys = x->keys;
-    call->n_keys = good ? (uint32_t)n : 0;
-    if (at != few) mem_free(MEM_BUFFER, at);
-    return good;
+    call->n_keys = places.n;
+    return true;
 }
 
 /* keys_refresh - with the locks held: SWAPDB may have come between hashing and locking.  A key's
@@ -211,7 +213,7 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
     reply_begin(&unheard, 2, 1); /* over its limit at once: nothing is copied into it */
     copy.reply = &unheard;
     copy.executor = NULL; /* a failure is not counted */
-    if (keys_make(call->executor, &copy)) {
+    if (keys_make(call->executor, &copy) && copy.n_keys > 0) {
         for (uint32_t i = 0; i < copy.n_keys; i++)
             partition_set_add(&set, copy.keys[i].partition->index);
         partition_set_lock(&set, copy.store, copy.now_ms);
@@ -333,6 +335,21 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     return true;
 }
 
+/* run_blocking - a notice is not for the client.  The call counts when the wait has ended. */
+static void run_blocking(struct executor *x, struct call *call, struct prepared *prepared)
+{
+    struct reply *reply = call->reply;
+    size_t before = reply->bytes, offset = reply_waiting(reply);
+
+    execute_call(x, call);
+    if (reply->bytes == before || reply->at[before] != BLOCKING_MARK[0]) return;
+    bool parked = x->hooks.block != NULL && x->hooks.block(x->hooks.arg, call, offset);
+
+    reply_rewind(reply, before);
+    if (parked) prepared->not_run = true;
+    else call_failed(call, LOOM_E_NOMEM);
+}
+
 static void run_checked(struct executor *x, struct call *call, struct prepared *prepared)
 {
     const struct command *command = call->command;
@@ -358,6 +375,8 @@ static void run_checked(struct executor *x, struct call *call, struct prepared *
     } else if (prepared->hashed) {
         run_one_key(call, &prepared->key);
         if (command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
+    } else if (command->flags & COMMAND_BLOCKS) {
+        run_blocking(x, call, prepared);
     } else {
         execute_call(x, call);
     }

@@ -43,6 +43,9 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
     enum execute_way (*propose)(void *arg, struct call *call, const struct store_key *key);
     /* Keep this command, unchecked; execute it when the session's requests are done. */
     void (*hold)(void *arg, struct call *call);
+    /* A command that ran here has left a notice at this offset of its reply (blocking.h): let its
+     * client wait.  false: no memory. */
+    bool (*block)(void *arg, struct call *call, size_t offset);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;

@@ -98,8 +98,8 @@ static void run_list(struct call *call)
 
 /* ---- GETKEYS --------------------------------------------------------------------------------- */
 
-/* The row of the command that begins with argument 2, and the number of its keys; NULL: replied. */
-static const struct command *keys_of(struct call *call, int *ret_n)
+/* The row of the command that begins with argument 2, and its keys; NULL: replied. */
+static const struct command *keys_of(struct call *call, struct key_places *ret)
 {
     const struct command *row = command_find(call->argv[2]);
     int64_t argc = (int64_t)call->argc - 2;
@@ -111,7 +111,8 @@ static const struct command *keys_of(struct call *call, int *ret_n)
         call_error(call, "The command has no key arguments");
     } else if (row->arity > 0 ? argc != row->arity : argc < -row->arity) {
         call_error(call, "Invalid number of arguments specified for command");
-    } else if ((*ret_n = command_keys(row, (uint32_t)argc, call->argv + 2, NULL, 0)) < 0) {
+    } else if (!command_key_places(row, (uint32_t)argc, call->argv + 2, ret) ||
+               (ret->n == 0 && row->door != NULL)) {
         call_error(call, "Invalid arguments specified for command");
     } else {
         return row;
@@ -121,16 +122,14 @@ static const struct command *keys_of(struct call *call, int *ret_n)
 
 static void reply_keys(struct call *call, bool with_flags)
 {
-    int n;
-    const struct command *row = keys_of(call, &n);
-    uint32_t step, at;
+    struct key_places places;
+    const struct command *row = keys_of(call, &places);
 
     if (row == NULL) return;
-    reply_array(call->reply, (uint64_t)n);
-    /* Keys are at equal distances: that they fit has been checked. */
-    step = row->flags & COMMAND_KEYS_BY_COUNT ? 1 : (uint32_t)row->key_step;
-    at = 2 + (uint32_t)row->first_key;
-    for (int i = 0; i < n; i++, at += step) {
+    reply_array(call->reply, places.n);
+    for (uint32_t i = 0; i < places.n; i++) {
+        uint32_t at = 2 + key_places_at(&places, i);
+
         if (with_flags) reply_array(call->reply, 2);
         reply_bulk(call->reply, call->argv[at].at, call->argv[at].bytes);
         if (with_flags) introspect_reply_access(call->reply, row);
@@ -171,25 +170,28 @@ static void run_help(struct call *call)
 
 static const struct command children[] = {
     {"command|count", run_count, 2, ASKS, 0, 0, 0, "server", "2.8.13", "",
-     "Returns how many commands there are.", NULL},
+     "Returns how many commands there are.", .children = NULL},
     {"command|docs", run_docs, -2, ASKS, 0, 0, 0, "server", "7.0.0",
-     "[command-name [command-name ...]]", "Returns what is documented about commands.", NULL},
+     "[command-name [command-name ...]]", "Returns what is documented about commands.",
+     .children = NULL},
     {"command|getkeys", run_getkeys, -4, ASKS, 0, 0, 0, "server", "2.8.13",
-     "command [arg [arg ...]]", "Returns the keys in a command.", NULL},
+     "command [arg [arg ...]]", "Returns the keys in a command.", .children = NULL},
     {"command|getkeysandflags", run_getkeysandflags, -4, ASKS, 0, 0, 0, "server", "7.0.0",
-     "command [arg [arg ...]]", "Returns the keys in a command and what they are used for.", NULL},
+     "command [arg [arg ...]]", "Returns the keys in a command and what they are used for.",
+     .children = NULL},
     {"command|help", run_help, 2, ASKS, 0, 0, 0, "server", "5.0.0", "",
-     "Returns a text about the subcommands.", NULL},
+     "Returns a text about the subcommands.", .children = NULL},
     {"command|info", run_info, -2, ASKS, 0, 0, 0, "server", "2.8.13",
-     "[command-name [command-name ...]]", "Returns the details of some or all commands.", NULL},
+     "[command-name [command-name ...]]", "Returns the details of some or all commands.",
+     .children = NULL},
     {"command|list", run_list, -2, ASKS, 0, 0, 0, "server", "7.0.0",
      "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
-     "Returns the names of commands.", NULL},
+     "Returns the names of commands.", .children = NULL},
     {0},
 };
 
 const struct command command_rows_introspect[] = {
     {"command", run_command, -1, ASKS | COMMAND_SUBCOMMANDS, 0, 0, 0, "server", "2.8.13", "",
-     "Returns the details of all commands.", children},
+     "Returns the details of all commands.", .children = children},
     {0},
 };

@@ -16,37 +16,53 @@ static size_t introspect_flags(const struct command *row, const char *ret[INTROS
         {COMMAND_READ, "readonly"},
         {COMMAND_GROWS, "denyoom"},
         {COMMAND_ADMIN, "admin"},
+        {COMMAND_NO_SCRIPT, "noscript"},
+        {COMMAND_BLOCKS, "blocking"},
         {COMMAND_LOADING, "loading"},
         {COMMAND_LOADING, "stale"},
         {COMMAND_NO_SLOWLOG, "skip_slowlog"},
         {COMMAND_FAST, "fast"},
         {COMMAND_NO_AUTH, "no_auth"},
         {COMMAND_NO_MULTI, "no_multi"},
-        {COMMAND_KEYS_BY_COUNT, "movablekeys"},
     };
     size_t n = 0;
 
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         if (row->flags & all[i].flag) ret[n++] = all[i].word;
+    if (row->key_groups != NULL) ret[n++] = "movablekeys";
     return n;
 }
 
 size_t introspect_categories(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
 {
+    static const char *const of_groups[][2] = {{"string", "@string"},
+                                               {"bitmap", "@bitmap"},
+                                               {"hash", "@hash"},
+                                               {"list", "@list"},
+                                               {"set", "@set"},
+                                               {"sorted-set", "@sortedset"},
+                                               {"sorted_set", "@sortedset"},
+                                               {"stream", "@stream"},
+                                               {"geo", "@geo"},
+                                               {"hyperloglog", "@hyperloglog"},
+                                               {"pubsub", "@pubsub"},
+                                               {"scripting", "@scripting"}};
     struct slice group = slice_of(row->group, strlen(row->group));
-    bool string = slice_is(group, "string"), bitmap = slice_is(group, "bitmap");
     bool connection = slice_is(group, "connection"), transaction = slice_is(group, "transactions");
     bool touches = slice_is(group, "generic") || (row->flags & (COMMAND_READ | COMMAND_WRITE));
+    const char *own = NULL;
     size_t n = 0;
 
-    if (touches && !(string || bitmap || connection || transaction)) ret[n++] = "@keyspace";
+    for (size_t i = 0; i < sizeof of_groups / sizeof *of_groups; i++)
+        if (slice_is(group, of_groups[i][0])) own = of_groups[i][1];
+    if (touches && !(own != NULL || connection || transaction)) ret[n++] = "@keyspace";
     if (row->flags & COMMAND_READ) ret[n++] = "@read";
     if (row->flags & COMMAND_WRITE) ret[n++] = "@write";
-    if (string) ret[n++] = "@string";
-    if (bitmap) ret[n++] = "@bitmap";
+    if (own != NULL) ret[n++] = own;
     if (row->flags & COMMAND_ADMIN) ret[n++] = "@admin";
     ret[n++] = row->flags & COMMAND_FAST ? "@fast" : "@slow";
     if (row->flags & COMMAND_ADMIN) ret[n++] = "@dangerous";
+    if (row->flags & COMMAND_BLOCKS) ret[n++] = "@blocking";
     if (connection) ret[n++] = "@connection";
     if (transaction) ret[n++] = "@transaction";
     return n;
@@ -101,35 +117,56 @@ static void reply_spec(struct reply *reply, const char *type, uint64_t n_fields)
     reply_map(reply, n_fields);
 }
 
-/* Where the keys are: from an argument's index on, a range or as many as an argument says. */
-static void reply_key_specs(struct reply *reply, const struct command *row)
+/* Where a group of keys is: from an index or a word on, a range or as many as an argument says. */
+static void reply_key_spec(struct reply *reply, const struct command *row,
+                           const struct loom_keys *group)
 {
-    bool by_count = (row->flags & COMMAND_KEYS_BY_COUNT) != 0;
-
-    if (row->first_key <= 0) {
-        reply_array(reply, 0);
-        return;
-    }
-    reply_array(reply, 1);
     reply_map(reply, 3);
     reply_text(reply, "flags");
     introspect_reply_access(reply, row);
     reply_text(reply, "begin_search");
-    reply_spec(reply, "index", 1);
-    reply_field(reply, "index", by_count ? row->first_key - 1 : row->first_key);
+    if (group->after != NULL) {
+        reply_spec(reply, "keyword", 2);
+        reply_pair_text(reply, "keyword", group->after);
+        reply_field(reply, "startfrom", group->search_from > 0 ? group->search_from : 1);
+    } else {
+        reply_spec(reply, "index", 1);
+        reply_field(reply, "index", group->count_at != 0 ? group->count_at : group->first);
+    }
     reply_text(reply, "find_keys");
-    if (by_count) {
+    if (group->count_at != 0) {
         reply_spec(reply, "keynum", 3);
         reply_field(reply, "keynumidx", 0);
-        reply_field(reply, "firstkey", 1);
+        reply_field(reply, "firstkey", group->first - group->count_at);
         reply_field(reply, "keystep", row->key_step);
     } else {
-        int last = row->last_key < 0 ? row->last_key : row->last_key - row->first_key;
         reply_spec(reply, "range", 3);
-        reply_field(reply, "lastkey", last);
+        reply_field(reply, "lastkey", group->last < 0 ? group->last : group->last - group->first);
         reply_field(reply, "keystep", row->key_step);
-        reply_field(reply, "limit", 0);
+        reply_field(reply, "limit", group->half ? 2 : 0);
     }
+}
+
+static void reply_key_specs(struct reply *reply, const struct command *row)
+{
+    const struct loom_keys plain = LOOM_KEYS(LOOM_KEY_READ, row->first_key, row->last_key);
+    const struct loom_keys *groups = row->key_groups;
+    size_t n = row->first_key > 0;
+
+    while (groups != NULL && n < LOOM_KEY_GROUPS && groups[n].access != 0) n++;
+    reply_array(reply, n);
+    for (size_t i = 0; i < n; i++) reply_key_spec(reply, row, groups ? &groups[i] : &plain);
+}
+
+/* reply_key_range - what older clients go by: the keys whose places are fixed. */
+static void reply_key_range(struct reply *reply, const struct command *row)
+{
+    const struct loom_keys *group = row->key_groups;
+    bool fixed = group == NULL || (group->count_at == 0 && group->after == NULL);
+
+    reply_int(reply, !fixed ? 0 : group != NULL ? group->first : row->first_key);
+    reply_int(reply, !fixed ? 0 : group != NULL ? group->last : row->last_key);
+    reply_int(reply, !fixed ? 0 : row->key_step);
 }
 
 void introspect_reply_row(struct reply *reply, const struct command *row)
@@ -141,9 +178,7 @@ void introspect_reply_row(struct reply *reply, const struct command *row)
     reply_text(reply, row->name);
     reply_int(reply, row->arity);
     reply_words(reply, words, introspect_flags(row, words));
-    reply_int(reply, row->first_key);
-    reply_int(reply, row->last_key);
-    reply_int(reply, row->key_step);
+    reply_key_range(reply, row);
     reply_words(reply, words, introspect_categories(row, words));
     reply_array(reply, 0); /* tips */
     reply_key_specs(reply, row);

@@ -5,6 +5,7 @@
 #include "core/command/command.h"
 #include "core/command/keys_carry.h"
 #include "core/command/session.h"
+#include "core/store/types.h"
 #include "core/store/versions.h"
 
 /* ---- being there ---------------------------------------------------------------------------- */
@@ -37,7 +38,7 @@ static void run_type(struct call *call)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
 
-    reply_simple(call->reply, e != NULL ? "string" : "none");
+    reply_simple(call->reply, e != NULL ? value_type_name(call->keys[0].partition, e) : "none");
 }
 
 /* ---- other names, other databases ----------------------------------------------------------- */

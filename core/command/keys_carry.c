@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/command/call.h"
 #include "core/command/keys_carry.h"
 
 int carry_take(struct partition *p, loom_entry *e, struct carried *ret)
@@ -12,6 +13,7 @@ int carry_take(struct partition *p, loom_entry *e, struct carried *ret)
     if (rc != 0) return rc;
     ret->value = slice_of(ret->view.at, ret->view.bytes);
     ret->expires_ms = loom_entry_expires_ms(e);
+    ret->kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e);
     ret->blob = NULL;
     ret->heap = NULL;
     if (ret->view.blob != NULL) {
@@ -40,6 +42,7 @@ int carry_put(const struct carried *carried, const struct store_key *to, loom_en
         .expires_ms = carried->expires_ms,
         .old = old,
         .borrow = borrow,
+        .kind = carried->kind,
     };
 
     return partition_put(to, &put, NULL);

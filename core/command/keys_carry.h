@@ -1,7 +1,7 @@
 /* keys_carry.h - a value taken out of one entry to be put into another: RENAME, COPY, MOVE.
  *
  * What an entry holds may move or leave as soon as anything is put into its partition, so a small
- * value is copied.  A large one (a blob) is held and travels without a copy.
+ * value is copied.  A large one (a blob, an object) is held and travels without a copy.
  */
 #ifndef CORE_COMMAND_KEYS_CARRY_H
 #define CORE_COMMAND_KEYS_CARRY_H
@@ -14,6 +14,7 @@ struct carried {
     struct slice value;
     struct loom_blob *blob; /* held, or NULL */
     uint64_t expires_ms;
+    uint8_t kind;           /* as in struct store_put */
     struct value_view view; /* keeps an unpacked value */
     void *heap;
     char small[CARRY_SMALL_BYTES];

@@ -63,7 +63,7 @@ static int normalize_restore(struct call *call, struct normalized *n, uint32_t k
         n->payload = blob_new(payload.bytes);
         if (n->payload == NULL) return LOOM_E_NOMEM;
         payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);
-        rdb_seal(loom_blob_at(n->payload), payload.bytes - RDB_TAIL_BYTES);
+        rdb_seal(loom_blob_at(n->payload), payload.bytes - RDB_TAIL_BYTES, 0);
         if (normalize_replace(call, n, key + 2, payload, n->payload) != 0) return LOOM_E_NOMEM;
     }
     for (uint32_t i = key + 3; i < call->argc; i++)

@@ -3,8 +3,8 @@
  *
  *   - a unix time (EXAT, PXAT, EXPIREAT, ABSTTL) is by the system's clock of this moment, and
  *     becomes one by the steady clock, which stamps entries and ends keys;
- *   - a payload of RESTORE gets a version that every release of ours takes.  A string is written
- *     alike in all versions; whether the payload holds one, RESTORE sees by its content.
+ *   - a payload of RESTORE gets a version that every release of ours takes.  An encoding is
+ *     alike in all versions that have it; RESTORE goes by the content.
  *
  * What is malformed stays so: the command itself says what is wrong.
  */

@@ -3,21 +3,27 @@
  * The encodings are those that Redis would have chosen for the value: clients' tests ask for them,
  * although a value here is always kept in the same way.
  */
-#include "core/command/command.h"
+#include "core/command/call.h"
+#include "core/command/door.h"
+#include "core/store/types.h"
 
 #define EMBSTR_MAX_BYTES 44u
 #define INTEGER_MAX_BYTES 20u
 
-const char *command_encoding(struct partition *p, loom_entry *e, int *ret_rc)
+const char *command_encoding(struct call *call, loom_entry *e)
 {
+    struct partition *p = call->keys[0].partition;
     struct value_view view;
-    const char *name = "raw";
+    const char *name;
     int64_t number;
+    int rc;
 
-    *ret_rc = 0;
-    if (value_bytes(p, e) > EMBSTR_MAX_BYTES) return name;
-    *ret_rc = value_read(p, e, &view);
-    if (*ret_rc != 0) return name;
+    if (!call_is_string(e)) return door_encoding(call, value_type(p, e));
+    if (value_bytes(p, e) > EMBSTR_MAX_BYTES) return "raw";
+    if ((rc = value_read(p, e, &view)) != 0) {
+        call_failed(call, rc);
+        return NULL;
+    }
     if (view.bytes <= INTEGER_MAX_BYTES && bytes_to_i64(slice_of(view.at, view.bytes), &number))
         name = "int";
     else name = "embstr";
@@ -36,13 +42,9 @@ static loom_entry *find_or_null(struct call *call)
 static void run_encoding(struct call *call)
 {
     loom_entry *e = find_or_null(call);
-    const char *name;
-    int rc;
+    const char *name = e != NULL ? command_encoding(call, e) : NULL;
 
-    if (e == NULL) return;
-    name = command_encoding(call->keys[0].partition, e, &rc);
-    if (rc != 0) call_failed(call, rc);
-    else reply_text(call->reply, name);
+    if (name != NULL) reply_text(call->reply, name);
 }
 
 static void run_refcount(struct call *call)
@@ -73,7 +75,7 @@ static void run_object_help(struct call *call)
     static const char *const lines[] = {
         "OBJECT <subcommand> <key>. Subcommands are:",
         "ENCODING <key>",
-        "    The encoding that Redis would use for the value: int, embstr or raw.",
+        "    The encoding that Redis would use for the value.",
         "FREQ <key>",
         "    How often the key was used: a small count, at most 15.",
         "IDLETIME <key>",
@@ -105,7 +107,7 @@ void command_memory_usage(struct call *call)
             return;
         }
         if (!call_i64(call, i + 1, &samples)) return;
-        if (samples < 0) { /* accepted for what it says of other types; a string is one piece */
+        if (samples < 0) { /* accepted, and not needed: every value's weight is known */
             call_syntax_error(call);
             return;
         }

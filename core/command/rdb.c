@@ -88,12 +88,13 @@ size_t rdb_dump(char *at, struct slice value)
         if (value.bytes > 0) memcpy(at + n, value.at, value.bytes);
         n += value.bytes;
     }
-    return rdb_seal(at, n);
+    return rdb_seal(at, n, 0);
 }
 
-size_t rdb_seal(char *at, size_t n)
+size_t rdb_seal(char *at, size_t n, uint16_t least_version)
 {
-    n += put_le(at + n, RDB_VERSION_WRITTEN, 2);
+    n += put_le(at + n, least_version > RDB_VERSION_WRITTEN ? least_version : RDB_VERSION_WRITTEN,
+                2);
     return n + put_le(at + n, rdb_crc64(0, at, n), 8);
 }
 

@@ -32,8 +32,8 @@ uint64_t rdb_crc64(uint64_t crc, const void *at, size_t bytes);
 size_t rdb_dump_bytes(struct slice value);
 size_t rdb_dump(char *at, struct slice value);
 
-/* rdb_seal - our version and the checksum behind n bytes; the length with them. */
-size_t rdb_seal(char *at, size_t n);
+/* rdb_seal - a version and the checksum behind n bytes; the length with them. */
+size_t rdb_seal(char *at, size_t n, uint16_t least_version);
 /* rdb_is_newer - of a version above RDB_VERSION_MAX, with the right checksum? */
 bool rdb_is_newer(struct slice payload);
 /* rdb_verify - is this a payload of a version we read, with the right checksum? */

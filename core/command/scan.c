@@ -21,6 +21,7 @@
 #include "core/base/glob.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
+#include "core/store/types.h"
 
 #define CURSOR_BITS 40
 #define CURSOR_MASK ((UINT64_C(1) << CURSOR_BITS) - 1)
@@ -56,10 +57,11 @@ struct scan {
     uint64_t cursor; /* of the backend, in this partition */
     uint32_t partition;
     uint32_t count;
-    bool no_type;
+    struct slice type; /* at NULL: any */
     struct slice pattern;
     /* while walking */
     struct glob *glob;
+    struct partition *walked;
     uint8_t db;
     uint32_t n_visited, n_steps, n_found;
     struct reply keys;
@@ -124,7 +126,7 @@ static bool parse_scan(struct call *call, struct scan *scan)
         } else if (has_value && slice_is(name, "match")) {
             scan->pattern = call->argv[i + 1];
         } else if (has_value && slice_is(name, "type")) {
-            scan->no_type = !slice_is(call->argv[i + 1], "string");
+            scan->type = call->argv[i + 1];
         } else {
             goto syntax;
         }
@@ -140,7 +142,8 @@ static void scan_each(void *arg, loom_entry *e)
     struct scan *scan = arg;
 
     scan->n_visited++;
-    if (loom_entry_db(e) != scan->db || scan->no_type) return;
+    if (loom_entry_db(e) != scan->db) return;
+    if (scan->type.at != NULL && !slice_is(scan->type, value_type_name(scan->walked, e))) return;
     if (!glob_match(scan->glob, key_of(e))) return;
     reply_bulk(&scan->keys, loom_entry_key(e), e->key_bytes);
     scan->n_found++;
@@ -165,6 +168,7 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
     call_lock(call, p);
     scan->db = physical_db(call);
     do {
+        scan->walked = p;
         cursor = partition_scan(p, cursor, scan_each, scan);
         scan->n_steps++;
     } while (cursor != 0 && !scan_enough(scan));

@@ -14,9 +14,9 @@
 
 #include "core/base/error.h"
 
-#define COMMANDS_MAX 256u
-#define SLOTS 1024u /* at most a quarter full: nearly every name is found at its first slot */
-#define NAME_MAX_BYTES 16u
+#define COMMANDS_MAX 384u
+#define SLOTS 1024u        /* about a quarter full: nearly every name is found at its first slot */
+#define NAME_MAX_BYTES 16u /* the few longer ones have no slot, and are searched for */
 
 struct name {
     uint64_t head, tail; /* the first and the last (at most) 8 bytes, lowered */
@@ -89,18 +89,23 @@ static inline struct slot *slot_of(const struct name *name)
     }
 }
 
+static __attribute__((cold)) const struct command *find_long_name(struct slice text)
+{
+    for (size_t i = 0; i < n_rows; i++)
+        if (slice_is(text, rows[i].name)) return &rows[i];
+    return NULL;
+}
+
 int command_register(const struct command *from)
 {
     for (; from->name != NULL; from++) {
+        struct slice text = slice_of(from->name, strlen(from->name));
         struct name name;
-        struct slot *slot;
 
-        if (n_rows == COMMANDS_MAX) return LOOM_E_LIMIT;
-        if (!name_load(slice_of(from->name, strlen(from->name)), &name)) return LOOM_E_LIMIT;
-        slot = slot_of(&name);
-        if (slot->row_plus_1 != 0) return LOOM_E_INVALID;
-        rows[n_rows] = *from;
-        *slot = (struct slot){name, (uint32_t)++n_rows};
+        if (n_rows == COMMANDS_MAX || text.bytes == 0) return LOOM_E_LIMIT;
+        if (command_find(text) != NULL) return LOOM_E_INVALID;
+        rows[n_rows++] = *from;
+        if (name_load(text, &name)) *slot_of(&name) = (struct slot){name, (uint32_t)n_rows};
     }
     return 0;
 }
@@ -110,7 +115,7 @@ const struct command *command_find(struct slice text)
     struct name name;
     const struct slot *slot;
 
-    if (!name_load(text, &name)) return NULL;
+    if (!name_load(text, &name)) return find_long_name(text);
     slot = slot_of(&name);
     return slot->row_plus_1 != 0 ? &rows[slot->row_plus_1 - 1] : NULL;
 }
@@ -153,23 +158,51 @@ size_t command_index(const struct command *command)
     return 0;
 }
 
+/* find_key_group - *ret_first and how many; none where the arguments do not say. */
+static uint32_t find_key_group(const struct loom_keys *group, uint32_t argc,
+                               const struct slice *argv, uint32_t *ret_first)
+{
+    int64_t base = 0, n;
+
+    if (group->after != NULL) {
+        base = group->search_from > 0 ? group->search_from : 1;
+        while (base < argc && !slice_is(argv[base], group->after)) base++;
+    }
+    int64_t first = base + group->first;
+
+    if (group->count_at == 0) n = (group->last < 0 ? argc : base) + group->last - first + 1;
+    else if (base + group->count_at >= argc || !bytes_to_i64(argv[base + group->count_at], &n))
+        return 0;
+    if (n <= 0 || n > argc - first) return 0;
+    *ret_first = (uint32_t)first;
+    return (uint32_t)(group->half ? n / 2 : n);
+}
+
+bool command_key_places(const struct command *command, uint32_t argc, const struct slice *argv,
+                        struct key_places *ret)
+{
+    const struct loom_keys *groups = command->key_groups;
+    int64_t first = command->first_key, last = command->last_key, step = command->key_step;
+
+    *ret = (struct key_places){.step = step > 0 ? (uint32_t)step : 1};
+    for (size_t i = 0; groups != NULL && i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
+        ret->runs[i].n = find_key_group(&groups[i], argc, argv, &ret->runs[i].first);
+        ret->n += ret->runs[i].n;
+    }
+    if (groups != NULL || first <= 0) return true;
+    if (last < 0) last += argc;
+    if (first >= argc || last >= argc || last < first || step < 1) return false;
+    ret->runs[0].first = (uint32_t)first;
+    ret->n = ret->runs[0].n = (uint32_t)(last - first) / ret->step + 1;
+    return true;
+}
+
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
                  uint32_t *ret, uint32_t room)
 {
-    int64_t first = command->first_key, last = command->last_key, step = command->key_step;
-    int64_t n = 0;
+    struct key_places places;
 
-    if (first <= 0) return 0;
-    if (command->flags & COMMAND_KEYS_BY_COUNT) {
-        if (first > argc || !bytes_to_i64(argv[first - 1], &n)) return -1;
-        if (n < 1 || n > (int64_t)argc - first) return -1;
-        last = first + n - 1;
-    } else if (last < 0) {
-        last += argc;
-    }
-    if (first >= argc || last >= argc || last < first || step < 1) return -1;
-    n = 0;
-    for (int64_t i = first; i <= last; i += step, n++)
-        if (n < room) ret[n] = (uint32_t)i;
-    return (int)n;
+    if (!command_key_places(command, argc, argv, &places)) return -1;
+    for (uint32_t i = 0; i < places.n && i < room; i++) ret[i] = key_places_at(&places, i);
+    return (int)places.n;
 }

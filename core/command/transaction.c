@@ -154,8 +154,7 @@ int transaction_add(struct transaction *t, const struct call *call)
     t->last = q;
     t->n_commands++;
     t->blob_bytes += size.blob_bytes;
-    if (call->command->flags & COMMAND_GROWS) t->grows = true;
-    if (call->command->flags & COMMAND_WRITE) t->writes = true;
+    t->flags |= call->command->flags;
     return 0;
 }
 
@@ -266,14 +265,14 @@ static void run_exec(struct call *call)
     }
     if (t->spoiled) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of previous errors.");
-    } else if (t->grows && !store_can_write(call->store)) {
+    } else if ((t->flags & COMMAND_GROWS) && !store_can_write(call->store)) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: OOM command not "
                                  "allowed when used memory > 'maxmemory'.");
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
 
-        if ((t->writes || call->executor->propose_reads) && hooks->propose != NULL &&
-            hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
+        if (((t->flags & COMMAND_WRITE) || call->executor->propose_reads) &&
+            hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
             transaction_free(session); /* refused; one that was taken is the session's no longer */
             return;
         }

@@ -63,10 +63,9 @@ struct watched_print {
 struct transaction {
     bool in_multi;
     bool spoiled;   /* an error while queueing: EXEC refuses */
-    bool grows;     /* some command may need memory */
-    bool writes;    /* some command changes something */
     bool wide;      /* some command wants every partition */
     bool wide_data; /* and is one that reads or writes them: FLUSHALL, not UNWATCH */
+    uint32_t flags; /* of all its commands together */
     uint32_t n_commands;
     struct queued *first, *last;
     struct scratch scratch; /* where they lie */

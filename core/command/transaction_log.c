@@ -7,6 +7,8 @@
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/logged.h"
+#include "core/store/object.h"
+#include "core/store/types.h"
 #include "core/store/versions.h"
 
 #define PRINT_ABSENT 0u
@@ -15,16 +17,15 @@
 static uint64_t print_of(const struct call *exec, const struct store_key *key)
 {
     loom_entry *e = partition_find(key, STORE_PEEK);
-    struct value_view view;
+    uint64_t print;
 
     if (e == NULL) return PRINT_ABSENT;
-    if (value_read(key->partition, e, &view) != 0) {
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+        print = object_print(object_of(key->partition, e)) + loom_entry_expires_ms(e);
+    } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &print) != 0) {
         exec->executor->n_nomem++;
         return PRINT_ABSENT;
     }
-    uint64_t print = hash_key(view.at, view.bytes, 0, loom_entry_expires_ms(e));
-
-    value_release(&view);
     return print == PRINT_ABSENT ? 1 : print;
 }
 
@@ -150,6 +151,11 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
 uint64_t transaction_bytes(const struct transaction *t)
 {
     return t->scratch.held_bytes + t->blob_bytes;
+}
+
+uint32_t transaction_flags(const struct session *session)
+{
+    return session_in_multi(session) ? session->transaction->flags : 0;
 }
 
 bool transaction_swaps(const struct transaction *t)

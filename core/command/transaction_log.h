@@ -54,4 +54,7 @@ bool transaction_is_doomed(const struct store *store, const struct transaction *
 void transaction_apply(struct call *exec, struct transaction *t);
 void transaction_forget(struct transaction *t);
 
+/* transaction_flags - of all commands that the session has queued, together. */
+uint32_t transaction_flags(const struct session *session);
+
 #endif

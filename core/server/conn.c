@@ -22,6 +22,7 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
+#include "core/server/conn_blocked.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
 #include "core/server/listen.h"
@@ -125,6 +126,7 @@ static void linger(struct conn *conn)
 void conn_finish(struct conn *conn)
 {
     if (conn->closing >= CONN_LINGERING) return;
+    if (blocked_is_parked(conn)) requests_drop(conn); /* that answer may never come */
     if (conn->output != NULL || conn_has_requests(conn)) conn->closing = CONN_FINISHING;
     else if (!conn->ended && !is_delivered(conn)) linger(conn);
     else {
@@ -429,7 +431,7 @@ static void serve(struct conn *conn, struct slice input)
     close = close || conn->session.close_after_reply;
     if (conn_has_requests(conn)) requests_after_serve(conn, had_requests);
     if (conn->closing == CONN_OPEN) conn_send_reply(conn, close);
-    if (loop->queue != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);
+    if (conn->requests != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);
 }
 
 static void serve_counted(struct conn *conn, struct slice input)

@@ -36,6 +36,7 @@ struct conn {
     struct resp_pending *pending;
     struct conn_output *output;     /* NULL: everything has been written */
     struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
+    struct blocked *blocked;        /* conn_blocked.h; set under the loop's conns_lock */
     uint64_t created_ms, active_ms; /* unix */
     size_t pending_bytes, output_bytes;
     int fd;          /* the socket, for CLIENT LIST: tcp is the loop's alone */

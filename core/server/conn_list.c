@@ -65,9 +65,11 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
                  s->id, peer, local, conn->fd, text_of(s->name),
                  now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
                  now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0,
-                 METRIC_READ(s->transaction) ? "x" : "N", METRIC_READ(s->db),
-                 METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
-                 METRIC_READ(conn->output_bytes),
+                 conn->blocked != NULL         ? "b"
+                 : METRIC_READ(s->transaction) ? "x"
+                                               : "N",
+                 METRIC_READ(s->db), METRIC_READ(s->transaction) ? 0 : -1,
+                 METRIC_READ(conn->pending_bytes), METRIC_READ(conn->output_bytes),
                  sizeof *conn + METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes),
                  command ? command->name : "NULL", METRIC_READ(s->proto), text_of(s->lib_name),
                  text_of(s->lib_version), conn->loop->index);

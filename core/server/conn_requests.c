@@ -6,7 +6,9 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
+#include "core/command/blocking.h"
 #include "core/command/stats.h"
+#include "core/server/conn_blocked.h"
 
 /* What one connection may have under way before it is not read any more. */
 #define REQUESTS_MAX 4096u
@@ -93,6 +95,8 @@ static void make_ready(struct conn_requests *t)
     loop->ready = t;
 }
 
+void requests_look_again(struct conn *conn) { make_ready(conn->requests); }
+
 static void append_request(struct conn_requests *t, struct request *request)
 {
     request->owner = t;
@@ -118,7 +122,10 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
         return EXECUTE_TAKEN;
     }
     way = submit_queue_propose(loop->queue, call, key, &request);
-    if (way == EXECUTE_TAKEN && request != NULL) append_request(t, request);
+    if (way == EXECUTE_TAKEN && request != NULL) {
+        append_request(t, request);
+        if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
+    }
     if (way == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = request_peek_reply(request);
 
@@ -162,6 +169,20 @@ static void on_hold(void *arg, struct call *call)
     hold(t, held_new(call));
 }
 
+static bool on_block(void *arg, struct call *call, size_t offset)
+{
+    struct conn *conn = conn_of(call->session);
+
+    (void)arg;
+    return requests_of(conn) != NULL && blocked_park(conn, call->reply, offset, call->silent);
+}
+
+static bool is_notice(struct request *request)
+{
+    return request->command != NULL && (request->command->flags & COMMAND_BLOCKS) &&
+           request_says(request, BLOCKING_MARK);
+}
+
 /* count_request - also when its client has gone meanwhile. */
 static void count_request(struct loop *loop, struct request *request)
 {
@@ -180,7 +201,7 @@ static void count_request(struct loop *loop, struct request *request)
 
 static void on_done(void *arg, struct request *request)
 {
-    if (request->command != NULL) count_request(arg, request);
+    if (request->command != NULL && !is_notice(request)) count_request(arg, request);
     if (request->owner != NULL) make_ready(request->owner);
     else request_free(request);
 }
@@ -225,6 +246,23 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     make_ready(t);
 }
 
+/* keeps_waiting - this reply is not for the client, whose command blocks. */
+static bool keeps_waiting(struct conn *conn, struct request *request, struct reply *reply)
+{
+    if (is_notice(request)) {
+        const struct reply notice = request_peek_reply(request);
+
+        if (!blocked_park(conn, &notice, 0, request->silent) && !request->silent)
+            reply_error(reply, REQUEST_NO_MEMORY);
+        return true;
+    }
+    if (conn->blocked == NULL ||
+        !(request_says(request, "-CLUSTERDOWN") || request_says(request, "-TRYAGAIN")))
+        return false;
+    blocked_retry(conn);
+    return true;
+}
+
 /* answer - the replies that are next in order.  true: nothing is under way any more. */
 static bool answer(struct conn_requests *t, struct reply *reply)
 {
@@ -236,7 +274,7 @@ static bool answer(struct conn_requests *t, struct reply *reply)
         t->n--;
         t->bytes -= request->bytes;
         request_conclude(request, &t->conn->session);
-        request_reply(request, reply);
+        if (!keeps_waiting(t->conn, request, reply)) request_reply(request, reply);
         request_free(request);
     }
     return t->first == NULL;
@@ -288,10 +326,15 @@ static void resume(struct conn_requests *t, struct reply *reply)
     }
 }
 
+static bool is_congested(const struct loop *loop)
+{
+    return loop->queue != NULL && submit_queue_congested(loop->queue);
+}
+
 static bool may_go_on(const struct conn_requests *t)
 {
     return t->n <= REQUESTS_MAX / 2 && t->bytes <= REQUESTS_BYTES_MAX / 2 &&
-           !submit_queue_congested(t->conn->loop->queue);
+           !is_congested(t->conn->loop);
 }
 
 /* resume_paused - who has less under way by now is read again. */
@@ -320,9 +363,7 @@ void requests_pause_if_full(struct conn *conn)
     struct loop *loop = conn->loop;
 
     if (t == NULL || t->paused || conn->closing != CONN_OPEN) return;
-    if (t->n <= REQUESTS_MAX && t->bytes <= REQUESTS_BYTES_MAX &&
-        !submit_queue_congested(loop->queue))
-        return;
+    if (t->n <= REQUESTS_MAX && t->bytes <= REQUESTS_BYTES_MAX && !is_congested(loop)) return;
     t->paused = true;
     conn_pause_reading(conn);
     t->next_paused = loop->paused;
@@ -336,7 +377,8 @@ static void settle_requests(struct conn_requests *t)
     bool close;
 
     conn_begin_reply(conn);
-    if (answer(t, &loop->reply)) resume(t, &loop->reply);
+    if (answer(t, &loop->reply) && (conn->blocked == NULL || blocked_step(conn)))
+        resume(t, &loop->reply);
     close = conn->session.close_after_reply && t->first == NULL;
     conn_send_reply(conn, close);
     requests_pause_if_full(conn);
@@ -356,7 +398,7 @@ static void settle_ready(struct loop *loop)
 void requests_turn(struct loop *loop)
 {
     for (int i = 0; i < ROUNDS_MAX; i++) {
-        submit_queue_turn(loop->queue, loop->now_ms);
+        if (loop->queue != NULL) submit_queue_turn(loop->queue, loop->now_ms);
         if (loop->ready == NULL) break;
         settle_ready(loop);
     }
@@ -429,6 +471,7 @@ void requests_drop(struct conn *conn)
     struct conn_requests *t = conn->requests;
 
     if (t == NULL) return;
+    blocked_end(conn);
     leave_lists(t);
     for (struct request *request = t->first, *next; request != NULL; request = next) {
         next = request->after;
@@ -441,12 +484,17 @@ void requests_drop(struct conn *conn)
     }
     mem_free(MEM_CONN, t);
     conn->requests = NULL;
+    conn->session.waiting = SESSION_CLEAR;
 }
 
 int requests_open(struct loop *loop, struct error *error)
 {
     const struct submit_queue_hooks hooks = {
         .wake = wake_for_queue, .done = on_done, .idle_thread = is_idle_thread, .arg = loop};
+
+    loop->executor.hooks.hold = on_hold;
+    loop->executor.hooks.block = on_block;
+    if (loop->server->replica == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 
     if (rc != 0)
@@ -455,7 +503,6 @@ int requests_open(struct loop *loop, struct error *error)
     loop->queue = submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
-    loop->executor.hooks.hold = on_hold;
     loop->executor.propose_reads = loop->server->routes_reads;
     return 0;
 }

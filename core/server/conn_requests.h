@@ -3,8 +3,8 @@
  *   requests  taken by the submit queue, in the order they came; replies leave in that order
  *   held      commands that must come after them, not looked at yet
  *
- * Only nodes with a log have any of this: loop->submit queue is NULL elsewhere.  Thread: the
- * loop's.
+ * Only nodes with a log have requests, and a loop->queue; elsewhere commands are held only behind
+ * one that blocks (conn_blocked.h).  Thread: the loop's.
  */
 #ifndef CORE_SERVER_CONN_REQUESTS_H
 #define CORE_SERVER_CONN_REQUESTS_H
@@ -12,7 +12,7 @@
 #include "core/replica/stream/submit_queue.h"
 #include "core/server/conn.h"
 
-/* requests_open - give the loop its submit queue, and its executor the hooks.  [init] */
+/* requests_open - give the loop's executor the hooks, and with a log its submit queue.  [init] */
 int requests_open(struct loop *loop, struct error *error);
 /* requests_close - [the loop's thread, at its end] */
 void requests_close_handles(struct loop *loop);
@@ -32,6 +32,8 @@ void requests_pause_if_full(struct conn *conn);
 /* requests_turn - everything gathered goes to the log; what is done is answered.  Several rounds
  * where answers let held commands go on. */
 void requests_turn(struct loop *loop);
+/* requests_look_again - in the next requests_turn(): its blocked command may be due. */
+void requests_look_again(struct conn *conn);
 /* requests_tick - housekeeping: expired keys, debts; clients that were asked to wait. */
 bool requests_tick(struct loop *loop, uint32_t budget_us);
 /* requests_defer - the command that runs now is answered later: it writes no reply, what follows is

@@ -9,6 +9,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/conn.h"
+#include "core/server/conn_blocked.h"
 #include "core/server/conn_requests.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
@@ -55,6 +56,7 @@ static void run_loop_posts(uv_async_t *wake)
         mem_free(MEM_CONN, request);
         request = next;
     }
+    blocked_run_woken(loop);
 }
 
 static void adopt(struct loop *loop, void *arg)
@@ -86,7 +88,8 @@ static void sweep_idle(struct loop *loop)
         uint64_t quiet_ms = loop->now_ms > conn->active_ms ? loop->now_ms - conn->active_ms : 0;
 
         conn_sweep(conn, quiet_ms);
-        if (conn->closing != CONN_CLOSED && idle_ms != 0 && quiet_ms > idle_ms) {
+        if (conn->closing != CONN_CLOSED && conn->blocked == NULL && idle_ms != 0 &&
+            quiet_ms > idle_ms) {
             METRIC_ADD(loop->stats.idle_closed, 1);
             conn_close(conn, "idle for longer than server.idle_timeout");
         }
@@ -199,7 +202,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->wake.data = loop->tick.data = loop->catch_up.data = loop->turn_end.data = loop;
     uv_check_start(&loop->turn_end, conn_on_turn_end);
     loop_time(loop);
-    if (server->replica != NULL && requests_open(loop, error) != 0) return error->code;
+    if (requests_open(loop, error) != 0) return error->code;
     uv_timer_start(&loop->tick, on_tick, every_ms, every_ms);
     return 0;
 }

@@ -23,6 +23,7 @@ struct loop_stats { /* written by the loop, read by any thread (METRIC_READ) */
     uint64_t bytes_in, bytes_out;
     uint64_t commands;
     uint64_t protocol_errors, output_overruns, idle_closed;
+    uint64_t n_blocked;          /* clients, now */
     uint64_t turn_max_ns;        /* longest batch or housekeeping step */
     uint64_t query_buffer_bytes; /* held by unfinished commands */
 };
@@ -70,6 +71,7 @@ struct loop {
     struct conn_requests *ready, *paused;
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
+    struct blocked *woken; /* conn_blocked.h; under post_lock too */
 };
 
 struct loop *loop_start(struct server *server, uint32_t index, struct error *error);

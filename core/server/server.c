@@ -12,6 +12,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/command/door.h"
 #include "core/server/config_table.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
@@ -217,6 +218,8 @@ int server_register_commands(struct error *error)
 
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
+    for (size_t i = 0; rc == 0 && modules_commands[i] != NULL; i++)
+        rc = door_register(modules_commands[i]);
     MODULES_EACH (module)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);

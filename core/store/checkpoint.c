@@ -9,6 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/checkpoint_record.h"
+#include "core/store/object.h"
 #include "core/store/store_private.h"
 
 #define STEP_ROOM (128u << 10) /* at least: any record that is copied under the lock fits */
@@ -116,15 +117,21 @@ int checkpoint_begin(struct store *store)
 
 static void partition_end(struct partition *p)
 {
+    struct checkpoint_object *objects;
     struct checkpoint_chunk *first;
 
     pthread_mutex_lock(&p->lock);
+    objects = p->checkpoint.objects;
+    p->checkpoint.objects = NULL;
     first = p->checkpoint.first;
     p->checkpoint.first = p->checkpoint.last = NULL;
     METRIC_SET(p->checkpoint.n_waiting, 0);
     p->checkpointing = false;
     p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0; /* from the cursor on */
     pthread_mutex_unlock(&p->lock);
+    checkpoint_objects_free(objects);
+    checkpoint_objects_free(p->checkpoint.encoding);
+    p->checkpoint.encoding = NULL;
     for (struct checkpoint_chunk *next; first != NULL; first = next) {
         next = first->next;
         checkpoint_chunk_free(first);
@@ -195,16 +202,20 @@ static bool write_entry(struct step *s, loom_entry *e)
     struct loom_blob *blob;
 
     if ((e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return true;
-    s->rc = checkpoint_record_of(s->p, e, &record, &blob);
-    size_t bytes = s->rc == 0 ? checkpoint_record_bytes(&record) : 0;
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+        s->rc = checkpoint_object_hold(s->p, e);
+        s->taken.bytes += object_of(s->p, e)->charge;
+    } else if ((s->rc = checkpoint_record_of(s->p, e, &record, &blob)) == 0) {
+        size_t bytes = checkpoint_record_bytes(&record);
 
-    if (s->rc == 0 && (blob != NULL || bytes > STEP_ROOM)) {
-        s->rc = put_aside(s, &record, blob);
-    } else if (s->rc == 0) {
-        /* The next step begins with room for it. */
-        if (bytes > s->records->room - s->records->bytes) return false;
-        checkpoint_records_add(s->records, &record);
-        s->bytes_since += bytes;
+        if (blob != NULL || bytes > STEP_ROOM) {
+            s->rc = put_aside(s, &record, blob);
+        } else {
+            /* The next step begins with room for it. */
+            if (bytes > s->records->room - s->records->bytes) return false;
+            checkpoint_records_add(s->records, &record);
+            s->bytes_since += bytes;
+        }
     }
     if (s->rc != 0) return false;
     e->size_flags ^= LOOM_ENTRY_MARK;
@@ -277,14 +288,20 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     s.rc = METRIC_READ(store->checkpoint.failed); /* set by a clear, under the lock */
     while (checkpoint->first != NULL && !step_is_full(&s))
         push_taken(&s, checkpoint_take_waiting(s.p));
-    s.stop = s.rc != 0 || step_is_full(&s);
+    /* The scan goes on when nothing waits, so no pre-image waits at its end. */
+    s.stop = s.rc != 0 || step_is_full(&s) || checkpoint->encoding != NULL;
     write_residents(&s);
-    more =
-        !checkpoint->scanned; /* the scan goes on when nothing waits, so nothing waits at its end */
+    if (checkpoint->encoding == NULL) {
+        checkpoint->encoding = checkpoint->objects;
+        checkpoint->objects = NULL;
+    }
+    more = !checkpoint->scanned || checkpoint->objects != NULL;
     hold_end(&store->checkpoint, &hold);
     partition_unlock(s.p);
-    if (fetch_taken(&s) != 0) return checkpoint_fail(store, s.rc);
-    return more;
+    if (fetch_taken(&s) == 0)
+        s.rc = checkpoint_objects_write(&checkpoint->encoding, records, s.before + s.max_bytes);
+    if (s.rc != 0) return checkpoint_fail(store, s.rc);
+    return more || checkpoint->encoding != NULL;
 }
 
 /* ---- what it costs --------------------------------------------------------------------------- */

@@ -61,12 +61,13 @@ void checkpoint_preimage(struct partition *p, loom_entry *e)
 {
     struct checkpoint_record record;
     struct loom_blob *blob;
+    int rc;
 
     if ((e->size_flags & LOOM_ENTRY_MARK) == p->checkpoint_mark) return;
     if (METRIC_READ(p->store->checkpoint.failed) != 0) return;
-    int rc = checkpoint_record_of(p, e, &record, &blob);
-
-    if (rc == 0) rc = keep_preimage(p, &record, blob);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) rc = checkpoint_object_hold(p, e);
+    else if ((rc = checkpoint_record_of(p, e, &record, &blob)) == 0)
+        rc = keep_preimage(p, &record, blob);
     if (rc == 0) e->size_flags ^= LOOM_ENTRY_MARK;
     else checkpoint_fail(p->store, rc);
 }

@@ -8,6 +8,7 @@
 #include "core/base/blob.h"
 #include "core/base/clock.h"
 #include "core/store/checkpoint_record.h"
+#include "core/store/object.h"
 #include "core/store/store_private.h"
 
 #define BATCH 32
@@ -15,6 +16,8 @@
 struct loaded {
     struct store_key key;
     struct loom_value value;
+    struct slice piece; /* at not NULL: it goes into the object that the key has, of this type */
+    const struct loom_type *type;
     size_t offset; /* of its record */
 };
 
@@ -46,6 +49,34 @@ static int no_memory(const struct load *l, const struct loaded *one, uint64_t i)
                      (unsigned long long)one->value.bytes);
 }
 
+static int load_piece(struct object *object, struct slice piece)
+{
+    return object->type->decode(object->data, &object->heap,
+                                (struct loom_span){piece.at, piece.bytes});
+}
+
+static int load_object(const struct checkpoint_record *record, struct loom_value *ret)
+{
+    struct object *object = object_new(record->type, 0);
+    int rc = object != NULL ? load_piece(object, record->value) : LOOM_E_NOMEM;
+
+    if (rc != 0) {
+        if (object != NULL) loom_blob_drop(&object->blob);
+        return rc;
+    }
+    object->generation = record->generation;
+    object->charge = object->heap_bytes;
+    *ret = (struct loom_value){
+        .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = record->expires_ms};
+    return 0;
+}
+
+static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
+{
+    if (rc == LOOM_E_NOMEM) return no_memory(l, one, i);
+    return load_corrupt(l, i, one->offset, "its value is not one of its type");
+}
+
 /* load_prepare - how this store keeps such a value. */
 static int load_prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
 {
@@ -55,6 +86,11 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
                                      .expires_ms = record->expires_ms};
     store_key_make(l->store, record->key, record->db, &one->key);
     store_prefetch(&one->key, 0);
+    one->type = record->type;
+    one->piece = record->kind == CHECKPOINT_PIECE ? record->value : slice_of(NULL, 0);
+    if (record->kind == CHECKPOINT_PIECE) return 0;
+    if (record->kind == CHECKPOINT_OBJECT) return load_object(record, &one->value);
+    if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
     if (record->value.bytes <= l->store->inline_max) return 0;
     struct loom_blob *blob = blob_new(record->value.bytes);
 
@@ -98,24 +134,41 @@ static int parse_batch(struct load *l)
         if (in.bytes > 0 && (uint8_t)in.at[0] == CHECKPOINT_OTHER) return 0;
         why = checkpoint_record_parse(in, &record, &bytes);
         if (why != NULL) return load_corrupt(l, i, l->offset, why);
-        if (load_prepare(l, &record, one) != 0) return no_memory(l, one, i);
         one->offset = l->offset;
+        int rc = load_prepare(l, &record, one);
+
+        if (rc != 0) return load_failed(l, one, i, rc);
         l->offset += bytes;
         l->n_batch++;
     }
     return 0;
 }
 
+static int insert_piece(struct load *l, const struct loaded *one, uint64_t i, loom_entry *e)
+{
+    struct partition *p = one->key.partition;
+    struct object *object;
+
+    if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(p, e) != one->type)
+        return load_corrupt(l, i, one->offset, "it continues a value that has not begun");
+    if (object_own(&one->key, &e, &object) != 0) return no_memory(l, one, i);
+    int rc = load_piece(object, one->piece);
+
+    object_recharge(p, object);
+    return rc == 0 ? 0 : load_failed(l, one, i, rc);
+}
+
 static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
 {
     struct partition *p = one->key.partition;
-    loom_entry *e;
+    loom_entry *e = p->storage_ops->find(p->storage, &one->key.key);
 
-    if (p->storage_ops->find(p->storage, &one->key.key) != NULL)
-        return load_corrupt(l, i, one->offset, "its key was there before");
+    if (one->piece.at != NULL) return insert_piece(l, one, i, e);
+    if (e != NULL) return load_corrupt(l, i, one->offset, "its key was there before");
     if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
         return no_memory(l, one, i);
     value_account(p, e, 1);
+    if (p->watches != NULL) watch_bump(p, e, one->key.key.hash, false); /* a client may wait */
     return 0;
 }
 

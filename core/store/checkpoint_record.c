@@ -66,8 +66,11 @@ static uint64_t u64_get(const uint8_t *at)
 
 size_t checkpoint_record_bytes(const struct checkpoint_record *record)
 {
-    return 3 + varint_bytes(record->key.bytes) + varint_bytes(record->value.bytes) +
-           (record->expires_ms != 0 ? 8 : 0) + record->key.bytes + record->value.bytes;
+    size_t type_bytes = record->type != NULL ? 2 + strlen(record->type->name) : 0;
+
+    return 3 + varint_bytes(record->key.bytes) + varint_bytes(record->value.bytes) + type_bytes +
+           (record->kind == CHECKPOINT_OBJECT ? 8 : 0) + (record->expires_ms != 0 ? 8 : 0) +
+           record->key.bytes + record->value.bytes;
 }
 
 size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
@@ -81,6 +84,18 @@ size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
     n += varint_put(at + n, record->value.bytes);
     if (record->expires_ms != 0) {
         u64_put(at + n, record->expires_ms);
+        n += 8;
+    }
+    if (record->type != NULL) {
+        size_t name_bytes = strlen(record->type->name);
+
+        at[n++] = (char)name_bytes;
+        memcpy(at + n, record->type->name, name_bytes);
+        n += name_bytes;
+        at[n++] = (char)record->type->version;
+    }
+    if (record->kind == CHECKPOINT_OBJECT) {
+        u64_put(at + n, record->generation);
         n += 8;
     }
     memcpy(at + n, record->key.at, record->key.bytes);
@@ -98,6 +113,22 @@ static const char *check_lz4(struct slice value)
     return NULL;
 }
 
+/* type_get - what stands between the expiry and the key of a record that is not of a string. */
+static const char *type_get(const uint8_t **at, const uint8_t *end, struct checkpoint_record *ret)
+{
+    size_t name_bytes = *at < end ? **at : 0;
+    size_t bytes = 2 + name_bytes + (ret->kind == CHECKPOINT_OBJECT ? 8 : 0);
+
+    if ((size_t)(end - *at) < bytes) return cut_off;
+    ret->type = types_find(slice_of(*at + 1, name_bytes));
+    if (ret->type == NULL || (*at)[1 + name_bytes] > ret->type->version ||
+        (ret->kind != CHECKPOINT_PACKED && ret->type->object_size == 0))
+        return "its type, or that version of it, is not known to this release";
+    if (ret->kind == CHECKPOINT_OBJECT) ret->generation = u64_get(*at + 2 + name_bytes);
+    *at += bytes;
+    return NULL;
+}
+
 const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *ret,
                                     size_t *ret_bytes)
 {
@@ -106,18 +137,17 @@ const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *r
     const char *why;
 
     if (in.bytes < 3) return cut_off;
-    if (at[0] != LOOM_TYPE_STRING && at[0] != LOOM_TYPE_STRING_LZ4)
-        return "its kind is not known to this release";
+    if (at[0] > CHECKPOINT_PIECE) return "its kind is not known to this release";
     if (at[1] & ~CHECKPOINT_RECORD_EXPIRES) return "it has flags that this release does not know";
     if (at[2] >= STORE_DBS) return "its database does not exist";
     *ret = (struct checkpoint_record){.kind = at[0], .db = at[2]};
     bool expires = at[1] & CHECKPOINT_RECORD_EXPIRES;
+    uint64_t value_max = ret->kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
     at += 3;
     why = length_get(&at, end, STORE_KEY_MAX, &key_bytes, "the length of its key is none");
     if (why == NULL)
-        why =
-            length_get(&at, end, STORE_VALUE_MAX, &value_bytes, "the length of its value is none");
+        why = length_get(&at, end, value_max, &value_bytes, "the length of its value is none");
     if (why != NULL) return why;
     if ((size_t)(end - at) < (expires ? 8 : 0) + key_bytes + value_bytes) return cut_off;
     if (expires) {
@@ -125,9 +155,14 @@ const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *r
         if (ret->expires_ms == 0) return "it expires at a time that means never";
         at += 8;
     }
+    if (ret->kind >= CHECKPOINT_PACKED && (why = type_get(&at, end, ret)) != NULL) return why;
+    if ((size_t)(end - at) < key_bytes + value_bytes) return cut_off;
     ret->key = slice_of(at, key_bytes);
     ret->value = slice_of(at + key_bytes, value_bytes);
     *ret_bytes = (size_t)(at + key_bytes + value_bytes - (const uint8_t *)in.at);
+    if (ret->kind == CHECKPOINT_PACKED && ret->type->check != NULL &&
+        !ret->type->check((struct loom_span){ret->value.at, ret->value.bytes}))
+        return "its value is not one of its type";
     return ret->kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }
 
@@ -141,7 +176,10 @@ int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_r
 
         if (rc != 0) return rc;
     }
-    *ret = (struct checkpoint_record){.kind = loom_entry_type(e),
+    const struct loom_type *type = value_type(p, e);
+
+    *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : loom_entry_type(e),
+                                      .type = type,
                                       .db = p->store->checkpoint.logical[loom_entry_db(e)],
                                       .expires_ms = loom_entry_expires_ms(e),
                                       .key = {loom_entry_key(e), e->key_bytes},

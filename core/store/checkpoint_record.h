@@ -4,17 +4,22 @@
 #define CORE_STORE_CHECKPOINT_RECORD_H
 
 #include "core/store/checkpoint.h"
+#include "core/store/types.h"
 
 #define CHECKPOINT_RECORD_EXPIRES 1u /* flags; no other may be set */
-#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8)
+#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 8)
+/* Kinds beside LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
+enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_PIECE };
 
 /* A larger value is not copied under the partition's lock: its blob is held instead. */
 #define CHECKPOINT_COPY_MAX (64u << 10)
 
 struct checkpoint_record {
-    uint8_t kind, db;    /* LOOM_TYPE_*; logical */
+    uint8_t kind, db;    /* db is logical */
     uint64_t expires_ms; /* 0: never */
     struct slice key, value;
+    const struct loom_type *type; /* NULL: a string */
+    uint64_t generation;          /* of CHECKPOINT_OBJECT */
 };
 /* checkpoint_record_bytes - how long it is, packed. */
 size_t checkpoint_record_bytes(const struct checkpoint_record *record);
@@ -64,10 +69,18 @@ size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk); /* as recor
 int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
 
-/* checkpoint_record_of - what e holds, borrowed under the lock.  *ret_blob is set when the value is
+/* checkpoint_record_of - what e holds, not an object; borrowed under the lock.  *ret_blob is set when the value is
  * better held than copied. */
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
                          struct loom_blob **ret_blob);
+
+/* checkpoint_object_hold - add e's object to p->checkpoint.objects.  LOOM_E_NOMEM. */
+int checkpoint_object_hold(struct partition *p, loom_entry *e);
+/* checkpoint_objects_write - without the lock: pieces, until records are so long or the list is
+ * empty.  LOOM_E_NOMEM. */
+int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_records *records,
+                             size_t until_bytes);
+void checkpoint_objects_free(struct checkpoint_object *list);
 
 /* checkpoint_fail - the checkpoint is cancelled or lost; the first reason stays. */
 int checkpoint_fail(struct store *store, int code);

@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/store/object.h"
 #include "core/store/store_private.h"
+#include "core/store/types.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -12,6 +14,7 @@
 #define PIECE_BYTES (256u << 10) /* of a value, hashed in one go */
 #define ENTRY_WORK 1024          /* finding an entry takes as long as hashing so many bytes */
 #define VISIT_WORK 64            /* a step of the scan: as the bucket's bytes in used_bytes */
+#define ENCODE_WORK 8            /* a byte of an object takes as long as hashing so many */
 #define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
 
@@ -51,7 +54,10 @@ void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes)
 struct digest_value {
     struct digest_value *next;
     struct loom_blob *blob;
-    struct slice rest;
+    struct slice rest; /* of bytes */
+    const struct object *object;
+    uint64_t cursor; /* of an object */
+    bool done;
     struct digest_range *range;
     uint64_t hash, weight;
 };
@@ -66,9 +72,14 @@ static int64_t hash_piece(struct digest_value *v)
 {
     size_t bytes = v->rest.bytes < PIECE_BYTES ? v->rest.bytes : PIECE_BYTES;
 
-    v->hash = XXH3_64bits_withSeed(v->rest.at, bytes, v->hash);
-    v->rest = slice_of(v->rest.at + bytes, v->rest.bytes - bytes);
-    if (v->rest.bytes == 0) {
+    if (v->object != NULL) {
+        bytes = ENCODE_WORK * object_hash_piece(v->object, &v->cursor, &v->hash);
+    } else {
+        v->hash = XXH3_64bits_withSeed(v->rest.at, bytes, v->hash);
+        v->rest = slice_of(v->rest.at + bytes, v->rest.bytes - bytes);
+    }
+    v->done = v->rest.bytes == 0 && v->cursor == 0;
+    if (v->done) {
         v->range->sum += v->hash;
         v->range->weighted += v->hash * v->weight;
     }
@@ -113,15 +124,19 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
     uint16_t slot = hash_slot(loom_entry_key(e), e->key_bytes);
     struct digest_value v = {.blob = view.blob,
                              .rest = slice_of(view.at, view.bytes),
+                             .object = view.blob != NULL ? object_in(view.blob) : NULL,
                              .range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
                              .weight = weight_of(e)};
+    const struct loom_type *type = value_type(p, e);
+    bool large = v.object != NULL ? v.object->charge > PIECE_BYTES / ENCODE_WORK
+                                  : view.blob != NULL && view.bytes > PIECE_BYTES;
 
     v.hash = v.weight + loom_entry_expires_ms(e) * STORE_DBS + d->logical[loom_entry_db(e)];
+    if (type != NULL) v.hash += XXH3_64bits(type->name, strlen(type->name));
     /* A damaged key must not spoil the range of another partition, which is sound. */
-    if (store_partition_of_slot(p->store, slot) == p &&
-        (view.blob == NULL || view.bytes <= PIECE_BYTES || !hash_later(p, &v))) {
+    if (store_partition_of_slot(p->store, slot) == p && (!large || !hash_later(p, &v))) {
         do work += hash_piece(&v);
-        while (v.rest.bytes > 0);
+        while (!v.done);
     }
     value_release(&view);
     return work;
@@ -175,7 +190,7 @@ static void hash_held(struct partition *p, int64_t *budget)
 {
     while (*budget > 0 && p->digest.large != NULL) {
         *budget -= hash_piece(p->digest.large);
-        if (p->digest.large->rest.bytes == 0) drop_first_large(p);
+        if (p->digest.large->done) drop_first_large(p);
     }
 }
 

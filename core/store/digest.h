@@ -4,7 +4,8 @@
  * seed, the policy or compression.  An entry that has expired counts as absent, removed or not.
  *
  * The checksum is of changes: each adds a hash of its key, its expiry, and the length and the first
- * DIGEST_PREFIX_BYTES of its value.  An edit in place (APPEND, SETBIT) adds the value it found.
+ * DIGEST_PREFIX_BYTES of its value.  An edit in place (APPEND, SETBIT) adds the value it found, the
+ * change of an object its generation and fingerprint (object.h).
  *
  * The digest is of everything that a partition held at digest_begin(): the sum of a hash of each
  * whole entry, by range of slots.  It is made a step at a time while the data go on changing, as a

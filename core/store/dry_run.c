@@ -55,6 +55,21 @@ void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t by
     if (known != NULL) known->charge = charge;
 }
 
+void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes)
+{
+    struct dry_run *dry = key->partition->dry_run;
+    struct dry_run_key *known = dry_run_key(key, e);
+
+    if (known != NULL ? known->charge == 0 : e == NULL) {
+        dry_run_put(key, e, bytes, false);
+        return;
+    }
+    dry->n_changes++;
+    dry->bytes += (int64_t)bytes;
+    dry->whole_bytes += (int64_t)bytes;
+    if (known != NULL) known->charge += (int64_t)bytes;
+}
+
 /* ---- large writes ---------------------------------------------------------------------------- */
 
 int64_t dry_run_large_bytes(const struct store *store)

@@ -2,7 +2,10 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/store/object.h"
 #include "core/store/store_private.h"
+
+#define RECLAIM_BUDGET 2048 /* allocations that one tick frees: about 0.2 ms */
 
 void partition_touch(struct partition *p, loom_entry *e)
 {
@@ -85,7 +88,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     p->storage_ops->remove(p->storage, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
     p->policy_ops->removed(p->policy, e, hash, why);
-    watch_changed(p, e, hash);
+    watch_changed(p, e, hash, true);
     value_account(p, e, -1);
     count_items(p, e, -1);
     p->storage_ops->release(p->storage, e);
@@ -220,7 +223,10 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     uint64_t expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
 
     if (__builtin_expect(p->dry_run != NULL, 0)) {
-        dry_run_put(key, e, put->value.bytes, expires_ms != 0);
+        bool object = put->kind == LOOM_TYPE_OBJECT;
+
+        dry_run_put(key, e, object ? value_blob_charge(put->blob) : put->value.bytes,
+                    expires_ms != 0);
         return 0;
     }
     int rc = value_pack(p->store, put, &packed);
@@ -235,13 +241,27 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
         if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
-            partition_touch(p, e);
+            if (put->kind == LOOM_TYPE_STRING) partition_touch(p, e); /* others have looked */
         }
-        watch_changed(p, e, key->key.hash);
+        watch_changed(p, e, key->key.hash, false);
         if (ret != NULL) *ret = e;
     }
     if (packed.buffer != NULL || packed.made != NULL) value_packed_free(&packed);
     return rc;
+}
+
+int partition_reserve(const struct store_key *key, uint64_t bytes)
+{
+    struct partition *p = key->partition;
+
+    if (p->dry_run != NULL) {
+        dry_run_grow(key, partition_find(key, STORE_PEEK), bytes);
+        return 0;
+    }
+    if (p->logged) return 0; /* its proposal has */
+    bool is_new = store_max_items(p->store) != 0 && partition_find(key, STORE_PEEK) == NULL;
+
+    return room_make(p, (int64_t)bytes, is_new, ROOM_EVICT);
 }
 
 static int expire_in_place(struct partition *p, loom_entry *e, uint64_t expires_ms)
@@ -289,7 +309,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
         value_account(p, e, 1);
     }
     if (p->checksum != NULL) digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
-    watch_changed(p, e, key->key.hash);
+    watch_changed(p, e, key->key.hash, false);
     if (ret != NULL) *ret = e;
     return 0;
 }
@@ -457,5 +477,6 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     partition_held(p, start_ns);
     partition_unlock(p);
     store_rebalance(store, now_ms);
+    objects_reclaim(RECLAIM_BUDGET);
     return removed;
 }

@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/store/checkpoint.h"
+#include "core/store/object.h"
 #include "core/store/store_private.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
@@ -185,6 +186,7 @@ void store_close(struct store *store)
     if (store == NULL) return;
     checkpoint_end(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
+    while (objects_reclaim(UINT32_MAX)) continue;
     free(store->partitions);
     mem_free(MEM_OTHER, store);
 }

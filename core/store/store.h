@@ -82,9 +82,12 @@ struct versions;
 
 /* A partition's part in a checkpoint (checkpoint.h). */
 struct checkpoint_chunk;
+struct checkpoint_object;
 struct partition_checkpoint {
     struct checkpoint_chunk *first, *last; /* pre-images that are not fetched yet */
     uint64_t n_waiting;                    /* records in them */
+    struct checkpoint_object *objects;     /* held, not yet encoded */
+    struct checkpoint_object *encoding;    /* taken from those by the thread that makes the steps */
     uint64_t cursor;                       /* of the scan */
     bool scanned;                          /* to its end: every entry carries the mark */
     bool stale; /* a checkpoint was given up half way: the marks are a mixture */
@@ -244,7 +247,7 @@ struct value_view {
     struct loom_blob *blob; /* borrowed, when the value is one: hold it to use it after unlock */
     void *unpacked;         /* of a compressed value; value_release() frees it */
 };
-/* value_read - LOOM_E_NOMEM when a compressed value cannot be unpacked. */
+/* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM when a compressed value cannot be unpacked. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
 /* value_bytes - its length as a client sees it, without unpacking. */
@@ -260,11 +263,16 @@ struct store_put {
                              * just now, under this lock; NULL: absent */
     bool borrow;            /* of a command that has begun and must not stop half way: goes over the
                              * limit where it has to; store_rebalance() comes after it */
+    uint8_t kind;           /* LOOM_TYPE_STRING, types_kind(), or LOOM_TYPE_OBJECT: blob is one */
 };
 /* partition_put - insert or overwrite, evicting as needed.  An overwrite keeps the entry's place in
  * the policy's order and is one access.  *ret (may be NULL) is the entry now.
  * LOOM_E_NOSPACE: over the limit (reply -OOM); LOOM_E_NOMEM.  On failure nothing changed. */
 int partition_put(const struct store_key *key, const struct store_put *put, loom_entry **ret);
+
+/* partition_reserve - before a command that will add about so many bytes to a key, and whose writes
+ * borrow: evict for them now, or in a dry run count them.  LOOM_E_NOSPACE. */
+int partition_reserve(const struct store_key *key, uint64_t bytes);
 
 /* partition_edit - make the value writable with this length, in place where it can be: bytes up to
  * the old length are kept, new ones are zero.  e may be NULL: a new key.  The entry may move.

@@ -81,6 +81,8 @@ loom_entry *partition_draw(struct partition *p);
 loom_entry *dry_run_found(const struct store_key *key, loom_entry *e);
 /* dry_run_put - the key would get a value that takes so many bytes. */
 void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires);
+/* dry_run_grow - the key would take so many bytes more. */
+void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes);
 static inline bool spared_any(const struct store *store, uint64_t now_ms)
 {
     return now_ms < METRIC_READ(store->spared.until_ms);
@@ -143,6 +145,13 @@ void value_packed_free(struct value_packed *packed);
 void value_account(struct partition *p, loom_entry *e, int sign);
 uint64_t value_blob_charge(const struct loom_blob *blob);
 
+/* ---- object.c ----------------------------------------------------------------------------- */
+
+/* The halves of partition_change() and partition_settle() that loading a snapshot needs too. */
+struct object;
+int object_own(const struct store_key *key, loom_entry **e, struct object **ret);
+void object_recharge(struct partition *p, struct object *object);
+
 /* ---- digest.c ----------------------------------------------------------------------------- */
 
 #define ENTRY_DIGESTED 0x40000000u /* the mark; see partition.digest_mark */
@@ -171,11 +180,26 @@ void checkpoint_cancel(struct partition *p, int db);
 
 /* ---- watch.c ------------------------------------------------------------------------------ */
 
-void watch_bump(struct partition *p, const loom_entry *e, uint64_t hash);
+struct watch {
+    struct watch *next;
+    struct waiter *lines; /* waiter.h */
+    uint64_t hash, version;
+    uint32_t refs;
+    uint16_t key_bytes;
+    uint8_t db;
+    char key[];
+};
+
+/* waiters_wake - the key holds a value of this type now; NULL: a string, or nothing. */
+struct loom_type;
+void waiters_wake(const struct watch *watch, const struct loom_type *holds);
+void waiters_wake_all(const struct watch *watch);
+
+void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
 /* watch_changed - e has been written, or is leaving: its watchers must know. */
-static inline void watch_changed(struct partition *p, const loom_entry *e, uint64_t hash)
+static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
-    if (p->watches != NULL) watch_bump(p, e, hash);
+    if (p->watches != NULL) watch_bump(p, e, hash, leaving);
     if (p->versions != NULL && versions_any(p->versions))
         versions_forget(p->versions, slice_of(loom_entry_key(e), e->key_bytes),
                         store_db_logical(p->store, loom_entry_db(e)));

@@ -4,13 +4,19 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/store/object.h"
 #include "core/store/store_private.h"
 
 /* Compressing happens under the partition's lock; 256 KiB take LZ4 about half a millisecond. */
 #define PACK_MAX (256u << 10)
 #define LZ4_HEAD sizeof(uint32_t) /* the raw length stands before the block */
 
-uint64_t value_blob_charge(const struct loom_blob *blob) { return blob_charge(blob); }
+uint64_t value_blob_charge(const struct loom_blob *blob)
+{
+    const struct object *object = object_in(blob);
+
+    return object != NULL ? object->charge : blob_charge(blob);
+}
 
 /* ---- on the way in --------------------------------------------------------------------------- */
 
@@ -43,8 +49,13 @@ int value_pack(const struct store *store, const struct store_put *put, struct va
     memset(ret, 0, sizeof *ret);
     ret->value.at = put->value.at;
     ret->value.bytes = put->value.bytes;
-    ret->value.type = LOOM_TYPE_STRING;
-    if (__atomic_load_n(&store->compress, __ATOMIC_RELAXED) == STORE_COMPRESS_LZ4)
+    ret->value.type = put->kind;
+    if (put->kind == LOOM_TYPE_OBJECT) {
+        ret->value.blob = put->blob;
+        return 0;
+    }
+    if (__atomic_load_n(&store->compress, __ATOMIC_RELAXED) == STORE_COMPRESS_LZ4 &&
+        put->kind == LOOM_TYPE_STRING)
         try_lz4(store, put, ret);
     if (ret->value.bytes <= store->inline_max) return 0;
     if (ret->buffer == NULL && put->blob != NULL && put->value.at == loom_blob_at(put->blob) &&
@@ -243,7 +254,7 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     } else if (LOOM_HAS(p->storage_ops, written)) {
         p->storage_ops->written(p->storage, e);
     }
-    watch_changed(p, e, key->key.hash);
+    watch_changed(p, e, key->key.hash, false);
     *ret_at = at;
     return 0;
 }
@@ -269,7 +280,7 @@ static int write_into_spare(const struct store_key *key, loom_entry *e, uint64_t
     spare->bytes = v.bytes;
     if (e != NULL) v.expires_ms = loom_entry_expires_ms(e);
     rc = partition_install(key, e, &v, ROOM_EVICT, &e);
-    if (rc == 0) watch_changed(p, e, key->key.hash);
+    if (rc == 0) watch_changed(p, e, key->key.hash, false);
     return rc;
 }
 

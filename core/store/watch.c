@@ -3,15 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/store/store_private.h"
-
-struct watch {
-    struct watch *next;
-    uint64_t hash, version;
-    uint32_t refs;
-    uint16_t key_bytes;
-    uint8_t db;
-    char key[];
-};
+#include "core/store/types.h"
 
 static struct watch **chain_of(struct partition *p, uint64_t hash)
 {
@@ -71,19 +63,24 @@ void partition_unwatch(struct partition *p, struct watch *watch)
     mem_free(MEM_CONN, watch);
 }
 
-void watch_bump(struct partition *p, const loom_entry *e, uint64_t hash)
+void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     struct watch *w = watch_lookup(p, loom_entry_key(e), e->key_bytes, loom_entry_db(e), hash);
 
-    if (w != NULL) w->version++;
+    if (w == NULL) return;
+    w->version++;
+    if (w->lines != NULL) waiters_wake(w, leaving ? NULL : value_type(p, e));
 }
 
 void watch_bump_all(struct partition *p, int db)
 {
     if (p->watches == NULL) return;
     for (uint32_t i = 0; i < PARTITION_WATCH_BUCKETS; i++)
-        for (struct watch *w = p->watches[i]; w != NULL; w = w->next)
-            if (db < 0 || w->db == db) w->version++;
+        for (struct watch *w = p->watches[i]; w != NULL; w = w->next) {
+            if (db >= 0 && w->db != db) continue;
+            w->version++;
+            waiters_wake_all(w);
+        }
 }
 
 void watch_close(struct partition *p)

@@ -127,7 +127,9 @@ void reply_double(struct reply *reply, double value)
     char text[40];
     int n = 0;
 
-    if (isnan(value)) {
+    if (value != 0 && fabs(value) < 1e15 && value == (double)(int64_t)value) { /* most scores */
+        n = (int)bytes_from_i64(text, (int64_t)value);
+    } else if (isnan(value)) {
         n = snprintf(text, sizeof text, "nan");
     } else if (isinf(value)) {
         n = snprintf(text, sizeof text, value > 0 ? "inf" : "-inf");

@@ -90,12 +90,13 @@ struct loom_object {
     struct loom_heap *heap;
 };
 
-/* What a blocked client waits for: a change of any of the command's keys. */
+/* What a blocked client waits for: a change of one of the command's keys. */
 struct loom_wait {
     uint64_t timeout_ms; /* 0: for ever */
     /* Clients that compete for the same thing stand in one line, by a number of the command's
      * choice; only the first of a line is run again.  0: what it gets, others get too. */
     uint64_t line;
+    uint32_t n_keys; /* only the first so many (BLMOVE: its source); 0: all */
     bool on_removal; /* the removal of a key is of interest, too */
     uint32_t argc;   /* not 0: run this from now on, with the same keys (XREAD: an id for $) */
     const struct loom_span *argv;

@@ -49,6 +49,8 @@ LOOM_STATIC_ASSERT(sizeof(loom_entry) == 16, "the entry's head is part of the pl
 /* Types and forms (loom_entry.kind, low 4 bits). */
 #define LOOM_TYPE_STRING 0u     /* the bytes themselves */
 #define LOOM_TYPE_STRING_LZ4 1u /* uint32_t raw length, then one LZ4 block */
+#define LOOM_TYPE_PACKED 2u     /* and up: the packed forms of other types (type.h) */
+#define LOOM_TYPE_OBJECT 15u    /* a blob of no bytes, which is charged what the object weighs */
 #define LOOM_TYPE_MASK 0x0fu
 
 #define LOOM_TOUCH_COUNT_MASK 0x0fu

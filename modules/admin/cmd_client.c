@@ -1,6 +1,7 @@
 /* cmd_client.c - CLIENT: a connection looks at itself and changes how it is served.  Looking at
  * the others, and closing them: cmd_client_list.c. */
 #include "modules/admin/cmd_client.h"
+#include "core/server/conn_blocked.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -151,7 +152,6 @@ static void run_pause(struct call *call)
 /* Nothing is ever paused, so nothing has to go on. */
 static void run_unpause(struct call *call) { reply_ok(call->reply); }
 
-/* No command blocks, so there is never a client to wake. */
 static void run_unblock(struct call *call)
 {
     int64_t id;
@@ -162,7 +162,9 @@ static void run_unblock(struct call *call)
                !slice_is(call->argv[3], "error")) {
         call_error(call, "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
     } else if (call_i64(call, 2, &id)) {
-        reply_int(call->reply, 0);
+        bool with_error = call->argc == 4 && slice_is(call->argv[3], "error");
+
+        reply_int(call->reply, blocked_unblock(server_of(call), (uint64_t)id, with_error));
     }
 }
 

@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
+#include "core/store/types.h"
 
 #define SLEEP_MAX_S 60
 #define SLEEP_SLICE_MS 50 /* how soon a shutdown ends it */
@@ -55,17 +56,13 @@ static void run_object(struct call *call)
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     const char *encoding;
     char line[160];
-    int rc = 0;
 
     if (e == NULL) {
         call_error(call, "no such key");
         return;
     }
-    encoding = command_encoding(p, e, &rc);
-    if (rc != 0) {
-        call_failed(call, rc);
-        return;
-    }
+    encoding = command_encoding(call, e);
+    if (encoding == NULL) return;
     snprintf(line, sizeof line, "Value at:%p refcount:1 encoding:%s serializedlength:%" PRIu64,
              (void *)e, encoding, value_bytes(p, e));
     reply_simple(call->reply, line);
@@ -122,13 +119,10 @@ struct digest {
 
 static int digest_value(struct partition *p, loom_entry *e, uint64_t ret[3])
 {
-    struct value_view view;
-    int rc = value_read(p, e, &view);
+    int rc = 0;
 
-    if (rc != 0) return rc;
-    for (uint64_t i = 0; i < 3; i++) ret[i] = hash_key(view.at, view.bytes, 0, i + 1);
-    value_release(&view);
-    return 0;
+    for (uint64_t i = 0; rc == 0 && i < 3; i++) rc = value_hash(p, e, i + 1, &ret[i]);
+    return rc;
 }
 
 static void digest_entry(void *arg, loom_entry *e)

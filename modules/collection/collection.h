@@ -38,7 +38,7 @@ struct collection {
 
 /* At an element, or at none: behind the last (rank = count), or before the first. */
 struct cursor {
-    bool valid;             /* it is at an element */
+    bool valid; /* it is at an element */
     uint64_t rank;
     struct element element; /* borrowed */
     /* the rest is private */

@@ -143,7 +143,9 @@ static void client_facts(struct facts *f)
     FACT(f, "maxclients", max, GAUGE("loomcache_max_connections", "server.max_clients."));
     FACT(f, "client_query_buffer_bytes", info_totals(f->server).query_buffer_bytes,
          GAUGE("loomcache_query_buffer_bytes", "Held by unfinished commands."));
-    facts_zeros(f, "blocked_clients tracking_clients clients_in_timeout_table");
+    FACT(f, "blocked_clients", info_totals(f->server).n_blocked,
+         GAUGE("loomcache_blocked_clients", "Clients that wait in a blocking command."));
+    facts_zeros(f, "tracking_clients clients_in_timeout_table");
 }
 
 #define NETWORK_BYTES                                                                              \

@@ -46,7 +46,7 @@ int info_reset(struct server *server, struct loop *own);
 struct info_totals { /* of all loops */
     uint64_t commands, errors, bytes_in, bytes_out;
     uint64_t protocol_errors, output_overruns, idle_closed;
-    uint64_t query_buffer_bytes;
+    uint64_t query_buffer_bytes, n_blocked;
     uint64_t turn_max_ns;
 };
 struct info_totals info_totals(const struct server *server);

@@ -17,14 +17,14 @@ struct measuring {
  * mark: from now on one is.  Keys share places in the table, so it errs towards yes. */
 static bool admission_in_flight(const struct measuring *m, const struct call *call, bool mark)
 {
-    const struct command *row = call->command;
     struct replica *r = m->replica;
-    int32_t last = row->last_key < 0 ? (int32_t)call->argc + row->last_key : row->last_key;
+    struct key_places keys;
     uint32_t n_places = REPLICA_CHANGED_PLACES / r->n_groups;
     bool any = false;
 
-    for (int32_t i = row->first_key; i > 0 && i <= last; i += row->key_step) {
-        struct slice name = call->argv[i];
+    command_key_places(call->command, call->argc, call->argv, &keys);
+    for (uint32_t i = 0; i < keys.n; i++) {
+        struct slice name = call->argv[key_places_at(&keys, i)];
         uint16_t slot = m->request->hashed ? m->request->key.slot : hash_slot(name.at, name.bytes);
         const struct group *group = group_of_slot(r, slot);
         uint64_t *index = &r->changed_at[group->index * n_places +

@@ -285,7 +285,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
         transaction_forget(t);
         return check_memory(a, error);
     }
-    call.command = command_find(record->argv[0]);
+    call.command = command_resolve(record->argc, record->argv);
     if (call.command == NULL || !command_logged(call.command, record->argc) ||
         record->db >= STORE_DBS)
         return unknown_command(record, error);
@@ -357,7 +357,7 @@ static int check_record(struct applier *a, const struct record *record, struct e
         return rc;
     case RECORD_COMMAND: break;
     }
-    call.command = command_find(record->argv[0]);
+    call.command = command_resolve(record->argc, record->argv);
     if (call.command == NULL || !command_logged(call.command, record->argc) ||
         record->db >= STORE_DBS ||
         (dedup_is_command(call.command) && dedup_inner(&call, &inner, why, sizeof why) != NULL))

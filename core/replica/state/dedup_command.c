@@ -19,7 +19,7 @@ const struct command dedup_rows[] = {
      COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
      "1.0.0", "token command key [argument ...]",
      "Carries out a change of one key unless the token has come before; then says what was said.",
-     NULL},
+     .children = NULL},
     {0},
 };
 
@@ -28,10 +28,10 @@ bool dedup_is_command(const struct command *command) { return command->run == de
 static bool may_carry(const struct command *command)
 {
     const uint32_t not_these = COMMAND_SUBCOMMANDS | COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS |
-                               COMMAND_NO_MULTI | COMMAND_IN_MULTI;
+                               COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_BLOCKS;
 
     return (command->flags & COMMAND_WRITE) && !(command->flags & not_these) &&
-           command->first_key == 1;
+           command->first_key == 1 && command->key_groups == NULL;
 }
 
 /* one_key - DEL with one key will do. */

@@ -74,7 +74,7 @@ bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
 {
     int64_t first = command->first_key, last = command->last_key;
 
-    if (first <= 0 || i <= first || command->flags & COMMAND_KEYS_BY_COUNT) return false;
+    if (first <= 0 || i <= first || command->key_groups != NULL) return false;
     if (last < 0) last += argc;
     return i > last || (i - first) % command->key_step != 0;
 }

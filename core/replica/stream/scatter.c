@@ -70,16 +70,16 @@ struct spread {
 static bool spread_of(struct replica *r, const struct call *call, struct spread *ret)
 {
     const struct command *c = call->command;
-    uint32_t few[64], first = c->first_key > 0 ? (uint32_t)c->first_key : 0;
-    int n = command_keys(c, call->argc, call->argv, few, 64);
+    uint32_t first = c->first_key > 0 ? (uint32_t)c->first_key : 0;
+    struct key_places keys;
 
-    *ret = (struct spread){.step = c->key_step > 0 ? (uint32_t)c->key_step : 1};
-    if (n <= 0) return false;
+    command_key_places(c, call->argc, call->argv, &keys);
+    *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
+    if (keys.n == 0) return false;
     /* A key without its value: MSET will say so. */
     if (c->last_key < 0 && (call->argc - first) % ret->step != 0) return false;
-    ret->n_keys = (uint32_t)n;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
-        struct slice name = call->argv[i < 64 ? few[i] : few[63] + (i - 63) * ret->step];
+        struct slice name = call->argv[key_places_at(&keys, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);
 
         if (name.bytes > STORE_KEY_MAX) return false;

@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
+#include "core/replica/check/check.h"
 #include "core/replica/group/housekeeping.h"
 #include "core/replica/snapshot/snapshotter.h"
 #include "core/replica/stream/route.h"
@@ -82,8 +83,7 @@ void submit_queue_free(struct submit_queue *queue)
 /* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
 static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
 {
-    uint32_t few[64];
-    int n = command_keys(call->command, call->argc, call->argv, few, 64);
+    struct key_places keys;
 
     memset(ret, 0, sizeof *ret);
     if (call->command->flags & COMMAND_ALL_KEYS ||
@@ -91,12 +91,10 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
         for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(ret, i);
         return true;
     }
-    if (n <= 0) return false;
-    uint32_t step = call->command->key_step > 0 ? (uint32_t)call->command->key_step : 1;
-
-    for (int i = 0; i < n; i++) {
-        uint32_t arg = i < 64 ? few[i] : few[63] + (uint32_t)(i - 63) * step;
-        struct slice name = call->argv[arg];
+    if (!command_key_places(call->command, call->argc, call->argv, &keys) || keys.n == 0)
+        return false;
+    for (uint32_t i = 0; i < keys.n; i++) {
+        struct slice name = call->argv[key_places_at(&keys, i)];
 
         if (name.bytes > STORE_KEY_MAX) return false;
         group_set_add(ret, group_of_slot(r, hash_slot(name.at, name.bytes))->index);
@@ -199,6 +197,16 @@ static enum execute_way propose_watch(struct submit_queue *queue, struct call *c
     return EXECUTE_TAKEN;
 }
 
+/* is_too_new - a member may still run a release that could not apply it. */
+static bool is_too_new(struct cluster *c, const struct call *call, bool exec)
+{
+    uint32_t flags = exec ? transaction_flags(call->session) : call->command->flags;
+
+    if (dedup_is_command(call->command)) flags = command_find(call->argv[2])->flags;
+    return (flags & COMMAND_PROTOCOL_2) && bootstrap_state(c) == BOOTSTRAP_FORMED &&
+           !protocol_in_force(c, PROTOCOL_2);
+}
+
 /* propose_clustered - on a node of a cluster. */
 static enum execute_way propose_clustered(struct submit_queue *queue, struct call *call,
                                           const struct store_key *key, bool exec,
@@ -218,6 +226,10 @@ static enum execute_way propose_clustered(struct submit_queue *queue, struct cal
     if (call->command->flags & COMMAND_WATCHES)
         return propose_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
+    if (is_too_new(r->cluster, call, exec))
+        return submit_queue_refuse(
+            queue, call, "TRYAGAIN this command needs all nodes of the cluster to be upgraded",
+            ret);
     if (where == SCATTER_ONE) group_set_add(&groups, group);
     switch (route_look(queue, call, exec, &groups, why, sizeof why)) {
     case ROUTE_NOW: return EXECUTE_NOW;
@@ -370,6 +382,15 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
     deliver_done(queue);
     if (queue->index == 0) snapshotter_due(r);
     return behind;
+}
+
+bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p)
+{
+    const struct group *group = group_of_partition(queue->replica, p->index);
+    const struct member *m = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE);
+
+    return queue->replica->cluster == NULL ||
+           (m != NULL && METRIC_READ(m->voters.belongs) && !check_is_quarantined(group));
 }
 
 bool submit_queue_congested(const struct submit_queue *queue)

@@ -49,6 +49,8 @@ void submit_queue_run(struct submit_queue *queue);
 /* submit_queue_tick - a few times a second: expired keys, debts, the engine's time; a submit queue
  * has its share of the groups.  true: work is left, call again soon. */
 bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us);
+/* submit_queue_applies - do the changes of this partition reach this node's store? */
+bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p);
 /* submit_queue_congested - too much is under way: stop reading from clients; ask again after
  * done(). */
 bool submit_queue_congested(const struct submit_queue *queue);

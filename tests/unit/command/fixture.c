@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/command/door.h"
+#include "core/store/types.h"
 #include "core/wire/inline.h"
 
 void fixture_register(void)
@@ -37,6 +39,8 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
 
     memset(f, 0, sizeof *f);
     fixture_register();
+    if (setup.types && types_at(0) == NULL)
+        for (size_t i = 0; modules_commands[i] != NULL; i++) cr_assert_eq(door_register(modules_commands[i]), 0);
     cr_assert_not_null(build, "LOOM_BUILD_DIR is not set: run the tests with ctest");
     snprintf(path, sizeof path, "%s/plugins", build);
     cr_assert_eq(registry_create(path, &f->registry, &error), 0, "%s", error.text);

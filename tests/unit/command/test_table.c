@@ -107,8 +107,25 @@ static const char *keys(const char *line)
     return shown;
 }
 
+static const struct loom_keys by_count[LOOM_KEY_GROUPS] = {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)};
+static const struct loom_keys by_word[LOOM_KEY_GROUPS] = {
+    LOOM_KEY(LOOM_KEY_READ, 1),
+    {.access = LOOM_KEY_READ, .first = 1, .last = -1, .half = true, .search_from = 2, .after = "streams"}};
 static const struct command counted[] = {
-    {"counted", run_nothing, -3, COMMAND_KEYS_BY_COUNT, 2, 0, 1, "generic", "1.0.0", "", "", NULL},
+    {.name = "counted",
+     .run = run_nothing,
+     .arity = -3,
+     .first_key = 1,
+     .last_key = -1,
+     .key_step = 1,
+     .key_groups = by_count},
+    {.name = "worded",
+     .run = run_nothing,
+     .arity = -2,
+     .first_key = 1,
+     .last_key = -1,
+     .key_step = 1,
+     .key_groups = by_word},
     {0},
 };
 
@@ -124,13 +141,16 @@ Test(table, knows_where_keys_are)
     cr_expect_str_eq(keys("bitop and d a b"), "2,3,4");
     cr_expect_str_eq(keys("command count"), "-");
     cr_expect_str_eq(keys("get"), "bad");
+    cr_expect_str_eq(keys("worded streams STREAMS a b 0 0"), "1,3,4");
+    cr_expect_str_eq(keys("worded k a b"), "1");
+    cr_expect_str_eq(keys("worded k streams"), "1");
     cr_expect_str_eq(keys("counted 2 a b c"), "2,3");
     cr_expect_str_eq(keys("counted 3 a b c"), "2,3,4");
-    cr_expect_str_eq(keys("counted 4 a b c"), "bad");
-    cr_expect_str_eq(keys("counted 0 a"), "bad");
-    cr_expect_str_eq(keys("counted -1 a"), "bad");
-    cr_expect_str_eq(keys("counted x a"), "bad");
-    cr_expect_str_eq(keys("counted 9223372036854775807 a"), "bad");
+    cr_expect_str_eq(keys("counted 4 a b c"), "-");
+    cr_expect_str_eq(keys("counted 0 a"), "-");
+    cr_expect_str_eq(keys("counted -1 a"), "-");
+    cr_expect_str_eq(keys("counted x a"), "-");
+    cr_expect_str_eq(keys("counted 9223372036854775807 a"), "-");
 }
 
 Test(table, counts_keys_beyond_the_room)

@@ -1,0 +1,108 @@
+/* blocking.c - see blocking.h. */
+#include "core/command/blocking.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+
+#define HEAD_BYTES 21
+#define ELEMENT_MIN_BYTES 6 /* $0 CRLF CRLF */
+
+static void put_number(char *at, uint64_t value, size_t bytes)
+{
+    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
+}
+
+static uint64_t get_number(const char *at, size_t bytes)
+{
+    uint64_t value = 0;
+
+    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(uint8_t)at[i] << (8 * i);
+    return value;
+}
+
+void blocking_begin(struct call *call, const struct loom_wait *wait)
+{
+    uint32_t argc = wait->argc != 0 ? wait->argc : call->argc;
+    char head[HEAD_BYTES];
+
+    put_number(head, wait->timeout_ms, 8);
+    put_number(head + 8, wait->line, 8);
+    put_number(head + 16, wait->n_keys, 4);
+    head[20] = (char)wait->on_removal;
+    reply_head_only(call->reply, BLOCKING_MARK[0], argc + 2);
+    reply_bulk(call->reply, head, sizeof head);
+    for (uint32_t i = 0; i < argc; i++) {
+        if (wait->argc != 0) reply_bulk(call->reply, wait->argv[i].at, wait->argv[i].bytes);
+        else reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
+    }
+}
+
+/* take_count - a mark, a number, CRLF. */
+static bool take_count(struct slice *rest, char mark, uint64_t *ret)
+{
+    const char *end = rest->bytes > 0 ? memchr(rest->at, '\n', rest->bytes) : NULL;
+
+    if (end == NULL || end - rest->at < 3 || rest->at[0] != mark ||
+        !bytes_to_u64(slice_of(rest->at + 1, (size_t)(end - rest->at) - 2), ret))
+        return false;
+    *rest = slice_of(end + 1, rest->bytes - (size_t)(end + 1 - rest->at));
+    return true;
+}
+
+static bool take_bulk(struct slice *rest, struct slice *ret)
+{
+    uint64_t bytes;
+
+    if (!take_count(rest, '$', &bytes) || rest->bytes < 2 || bytes > rest->bytes - 2) return false;
+    *ret = slice_of(rest->at, bytes);
+    *rest = slice_of(rest->at + bytes + 2, rest->bytes - bytes - 2);
+    return true;
+}
+
+static struct slice copy_reply(const struct reply *reply, size_t offset, char *to, size_t bytes)
+{
+    struct iovec piece;
+    size_t at = 0;
+
+    while (at < bytes && reply_iovecs(reply, offset + at, &piece, 1) == 1) {
+        size_t n = piece.iov_len < bytes - at ? piece.iov_len : bytes - at;
+
+        memcpy(to + at, piece.iov_base, n);
+        at += n;
+    }
+    return slice_of(to, at);
+}
+
+struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
+{
+    size_t bytes = reply_waiting(reply) - offset;
+    char first[REPLY_HEAD_BYTES];
+    struct slice rest = copy_reply(reply, offset, first, sizeof first), head;
+    struct blocking_notice *notice;
+    uint64_t n;
+
+    if (reply->failed || !take_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
+        n > bytes / ELEMENT_MIN_BYTES)
+        return NULL;
+    notice = mem_alloc(MEM_CONN, sizeof *notice + (n - 2) * sizeof *notice->argv + bytes);
+    if (notice == NULL) return NULL;
+    uint32_t argc = (uint32_t)(n - 2);
+
+    rest = copy_reply(reply, offset, (char *)(notice->argv + argc), bytes);
+    bool sound = take_count(&rest, BLOCKING_MARK[0], &n) && take_bulk(&rest, &head) &&
+                 head.bytes == HEAD_BYTES;
+
+    for (uint32_t i = 0; sound && i < argc; i++) sound = take_bulk(&rest, &notice->argv[i]);
+    if (!sound) {
+        mem_free(MEM_CONN, notice);
+        return NULL;
+    }
+    notice->wait = (struct loom_wait){.timeout_ms = get_number(head.at, 8),
+                                      .line = get_number(head.at + 8, 8),
+                                      .n_keys = (uint32_t)get_number(head.at + 16, 4),
+                                      .on_removal = head.at[20] != 0,
+                                      .argc = argc};
+    notice->timeout_reply = rest;
+    return notice;
+}

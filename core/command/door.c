@@ -1,0 +1,164 @@
+/* door.c - see door.h. */
+#include "core/command/door.h"
+
+#include <string.h>
+
+#include "core/command/admit.h"
+#include "core/store/types.h"
+
+#define CHILDREN_MAX 64u /* subcommands of all commands together, with each list's end */
+#define ELEMENT_BYTES 8  /* what an argument is thought to cost beyond its bytes */
+
+/* ---- running --------------------------------------------------------------------------------- */
+
+/* make_room_for - false: the command is not to run; it is refused, or this was its dry run. */
+static bool make_room_for(struct call *call, const struct store_key *key)
+{
+    uint64_t bytes = (uint64_t)admit_argument_bytes(call);
+    /* One element may be all of the arguments, and has to fit a record of a snapshot. */
+    int rc = bytes > STORE_VALUE_MAX ? LOOM_E_LIMIT
+                                     : partition_reserve(key, bytes + call->argc * ELEMENT_BYTES);
+
+    if (rc != 0) call_failed(call, rc);
+    return rc == 0 && key->partition->dry_run == NULL;
+}
+
+/* written_key - the first of a call that is not just read. */
+static const struct store_key *written_key(const struct call *call)
+{
+    const struct loom_keys *groups = call->command->door->keys;
+
+    return &call->keys[groups[0].access == LOOM_KEY_READ ? call->n_keys - 1 : 0];
+}
+
+static void door_run(struct call *call)
+{
+    struct door_call door;
+
+    if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
+        !make_room_for(call, written_key(call)))
+        return;
+    door_call_begin(&door, call);
+    call->command->door->run(&door.public);
+    door_call_end(&door);
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* describe_keys - groups that follow each other without a gap are one plain range. */
+static void describe_keys(const struct loom_keys *groups, struct command *row)
+{
+    for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
+        const struct loom_keys *g = &groups[i];
+
+        row->flags |= g->access == LOOM_KEY_READ ? COMMAND_READ : COMMAND_WRITE;
+        if (g->count_at != 0 || g->half || g->after != NULL ||
+            (i > 0 && g->first != row->last_key + 1))
+            row->key_groups = groups;
+        if (i == 0) row->first_key = g->first;
+        row->last_key = g->last;
+        row->key_step = 1;
+    }
+    if (row->flags & COMMAND_WRITE) row->flags &= ~(uint32_t)COMMAND_READ;
+    if (row->key_groups == NULL) return;
+    row->first_key = 1;
+    row->last_key = -1;
+}
+
+static struct command translate_row(const struct loom_command *from,
+                                    const struct loom_command_ops *ops)
+{
+    struct command row = {.name = from->name,
+                          .run = from->run != NULL ? door_run : call_wrong_args,
+                          .arity = (int16_t)from->arity,
+                          .flags = COMMAND_PROTOCOL_2,
+                          .group = ops->group,
+                          .since = from->since,
+                          .syntax = from->syntax != NULL ? from->syntax : "",
+                          .summary = from->summary,
+                          .door = from,
+                          .type = ops->type};
+
+    if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
+    if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;
+    if (from->flags & LOOM_CMD_BLOCKS) row.flags |= COMMAND_BLOCKS;
+    if (from->children != NULL) row.flags |= COMMAND_SUBCOMMANDS;
+    describe_keys(from->keys, &row);
+    return row;
+}
+
+static int register_row(const struct loom_command *from, const struct loom_command_ops *ops)
+{
+    static struct command children[CHILDREN_MAX];
+    static size_t n_children;
+    struct command rows[2] = {translate_row(from, ops)};
+
+    if (from->children != NULL) rows[0].children = &children[n_children];
+    for (const struct loom_command *child = from->children; child != NULL; child++) {
+        if (n_children == CHILDREN_MAX) return LOOM_E_LIMIT;
+        n_children++;
+        if (child->name == NULL) break;
+        children[n_children - 1] = translate_row(child, ops);
+    }
+    return command_register(rows);
+}
+
+int door_register(const struct loom_command_ops *ops)
+{
+    int rc = ops->type != NULL ? types_register(ops->type) : 0;
+
+    for (const struct loom_command *const *table = ops->commands; *table != NULL; table++)
+        for (const struct loom_command *row = *table; rc == 0 && row->name != NULL; row++)
+            rc = register_row(row, ops);
+    return rc;
+}
+
+/* ---- what the core's commands ask of a type -------------------------------------------------- */
+
+const char *door_encoding(struct call *call, const struct loom_type *type)
+{
+    struct door_call door;
+
+    if (type->encoding == NULL) return type->name;
+    door_call_begin(&door, call);
+    door.look = STORE_PEEK;
+    const char *name = type->encoding(&door.public);
+
+    door_call_end(&door);
+    return door.failed ? NULL : name;
+}
+
+int door_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
+              uint16_t *ret_rdb_version)
+{
+    struct door_call door;
+
+    if (type->dump == NULL) {
+        call_error(call, "a value of type %s has no form in Redis' RDB", type->name);
+        return LOOM_E_UNSUPPORTED;
+    }
+    door_call_begin(&door, call);
+    door.look = STORE_PEEK; /* DUMP has looked */
+    int rc = type->dump(&door.public, to);
+
+    door_call_end(&door);
+    if (rc < 0 && !door.failed) call_failed(call, rc);
+    if (rc >= 0) *ret_rdb_version = (uint16_t)rc;
+    return rc < 0 ? rc : 0;
+}
+
+int door_restore(struct call *call, struct slice rdb)
+{
+    const struct loom_type *type;
+    struct door_call door;
+    int rc = LOOM_E_UNSUPPORTED;
+
+    if (!make_room_for(call, &call->keys[0])) return LOOM_E_CANCELLED;
+    door_call_begin(&door, call);
+    for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++)
+        if (type->restore != NULL)
+            rc = type->restore(&door.public, (struct loom_span){rdb.at, rdb.bytes});
+    door_call_end(&door);
+    if (rc != 0 && !door.failed) call_error(call, "Bad data format");
+    return rc;
+}

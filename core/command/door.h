@@ -1,0 +1,52 @@
+/* door.h - commands that are written against loomcache/command.h, made rows like any other.
+ *
+ *   door.c       their rows are translated and registered; types answer DUMP, RESTORE and OBJECT
+ *   door_call.c  what a running command may ask
+ *
+ * Such a command cannot be run dry, so its growth is estimated from its arguments, and room is made
+ * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
+ */
+#ifndef CORE_COMMAND_DOOR_H
+#define CORE_COMMAND_DOOR_H
+
+#include <loomcache/command.h>
+
+#include "core/command/command.h"
+#include "core/store/object.h"
+#include "core/wire/scratch.h"
+
+/* The modules of this program that stand on the door, up to NULL: modules/modules_commands.c. */
+extern const struct loom_command_ops *const modules_commands[];
+
+/* door_register - the commands and the type; *ops is static.  Errors as command_register() and
+ * types_register().  [init] */
+int door_register(const struct loom_command_ops *ops);
+
+/* Of key 0 of a call, which holds a value of this type.  NULL, or not 0: the reply says why. */
+const char *door_encoding(struct call *call, const struct loom_type *type);
+int door_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
+              uint16_t *ret_rdb_version);
+/* door_restore - into key 0, by the type whose bytes these are.  Not 0: the reply says why. */
+int door_restore(struct call *call, struct slice rdb);
+
+/* ---- between the two files ------------------------------------------------------------------- */
+
+struct door_call {
+    struct loom_call public; /* first */
+    struct call *call;
+    size_t reply_start;
+    enum store_look look; /* what loom_look() counts as */
+    bool failed;          /* its reply is an error */
+    uint32_t found_key;   /* the last that was looked up; UINT32_MAX: none */
+    loom_entry *found;
+    struct object *in_hand; /* created or being changed, each with a hold */
+    struct scratch scratch;
+    struct random random;
+    bool seeded;
+};
+
+void door_call_begin(struct door_call *door, struct call *call);
+/* door_call_end - charges what has changed, and lets go of the rest. */
+void door_call_end(struct door_call *door);
+
+#endif

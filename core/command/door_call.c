@@ -1,0 +1,347 @@
+/* door_call.c - struct loom_call_host; see door.h and loomcache/command.h. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/command/blocking.h"
+#include "core/command/call.h"
+#include "core/command/door.h"
+#include "core/store/types.h"
+
+LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
+                       offsetof(struct loom_span, bytes) == offsetof(struct slice, bytes),
+                   "arguments cross the door as they are");
+
+#define NO_KEY UINT32_MAX
+
+static struct door_call *door_of(struct loom_call *c) { return (struct door_call *)(void *)c; }
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+static struct reply *reply_of(struct loom_call *c) { return door_of(c)->call->reply; }
+
+static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
+                             size_t bytes)
+{
+    struct reply *reply = reply_of(c);
+
+    if (kind == LOOM_BULK) {
+        reply_bulk(reply, at, bytes);
+        return;
+    }
+    reply_raw(reply, "+", 1);
+    reply_raw(reply, at, bytes);
+    reply_raw(reply, "\r\n", 2);
+}
+
+static void host_reply_int(struct loom_call *c, int64_t value) { reply_int(reply_of(c), value); }
+
+static void host_reply_double(struct loom_call *c, double value)
+{
+    reply_double(reply_of(c), value);
+}
+
+static void host_reply_null(struct loom_call *c, enum loom_reply kind)
+{
+    if (kind == LOOM_BULK) reply_null(reply_of(c));
+    else reply_null_array(reply_of(c));
+}
+
+static void host_reply_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
+{
+    if (kind == LOOM_MAP) reply_map(reply_of(c), n);
+    else if (kind == LOOM_SET) reply_set(reply_of(c), n);
+    else reply_array(reply_of(c), n);
+}
+
+static size_t host_reply_later(struct loom_call *c) { return reply_later(reply_of(c)); }
+
+static void host_reply_end(struct loom_call *c, size_t place, enum loom_reply kind, uint64_t n)
+{
+    struct reply *reply = reply_of(c);
+
+    if (door_of(c)->failed) return; /* the place is gone */
+    if (kind == LOOM_MAP) reply_map_at(reply, place, n);
+    else reply_array_at(reply, place, n);
+    if (kind == LOOM_SET && reply->proto == 3 && !reply->failed) reply->at[place] = '~';
+}
+
+/* begin_error - it takes the place of what was answered. */
+static struct call *begin_error(struct door_call *door)
+{
+    reply_rewind(door->call->reply, door->reply_start);
+    door->failed = true;
+    return door->call;
+}
+
+static int door_failed(struct door_call *door, int rc)
+{
+    call_failed(begin_error(door), rc);
+    return rc;
+}
+
+static int LOOM_PRINTF(2, 3) host_reply_error(struct loom_call *c, const char *format, ...)
+{
+    char text[512];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    reply_error(begin_error(door_of(c))->reply, "%s", text);
+    return LOOM_E_INVALID;
+}
+
+/* A reply that goes back through the log's queues has no limit of its own. */
+static bool host_reply_full(struct loom_call *c)
+{
+    const struct reply *reply = reply_of(c);
+
+    if (reply->limit == 0 && reply->bytes - door_of(c)->reply_start > STORE_VALUE_MAX)
+        host_reply_error(c, "ERR the reply would be longer than %llu bytes", STORE_VALUE_MAX);
+    return reply->failed || door_of(c)->failed;
+}
+
+static int host_reply_nomem(struct loom_call *c) { return door_failed(door_of(c), LOOM_E_NOMEM); }
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static void *host_scratch(struct loom_call *c, size_t bytes)
+{
+    char *at = bytes < SIZE_MAX / 2 ? scratch_take(&door_of(c)->scratch, bytes + 8) : NULL;
+
+    if (at == NULL) host_reply_nomem(c);
+    return at != NULL ? at + (uintptr_t)at % 16 : NULL;
+}
+
+/* take_in_hand - with the caller's hold. */
+static struct loom_object take_in_hand(struct door_call *door, struct object *object)
+{
+    object->next = door->in_hand;
+    door->in_hand = object;
+    return (struct loom_object){object->data, &object->heap};
+}
+
+static int host_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
+{
+    struct object *object = object_new(type, c->now_ms);
+
+    if (object == NULL) return host_reply_nomem(c);
+    *ret = take_in_hand(door_of(c), object);
+    return 0;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+static const struct store_key *door_key(const struct door_call *door, uint32_t key)
+{
+    LOOM_ASSERT(key < door->call->n_keys);
+    return &door->call->keys[key];
+}
+
+/* door_find - most commands look at a key and then change it: it is looked up once. */
+static loom_entry *door_find(struct door_call *door, uint32_t key, enum store_look look)
+{
+    if (door->found_key != key || look != STORE_PEEK)
+        door->found = partition_find(door_key(door, key), look);
+    door->found_key = key;
+    return door->found;
+}
+
+static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                     struct loom_held *ret)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e = door_find(door, key, door->look);
+    struct partition *p = door->call->keys[key].partition;
+    struct value_view view;
+    int rc;
+
+    *ret = (struct loom_held){{NULL, 0}, NULL};
+    if (e == NULL) return 0;
+    if (value_type(p, e) != type) return host_reply_error(c, CALL_WRONGTYPE);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+        ret->object = object_of(p, e)->data;
+        return 0;
+    }
+    if ((rc = value_read(p, e, &view)) != 0) return door_failed(door, rc);
+    ret->packed = (struct loom_span){view.at, view.bytes};
+    if (view.unpacked == NULL) return 0;
+    char *copy = host_scratch(c, view.bytes);
+
+    if (copy != NULL) ret->packed.at = memcpy(copy, view.at, view.bytes);
+    value_release(&view);
+    return copy != NULL ? 0 : LOOM_E_NOMEM;
+}
+
+static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e = door_find(door, key, STORE_PEEK);
+
+    return e != NULL && value_type(door->call->keys[key].partition, e) == type;
+}
+
+static int door_put(struct door_call *door, uint32_t key, struct store_put *put,
+                    uint64_t expires_ms)
+{
+    put->old = door_find(door, key, STORE_PEEK);
+    put->keep_expiry = expires_ms == LOOM_KEEP_TTL;
+    put->expires_ms = put->keep_expiry ? 0 : expires_ms;
+    put->borrow = true;
+    int rc = partition_put(door_key(door, key), put, &door->found);
+
+    return rc == 0 ? 0 : door_failed(door, rc);
+}
+
+static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                      struct loom_span packed, uint64_t expires_ms)
+{
+    struct store_put put = {.value = {packed.at, packed.bytes}, .kind = types_kind(type)};
+
+    if (packed.bytes > STORE_VALUE_MAX) return door_failed(door_of(c), LOOM_E_LIMIT);
+    return door_put(door_of(c), key, &put, expires_ms);
+}
+
+static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object created,
+                      uint64_t expires_ms)
+{
+    struct object *object =
+        (struct object *)(void *)((char *)created.at - offsetof(struct object, data));
+    struct store_put put = {.value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT};
+
+    LOOM_ASSERT(object->partition == NULL);
+    object->charge = object->heap_bytes;
+    int rc = door_put(door_of(c), key, &put, expires_ms);
+
+    if (rc == 0) object->partition = door_of(c)->call->keys[key].partition;
+    return rc;
+}
+
+static int host_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
+{
+    struct door_call *door = door_of(c);
+    const struct store_key *k = door_key(door, key);
+    loom_entry *e = door_find(door, key, STORE_PEEK);
+
+    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    struct object *object = object_of(k->partition, e);
+
+    if (object->partition != NULL) { /* in hand already: a key may be named twice */
+        *ret = (struct loom_object){object->data, &object->heap};
+        return 0;
+    }
+    if (partition_change(k, &door->found, &object) != 0) return host_reply_nomem(c);
+    loom_blob_hold(&object->blob);
+    object->partition = k->partition;
+    *ret = take_in_hand(door, object);
+    return 0;
+}
+
+static bool host_remove(struct loom_call *c, uint32_t key)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e = door_find(door, key, STORE_PEEK);
+
+    if (e != NULL) partition_remove(door_key(door, key), e);
+    door->found = NULL;
+    return e != NULL;
+}
+
+/* ---- chance and waiting ---------------------------------------------------------------------- */
+
+/* seed_of_log - the commands of one entry share its time, so the value has a say too. */
+static uint64_t seed_of_log(struct door_call *door)
+{
+    const struct call *call = door->call;
+    loom_entry *e = call->n_keys > 0 ? door_find(door, 0, STORE_PEEK) : NULL;
+    uint64_t seed = call->now_ms;
+
+    if (e == NULL) return seed;
+    struct partition *p = call->keys[0].partition;
+
+    seed = hash_key(loom_entry_key(e), e->key_bytes, 0, seed);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) return seed + object_of(p, e)->generation;
+    if (value_hash(p, e, seed, &seed) != 0) host_reply_nomem(&door->public);
+    return seed;
+}
+
+static uint64_t host_random(struct loom_call *c)
+{
+    struct door_call *door = door_of(c);
+
+    if (!door->seeded) {
+        bool own = !door->call->applying && c->n_keys > 0;
+
+        random_seed(&door->random,
+                    own ? random_next(&door->call->keys[0].partition->random) : seed_of_log(door));
+        door->seeded = true;
+    }
+    return random_next(&door->random);
+}
+
+static void host_block(struct loom_call *c, const struct loom_wait *wait)
+{
+    struct door_call *door = door_of(c);
+
+    LOOM_ASSERT(door->call->command->flags & COMMAND_BLOCKS);
+    if (!door->call->locked) blocking_begin(door->call, wait);
+}
+
+/* ---- the call -------------------------------------------------------------------------------- */
+
+static const struct loom_call_host host = {.struct_size = sizeof host,
+                                           .reply_bytes = host_reply_bytes,
+                                           .reply_int = host_reply_int,
+                                           .reply_double = host_reply_double,
+                                           .reply_null = host_reply_null,
+                                           .reply_begin = host_reply_begin,
+                                           .reply_later = host_reply_later,
+                                           .reply_end = host_reply_end,
+                                           .reply_full = host_reply_full,
+                                           .reply_error = host_reply_error,
+                                           .reply_nomem = host_reply_nomem,
+                                           .look = host_look,
+                                           .has = host_has,
+                                           .write = host_write,
+                                           .change = host_change,
+                                           .create = host_create,
+                                           .adopt = host_adopt,
+                                           .remove = host_remove,
+                                           .random = host_random,
+                                           .scratch = host_scratch,
+                                           .block = host_block};
+
+void door_call_begin(struct door_call *door, struct call *call)
+{
+    door->public = (struct loom_call){.struct_size = sizeof door->public,
+                                      .resp3 = call->reply->proto == 3,
+                                      .host = &host,
+                                      .name = call->command->name,
+                                      .argc = call->argc,
+                                      .n_keys = call->n_keys,
+                                      .argv = (const struct loom_span *)(const void *)call->argv,
+                                      .now_ms = call->now_ms};
+    door->call = call;
+    door->reply_start = call->reply->bytes;
+    door->look = call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
+    door->failed = door->seeded = false;
+    door->found_key = NO_KEY;
+    door->in_hand = NULL;
+    door->scratch = (struct scratch){0};
+}
+
+void door_call_end(struct door_call *door)
+{
+    while (door->in_hand != NULL) {
+        struct object *object = door->in_hand;
+        /* Nothing takes a hold of what has been changed under this lock: the other is its key's. */
+        bool resident = METRIC_READ(object->blob.refs) > 1;
+
+        door->in_hand = object->next;
+        if (resident) partition_settle(object->partition, object);
+        object->partition = NULL;
+        loom_blob_drop(&object->blob);
+    }
+    if (door->scratch.chunks != NULL) scratch_reset(&door->scratch, 0);
+}

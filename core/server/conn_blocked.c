@@ -1,0 +1,302 @@
+/* conn_blocked.c - see conn_blocked.h. */
+#include "core/server/conn_blocked.h"
+
+#include "core/base/mem.h"
+#include "core/command/blocking.h"
+#include "core/command/stats.h"
+#include "core/server/conn_requests.h"
+#include "core/store/waiter.h"
+
+#define MEMBERSHIP_MS 1000 /* between two looks whether this node still gets the keys' changes */
+
+enum blocked_state { BLOCKED_PARKED, BLOCKED_RUNNING };
+enum blocked_ending { ENDING_NONE, ENDING_TIMEOUT, ENDING_ERROR };
+
+struct blocked {
+    struct conn *conn;
+    struct blocking_notice *notice; /* the first */
+    const struct command *command;
+    uv_timer_t timer;
+    uint64_t until_ms; /* by uv_now(); 0: for ever */
+    uint8_t state;     /* enum blocked_state */
+    uint8_t db;        /* physical: where its waiters are */
+    bool silent;
+    bool due;     /* to run again */
+    bool polling; /* the timer makes it due */
+    /* under the loop's post_lock */
+    struct blocked *next_woken;
+    bool woken;
+    uint8_t ending; /* enum blocked_ending; read with METRIC_READ() */
+    uint32_t n_waiters;
+    struct waiter waiters[];
+};
+
+/* ---- being woken ----------------------------------------------------------------------------- */
+
+static void blocked_wake(struct blocked *b, enum blocked_ending ending)
+{
+    struct loop *loop = b->conn->loop;
+
+    pthread_mutex_lock(&loop->post_lock);
+    bool is_new = !b->woken;
+
+    if (ending != ENDING_NONE) METRIC_SET(b->ending, (uint8_t)ending);
+    if (is_new) {
+        b->woken = true;
+        b->next_woken = loop->woken;
+        loop->woken = b;
+    }
+    pthread_mutex_unlock(&loop->post_lock);
+    if (is_new) uv_async_send(&loop->wake);
+}
+
+static void on_key_changed(struct waiter *waiter) { blocked_wake(waiter->owner, ENDING_NONE); }
+
+void blocked_run_woken(struct loop *loop)
+{
+    bool any;
+
+    pthread_mutex_lock(&loop->post_lock);
+    any = loop->woken != NULL;
+    for (struct blocked *b = loop->woken; b != NULL; b = b->next_woken) {
+        b->woken = false;
+        b->due = true;
+        requests_look_again(b->conn);
+    }
+    loop->woken = NULL;
+    pthread_mutex_unlock(&loop->post_lock);
+    if (any) requests_turn(loop);
+}
+
+bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
+{
+    bool found = false;
+
+    for (uint32_t i = 0; i < server->n_loops && !found; i++) {
+        struct loop *loop = server->loops[i];
+
+        pthread_mutex_lock(&loop->conns_lock);
+        for (struct conn *conn = loop->conns; conn != NULL && !found; conn = conn->next) {
+            found = conn->session.id == client_id && conn->blocked != NULL;
+            if (found) blocked_wake(conn->blocked, with_error ? ENDING_ERROR : ENDING_TIMEOUT);
+        }
+        pthread_mutex_unlock(&loop->conns_lock);
+    }
+    return found;
+}
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+static void on_blocked_timer(uv_timer_t *timer);
+
+static void start_timer(struct blocked *b)
+{
+    struct loop *loop = b->conn->loop;
+    uint64_t now_ms = uv_now(&loop->uv), ms = UINT64_MAX;
+
+    for (uint32_t i = 0; loop->server->routes_reads && i < b->n_waiters; i++) {
+        ms = MEMBERSHIP_MS;
+        b->polling |= !submit_queue_applies(loop->queue, b->waiters[i].partition);
+    }
+    if (b->polling) ms = BLOCKED_POLL_MS;
+    if (b->until_ms != 0 && (b->until_ms <= now_ms || b->until_ms - now_ms < ms))
+        ms = b->until_ms > now_ms ? b->until_ms - now_ms : 0;
+    if (ms != UINT64_MAX) uv_timer_start(&b->timer, on_blocked_timer, ms, 0);
+}
+
+static void on_blocked_timer(uv_timer_t *timer)
+{
+    struct blocked *b = timer->data;
+    bool over = b->until_ms != 0 && b->until_ms <= uv_now(timer->loop);
+
+    if (over || b->polling) blocked_wake(b, over ? ENDING_TIMEOUT : ENDING_NONE);
+    b->polling = false;
+    if (!over) start_timer(b);
+}
+
+/* ---- its place in the lines of its keys ------------------------------------------------------ */
+
+static void leave_lines(struct blocked *b)
+{
+    for (uint32_t i = 0; i < b->n_waiters; i++) {
+        struct waiter *waiter = &b->waiters[i];
+
+        if (waiter->watch == NULL) continue;
+        partition_lock(waiter->partition, b->conn->loop->now_ms);
+        waiter_remove(waiter);
+        partition_unlock(waiter->partition);
+    }
+}
+
+static int join_lines(struct blocked *b, const struct key_places *places)
+{
+    struct loop *loop = b->conn->loop;
+    const struct loom_wait *wait = &b->notice->wait;
+    int rc = 0;
+
+    b->db = store_db(loop->server->store, b->conn->session.db);
+    for (uint32_t i = 0; rc == 0 && i < b->n_waiters; i++) {
+        struct store_key key;
+
+        b->waiters[i] = (struct waiter){.type = b->command->type,
+                                        .line = wait->line,
+                                        .on_removal = wait->on_removal,
+                                        .wake = on_key_changed,
+                                        .owner = b};
+        store_key_make(loop->server->store, b->notice->argv[key_places_at(places, i)],
+                       b->conn->session.db, &key);
+        partition_lock(key.partition, loop->now_ms);
+        rc = waiter_add(&b->waiters[i], &key);
+        partition_unlock(key.partition);
+    }
+    return rc;
+}
+
+/* follow_database - SWAPDB has given its database's number to another. */
+static int follow_database(struct blocked *b)
+{
+    struct key_places places;
+
+    if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
+    leave_lines(b);
+    command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &places);
+    return join_lines(b, &places);
+}
+
+/* ---- beginning and end ----------------------------------------------------------------------- */
+
+static void set_blocked(struct conn *conn, struct blocked *b)
+{
+    struct loop *loop = conn->loop;
+
+    pthread_mutex_lock(&loop->conns_lock);
+    conn->blocked = b;
+    pthread_mutex_unlock(&loop->conns_lock);
+    METRIC_ADD(loop->stats.n_blocked, b != NULL ? 1 : UINT64_MAX);
+}
+
+static int blocked_begin(struct conn *conn, struct blocking_notice *notice)
+{
+    const struct command *command = command_resolve(notice->wait.argc, notice->argv);
+    struct loop *loop = conn->loop;
+    struct blocked *b = NULL;
+    struct key_places places;
+
+    if (command != NULL && command_key_places(command, notice->wait.argc, notice->argv, &places)) {
+        if (notice->wait.n_keys != 0 && notice->wait.n_keys < places.n)
+            places.n = notice->wait.n_keys;
+        b = mem_zalloc(MEM_CONN, sizeof *b + places.n * sizeof *b->waiters);
+    }
+    if (b == NULL) {
+        mem_free(MEM_CONN, notice);
+        return LOOM_E_NOMEM;
+    }
+    b->conn = conn;
+    b->notice = notice;
+    b->command = command;
+    b->n_waiters = places.n;
+    uv_update_time(&loop->uv);
+    /* One more, since the loop's clock is cut to milliseconds: the time is never too short. */
+    if (notice->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + notice->wait.timeout_ms + 1;
+    uv_timer_init(&loop->uv, &b->timer);
+    b->timer.data = b;
+    set_blocked(conn, b);
+    return join_lines(b, &places);
+}
+
+static void on_blocked_closed(uv_handle_t *timer)
+{
+    struct blocked *b = timer->data;
+
+    mem_free(MEM_CONN, b->notice);
+    mem_free(MEM_CONN, b);
+}
+
+void blocked_end(struct conn *conn)
+{
+    struct blocked *b = conn->blocked;
+    struct loop *loop = conn->loop;
+
+    if (b == NULL) return;
+    leave_lines(b);
+    set_blocked(conn, NULL); /* no thread finds it any more */
+    pthread_mutex_lock(&loop->post_lock);
+    for (struct blocked **at = &loop->woken; b->woken; at = &(*at)->next_woken) {
+        if (*at != b) continue;
+        *at = b->next_woken;
+        b->woken = false;
+    }
+    pthread_mutex_unlock(&loop->post_lock);
+    uv_close((uv_handle_t *)&b->timer, on_blocked_closed);
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent)
+{
+    int rc = LOOM_E_NOMEM;
+
+    if (conn->blocked != NULL) {
+        rc = follow_database(conn->blocked);
+    } else {
+        struct blocking_notice *notice = blocking_parse(reply, offset);
+
+        if (notice != NULL) rc = blocked_begin(conn, notice);
+    }
+    if (rc != 0) {
+        blocked_end(conn);
+        return false;
+    }
+    conn->blocked->state = BLOCKED_PARKED;
+    conn->blocked->silent = silent;
+    conn->session.waiting = SESSION_HELD;
+    start_timer(conn->blocked);
+    return true;
+}
+
+void blocked_retry(struct conn *conn)
+{
+    conn->blocked->state = BLOCKED_PARKED;
+    conn->blocked->polling = true;
+    start_timer(conn->blocked);
+}
+
+bool blocked_is_parked(const struct conn *conn)
+{
+    return conn->blocked != NULL && conn->blocked->state == BLOCKED_PARKED;
+}
+
+static void reply_ending(const struct blocked *b, struct loop *loop)
+{
+    static const char error[] = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+    bool failed = METRIC_READ(b->ending) == ENDING_ERROR;
+
+    stats_count_calls(&loop->executor, b->command, 0, 1);
+    if (failed) stats_count_error(&loop->executor, b->command, slice_of(error, sizeof error - 1));
+    if (b->silent) return;
+    if (failed) reply_error(&loop->reply, error);
+    else reply_raw(&loop->reply, b->notice->timeout_reply.at, b->notice->timeout_reply.bytes);
+}
+
+bool blocked_step(struct conn *conn)
+{
+    struct blocked *b = conn->blocked;
+    struct session *session = &conn->session;
+    struct loop *loop = conn->loop;
+
+    if (b->state == BLOCKED_PARKED && METRIC_READ(b->ending) != ENDING_NONE) {
+        reply_ending(b, loop);
+    } else if (b->state == BLOCKED_PARKED) {
+        const struct execute_item item = {b->notice->wait.argc, b->notice->argv, NULL};
+
+        if (!b->due) return false;
+        b->due = false;
+        b->state = BLOCKED_RUNNING;
+        session->waiting = SESSION_CLEAR;
+        session->reply_skip_next = b->silent && !session->reply_off;
+        execute_batch(&loop->executor, session, &loop->reply, &item, 1, loop->now_ms);
+        if (session->waiting != SESSION_CLEAR) return false; /* parked, or on its way */
+    }
+    blocked_end(conn);
+    return true;
+}

@@ -1,0 +1,34 @@
+/* conn_blocked.h - a client whose command has said "not yet" (command/blocking.h).
+ *
+ *   notice -> PARKED --a key changes on this node--> RUNNING --any other reply--> the end
+ *               | ^------------another notice, or no leader for now------'
+ *               '--the time is over, CLIENT UNBLOCK, the client leaves--> the end
+ *
+ * Every member of a group applies its changes, so the client's node learns of them by itself; a
+ * node that is no member runs the command again every BLOCKED_POLL_MS.  Clients of one node are
+ * served in the order of their arrival; between nodes the first to ask again wins.  What the client
+ * sends meanwhile is held (conn_requests.h).  Thread: the connection's loop.
+ */
+#ifndef CORE_SERVER_CONN_BLOCKED_H
+#define CORE_SERVER_CONN_BLOCKED_H
+
+#include "core/server/conn.h"
+
+#define BLOCKED_POLL_MS 100
+
+/* blocked_park - on the notice at this offset of a reply.  false: no memory; the wait has ended. */
+bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent);
+/* blocked_retry - the command that ran again was not done, and may be later. */
+void blocked_retry(struct conn *conn);
+/* blocked_step - nothing is under way: run it again, or end the wait, if either is due.  Replies go
+ * into the loop's.  true: the client is not blocked any more. */
+bool blocked_step(struct conn *conn);
+bool blocked_is_parked(const struct conn *conn);
+void blocked_end(struct conn *conn); /* without a reply; it need not be blocked */
+/* blocked_run_woken - after the loop has been woken. */
+void blocked_run_woken(struct loop *loop);
+
+/* blocked_unblock - CLIENT UNBLOCK, from any thread.  false: no such client is blocked. */
+bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error);
+
+#endif

@@ -1,0 +1,75 @@
+/* checkpoint_object.c - objects in a checkpoint: held under the lock in O(1), and encoded without
+ * it, a piece to a record.  A command that changes one meanwhile gets a copy (object.h). */
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/store/checkpoint_record.h"
+#include "core/store/object.h"
+#include "core/store/store_private.h"
+
+struct checkpoint_object {
+    struct checkpoint_object *next;
+    struct object *object;
+    uint64_t cursor;
+    struct checkpoint_record record; /* but for its value */
+    char key[];
+};
+
+int checkpoint_object_hold(struct partition *p, loom_entry *e)
+{
+    struct checkpoint_object *held = mem_alloc(MEM_CHECKPOINT, sizeof *held + e->key_bytes);
+    struct object *object = object_of(p, e);
+
+    if (held == NULL) return LOOM_E_NOMEM;
+    *held =
+        (struct checkpoint_object){.next = p->checkpoint.objects,
+                                   .object = object,
+                                   .record = {.kind = CHECKPOINT_OBJECT,
+                                              .db = p->store->checkpoint.logical[loom_entry_db(e)],
+                                              .expires_ms = loom_entry_expires_ms(e),
+                                              .type = object->type,
+                                              .generation = object->generation,
+                                              .key = {held->key, e->key_bytes}}};
+    memcpy(held->key, loom_entry_key(e), e->key_bytes);
+    loom_blob_hold(&object->blob);
+    p->checkpoint.objects = held;
+    return 0;
+}
+
+static void checkpoint_object_pop(struct checkpoint_object **list)
+{
+    struct checkpoint_object *held = *list;
+
+    *list = held->next;
+    loom_blob_drop(&held->object->blob);
+    mem_free(MEM_CHECKPOINT, held);
+}
+
+void checkpoint_objects_free(struct checkpoint_object *list)
+{
+    while (list != NULL) checkpoint_object_pop(&list);
+}
+
+int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_records *records,
+                             size_t until_bytes)
+{
+    struct object_buffer piece = OBJECT_BUFFER;
+    int rc = 0;
+
+    while (*list != NULL && records->bytes < until_bytes) {
+        struct checkpoint_object *held = *list;
+
+        piece.bytes = 0;
+        held->object->type->encode(held->object->data, &held->cursor, &piece.writer);
+        held->record.value = slice_of(piece.at, piece.bytes);
+        rc = piece.failed
+                 ? LOOM_E_NOMEM
+                 : checkpoint_records_reserve(records, checkpoint_record_bytes(&held->record));
+        if (rc != 0) break;
+        checkpoint_records_add(records, &held->record);
+        held->record.kind = CHECKPOINT_PIECE;
+        if (held->cursor == 0) checkpoint_object_pop(list);
+    }
+    mem_free(MEM_BUFFER, piece.at);
+    return rc;
+}

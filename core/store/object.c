@@ -1,0 +1,259 @@
+/* object.c - see object.h. */
+#include "core/store/object.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/store/store_private.h"
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#define RELEASE_AT_ONCE 256u    /* allocations, freed where the last hold goes: under a lock */
+#define RECLAIM_WAITING_MAX 16u /* beyond so many, who lets go of an object frees all of it */
+#define GENERATION_BITS 20      /* changes per millisecond before two generations could meet */
+
+/* ---- its heap -------------------------------------------------------------------------------- */
+
+static struct object *heap_owner(struct loom_heap *heap)
+{
+    return (struct object *)(void *)((char *)heap - offsetof(struct object, heap));
+}
+
+static void *heap_alloc(struct loom_heap *heap, size_t bytes)
+{
+    void *at = mem_alloc(MEM_BLOB, bytes);
+
+    if (at != NULL) heap_owner(heap)->heap_bytes += mem_charge_of(bytes);
+    return at;
+}
+
+static void heap_disown(struct loom_heap *heap, size_t bytes)
+{
+    heap_owner(heap)->heap_bytes -= mem_charge_of(bytes);
+}
+
+static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
+{
+    if (at != NULL) heap_disown(heap, bytes);
+    mem_free(MEM_BLOB, at);
+}
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+/* Of the process, not of a store: the last hold may be a snapshot's, on a thread of its own. */
+static struct {
+    pthread_mutex_t lock;
+    struct object *first;
+    uint32_t n; /* those that are being worked on, too */
+} waiting = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static bool object_release(struct object *object, uint32_t budget)
+{
+    if (!object->type->release(object->data, &object->heap, budget)) return false;
+    mem_free(MEM_BLOB, object);
+    return true;
+}
+
+static void object_wait(struct object *object)
+{
+    pthread_mutex_lock(&waiting.lock);
+    object->next = waiting.first;
+    waiting.first = object;
+    pthread_mutex_unlock(&waiting.lock);
+}
+
+static void object_destroy(struct loom_blob *blob)
+{
+    struct object *object = (struct object *)(void *)blob;
+
+    if (object_release(object, RELEASE_AT_ONCE)) return;
+    if (METRIC_READ(waiting.n) >= RECLAIM_WAITING_MAX) {
+        while (!object_release(object, UINT32_MAX)) continue;
+        return;
+    }
+    __atomic_fetch_add(&waiting.n, 1, __ATOMIC_RELAXED);
+    object_wait(object);
+}
+
+bool objects_reclaim(uint32_t budget)
+{
+    struct object *object;
+
+    if (METRIC_READ(waiting.n) == 0) return false;
+    pthread_mutex_lock(&waiting.lock);
+    object = waiting.first;
+    if (object != NULL) waiting.first = object->next;
+    pthread_mutex_unlock(&waiting.lock);
+    if (object == NULL) return false;
+    if (object_release(object, budget)) __atomic_fetch_sub(&waiting.n, 1, __ATOMIC_RELAXED);
+    else object_wait(object);
+    return true;
+}
+
+struct object *object_new(const struct loom_type *type, uint64_t now_ms)
+{
+    size_t bytes = sizeof(struct object) + type->object_size;
+    struct object *object = mem_zalloc(MEM_BLOB, bytes);
+
+    if (object == NULL) return NULL;
+    object->blob = (struct loom_blob){.refs = 1, .destroy = object_destroy};
+    object->type = type;
+    object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown};
+    object->charge = object->heap_bytes = mem_charge_of(bytes);
+    object->generation = now_ms << GENERATION_BITS;
+    return object;
+}
+
+struct object *object_in(const struct loom_blob *blob)
+{
+    return blob->destroy == object_destroy ? (struct object *)(uintptr_t)blob : NULL;
+}
+
+struct object *object_of(struct partition *p, loom_entry *e)
+{
+    struct loom_value v = {0};
+    int rc = p->storage_ops->value(p->storage, e, &v);
+
+    LOOM_ASSERT(rc == 0 && v.blob != NULL); /* a backend keeps a blob as it is */
+    return (struct object *)(void *)v.blob;
+}
+
+/* ---- as bytes -------------------------------------------------------------------------------- */
+
+void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes)
+{
+    struct object_buffer *b = (struct object_buffer *)(void *)to;
+
+    if (b->failed || bytes == 0) return;
+    if (bytes > b->room - b->bytes) {
+        size_t room = b->bytes + bytes + b->bytes / 2 + 256;
+        char *grown = mem_realloc(MEM_BUFFER, b->at, room);
+
+        b->failed = grown == NULL;
+        if (b->failed) return;
+        b->at = grown;
+        b->room = room;
+    }
+    memcpy(b->at + b->bytes, at, bytes);
+    b->bytes += bytes;
+}
+
+/* As a stream: where a type's writes begin and end may differ between replicas. */
+struct hashing {
+    XXH3_state_t state;
+    struct loom_writer writer;
+    size_t bytes;
+};
+
+static void hashing_write(struct loom_writer *to, const void *at, size_t bytes)
+{
+    struct hashing *h = (struct hashing *)(void *)((char *)to - offsetof(struct hashing, writer));
+
+    if (bytes != 0) XXH3_64bits_update(&h->state, at, bytes);
+    h->bytes += bytes;
+}
+
+size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t *hash)
+{
+    struct hashing h = {.writer = {sizeof h.writer, hashing_write}};
+
+    XXH3_64bits_reset(&h.state);
+    XXH3_64bits_update(&h.state, hash, sizeof *hash);
+    object->type->encode(object->data, cursor, &h.writer);
+    *hash = XXH3_64bits_digest(&h.state);
+    return h.bytes;
+}
+
+uint64_t object_print(const struct object *object)
+{
+    uint64_t fingerprint = object->type->fingerprint ? object->type->fingerprint(object->data) : 0;
+
+    return XXH3_64bits_withSeed(&fingerprint, sizeof fingerprint, object->generation);
+}
+
+/* ---- changing -------------------------------------------------------------------------------- */
+
+static int copy_by_pieces(const struct object *from, struct object *to)
+{
+    struct object_buffer piece = OBJECT_BUFFER;
+    uint64_t cursor = 0;
+    int rc;
+
+    do {
+        piece.bytes = 0;
+        from->type->encode(from->data, &cursor, &piece.writer);
+        rc = piece.failed ? LOOM_E_NOMEM
+                          : from->type->decode(to->data, &to->heap,
+                                               (struct loom_span){piece.at, piece.bytes});
+    } while (rc == 0 && cursor != 0);
+    mem_free(MEM_BUFFER, piece.at);
+    return rc;
+}
+
+/* unshare_object - a copy takes the place of e's object. */
+static int unshare_object(const struct store_key *key, loom_entry **e, struct object **object)
+{
+    const struct object *from = *object;
+    struct object *copy = object_new(from->type, 0);
+    int rc = 0;
+
+    if (copy == NULL) return LOOM_E_NOMEM;
+    if (from->type->share != NULL) {
+        from->type->share(from->data, copy->data);
+        copy->heap_bytes = from->heap_bytes;
+    } else {
+        rc = copy_by_pieces(from, copy);
+    }
+    copy->charge = copy->heap_bytes;
+    copy->generation = from->generation;
+    const struct loom_value v = {
+        .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
+
+    if (rc == 0) rc = partition_install(key, *e, &v, ROOM_BORROW, e);
+    if (rc == 0) *object = copy;
+    loom_blob_drop(&copy->blob);
+    return rc;
+}
+
+int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
+{
+    struct partition *p = key->partition;
+
+    *ret = object_of(p, *e);
+    if ((*e)->size_flags & LOOM_ENTRY_CLAIMED) partition_unclaim(p, *e);
+    checkpoint_keep(p, *e); /* perhaps by taking a hold */
+    if (__atomic_load_n(&(*ret)->blob.refs, __ATOMIC_ACQUIRE) == 1) return 0;
+    return unshare_object(key, e, ret);
+}
+
+int partition_change(const struct store_key *key, loom_entry **e, struct object **ret)
+{
+    struct partition *p = key->partition;
+
+    LOOM_ASSERT(!p->frozen && p->dry_run == NULL);
+    int rc = object_own(key, e, ret);
+
+    if (rc != 0) return rc;
+    (*ret)->generation++;
+    if (p->checksum != NULL) digest_add_change(p, *e, slice_of("", 0), DIGEST_EDITED);
+    watch_changed(p, *e, key->key.hash, false);
+    return 0;
+}
+
+void object_recharge(struct partition *p, struct object *object)
+{
+    int64_t grown = (int64_t)(object->heap_bytes - object->charge);
+
+    if (grown == 0) return;
+    if (grown > 0) room_make(p, grown, 0, ROOM_BORROW);
+    object->charge = object->heap_bytes;
+    p->entry_bytes += grown;
+    room_use(p, grown, 0);
+}
+
+void partition_settle(struct partition *p, struct object *object)
+{
+    object_recharge(p, object);
+    if (p->checksum != NULL) *p->checksum += object_print(object);
+}

@@ -1,0 +1,78 @@
+/* types.c - see types.h. */
+#include "core/store/types.h"
+
+#include <string.h>
+
+#include "core/store/object.h"
+
+#define TYPES_MAX (LOOM_TYPE_OBJECT - LOOM_TYPE_PACKED)
+
+static const struct loom_type *types[TYPES_MAX];
+static size_t n_types;
+
+int types_register(const struct loom_type *type)
+{
+    struct slice name = slice_of(type->name, strlen(type->name));
+
+    if (n_types == TYPES_MAX) return LOOM_E_LIMIT;
+    if (name.bytes == 0 || name.bytes > TYPES_NAME_MAX || types_find(name) != NULL ||
+        type->version > UINT8_MAX ||
+        (type->object_size != 0 && !(type->encode && type->decode && type->release)))
+        return LOOM_E_INVALID;
+    types[n_types++] = type;
+    return 0;
+}
+
+const struct loom_type *types_at(size_t i) { return i < n_types ? types[i] : NULL; }
+
+const struct loom_type *types_find(struct slice name)
+{
+    for (size_t i = 0; i < n_types; i++)
+        if (slice_equal(name, slice_of(types[i]->name, strlen(types[i]->name)))) return types[i];
+    return NULL;
+}
+
+uint8_t types_kind(const struct loom_type *type)
+{
+    size_t i = 0;
+
+    if (type == NULL) return LOOM_TYPE_STRING;
+    while (i < n_types && types[i] != type) i++;
+    LOOM_ASSERT(i < n_types);
+    return (uint8_t)(LOOM_TYPE_PACKED + i);
+}
+
+const struct loom_type *value_type(struct partition *p, loom_entry *e)
+{
+    uint8_t kind = loom_entry_type(e);
+
+    if (kind < LOOM_TYPE_PACKED) return NULL;
+    return kind == LOOM_TYPE_OBJECT ? object_of(p, e)->type : types[kind - LOOM_TYPE_PACKED];
+}
+
+const char *value_type_name(struct partition *p, loom_entry *e)
+{
+    const struct loom_type *type = value_type(p, e);
+
+    return type != NULL ? type->name : "string";
+}
+
+int value_hash(struct partition *p, loom_entry *e, uint64_t seed, uint64_t *ret)
+{
+    const struct loom_type *type = value_type(p, e);
+    struct value_view view;
+    uint64_t cursor = 0;
+    int rc;
+
+    if (type != NULL) seed = hash_key(type->name, strlen(type->name), 0, seed);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+        do object_hash_piece(object_of(p, e), &cursor, &seed);
+        while (cursor != 0);
+        *ret = seed;
+        return 0;
+    }
+    if ((rc = value_read(p, e, &view)) != 0) return rc;
+    *ret = hash_key(view.at, view.bytes, 0, seed);
+    value_release(&view);
+    return 0;
+}
