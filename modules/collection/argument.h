@@ -20,6 +20,10 @@ bool span_is(struct loom_span text, const char *lower_case_word); /* in any case
 bool span_to_int(struct loom_span text, int64_t *ret);
 struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value);
 bool span_to_double(struct loom_span text, double *ret); /* "inf" is one, "nan" is not */
+/* span_to_long_double, span_from_long_double - as HINCRBYFLOAT reads and writes; a finite value. */
+#define SPAN_LONG_DOUBLE_BYTES 5120
+bool span_to_long_double(struct loom_span text, long double *ret);
+struct loom_span span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long double value);
 
 int argument_syntax_error(struct loom_call *call);
 int argument_count_error(struct loom_call *call); /* wrong number of arguments for ... */

@@ -20,33 +20,38 @@
 
 #include <loomcache/command.h>
 
-#define COLLECTION_SEQUENCES 3
+#include "modules/collection/tree.h"
+
+#define COLLECTION_SEQUENCES FOREST_TREES
 #define COLLECTION_PACKED_BYTES 4096
 #define COLLECTION_PACKED_ELEMENTS 128 /* of one sequence */
 
-/* A part that is 0 or empty takes no room, or next to none. */
-struct element {
-    uint64_t order;         /* compared first */
-    struct loom_span name;  /* then this, as by memcmp(), the shorter one first */
-    struct loom_span value; /* not compared */
-};
-
+/* struct element {order, name, value}: block.h.  struct cursor {valid, rank, element}: tree.h.
+ * A copy of a cursor is a cursor; a struct collection must stay where it is. */
 struct collection {
     struct loom_call *call;
-    /* the rest is private */
-};
 
-/* At an element, or at none: behind the last (rank = count), or before the first. */
-struct cursor {
-    bool valid; /* it is at an element */
-    uint64_t rank;
-    struct element element; /* borrowed */
     /* the rest is private */
+    const struct loom_type *type;
+    uint32_t key;
+    bool changed;            /* since it was opened or committed */
+    bool created;            /* the forest is under no key yet */
+    struct owner owner;      /* forest NULL: it is packed; heap NULL: it is not to be changed yet */
+    struct loom_span packed; /* a block for each sequence, up to the last that has elements */
+    char buffer[COLLECTION_PACKED_BYTES];
 };
 
 /* The fields of a struct loom_type whose values are collections, but for name, version, encoding,
- * dump and restore. */
-#define COLLECTION_TYPE_FIELDS .struct_size = sizeof(struct loom_type)
+ * dump and restore.  They vouch for the form, not for what a type expects of its elements. */
+#define COLLECTION_TYPE_FIELDS                                                                     \
+    .struct_size = sizeof(struct loom_type), .check = collection_check,                            \
+    .object_size = sizeof(struct forest), .encode = collection_encode,                             \
+    .decode = collection_decode, .release = collection_release, .share = collection_share,         \
+    .fingerprint = collection_fingerprint
+bool collection_check(struct loom_span packed);
+void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to);
+int collection_decode(void *object, struct loom_heap *heap, struct loom_span piece);
+uint64_t collection_fingerprint(const void *object);
 
 /* collection_open - of a key; an absent one is empty.  -WRONGTYPE. */
 int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
@@ -66,6 +71,9 @@ bool collection_is_packed(const struct collection *c);
 bool collection_fits(const struct collection *c, unsigned sequence, const struct element *element);
 /* collection_unpack - make it a tree now. */
 int collection_unpack(struct collection *c);
+/* collection_unpack_hashed - the same, but the elements of this sequence get collection_hash() of
+ * their names as their order, and are sorted. */
+int collection_unpack_hashed(struct collection *c, unsigned sequence);
 
 /* collection_seek - to a rank; beyond the last: behind it.  Returns ret->valid. */
 bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, struct cursor *ret);
@@ -82,9 +90,12 @@ bool cursor_previous(struct cursor *cursor);
 
 /* cursor_insert - before the cursor's place; the cursor is then at the new element. */
 int cursor_insert(struct cursor *cursor, const struct element *element);
+/* cursor_value_fits - is the collection packed, and would it stay so with this value? */
+bool cursor_value_fits(const struct cursor *cursor, struct loom_span value);
 /* cursor_set_value - of its element. */
 int cursor_set_value(struct cursor *cursor, struct loom_span value);
-/* cursor_remove - n elements from the cursor on; it is then at what followed them. */
+/* cursor_remove - n elements from the cursor on; it is then at what followed them.  It needs
+ * memory only in a shared tree, and may then fail after the first of several. */
 int cursor_remove(struct cursor *cursor, uint64_t n);
 /* collection_append - behind the last element. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);

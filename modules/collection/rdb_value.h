@@ -28,6 +28,11 @@ enum rdb_container { RDB_LISTPACK, RDB_ZIPLIST, RDB_INTSET, RDB_ZIPMAP };
 struct rdb_items {
     struct rdb_reader *reader; /* is told of a failure */
     /* the rest is private */
+    enum rdb_container kind;
+    struct rdb_reader inside; /* the items that are left */
+    uint64_t promised, count; /* by the head (UINT64_MAX: it does not say), and read so far */
+    uint32_t width;           /* intset: of a number; ziplist: of the item before */
+    int64_t last;             /* intset */
 };
 /* rdb_items_begin - reads the next string of r. */
 void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind);

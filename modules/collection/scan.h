@@ -14,7 +14,18 @@ struct scan_shape {
     const char *without_values; /* "novalues", "noscores"; NULL: elements have none */
     /* What follows an element's name in the reply; packed: the collection is. */
     void (*reply_value)(struct loom_call *call, const struct element *element, bool packed);
+    /* Not 0: this sequence has more names, which are numbers, each kept as scan_order_of() it. */
+    unsigned number_sequence;
 };
+
+static inline uint64_t scan_order_of(int64_t number)
+{
+    return (uint64_t)number ^ UINT64_C(1) << 63;
+}
+static inline int64_t scan_number_of(uint64_t order)
+{
+    return (int64_t)(order ^ UINT64_C(1) << 63);
+}
 
 /* scan_run - the whole command. */
 void scan_run(struct loom_call *call, const struct scan_shape *shape);

@@ -1,0 +1,244 @@
+/* rdb_value.c - see rdb_value.h.  core/command/rdb.h has the forms of lengths and strings. */
+#include "modules/collection/rdb_value.h"
+
+#include "core/command/rdb.h"
+
+#define STRING_MAX_BYTES (512u << 20)
+#define LZF_GROWTH_MAX 88u /* three bytes stand for 264 at most */
+#define UNKNOWN UINT64_MAX
+#define END 0xff
+
+enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81, INT_8 = 0xc0, INT_32 = 0xc2, LZF = 0xc3 };
+
+/* ---- writing -------------------------------------------------------------------------------- */
+
+void rdb_write_byte(struct loom_writer *to, uint8_t byte) { to->write(to, &byte, 1); }
+
+void rdb_write_length(struct loom_writer *to, uint64_t length)
+{
+    size_t more = length < 1u << 6 ? 0 : length < 1u << 14 ? 1 : length <= UINT32_MAX ? 4 : 8;
+    uint8_t bytes[9];
+
+    for (size_t i = more; i > 0; i--, length >>= 8) bytes[i] = (uint8_t)length;
+    bytes[0] = more == 8 ? LENGTH_64 : more == 4 ? LENGTH_32 : (uint8_t)(more << 6 | length);
+    to->write(to, bytes, 1 + more);
+}
+
+void rdb_write_string(struct loom_writer *to, struct loom_span text)
+{
+    rdb_write_length(to, text.bytes);
+    if (text.bytes > 0) to->write(to, text.at, text.bytes);
+}
+
+/* ---- lengths and strings -------------------------------------------------------------------- */
+
+static struct loom_span corrupt(struct rdb_reader *r)
+{
+    if (r->rc == 0) r->rc = LOOM_E_CORRUPT;
+    return span_of(NULL, 0);
+}
+
+struct loom_span rdb_read_bytes(struct rdb_reader *r, size_t bytes)
+{
+    const char *at = r->rest.at;
+
+    if (r->rc != 0 || at == NULL || bytes > r->rest.bytes) return corrupt(r);
+    r->rest = span_of(at + bytes, r->rest.bytes - bytes);
+    return span_of(at, bytes);
+}
+
+static uint64_t read_little(struct rdb_reader *r, size_t bytes)
+{
+    struct loom_span span = rdb_read_bytes(r, bytes);
+    uint64_t value = 0;
+
+    for (size_t i = span.bytes; i-- > 0;) value = value << 8 | (uint8_t)span.at[i];
+    return value;
+}
+
+static uint64_t read_big(struct rdb_reader *r, size_t bytes)
+{
+    return __builtin_bswap64(read_little(r, bytes)) >> (64 - 8 * bytes);
+}
+
+static int64_t signed_of(uint64_t value, size_t bits)
+{
+    uint64_t sign = UINT64_C(1) << (bits - 1);
+
+    return (int64_t)((value ^ sign) - sign);
+}
+
+static struct loom_span read_digits(struct rdb_reader *r, size_t bytes, char *digits)
+{
+    return span_from_int(digits, signed_of(read_little(r, bytes), 8 * bytes));
+}
+
+uint8_t rdb_read_byte(struct rdb_reader *r) { return (uint8_t)read_little(r, 1); }
+
+static uint64_t length_after(struct rdb_reader *r, uint8_t first)
+{
+    if (first < 0x40) return first;
+    if (first < 0x80) return (uint64_t)(first & 0x3f) << 8 | rdb_read_byte(r);
+    if (first == LENGTH_32 || first == LENGTH_64) return read_big(r, first == LENGTH_32 ? 4 : 8);
+    return corrupt(r).bytes;
+}
+
+uint64_t rdb_read_length(struct rdb_reader *r)
+{
+    uint64_t length = length_after(r, rdb_read_byte(r));
+
+    return r->rc == 0 ? length : 0;
+}
+
+static char *reader_scratch(struct rdb_reader *r, size_t bytes)
+{
+    char *at = r->rc == 0 ? loom_scratch(r->call, bytes) : NULL;
+
+    if (at == NULL && r->rc == 0) r->rc = LOOM_E_NOMEM;
+    return at;
+}
+
+static struct loom_span read_lzf(struct rdb_reader *r)
+{
+    uint64_t packed_bytes = rdb_read_length(r), bytes = rdb_read_length(r);
+    struct loom_span packed = rdb_read_bytes(r, packed_bytes);
+
+    /* Memory is set aside for what the payload claims: believe only what LZF can do. */
+    if (bytes == 0 || bytes > STRING_MAX_BYTES || bytes / LZF_GROWTH_MAX > packed.bytes)
+        return corrupt(r);
+    char *at = reader_scratch(r, bytes);
+    if (at == NULL || lzf_unpack(slice_of(packed.at, packed.bytes), at, bytes) != 0)
+        return corrupt(r);
+    return span_of(at, bytes);
+}
+
+struct loom_span rdb_read_string(struct rdb_reader *r)
+{
+    uint8_t first = rdb_read_byte(r);
+
+    if (first == LZF) return read_lzf(r);
+    if (first < INT_8 || first > INT_32) return rdb_read_bytes(r, length_after(r, first));
+    char *digits = reader_scratch(r, SPAN_DIGITS_BYTES);
+    if (digits == NULL) return corrupt(r);
+    struct loom_span text = read_digits(r, 1u << (first - INT_8), digits);
+    return r->rc == 0 ? text : corrupt(r);
+}
+
+int rdb_read_end(struct rdb_reader *r)
+{
+    if (r->rest.bytes > 0) corrupt(r);
+    return r->rc;
+}
+
+/* ---- containers ----------------------------------------------------------------------------- */
+
+void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind)
+{
+    struct loom_span all = rdb_read_string(r);
+    struct rdb_reader *in = &items->inside;
+
+    *items = (struct rdb_items){.reader = r, .kind = kind, .inside = {r->call, all, r->rc}};
+    if (kind == RDB_INTSET) {
+        items->width = (uint32_t)read_little(in, 4);
+        items->promised = read_little(in, 4);
+        if (items->width != 2 && items->width != 4 && items->width != 8) corrupt(in);
+    } else if (kind == RDB_ZIPMAP) {
+        uint64_t pairs = rdb_read_byte(in);
+
+        items->promised = pairs < 254 ? 2 * pairs : UNKNOWN;
+    } else {
+        if (read_little(in, 4) != all.bytes) corrupt(in);
+        if (kind == RDB_ZIPLIST && read_little(in, 4) >= all.bytes) corrupt(in); /* its last item */
+        items->promised = read_little(in, 2);
+        if (items->promised == UINT16_MAX) items->promised = UNKNOWN;
+    }
+    if (in->rc != 0) corrupt(r);
+}
+
+/* An item is its form, its data, and the length of those two for a reader that walks backwards. */
+static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
+{
+    static const uint8_t number_bytes[] = {2, 3, 4, 8};
+    size_t before = in->rest.bytes;
+    unsigned form = rdb_read_byte(in);
+    struct loom_span item;
+
+    if (form < 0x80) item = span_from_int(digits, form);
+    else if (form < 0xc0) item = rdb_read_bytes(in, form & 0x3f);
+    else if (form < 0xe0)
+        item = span_from_int(digits, signed_of((form & 0x1f) << 8 | rdb_read_byte(in), 13));
+    else if (form < 0xf0) item = rdb_read_bytes(in, (form & 0x0f) << 8 | rdb_read_byte(in));
+    else if (form == 0xf0) item = rdb_read_bytes(in, read_little(in, 4));
+    else if (form <= 0xf4) item = read_digits(in, number_bytes[form - 0xf1], digits);
+    else return corrupt(in);
+
+    size_t bytes = before - in->rest.bytes, said = 0;
+    size_t n = 1u + (bytes > 127) + (bytes >= 16383) + (bytes >= 2097151) + (bytes >= 268435455);
+    while (n-- > 0 && said != bytes) said = said << 7 | (rdb_read_byte(in) & 127);
+    return said == bytes ? item : corrupt(in);
+}
+
+/* An item is the length of the one before it, its form and its data. */
+static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
+{
+    struct rdb_reader *in = &items->inside;
+    size_t before = in->rest.bytes;
+    uint64_t previous = rdb_read_byte(in);
+    struct loom_span item;
+
+    if (previous == 254) previous = read_little(in, 4);
+    if (previous != items->width) return corrupt(in);
+    uint8_t form = rdb_read_byte(in);
+    if (form <= LENGTH_32) item = rdb_read_bytes(in, length_after(in, form));
+    else if (form == 0xc0 || form == 0xd0 || form == 0xe0)
+        item = read_digits(in, 2u << ((form - 0xc0) >> 4), digits);
+    else if (form == 0xf0 || form == 0xfe) item = read_digits(in, form == 0xf0 ? 3 : 1, digits);
+    else if (form > 0xf0 && form < 0xfe) item = span_from_int(digits, form - 0xf1);
+    else return corrupt(in);
+    items->width = (uint32_t)(before - in->rest.bytes);
+    return item;
+}
+
+/* A name is a length and bytes; a value also says how many unused bytes follow it. */
+static struct loom_span zipmap_item(struct rdb_reader *in, bool is_value)
+{
+    uint64_t bytes = rdb_read_byte(in);
+
+    if (bytes == 254) bytes = read_little(in, 4);
+    uint8_t unused = is_value ? rdb_read_byte(in) : 0;
+    struct loom_span item = rdb_read_bytes(in, bytes);
+    rdb_read_bytes(in, unused);
+    return item;
+}
+
+static struct loom_span intset_item(struct rdb_items *items, char *digits)
+{
+    int64_t number = signed_of(read_little(&items->inside, items->width), 8 * items->width);
+
+    if (items->count > 0 && number <= items->last) return corrupt(&items->inside);
+    items->last = number;
+    return span_from_int(digits, number);
+}
+
+bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], struct loom_span *ret)
+{
+    struct rdb_reader *in = &items->inside;
+    bool has_end = items->kind != RDB_INTSET;
+
+    if (items->reader->rc != 0) return false;
+    if (in->rest.bytes == 0 || (has_end && (uint8_t)in->rest.at[0] == END)) {
+        if (in->rest.bytes != (has_end ? 1u : 0u) ||
+            (items->promised != UNKNOWN && items->promised != items->count))
+            corrupt(items->reader);
+        return false;
+    }
+    switch (items->kind) {
+    case RDB_LISTPACK: *ret = listpack_item(in, digits); break;
+    case RDB_ZIPLIST: *ret = ziplist_item(items, digits); break;
+    case RDB_ZIPMAP: *ret = zipmap_item(in, items->count % 2 == 1); break;
+    case RDB_INTSET: *ret = intset_item(items, digits); break;
+    }
+    items->count++;
+    if (in->rc != 0) corrupt(items->reader);
+    return in->rc == 0;
+}

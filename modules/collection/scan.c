@@ -1,0 +1,184 @@
+/* scan.c - see scan.h.
+ *
+ * A cursor below NUMBERS is a hash of names; from there on it stands for a number.  All of them are
+ * below 2^53, since some clients keep a cursor in a double.
+ */
+#include "modules/collection/scan.h"
+
+#include "core/base/glob.h"
+#include "modules/collection/argument.h"
+
+#define NUMBERS (UINT64_C(1) << 32)
+#define ZERO (UINT64_C(1) << 52) /* the cursor of the number 0 */
+#define EXACT_BITS 46
+#define FEW_NUMBERS 512 /* Redis answers an intset at once */
+
+struct scan {
+    struct loom_call *call;
+    const struct scan_shape *shape;
+    struct collection collection;
+    struct loom_span pattern; /* at NULL: all match */
+    uint64_t cursor, count;
+    bool values;
+};
+
+/* Like a floating-point number, rounded down: large neighbours share a cursor. */
+static uint64_t cursor_of_number(int64_t number)
+{
+    uint64_t size = number < 0 ? ~(uint64_t)number : (uint64_t)number;
+    unsigned dropped = size >> EXACT_BITS ? 64 - EXACT_BITS - (unsigned)__builtin_clzll(size) : 0;
+    uint64_t code = ((uint64_t)dropped << EXACT_BITS) + (size >> dropped);
+
+    return number < 0 ? ZERO - 1 - code : ZERO + code;
+}
+
+static uint64_t cursor_of_element(const struct cursor *at, bool numbers)
+{
+    return numbers ? cursor_of_number(scan_number_of(at->element.order)) : at->element.order;
+}
+
+/* The least order whose cursor is not less than this one. */
+static uint64_t order_of_cursor(uint64_t cursor)
+{
+    uint64_t low = 0, high = UINT64_MAX;
+
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+
+        if (cursor_of_number(scan_number_of(middle)) < cursor) low = middle + 1;
+        else high = middle;
+    }
+    return low;
+}
+
+static int parse_options(struct scan *scan)
+{
+    struct loom_call *call = scan->call;
+    const char *without = scan->shape->without_values;
+    int64_t count;
+
+    for (uint32_t i = 3; i < call->argc; i++) {
+        struct loom_span word = call->argv[i];
+
+        if (span_is(word, "count") && i + 1 < call->argc) {
+            if (argument_int(call, ++i, &count) != 0) return LOOM_E_INVALID;
+            if (count < 1) return argument_syntax_error(call);
+            scan->count = (uint64_t)count;
+        } else if (span_is(word, "match") && i + 1 < call->argc) {
+            scan->pattern = call->argv[++i];
+        } else if (without != NULL && span_is(word, without)) {
+            scan->values = false;
+        } else if (span_is(word, "novalues")) {
+            return loom_reply_error(call, "ERR NOVALUES option can only be used in HSCAN");
+        } else if (span_is(word, "noscores")) {
+            return loom_reply_error(call, "ERR NOSCORES option can only be used in ZSCAN");
+        } else {
+            return argument_syntax_error(call);
+        }
+    }
+    return 0;
+}
+
+/* The elements of one step: n of them from a place on. */
+struct step {
+    struct cursor from;
+    uint64_t n, next_cursor;
+    size_t longest; /* name */
+    bool numbers;
+};
+
+static void plan_step(struct scan *scan, struct step *step)
+{
+    struct collection *c = &scan->collection;
+    const struct scan_shape *shape = scan->shape;
+    bool whole = collection_is_packed(c);
+    unsigned names = whole ? shape->packed_sequence : shape->tree_sequence;
+    uint64_t n_numbers = shape->number_sequence ? collection_count(c, shape->number_sequence) : 0;
+    uint64_t last = 0;
+
+    collection_find(c, names, whole ? 0 : scan->cursor, span_of(NULL, 0), &step->from);
+    step->numbers = n_numbers > 0 && !step->from.valid;
+    if (step->numbers) {
+        whole = n_numbers <= FEW_NUMBERS;
+        collection_find(c, shape->number_sequence, whole ? 0 : order_of_cursor(scan->cursor),
+                        span_of(NULL, 0), &step->from);
+    }
+    struct cursor at = step->from;
+    step->longest = SPAN_DIGITS_BYTES;
+    step->next_cursor = !step->numbers && n_numbers > 0 ? NUMBERS : 0;
+    for (step->n = 0; at.valid; step->n++, cursor_next(&at)) {
+        uint64_t cursor = cursor_of_element(&at, step->numbers);
+
+        if (!whole && step->n >= scan->count && cursor != last) {
+            step->next_cursor = cursor;
+            return;
+        }
+        last = cursor;
+        if (at.element.name.bytes > step->longest) step->longest = at.element.name.bytes;
+    }
+}
+
+static void reply_step(struct scan *scan, struct step *step, struct glob *glob)
+{
+    struct loom_call *call = scan->call;
+    char digits[SPAN_DIGITS_BYTES];
+    uint64_t n = 0;
+
+    loom_reply_array(call, 2);
+    loom_reply_bulk(call, digits, bytes_from_u64(digits, step->next_cursor));
+    size_t place = loom_reply_later(call);
+    for (uint64_t i = 0; i < step->n && !loom_reply_full(call); i++, cursor_next(&step->from)) {
+        const struct element *e = &step->from.element;
+        struct loom_span name =
+            step->numbers ? span_from_int(digits, scan_number_of(e->order)) : e->name;
+
+        if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
+        loom_reply_bulk(call, name.at, name.bytes);
+        if (scan->values)
+            scan->shape->reply_value(call, e, collection_is_packed(&scan->collection));
+        n += 1u + scan->values;
+    }
+    loom_reply_end(call, place, LOOM_ARRAY, n);
+}
+
+/* As strtoull() reads it, but without a minus or blanks. */
+static bool parse_cursor(struct loom_span text, uint64_t *ret)
+{
+    size_t i = text.bytes > 1 && text.at[0] == '+';
+
+    for (*ret = 0; i < text.bytes; i++)
+        if (text.at[i] < '0' || text.at[i] > '9' || __builtin_mul_overflow(*ret, 10, ret) ||
+            __builtin_add_overflow(*ret, text.at[i] - '0', ret))
+            return false;
+    return text.bytes > 0;
+}
+
+void scan_run(struct loom_call *call, const struct scan_shape *shape)
+{
+    struct scan scan;
+    struct step step;
+    struct glob *glob = NULL;
+
+    scan.call = call;
+    scan.shape = shape;
+    scan.pattern = span_of(NULL, 0);
+    scan.count = 10;
+    scan.values = shape->without_values != NULL;
+    if (!parse_cursor(call->argv[2], &scan.cursor)) {
+        loom_reply_error(call, "ERR invalid cursor");
+        return;
+    }
+    if (collection_open(&scan.collection, call, 0, shape->type) != 0) return;
+    /* The options of a scan of no key are not looked at. */
+    if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
+    plan_step(&scan, &step);
+    if (scan.pattern.at != NULL) {
+        glob = glob_compile(slice_of(scan.pattern.at, scan.pattern.bytes), step.longest, false);
+        if (glob == NULL) {
+            loom_reply_nomem(call);
+            return;
+        }
+    }
+    reply_step(&scan, &step, glob);
+    glob_free(glob);
+}

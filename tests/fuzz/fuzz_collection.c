@@ -1,0 +1,70 @@
+/* fuzz_collection.c - packed bytes that pass the check, and pieces that decode, may be read and
+ * changed like any collection, sorted or not; and any bytes may be read as a value of an RDB.
+ * The first byte chooses: 0 packed, 1 a piece, 2 to 5 a container. */
+#include <stdlib.h>
+
+#include "core/base/error.h"
+#include "modules/collection/rdb_value.h"
+#include "tests/kit/collection_kit.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void use(struct fake_call *fake, struct loom_span input)
+{
+    struct collection c;
+    struct cursor at;
+
+    collection_open(&c, &fake->call, 0, &fake_type);
+    for (size_t i = 0; i < input.bytes && i < 200; i++) {
+        unsigned byte = (uint8_t)input.at[i], sequence = i % COLLECTION_SEQUENCES;
+        struct loom_span text = span_of(input.at, byte * byte % input.bytes);
+        struct element element = {(uint64_t)byte << i % 57, span_of(input.at, i % 5), text};
+
+        collection_search(&c, sequence, element.name, &at);
+        if (byte & 8) collection_find(&c, sequence, element.order, element.name, &at);
+        if (byte & 16) cursor_previous(&at);
+        int rc = byte % 3 == 0   ? cursor_insert(&at, &element)
+                 : byte % 3 == 1 ? cursor_set_value(&at, text)
+                                 : cursor_remove(&at, byte % 7);
+        LOOM_ASSERT(rc == 0);
+    }
+    LOOM_ASSERT(collection_commit(&c) == 0);
+    if (fake->object == NULL) return;
+    uint64_t hash;
+    fake_object_audit(fake->object);
+    fake_object_free(fake_object_recode(fake->object, &hash), 10);
+}
+
+static void read_container(struct fake_call *fake, struct loom_span input, enum rdb_container kind)
+{
+    struct rdb_reader r = {&fake->call, input, 0};
+    char digits[SPAN_DIGITS_BYTES];
+    struct rdb_items items;
+    struct loom_span item;
+
+    rdb_items_begin(&items, &r, kind);
+    while (rdb_items_next(&items, digits, &item)) LOOM_ASSERT(collection_hash(item) <= UINT32_MAX);
+    rdb_read_length(&r);
+    int rc = rdb_read_end(&r);
+    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct fake_call fake;
+
+    if (size < 2) return 0;
+    struct loom_span input = span_of(data + 1, size - 1);
+    fake_call_init(&fake);
+    if (data[0] == 0 && fake_type.check(input)) {
+        loom_write(&fake.call, 0, &fake_type, input, LOOM_KEEP_TTL);
+        use(&fake, input);
+    } else if (data[0] == 1) {
+        fake.object = fake_object_new();
+        if (fake_type.decode(&fake.object->forest, &fake.object->heap, input) == 0) use(&fake, input);
+    } else if (data[0] > 1) {
+        read_container(&fake, input, (enum rdb_container)((data[0] - 2) % 4));
+    }
+    fake_call_free(&fake);
+    return 0;
+}

@@ -1,0 +1,99 @@
+/* test_cost.c - what a collection weighs, and how much one step of its release does. */
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "modules/collection/argument.h"
+#include "tests/kit/collection_kit.h"
+
+#define N 300000 /* three levels of inner nodes */
+
+static struct fake_call fake;
+static struct collection c;
+
+static void begin(void)
+{
+    fake_call_init(&fake);
+    collection_open(&c, &fake.call, 0, &fake_type);
+}
+
+static void end(void) { fake_call_free(&fake); }
+
+TestSuite(cost, .init = begin, .fini = end);
+
+static double beyond(double payload_bytes, unsigned n)
+{
+    cr_assert_eq(collection_commit(&c), 0);
+    cr_assert_eq(collection_count(&c, 0), n);
+    if (fake.object == NULL) return (double)fake.packed_bytes / n - payload_bytes;
+    fake_object_audit(fake.object);
+    return (double)fake.object->charged_bytes / n - payload_bytes;
+}
+
+static bool find_field(unsigned i, char name[16], struct cursor *at)
+{
+    struct loom_span span = span_of(name, (size_t)snprintf(name, 16, "f%09u", i));
+
+    return collection_find(&c, 0, collection_hash(span), span, at);
+}
+
+Test(cost, small_hash)
+{
+    for (int i = 0; i < 10; i++) collection_append(&c, 0, &(struct element){0, {"field", 5}, {"value", 5}});
+    cr_assert_leq(beyond(10, 10), 2.41);
+}
+
+Test(cost, large_hash_that_shrinks)
+{
+    struct cursor at;
+    char name[16];
+
+    for (unsigned i = 0; i < N; i++) {
+        if (find_field(i, name, &at)) cr_assert_fail();
+        cursor_insert(&at, &(struct element){collection_hash(span_of(name, 10)), {name, 10}, {name, 10}});
+    }
+    cr_assert_leq(beyond(20, N), 10);
+    for (unsigned i = N / 50; i < N; i++) {
+        if (!find_field(i, name, &at)) cr_assert_fail();
+        cursor_remove(&at, 1);
+    }
+    cr_assert_leq(beyond(20, N / 50), 16);
+    cr_assert_leq(fake.object->forest.trees[0].root->height, 2);
+}
+
+Test(cost, list_that_grows_at_both_ends)
+{
+    struct cursor at;
+
+    for (unsigned i = 0; i < 4 * N; i++) {
+        collection_seek(&c, 0, i % 3 ? 0 : i, &at);
+        cursor_insert(&at, &(struct element){.value = {"0123456789", 10}});
+    }
+    cr_assert_leq(beyond(10, 4 * N), 1.3);
+
+    struct fake_object *copy = fake_object_share(fake.object);
+    cr_assert_eq(fake.object->forest.trees[0].root->height, 3);
+    collection_seek(&c, 0, 5, &at);
+    cursor_remove(&at, 4 * N - 10);
+    cr_assert_leq(beyond(10, 10), 600);
+    fake_object_audit(copy);
+    cr_assert_leq(fake_object_free(copy, 64), 64 + TREE_DEPTH);
+}
+
+Test(cost, reading_changes_nothing)
+{
+    struct cursor at;
+
+    collection_append(&c, 0, &(struct element){.order = 1});
+    collection_unpack(&c);
+    collection_commit(&c);
+    uint64_t before = fake.n_changes;
+    collection_open(&c, &fake.call, 0, &fake_type);
+    cr_assert(collection_search(&c, 0, span_of("", 0), &at));
+    cursor_remove(&at, 0);
+    cursor_next(&at);
+    cursor_remove(&at, 1);
+    collection_commit(&c);
+    cr_assert_eq(fake.n_changes, before);
+}
+
+Test(cost, the_hash_is_for_ever) { cr_assert_eq(collection_hash(span_of("abc", 3)), 0x78af5f94); }
