@@ -166,6 +166,8 @@ uint64_t log_durable_position(const struct log *log); /* one acquire load */
 /* log_accepts - is there room on the disk for more?  One relaxed load.  What was accepted before
  * it said no has room. */
 bool log_accepts(const struct log *log);
+/* log_refusal - why it did not, just now; space() is told later.  [any-thread] */
+void log_refusal(struct log *log, struct error *why);
 /* log_release - nothing before position is needed any more. */
 void log_release(struct log *log, uint64_t position);
 /* log_oldest - where the oldest segment begins. */

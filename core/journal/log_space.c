@@ -31,6 +31,19 @@ void log_accepts_update(struct log *log)
     METRIC_SET(log->stats.accepts, accepts ? 1 : 0);
 }
 
+/* The reason may be over by now: then it is the last one that there was. */
+void log_refusal(struct log *log, struct error *why)
+{
+    if (prepare_short(&log->prepare, why) || (why->code != 0 && !log_flag(&log->below_reserve)))
+        return;
+    if (log_failed(log)) error_set(why, LOOM_E_IO, "%s: a write has failed", log->dir);
+    else
+        error_set(why, LOOM_E_NOSPACE,
+                  "%s: less than %" PRIu64 " bytes are free on this disk, which is what "
+                  "persistence.reserve keeps back: free some, or move persistence.dir",
+                  log->dir, log->settings.reserve_bytes);
+}
+
 /* The owner's callback runs, on this thread alone. */
 static void report_space(struct log *log)
 {
@@ -44,11 +57,7 @@ static void report_space(struct log *log)
     if (accepts == log->told_accepts || log_failed(log)) return; /* fatal() says more */
     log->told_accepts = accepts;
     if (log->settings.space == NULL) return;
-    if (!accepts && !prepare_short(&log->prepare, &why))
-        error_set(&why, LOOM_E_NOSPACE,
-                  "%s: less than %" PRIu64 " bytes are free on this disk, which is what "
-                  "persistence.reserve keeps back: free some, or move persistence.dir",
-                  log->dir, log->settings.reserve_bytes);
+    if (!accepts) log_refusal(log, &why);
     log->settings.space(log->settings.arg, accepts, &why);
 }
 

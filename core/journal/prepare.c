@@ -222,7 +222,7 @@ bool prepare_short(struct prepare *prepare, struct error *why)
 
     pthread_mutex_lock(&prepare->lock);
     is_short = prepare->is_short;
-    if (is_short && why != NULL) *why = prepare->why;
+    if (why != NULL) *why = prepare->why;
     pthread_mutex_unlock(&prepare->lock);
     return is_short;
 }

@@ -52,7 +52,8 @@ int prepare_name(struct prepare *prepare, struct segment *segment, int *ret_fd,
 /* prepare_filled - so much of it is done; UINT64_MAX: all. */
 uint64_t prepare_filled(struct prepare *prepare);
 uint64_t prepare_ready_bytes(struct prepare *prepare);
-/* prepare_short - the last attempt came to nothing for now; *why (may be NULL) says what for. */
+/* prepare_short - the last attempt came to nothing for now; *why (may be NULL) says what for,
+ * or what an earlier one lacked; its code is 0 if none ever did. */
 bool prepare_short(struct prepare *prepare, struct error *why);
 
 #endif

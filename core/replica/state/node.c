@@ -27,12 +27,12 @@ const char *replica_refusal(struct replica *r, char *room, size_t bytes)
 {
     if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
     if (METRIC_READ(r->stopping)) return "MISCONF this node is shutting down: no more changes";
-    pthread_mutex_lock(&r->status_lock);
+    struct error why;
+
+    log_refusal(r->log, &why);
     snprintf(room, bytes,
-             "MISCONF the log cannot grow (%s): changes are refused until it can, "
-             "reads go on",
-             r->status.refusal[0] != '\0' ? r->status.refusal : "the log of the node says why");
-    pthread_mutex_unlock(&r->status_lock);
+             "MISCONF the log cannot grow (%.*s): changes are refused until it can, reads go on",
+             (int)sizeof r->status.refusal - 1, why.text);
     return room;
 }
 

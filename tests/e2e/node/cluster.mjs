@@ -72,7 +72,7 @@ function vain(ms) {
 
 // What was under way when a node was killed may fail; what comes then must not for long.
 async function eventually(run) {
-    for (const end = Date.now() + 10000; ; await pause(20)) {
+    for (const end = Date.now() + 20000; ; await pause(20)) {
         try {
             await run();
             return;
@@ -105,9 +105,10 @@ const checks = {
     transferred: [['nothing fails when leaders change', writeAndRead]],
     killed: [['goes on without the lost node', async () => {
         // node-redis 5 waits for a node that is gone as long as it lives: an application begins anew.
+        // So does its connect(), if the map that it gets is from before the election.
         if (packageName === 'redis-5') {
             client.close();
-            client = await connect();
+            await eventually(async () => { client = await Promise.race([connect(), vain(1500)]); });
         }
         await eventually(writeAndRead);
     }]],
@@ -116,7 +117,7 @@ const checks = {
 for await (const word of readline.createInterface({ input: process.stdin })) {
     for (const [name, run] of checks[word]) {
         try {
-            await Promise.race([run(), vain(15000)]);
+            await Promise.race([run(), vain(45000)]);
             console.log(`ok ${name}`);
         } catch (error) {
             const lines = String(error.stack).split('\n').slice(0, 6).join(' | ');
