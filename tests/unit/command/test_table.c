@@ -46,20 +46,23 @@ Test(table, does_not_find_what_is_not_there)
 
 static void run_nothing(struct call *call) { reply_ok(call->reply); }
 
-Test(table, refuses_a_second_row_and_a_long_name)
+Test(table, refuses_a_second_row_and_finds_long_names)
 {
-    struct command rows[2] = {{"get", run_nothing, 2, 0, 0, 0, 0, "server", "1.0.0", "", "", NULL}, {0}};
+    struct command rows[2] = {{"get", run_nothing, 2, 0, 0, 0, 0, "server", "1.0.0", "", "", .children = NULL}, {0}};
     size_t before = command_count();
 
     cr_expect_eq(command_register(rows), LOOM_E_INVALID);
     rows[0].name = "GET";
     cr_expect_eq(command_register(rows), LOOM_E_INVALID);
-    rows[0].name = "a-name-of-17-byte";
-    cr_expect_eq(command_register(rows), LOOM_E_LIMIT);
     cr_expect_eq(command_count(), before);
     rows[0].name = "a-name-of-16-byt";
     cr_expect_eq(command_register(rows), 0);
     cr_expect_eq(command_index(command_find(text("A-NAME-OF-16-BYT"))), before);
+    rows[0].name = "a-name-of-17-byte";
+    cr_expect_eq(command_register(rows), 0);
+    cr_expect_eq(command_register(rows), LOOM_E_INVALID);
+    cr_expect_eq(command_index(command_find(text("A-NAME-OF-17-BYTE"))), before + 1);
+    cr_expect_null(command_find(text("a-name-oF-27-byte")));
 }
 
 Test(table, is_full_one_day)
@@ -68,7 +71,8 @@ Test(table, is_full_one_day)
     int rc = 0;
 
     for (int i = 0; rc == 0 && i < 400; i++) {
-        struct command rows[2] = {{names[i], run_nothing, 1, 0, 0, 0, 0, "server", "1.0.0", "", "", NULL}, {0}};
+        struct command rows[2] = {{names[i], run_nothing, 1, 0, 0, 0, 0, "server", "1.0.0", "", "", .children = NULL},
+                                  {0}};
         snprintf(names[i], sizeof names[i], "x%d", i);
         rc = command_register(rows);
     }
