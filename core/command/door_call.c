@@ -238,6 +238,15 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     return 0;
 }
 
+static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e = door_find(door, key, STORE_PEEK);
+
+    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    return partition_end_at(door_key(door, key), &door->found, ends_ms) ? host_reply_nomem(c) : 0;
+}
+
 static bool host_remove(struct loom_call *c, uint32_t key)
 {
     struct door_call *door = door_of(c);
@@ -307,6 +316,7 @@ static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .change = host_change,
                                            .create = host_create,
                                            .adopt = host_adopt,
+                                           .end_at = host_end_at,
                                            .remove = host_remove,
                                            .random = host_random,
                                            .scratch = host_scratch,

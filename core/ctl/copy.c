@@ -34,10 +34,10 @@ static int send_about(struct copy *c, const char *command, const redisReply *key
 {
     const struct slice words[] = {word_of(command), bulk_of(key)};
 
-    if (key->type != REDIS_REPLY_STRING) return unexpected_source_reply(c, "SCAN");
     return link_send(c->from, 2, words, c->error);
 }
 
+/* receive_number - null leaves *ret as it is. */
 static int receive_number(struct copy *c, const char *command, int64_t *ret)
 {
     redisReply *reply = NULL;
@@ -45,7 +45,7 @@ static int receive_number(struct copy *c, const char *command, int64_t *ret)
 
     if (rc != 0) return rc;
     if (reply->type == REDIS_REPLY_INTEGER) *ret = reply->integer;
-    else rc = unexpected_source_reply(c, command);
+    else if (reply->type != REDIS_REPLY_NIL) rc = unexpected_source_reply(c, command);
     freeReplyObject(reply);
     return rc;
 }
@@ -98,14 +98,19 @@ static int copy_batch(struct copy *c, redisReply *const *keys, size_t n)
     return rc;
 }
 
-/* copy_keys - at most BATCH_KEYS, in batches by the lengths of their values. */
+/* copy_keys - at most BATCH_KEYS, in batches by the sizes of their values. */
 static int copy_keys(struct copy *c, redisReply *const *keys, size_t n)
 {
     int64_t lengths[BATCH_KEYS] = {0};
     int rc = 0;
 
-    for (size_t i = 0; rc == 0 && i < n; i++) rc = send_about(c, "STRLEN", keys[i]);
-    for (size_t i = 0; rc == 0 && i < n; i++) rc = receive_number(c, "STRLEN", &lengths[i]);
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        const struct slice words[] = {word_of("MEMORY"), word_of("USAGE"), bulk_of(keys[i])};
+
+        if (keys[i]->type != REDIS_REPLY_STRING) return unexpected_source_reply(c, "SCAN");
+        rc = link_send(c->from, 3, words, c->error);
+    }
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = receive_number(c, "MEMORY USAGE", &lengths[i]);
     for (size_t first = 0, end; rc == 0 && first < n; first = end) {
         uint64_t bytes = (uint64_t)lengths[first];
 

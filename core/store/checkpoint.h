@@ -13,10 +13,11 @@
  * A record, as the snapshot file keeps it (integers little-endian, varints as in LEB128):
  *
  *   u8 kind | u8 flags (1: expires) | u8 db (logical) | varint key_bytes | varint value_bytes
- *   [u64 expires_ms] | [u8 name_bytes | name | u8 version] | [u64 generation] | key | value
+ *   [u64 expires_ms] | [u8 name_bytes | name | u8 version] | [3 x u64] | key | value
  *
  * Kinds: 0 a string; 1 a string as LZ4; with their type's name and version: 2 packed bytes; 3 the
- * first piece of an object, with its generation; 4 a further piece of the object under that key.
+ * first piece of an object, with its generation, ends_ms and key_expires_ms (object.h); 4 a further
+ * piece of the object under that key.
  *
  * What rooms above want to keep with the data lies between them, and means nothing here:
  *

@@ -65,6 +65,8 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
         return rc;
     }
     object->generation = record->generation;
+    object->ends_ms = record->ends_ms;
+    object->key_expires_ms = record->key_expires_ms;
     object->charge = object->heap_bytes;
     *ret = (struct loom_value){
         .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = record->expires_ms};

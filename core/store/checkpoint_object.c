@@ -29,6 +29,8 @@ int checkpoint_object_hold(struct partition *p, loom_entry *e)
                                               .expires_ms = loom_entry_expires_ms(e),
                                               .type = object->type,
                                               .generation = object->generation,
+                                              .ends_ms = object->ends_ms,
+                                              .key_expires_ms = object->key_expires_ms,
                                               .key = {held->key, e->key_bytes}}};
     memcpy(held->key, loom_entry_key(e), e->key_bytes);
     loom_blob_hold(&object->blob);

@@ -9,6 +9,7 @@
 #include "core/store/store_private.h"
 
 #define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
+#define OBJECT_HEAD 24u           /* three numbers before an object's first piece */
 #define TOUCH_BYTES 4096u         /* a page, or a part of one */
 
 /* ---- one record ------------------------------------------------------------------------------ */
@@ -69,8 +70,8 @@ size_t checkpoint_record_bytes(const struct checkpoint_record *record)
     size_t type_bytes = record->type != NULL ? 2 + strlen(record->type->name) : 0;
 
     return 3 + varint_bytes(record->key.bytes) + varint_bytes(record->value.bytes) + type_bytes +
-           (record->kind == CHECKPOINT_OBJECT ? 8 : 0) + (record->expires_ms != 0 ? 8 : 0) +
-           record->key.bytes + record->value.bytes;
+           (record->kind == CHECKPOINT_OBJECT ? OBJECT_HEAD : 0) +
+           (record->expires_ms != 0 ? 8 : 0) + record->key.bytes + record->value.bytes;
 }
 
 size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
@@ -96,7 +97,9 @@ size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
     }
     if (record->kind == CHECKPOINT_OBJECT) {
         u64_put(at + n, record->generation);
-        n += 8;
+        u64_put(at + n + 8, record->ends_ms);
+        u64_put(at + n + 16, record->key_expires_ms);
+        n += OBJECT_HEAD;
     }
     memcpy(at + n, record->key.at, record->key.bytes);
     return n + record->key.bytes;
@@ -117,15 +120,18 @@ static const char *check_lz4(struct slice value)
 static const char *type_get(const uint8_t **at, const uint8_t *end, struct checkpoint_record *ret)
 {
     size_t name_bytes = *at < end ? **at : 0;
-    size_t bytes = 2 + name_bytes + (ret->kind == CHECKPOINT_OBJECT ? 8 : 0);
+    size_t bytes = 2 + name_bytes + (ret->kind == CHECKPOINT_OBJECT ? OBJECT_HEAD : 0);
 
     if ((size_t)(end - *at) < bytes) return cut_off;
     ret->type = types_find(slice_of(*at + 1, name_bytes));
     if (ret->type == NULL || (*at)[1 + name_bytes] > ret->type->version ||
         (ret->kind != CHECKPOINT_PACKED && ret->type->object_size == 0))
         return "its type, or that version of it, is not known to this release";
-    if (ret->kind == CHECKPOINT_OBJECT) ret->generation = u64_get(*at + 2 + name_bytes);
     *at += bytes;
+    if (ret->kind != CHECKPOINT_OBJECT) return NULL;
+    ret->generation = u64_get(*at - OBJECT_HEAD);
+    ret->ends_ms = u64_get(*at - OBJECT_HEAD + 8);
+    ret->key_expires_ms = u64_get(*at - OBJECT_HEAD + 16);
     return NULL;
 }
 

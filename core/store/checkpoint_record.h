@@ -7,7 +7,7 @@
 #include "core/store/types.h"
 
 #define CHECKPOINT_RECORD_EXPIRES 1u /* flags; no other may be set */
-#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 8)
+#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 24)
 /* Kinds beside LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
 enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_PIECE };
 
@@ -18,8 +18,8 @@ struct checkpoint_record {
     uint8_t kind, db;    /* db is logical */
     uint64_t expires_ms; /* 0: never */
     struct slice key, value;
-    const struct loom_type *type; /* NULL: a string */
-    uint64_t generation;          /* of CHECKPOINT_OBJECT */
+    const struct loom_type *type;                 /* NULL: a string */
+    uint64_t generation, ends_ms, key_expires_ms; /* of CHECKPOINT_OBJECT */
 };
 /* checkpoint_record_bytes - how long it is, packed. */
 size_t checkpoint_record_bytes(const struct checkpoint_record *record);

@@ -160,6 +160,7 @@ size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t
 
     XXH3_64bits_reset(&h.state);
     XXH3_64bits_update(&h.state, hash, sizeof *hash);
+    XXH3_64bits_update(&h.state, &object->key_expires_ms, sizeof object->key_expires_ms);
     object->type->encode(object->data, cursor, &h.writer);
     *hash = XXH3_64bits_digest(&h.state);
     return h.bytes;
@@ -207,6 +208,8 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
     }
     copy->charge = copy->heap_bytes;
     copy->generation = from->generation;
+    copy->ends_ms = from->ends_ms;
+    copy->key_expires_ms = from->key_expires_ms;
     const struct loom_value v = {
         .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
 
@@ -256,4 +259,40 @@ void partition_settle(struct partition *p, struct object *object)
 {
     object_recharge(p, object);
     if (p->checksum != NULL) *p->checksum += object_print(object);
+}
+
+/* ---- an end of its own ----------------------------------------------------------------------- */
+
+uint64_t value_expiry(struct partition *p, loom_entry *e)
+{
+    const struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(p, e) : NULL;
+
+    return object && object->ends_ms != 0 ? object->key_expires_ms : loom_entry_expires_ms(e);
+}
+
+static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t ends_ms,
+                          uint64_t key_expires_ms)
+{
+    struct object *object = object_of(key->partition, *e);
+    bool ends_first = ends_ms != 0 && (key_expires_ms == 0 || ends_ms < key_expires_ms);
+    uint64_t sooner_ms = ends_first ? ends_ms : key_expires_ms;
+    int rc = sooner_ms != loom_entry_expires_ms(*e) ? entry_expire(key, *e, sooner_ms, e) : 0;
+
+    if (rc != 0) return rc;
+    object->ends_ms = ends_ms;
+    object->key_expires_ms = ends_ms != 0 ? key_expires_ms : 0;
+    return 0;
+}
+
+int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms)
+{
+    return set_both_times(key, e, ends_ms, value_expiry(key->partition, *e));
+}
+
+int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
+{
+    struct object *object;
+    int rc = partition_change(key, e, &object);
+
+    return rc != 0 ? rc : set_both_times(key, e, object->ends_ms, expires_ms);
 }

@@ -23,6 +23,9 @@ struct object {
     /* Rises with every command that changes it, from a start that follows from the log's time:
      * what WATCH and the replicas' checksum compare in place of the whole value. */
     uint64_t generation;
+    /* ends_ms not 0: it is empty from then on.  Its entry expires at the sooner of that and the
+     * expiry that clients have given the key, which is kept here meanwhile. */
+    uint64_t ends_ms, key_expires_ms;
     struct object *next; /* of those that wait to be reclaimed, or that one command has in hand */
     struct partition *partition; /* while a command has it in hand; NULL: under no key */
     uint64_t data[];             /* type->object_size bytes */
@@ -57,6 +60,8 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes);
 /* partition_change - the object of *e is about to be changed: *ret is it, or a copy that has taken
  * its place; *e may move.  Never evicts.  LOOM_E_NOMEM: nothing has changed. */
 int partition_change(const struct store_key *key, loom_entry **e, struct object **ret);
+/* partition_end_at - set ends_ms of an object that is being changed; *e may move.  LOOM_E_NOMEM. */
+int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms);
 /* partition_settle - a resident object has been changed: charge what it weighs now, over the limit
  * if need be; store_rebalance() comes after it. */
 void partition_settle(struct partition *p, struct object *object);

@@ -220,7 +220,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     struct partition *p = key->partition;
     loom_entry *e = put->old;
     struct value_packed packed;
-    uint64_t expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
+    uint64_t expires_ms = put->keep_expiry && e ? value_expiry(p, e) : put->expires_ms;
 
     if (__builtin_expect(p->dry_run != NULL, 0)) {
         bool object = put->kind == LOOM_TYPE_OBJECT;
@@ -286,8 +286,7 @@ static int expire_in_place(struct partition *p, loom_entry *e, uint64_t expires_
     return 0;
 }
 
-int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
-                     loom_entry **ret)
+int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret)
 {
     struct partition *p = key->partition;
     int rc;
@@ -312,6 +311,17 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
     watch_changed(p, e, key->key.hash, false);
     if (ret != NULL) *ret = e;
     return 0;
+}
+
+int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
+                     loom_entry **ret)
+{
+    if (loom_entry_type(e) != LOOM_TYPE_OBJECT || object_of(key->partition, e)->ends_ms == 0)
+        return entry_expire(key, e, expires_ms, ret);
+    int rc = object_expire(key, &e, expires_ms);
+
+    if (rc == 0 && ret != NULL) *ret = e;
+    return rc;
 }
 
 /* ---- many ------------------------------------------------------------------------------------ */

@@ -250,6 +250,8 @@ struct value_view {
 /* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM when a compressed value cannot be unpacked. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
+/* value_expiry - what clients have given the key; the entry may expire sooner (object.h). */
+uint64_t value_expiry(struct partition *p, loom_entry *e);
 /* value_bytes - its length as a client sees it, without unpacking. */
 uint64_t value_bytes(struct partition *p, loom_entry *e);
 

@@ -104,6 +104,8 @@ void partition_touch(struct partition *p, loom_entry *e);
 /* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it
  * is still claimed. */
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);
+/* entry_expire - partition_expire() of the entry itself, whatever its value is. */
+int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret);
 /* partition_held - remember how long housekeeping has held the lock. */
 void partition_held(struct partition *p, uint64_t start_ns);
 /* partition_install - make v the value of key: insert (old NULL) or replace; keeps the policy's
@@ -151,6 +153,8 @@ uint64_t value_blob_charge(const struct loom_blob *blob);
 struct object;
 int object_own(const struct store_key *key, loom_entry **e, struct object **ret);
 void object_recharge(struct partition *p, struct object *object);
+/* object_expire - partition_expire() of an object that has an end. */
+int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 
 /* ---- digest.c ----------------------------------------------------------------------------- */
 

@@ -146,6 +146,9 @@ struct loom_call_host {
     int (*create)(struct loom_call *, const struct loom_type *type, struct loom_object *ret);
     /* A created object in the place of whatever the key holds.  It may still be changed. */
     int (*adopt)(struct loom_call *, uint32_t key, struct loom_object object, uint64_t expires_ms);
+    /* The object of this key, which the command has changed or adopted, is empty from this time on
+     * (its last element expires): the key goes then, whatever its TTL says.  0: not any more. */
+    int (*end_at)(struct loom_call *, uint32_t key, uint64_t ends_ms);
     bool (*remove)(struct loom_call *, uint32_t key); /* of any type; false: it was absent */
 
     uint64_t (*random)(struct loom_call *); /* of a write: the same on every replica */
@@ -178,6 +181,7 @@ struct loom_call_host {
 #define loom_change(c, key, ret) ((c)->host->change(c, key, ret))
 #define loom_create(c, type, ret) ((c)->host->create(c, type, ret))
 #define loom_adopt(c, key, object, ms) ((c)->host->adopt(c, key, object, ms))
+#define loom_end_at(c, key, ms) ((c)->host->end_at(c, key, ms))
 #define loom_remove(c, key) ((c)->host->remove(c, key))
 #define loom_random(c) ((c)->host->random(c))
 #define loom_scratch(c, bytes) ((c)->host->scratch(c, bytes))

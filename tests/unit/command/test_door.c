@@ -123,6 +123,16 @@ static void run_take(struct loom_call *c)
     loom_reply_null(c);
 }
 
+static void run_end(struct loom_call *c)
+{
+    struct loom_object object;
+    int64_t ms;
+
+    cr_assert(bytes_to_i64(slice_of(c->argv[2].at, c->argv[2].bytes), &ms));
+    if (loom_change(c, 0, &object) == 0 && loom_end_at(c, 0, ms != 0 ? c->now_ms + (uint64_t)ms : 0) == 0)
+        loom_reply_ok(c);
+}
+
 static void run_regret(struct loom_call *c)
 {
     struct loom_object object;
@@ -138,6 +148,7 @@ static const struct loom_command rows[] = {
     {.name = "add", .run = run_add, .arity = 3, .flags = LOOM_CMD_GROWS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "show", .run = run_show, .arity = 2, .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}},
     {.name = "take", .run = run_take, .arity = 2, .flags = LOOM_CMD_BLOCKS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
+    {.name = "end", .run = run_end, .arity = 3, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "regret.with.a.long.name", .run = run_regret, .arity = 1},
     {0}};
 
@@ -185,6 +196,18 @@ Test(door, a_change_of_an_object_is_seen_by_watch, .init = open_plain, .fini = c
 {
     FIXTURE_STEPS(&f, {"ADD k abcde", OK}, {"WATCH k", OK}, {"SHOW k", BULK("5", "abcde")}, {"MULTI", OK},
                   {"EXEC", ARRAY("0")}, {"WATCH k", OK}, {"ADD k f", OK}, {"MULTI", OK}, {"EXEC", "*-1\r\n"});
+}
+
+Test(door, an_end_of_its_own_is_no_ttl, .init = open_plain, .fini = close_clean)
+{
+    FIXTURE_STEPS(&f, {"ADD k abcde", OK}, {"END k 100", OK}, {"PTTL k", INT("-1")}, {"PERSIST k", INT("0")},
+                  {"COPY k longer", INT("1")}, {"PEXPIRE longer 500 NX", INT("1")}, {"PTTL k", INT("-1")},
+                  {"COPY longer saved", INT("1")}, {"END saved 0", OK}, {"COPY longer string", INT("1")},
+                  {"SET string v KEEPTTL", OK}, {"COPY k shorter", INT("1")}, {"PEXPIRE shorter 50", INT("1")});
+    f.now_ms += 50;
+    FIXTURE_STEPS(&f, {"EXISTS shorter", INT("0")}, {"EXISTS k longer", INT("2")});
+    f.now_ms += 50;
+    FIXTURE_STEPS(&f, {"EXISTS k longer", INT("0")}, {"PTTL saved", INT("400")}, {"PTTL string", INT("400")});
 }
 
 static void add_many(const char *key, size_t n)
@@ -288,7 +311,8 @@ Test(door, checkpoint_and_digest_are_of_their_beginning, .init = open_plain, .fi
     struct error error;
     struct fixture loaded;
 
-    FIXTURE_STEPS(&f, {"ADD small ab", OK}, {"ADD kept abcdefg", OK}, {"PEXPIRE kept 50", INT("1")});
+    FIXTURE_STEPS(&f, {"ADD small ab", OK}, {"ADD kept abcdefg", OK}, {"PEXPIRE kept 50", INT("1")},
+                  {"END kept 20", OK});
     add_many("k", 100);
     uint64_t digest = digest_all(&f, "DBSIZE");
 
@@ -317,7 +341,7 @@ Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
         CASE("\2\0\0\1\1\4pole\1kx", "not known to this release"),
         CASE("\2\0\0\1\1\4pile\2kx", "not known to this release"),
         CASE("\2\0\0\1\1\4pile\1k", "cut off"),
-        CASE("\3\0\0\1\1\4pile\1" "12345678k!", "not one of its type"),
+        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not one of its type"),
         CASE("\3\0\0\1\1\4pile\1" "1234", "cut off"),
         CASE("\4\0\0\1\1\4pile\1kx", "has not begun"),
         CASE("\5\0\0\1\1kx", "not known to this release")};
