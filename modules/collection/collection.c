@@ -36,6 +36,13 @@ int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
     return 0;
 }
 
+void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held)
+{
+    collection_new(c, call, NULL);
+    c->owner.forest = (struct forest *)held->object;
+    if (held->packed.at != NULL) c->packed = held->packed;
+}
+
 static bool is_empty(const struct collection *c)
 {
     if (c->owner.forest == NULL) return c->packed.bytes == 0;
@@ -415,6 +422,16 @@ int cursor_remove(struct cursor *cursor, uint64_t n)
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
     return tree_remove(&c->owner, cursor, n) == 0 ? 0 : loom_reply_nomem(c->call);
+}
+
+int cursor_prepare_removal(struct cursor *cursor)
+{
+    struct collection *c = cursor->collection;
+
+    if (!cursor->valid || cursor->tree == NULL) return 0;
+    int rc = edit_tree(cursor);
+    if (rc != 0) return rc;
+    return tree_own_range(&c->owner, cursor, 1) == 0 ? 0 : loom_reply_nomem(c->call);
 }
 
 int collection_append(struct collection *c, unsigned sequence, const struct element *element)

@@ -58,6 +58,8 @@ int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
                     const struct loom_type *type);
 /* collection_new - an empty one under no key: a result that is being built, or a temporary. */
 void collection_new(struct collection *c, struct loom_call *call, const struct loom_type *type);
+/* collection_view - of what loom_look() gave, to be read only: one handle serves many keys. */
+void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held);
 /* collection_commit - after the last change of an opened one.  A key whose sequences are all empty
  * is removed.  Without a change it does nothing. */
 int collection_commit(struct collection *c);
@@ -94,11 +96,18 @@ int cursor_insert(struct cursor *cursor, const struct element *element);
 bool cursor_value_fits(const struct cursor *cursor, struct loom_span value);
 /* cursor_set_value - of its element. */
 int cursor_set_value(struct cursor *cursor, struct loom_span value);
-/* cursor_remove - n elements from the cursor on; it is then at what followed them.  It needs
- * memory only in a shared tree, and may then fail after the first of several. */
+/* cursor_remove - n elements from the cursor on; it is then at what followed them.  All or
+ * none: it needs memory in a shared tree. */
 int cursor_remove(struct cursor *cursor, uint64_t n);
+/* cursor_prepare_removal - of its element: from now on that cannot fail in this command.  Counts as
+ * a change.  (The commit of a packed collection can, and leaves the key as it was.) */
+int cursor_prepare_removal(struct cursor *cursor);
 /* collection_append - behind the last element. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);
+
+/* collection_sample - k different ranks below n, 0 < k <= n, by loom_random(): ascending, in the
+ * call's scratch.  NULL: the error has been written. */
+const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n);
 
 /* collection_hash - an order for names that need none.  32 bits, the same everywhere and for ever;
  * names that collide cost comparisons, not the tree's balance. */

@@ -112,17 +112,20 @@ static struct loom_span read_lzf(struct rdb_reader *r)
     return span_of(at, bytes);
 }
 
-struct loom_span rdb_read_string(struct rdb_reader *r)
+/* digits NULL: an integer's are put into scratch. */
+static struct loom_span read_string(struct rdb_reader *r, char *digits)
 {
     uint8_t first = rdb_read_byte(r);
 
     if (first == LZF) return read_lzf(r);
     if (first < INT_8 || first > INT_32) return rdb_read_bytes(r, length_after(r, first));
-    char *digits = reader_scratch(r, SPAN_DIGITS_BYTES);
+    if (digits == NULL) digits = reader_scratch(r, SPAN_DIGITS_BYTES);
     if (digits == NULL) return corrupt(r);
     struct loom_span text = read_digits(r, 1u << (first - INT_8), digits);
     return r->rc == 0 ? text : corrupt(r);
 }
+
+struct loom_span rdb_read_string(struct rdb_reader *r) { return read_string(r, NULL); }
 
 int rdb_read_end(struct rdb_reader *r)
 {
@@ -134,6 +137,12 @@ int rdb_read_end(struct rdb_reader *r)
 
 void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind)
 {
+    if (kind >= RDB_STRINGS) {
+        *items = (struct rdb_items){.reader = r, .kind = kind, .promised = rdb_read_length(r)};
+        if (items->promised > r->rest.bytes) corrupt(r);
+        if (kind == RDB_PAIRS) items->promised *= 2;
+        return;
+    }
     struct loom_span all = rdb_read_string(r);
     struct rdb_reader *in = &items->inside;
 
@@ -226,6 +235,12 @@ bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], str
     bool has_end = items->kind != RDB_INTSET;
 
     if (items->reader->rc != 0) return false;
+    if (items->kind >= RDB_STRINGS) {
+        if (items->count == items->promised) return false;
+        items->count++;
+        *ret = read_string(items->reader, digits);
+        return items->reader->rc == 0;
+    }
     if (in->rest.bytes == 0 || (has_end && (uint8_t)in->rest.at[0] == END)) {
         if (in->rest.bytes != (has_end ? 1u : 0u) ||
             (items->promised != UNKNOWN && items->promised != items->count))
@@ -236,7 +251,7 @@ bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], str
     case RDB_LISTPACK: *ret = listpack_item(in, digits); break;
     case RDB_ZIPLIST: *ret = ziplist_item(items, digits); break;
     case RDB_ZIPMAP: *ret = zipmap_item(in, items->count % 2 == 1); break;
-    case RDB_INTSET: *ret = intset_item(items, digits); break;
+    default: *ret = intset_item(items, digits); break;
     }
     items->count++;
     if (in->rc != 0) corrupt(items->reader);

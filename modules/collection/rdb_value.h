@@ -24,7 +24,14 @@ struct loom_span rdb_read_string(struct rdb_reader *r); /* plain, an integer, or
 int rdb_read_end(struct rdb_reader *r);                 /* rc; bytes that are left are corrupt */
 
 /* The items of a string that is a container.  An integer comes as its digits. */
-enum rdb_container { RDB_LISTPACK, RDB_ZIPLIST, RDB_INTSET, RDB_ZIPMAP };
+enum rdb_container {
+    RDB_LISTPACK,
+    RDB_ZIPLIST,
+    RDB_INTSET,
+    RDB_ZIPMAP,
+    RDB_STRINGS, /* not a string, but a length and so many strings */
+    RDB_PAIRS    /* the same, with twice as many */
+};
 struct rdb_items {
     struct rdb_reader *reader; /* is told of a failure */
     /* the rest is private */

@@ -1,6 +1,6 @@
 /* scan.c - see scan.h.
  *
- * A cursor below NUMBERS is a hash of names; from there on it stands for a number.  All of them are
+ * A cursor below 2^32 is a hash of names; a larger one stands for a number.  All of them are
  * below 2^53, since some clients keep a cursor in a double.
  */
 #include "modules/collection/scan.h"
@@ -8,7 +8,6 @@
 #include "core/base/glob.h"
 #include "modules/collection/argument.h"
 
-#define NUMBERS (UINT64_C(1) << 32)
 #define ZERO (UINT64_C(1) << 52) /* the cursor of the number 0 */
 #define EXACT_BITS 46
 #define FEW_NUMBERS 512 /* Redis answers an intset at once */
@@ -19,6 +18,7 @@ struct scan {
     struct collection collection;
     struct loom_span pattern; /* at NULL: all match */
     uint64_t cursor, count;
+    size_t longest; /* of the names that are given */
     bool values;
 };
 
@@ -79,58 +79,60 @@ static int parse_options(struct scan *scan)
     return 0;
 }
 
-/* The elements of one step: n of them from a place on. */
-struct step {
+/* What one call gives of one sequence: n elements from a place on. */
+struct stretch {
     struct cursor from;
-    uint64_t n, next_cursor;
-    size_t longest; /* name */
+    uint64_t n;
     bool numbers;
 };
 
-static void plan_step(struct scan *scan, struct step *step)
+/* Takes up to the count that is left, or all.  Returns the next cursor; 0: that was the last. */
+static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
+{
+    struct cursor at = stretch->from;
+    uint64_t last = 0;
+
+    for (; at.valid; stretch->n++, cursor_next(&at)) {
+        uint64_t cursor = cursor_of_element(&at, stretch->numbers);
+
+        if (!all && scan->count == 0 && cursor != last) return cursor;
+        last = cursor;
+        scan->count -= scan->count > 0;
+        if (at.element.name.bytes > scan->longest) scan->longest = at.element.name.bytes;
+    }
+    return 0;
+}
+
+/* Returns the next cursor. */
+static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct stretch *numbers)
 {
     struct collection *c = &scan->collection;
     const struct scan_shape *shape = scan->shape;
-    bool whole = collection_is_packed(c);
-    unsigned names = whole ? shape->packed_sequence : shape->tree_sequence;
-    uint64_t n_numbers = shape->number_sequence ? collection_count(c, shape->number_sequence) : 0;
-    uint64_t last = 0;
+    struct loom_span none = span_of(NULL, 0);
+    bool all = collection_is_packed(c);
 
-    collection_find(c, names, whole ? 0 : scan->cursor, span_of(NULL, 0), &step->from);
-    step->numbers = n_numbers > 0 && !step->from.valid;
-    if (step->numbers) {
-        whole = n_numbers <= FEW_NUMBERS;
-        collection_find(c, shape->number_sequence, whole ? 0 : order_of_cursor(scan->cursor),
-                        span_of(NULL, 0), &step->from);
-    }
-    struct cursor at = step->from;
-    step->longest = SPAN_DIGITS_BYTES;
-    step->next_cursor = !step->numbers && n_numbers > 0 ? NUMBERS : 0;
-    for (step->n = 0; at.valid; step->n++, cursor_next(&at)) {
-        uint64_t cursor = cursor_of_element(&at, step->numbers);
-
-        if (!whole && step->n >= scan->count && cursor != last) {
-            step->next_cursor = cursor;
-            return;
-        }
-        last = cursor;
-        if (at.element.name.bytes > step->longest) step->longest = at.element.name.bytes;
-    }
+    if (all) collection_seek(c, shape->packed_sequence, 0, &names->from);
+    else collection_find(c, shape->tree_sequence, scan->cursor, none, &names->from);
+    uint64_t next = measure(scan, names, all);
+    if (next != 0 || shape->number_sequence == 0) return next;
+    all = collection_count(c, shape->number_sequence) <= FEW_NUMBERS;
+    collection_find(c, shape->number_sequence, all ? 0 : order_of_cursor(scan->cursor), none,
+                    &numbers->from);
+    return measure(scan, numbers, all);
 }
 
-static void reply_step(struct scan *scan, struct step *step, struct glob *glob)
+/* Returns how many replies it has written. */
+static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct glob *glob)
 {
     struct loom_call *call = scan->call;
     char digits[SPAN_DIGITS_BYTES];
     uint64_t n = 0;
 
-    loom_reply_array(call, 2);
-    loom_reply_bulk(call, digits, bytes_from_u64(digits, step->next_cursor));
-    size_t place = loom_reply_later(call);
-    for (uint64_t i = 0; i < step->n && !loom_reply_full(call); i++, cursor_next(&step->from)) {
-        const struct element *e = &step->from.element;
+    for (uint64_t i = 0; i < stretch->n && !loom_reply_full(call);
+         i++, cursor_next(&stretch->from)) {
+        const struct element *e = &stretch->from.element;
         struct loom_span name =
-            step->numbers ? span_from_int(digits, scan_number_of(e->order)) : e->name;
+            stretch->numbers ? span_from_int(digits, scan_number_of(e->order)) : e->name;
 
         if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
         loom_reply_bulk(call, name.at, name.bytes);
@@ -138,7 +140,7 @@ static void reply_step(struct scan *scan, struct step *step, struct glob *glob)
             scan->shape->reply_value(call, e, collection_is_packed(&scan->collection));
         n += 1u + scan->values;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    return n;
 }
 
 /* As strtoull() reads it, but without a minus or blanks. */
@@ -156,13 +158,15 @@ static bool parse_cursor(struct loom_span text, uint64_t *ret)
 void scan_run(struct loom_call *call, const struct scan_shape *shape)
 {
     struct scan scan;
-    struct step step;
+    struct stretch names = {.numbers = false}, numbers = {.numbers = true};
+    char digits[SPAN_DIGITS_BYTES];
     struct glob *glob = NULL;
 
     scan.call = call;
     scan.shape = shape;
     scan.pattern = span_of(NULL, 0);
     scan.count = 10;
+    scan.longest = SPAN_DIGITS_BYTES;
     scan.values = shape->without_values != NULL;
     if (!parse_cursor(call->argv[2], &scan.cursor)) {
         loom_reply_error(call, "ERR invalid cursor");
@@ -171,14 +175,18 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
     if (collection_open(&scan.collection, call, 0, shape->type) != 0) return;
     /* The options of a scan of no key are not looked at. */
     if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
-    plan_step(&scan, &step);
+    uint64_t next = plan_stretches(&scan, &names, &numbers);
     if (scan.pattern.at != NULL) {
-        glob = glob_compile(slice_of(scan.pattern.at, scan.pattern.bytes), step.longest, false);
+        glob = glob_compile(slice_of(scan.pattern.at, scan.pattern.bytes), scan.longest, false);
         if (glob == NULL) {
             loom_reply_nomem(call);
             return;
         }
     }
-    reply_step(&scan, &step, glob);
+    loom_reply_array(call, 2);
+    loom_reply_bulk(call, digits, bytes_from_u64(digits, next));
+    size_t place = loom_reply_later(call);
+    uint64_t n = reply_stretch(&scan, &names, glob);
+    loom_reply_end(call, place, LOOM_ARRAY, n + reply_stretch(&scan, &numbers, glob));
     glob_free(glob);
 }

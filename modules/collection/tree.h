@@ -2,8 +2,7 @@
  *
  * Private to this folder, but for the first three fields of a cursor.  Functions that change a tree
  * take a cursor at an element or behind the last, and return 0 or LOOM_E_NOMEM, without a reply.
- * After a failure the tree is sound, the cursor at its rank, and no element has changed; only
- * tree_remove() may have removed the first ones of several.
+ * After a failure the tree is sound, the cursor at its rank, and no element has changed.
  */
 #ifndef MODULES_COLLECTION_TREE_H
 #define MODULES_COLLECTION_TREE_H
@@ -46,6 +45,9 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct 
 
 int tree_insert(const struct owner *owner, struct cursor *cursor, const struct element *element);
 int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_span value);
+/* These two want a cursor at an element, and n > 0.  tree_own_range - make private what the removal
+ * of so many elements writes to. */
+int tree_own_range(const struct owner *owner, struct cursor *cursor, uint64_t n);
 int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n);
 
 #endif

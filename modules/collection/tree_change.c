@@ -197,10 +197,11 @@ static void tidy_inners(const struct owner *owner, struct cursor *cursor, unsign
 {
     struct tree *tree = cursor->tree;
 
-    for (; level > 0 && cursor->path[level]->node.count < INNER_BRANCHES / 4; level--) {
-        struct inner *parent = cursor->path[level - 1];
-        uint32_t turn = cursor->turns[level - 1];
+    while (level-- > 0) {
+        struct inner *parent = cursor->path[level];
+        uint32_t turn = cursor->turns[level];
 
+        if (parent->branches[turn].child->count >= INNER_BRANCHES / 4) break;
         if (turn > 0 && join_inners(owner, parent, turn - 1)) continue;
         if (turn + 1 >= parent->node.count || !join_inners(owner, parent, turn)) break;
     }
@@ -428,20 +429,41 @@ int tree_insert(const struct owner *owner, struct cursor *cursor, const struct e
     return 0;
 }
 
+/* Leaves that go as a whole may stay shared, so it steps from one of their parents to the next. */
+int tree_own_range(const struct owner *owner, struct cursor *cursor, uint64_t n)
+{
+    uint64_t first = cursor->rank, rest = cursor->tree->count - first;
+    uint64_t last = first + (n < rest ? n : rest) - 1;
+    int rc = own_leaf(owner, cursor);
+
+    if (last < first - cursor->index + cursor->block.count) return rc;
+    while (rc == 0 && cursor->rank <= last) {
+        const struct inner *parent = cursor->path[cursor->depth - 1];
+        uint32_t ahead = parent->end - parent->branches[cursor->turns[cursor->depth - 1]].rank;
+
+        tree_seek(cursor->tree, cursor->rank - cursor->index + ahead, cursor);
+        if (cursor->rank <= last) rc = own_path(owner, cursor);
+    }
+    tree_seek(cursor->tree, last, cursor);
+    if (rc == 0) rc = own_leaf(owner, cursor);
+    tree_seek(cursor->tree, first, cursor);
+    return rc;
+}
+
 int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n)
 {
     struct block *block = &cursor->block;
 
+    if ((n == 1 ? own_leaf(owner, cursor) : tree_own_range(owner, cursor, n)) != 0)
+        return LOOM_E_NOMEM;
     while (n > 0 && cursor->valid) {
         uint32_t here = block->count - cursor->index;
 
         if (here > n) here = (uint32_t)n;
         n -= here;
         if (here == block->count) {
-            if (own_path(owner, cursor) != 0) return LOOM_E_NOMEM;
             remove_leaf(owner, cursor);
         } else {
-            if (own_leaf(owner, cursor) != 0) return LOOM_E_NOMEM;
             if (block->format.name_width == 2)
                 far_release_range(owner, block, cursor->index, cursor->offset, here);
             block_remove(block, cursor->index, cursor->offset, here, 0);

@@ -1,6 +1,6 @@
 /* fuzz_collection.c - packed bytes that pass the check, and pieces that decode, may be read and
  * changed like any collection, sorted or not; and any bytes may be read as a value of an RDB.
- * The first byte chooses: 0 packed, 1 a piece, 2 to 5 a container. */
+ * The first byte chooses: 0 packed, 1 a piece, 2 to 7 a container. */
 #include <stdlib.h>
 
 #include "core/base/error.h"
@@ -63,7 +63,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         fake.object = fake_object_new();
         if (fake_type.decode(&fake.object->forest, &fake.object->heap, input) == 0) use(&fake, input);
     } else if (data[0] > 1) {
-        read_container(&fake, input, (enum rdb_container)((data[0] - 2) % 4));
+        read_container(&fake, input, (enum rdb_container)((data[0] - 2) % 6));
     }
     fake_call_free(&fake);
     return 0;

@@ -138,7 +138,7 @@ static void remove_some(struct model *m, struct collection *c, unsigned s, uint6
     collection_seek(c, s, rank, &at);
     int rc = cursor_remove(&at, n);
     uint64_t gone = m->counts[s] - collection_count(c, s);
-    LOOM_ASSERT(rc != 0 ? gone < n : gone == (n < m->counts[s] - rank ? n : m->counts[s] - rank));
+    LOOM_ASSERT(rc != 0 ? gone == 0 : gone == (n < m->counts[s] - rank ? n : m->counts[s] - rank));
     bool was_at = at.rank == rank && at.valid == (rank + gone < m->counts[s]) &&
                   (!at.valid || span_equal(at.element.value, all[rank + gone]->value));
     LOOM_ASSERT(was_at);
