@@ -1,6 +1,13 @@
 /* modules_commands.c - the modules that stand on the public door, loomcache/command.h. */
 #include "core/command/door.h"
 
+extern const struct loom_command_ops hashes_commands;
+extern const struct loom_command_ops lists_commands;
+extern const struct loom_command_ops sets_commands;
+
 const struct loom_command_ops *const modules_commands[] = {
+    &hashes_commands,
+    &lists_commands,
+    &sets_commands,
     NULL,
 };

@@ -18,6 +18,7 @@ FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes t
     "server": 5, "ctl": 5, "check": 5,
 }
 STANDS_ON = {("cluster", "durable")}  # other modules do not know each other
+LIBRARY = "collection"  # of the data types: no module, and known to any
 ONLY_IN = [  # (library header, where it may appear)
     (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
     (re.compile(r"raft(/.*)?\.h"), "core/replica/raft/"),
@@ -56,7 +57,7 @@ def wrong_in_module(path, quote, target):
     """Why a file of a module may not include target, or None."""
     if target.startswith("modules/"):
         pair = path.split("/")[1], target.split("/")[1]
-        known = pair[0] == pair[1] or pair in STANDS_ON
+        known = pair[1] in (pair[0], LIBRARY) or pair in STANDS_ON
         return None if known else "modules do not know each other"
     if quote == '"' and (not target.startswith("core/") or target.startswith("core/ctl/")):
         return "a module includes its own folder and the node's rooms, by their whole paths"
