@@ -1,204 +1,174 @@
 #!/usr/bin/env python3
-"""The same random commands to a LoomCache and to a Redis: the replies must be the same bytes.
+"""The same random commands to a LoomCache and to a Valkey: the replies must be the same bytes.
 
-    compare_redis.py PORT REDIS_PORT [COMMANDS [SEED]]
+    compare_redis.py PORT VALKEY_PORT [--types lists,sets] [--commands N] [--seed S] [--resp 2|3]
 
-Both servers are flushed.  Strings, counters, bits, expiries and the keys' own commands are tried
-with good and bad arguments; what depends on the clock or on hashing is left out.  Ends with 1 and
-the commands that led there at the first reply that differs.
+Both servers are flushed.  The commands come from generators/<type>.py, which also says in which
+replies the order means nothing.  Every so often each server restores what the other has dumped, and
+scans are walked to their end.  Ends with 1 and the commands that led there at the first difference.
 """
+import argparse
+import importlib
+import pathlib
 import random
+import re
 import socket
 import sys
 
-KEYS = ["k%d" % i for i in range(6)] + ["{t}a", "absent"]
-SHORT = ["s1", "s2", "never"]  # for LCS, whose cost is the product of two lengths
-BATCH = 200
+sys.dont_write_bytecode = True
+
+TYPES = sorted(path.stem for path in (pathlib.Path(__file__).parent / "generators").glob("[a-z]*.py"))
+BATCH = 100
+BATCHES_BETWEEN_DUMPS = 5
+
+
+class Differs(AssertionError):
+    pass
+
+
+def as_bytes(command):
+    return [arg if isinstance(arg, bytes) else str(arg).encode() for arg in command]
+
+
+def text_of(bulk):
+    return bulk[bulk.index(b"\n") + 1:-2]
+
+
+def show(command):
+    words = [repr(arg)[1:] if len(arg) < 60 else "<%d bytes>" % len(arg) for arg in command[:16]]
+    return " ".join(words) + (" and %d more" % (len(command) - 16) if len(command) > 16 else "")
 
 
 class Client:
-    """Speaks RESP2 over a blocking socket; a reply is returned as the bytes that came."""
+    """A blocking socket.  generators/__init__.py says what a reply is."""
 
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=30)
+    def __init__(self, port, resp):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
         self.file = self.socket.makefile("rb")
+        self.ask("HELLO", resp)
+
+    def close(self):
+        self.file.close()
+        self.socket.close()
 
     def send(self, commands):
-        out = bytearray()
-        for command in commands:
-            out += b"*%d\r\n" % len(command)
-            for arg in command:
-                out += b"$%d\r\n%s\r\n" % (len(arg), arg)
-        self.socket.sendall(out)
+        self.socket.sendall(b"".join(
+            b"*%d\r\n" % len(command) + b"".join([b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in command])
+            for command in commands))
 
     def reply(self):
         line = self.file.readline()
         if not line.endswith(b"\r\n"):
             raise EOFError("the connection was closed")
-        mark, n = line[:1], line[1:-2]
-        if mark == b"$" and int(n) >= 0:
-            return line + self.file.read(int(n) + 2)
-        if mark == b"*" and int(n) >= 0:
-            return line + b"".join(self.reply() for _ in range(int(n)))
-        return line
+        if line[0] not in b"$=*~%" or line[1:2] == b"-":
+            return line
+        n = int(line[1:-2])
+        if line[0] in b"$=":
+            return line + self.file.read(n + 2)
+        return line, [self.reply() for _ in range(2 * n if line[:1] == b"%" else n)]
+
+    def ask(self, *command):
+        self.send([as_bytes(command)])
+        return self.reply()
 
 
-class Words:
-    """Arguments drawn at random; most are good, some are not."""
+class Comparison:
+    """Of one type, in one protocol.  Its methods raise Differs."""
 
-    def __init__(self, seed):
-        self.random = random.Random(seed)
+    def __init__(self, port, peer_port, name, seed, resp=2):
+        self.ours, self.theirs = Client(port, resp), Client(peer_port, resp)
+        said = re.search(rb"(?:valkey_version:|redis_version:(?!.*valkey_version))(\d+)\.(\d+)",
+                         self.theirs.ask("INFO", "server"), re.DOTALL)
+        self.words = importlib.import_module(f"generators.{name}").Generator(seed, tuple(map(int, said.groups())))
+        self.title, self.history, self.resp = f"{name}, RESP{resp}, seed {seed}", [], resp
 
-    def one(self, *choices):
-        return self.random.choice(choices)
+    def __enter__(self):
+        return self
 
-    def maybe(self, *args):
-        return list(args) if self.random.random() < 0.4 else []
+    def __exit__(self, *_):
+        self.ours.close()
+        self.theirs.close()
 
-    def key(self):
-        return self.random.choice(KEYS)
+    def go_on_at(self, port):
+        self.ours.close()
+        self.ours = Client(port, self.resp)
 
-    def integer(self):
-        r = self.random
-        return str(r.choice([r.randint(-3, 12), r.randint(-3, 12), r.randint(-70, 70),
-                             r.randint(-2**63, 2**63 - 1), 2**63 - 1, -2**63]))
+    def expect_same(self, what, ours, theirs):
+        if ours == theirs:
+            return
+        ours, theirs = repr(ours), repr(theirs)
+        at = max(next((i for i, (a, b) in enumerate(zip(ours, theirs)) if a != b), 0) - 150, 0)
+        raise Differs("\n".join([f"{self.title}: {what}, after {len(self.history)} commands",
+                                 *("    " + show(command) for command in self.history[-10:]),
+                                 f"LoomCache: {ours[at:at + 400]}", f"Valkey:    {theirs[at:at + 400]}"]))
 
-    def any_integer(self):
-        return self.integer() if self.random.random() < 0.95 else self.one(
-            "", "x", "1.5", "01", "-0", "+1", " 1", "1 ", str(2**63), "0x1")
+    def both(self, commands):
+        commands = [as_bytes(command) for command in commands]
+        self.ours.send(commands)
+        self.theirs.send(commands)
+        for command in commands:
+            self.history.append(command)
+            ours, theirs = self.ours.reply(), self.theirs.reply()
+            if ours != theirs:
+                self.expect_same("the replies differ", self.words.canonical(command, ours),
+                                 self.words.canonical(command, theirs))
 
-    def number(self):
-        r = self.random
-        return r.choice([self.integer(), "%.3f" % r.uniform(-99, 99), "1e%d" % r.randint(-20, 25),
-                         repr(r.uniform(-1, 1)), "inf", "-inf", "nan", "abc", "", "1e5000",
-                         "3.0e3"])
+    def compare_contents(self):
+        self.both([self.words.contents(key) for key in self.words.KEYS])
 
-    def value(self):
-        r = self.random
-        kind = r.random()
-        if kind < 0.35:
-            return self.integer()
-        if kind < 0.5:
-            return self.number()
-        if kind < 0.6:
-            return r.randbytes(r.randint(0, 40))
-        if kind < 0.65:
-            return r.randbytes(r.randint(3000, 9000))
-        return self.short()
+    def cross_dumps(self):
+        for key in self.words.KEYS:
+            ours, theirs = self.ours.ask("DUMP", key), self.theirs.ask("DUMP", key)
+            if theirs in (b"$-1\r\n", b"_\r\n"):
+                self.expect_same(f"DUMP {key}", ours, theirs)
+                continue
+            for client, payload in ((self.ours, theirs), (self.theirs, ours)):
+                said = client.ask("RESTORE", "restored", 0, text_of(payload), "REPLACE")
+                self.expect_same(f"RESTORE of {key} by {'us' if client is self.ours else 'Valkey'}", said, b"+OK\r\n")
+            self.both([self.words.contents("restored"), ["DEL", "restored"]])
 
-    def short(self):
-        return "".join(self.random.choice("abcd") for _ in range(self.random.randint(0, 30)))
+    def scan(self, client, key):
+        """An element may come twice."""
+        (name, per), cursor, found = self.words.SCAN, b"0", set()
+        while True:
+            reply = client.ask(name, key, cursor, "COUNT", 100)
+            if isinstance(reply, bytes):
+                return reply
+            cursor, items = text_of(reply[1][0]), reply[1][1][1]
+            found |= {tuple(items[i:i + per]) for i in range(0, len(items), per)}
+            if cursor == b"0":
+                return sorted(found)
 
-    def offset(self):
-        r = self.random
-        return str(r.choice([r.randint(0, 40), r.randint(0, 400), r.randint(-2, 2), 2**32]))
-
-    def bit_range(self):
-        start, end = self.integer(), self.integer()
-        return self.one([], [start, end], [start, end, self.one("BYTE", "bit")])
-
-    def type(self):
-        return self.one("u8", "i8", "u1", "i1", "u63", "i64", "i5", "u13", "i33",
-                        self.one("u64", "i65", "u0", "x3", "u"))
-
-    def expiry(self):
-        return self.one(["EX", "1000"], ["PX", "1000000"], ["EXAT", "9999999999"], ["KEEPTTL"],
-                        ["PXAT", "9999999999999"], ["EX", "0"], ["PX", "-1"], ["EX", "x"], ["EX"],
-                        ["EXAT", str(2**62)], ["PX", str(2**63 - 1)], ["PERSIST"],
-                        ["EX", "500", "EX", "600"])
-
-    def fields(self):
-        ops = []
-        for _ in range(self.random.randint(0, 4)):
-            where = [self.type(), self.one("#", "") + self.offset()]
-            # Not near -2**63: Redis 7.0 overflows in its check, and saturates to the wrong end.
-            number = self.one(str(self.random.randint(-300, 300)), "x",
-                              str(self.random.randint(-2**61, 2**61)))
-            ops += self.one(["GET"] + where, ["SET"] + where + [number],
-                            ["INCRBY"] + where + [number],
-                            ["OVERFLOW", self.one("WRAP", "SAT", "FAIL", "NONE")])
-        return ops
-
-    def command(self):
-        key = self.key
-        return self.random.choice([
-            lambda: ["GET", key()],
-            lambda: ["SET", key(), self.value()],
-            lambda: ["SET", key(), self.value()] + self.maybe(self.one("NX", "XX", "GET"))
-            + self.maybe(*self.expiry()) + self.maybe("GET"),
-            lambda: ["SETNX", key(), self.value()],
-            lambda: ["SETEX", key(), self.one("100", "0", "x"), self.value()],
-            lambda: ["PSETEX", key(), self.one("100000", "-1"), self.value()],
-            lambda: ["GETSET", key(), self.value()],
-            lambda: ["GETDEL", key()],
-            lambda: ["GETEX", key()] + self.maybe(*self.expiry()),
-            lambda: ["MGET"] + [key() for _ in range(self.random.randint(1, 5))],
-            lambda: [self.one("MSET", "MSETNX")]
-            + [w for _ in range(self.random.randint(1, 3)) for w in (key(), self.value())],
-            lambda: ["APPEND", key(), self.value()],
-            lambda: ["STRLEN", key()],
-            lambda: [self.one("GETRANGE", "SUBSTR"), key(), self.any_integer(), self.any_integer()],
-            lambda: ["SETRANGE", key(), self.offset(), self.value()],
-            lambda: [self.one("INCR", "DECR"), key()],
-            lambda: [self.one("INCRBY", "DECRBY"), key(), self.any_integer()],
-            lambda: ["INCRBYFLOAT", key(), self.number()],
-            lambda: ["SET", self.one("s1", "s2"), self.short()],
-            lambda: ["LCS", self.one(*SHORT), self.one(*SHORT)] + self.maybe(self.one("LEN", "IDX"))
-            + self.maybe("MINMATCHLEN", self.integer()) + self.maybe("WITHMATCHLEN"),
-            lambda: ["SETBIT", key(), self.offset(), self.one("0", "1", "1", "2")],
-            lambda: ["GETBIT", key(), self.offset()],
-            lambda: ["BITCOUNT", key()] + self.bit_range(),
-            lambda: ["BITPOS", key(), self.one("0", "1")] + self.bit_range(),
-            lambda: ["BITPOS", key(), self.one("0", "1"), self.integer()],
-            lambda: ["BITOP", self.one("AND", "OR", "XOR", "NOT", "NO"), key()]
-            + [key() for _ in range(self.random.randint(1, 3))],
-            lambda: [self.one("BITFIELD", "BITFIELD", "BITFIELD_RO"), key()] + self.fields(),
-            lambda: [self.one("DEL", "UNLINK", "EXISTS", "TOUCH"), key(), key()],
-            lambda: [self.one("TYPE", "PERSIST", "PERSIST"), key()],
-            lambda: [self.one("RENAME", "RENAMENX"), key(), key()],
-            lambda: ["COPY", key(), key()] + self.maybe("REPLACE"),
-            lambda: [self.one("EXPIREAT", "PEXPIREAT"), key(),
-                     self.one("9999999990", "1", "x", "0")]
-            + self.maybe(self.one("NX", "XX", "GT", "LT", "FOO")),
-        ])()
-
-
-def as_bytes(command):
-    return [arg if isinstance(arg, bytes) else arg.encode() for arg in command]
-
-
-def show(command):
-    return " ".join(repr(arg)[1:] if len(arg) < 60 else "<%d bytes>" % len(arg) for arg in command)
+    def run(self, n):
+        self.both([["FLUSHALL"]])
+        for left in reversed(range(max(n // BATCH, 1))):
+            drawn = [self.words.command() for _ in range(BATCH)]
+            self.both([one for some in drawn for one in (some if isinstance(some, tuple) else [some])])
+            if left % BATCHES_BETWEEN_DUMPS == 0:
+                self.compare_contents()
+                self.cross_dumps()
+                for key in self.words.KEYS if self.words.SCAN else []:
+                    self.expect_same(f"the scan of {key}", self.scan(self.ours, key), self.scan(self.theirs, key))
 
 
 def main():
-    ports = [int(a) for a in sys.argv[1:3]]
-    n = int(sys.argv[3]) if len(sys.argv) > 3 else 20000
-    seed = int(sys.argv[4]) if len(sys.argv) > 4 else random.randrange(10**6)
-    words, history = Words(seed), []
-    clients = [Client(port) for port in ports]
-    for client in clients:
-        client.send([[b"FLUSHALL"]])
-        client.reply()
-    for done in range(0, n, BATCH):
-        batch = [as_bytes(words.command()) for _ in range(BATCH)]
-        for client in clients:
-            client.send(batch)
-        differs = None
-        for command in batch:
-            ours, theirs = clients[0].reply(), clients[1].reply()
-            if differs is None:
-                history.append(command)
-                if ours != theirs:
-                    differs = (ours, theirs)
-        if differs:
-            print("seed %d: after %d commands" % (seed, len(history)))
-            for command in history[-12:]:
-                print("   ", show(command))
-            print("LoomCache:", differs[0][:500], "\nRedis:    ", differs[1][:500])
-            return 1
-    print("%d commands, the same replies (seed %d)" % (len(history), seed))
-    return 0
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("ports", type=int, nargs=2)
+    parser.add_argument("--types", default=",".join(TYPES))
+    parser.add_argument("--commands", type=int, default=20000)
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6))
+    parser.add_argument("--resp", type=int, choices=(2, 3))
+    args, failed = parser.parse_args(), 0
+    for name in args.types.split(","):
+        for resp in [args.resp] if args.resp else (2, 3):
+            with Comparison(*args.ports, name, args.seed + (0 if args.resp else resp), resp) as comparison:
+                try:
+                    comparison.run(args.commands)
+                    print(f"{comparison.title}: {len(comparison.history)} commands, the same replies")
+                except Differs as difference:
+                    print(difference)
+                    failed = 1
+    return failed
 
 
 if __name__ == "__main__":

@@ -1,0 +1,76 @@
+"""Random commands of every type are answered as a real Valkey answers them (compare_redis.py)."""
+import random
+
+from compare_redis import TYPES, Comparison
+from kit import valkey
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.runner import lasting, long
+from kit.until import until
+
+
+def volatile(scene, n, seed):
+    node, peer = scene.node(), valkey.start(scene)
+    for name in TYPES:
+        for resp in (2, 3):
+            with Comparison(node.port, peer, name, seed + resp, resp) as comparison:
+                comparison.run(n)
+
+
+def durable(scene, n, seed):
+    """What was compared is there again: out of the log, and out of a snapshot."""
+    life, peer = Durable(scene, persistence__sync="never"), valkey.start(scene)
+    life.start()
+    for name in TYPES:
+        with Comparison(life.node.port, peer, name, seed, 3) as comparison:
+            comparison.run(n)
+            for _ in ("log", "snapshot"):
+                life.stop()
+                comparison.go_on_at(life.start().port)
+                comparison.compare_contents()
+                assert comparison.ours.ask("SAVE") == b"+OK\r\n"
+
+
+def clustered(scene, n, seed):
+    """Through a node that does not lead, which forwards; and each of the three has the same."""
+    cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="2s", cluster__wait="15s")
+    leader, peer = cluster.start_all().calm().status(0)["leaders"][0], valkey.start(scene)
+    follower = next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
+
+    def digest(node):
+        with node.wire() as wire:
+            return wire.ask("DEBUG", "DIGEST")
+    for i, name in enumerate(TYPES):
+        with Comparison(follower.port, peer, name, seed, 2 + i % 2) as comparison:
+            comparison.run(n)
+            until(lambda: len({digest(node) for node in cluster.nodes}) == 1, f"equal replicas of {name}")
+
+
+@lasting(180)
+def test_volatile(scene):
+    volatile(scene, 1000, 0)
+
+
+@lasting(180)
+def test_durable(scene):
+    durable(scene, 500, 10)
+
+
+@lasting(180)
+def test_clustered(scene):
+    clustered(scene, 500, 20)
+
+
+@long
+def test_volatile_at_length(scene):
+    volatile(scene, 50_000, random.randrange(10**6))
+
+
+@long
+def test_durable_at_length(scene):
+    durable(scene, 30_000, random.randrange(10**6))
+
+
+@long
+def test_clustered_at_length(scene):
+    clustered(scene, 20_000, random.randrange(10**6))
