@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/store/waiter.h"
 
 #define HEAD_BYTES 21
 #define ELEMENT_MIN_BYTES 6 /* $0 CRLF CRLF */
@@ -26,6 +27,7 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     uint32_t argc = wait->argc != 0 ? wait->argc : call->argc;
     char head[HEAD_BYTES];
 
+    waiters_expect(call->store);
     put_number(head, wait->timeout_ms, 8);
     put_number(head + 8, wait->line, 8);
     put_number(head + 16, wait->n_keys, 4);

@@ -4,6 +4,13 @@
 #include "core/store/store_private.h"
 #include "core/store/types.h"
 
+void waiters_expect(struct store *store)
+{
+    if (!waiters_expected(store)) METRIC_SET(store->had_waiters, true);
+}
+
+bool waiters_expected(const struct store *store) { return METRIC_READ(store->had_waiters); }
+
 void waiters_wake(const struct watch *watch, const struct loom_type *holds)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)

@@ -35,4 +35,9 @@ int waiter_add(struct waiter *waiter, const struct store_key *key);
 /* waiter_remove - the next of its line is woken if the key holds something for it. */
 void waiter_remove(struct waiter *waiter);
 
+/* waiters_expect - a command has said that it waits; its client may be another node's.
+ * waiters_expected - has that ever happened?  [any-thread] */
+void waiters_expect(struct store *store);
+bool waiters_expected(const struct store *store);
+
 #endif

@@ -4,8 +4,9 @@
 #include "core/base/random.h"
 #include "core/replica/check/check.h"
 #include "core/replica/group/member.h"
+#include "core/store/waiter.h"
 
-enum { READ_ASK = 1, READ_INDEX = 2 };
+enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
 
 #define READS_MAX 4096u /* that wait; more are forwarded */
 #define READ_BYTES_MAX (64u << 10)
@@ -207,26 +208,33 @@ static bool has_index(const struct group *group)
 
 /* The answer says what the leader's next heartbeat would, up to a heartbeat's time
  * later: so the engine gets it as one, once that entry is durable here. */
-void follower_commit(struct group *group)
+static void commit_entry(struct group *group, uint64_t index, uint64_t index_term)
 {
     const struct member *m = group->member;
-    const struct follower *f = &m->follower;
     const struct adapter_message heartbeat = {
         .kind = ADAPTER_APPEND,
         .peer = adapter_leader(group->adapter),
-        .term = f->term,
-        .append = {.prev_index = f->index, .prev_term = f->index_term, .commit = f->index}};
+        .term = adapter_term(group->adapter),
+        .append = {.prev_index = index, .prev_term = index_term, .commit = index}};
     struct adapter_update update;
     struct error error;
     int rc;
 
-    if (!has_index(group) || group->commit >= f->index) return;
-    if (adapter_persisted_index(group->adapter) < f->index || !cache_has(&m->cache, f->index) ||
-        cache_at(&m->cache, f->index)->term != f->index_term)
+    if (adapter_persisted_index(group->adapter) < index || !cache_has(&m->cache, index) ||
+        cache_at(&m->cache, index)->term != index_term)
         return;
     rc = adapter_receive(group->adapter, &heartbeat, clock_boot_ms(), &update, &error);
     if (rc == 0) member_handle_ready(group, &update);
     else if (rc != LOOM_E_INVALID) replica_broken(group->replica, &error);
+}
+
+void follower_commit(struct group *group)
+{
+    const struct follower *f = &group->member->follower;
+
+    if (has_index(group) && group->commit < f->index) commit_entry(group, f->index, f->index_term);
+    if (group->commit < f->told_index && follows_in(group, f->told_term))
+        commit_entry(group, f->told_index, f->told_term);
 }
 
 void follower_run(struct submit_queue *queue, struct group *group)
@@ -257,6 +265,18 @@ static void index_heard(struct submit_queue *queue, struct group *group, uint64_
     member_advance(queue, group);
 }
 
+static void commit_heard(struct submit_queue *queue, struct group *group, uint64_t index,
+                         struct unpack *u)
+{
+    struct follower *f = &group->member->follower;
+    uint64_t term = unpack_u64(u);
+
+    if (u->bad || index <= f->told_index) return;
+    f->told_index = index;
+    f->told_term = term;
+    member_advance(queue, group);
+}
+
 /* ---- the leader's part ----------------------------------------------------------------------- */
 
 void follower_answer(const struct group *group, struct peer *peer, uint64_t number,
@@ -273,6 +293,27 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
     pack_u64(&p, unix_ms);
     peer_tell(peer, LINK_READ, packed(&p));
     cluster_wake(group->replica->cluster);
+}
+
+void follower_tell_commit(struct group *group)
+{
+    struct cluster *c = group->replica->cluster;
+    struct follower *f = &group->member->follower;
+    char at[24];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (!waiters_expected(group->replica->store) || group->applied != group->last_index ||
+        group->applied == f->told_index || group->member->metadata || !member_leads(group) ||
+        !protocol_in_force(c, PROTOCOL_2))
+        return;
+    f->told_index = group->applied;
+    pack_u8(&p, READ_COMMIT);
+    pack_u16(&p, group->index);
+    pack_u64(&p, group->applied);
+    pack_u64(&p, group->applied_term);
+    for (uint32_t i = 0; i < group->member->voters.n_others; i++)
+        peer_tell(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
+    cluster_wake(c);
 }
 
 static void ask_heard(struct submit_queue *queue, struct group *group, struct peer *peer,
@@ -308,13 +349,14 @@ int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, s
     uint16_t i = unpack_u16(&u);
     uint64_t number = unpack_u64(&u);
 
-    if (i >= c->replica->n_groups || (what != READ_ASK && what != READ_INDEX)) u.bad = true;
+    if (i >= c->replica->n_groups || what < READ_ASK || what > READ_COMMIT) u.bad = true;
     if (!u.bad) {
         struct group *group = cluster_group_at(c, i);
 
         pthread_mutex_lock(&group->lock);
         if (what == READ_ASK) ask_heard(c->queue, group, peer, number, &u);
-        else index_heard(c->queue, group, number, &u);
+        else if (what == READ_INDEX) index_heard(c->queue, group, number, &u);
+        else commit_heard(c->queue, group, number, &u);
         pthread_mutex_unlock(&group->lock);
     }
     if (what == READ_ASK) hits_heard(c->queue, &u);

@@ -36,12 +36,13 @@ struct follower { /* zeroed is empty */
     uint64_t number, asked_ms;              /* of the question */
     uint64_t index, index_term, unix_ms;    /* its answer; index 0: none yet */
     uint64_t pause_until_ms;                /* one took too long: all reads are forwarded */
+    uint64_t told_index, told_term; /* the newest commit that the leader has told, unasked */
 };
 
 /* follower_sort - these requests are about to be forwarded to the leader of a term.  Reads that can
  * be answered here stay; returns what is to be forwarded, in its order. */
 struct request *follower_sort(struct group *group, uint64_t term, struct request *requests);
-/* follower_commit - what the leader's answer says is committed.  follower_run - the reads for which
+/* follower_commit - what the leader has said is committed.  follower_run - the reads for which
  * that is applied. */
 void follower_commit(struct group *group);
 void follower_run(struct submit_queue *queue, struct group *group);
@@ -56,5 +57,9 @@ int follower_heard(struct cluster *c, struct peer *peer, struct slice payload,
 /* follower_answer - at the leader: a question has been confirmed. */
 void follower_answer(const struct group *group, struct peer *peer, uint64_t number,
                      uint64_t unix_ms);
+
+/* follower_tell_commit - at the leader, when it has applied all that it has: members would learn of
+ * that with the next heartbeat, and their blocked clients wait for it. */
+void follower_tell_commit(struct group *group);
 
 #endif

@@ -198,6 +198,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
         apply_committed(queue, group);
         reads_run(queue, group);
         follower_run(queue, group);
+        follower_tell_commit(group);
     }
     /* Parked reads have a deadline; a leader that cannot commit in its term would keep them for
      * ever.  Those behind changes of their own client wait until the outcome of these is known. */
