@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "core/command/command.h"
+#include "core/command/door.h"
 #include "core/replica/state/dedup.h"
 #include "tests/sim/sim.h"
 
@@ -31,6 +32,7 @@ static void register_commands(void)
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
+    for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i]);
 }
 
 static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_result *r)

@@ -13,77 +13,59 @@
 
 #define THINK_US 60000
 
-/* @ a key, $ a value, # a small number, % a database, ~ a time soon in ms, ! in seconds, & what DUMP said last,
- * ^ the counter as it was seen, plus 1, ? a key of this plan alone */
-static const char *const patterns[] = {"GET @",
-                                       "SET @ $",
-                                       "SET @ $ PX #1",
-                                       "SET @ $ NX PXAT ~",
-                                       "SET @ $ XX GET KEEPTTL",
-                                       "APPEND @ $",
-                                       "GETDEL @",
-                                       "GETEX @ PX #1",
-                                       "GETRANGE @ 0 #",
-                                       "GETSET @ $",
-                                       "LCS @ @ LEN",
-                                       "MGET @ @",
-                                       "MSET @ $ @ $",
-                                       "MSETNX @ $ @ $",
-                                       "PSETEX @ #1 $",
-                                       "SETEX @ 1 $",
-                                       "SETNX @ $",
-                                       "SETRANGE @ # $",
-                                       "STRLEN @",
-                                       "SUBSTR @ 0 #",
-                                       "DECR @",
-                                       "DECRBY @ #",
-                                       "INCR @",
-                                       "INCRBY @ #",
-                                       "INCRBYFLOAT @ #.5",
-                                       "BITCOUNT @",
-                                       "BITFIELD @ INCRBY u8 # #",
-                                       "BITFIELD_RO @ GET u8 #",
-                                       "BITOP XOR @ @ @",
-                                       "BITPOS @ 1",
-                                       "GETBIT @ #",
-                                       "SETBIT @ #99 1",
-                                       "DEL @ @",
-                                       "UNLINK @",
-                                       "EXISTS @ @",
-                                       "TOUCH @",
-                                       "TYPE @",
-                                       "RENAME @ @",
-                                       "RENAMENX @ @",
-                                       "COPY @ @ DB % REPLACE",
-                                       "MOVE @ %",
-                                       "SELECT %",
-                                       "SWAPDB 1 2",
-                                       "FLUSHDB",
-                                       "FLUSHALL",
-                                       "EXPIRE @ 1",
-                                       "PEXPIRE @ #",
-                                       "EXPIREAT @ !",
-                                       "PEXPIREAT @ ~",
-                                       "PERSIST @",
-                                       "TTL @",
-                                       "PTTL @",
-                                       "EXPIRETIME @",
-                                       "PEXPIRETIME @",
-                                       "SCAN 0 COUNT #",
-                                       "KEYS *",
-                                       "RANDOMKEY",
-                                       "DBSIZE",
-                                       "DUMP @",
-                                       "RESTORE @ 0 & REPLACE",
-                                       "OBJECT ENCODING @",
-                                       "OBJECT REFCOUNT @",
-                                       "OBJECT FREQ @",
-                                       "OBJECT IDLETIME @",
-                                       "MEMORY USAGE @",
-                                       "LOOM.ONCE # INCR @",
-                                       "WATCH @",
-                                       "UNWATCH"};
-#define N_PATTERNS (sizeof patterns / sizeof patterns[0])
+/* @ a key, $ a value, _ one of which three make a collection a tree, # a small number, % a database, ~ a time soon in
+ * ms, ! in seconds, & what DUMP said last, ^ the counter as it was seen, plus 1, ? a key of this plan alone.
+ * The letter behind a key keeps the types apart. */
+/* clang-format off */
+static const char *const strings[] = {
+    "GET @", "SET @ $", "SET @ $ PX #1", "SET @ $ NX PXAT ~", "SET @ $ XX GET KEEPTTL", "APPEND @ $", "GETDEL @",
+    "GETEX @ PX #1", "GETRANGE @ 0 #", "GETSET @ $", "LCS @ @ LEN", "MGET @ @", "MSET @ $ @ $", "MSETNX @ $ @ $",
+    "PSETEX @ #1 $", "SETEX @ 1 $", "SETNX @ $", "SETRANGE @ # $", "STRLEN @", "SUBSTR @ 0 #", "DECR @", "DECRBY @ #",
+    "INCR @", "INCRBY @ #", "INCRBYFLOAT @ #.5", "BITCOUNT @", "BITFIELD @ INCRBY u8 # #", "BITFIELD_RO @ GET u8 #",
+    "BITOP XOR @ @ @", "BITPOS @ 1", "GETBIT @ #", "SETBIT @ #99 1", "DEL @ @", "UNLINK @", "EXISTS @ @", "TOUCH @",
+    "TYPE @", "RENAME @ @", "RENAMENX @ @", "COPY @ @ DB % REPLACE", "MOVE @ %", "SELECT %", "SWAPDB 1 2", "FLUSHDB",
+    "FLUSHALL", "EXPIRE @ 1", "PEXPIRE @ #", "EXPIREAT @ !", "PEXPIREAT @ ~", "PERSIST @", "TTL @", "PTTL @",
+    "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE", "DUMP @",
+    "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
+    "MEMORY USAGE @", "LOOM.ONCE # INCR @", "WATCH @", "UNWATCH", NULL};
+static const char *const hashes[] = {
+    "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
+    "HDEL @h # #", "HGETDEL @h FIELDS 1 #", "HLEN @h", "HSTRLEN @h #", "HEXISTS @h #", "HKEYS @h", "HVALS @h",
+    "HGETALL @h", "HINCRBY @h # #", "HINCRBYFLOAT @h # #.5", "HRANDFIELD @h -#", "HSCAN @h 0", "COPY @h @h REPLACE",
+    "PEXPIRE @h #1", "RENAME @h @", "DUMP @h", NULL};
+static const char *const lists[] = {
+    "LPUSH @l $ #", "RPUSH @l _ #", "RPUSH @l _ _", "LPUSHX @l $", "RPUSHX @l $", "LPOP @l", "RPOP @l 2", "LLEN @l",
+    "LINDEX @l #", "LRANGE @l 0 #", "LSET @l 0 $", "LINSERT @l BEFORE # $", "LREM @l 0 #", "LTRIM @l 1 #",
+    "LPOS @l #", "LMOVE @l @l LEFT RIGHT", "RPOPLPUSH @l @l", "LMPOP 2 @l @l LEFT", "BLPOP @l @l 1", "BRPOP @l 1",
+    "BLMOVE @l @l LEFT LEFT 1", "BRPOPLPUSH @l @l 1", "BLMPOP 1 1 @l RIGHT", "COPY @l @l REPLACE", "MOVE @l %", NULL};
+static const char *const sets[] = {
+    "SADD @s # # #", "SADD @s _ $ #", "SADD @s _ _", "SREM @s #", "SCARD @s", "SISMEMBER @s #", "SMISMEMBER @s # #",
+    "SMEMBERS @s", "SPOP @s", "SPOP @s 2", "SRANDMEMBER @s #", "SMOVE @s @s #", "SINTER @s @s", "SUNION @s @s",
+    "SDIFF @s @s", "SINTERCARD 2 @s @s", "SINTERSTORE @s @s @s", "SUNIONSTORE @s @s @s", "SDIFFSTORE @s @s @s",
+    "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", NULL};
+static const char *const sorted_sets[] = {
+    "ZADD @z # # #.5 $", "ZADD @z # _ # _", "ZADD @z GT CH # _", "ZINCRBY @z # #", "ZREM @z #", "ZCARD @z",
+    "ZSCORE @z #", "ZMSCORE @z # #", "ZRANK @z #", "ZREVRANK @z #", "ZCOUNT @z 0 #", "ZLEXCOUNT @z - +",
+    "ZRANGE @z 0 #", "ZREVRANGE @z 0 #", "ZRANGEBYSCORE @z 0 #", "ZREVRANGEBYSCORE @z # 0", "ZRANGEBYLEX @z - +",
+    "ZREVRANGEBYLEX @z + -", "ZRANGESTORE @z @z 0 #", "ZRANGESTORE @z @z [# + BYLEX", "ZREMRANGEBYRANK @z # -1",
+    "ZREMRANGEBYSCORE @z # +inf", "ZREMRANGEBYLEX @z [# +", "ZPOPMIN @z", "ZPOPMAX @z 2", "ZMPOP 2 @z @z MIN",
+    "BZPOPMIN @z 1", "BZPOPMAX @z @z 1", "BZMPOP 1 1 @z MAX", "ZRANDMEMBER @z #", "ZSCAN @z 0", "ZUNION 2 @z @s",
+    "ZINTER 2 @z @z", "ZDIFF 2 @z @z", "ZINTERCARD 2 @z @z", "ZUNIONSTORE @z 2 @z @s", "ZINTERSTORE @z 2 @z @z",
+    "ZDIFFSTORE @z 2 @z @z", "GEOADD @z # # #", "GEOPOS @z #", "GEODIST @z # #", "GEOHASH @z #",
+    "GEOSEARCH @z FROMLONLAT # # BYRADIUS #00 km", "GEOSEARCHSTORE @z @z FROMLONLAT # # BYBOX #00 #00 km",
+    "GEORADIUS @z # # #00 km STORE @z", "GEORADIUS_RO @z # # # km", "GEORADIUSBYMEMBER @z # #00 km",
+    "GEORADIUSBYMEMBER_RO @z # # km", NULL};
+static const char *const streams[] = {
+    "XADD @x * f $", "XADD @x * f _", "XADD @x MAXLEN # * f _ g _", "XLEN @x", "XRANGE @x - +", "XREVRANGE @x + -",
+    "XDEL @x ~-0", "XTRIM @x MAXLEN #", "XSETID @x ~-5", "XREAD STREAMS @x 0", "XREAD BLOCK 1 STREAMS @x ~",
+    "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP DELCONSUMER @x g% c%",
+    "XGROUP SETID @x g% 0", "XREADGROUP GROUP g% c% COUNT 2 BLOCK 1 STREAMS @x >",
+    "XREADGROUP GROUP g% c% STREAMS @x 0", "XACK @x g% ~-0", "XPENDING @x g%", "XCLAIM @x g% c% # ~-0 FORCE",
+    "XAUTOCLAIM @x g% c% # 0", "XINFO STREAM @x FULL", "COPY @x @x REPLACE", NULL};
+/* clang-format on */
+static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams};
+#define N_TABLES (sizeof tables / sizeof tables[0])
+#define LONG_VALUE_BYTES 1500
 
 static void mixer_later(struct sim_node *node, uint64_t within_us)
 {
@@ -93,8 +75,9 @@ static void mixer_later(struct sim_node *node, uint64_t within_us)
 
 static bool has_pattern(const char *name)
 {
-    for (size_t i = 0; i < N_PATTERNS; i++)
-        if (strcspn(patterns[i], " ") == strlen(name) && strncasecmp(patterns[i], name, strlen(name)) == 0) return true;
+    for (size_t i = 0; i < N_TABLES; i++)
+        for (const char *const *at = tables[i]; *at != NULL; at++)
+            if (strcspn(*at, " ") == strlen(name) && strncasecmp(*at, name, strlen(name)) == 0) return true;
     return false;
 }
 
@@ -118,9 +101,13 @@ void mixer_stop(struct sim_node *node)
 
 /* ---- what is sent ---------------------------------------------------------------------------- */
 
-static const char *any_pattern(struct sim *sim)
+static const char *any_pattern(struct sim *sim, const char *const *table)
 {
-    const char *pattern = patterns[sim_below(sim, N_PATTERNS)];
+    size_t n = 0;
+
+    while (table[n] != NULL) n++;
+    /* The first few of a type's table are those that make its values. */
+    const char *pattern = table[sim_below(sim, table != strings && sim_below(sim, 3) == 0 ? 3 : n)];
 
     if (strcmp(pattern, "FLUSHALL") != 0) return pattern;
     /* Where nothing is evicted the history of database 0 is checked; elsewhere the store must get full. */
@@ -144,10 +131,13 @@ static void mixer_plan(struct sim *sim, struct sim_mixer *m)
         for (; m->n < sizeof count / sizeof count[0]; m->n++) m->plan[m->n] = (m->counts ? count : own)[m->n];
         return;
     }
+    /* A seed has strings and one other type: its few commands are not spread over all of them. */
+    const char *const *table = tables[sim_below(sim, 3) == 0 ? 0 : 1 + sim->setup.seed % (N_TABLES - 1)];
+
     m->plan[m->n++] = "SELECT %";
     if (dice == 1) m->plan[m->n++] = "WATCH @ @";
     if (dice <= 2) m->plan[m->n++] = "MULTI";
-    for (int i = 0; i < 3; i++) m->plan[m->n++] = any_pattern(sim);
+    for (int i = 0; i < 3; i++) m->plan[m->n++] = any_pattern(sim, table);
     if (dice <= 2) m->plan[m->n++] = sim_below(sim, 10) == 0 ? "DISCARD" : "EXEC";
 }
 
@@ -162,6 +152,8 @@ static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *p
 
         if (*pattern == '@') at += sprintf(at, sim->setup.n_groups > 1 ? "{%c}%u" : "%c%u", m->tag, n % 3);
         else if (*pattern == '$') at += sprintf(at, "%0*u", n < 4 && sim->setup.chunk_bytes == 0 ? 90 : 1, n);
+        else if (*pattern == '_' && pattern[-1] == ' ')
+            at += sprintf(at, "%0*u", sim->setup.chunk_bytes == 0 ? LONG_VALUE_BYTES : 1, n);
         else if (*pattern == '#') at += sprintf(at, "%u", n + 1);
         else if (*pattern == '%') at += sprintf(at, "%u", 1 + n % 2);
         else if (*pattern == '~') at += sprintf(at, "%llu", now_ms + n * 10);
@@ -183,7 +175,7 @@ static void mixer_hears(struct sim_node *node)
     char said[sizeof m->dump] = "";
     size_t bytes = node->reply.bytes - node->reply.start;
 
-    memcpy(said, node->reply.at + node->reply.start, bytes < sizeof said ? bytes : sizeof said - 1);
+    if (bytes > 0) memcpy(said, node->reply.at + node->reply.start, bytes < sizeof said ? bytes : sizeof said - 1);
     if (strstr(said, "ERR the leader") != NULL) sim_wrong(sim, "%s: %s: %s", node->name, pattern, said);
     if (strcmp(pattern, "DUMP @") == 0 && said[0] == '$' && said[1] != '-' && reply_waiting(&node->reply) < 32) {
         m->dump_bytes = (size_t)atoi(said + 1);
@@ -226,11 +218,18 @@ static enum execute_way mixer_propose(void *arg, struct call *call, const struct
     return way;
 }
 
+/* Waiting is a matter of connections, which are not simulated: the plan goes on. */
+static bool mixer_block(void *arg, struct call *call, size_t offset)
+{
+    (void)arg, (void)call, (void)offset;
+    return true;
+}
+
 void mixer_event(struct sim_node *node)
 {
     struct sim_mixer *m = &node->mixer;
     struct slice argv[12];
-    char line[400];
+    char line[400 + 2 * LONG_VALUE_BYTES];
 
     if (node->paused) {
         mixer_later(node, THINK_US);
@@ -243,7 +242,7 @@ void mixer_event(struct sim_node *node)
     for (uint32_t i = 0; i < item.argc; i++)
         if (slice_is(argv[i], "&")) argv[i] = slice_of(m->dump, m->dump_bytes);
     reply_begin(&node->reply, 2, 0);
-    node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .arg = node};
+    node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .block = mixer_block, .arg = node};
     execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);
     node->executor.hooks = (struct execute_hooks){0};
     if (m->request == NULL) mixer_hears(node);

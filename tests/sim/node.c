@@ -62,7 +62,7 @@ void node_init(struct sim *sim, uint32_t index)
     mkdir(node->dir, 0700);
 }
 
-void node_free(struct sim_node *node)
+void node_forget(struct sim_node *node)
 {
     if (node->up) node_stop(node, false);
     disk_sim_free(node->disk);

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "core/replica/group/member.h"
+#include "core/store/object.h"
+#include "core/store/types.h"
 #include "tests/sim/sim_private.h"
 
 #define REMEMBERED 4096u /* indexes of each group */
@@ -21,11 +23,10 @@ static void sum_entry(void *arg, loom_entry *e)
 {
     struct summing *s = arg;
     uint8_t db = store_db_logical(s->p->store, loom_entry_db(e));
-    struct value_view view;
+    uint64_t hash = hash_key(loom_entry_key(e), e->key_bytes, db, loom_entry_expires_ms(e));
 
-    if (value_read(s->p, e, &view) != 0) return;
-    s->sum += hash_key(view.at, view.bytes, 0, hash_key(loom_entry_key(e), e->key_bytes, db, loom_entry_expires_ms(e)));
-    value_release(&view);
+    if (value_hash(s->p, e, hash, &hash) == 0) s->sum += hash;
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) s->sum += object_of(s->p, e)->generation;
 }
 
 /* digest_of_dedup - what is remembered of LOOM.ONCE, however it lies in its chunks. */

@@ -403,7 +403,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     run(sim);
     if (ret->wrong[0] == 0) clients_check(sim);
     ret->now_ms = (sim->now_us - SIM_START_US) / 1000;
-    for (uint32_t i = 0; i < setup->n_nodes; i++) node_free(&sim->nodes[i]);
+    for (uint32_t i = 0; i < setup->n_nodes; i++) node_forget(&sim->nodes[i]);
     if (ret->expired == 0 || (ret->evicted == 0) != (setup->max_items == 0))
         sim_wrong(sim, "%llu keys have expired, %llu were evicted: that is no test", (unsigned long long)ret->expired,
                   (unsigned long long)ret->evicted);

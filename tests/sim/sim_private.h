@@ -125,7 +125,7 @@ void sim_note(struct sim *sim, uint64_t a, uint64_t b); /* into the digest */
 
 /* node.c */
 void node_init(struct sim *sim, uint32_t index);
-void node_free(struct sim_node *node);
+void node_forget(struct sim_node *node);
 void node_start(struct sim_node *node);
 void node_turn(struct sim_node *node);
 void node_turn_soon(struct sim_node *node, uint64_t delay_us);
