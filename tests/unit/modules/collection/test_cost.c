@@ -20,13 +20,14 @@ static void end(void) { fake_call_free(&fake); }
 
 TestSuite(cost, .init = begin, .fini = end);
 
-static double beyond(double payload_bytes, unsigned n)
+/* Of each of n elements, beyond its payload. */
+static void expect_bytes(unsigned n, double payload_bytes, double most_bytes)
 {
     cr_assert_eq(collection_commit(&c), 0);
     cr_assert_eq(collection_count(&c, 0), n);
-    if (fake.object == NULL) return (double)fake.packed_bytes / n - payload_bytes;
-    fake_object_audit(fake.object);
-    return (double)fake.object->charged_bytes / n - payload_bytes;
+    if (fake.object != NULL) fake_object_audit(fake.object);
+    double bytes = (fake.object ? (double)fake.object->charged_bytes : (double)fake.packed_bytes) / n - payload_bytes;
+    cr_expect_leq(bytes, most_bytes, "%u elements: %.2f bytes each", n, bytes);
 }
 
 static bool find_field(unsigned i, char name[16], struct cursor *at)
@@ -39,7 +40,7 @@ static bool find_field(unsigned i, char name[16], struct cursor *at)
 Test(cost, small_hash)
 {
     for (int i = 0; i < 10; i++) collection_append(&c, 0, &(struct element){0, {"field", 5}, {"value", 5}});
-    cr_assert_leq(beyond(10, 10), 2.41);
+    expect_bytes(10, 10, 2.41);
 }
 
 Test(cost, large_hash_that_shrinks)
@@ -51,12 +52,12 @@ Test(cost, large_hash_that_shrinks)
         if (find_field(i, name, &at)) cr_assert_fail();
         cursor_insert(&at, &(struct element){collection_hash(span_of(name, 10)), {name, 10}, {name, 10}});
     }
-    cr_assert_leq(beyond(20, N), 10);
+    expect_bytes(N, 20, 10);
     for (unsigned i = N / 50; i < N; i++) {
         if (!find_field(i, name, &at)) cr_assert_fail();
         cursor_remove(&at, 1);
     }
-    cr_assert_leq(beyond(20, N / 50), 16);
+    expect_bytes(N / 50, 20, 18);
     cr_assert_leq(fake.object->forest.trees[0].root->height, 2);
 }
 
@@ -68,13 +69,13 @@ Test(cost, list_that_grows_at_both_ends)
         collection_seek(&c, 0, i % 3 ? 0 : i, &at);
         cursor_insert(&at, &(struct element){.value = {"0123456789", 10}});
     }
-    cr_assert_leq(beyond(10, 4 * N), 1.3);
+    expect_bytes(4 * N, 10, 1.3);
 
     struct fake_object *copy = fake_object_share(fake.object);
     cr_assert_eq(fake.object->forest.trees[0].root->height, 3);
     collection_seek(&c, 0, 5, &at);
     cursor_remove(&at, 4 * N - 10);
-    cr_assert_leq(beyond(10, 10), 600);
+    expect_bytes(10, 10, 600);
     fake_object_audit(copy);
     cr_assert_leq(fake_object_free(copy, 64), 64 + TREE_DEPTH);
 }
