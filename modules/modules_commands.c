@@ -2,12 +2,10 @@
 #include "core/command/door.h"
 
 extern const struct loom_command_ops hashes_commands;
+extern const struct loom_command_ops hyperloglog_commands;
 extern const struct loom_command_ops lists_commands;
 extern const struct loom_command_ops sets_commands;
 
 const struct loom_command_ops *const modules_commands[] = {
-    &hashes_commands,
-    &lists_commands,
-    &sets_commands,
-    NULL,
+    &hashes_commands, &hyperloglog_commands, &lists_commands, &sets_commands, NULL,
 };
