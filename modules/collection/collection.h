@@ -105,6 +105,12 @@ int cursor_prepare_removal(struct cursor *cursor);
 /* collection_append - behind the last element. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);
 
+/* collection_draws - how many elements a count asks of n (HRANDFIELD, SRANDMEMBER), and in *ret_ranks
+ * which; NULL for a negative count, whose elements are drawn one by one and may repeat.  No data
+ * bound such a count, so more than COLLECTION_DRAWS are refused.  Or LOOM_E_*. */
+#define COLLECTION_DRAWS (1 << 24)
+int64_t collection_draws(struct loom_call *call, int64_t count, uint64_t n,
+                         const uint64_t **ret_ranks);
 /* collection_sample - k different ranks below n, 0 < k <= n, by loom_random(): ascending, in the
  * call's scratch.  NULL: the error has been written. */
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n);

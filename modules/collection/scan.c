@@ -115,10 +115,9 @@ static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct 
     else collection_find(c, shape->tree_sequence, scan->cursor, none, &names->from);
     uint64_t next = measure(scan, names, all);
     if (next != 0 || shape->number_sequence == 0) return next;
-    all = collection_count(c, shape->number_sequence) <= FEW_NUMBERS;
-    collection_find(c, shape->number_sequence, all ? 0 : order_of_cursor(scan->cursor), none,
-                    &numbers->from);
-    return measure(scan, numbers, all);
+    uint64_t order = all || scan->cursor == 0 ? 0 : order_of_cursor(scan->cursor);
+    collection_find(c, shape->number_sequence, order, none, &numbers->from);
+    return measure(scan, numbers, collection_count(c, shape->number_sequence) <= FEW_NUMBERS);
 }
 
 /* Returns how many replies it has written. */

@@ -3,7 +3,9 @@
 
 #include "modules/collection/argument.h"
 
-static void enter_leaf(struct cursor *cursor, struct node *leaf)
+#define COLD_ELEMENTS 4096 /* the two lowest levels of a larger tree are seldom in the cache */
+
+BLOCK_INLINE void enter_leaf(struct cursor *cursor, struct node *leaf)
 {
     static const char empty[BLOCK_HEAD_BYTES];
 
@@ -89,6 +91,14 @@ static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struc
     return low;
 }
 
+/* A bisection would wait for one line after the other.  This is most of a node of either kind. */
+BLOCK_INLINE void prefetch_node(const struct node *node)
+{
+#pragma GCC unroll 14
+    for (uintptr_t line = 0; line < 14; line++)
+        __builtin_prefetch((const void *)((uintptr_t)node + 64 * line));
+}
+
 void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct cursor *ret)
 {
     struct node *node = tree->root;
@@ -103,10 +113,8 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct 
         ret->turns[level] = (uint8_t)turn;
         rank += inner->branches[turn].rank - inner->branches[0].rank;
         node = inner->branches[turn].child;
+        if (tree->count >= COLD_ELEMENTS && depth - level <= 2) prefetch_node(node);
     }
-    if (depth > 0) /* the slots' lines come at once, not one after the other */
-        for (uintptr_t at = 64; at <= 192; at += 64)
-            __builtin_prefetch((const void *)((uintptr_t)node + at));
     ret->tree = tree;
     ret->depth = depth;
     enter_leaf(ret, node);

@@ -81,14 +81,14 @@ static void run_hvals(struct loom_call *call) { reply_all(call, VALUES); }
 static void reply_random(struct collection *hash, int64_t count, enum parts parts)
 {
     struct loom_call *call = hash->call;
-    uint64_t size = collection_count(hash, 0), n = (uint64_t)(count < 0 ? -count : count);
-    const uint64_t *ranks = NULL;
+    uint64_t size = collection_count(hash, 0);
+    const uint64_t *ranks;
     struct cursor at;
+    int64_t n = collection_draws(call, count, size, &ranks);
 
-    if (size == 0 || (count > 0 && n > size)) n = size;
-    if (count > 0 && n > 0 && (ranks = collection_sample(call, n, size)) == NULL) return;
-    loom_reply_array(call, parts == BOTH && !call->resp3 ? 2 * n : n);
-    for (uint64_t i = 0; i < n && !loom_reply_full(call); i++) {
+    if (n < 0) return;
+    loom_reply_array(call, (uint64_t)(parts == BOTH && !call->resp3 ? 2 * n : n));
+    for (int64_t i = 0; i < n && !loom_reply_full(call); i++) {
         collection_seek(hash, 0, ranks ? ranks[i] : loom_random(call) % size, &at);
         if (parts == BOTH && call->resp3) loom_reply_array(call, 2);
         reply_parts(call, &at.element, parts);

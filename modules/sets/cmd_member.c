@@ -136,11 +136,11 @@ static void run_srandmember(struct loom_call *call)
         reply_any(&set, &member);
         return;
     }
-    uint64_t size = set_size(&set), n = (uint64_t)(count < 0 ? -count : count);
-    if (size == 0 || (count > 0 && n > size)) n = size;
-    if (count > 0 && n > 0 && (ranks = collection_sample(call, n, size)) == NULL) return;
-    loom_reply_array(call, n);
-    for (uint64_t i = 0; i < n && !loom_reply_full(call); i++)
+    uint64_t size = set_size(&set);
+    int64_t n = collection_draws(call, count, size, &ranks);
+    if (n < 0) return;
+    loom_reply_array(call, (uint64_t)n);
+    for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
         reply_rank(&set, ranks ? ranks[i] : loom_random(call) % size, &member);
 }
 

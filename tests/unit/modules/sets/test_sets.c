@@ -32,6 +32,7 @@ Test(sets, moves_and_pops)
     STEPS({"SADD a x y", ":2"}, {"SET s x", "+OK"}, {"SMOVE a s x", WRONG_TYPE}, {"SMOVE none s x", ":0"},
           {"SMOVE s a x", WRONG_TYPE}, {"SMOVE a a x", ":1"}, {"SMOVE a b z", ":0"}, {"SMOVE a b x", ":1"},
           {"SRANDMEMBER a -2", "*2 y y"}, {"SRANDMEMBER a 2", "*1 y"}, {"SPOP a 0", "*0"}, {"SPOP a", "y"},
+          {"SRANDMEMBER b -9223372036854775807", "-ERR value is out of range"},
           {"SPOP a", "$-1"}, {"SPOP b 5", "*1 x"}, {"EXISTS a b", ":0"}, {"SPOP a 1 2", BAD_SYNTAX});
 }
 
