@@ -105,9 +105,9 @@ int cursor_prepare_removal(struct cursor *cursor);
 /* collection_append - behind the last element. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);
 
-/* collection_draws - how many elements a count asks of n (HRANDFIELD, SRANDMEMBER), and in *ret_ranks
- * which; NULL for a negative count, whose elements are drawn one by one and may repeat.  No data
- * bound such a count, so more than COLLECTION_DRAWS are refused.  Or LOOM_E_*. */
+/* collection_draws - how many elements a count asks of n (HRANDFIELD, SRANDMEMBER), or LOOM_E_*.
+ * *ret_ranks says which; NULL for a negative count, whose elements are drawn one by one and may
+ * repeat.  No data bound such a count, so more than COLLECTION_DRAWS are refused. */
 #define COLLECTION_DRAWS (1 << 24)
 int64_t collection_draws(struct loom_call *call, int64_t count, uint64_t n,
                          const uint64_t **ret_ranks);
