@@ -2,8 +2,9 @@
 #include "core/server/module.h"
 
 extern const struct module admin_module, observe_module, durable_module, cluster_module;
+extern const struct module pubsub_module;
 
 /* They start in this order and close in reverse: cluster stands on durable. */
 const struct module *const modules[] = {
-    &admin_module, &durable_module, &cluster_module, &observe_module, NULL,
+    &admin_module, &durable_module, &cluster_module, &pubsub_module, &observe_module, NULL,
 };

@@ -40,6 +40,8 @@ enum command_flag {
     COMMAND_EXPANDS = 1 << 20,     /* GROWS, perhaps by far more than its arguments hold */
     COMMAND_NORMALIZED = 1 << 21,  /* an argument may be rewritten on arrival: normalize.h */
     COMMAND_BLOCKS = 1 << 14,      /* its reply may be a notice: blocking.h */
+    COMMAND_SUBSCRIBED = 1 << 27,  /* allowed to a client of RESP2 that has subscriptions */
+    COMMAND_PUBLISHES = 1 << 28,   /* in a transaction it runs at apply, where that is answered */
     COMMAND_NO_SCRIPT = 1 << 15,   /* refused in a script */
     COMMAND_PROTOCOL_2 = 1 << 16   /* a cluster refuses it while a member may not know it */
 };

@@ -293,6 +293,14 @@ static bool checked(struct call *call)
         reply_error(call->reply, "NOAUTH Authentication required.");
         return false;
     }
+    if (__builtin_expect(session_only_listens(call->session), 0) &&
+        !(command->flags & COMMAND_SUBSCRIBED)) {
+        call_error(call,
+                   "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
+                   "RESET are allowed in this context",
+                   command->name);
+        return false;
+    }
     if (__builtin_expect(METRIC_READ(call->executor->loading), 0) &&
         !(command->flags & COMMAND_LOADING)) {
         reply_error(call->reply, "LOADING LoomCache is loading the dataset in memory");
@@ -309,7 +317,8 @@ static bool joins(const struct call *call)
     const struct command *command = call->command;
 
     return call->session->waiting == SESSION_REQUESTS && !session_in_multi(call->session) &&
-           command != NULL && (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
+           !session_only_listens(call->session) && command != NULL &&
+           (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_OWN_LOCKS)) &&
            (!(command->flags & COMMAND_GROWS) || store_can_write(call->store)) &&
            command_takes(command, call->argc);

@@ -30,6 +30,7 @@ static size_t introspect_flags(const struct command *row, const char *ret[INTROS
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         if (row->flags & all[i].flag) ret[n++] = all[i].word;
     if (row->key_groups != NULL) ret[n++] = "movablekeys";
+    if (strcmp(row->group, "pubsub") == 0) ret[n++] = "pubsub";
     return n;
 }
 

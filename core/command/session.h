@@ -6,6 +6,14 @@
 #include "core/command/command.h"
 
 struct transaction; /* MULTI's queue and WATCH's list; allocated when first needed */
+struct subscriber;  /* its subscriptions, and the messages that wait for it: a module's */
+
+enum session_subscription {
+    SESSION_CHANNELS,
+    SESSION_PATTERNS,
+    SESSION_SHARD_CHANNELS,
+    SESSION_SUBSCRIPTIONS
+};
 
 /* Commands of this session that are still on their way through the log. */
 enum session_waiting {
@@ -14,12 +22,15 @@ enum session_waiting {
     SESSION_HELD       /* some, and a command that must come after them: all that follows is held */
 };
 
-/* CLIENT LIST looks from other threads: id, transaction, db, proto and last_command are written
- * with METRIC_SET() once the session is in use, the names under the loop's lock. */
+/* CLIENT LIST looks from other threads: id, transaction, db, proto, last_command and
+ * n_subscriptions are written with METRIC_SET() once the session is in use, the names under the
+ * loop's lock. */
 struct session {
     uint64_t id;
     struct transaction *transaction;     /* NULL outside MULTI and WATCH */
     char *name, *lib_name, *lib_version; /* CLIENT SETNAME, SETINFO, from MEM_CONN; NULL: unset */
+    struct subscriber *subscriber;       /* NULL: it has had no subscription */
+    uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
     uint8_t db;
     uint8_t proto; /* 2 or 3 */
     bool authenticated;
@@ -33,6 +44,18 @@ struct session {
     uint8_t waiting;       /* enum session_waiting */
     uint16_t last_command; /* command_index(); UINT16_MAX: none yet */
 };
+
+static inline bool session_is_subscribed(const struct session *session)
+{
+    return (METRIC_READ(session->n_subscriptions[SESSION_CHANNELS]) |
+            METRIC_READ(session->n_subscriptions[SESSION_PATTERNS]) |
+            METRIC_READ(session->n_subscriptions[SESSION_SHARD_CHANNELS])) != 0;
+}
+/* session_only_listens - in RESP2 a subscriber could not tell most replies from messages. */
+static inline bool session_only_listens(const struct session *session)
+{
+    return session->subscriber != NULL && session->proto == 2 && session_is_subscribed(session);
+}
 
 void session_init(struct session *session, uint64_t id);
 void session_close(struct session *session); /* unwatches, frees */

@@ -12,6 +12,7 @@
 #include "core/store/versions.h"
 
 #define PRINT_ABSENT 0u
+#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES) /* others: run_side() */
 
 /* print_of - the key's partition is locked. */
 static uint64_t print_of(const struct call *exec, const struct store_key *key)
@@ -116,7 +117,7 @@ static int run_sides(struct call *exec, struct transaction *t)
 
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
         q->db = exec->session->db;
-        if (!(q->command->flags & (COMMAND_READ | COMMAND_WRITE))) rc = run_side(exec, t, q);
+        if (!(q->command->flags & RUN_AT_APPLY)) rc = run_side(exec, t, q);
     }
     return rc;
 }
@@ -263,7 +264,7 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     call.argv = inner.argv;
     call.command = command_resolve(inner.argc, inner.argv);
     if (call.command == NULL || inner.db >= STORE_DBS ||
-        !(call.command->flags & (whole ? COMMAND_READ | COMMAND_WRITE : COMMAND_WRITE))) {
+        !(call.command->flags & (whole ? RUN_AT_APPLY : COMMAND_WRITE))) {
         t->spoiled = true;
         rc = error_set(
             error, LOOM_E_CORRUPT, "%sa transaction with the unknown or impossible command '%.*s'",

@@ -149,6 +149,55 @@ void cluster_done(void *arg, struct request *request)
     else request_free(request); /* its client is gone */
 }
 
+/* ---- broadcasts ------------------------------------------------------------------------------ */
+
+void cluster_listen(struct cluster *c, enum broadcast_topic topic,
+                    int (*heard)(void *arg, struct slice payload), void *arg)
+{
+    c->listeners[topic] = (struct broadcast_listener){heard, arg};
+}
+
+uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const struct slice *parts,
+                           size_t n_parts)
+{
+    uint16_t stream = (uint16_t)(LINK_STREAM_BROADCAST + topic);
+    uint32_t n_dropped = 0;
+
+    if (!protocol_in_force(c, PROTOCOL_2)) return 0;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        struct peer *peer = &c->peers[i];
+
+        if (!peer_is_linked(peer) || METRIC_READ(peer->removed)) continue;
+        n_dropped +=
+            link_out_full(peer->out) || !peer_send(peer, LINK_BROADCAST, stream, parts, n_parts);
+    }
+    cluster_wake(c);
+    return n_dropped;
+}
+
+const char *cluster_broadcast_refusal(struct cluster *c)
+{
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return "CLUSTERDOWN the cluster has not formed yet";
+    if (cluster_is_removed(c)) return "CLUSTERDOWN " CLUSTER_REMOVED;
+    if (!protocol_in_force(c, PROTOCOL_2))
+        return "TRYAGAIN this command needs all nodes of the cluster to be upgraded";
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
+            return "TRYAGAIN too much waits to be sent to another node";
+    return NULL;
+}
+
+static int broadcast_frame(struct cluster *c, uint16_t stream, struct slice payload,
+                           struct error *error)
+{
+    uint32_t topic = (uint32_t)stream - LINK_STREAM_BROADCAST;
+
+    if (topic >= BROADCAST_TOPICS || c->listeners[topic].heard == NULL) return 0;
+    int rc = c->listeners[topic].heard(c->listeners[topic].arg, payload);
+
+    return rc != 0 ? error_set(error, rc, "a broadcast of topic %u that is none", topic) : 0;
+}
+
 /* ---- links and their frames ------------------------------------------------------------------ */
 
 void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
@@ -265,6 +314,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     case LINK_FORWARD: return forward_take(c, peer, stream, payload, error);
     case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
     case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
+    case LINK_BROADCAST: return broadcast_frame(c, stream, payload, error);
     case LINK_RECONCILE: reconciler_heard(c, peer, &u, now_ms); return 0;
     case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "a frame of unknown kind %u", kind);

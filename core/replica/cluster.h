@@ -103,6 +103,25 @@ uint64_t cluster_turn(struct cluster *cluster, uint64_t now_ms);
 /* cluster_done - the done() hook of the cluster's submit queue. */
 void cluster_done(void *cluster, struct request *request);
 
+/* ---- broadcasts: what modules tell all other nodes, past the logs ------------------------------
+ *
+ * LINK_BROADCAST, from protocol 2 on: the stream says the topic, the payload is the module's.  At
+ * most once, and in order within a topic and a link.  A node without a link hears nothing.
+ */
+enum broadcast_topic { BROADCAST_MESSAGE, BROADCAST_SCRIPT, BROADCAST_TOPICS };
+
+/* cluster_listen - heard() runs on the cluster's thread with a borrowed payload; an error closes
+ * the link.  [init] */
+void cluster_listen(struct cluster *cluster, enum broadcast_topic topic,
+                    int (*heard)(void *arg, struct slice payload), void *arg);
+/* cluster_broadcast - one message of several parts.  Returns for how many nodes it was dropped: a
+ * link over its watermark keeps the rest of its room for Raft.  [any-thread] */
+uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
+                           const struct slice *parts, size_t n_parts);
+/* cluster_broadcast_refusal - the error for a client whose message would not reach a node that is
+ * believed alive; NULL: there is none such.  [any-thread] */
+const char *cluster_broadcast_refusal(struct cluster *cluster);
+
 /* ---- looking: [any-thread], for INFO, CLUSTER ..., health, metrics ------------------------- */
 
 struct cluster_node {

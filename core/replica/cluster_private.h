@@ -50,6 +50,10 @@ struct cluster {
     struct rounds *rounds;         /* reads.c */
     struct checks *checks;         /* check.c */
     struct cluster_time time;
+    struct broadcast_listener {
+        int (*heard)(void *arg, struct slice payload); /* NULL: its module is left out */
+        void *arg;
+    } listeners[BROADCAST_TOPICS];
     uint64_t now_ms;   /* of the turn; relaxed */
     uint32_t protocol; /* atomic: protocol_in_force() */
     uint64_t next_protocol_ms, next_gossip_ms;

@@ -61,6 +61,7 @@ static void unlink_conn(struct conn *conn)
      * takes the two the other way round. */
     transaction_free(&conn->session);
     requests_drop(conn);
+    if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_ended, conn);
     MODULES_TELL(client_closed, loop->server, conn->session.id);
     pthread_mutex_lock(&loop->conns_lock);
     if (loop->idle_cursor == conn) loop->idle_cursor = conn->next;
@@ -414,6 +415,7 @@ static void serve(struct conn *conn, struct slice input)
 
     conn_begin_reply(conn);
     METRIC_SET(conn->active_ms, loop->now_ms);
+    if (conn->session.subscriber != NULL && !had_requests) MODULES_TELL(subscriber_served, conn);
     switch (take(conn, &input, &http)) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:

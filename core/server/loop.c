@@ -89,7 +89,7 @@ static void sweep_idle(struct loop *loop)
 
         conn_sweep(conn, quiet_ms);
         if (conn->closing != CONN_CLOSED && conn->blocked == NULL && idle_ms != 0 &&
-            quiet_ms > idle_ms) {
+            quiet_ms > idle_ms && !session_is_subscribed(&conn->session)) {
             METRIC_ADD(loop->stats.idle_closed, 1);
             conn_close(conn, "idle for longer than server.idle_timeout");
         }

@@ -11,6 +11,8 @@
 #include "core/server/server.h"
 #include "core/server/shutdown.h"
 
+struct conn;
+
 /* Each step is taken by all modules, in their order, before the next.  A failure ends the start. */
 enum module_start {
     MODULE_OPEN,   /* the store is there, threads are not: take ports, folders, memory */
@@ -46,6 +48,10 @@ struct module {
     void (*keys_expired)(struct server *server, uint64_t took_ns);
     void (*slow_command)(const struct call *call, uint64_t took_ns); /* executor.slow_ns or more */
     void (*client_closed)(struct server *server, uint64_t client_id);
+    /* Of a connection whose session has a subscriber: its commands run next, and what is written to
+     * the loop's reply goes before their replies; it is reset, or closed. */
+    void (*subscriber_served)(struct conn *conn);
+    void (*subscriber_ended)(struct conn *conn);
     int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
     /* An HTTP request on the clients' port: write JSON.  Returns what the sink refused with. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out,

@@ -10,14 +10,24 @@
 #include "core/server/cmd_text.h"
 #include "modules/admin/cmd_client.h"
 
-/* Every client here is a normal one: Redis' other types fit none. */
-static bool parse_client_type(struct call *call, struct slice text, bool *none)
+/* Other nodes are no clients here: Redis' types for replication fit none. */
+enum client_type { CLIENT_ANY = 0, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_NONE };
+
+static bool parse_client_type(struct call *call, struct slice text, enum client_type *ret)
 {
-    if (slice_is(text, "normal")) return true;
-    *none = slice_is(text, "master") || slice_is(text, "replica") || slice_is(text, "slave") ||
-            slice_is(text, "pubsub");
-    if (!*none) call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
-    return *none;
+    *ret = CLIENT_ANY;
+    if (slice_is(text, "normal")) *ret = CLIENT_NORMAL;
+    if (slice_is(text, "pubsub")) *ret = CLIENT_PUBSUB;
+    if (slice_is(text, "master") || slice_is(text, "replica") || slice_is(text, "slave"))
+        *ret = CLIENT_NONE;
+    if (*ret == CLIENT_ANY) call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
+    return *ret != CLIENT_ANY;
+}
+
+static bool is_of_type(const struct conn *conn, enum client_type type)
+{
+    return type == CLIENT_ANY ||
+           type == (session_is_subscribed(&conn->session) ? CLIENT_PUBSUB : CLIENT_NORMAL);
 }
 
 /* ---- numbers of connections ------------------------------------------------------------------ */
@@ -61,7 +71,8 @@ static bool ids_have(const struct ids *sorted, uint64_t id)
 struct listing {
     struct text text;
     struct ids ids;
-    bool only_ids, none;
+    bool only_ids;
+    enum client_type type;
 };
 
 static bool parse_list(struct call *call, struct listing *listing)
@@ -70,7 +81,7 @@ static bool parse_list(struct call *call, struct listing *listing)
 
     if (call->argc == 2) return true;
     if (call->argc == 4 && slice_is(call->argv[2], "type"))
-        return parse_client_type(call, call->argv[3], &listing->none);
+        return parse_client_type(call, call->argv[3], &listing->type);
     if (call->argc < 4 || !slice_is(call->argv[2], "id")) {
         call_syntax_error(call);
         return false;
@@ -96,6 +107,7 @@ static void list_one(void *arg, struct conn *conn)
     struct listing *listing = arg;
     char line[CLIENT_LINE_BYTES];
 
+    if (!is_of_type(conn, listing->type)) return;
     if (listing->only_ids && !ids_have(&listing->ids, conn->session.id)) return;
     text_add_bytes(&listing->text, line, conn_describe(conn, line, sizeof line));
     text_add_bytes(&listing->text, "\n", 1);
@@ -106,7 +118,7 @@ void client_list(struct call *call)
     struct listing listing = {0};
 
     if (parse_list(call, &listing)) {
-        if (!listing.none) conn_each(server_of(call), list_one, &listing);
+        conn_each(server_of(call), list_one, &listing);
         text_reply(call, &listing.text);
     }
     mem_free(MEM_BUFFER, listing.ids.at);
@@ -118,7 +130,8 @@ struct kill {
     uint64_t id;                      /* 0: any */
     const struct slice *peer, *local; /* NULL: any */
     uint64_t max_age_ms;              /* 0: any; else only older ones */
-    bool none, skip_me;
+    enum client_type type;
+    bool skip_me;
     uint64_t me, now_ms;
     struct ids found;
 };
@@ -136,7 +149,7 @@ static bool parse_filter(struct call *call, uint32_t i, struct kill *kill)
     uint64_t seconds;
 
     if (slice_is(name, "id")) return parse_positive(call, i + 1, "client-id", &kill->id);
-    if (slice_is(name, "type")) return parse_client_type(call, value, &kill->none);
+    if (slice_is(name, "type")) return parse_client_type(call, value, &kill->type);
     if (slice_is(name, "maxage")) {
         if (!parse_positive(call, i + 1, "maxage", &seconds)) return false;
         kill->max_age_ms = seconds < UINT64_MAX / 1000 ? seconds * 1000 : UINT64_MAX;
@@ -174,6 +187,7 @@ static void kill_one(void *arg, struct conn *conn)
     uint64_t id = conn->session.id;
     uint64_t age_ms = kill->now_ms > conn->created_ms ? kill->now_ms - conn->created_ms : 0;
 
+    if (!is_of_type(conn, kill->type)) return;
     if (kill->id != 0 && kill->id != id) return;
     if (kill->skip_me && kill->me == id) return;
     if (kill->max_age_ms != 0 && age_ms < kill->max_age_ms) return;
@@ -211,7 +225,7 @@ void client_kill(struct call *call)
     }
     for (uint32_t i = 2; !old_form && i < call->argc; i += 2)
         if (!parse_filter(call, i, &kill)) return;
-    if (!kill.none) conn_each(server_of(call), kill_one, &kill);
+    conn_each(server_of(call), kill_one, &kill);
     if (kill.found.failed) {
         call_failed(call, LOOM_E_NOMEM);
     } else {

@@ -9,8 +9,18 @@
 
 static void run_ping(struct call *call)
 {
-    if (call->argc > 2) call_wrong_args(call);
-    else if (call->argc == 2) reply_bulk(call->reply, call->argv[1].at, call->argv[1].bytes);
+    struct slice text = call->argc == 2 ? call->argv[1] : slice_of("", 0);
+    bool as_message = session_only_listens(call->session);
+
+    if (call->argc > 2) {
+        call_wrong_args(call);
+        return;
+    }
+    if (as_message) {
+        reply_array(call->reply, 2);
+        reply_text(call->reply, "pong");
+    }
+    if (as_message || call->argc == 2) reply_bulk(call->reply, text.at, text.bytes);
     else reply_simple(call->reply, "PONG");
 }
 
@@ -32,6 +42,7 @@ static void run_reset(struct call *call)
 
     /* Before the lock: giving up WATCHes locks partitions. */
     transaction_free(session);
+    if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);
     pthread_mutex_unlock(&loop->conns_lock);
@@ -172,15 +183,17 @@ static void run_hello(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define OPEN (COMMAND_FAST | COMMAND_LOADING | COMMAND_NO_AUTH)
+#define ANYWHERE (OPEN | COMMAND_IN_MULTI | COMMAND_SUBSCRIBED)
 #define ROW(name, run, arity, flags, since, syntax, summary)                                       \
     CMD_ROW(name, run, arity, flags, "connection", since, syntax, summary)
 
 const struct command command_rows_connection[] = {
-    ROW("ping", run_ping, -1, COMMAND_FAST, "1.0.0", "[message]", "Replies PONG, or the message."),
+    ROW("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
+        "Replies PONG, or the message."),
     ROW("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
         "Replies the message."),
-    ROW("quit", run_quit, -1, OPEN | COMMAND_IN_MULTI, "1.0.0", "", "Closes the connection."),
-    ROW("reset", run_reset, 1, OPEN | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS, "6.2.0", "",
+    ROW("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
+    ROW("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
         "Makes the connection as it was when new."),
     ROW("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
         "Authenticates the connection."),

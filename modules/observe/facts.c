@@ -189,7 +189,7 @@ static void stats_facts(struct facts *f)
     FACT(f, NULL, s.overwrites,
          COUNTER("loomcache_overwrites_total", "Values replaced by another one."));
     FACT(f, NULL, s.deletes, COUNTER("loomcache_deletes_total", "Keys removed by a command."));
-    facts_zeros(f, "pubsub_channels pubsub_patterns latest_fork_usec total_forks");
+    facts_zeros(f, "latest_fork_usec total_forks");
     facts_zeros(f, "migrate_cached_sockets tracking_total_keys");
     FACT(f, "total_error_replies", t.errors);
     FACT(f, "client_output_buffer_limit_disconnections", t.output_overruns,

@@ -39,6 +39,7 @@
 #define LINK_STREAM_CONTROL 0u   /* hello, gossip, joining */
 #define LINK_STREAM_READS 1u     /* read rounds */
 #define LINK_STREAM_CHUNKS 2u    /* large answers to forwarded commands */
+#define LINK_STREAM_BROADCAST 3u /* + enum broadcast_topic */
 #define LINK_STREAM_GROUP 16u    /* + group: Raft */
 #define LINK_STREAM_FORWARD 300u /* + group: forwarded commands */
 #define LINK_STREAM_REPLY 600u   /* + group: their answers */
@@ -59,6 +60,7 @@ enum link_kind {
     LINK_SNAPSHOT = 11,
     LINK_READ = 12,
     LINK_TIME = 13,
+    LINK_BROADCAST = 14,
     LINK_KINDS
 };
 

@@ -88,6 +88,19 @@ check('databases and server commands', async () => {
     c.disconnect();
 });
 
+check('messages', async () => {
+    const c = await fresh();
+    const listener = connected();
+    assert.equal(await listener.psubscribe('n*'), 1);
+    const heard = new Promise((resolve) => { listener.once('pmessageBuffer', (...all) => resolve(all[2])); });
+    assert.deepEqual(await c.multi().set('k', 'v').publish('news', bytes).exec(), [[null, 'OK'], [null, 1]]);
+    assert.deepEqual(await heard, bytes);
+    assert.equal(await listener.punsubscribe(), 0);
+    assert.equal(await listener.get('k'), 'v');
+    c.disconnect();
+    listener.disconnect();
+});
+
 check('password', async () => {
     const c = connected({ port: lockedPort, password });
     assert.equal(await c.set('k', 'v'), 'OK');

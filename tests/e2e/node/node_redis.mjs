@@ -90,6 +90,19 @@ for (const RESP of [2, 3]) {
         c.destroy();
     });
 
+    check(about('messages'), async () => {
+        const c = await fresh();
+        const listener = await connected({ RESP });
+        const heard = [];
+        await listener.subscribe('news', (text) => heard.push(text));
+        await listener.sSubscribe('news', (text) => heard.push(`shard ${text}`));
+        assert.deepEqual([await c.publish('news', 'a'), await c.sPublish('news', 'b')], [1, 1]);
+        await listener.unsubscribe();
+        assert.deepEqual(heard, ['a', 'shard b']);
+        c.destroy();
+        listener.destroy();
+    });
+
     check(about('password'), async () => {
         const at = { RESP, socket: { port: lockedPort, host: '127.0.0.1' } };
         const c = await connected({ ...at, password });

@@ -106,8 +106,7 @@ Test(cmd_server, no_replicas_no_disk_no_cluster)
               {"MODULE LIST", "*0\r\n"}, {"ACL WHOAMI", "$7\r\ndefault\r\n"}, {"ACL USERS", "*1\r\n$7\r\ndefault\r\n"},
               {"ACL CAT nosuch", "-ERR Unknown category 'nosuch'\r\n"},
               {"ACL SETUSER bob", "-ERR unknown subcommand 'SETUSER'. Try ACL HELP.\r\n"},
-              {"SUBSCRIBE x", "-ERR unknown command 'SUBSCRIBE', with args beginning with: 'x' "
-                              "\r\n"});
+              {"PSYNC x", "-ERR unknown command 'PSYNC', with args beginning with: 'x' \r\n"});
     cr_expect_not_null(strstr(cmd_say(&kit, "ACL CAT"), "$6\r\nstring\r\n"));
     cr_expect_not_null(strstr(cmd_say(&kit, "ACL CAT connection"), "$14\r\nclient|setname\r\n"));
     cr_expect_null(strstr(cmd_say(&kit, "ACL CAT connection"), "$3\r\nget\r\n"));

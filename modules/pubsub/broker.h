@@ -1,0 +1,99 @@
+/* broker.h - who listens to what, on this node.
+ *
+ *   prefix --< pattern --+
+ *              channel --+--< subscription >-- subscriber -- connection
+ *        shard channel --+                         outbox
+ *
+ * A topic (any of the four on the left) exists while it has a subscription or a pattern.  A
+ * subscriber exists from its connection's first subscription until RESET or its end.
+ *
+ * Thread: any, with broker->lock held, but for what is marked.  It may be taken while partitions
+ * are locked; only a loop's post_lock is taken under it.  A zeroed broker is an empty one.
+ */
+#ifndef MODULES_PUBSUB_BROKER_H
+#define MODULES_PUBSUB_BROKER_H
+
+#include <sys/queue.h>
+
+#include "core/server/conn.h"
+#include "modules/pubsub/index.h"
+
+#define BROKER_NAME_MAX 65535u
+#define BROKER_PREFIX_MAX 128u
+#define SUBSCRIBER_BYTES_MAX (256u << 20) /* that one client's subscriptions may take */
+
+/* The first three are those of enum session_subscription. */
+enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_PREFIX, TOPIC_KINDS };
+
+LIST_HEAD(subscription_list, subscription);
+LIST_HEAD(topic_list, topic);
+LIST_HEAD(subscriber_list, subscriber);
+
+struct topic {
+    struct index_node node; /* first */
+    LIST_ENTRY(topic) of_kind, of_prefix;
+    struct subscription_list subscriptions;
+    struct topic_list patterns; /* of a prefix */
+    struct topic *prefix;       /* of a pattern */
+    struct glob *glob;          /* likewise */
+    uint32_t n_subscriptions, bytes;
+    enum topic_kind kind;
+    char name[];
+};
+
+struct subscription {
+    struct index_node node; /* first */
+    LIST_ENTRY(subscription) of_topic, of_subscriber;
+    struct topic *topic;
+    struct subscriber *subscriber;
+};
+
+struct subscriber {
+    struct conn *conn;
+    struct subscription_list subscriptions[SESSION_SUBSCRIPTIONS];
+    size_t bytes;                 /* against SUBSCRIBER_BYTES_MAX */
+    struct reply outbox;          /* whole pushes; once it has failed the client is closed */
+    LIST_ENTRY(subscriber) ready; /* in its loop's mailbox, while is_ready */
+    bool is_ready;
+};
+
+/* The subscribers of one I/O thread whose outboxes hold something. */
+struct mailbox {
+    struct subscriber_list ready, sending;
+    bool posted; /* the thread has been asked to send */
+};
+
+struct broker {
+    pthread_mutex_t lock;
+    struct index topics, subscriptions;
+    struct topic_list all[TOPIC_KINDS];
+    uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* by their length */
+    uint64_t seed;
+    struct mailbox mailboxes[SERVER_LOOPS_MAX];
+    /* METRIC_READ() without the lock */
+    uint64_t buffer_max_bytes;
+    uint64_t n_topics[TOPIC_KINDS], n_clients, n_delivered, n_cut_off;
+    uint64_t n_dropped; /* atomic: copies for other nodes */
+};
+
+struct broker *broker_of(const struct server *server); /* [any-thread] */
+
+static inline struct slice topic_name(const struct topic *topic)
+{
+    return slice_of(topic->name, topic->bytes);
+}
+struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct slice name);
+
+/* broker_subscribe - once is as good as twice.  LOOM_E_NOMEM, LOOM_E_LIMIT: nothing has changed.
+ * It and broker_unsubscribe() keep the counts of the session.  [the subscriber's thread] */
+int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
+                     struct slice name);
+void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
+                        struct slice name);
+
+/* broker_publish - into the outboxes of this node; how many.  kind: TOPIC_CHANNEL or TOPIC_SHARD.
+ * Takes the lock itself. */
+uint64_t broker_publish(struct broker *b, enum topic_kind kind, struct slice channel,
+                        struct slice text);
+
+#endif

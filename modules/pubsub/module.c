@@ -1,0 +1,87 @@
+/* module.c - what the module "pubsub" hands to the server. */
+#include "core/server/module.h"
+
+#include "core/replica/cluster.h"
+#include "modules/pubsub/outbox.h"
+#include "modules/pubsub/pubsub.h"
+
+extern const struct module pubsub_module;
+
+struct broker *broker_of(const struct server *server)
+{
+    return module_state(server, &pubsub_module);
+}
+
+struct pubsub_config {
+    uint64_t buffer_max_bytes; /* live */
+};
+
+static int pubsub_apply_limit(struct server *server, struct error *error)
+{
+    const struct pubsub_config *own = config_values(server->config, pubsub_module.options);
+
+    (void)error;
+    METRIC_SET(broker_of(server)->buffer_max_bytes, own->buffer_max_bytes);
+    return 0;
+}
+
+#define CONFIG_VALUES struct pubsub_config
+/* clang-format off */
+static const struct config_row pubsub_settings[] = {
+    CONFIG_ROW("server", "subscriber_buffer_max", SIZE, buffer_max_bytes, "32MiB",
+        64 * KIB_BYTES, TIB_BYTES,
+        "Bytes of messages waiting for one subscriber that reads too slowly; beyond, it is closed.",
+        .apply = pubsub_apply_limit),
+    {0},
+};
+/* clang-format on */
+
+static int pubsub_attach(struct server *server, struct error *error)
+{
+    struct broker *b = broker_of(server);
+
+    random_entropy(&b->seed, sizeof b->seed);
+    if (server->cluster != NULL)
+        cluster_listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
+    return pubsub_apply_limit(server, error);
+}
+
+static void pubsub_client_facts(struct facts *f)
+{
+    FACT(f, "pubsub_clients", METRIC_READ(broker_of(f->server)->n_clients),
+         GAUGE("loomcache_pubsub_clients", "Clients that have a subscription."));
+}
+
+static void pubsub_stats_facts(struct facts *f)
+{
+    const struct broker *b = broker_of(f->server);
+
+    FACT(f, "pubsub_channels", METRIC_READ(b->n_topics[TOPIC_CHANNEL]),
+         GAUGE("loomcache_pubsub_channels", "Channels that have a subscriber."));
+    FACT(f, "pubsub_patterns", METRIC_READ(b->n_topics[TOPIC_PATTERN]),
+         GAUGE("loomcache_pubsub_patterns", "Patterns that have a subscriber."));
+    FACT(f, "pubsubshard_channels", METRIC_READ(b->n_topics[TOPIC_SHARD]),
+         GAUGE("loomcache_pubsub_shard_channels", "Shard channels that have a subscriber."));
+    FACT(f, "pubsub_delivered_messages", METRIC_READ(b->n_delivered),
+         COUNTER("loomcache_pubsub_delivered_total", "Messages handed to subscribers."));
+    FACT(f, "pubsub_dropped_messages", METRIC_READ(b->n_dropped),
+         COUNTER("loomcache_pubsub_dropped_total",
+                 "Messages not sent to another node because its link was backed up."));
+    FACT(f, "pubsub_closed_clients", METRIC_READ(b->n_cut_off),
+         COUNTER("loomcache_pubsub_closed_total", "Subscribers closed for reading too slowly."));
+}
+
+const struct module pubsub_module = {
+    .name = "pubsub",
+    .state_bytes = sizeof(struct broker),
+    .options =
+        &(const struct config_table){pubsub_settings, .values_bytes = sizeof(struct pubsub_config)},
+    .commands = (const struct command *const[]){command_rows_subscribe, command_rows_publish, NULL},
+    .facts = (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = pubsub_client_facts},
+                                          {.section = FACTS_STATS, .state = pubsub_stats_facts},
+                                          {0}},
+    .start = {[MODULE_ATTACH] = pubsub_attach},
+    .tick = outbox_tick,
+    .subscriber_served = subscriber_flush,
+    .subscriber_ended = subscriber_end,
+};

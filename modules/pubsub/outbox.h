@@ -1,0 +1,23 @@
+/* outbox.h - from a publisher's thread to a subscriber's socket.
+ *
+ * Publishers write whole pushes into the subscriber's outbox.  Only its own I/O thread moves them
+ * to the connection, and only between two replies: when it is woken, and before it serves the
+ * client, so that what was published before a PING was sent comes before the PONG.
+ *
+ * Thread: any, with the broker's lock held, but for what is marked.
+ */
+#ifndef MODULES_PUBSUB_OUTBOX_H
+#define MODULES_PUBSUB_OUTBOX_H
+
+#include "modules/pubsub/broker.h"
+
+/* outbox_open - where to write the next pushes; they will be sent.  A client that is over its limit
+ * gets an outbox that has failed, which takes nothing. */
+struct reply *outbox_open(struct broker *b, struct subscriber *s);
+/* outbox_move - what waits goes to the end of a reply, unless the client is to be cut off. */
+void outbox_move(struct subscriber *s, struct reply *to);
+void outbox_discard(struct subscriber *s);
+/* outbox_tick - wake the threads that could not be woken for want of memory.  Takes the lock. */
+void outbox_tick(struct server *server, uint64_t every_ms);
+
+#endif

@@ -1,0 +1,17 @@
+/* pubsub.h - what the commands of this module hand to module.c. */
+#ifndef MODULES_PUBSUB_PUBSUB_H
+#define MODULES_PUBSUB_PUBSUB_H
+
+#include "modules/pubsub/broker.h"
+
+extern const struct command command_rows_subscribe[], command_rows_publish[];
+
+/* subscriber_flush, subscriber_end - the module's events (module.h).  [the connection's thread] */
+void subscriber_flush(struct conn *conn);
+void subscriber_end(struct conn *conn);
+
+/* publish_heard - another node's message: u8 topic_kind | u16 bytes | channel | text.  arg: the
+ * broker.  LOOM_E_INVALID: it is none.  [the cluster's thread] */
+int publish_heard(void *arg, struct slice payload);
+
+#endif

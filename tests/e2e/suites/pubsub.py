@@ -1,0 +1,192 @@
+"""Messages: across threads and nodes, in order, with transactions, and to clients that do not read."""
+import threading
+
+import redis
+
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.network import Network
+from kit.until import until
+from kit.wire import Refused, command
+
+
+def subscribed(node, *channels, **how):
+    wire = node.wire(**how)
+    for channel in channels:
+        assert wire.ask("SUBSCRIBE", channel)[:2] == [b"subscribe", channel.encode()]
+    return wire
+
+
+def heard_until(wire, last):
+    """The texts that come before this one."""
+    return list(iter(lambda: wire.reply()[2], last))
+
+
+def transaction(wire, *commands):
+    wire.send(b"".join(command(*words) for words in (("MULTI",), *commands, ("EXEC",))))
+    return [wire.reply() for _ in range(len(commands) + 2)][-1]
+
+
+def fact(wire, name):
+    return int(wire.ask("INFO").decode().split(f"\n{name}:")[1].split()[0])
+
+
+def in_order(listeners, publishers, n):
+    """Every listener hears all of every publisher, small and large, in that one's order."""
+    def publish(k, wire):
+        wire.send(b"".join(command("PUBLISH", "c", f"{k} {i} " + "x" * (70_000 if i % 100 == 7 else 0))
+                           for i in range(n)))
+        assert all(isinstance(wire.reply(), int) for _ in range(n))
+
+    threads = [threading.Thread(target=publish, args=each) for each in enumerate(publishers)]
+    for thread in threads:
+        thread.start()
+    for listener in listeners:
+        heard = [listener.reply()[2].split()[:2] for _ in range(n * len(publishers))]
+        for k in range(len(publishers)):
+            assert [int(i) for who, i in heard if int(who) == k] == list(range(n))
+    for thread in threads:
+        thread.join()
+
+
+def with_transactions(writer, other, listeners, readers):
+    """Once, only if it ran, and not before its data."""
+    for i in range(10):
+        writer.send(command("MULTI") + command("PUBLISH", "c", i) + command("SETEX", "k", 100, i) + command("EXEC"))
+        for listener, reader in zip(listeners, readers):
+            assert listener.reply()[2] == reader.ask("GET", "k") == b"%d" % i
+        assert [writer.reply() for _ in range(4)][-1][1] == "OK"
+    assert writer.ask("WATCH", "k") == other.ask("SET", "k", "changed") == "OK"
+    assert transaction(writer, ("PUBLISH", "c", "never"), ("SET", "k", "no")) is None
+    assert transaction(writer, ("PUBLISH", "c", "never"), ("NOSUCH",)).startswith("EXECABORT")
+    assert transaction(writer, ("GET", "k"), ("PUBLISH", "c", "read"))[0] == b"changed"
+    transaction(writer, ("PUBLISH", "c", "end"), ("DEL", "k"))
+    for listener in listeners:
+        assert heard_until(listener, b"end") == [b"read"]
+
+
+def test_across_threads(scene):
+    node = scene.node(server__threads=3)
+    listeners = [subscribed(node, "c") for _ in range(3)]
+    publishers = [node.wire() for _ in range(3)]
+    in_order(listeners, publishers, 500)
+    with_transactions(publishers[0], publishers[1], listeners, [publishers[2]] * 3)
+    for i in range(100):  # what was published comes before the answer to what is asked after it
+        assert publishers[0].ask("PUBLISH", "c", i) == 3
+        assert listeners[1].ask("PING")[2] == b"%d" % i and listeners[1].reply() == [b"pong", b""]
+
+
+def test_pushes_stand_between_replies(scene):
+    node = Durable(scene, server__threads=2).start()
+    both, publisher, n = node.wire(), node.wire(), 300
+    both.ask("HELLO", 3)
+    both.ask("SUBSCRIBE", "c")
+    both.send((command("MULTI") + command("INCR", "n") + command("PUBLISH", "c", "own") + command("EXEC")) * n)
+    publisher.send(b"".join(command("PUBLISH", "c", i) for i in range(n)))
+    said = [both.reply() for _ in range(6 * n)]
+    pushes = [each[2] for each in said if each[0] == b"message"]
+    assert [each for each in said if each[0] != b"message"] == [
+        each for i in range(n) for each in ("OK", "QUEUED", "QUEUED", [i + 1, 1])]
+    assert [each for each in pushes if each != b"own"] == [b"%d" % i for i in range(n)]
+
+
+def test_a_slow_subscriber_is_closed_and_an_idle_one_is_not(scene):
+    node = scene.node(server__subscriber_buffer_max="1MiB", server__idle_timeout="1s")
+    slow, quick = subscribed(node, "c", receive_bytes=4096), subscribed(node, "c")
+    with node.wire() as wire:
+        def is_cut_off():
+            counts = [wire.ask("PUBLISH", "c", "x" * 100_000) for _ in range(5)]
+            assert all(len(quick.reply()[2]) == 100_000 for _ in counts)
+            return counts[-1] == 1
+        until(is_cut_off, "the slow subscriber to be closed")
+        assert slow.is_closed() and "server.subscriber_buffer_max" in node.log()
+        assert (fact(wire, "pubsub_closed_clients"), fact(wire, "pubsub_clients")) == (1, 1)
+        assert wire.is_closed(), "a client that is not subscribed is closed as idle"
+    with node.wire() as wire:
+        assert wire.ask("PUBLISH", "c", "still") == 1 and quick.reply()[2] == b"still"
+        assert wire.ask("CLIENT", "KILL", "TYPE", "pubsub") == 1 and quick.is_closed()
+        until(lambda: fact(wire, "pubsub_channels") == 0, "its channel to go")
+        assert "too long" in wire.ask("SUBSCRIBE", "x" * 65_536) and "too long" in wire.ask("PUBLISH", "x" * 65_536, "")
+
+
+def test_a_durable_node(scene):
+    durable = Durable(scene, server__threads=2)
+    node = durable.start()
+    with_transactions(node.wire(), node.wire(), [subscribed(node, "c")], [node.wire()])
+    transaction(node.wire(), ("SET", "kept", 1), ("PUBLISH", "c", "not in the log"))
+    durable.kill()
+    assert not any(b"not in the log" in segment.read_bytes() for segment in durable.segments())
+    wire = durable.start().wire()
+    assert wire.ask("GET", "kept") == b"1" and fact(wire, "pubsub_delivered_messages") == 0
+
+
+def test_redis_py(scene):
+    r = redis.Redis(port=scene.node().port, socket_timeout=30)
+    listener = r.pubsub()
+    listener.subscribe("news")
+    listener.psubscribe("n*")
+    messages = listener.listen()
+    assert [next(messages)["type"] for _ in range(2)] == ["subscribe", "psubscribe"]
+    assert r.pipeline().setex("k", 10, "v").publish("news", b"\0\r\n").execute() == [True, 2]
+    assert [(each["pattern"], each["data"]) for each in (next(messages), next(messages))] == [
+        (None, b"\0\r\n"), (b"n*", b"\0\r\n")]
+    assert (r.pubsub_channels(), r.pubsub_numpat(), r.pubsub_numsub("news")) == ([b"news"], 1, [(b"news", 1)])
+
+
+def all_hear_each_other(wires):
+    """Links come up one after the other, and nodes learn one after the other that all speak version 2."""
+    for wire in wires:
+        for k in range(len(wires)):
+            def is_heard(wire=wire, k=k):
+                refused = isinstance(wire.ask("PUBLISH", "probe", ""), Refused)
+                return not refused and fact(wires[k], "pubsub_delivered_messages") > before
+            before = fact(wires[k], "pubsub_delivered_messages")
+            until(is_heard, "a message to get through")
+
+
+def listening(cluster, among):
+    nodes = [cluster.nodes[i] for i in among]
+    wires, probes = [node.wire() for node in nodes], [subscribed(node, "probe") for node in nodes]
+    all_hear_each_other(wires)
+    for probe in probes:
+        probe.close()
+    return wires, [subscribed(node, "c") for node in nodes]
+
+
+def test_a_cluster_with_a_killed_leader(scene):
+    cluster = Cluster(scene, server__threads=1, cluster__wait="15s").start_all().calm()
+    wires, listeners = listening(cluster, range(3))
+    in_order(listeners, wires, 200)
+    readers = [node.wire() for node in cluster.nodes]
+    for i in range(3):
+        with_transactions(wires[i], wires[i - 1], listeners, readers)
+    leader = [cluster.name(i) for i in range(3)].index(cluster.status(0)["leaders"][0])
+    cluster.kill(leader)
+    for each in wires, listeners, readers:
+        del each[leader]
+    in_order(listeners, wires, 20)  # while there is no leader
+    for wire in wires:
+        until(lambda wire=wire: wire.ask("SET", "k", 1) == "OK", "a new leader")
+    with_transactions(wires[0], wires[1], listeners, readers)
+    cluster.start(leader)
+    cluster.ready()
+    _, (returned,) = listening(cluster, [leader])  # it applies what it has missed, and sends none of it
+    assert cluster.nodes[leader].wire().ask("GET", "k") is None
+    cluster.nodes[leader].wire().ask("PUBLISH", "c", "end")
+    assert heard_until(returned, b"end") == []
+    cluster.stop_all()
+
+
+def test_each_side_of_a_partition_hears_itself(scene):
+    network = Network(scene, 3)
+    cluster = Cluster(scene, network=network, server__threads=1).start_all()
+    wires, listeners = listening(cluster, range(3))
+    network.cut(2)
+    wires[0].ask("PUBLISH", "c", "majority")
+    wires[2].ask("PUBLISH", "c", "minority")
+    assert [listener.reply()[2] for listener in listeners] == [b"majority", b"majority", b"minority"]
+    network.heal()
+    listening(cluster, range(3))
+    wires[0].ask("PUBLISH", "c", "end")
+    assert heard_until(listeners[2], b"end") in ([], [b"majority"]), "late, if the link has lasted; never twice"
+    cluster.stop_all()
