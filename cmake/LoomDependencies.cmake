@@ -7,12 +7,13 @@ pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4>=1.9)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
 pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto>=1.1)  # what nodes prove to each other
+pkg_search_module(LUA REQUIRED IMPORTED_TARGET lua5.1 lua-5.1 lua51)  # the language of scripts
 pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis>=0.14)  # only loomctl's
 
 add_library(loom_dependencies INTERFACE)
 target_link_libraries(loom_dependencies INTERFACE
     PkgConfig::LIBUV PkgConfig::INIH PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::CRYPTO
-    Threads::Threads ${CMAKE_DL_LIBS} m)
+    PkgConfig::LUA Threads::Threads ${CMAKE_DL_LIBS} m)
 
 if(LOOM_JEMALLOC)
     pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc>=5.2)

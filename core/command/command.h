@@ -42,6 +42,7 @@ enum command_flag {
     COMMAND_BLOCKS = 1 << 14,      /* its reply may be a notice: blocking.h */
     COMMAND_SUBSCRIBED = 1 << 27,  /* allowed to a client of RESP2 that has subscriptions */
     COMMAND_PUBLISHES = 1 << 28,   /* in a transaction it runs at apply, where that is answered */
+    COMMAND_SCRIPT = 1 << 29,      /* with ALL_KEYS: in a cluster, all of the group of its keys */
     COMMAND_NO_SCRIPT = 1 << 15,   /* refused in a script */
     COMMAND_PROTOCOL_2 = 1 << 16   /* a cluster refuses it while a member may not know it */
 };
@@ -51,6 +52,7 @@ enum command_flag {
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
 
 struct call;
+struct normalized; /* normalize.h */
 struct command {
     const char *name; /* lower case; a subcommand's is "config|get" */
     void (*run)(struct call *call);
@@ -67,6 +69,8 @@ struct command {
     const struct loom_keys *key_groups;
     const struct loom_command *door; /* not NULL: the row that it was made of (door.h) ... */
     const struct loom_type *type;    /* ... and the type that came with that */
+    /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM. */
+    int (*normalize)(struct call *call, struct normalized *n);
 };
 
 /* Which arguments of one call are keys. */
@@ -103,6 +107,7 @@ struct call {
     /* In a cluster: the partitions of one group, which a command without keys is about.  n 0: all.
      */
     uint32_t first_partition, n_partitions;
+    uint32_t ordinal; /* in a script: which of its commands, so that each draws other numbers */
     bool locked; /* by EXEC, for every command of its transaction: call_lock() has nothing to do */
     bool applying; /* from the log: now_ms is the entry's stamp, locks are taken to apply */
     bool silent;   /* the client has switched this reply off */

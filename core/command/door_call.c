@@ -264,7 +264,7 @@ static uint64_t seed_of_log(struct door_call *door)
 {
     const struct call *call = door->call;
     loom_entry *e = call->n_keys > 0 ? door_find(door, 0, STORE_PEEK) : NULL;
-    uint64_t seed = call->now_ms;
+    uint64_t seed = call->now_ms + ((uint64_t)call->ordinal << 42);
 
     if (e == NULL) return seed;
     struct partition *p = call->keys[0].partition;

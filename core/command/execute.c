@@ -210,6 +210,7 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
     struct partition_set set = {{0}};
     struct call copy = *call;
 
+    if (call->command->flags & COMMAND_SCRIPT) return;
     reply_begin(&unheard, 2, 1); /* over its limit at once: nothing is copied into it */
     copy.reply = &unheard;
     copy.executor = NULL; /* a failure is not counted */

@@ -94,7 +94,7 @@ void execute_call(struct executor *x, struct call *call);
  *   key       of a command with one key, made already; NULL: keys are made here */
 void execute_apply(struct executor *x, struct call *call, struct store_key *key);
 /* execute_dry_run - add what a call that GROWS would store now to *dry.  Takes its keys' locks;
- * changes, counts and replies nothing. */
+ * changes, counts and replies nothing.  A script is not run. */
 void execute_dry_run(const struct call *call, struct dry_run *dry);
 /* execute_timer_start, execute_timer_ns - how long such a call took.  Of short ones few are timed,
  * and the others count as those did. */

@@ -9,8 +9,8 @@
 #include "core/command/execute.h"
 #include "core/command/rdb.h"
 
-static int normalize_replace(struct call *call, struct normalized *n, uint32_t arg,
-                             struct slice with, struct loom_blob *blob)
+int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
+                      struct loom_blob *blob)
 {
     if (n->argv == NULL) {
         n->argv = mem_alloc(MEM_BUFFER, call->argc * (sizeof *n->argv + sizeof *n->blobs));
@@ -75,10 +75,12 @@ int normalize_begin(struct call *call, struct normalized *n)
 {
     /* The name stands before the key, also where another command carries this one. */
     uint32_t key = (uint32_t)call->command->first_key;
-    struct slice name = call->argv[key - 1];
 
     n->argv = NULL;
     n->payload = NULL;
+    if (call->command->normalize != NULL) return call->command->normalize(call, n);
+    struct slice name = call->argv[key - 1];
+
     if (call->argc < key + 2 || (call->argc == key + 2 && name.bytes == 3)) return 0; /* SET k v */
     if (slice_is(name, "set")) return normalize_options(call, n, key + 2);
     if (slice_is(name, "getex")) return normalize_options(call, n, key + 1);

@@ -4,7 +4,8 @@
  *   - a unix time (EXAT, PXAT, EXPIREAT, ABSTTL) is by the system's clock of this moment, and
  *     becomes one by the steady clock, which stamps entries and ends keys;
  *   - a payload of RESTORE gets a version that every release of ours takes.  An encoding is
- *     alike in all versions that have it; RESTORE goes by the content.
+ *     alike in all versions that have it; RESTORE goes by the content;
+ *   - a row may have a function of its own: EVALSHA gets its script from what this node knows.
  *
  * What is malformed stays so: the command itself says what is wrong.
  */
@@ -18,7 +19,7 @@ struct normalized {
     struct loom_blob *const *client_blobs;
     struct slice *argv; /* NULL: nothing was rewritten */
     struct loom_blob **blobs;
-    struct loom_blob *payload;
+    struct loom_blob *payload; /* NULL, or held until normalize_end() */
     char digits[24];
 };
 
@@ -26,5 +27,8 @@ struct normalized {
  * normalize_end(), which follows also after LOOM_E_NOMEM. */
 int normalize_begin(struct call *call, struct normalized *n);
 void normalize_end(struct call *call, struct normalized *n);
+/* normalize_replace - for a row's function.  blob: NULL, or the one that with lies in. */
+int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
+                      struct loom_blob *blob);
 
 #endif

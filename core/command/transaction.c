@@ -109,7 +109,8 @@ static int gather_partitions(struct transaction *t, const struct call *call)
 
     if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) {
         t->wide = true;
-        if (command->flags & COMMAND_ROUTED) t->wide_data = true;
+        if ((command->flags & COMMAND_ROUTED) && !(command->flags & COMMAND_SCRIPT))
+            t->wide_data = true;
     }
     if (n <= 0) return 0; /* ill-formed: it will answer so when it is run */
     if (reserve_keys(t, (uint32_t)n) != 0) return LOOM_E_NOMEM;

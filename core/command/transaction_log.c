@@ -80,6 +80,10 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
     *ret = t->partitions;
     if (t->wide_data) partition_set_all(ret, exec->store);
     watched_partitions(&t->watched, ret);
+    if (!(t->flags & COMMAND_SCRIPT)) return;
+    /* A script may touch any key: of this node, or in a cluster of the group that the keys name. */
+    if (!exec->executor->propose_reads) partition_set_all(ret, exec->store);
+    else if (memcmp(ret, &(struct partition_set){{0}}, sizeof *ret) == 0) partition_set_add(ret, 0);
 }
 
 /* run_side - what touches no data (SELECT, PING, CLIENT, INFO) runs now, on its own session: later,
@@ -295,7 +299,7 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
         transaction_forget(t);
         return rc;
     }
-    if (t->wide) partition_set_all(&t->partitions, exec->store);
+    if (t->wide_data) partition_set_all(&t->partitions, exec->store);
     *ret = t;
     return 0;
 }
@@ -348,6 +352,8 @@ static bool changed(const struct call *exec, const struct transaction *t)
 
 void transaction_apply(struct call *exec, struct transaction *t)
 {
+    for (uint32_t i = call_first(exec); (t->flags & COMMAND_SCRIPT) && i < call_end(exec); i++)
+        partition_set_add(&t->partitions, i);
     partition_set_apply(&t->partitions, exec->store, exec->now_ms);
     if (changed(exec, t)) reply_null_array(exec->reply);
     else transaction_run(exec, t);

@@ -113,7 +113,6 @@ static void memory_facts(struct facts *f)
     FACT(f, "allocator_active", m.active);
     FACT(f, "allocator_resident", m.rss);
     FACT(f, "total_system_memory", pages * page, .unit = FACT_SIZE);
-    facts_zeros(f, "used_memory_lua used_memory_scripts number_of_cached_scripts");
     FACT(f, "maxmemory", sample_store(f->server->store).max_bytes, .unit = FACT_SIZE,
          GAUGE("loomcache_max_bytes", "storage.max_memory; 0: no limit."));
     facts_line(f, "maxmemory_policy:%s", config_redis_policy(f->server->config));

@@ -174,7 +174,7 @@ struct publication {
 static void topic_deliver(struct broker *b, const struct topic *topic, struct publication *p)
 {
     static const struct slice words[] = {{"message", 7}, {"pmessage", 8}, {"smessage", 8}};
-    const struct subscription *subscription;
+    const struct subscription *subscription = NULL;
 
     if (topic == NULL) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {

@@ -259,7 +259,8 @@ enum route_way route_look(struct submit_queue *queue, const struct call *call, b
     struct cluster *c = queue->replica->cluster;
     uint32_t n = group_set_count(groups);
     struct group *group = n == 1 ? cluster_group_at(c, group_set_next(groups, 0)) : NULL;
-    bool reads = !exec && (call->command->flags & COMMAND_READ);
+    /* A script needs a request, which confines it to its group. */
+    bool reads = !exec && (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ;
     uint64_t now_ms = clock_boot_ms();
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) {

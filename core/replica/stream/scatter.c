@@ -135,7 +135,9 @@ enum scatter_where scatter_look(struct replica *r, const struct call *call, bool
     *ret_group = 0;
     if (!(call->command->flags & COMMAND_ROUTED)) return look_exec(r, call, ret_group, ret_error);
     if (call->command->first_key == 0) return look_all(r, call, way_of(call->command), ret_error);
-    if (!spread_of(r, call, &spread)) return SCATTER_NOWHERE;
+    /* A script that names no key runs in the first group. */
+    if (!spread_of(r, call, &spread))
+        return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
     *ret_group = group_of_slot(r, spread.first_slot)->index;
     if (!spread.groups) return SCATTER_ONE;
     way = way_of(call->command);

@@ -101,6 +101,16 @@ check('messages', async () => {
     listener.disconnect();
 });
 
+check('scripts', async () => {
+    const c = await fresh();
+    c.defineCommand('swap', { numberOfKeys: 1, lua: "return {redis.call('getset', KEYS[1], ARGV[1]), 7}" });
+    assert.deepEqual(await c.swap('k', bytes), [null, 7]);
+    await c.script('FLUSH');
+    assert.deepEqual(await c.swapBuffer('k', 'v'), [bytes, 7]);
+    assert.deepEqual(await c.multi().swap('k', 'w').get('k').exec(), [[null, ['v', 7]], [null, 'w']]);
+    c.disconnect();
+});
+
 check('password', async () => {
     const c = connected({ port: lockedPort, password });
     assert.equal(await c.set('k', 'v'), 'OK');

@@ -103,6 +103,14 @@ for (const RESP of [2, 3]) {
         listener.destroy();
     });
 
+    check(about('scripts'), async () => {
+        const c = await fresh();
+        const sha = await c.scriptLoad("return redis.call('incrby', KEYS[1], ARGV[1])");
+        assert.equal(await c.evalSha(sha, { keys: ['n'], arguments: ['3'] }), 3);
+        await assert.rejects(c.evalShaRo(sha, { keys: ['n'], arguments: ['3'] }), /read-only scripts/);
+        c.destroy();
+    });
+
     check(about('password'), async () => {
         const at = { RESP, socket: { port: lockedPort, host: '127.0.0.1' } };
         const c = await connected({ ...at, password });

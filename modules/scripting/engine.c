@@ -1,0 +1,340 @@
+/* engine.c - see engine.h. */
+#include "modules/scripting/engine.h"
+
+#include "core/base/mem.h"
+#include "modules/scripting/catalog.h"
+#include "modules/scripting/convert.h"
+#include "modules/scripting/heap.h"
+#include "modules/scripting/library.h"
+
+#define HOOK_STEPS 500
+#define ALLOCATION_STEPS 8
+#define ALLOCATED_STEP_BYTES 16
+#define IMAGES_BYTES_MAX (32u << 20)
+#define FIRST_PAUSE_PERCENT 2000 /* most scripts end before the first collection */
+#define PAUSE_PERCENT 200
+
+/* The stack of every image; the base has no script. */
+enum { AT_GLOBALS = 1, AT_HANDLER, AT_SCRIPT };
+
+struct image {
+    uint64_t last_run;
+    size_t code_bytes, heap_bytes;
+    char bytes[]; /* the heap, then the code */
+};
+
+static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct engine *idle;
+static uint64_t all_image_bytes; /* atomic */
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+void engine_abort(struct engine *e, enum engine_end why) { longjmp(e->exit, (int)why); }
+
+void engine_check(struct engine *e, const struct reply *buffer)
+{
+    if (buffer->failed != REPLY_WELL)
+        engine_abort(e, buffer->failed == REPLY_NOMEM ? ENGINE_NOMEM : ENGINE_OUT_OF_HEAP);
+}
+
+static void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes)
+{
+    struct engine *e = arg;
+    void *to = heap_resize(e->heap, at, old_bytes, bytes);
+
+    if (bytes == 0) return NULL;
+    if (to == NULL) engine_abort(e, ENGINE_OUT_OF_HEAP);
+    engine_charge(e, ALLOCATION_STEPS + bytes / ALLOCATED_STEP_BYTES);
+    return to;
+}
+
+static void engine_count(lua_State *lua, lua_Debug *where)
+{
+    (void)where;
+    engine_charge(engine_of(lua), HOOK_STEPS);
+}
+
+/* engine_panic - outside of a script, Lua has nothing but sizes to complain of. */
+static int engine_panic(lua_State *lua) { engine_abort(engine_of(lua), ENGINE_OUT_OF_HEAP); }
+
+struct engine *engine_text_begin(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+
+    reply_begin(&e->text, 2, HEAP_BYTES);
+    return e;
+}
+
+void engine_text_add(struct engine *e, const void *at, size_t bytes)
+{
+    engine_charge(e, 2 + bytes / ENGINE_STEP_BYTES);
+    if (bytes > 0) reply_raw(&e->text, at, bytes);
+    engine_check(e, &e->text);
+}
+
+void engine_text_push(lua_State *lua)
+{
+    const struct reply *text = &engine_of(lua)->text;
+
+    lua_pushlstring(lua, text->bytes > 0 ? text->at : "", text->bytes);
+}
+
+/* ---- images ---------------------------------------------------------------------------------- */
+
+static struct image *image_take(const struct engine *e, struct slice code)
+{
+    struct slice heap = heap_contents(e->heap);
+    struct image *image = mem_alloc(MEM_OTHER, sizeof *image + heap.bytes + code.bytes);
+
+    if (image == NULL) return NULL;
+    *image = (struct image){e->n_runs, code.bytes, heap.bytes};
+    memcpy(image->bytes, heap.at, heap.bytes);
+    memcpy(image->bytes + heap.bytes, code.at, code.bytes);
+    return image;
+}
+
+static void image_restore(struct engine *e, struct image *image)
+{
+    heap_restore(e->heap, slice_of(image->bytes, image->heap_bytes));
+    image->last_run = e->n_runs;
+}
+
+static void images_count(struct engine *e, const struct image *image, int sign)
+{
+    size_t by = (size_t)sign * (image->heap_bytes + image->code_bytes);
+
+    e->image_bytes += by;
+    __atomic_fetch_add(&all_image_bytes, by, __ATOMIC_RELAXED);
+}
+
+static void images_drop_oldest(struct engine *e)
+{
+    uint32_t oldest = 0;
+
+    for (uint32_t i = 1; i < e->n_images; i++)
+        if (e->images[i]->last_run < e->images[oldest]->last_run) oldest = i;
+    images_count(e, e->images[oldest], -1);
+    mem_free(MEM_OTHER, e->images[oldest]);
+    e->images[oldest] = e->images[--e->n_images];
+    e->hashes[oldest] = e->hashes[e->n_images];
+}
+
+/* images_keep - the heap as it is, if there is room: else the next run compiles again. */
+static void images_keep(struct engine *e, struct slice code, uint64_t hash)
+{
+    size_t bytes = heap_contents(e->heap).bytes + code.bytes;
+    struct image *image = bytes <= IMAGES_BYTES_MAX / 2 ? image_take(e, code) : NULL;
+
+    if (image == NULL) return;
+    while (e->n_images == ENGINE_IMAGES || e->image_bytes + bytes > IMAGES_BYTES_MAX)
+        images_drop_oldest(e);
+    images_count(e, image, 1);
+    e->hashes[e->n_images] = hash;
+    e->images[e->n_images++] = image;
+}
+
+/* engine_on_error - notes where the script was. */
+static int engine_on_error(lua_State *lua)
+{
+    struct run *run = &engine_of(lua)->run;
+    lua_Debug where;
+
+    for (int level = 1; level <= 2 && lua_getstack(lua, level, &where); level++) {
+        lua_getinfo(lua, "Sl", &where);
+        if (where.currentline <= 0) continue;
+        run->error_line = where.currentline;
+        memcpy(run->error_source, where.short_src, sizeof run->error_source);
+        break;
+    }
+    return 1;
+}
+
+static void engine_make_base(struct engine *e)
+{
+    heap_clear(e->heap);
+    e->lua = lua_newstate(engine_allocate, e);
+    lua_atpanic(e->lua, engine_panic);
+    sandbox_open(e->lua);
+    lua_pushcfunction(e->lua, engine_on_error);
+    lua_sethook(e->lua, engine_count, LUA_MASKCOUNT, HOOK_STEPS);
+    e->base = image_take(e, slice_of("", 0));
+    if (e->base == NULL) engine_abort(e, ENGINE_NOMEM);
+}
+
+/* engine_load - the heap becomes the script's image.  false: Lua's complaint is on the stack. */
+static bool engine_load(struct engine *e, struct slice code)
+{
+    uint64_t hash = hash_key(code.at, code.bytes, 0, 0);
+
+    for (uint32_t i = 0; i < e->n_images; i++) {
+        if (e->hashes[i] != hash) continue;
+        struct image *image = e->images[i];
+
+        if (!slice_equal(code, slice_of(image->bytes + image->heap_bytes, image->code_bytes)))
+            continue;
+        image_restore(e, image);
+        return true;
+    }
+    e->run.steps_left = ENGINE_STEPS_MAX;
+    if (e->base == NULL) engine_make_base(e);
+    else image_restore(e, e->base);
+    e->run.steps_left = ENGINE_STEPS_MAX;
+    if (sandbox_load(e->lua, code, "@user_script") != 0) return false;
+    lua_gc(e->lua, LUA_GCSETPAUSE, FIRST_PAUSE_PERCENT);
+    lua_gc(e->lua, LUA_GCCOLLECT, 0);
+    lua_gc(e->lua, LUA_GCSETPAUSE, PAUSE_PERCENT);
+    images_keep(e, code, hash);
+    return true;
+}
+
+/* ---- a run ----------------------------------------------------------------------------------- */
+
+static void engine_set_list(lua_State *lua, const char *name, const struct slice *all, uint32_t n)
+{
+    lua_createtable(lua, (int)n, 0);
+    for (uint32_t i = 0; i < n; i++) {
+        lua_pushlstring(lua, all[i].at, all[i].bytes);
+        lua_rawseti(lua, -2, (int)i + 1);
+    }
+    lua_setfield(lua, AT_GLOBALS, name);
+}
+
+/* engine_reply_error - the error on the stack, with the script's name and the line. */
+static void engine_reply_error(struct engine *e, struct reply *reply)
+{
+    const struct run *run = &e->run;
+    lua_State *lua = e->lua;
+    char sha[CATALOG_SHA_BYTES + 1];
+    bool has_code = convert_field(lua, "err", LUA_TSTRING);
+
+    if (!catalog_sha(run->script->body, sha)) sha[0] = '\0';
+    lua_pushstring(lua, has_code ? "" : "ERR ");
+    if (lua_isstring(lua, -2)) lua_pushvalue(lua, -2);
+    else lua_pushstring(lua, lua_isnil(lua, -2) ? "nil" : "unknown error");
+    if (run->error_line == 0) lua_pushliteral(lua, "");
+    else lua_pushfstring(lua, " script: %s, on @%s:%d.", sha, run->error_source, run->error_line);
+    lua_concat(lua, 3);
+    convert_line(lua, '-', reply);
+}
+
+static bool engine_evaluate(struct engine *e, struct call *call, uint32_t n_keys)
+{
+    if (!engine_load(e, e->run.script->code)) {
+        call_error(call, "Error compiling script (new function): %s", lua_tostring(e->lua, -1));
+        return false;
+    }
+    if (e->run.call == NULL) return true;
+    e->run.steps_left = ENGINE_STEPS_MAX;
+    engine_set_list(e->lua, "KEYS", call->argv + 3, n_keys);
+    engine_set_list(e->lua, "ARGV", call->argv + 3 + n_keys, call->argc - 3 - n_keys);
+    if (lua_pcall(e->lua, 0, 1, AT_HANDLER) == 0) convert_to_reply(e->lua, call->reply);
+    else engine_reply_error(e, call->reply);
+    return true;
+}
+
+/* engine_guard - engine_evaluate(), and where it lands when it is over a limit. */
+static bool engine_guard(struct engine *e, struct call *call, uint32_t n_keys)
+{
+    const size_t before = call->reply->bytes;
+
+    switch (setjmp(e->exit)) {
+    case 0: return engine_evaluate(e, call, n_keys);
+    case ENGINE_NOMEM:
+        reply_rewind(call->reply, before);
+        call_failed(call, LOOM_E_NOMEM);
+        return false;
+    case ENGINE_OUT_OF_STEPS:
+        reply_rewind(call->reply, before);
+        call_error(call, "script was ended after %d steps; what it had written until then stays",
+                   ENGINE_STEPS_MAX);
+        return false;
+    default:
+        reply_rewind(call->reply, before);
+        call_error(call,
+                   "script was ended at %u MiB of memory; what it had written until then stays",
+                   HEAP_BYTES >> 20);
+        return false;
+    }
+}
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+static struct engine *engine_acquire(void)
+{
+    pthread_mutex_lock(&idle_lock);
+    struct engine *e = idle;
+
+    if (e != NULL) idle = e->next;
+    pthread_mutex_unlock(&idle_lock);
+    if (e != NULL) return e;
+    e = mem_alloc(MEM_OTHER, sizeof *e);
+    if (e == NULL) return NULL;
+    memset(e, 0, offsetof(struct engine, argv)); /* the pages of the rest are seldom touched */
+    e->heap = heap_open();
+    if (e->heap != NULL) return e;
+    mem_free(MEM_OTHER, e);
+    return NULL;
+}
+
+static void engine_release(struct engine *e)
+{
+    heap_trim(e->heap);
+    reply_begin(&e->said, 2, 0);
+    reply_begin(&e->text, 2, 0);
+    pthread_mutex_lock(&idle_lock);
+    e->next = idle;
+    idle = e;
+    pthread_mutex_unlock(&idle_lock);
+}
+
+static bool engine_use(struct call *call, const struct run *run, uint32_t n_keys)
+{
+    struct engine *e = engine_acquire();
+
+    if (e == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return false;
+    }
+    e->n_runs++;
+    e->run = *run;
+    bool good = engine_guard(e, call, n_keys);
+
+    engine_release(e);
+    return good;
+}
+
+void engine_run(struct call *call, const struct script *script, uint32_t n_keys)
+{
+    const struct run run = {.call = call,
+                            .script = script,
+                            .is_replayed = call->applying && !script->read_only,
+                            .session = {.db = call->session->db,
+                                        .proto = 2,
+                                        .authenticated = true,
+                                        .no_touch = call->session->no_touch,
+                                        .one_db = call->session->one_db}};
+
+    engine_use(call, &run, n_keys);
+}
+
+bool engine_compiles(struct call *call, const struct script *script)
+{
+    return engine_use(call, &(struct run){.script = script}, 0);
+}
+
+void engines_close(void)
+{
+    pthread_mutex_lock(&idle_lock);
+    for (struct engine *e; (e = idle) != NULL;) {
+        idle = e->next;
+        while (e->n_images > 0) images_drop_oldest(e);
+        mem_free(MEM_OTHER, e->base);
+        reply_free(&e->said);
+        reply_free(&e->text);
+        heap_close(e->heap);
+        mem_free(MEM_OTHER, e);
+    }
+    pthread_mutex_unlock(&idle_lock);
+}
+
+uint64_t engines_bytes(void) { return METRIC_READ(all_image_bytes); }

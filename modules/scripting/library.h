@@ -1,0 +1,41 @@
+/* library.h - what a script finds in its globals.  All of it runs under an engine (engine.h): it is
+ * deterministic, owns no memory, and charges steps for work that grows with its arguments. */
+#ifndef MODULES_SCRIPTING_LIBRARY_H
+#define MODULES_SCRIPTING_LIBRARY_H
+
+#include <math.h>
+
+#include "modules/scripting/engine.h"
+
+/* sandbox_open - all libraries, into a new state.  Pushes the table behind the read-only _G. */
+void sandbox_open(lua_State *lua);
+/* sandbox_load - as luaL_loadbuffer(), of source text alone. */
+int sandbox_load(lua_State *lua, struct slice code, const char *name);
+
+/* Each adds to the table on top of the stack. */
+void api_open(lua_State *lua);     /* redis, server */
+void pattern_open(lua_State *lua); /* string.find, match, gmatch, gsub */
+void json_open(lua_State *lua);    /* cjson */
+void msgpack_open(lua_State *lua); /* cmsgpack */
+void packing_open(lua_State *lua); /* struct */
+void bitop_open(lua_State *lua);   /* bit */
+
+/* dispatch_command - run the command whose words are the stack, and push its reply.  false: that is
+ * an error, as a table. */
+bool dispatch_command(lua_State *lua);
+
+static inline struct slice library_string(lua_State *lua, int arg)
+{
+    struct slice text;
+
+    text.at = luaL_checklstring(lua, arg, &text.bytes);
+    return text;
+}
+
+/* library_integer - cut off, and alike on every processor where C leaves it open. */
+static inline int64_t library_integer(double x)
+{
+    return fabs(x) < 0x1p63 ? (int64_t)x : INT64_MIN;
+}
+
+#endif

@@ -1,0 +1,147 @@
+"""Scripts: atomic across threads, and the same after a restart and on every replica."""
+import threading
+
+import redis
+
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.until import until
+from kit.wire import Refused, command
+
+# Writes down all that could differ between two runs, under a key that it has not declared.
+CHANCY = """
+local t, seen = {}, {math.random(1e9), tostring({}), collectgarbage('count'), os.clock(), redis.call('time')[2]}
+for i = 1, 30 do t[{}] = i end
+for _, i in pairs(t) do seen[#seen + 1] = i end
+seen[#seen + 1] = table.concat(redis.call('keys', '*'))
+seen[#seen + 1] = redis.call('pttl', 'passing') .. '/' .. redis.call('publish', 'c', ARGV[1])
+redis.call('set', 'passing', 1, 'px', 3)
+redis.call('set', 'chancy:' .. ARGV[1], table.concat(seen, ' '))
+return redis.call('get', 'chancy:' .. ARGV[1])"""
+ENDLESS = "pcall(string.rep, nil, 99e6) while true do redis.call('incr', KEYS[1]) end"
+MOVE = "return redis.call('decr', KEYS[1]) + redis.call('incr', 'to')"
+
+
+def write_chancy(wire, tag, n=10):
+    """By EVALSHA, alone and in MULTI; {key: value} as it was answered."""
+    sha, written = wire.ask("SCRIPT", "LOAD", CHANCY), {}
+    wire.send(b"".join(command("EVALSHA", sha, 0, f"{tag}{i}") for i in range(n)))
+    for i in range(n):
+        written[f"chancy:{tag}{i}"] = wire.reply()
+    wire.send(command("MULTI") + command("EVALSHA", sha, 0, tag) + command("EVALSHA", "f" * 40, 0) + command("EXEC"))
+    written[f"chancy:{tag}"], unknown = [wire.reply() for _ in range(4)][-1]
+    assert unknown.startswith("NOSCRIPT")
+    assert "was ended after" in wire.ask("EVAL", ENDLESS, 1, f"n{tag}")
+    written[f"n{tag}"] = wire.ask("GET", f"n{tag}")
+    assert all(isinstance(value, bytes) for value in written.values()), written
+    return written
+
+
+def holds(wire, written):
+    return dict(zip(written, wire.ask("MGET", *written))) == written
+
+
+def atomic(node):
+    sums = []
+
+    def move(k):
+        script = redis.Redis(port=node.port, socket_timeout=30).register_script(MOVE)
+        sums.extend(script(keys=["from"]) for _ in range(100 + k))
+
+    threads = [threading.Thread(target=move, args=(k,)) for k in range(3)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert sums == [0] * 303 and node.wire().ask("GET", "to") == b"303"
+
+
+def test_a_volatile_node(scene):
+    node = scene.node(server__threads=3)
+    atomic(node)
+    r = redis.Redis(port=node.port, socket_timeout=30)
+    with r.lock("lock", timeout=30) as lock:
+        assert lock.extend(30) and not r.lock("lock").acquire(blocking=False)
+    assert not r.exists("lock") and r.eval("return redis.call('dbsize')", 0) == 2
+
+
+def test_a_restart_comes_to_the_same_data(scene):
+    for groups in 1, 4:
+        durable = Durable(scene, folder=scene.folder / f"data{groups}", server__threads=2, cluster__groups=groups)
+        wire = durable.start().wire()
+        atomic(durable.node)
+        written = write_chancy(wire, "a")
+        assert wire.ask("SAVE") == "OK"
+        written |= write_chancy(wire, "b")
+        assert "differs between nodes" in wire.ask("EVAL", "return redis.call('randomkey')", 0)
+        assert isinstance(wire.ask("EVAL_RO", "return redis.call('randomkey')", 0), bytes)
+        wire = durable.restart(storage__partitions=32).wire()
+        assert holds(wire, written) and wire.ask("GET", "to") == b"303"
+        assert b"pubsub_delivered_messages:0\r" in wire.ask("INFO", "stats")
+        durable.stop()
+
+
+def test_a_full_node_makes_room_or_refuses(scene):
+    fill = "for i = 1, 20 do redis.call('set', ARGV[1] .. ':' .. i, 1) end"
+    for policy in "lru", "none":
+        durable = Durable(scene, folder=scene.folder / policy, storage__max_items=200, eviction__policy=policy)
+        wire = durable.start().wire()
+        refusals = [reply for reply in (wire.ask("EVAL", fill, 0, i) for i in range(40)) if reply is not None]
+        assert all(each.startswith("OOM") for each in refusals) and bool(refusals) == (policy == "none")
+        until(lambda wire=wire: wire.ask("DBSIZE") <= 220, "the limit to hold")
+        durable.stop()
+
+
+def takes_scripts(node):
+    wire = node.wire()
+    until(lambda: wire.ask("EVAL", "return 1", 0) == 1, "the node to take scripts")
+    return wire
+
+
+def test_replicas_agree_and_go_on_without_their_leader(scene):
+    cluster = Cluster(scene, server__threads=1, cluster__election_timeout="2s", cluster__wait="15s").start_all().calm()
+    wires, written = [takes_scripts(node) for node in cluster.nodes], {}
+    listeners = [node.wire() for node in cluster.nodes]
+    for listener in listeners:
+        listener.ask("SUBSCRIBE", "c")
+    sha = wires[0].ask("SCRIPT", "LOAD", "return 7")
+    for wire in wires:
+        until(lambda wire=wire: wire.ask("EVALSHA", sha, 0) == 7, "the script to be known")
+    for i, wire in enumerate(wires):
+        written |= write_chancy(wire, "abc"[i])
+    sent = [key.split(":")[1].encode() for key in written if ":" in key]
+    for listener in listeners:
+        assert [listener.reply()[2] for _ in sent] == sent
+    for node in cluster.nodes:
+        own = node.wire()
+        assert own.ask("READONLY") == "OK"
+        until(lambda own=own: own.ask("MGET", *written) == list(written.values()), "its own copy to be the same")
+    leader = [cluster.name(i) for i in range(3)].index(cluster.status(0)["leaders"][0])
+    cluster.kill(leader)
+    wire = takes_scripts(cluster.nodes[leader - 1])
+    written |= write_chancy(wire, "d")
+    assert holds(wire, written)
+    cluster.start(leader)
+    own = takes_scripts(cluster.ready().nodes[leader])
+    assert own.ask("EVALSHA", sha, 0).startswith("NOSCRIPT") and holds(own, written)
+    assert not any("quarantine" in node.log() for node in cluster.nodes)
+    cluster.stop_all()
+
+
+def test_a_script_stays_in_its_group(scene):
+    cluster = Cluster(scene, server__threads=1, cluster__groups=2, cluster__election_timeout="2s",
+                      cluster__wait="15s").start_all().calm()
+    bump, read = "return redis.call('incr', ARGV[1])", "return redis.call('get', ARGV[1])"
+    for i, node in enumerate(cluster.nodes):  # b lies in the first group; a and d in the second
+        wire = takes_scripts(node)
+        assert wire.ask("EVAL", bump, 1, "a", "d") == 2 * i + 1 and wire.ask("EVAL", bump, 0, "b") == i + 1
+        wire.send(command("MULTI") + command("EVAL", bump, 1, "a", "d") + command("EVAL", bump, 0, "b")
+                  + command("EXEC"))
+        done, refused = [wire.reply() for _ in range(4)][-1]
+        assert done == 2 * i + 2 and wire.ask("EVAL_RO", read, 1, "a", "d") == b"%d" % done
+        for refused in refused, wire.ask("EVAL", bump, 1, "a", "b"), wire.ask("EVAL_RO", read, 0, "d"):
+            assert isinstance(refused, Refused) and "another Raft group" in refused, refused
+        assert wire.ask("EVAL", bump, 2, "a", "b", "a").startswith("CROSSSLOT")
+        assert "several Raft groups" in wire.ask("EVAL", "return redis.call('keys', '*')", 0)
+        assert "too long" in wire.ask("EVAL", bump, 1, "k" * 70_000, "b")
+    cluster.stop_all()

@@ -1,0 +1,75 @@
+/* test_engine.c - what a script cannot do, and that a run depends on nothing but itself. */
+#include "tests/unit/modules/scripting/script_kit.h"
+
+#define STEPS "-ERR script was ended after 100000000 steps"
+#define MEMORY "-ERR script was ended at 256 MiB"
+#define READ_ONLY "Attempt to modify a readonly table"
+/* Spends all but a million steps at once. */
+#define LATE "pcall(string.rep, nil, 99e6) "
+
+TestSuite(engine, .init = script_kit_open, .fini = script_kit_close);
+
+Test(engine, nothing_outside_is_reached_and_nothing_stays)
+{
+    SCRIPT_STEPS({"return io", "nonexistent global variable 'io'"}, {"return debug", "nonexistent"},
+                 {"return require", "nonexistent"}, {"return dofile", "nonexistent"},
+                 {"return newproxy", "nonexistent"},
+                 {"local n = '' for k in pairs(os) do n = n .. k end return n", "$5\r\nclock\r\n"},
+                 {"return select(2, loadstring(string.dump(function() end)))", "compiled code is not accepted"},
+                 {"\033Lua", "compiled code is not accepted"}, {"return loadstring('return 7')()", ":7\r\n"},
+                 {"loadstring('a = 1')()", READ_ONLY}, {"redis = 1", READ_ONLY}, {"string.len = 1", READ_ONLY},
+                 {"rawset(_G, 'a', 1)", READ_ONLY}, {"setmetatable(_G, {})", READ_ONLY},
+                 {"getmetatable(_G).__index = {}", READ_ONLY},
+                 {"local was = ('').x getmetatable('').__index.x = 1 return was or 'clean'", "clean"},
+                 {"local was = ('').x getmetatable('').__index.x = 1 return was or 'clean'", "clean"});
+}
+
+Test(engine, every_loop_ends)
+{
+    SCRIPT_STEPS(
+        {LATE "redis.call('set', 'k', 'stays') while true do end", STEPS}, {"return redis.call('get', 'k')", "stays"},
+        {LATE "local function f() while true do end end while true do pcall(xpcall, f, f) end", STEPS},
+        {LATE "while true do coroutine.resume(coroutine.create(function() while true do end end)) end", STEPS},
+        {LATE "while true do redis.pcall('ping') end", STEPS},
+        {LATE "string.find(string.rep('a', 1000), string.rep('.-', 30) .. 'b')", STEPS},
+        {LATE "local t = {} for i = 1, 60 do t = {t, t} end return t", STEPS},
+        {LATE "local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)", STEPS},
+        {LATE "for i = 1, 1e9 do redis.call('setrange', i, 1e6, 'x') end", STEPS},
+        {"return redis.call('dbsize') < 10", ":1\r\n"}, {"string.rep('', 2^31 - 1)", STEPS},
+        {"table.insert({}, -2^31, 1)", STEPS},
+        {"local s = 'x' while true do pcall(function() s = s .. s .. s .. s end) end", MEMORY}, {"return 1", ":1\r\n"});
+}
+
+Test(engine, no_recursion_ends_the_stack)
+{
+    SCRIPT_STEPS({"local function f() return 1 + f() end f()", "stack overflow"},
+                 {"local function f() string.gsub('a', 'a', f) end f()", "stack overflow"},
+                 {"string.find(string.rep('a', 3e5), string.rep('a?', 3e5))", "pattern too complex"},
+                 {"cjson.decode_max_depth(1e9) cjson.decode(string.rep('[', 1e5))", "too many nested"},
+                 {"cjson.encode_max_depth(1e9) local t = {} t[1] = t cjson.encode(t)", "excessive nesting"},
+                 {"cmsgpack.unpack(string.rep('\\145', 1e5))", "nested too deeply"},
+                 {"return select(2, loadstring('a=' .. string.rep('(', 1e5)))", "too many syntax levels"},
+                 {"unpack({}, 0, 2^31 - 1)", "too many results"}, {"unpack({}, -2^31, 2^31 - 1)", "too many results"});
+}
+
+/* All that a script can see of addresses, of the collector and of the count of steps. */
+static const char probe[] =
+    "local t, order = {}, {} "
+    "for i = 1, 20000 do local key = {} if i % 500 == 0 then t[key] = i end end "
+    "t[redis.call], t[tostring({})] = 1, 2 "
+    "redis.call('set', 'k', cjson.encode(cmsgpack.unpack(cmsgpack.pack({string.gsub('abc', 'b', '%0%0')})))) "
+    "for _, i in pairs(t) do order[#order + 1] = i end "
+    "return redis.sha1hex(table.concat(order, ' ') .. tostring(t) .. collectgarbage('count') .. os.clock())";
+
+Test(engine, a_run_is_the_same_after_any_other_and_in_any_release)
+{
+    char first[64];
+
+    snprintf(first, sizeof first, "%s", script_say(probe));
+    cr_expect_str_eq(script_say(probe), first, "from its image");
+    engines_close();
+    script_say("local t = {} for i = 1, 1e5 do t[i] = {} end");
+    cr_expect_str_eq(script_say(probe), first, "in another engine");
+    cr_expect_str_eq(first, "$40\r\n025e871731bb27eaa90b3f58f93fb11b2217544b\r\n",
+                     "%s: members of different releases, and old logs, would not agree with this one", first);
+}
