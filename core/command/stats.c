@@ -42,7 +42,7 @@ void stats_count_error(struct executor *x, const struct command *row, struct sli
 {
     size_t n = 0;
 
-    while (n < text.bytes && text.at[n] >= 'A' && text.at[n] <= 'Z') n++;
+    while (n < text.bytes && ((text.at[n] >= 'A' && text.at[n] <= 'Z') || text.at[n] == '_')) n++;
     bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
 
     error_stats_add(&x->errors, has_code ? slice_of(text.at, n) : slice_of("ERR", 3), 1);

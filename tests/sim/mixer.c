@@ -63,13 +63,13 @@ static const char *const streams[] = {
     "XREADGROUP GROUP g% c% STREAMS @x 0", "XACK @x g% ~-0", "XPENDING @x g%", "XCLAIM @x g% c% # ~-0 FORCE",
     "XAUTOCLAIM @x g% c% # 0", "XINFO STREAM @x FULL", "COPY @x @x REPLACE", NULL};
 static const char *const scripts[] = {
-    "EVAL redis.call('set',KEYS[1],math.random(99)..tostring({})) 1 @",
-    "EVAL redis.call('set',KEYS[1],redis.call('keys','*')[1]or'0','px',#1) 1 @",
-    "EVAL redis.call('set',KEYS[1],redis.call('pttl',ARGV[1])) 1 @ @",
-    "EVAL redis.call('set',KEYS[1],redis.sha1hex(cjson.encode(redis.call('hscan',ARGV[1],0)))) 1 @ @h",
-    "EVAL redis.call('set',KEYS[1],redis.sha1hex(redis.call('dump',ARGV[1])or'')) 1 @ @h",
-    "EVAL redis.call('rpush',KEYS[1],0,unpack(redis.call('srandmember',ARGV[1],2))) 1 @l @s",
-    "EVAL_RO return(redis.call('get',ARGV[1])) 1 @ @", "EVALSHA $ 1 @", "EVALSHA_RO $ 0", NULL};
+    "EVAL redis.call([[set]],KEYS[1],math.random(99)..tostring({})) 1 @",
+    "EVAL redis.call([[set]],KEYS[1],redis.call([[keys]],[[*]])[1]or[[0]],[[px]],#1) 1 @",
+    "EVAL redis.call([[set]],KEYS[1],redis.call([[pttl]],ARGV[1])) 1 @ @",
+    "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(cjson.encode(redis.call([[hscan]],ARGV[1],0)))) 1 @ @h",
+    "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(redis.call([[dump]],ARGV[1])or[[]])) 1 @ @h",
+    "EVAL redis.call([[rpush]],KEYS[1],0,unpack(redis.call([[srandmember]],ARGV[1],2))) 1 @l @s",
+    "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA $ 1 @", "EVALSHA_RO $ 0", NULL};
 /* clang-format on */
 static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams, scripts};
 #define N_TABLES (sizeof tables / sizeof tables[0])
