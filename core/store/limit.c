@@ -99,6 +99,7 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
     bool may_evict = LOOM_HAS(p->policy_ops, evict);
 
     if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
+    if (p->borrows) mode = ROOM_BORROW;
     if (!room_fits(p, bytes, mode)) goto no_space;
     for (;;) {
         int64_t lack_bytes = grow(p, &p->bytes, &store->pool_bytes, max_bytes, bytes);
@@ -233,6 +234,22 @@ void store_rebalance(struct store *store, uint64_t now_ms)
 {
     if (__builtin_expect(!owes(store, 0), 1) || store->logged) return;
     room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
+}
+
+bool store_evicts(const struct store *store)
+{
+    return LOOM_HAS(store->partitions[0].policy_ops, evict);
+}
+
+bool store_is_full(const struct store *store)
+{
+    uint64_t max_bytes = store_max_memory(store), max_items = store_max_items(store);
+    struct partition_stats stats;
+
+    if ((max_bytes == 0 && max_items == 0) || store_evicts(store)) return false;
+    store_stats(store, &stats);
+    return (max_bytes != 0 && stats.used_bytes >= max_bytes) ||
+           (max_items != 0 && stats.n_items >= max_items);
 }
 
 /* Other threads may fill what is cleared: no more victims than there are entries now. */

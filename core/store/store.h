@@ -118,8 +118,9 @@ struct partition {
     uint32_t checkpoint_mark; /* LOOM_ENTRY_MARK or 0: the mark of entries that need no writing */
     uint32_t checkpointing;   /* a checkpoint is under way */
     struct store *store;
-    bool logged; /* see logged.h */
-    bool frozen; /* this hold of the lock changes nothing: a reader's, in a logged store */
+    bool logged;  /* see logged.h */
+    bool frozen;  /* this hold of the lock changes nothing: a reader's, in a logged store */
+    bool borrows; /* for now every write does, as with store_put.borrow: a script that has begun */
     struct dry_run *dry_run; /* not NULL: this hold of the lock only pretends to write */
     uint32_t digest_mark;    /* what an entry carries that no digest has to add */
     uint64_t *checksum; /* of changes, in the first of those that share it; NULL: none is kept */
@@ -188,6 +189,10 @@ void store_prefetch(const struct store_key *key, int stage);
 /* store_rebalance - after the locks are gone: if the pool is below zero, make the largest
  * partitions evict.  One relaxed load when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
+
+bool store_evicts(const struct store *store); /* its policy gives victims */
+/* store_is_full - it does not, and a limit is reached.  O(partitions) then. */
+bool store_is_full(const struct store *store);
 
 /* store_can_write - false when RSS is over its guard: refuse growth with -OOM. */
 bool store_can_write(const struct store *store);

@@ -29,8 +29,10 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
     for (struct slice flag; (flag = shebang_word(&flags, ",")).bytes > 0;) {
         if (slice_is(flag, "no-writes")) {
             script->read_only = true;
-        } else if (!slice_is(flag, "allow-oom") && !slice_is(flag, "allow-stale") &&
-                   !slice_is(flag, "allow-cross-slot-keys") && !slice_is(flag, "no-cluster")) {
+        } else if (slice_is(flag, "allow-oom")) {
+            script->allows_oom = true;
+        } else if (!slice_is(flag, "allow-stale") && !slice_is(flag, "allow-cross-slot-keys") &&
+                   !slice_is(flag, "no-cluster")) {
             call_error(call, "Unexpected flag in script shebang: %.*s", CMD_SHOWN(flag, 128));
             return false;
         }
@@ -129,14 +131,17 @@ static void run_eval(struct call *call)
         return;
     }
     if (!script_parse(call, call->argv[1], &script)) return;
-    if (!(call->command->flags & COMMAND_WRITE)) {
-        if (script.code.at != script.body.at && !script.read_only) {
-            call_error(call, "Can not execute a script with write flag using *_ro command.");
-            return;
-        }
-        script.read_only = true;
-    }
-    engine_run(call, &script, n_keys);
+    bool is_read = !(call->command->flags & COMMAND_WRITE);
+    bool declares_writes = script.code.at != script.body.at && !script.read_only;
+
+    script.read_only |= is_read;
+    script.is_full = slice_is(call->argv[0], COMMAND_EVAL_FULL) ||
+                     (!call->applying && store_is_full(call->store));
+    if (declares_writes && is_read)
+        call_error(call, "Can not execute a script with write flag using *_ro command.");
+    else if (declares_writes && script.is_full && !script.allows_oom)
+        call_failed(call, LOOM_E_NOSPACE);
+    else engine_run(call, &script, n_keys);
 }
 
 #define ROW(name_, access_, flags_, normalize_, since_, first_, summary_)                          \
@@ -165,5 +170,7 @@ const struct command command_rows_eval[] = {
         "Runs a Lua script that only reads."),
     ROW("evalsha_ro", LOOM_KEY_READ, COMMAND_READ, eval_resolve, "7.0.0", "sha1",
         "Runs a Lua script that only reads, and that the node knows by its SHA-1."),
+    ROW(COMMAND_EVAL_FULL, LOOM_KEY_UPDATE, COMMAND_WRITE, eval_remember, "1.0.0", "script",
+        "Runs a Lua script as on a node that has no room; the log holds EVAL so then."),
     CMD_END,
 };

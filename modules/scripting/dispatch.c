@@ -66,6 +66,7 @@ static void dispatch_push_digits(lua_State *lua, double x)
     } else if (fabs(x) < 0x1p62 && x == (double)(int64_t)x) {
         lua_pushlstring(lua, text, bytes_from_i64(text, (int64_t)x));
     } else {
+        engine_charge(engine_of(lua), 4 * COMMAND_STEPS);
         for (int n_digits = 15; n_digits <= 17; n_digits++) {
             snprintf(text, sizeof text, "%.*g", n_digits, x);
             if (strtod(text, NULL) == x) break;
@@ -132,22 +133,31 @@ static uint64_t dispatch_string_bytes(const struct call *call)
     return entry != NULL && call_is_string(entry) ? value_bytes(call->keys[0].partition, entry) : 0;
 }
 
+/* dispatch_prepare - what only reads leaves what has expired, as it does in EXEC.  A script that
+ * has written is not stopped half way by the limit, and none of its keys is evicted under it. */
+static void dispatch_prepare(const struct run *run, const struct call *call, bool on)
+{
+    for (uint32_t i = 0; i < call->n_keys; i++) {
+        struct partition *p = call->keys[i].partition;
+
+        if (call->applying) partition_freeze(p, on && !(call->command->flags & COMMAND_WRITE));
+        p->borrows = on && (run->has_written || run->script->allows_oom);
+    }
+}
+
 /* dispatch_execute - all times are by the clock of the stamps: the distance to the system's clock
- * is a node's own.  What only reads leaves what has expired, as it does in EXEC. */
+ * is a node's own. */
 static void dispatch_execute(struct engine *e, struct call *call)
 {
     struct executor *x = call->executor;
     int64_t (*skew)(const struct executor *x) = x->hooks.clock_skew_s;
-    bool freeze = call->applying && !(call->command->flags & COMMAND_WRITE);
     bool expands = call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
     uint64_t before = expands ? dispatch_string_bytes(call) : 0, n_nomem = x->n_nomem;
 
     x->hooks.clock_skew_s = NULL;
-    for (uint32_t i = 0; freeze && i < call->n_keys; i++)
-        partition_freeze(call->keys[i].partition, true);
+    dispatch_prepare(&e->run, call, true);
     execute_locked(x, call);
-    for (uint32_t i = 0; freeze && i < call->n_keys; i++)
-        partition_freeze(call->keys[i].partition, false);
+    dispatch_prepare(&e->run, call, false);
     x->hooks.clock_skew_s = skew;
     if (x->n_nomem != n_nomem) engine_abort(e, ENGINE_NOMEM);
     uint64_t after = expands ? dispatch_string_bytes(call) : 0;
@@ -177,6 +187,9 @@ static struct slice dispatch_said(struct engine *e)
 
 static void dispatch_run(struct engine *e, struct call *call)
 {
+    struct run *run = &e->run;
+    uint32_t flags = call->command->flags;
+
     reply_begin(call->reply, call->session->proto, SAID_BYTES_MAX);
     if (call->n_keys == 0 && dispatch_is(call->command, "time")) {
         reply_array(call->reply, 2);
@@ -184,9 +197,15 @@ static void dispatch_run(struct engine *e, struct call *call)
         reply_bulk_int(call->reply, (int64_t)(call->now_ms % 1000 * 1000));
         return;
     }
+    if ((flags & COMMAND_GROWS) && run->script->is_full && !run->script->allows_oom &&
+        !run->has_written) {
+        call_failed(call, LOOM_E_NOSPACE);
+        return;
+    }
     dispatch_execute(e, call);
-    if (e->run.is_replayed && (call->command->flags & COMMAND_PUBLISHES) &&
-        call->reply->failed == REPLY_WELL && *call->reply->at == ':') {
+    if (call->reply->failed != REPLY_WELL || *call->reply->at == '-') return;
+    if (flags & COMMAND_WRITE) run->has_written = true;
+    if ((flags & COMMAND_PUBLISHES) && run->is_replayed) {
         reply_rewind(call->reply, 0); /* each node has other subscribers */
         reply_int(call->reply, 0);
     }

@@ -32,7 +32,8 @@ enum engine_end { ENGINE_OUT_OF_STEPS = 1, ENGINE_OUT_OF_HEAP, ENGINE_NOMEM };
 /* A script as a client sent it, its shebang understood. */
 struct script {
     struct slice body, code; /* all of it; what Lua reads */
-    bool read_only;
+    bool read_only, allows_oom;
+    bool is_full; /* there is no room, and nothing may be evicted */
 };
 
 /* What one run can change beside its heap; zeroed before it. */
@@ -40,6 +41,7 @@ struct run {
     struct call *call; /* NULL: the script is only compiled */
     const struct script *script;
     bool is_replayed; /* other nodes, or a recovery, must come to the same data */
+    bool has_written;
     struct session session;
     int64_t steps_left;
     uint32_t n_commands;

@@ -74,6 +74,7 @@ static int sandbox_change(lua_State *lua)
 
 static int sandbox_walk(lua_State *lua) { return sandbox_original(lua, 4 * sandbox_length(lua)); }
 static int sandbox_rep(lua_State *lua) { return sandbox_original(lua, luaL_checkint(lua, 2)); }
+static int sandbox_format(lua_State *lua) { return sandbox_original(lua, 40 * lua_gettop(lua)); }
 static int sandbox_create(lua_State *lua) { return sandbox_original(lua, 500); /* a new count */ }
 
 static int sandbox_sort(lua_State *lua)
@@ -278,7 +279,8 @@ static const struct sandbox_library {
         {"insert", sandbox_insert}, {"remove", sandbox_remove}, {"sort", sandbox_sort},
         {"concat", sandbox_walk}, {"maxn", sandbox_walk}, {"foreach", sandbox_walk},
         {"foreachi", sandbox_walk}, {0}}},
-    {"string", pattern_open, (const luaL_Reg[]){{"rep", sandbox_rep}, {0}}},
+    {"string", pattern_open, (const luaL_Reg[]){
+        {"rep", sandbox_rep}, {"format", sandbox_format}, {0}}},
     {"math", NULL, (const luaL_Reg[]){
         {"random", sandbox_random}, {"randomseed", sandbox_randomseed}, {0}}},
     {"os", NULL, (const luaL_Reg[]){{"clock", sandbox_clock}, {0}}},

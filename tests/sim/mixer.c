@@ -69,7 +69,8 @@ static const char *const scripts[] = {
     "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(cjson.encode(redis.call([[hscan]],ARGV[1],0)))) 1 @ @h",
     "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(redis.call([[dump]],ARGV[1])or[[]])) 1 @ @h",
     "EVAL redis.call([[rpush]],KEYS[1],0,unpack(redis.call([[srandmember]],ARGV[1],2))) 1 @l @s",
-    "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA $ 1 @", "EVALSHA_RO $ 0", NULL};
+    "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA $ 1 @", "EVALSHA_RO $ 0",
+    "LOOM.EVAL_FULL redis.pcall([[incr]],KEYS[1])redis.call([[del]],ARGV[1]) 1 @ @", NULL};
 /* clang-format on */
 static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams, scripts};
 #define N_TABLES (sizeof tables / sizeof tables[0])

@@ -74,6 +74,19 @@ static void admission_write(void *arg, const struct call *write)
     if (lent) stage_release(m->stage);
 }
 
+/* admission_confine - a script is not refused for want of room, or no queue could ever be emptied.
+ * But applying never fails for the limit, so the entry says that there was none. */
+static bool admission_confine(const struct request *request, const struct call *call)
+{
+    if (!(call->command->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
+
+    if (logged_has_room(call->store, bytes, 1)) return false;
+    if (slice_is(request->argv[0], "eval"))
+        request->argv[0] = slice_of(COMMAND_EVAL_FULL, sizeof COMMAND_EVAL_FULL - 1);
+    return true;
+}
+
 int admission_measure(struct submit_queue *queue, const struct request *request, uint64_t stamp_ms,
                       struct admission *ret)
 {
@@ -95,6 +108,7 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
                               .now_ms = stamp_ms};
     struct measuring m;
 
+    if (admission_confine(request, &call)) return 0;
     m.replica = queue->replica;
     m.request = request;
     m.stage = &group_of_partition(m.replica, request->first_partition)->stage;

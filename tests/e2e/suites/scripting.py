@@ -1,10 +1,12 @@
 """Scripts: atomic across threads, and the same after a restart and on every replica."""
+import itertools
 import threading
 
 import redis
 
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.runner import long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -82,14 +84,23 @@ def test_a_restart_comes_to_the_same_data(scene):
 
 
 def test_a_full_node_makes_room_or_refuses(scene):
-    fill = "for i = 1, 20 do redis.call('set', ARGV[1] .. ':' .. i, 1) end"
-    for policy in "lru", "none":
-        durable = Durable(scene, folder=scene.folder / policy, storage__max_items=200, eviction__policy=policy)
-        wire = durable.start().wire()
-        refusals = [reply for reply in (wire.ask("EVAL", fill, 0, i) for i in range(40)) if reply is not None]
-        assert all(each.startswith("OOM") for each in refusals) and bool(refusals) == (policy == "none")
-        until(lambda wire=wire: wire.ask("DBSIZE") <= 220, "the limit to hold")
-        durable.stop()
+    fill = "redis.call('incr', 'n') for i = 1, 30 do redis.call('set', ARGV[1] .. ':' .. i, 1) end"
+    for policy, logged in itertools.product(("lru", "none"), (False, True)):
+        options = {"storage__max_items": 200, "eviction__policy": policy}
+        durable = Durable(scene, folder=scene.folder / policy, **options)
+        wire = (durable.start() if logged else scene.node(**options)).wire()
+        refusals = [reply for reply in (wire.ask("EVAL", fill, 0, i) for i in range(20)) if reply is not None]
+        if policy == "lru":
+            assert not refusals
+            until(lambda wire=wire: wire.ask("DBSIZE") <= 200, "the limit to hold")
+            continue
+        assert len(refusals) == 13 and all(each.startswith("OOM") for each in refusals)
+        assert wire.ask("DBSIZE") == 211, "a script was stopped half way"
+        assert wire.ask("EVAL", "#!lua\nreturn 1", 0).startswith("OOM")
+        assert wire.ask("EVAL", "#!lua flags=allow-oom\nreturn redis.call('incr', 'm')", 0) == 1
+        assert wire.ask("EVAL", "return redis.call('del', 'n') + redis.call('incr', 'o')", 0) == 2
+        if logged:
+            assert durable.restart(storage__max_items=0).wire().ask("DBSIZE") == 212
 
 
 def takes_scripts(node):
@@ -144,4 +155,16 @@ def test_a_script_stays_in_its_group(scene):
         assert wire.ask("EVAL", bump, 2, "a", "b", "a").startswith("CROSSSLOT")
         assert "several Raft groups" in wire.ask("EVAL", "return redis.call('keys', '*')", 0)
         assert "too long" in wire.ask("EVAL", bump, 1, "k" * 70_000, "b")
+    cluster.stop_all()
+
+
+@long
+def test_a_cluster_outlives_a_script_that_does_not_end(scene):
+    """It stops every member for longer than an election timeout."""
+    cluster = Cluster(scene, server__threads=1, cluster__wait="15s").start_all().calm()
+    for i, node in enumerate(cluster.nodes):
+        said = takes_scripts(node).ask("EVAL", "redis.call('incr', 'n') while true do end", 0)
+        assert "was ended after" in said or said.startswith("UNCERTAIN"), said
+        for other in cluster.nodes:
+            until(lambda other=other, i=i: other.wire().ask("GET", "n") == b"%d" % (i + 1), "it to be done, once")
     cluster.stop_all()
