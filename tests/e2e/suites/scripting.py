@@ -58,8 +58,16 @@ def atomic(node):
     assert sums == [0] * 303 and node.wire().ask("GET", "to") == b"303"
 
 
+def wakes(waiter, other):
+    """A script does not block, and what it pushes ends the wait of a client that does."""
+    waiter.send(command("BLPOP", "jobs", 0))
+    assert other.ask("EVAL", "return redis.call('blpop', 'jobs', 0) or redis.call('rpush', 'jobs', 'one')", 0) == 1
+    assert waiter.reply() == [b"jobs", b"one"]
+
+
 def test_a_volatile_node(scene):
     node = scene.node(server__threads=3)
+    wakes(node.wire(), node.wire())
     atomic(node)
     r = redis.Redis(port=node.port, socket_timeout=30)
     with r.lock("lock", timeout=30) as lock:
@@ -123,6 +131,7 @@ def test_replicas_agree_and_go_on_without_their_leader(scene):
     sent = [key.split(":")[1].encode() for key in written if ":" in key]
     for listener in listeners:
         assert [listener.reply()[2] for _ in sent] == sent
+    wakes(wires[0], wires[1])
     for node in cluster.nodes:
         own = node.wire()
         assert own.ask("READONLY") == "OK"
