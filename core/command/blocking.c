@@ -40,8 +40,8 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     }
 }
 
-/* take_count - a mark, a number, CRLF. */
-static bool take_count(struct slice *rest, char mark, uint64_t *ret)
+/* notice_count - a mark, a number, CRLF. */
+static bool notice_count(struct slice *rest, char mark, uint64_t *ret)
 {
     const char *end = rest->bytes > 0 ? memchr(rest->at, '\n', rest->bytes) : NULL;
 
@@ -52,11 +52,12 @@ static bool take_count(struct slice *rest, char mark, uint64_t *ret)
     return true;
 }
 
-static bool take_bulk(struct slice *rest, struct slice *ret)
+static bool notice_bulk(struct slice *rest, struct slice *ret)
 {
     uint64_t bytes;
 
-    if (!take_count(rest, '$', &bytes) || rest->bytes < 2 || bytes > rest->bytes - 2) return false;
+    if (!notice_count(rest, '$', &bytes) || rest->bytes < 2 || bytes > rest->bytes - 2)
+        return false;
     *ret = slice_of(rest->at, bytes);
     *rest = slice_of(rest->at + bytes + 2, rest->bytes - bytes - 2);
     return true;
@@ -84,7 +85,7 @@ struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
     struct blocking_notice *notice;
     uint64_t n;
 
-    if (reply->failed || !take_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
+    if (reply->failed || !notice_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
         n > bytes / ELEMENT_MIN_BYTES)
         return NULL;
     notice = mem_alloc(MEM_CONN, sizeof *notice + (n - 2) * sizeof *notice->argv + bytes);
@@ -92,10 +93,10 @@ struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
     uint32_t argc = (uint32_t)(n - 2);
 
     rest = copy_reply(reply, offset, (char *)(notice->argv + argc), bytes);
-    bool sound = take_count(&rest, BLOCKING_MARK[0], &n) && take_bulk(&rest, &head) &&
+    bool sound = notice_count(&rest, BLOCKING_MARK[0], &n) && notice_bulk(&rest, &head) &&
                  head.bytes == HEAD_BYTES;
 
-    for (uint32_t i = 0; sound && i < argc; i++) sound = take_bulk(&rest, &notice->argv[i]);
+    for (uint32_t i = 0; sound && i < argc; i++) sound = notice_bulk(&rest, &notice->argv[i]);
     if (!sound) {
         mem_free(MEM_CONN, notice);
         return NULL;

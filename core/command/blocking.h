@@ -26,8 +26,8 @@ struct blocking_notice {
     struct slice timeout_reply;
     struct slice argv[];
 };
-/* blocking_parse - of the notice that is all of a reply from this offset on (in bytes as sent).  One
- * allocation of MEM_CONN, with copies.  NULL: no memory, or it is malformed. */
+/* blocking_parse - of the notice that is all of a reply from this offset on (in bytes as sent).
+ * One allocation of MEM_CONN, with copies.  NULL: no memory, or it is malformed. */
 struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset);
 
 #endif

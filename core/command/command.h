@@ -67,7 +67,7 @@ struct command {
     const char *summary; /* one sentence */
     const struct command *children; /* COMMAND_SUBCOMMANDS: ends with name == NULL */
     /* Not NULL: where its keys are depends on the arguments, and it may have none.  LOOM_KEY_GROUPS
-     * of them; first_key, last_key and key_step are 1, -1, 1 then, and say only that there may be. */
+     * of them; first_key, last_key and key_step are 1, -1, 1 then. */
     const struct loom_keys *key_groups;
     const struct loom_command *door; /* not NULL: the row that it was made of (door.h) ... */
     const struct loom_type *type;    /* ... and the type that came with that */
@@ -133,8 +133,7 @@ size_t command_index(const struct command *command); /* a subcommand's is its pa
 /* command_key_places - false: the arguments do not fit the row, and there are no keys. */
 bool command_key_places(const struct command *command, uint32_t argc, const struct slice *argv,
                         struct key_places *ret);
-/* command_keys - the same as a list: which arguments are keys: fills ret (room entries) with indexes; how many there
- * are, or -1 when the arguments do not fit the row. */
+/* command_keys - the same as a list of at most room indexes; how many keys there are, or -1. */
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
                  uint32_t *ret, uint32_t room);
 

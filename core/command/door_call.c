@@ -289,12 +289,13 @@ static uint64_t host_random(struct loom_call *c)
     return random_next(&door->random);
 }
 
-static void host_block(struct loom_call *c, const struct loom_wait *wait)
+static bool host_block(struct loom_call *c, const struct loom_wait *wait)
 {
     struct door_call *door = door_of(c);
 
     LOOM_ASSERT(door->call->command->flags & COMMAND_BLOCKS);
     if (!door->call->locked) blocking_begin(door->call, wait);
+    return !door->call->locked;
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */

@@ -93,7 +93,7 @@ static int config_translate(const struct config *config, const char *name, const
             return row->set ? row->set(value, ret, error) : 0;
         }
         row->get(config, key, ret->text);
-        if (strcasecmp(ret->text, value) == 0) return 0;
+        if (row->advice || strcasecmp(ret->text, value) == 0) return 0;
         return error_set(error, LOOM_E_CONFIG,
                          "it is \"%s\" on this server and cannot be changed while it runs",
                          option_printable(ret->text, shown, sizeof shown));

@@ -198,6 +198,17 @@ static bool config_add_constants(struct config *config)
                                             {"notify-keyspace-events", ""},
                                             {"activedefrag", "no"},
                                             {"daemonize", "no"}};
+    /* When Redis changes a value's encoding.  Ours is part of the data, so no node's setting may
+     * decide it; and no reply but OBJECT ENCODING's depends on it. */
+    static const char *const advice[][2] = {
+        {"hash-max-listpack-entries", "128"}, {"hash-max-ziplist-entries", "128"},
+        {"hash-max-listpack-value", "4096"},  {"hash-max-ziplist-value", "4096"},
+        {"zset-max-listpack-entries", "128"}, {"zset-max-ziplist-entries", "128"},
+        {"zset-max-listpack-value", "4096"},  {"zset-max-ziplist-value", "4096"},
+        {"set-max-listpack-entries", "128"},  {"set-max-intset-entries", "128"},
+        {"set-max-listpack-value", "4096"},   {"list-compress-depth", "0"},
+        {"list-max-listpack-size", "128"},    {"list-max-ziplist-size", "128"},
+        {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
     struct config_state *state = config->state;
     const struct config_key *samples;
     char name[CONFIG_NAME_MAX];
@@ -209,6 +220,10 @@ static bool config_add_constants(struct config *config)
         ok = config_add_plugin_keys(state, config->exporter_plugins[i]);
     for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
         ok = config_add_constant(state, "", absent[i][0], absent[i][1]);
+    for (size_t i = 0; i < sizeof advice / sizeof *advice && ok; i++) {
+        ok = config_add_constant(state, "", advice[i][0], advice[i][1]);
+        if (ok) state->keys[state->n_keys - 1].row.advice = true;
+    }
     snprintf(name, sizeof name, "eviction.%s.samples", config->eviction_plugin->name);
     samples = config_find(config, name);
     return ok && config_add_constant(state, "", "maxmemory-samples", samples ? samples->text : "0");

@@ -45,6 +45,7 @@ struct config_row {
     void (*get)(const struct config *config, const struct config_key *key, char *ret);
     int (*set)(const char *value, struct config_translation *ret, struct error *error);
     bool (*settable)(const struct config *config);
+    bool advice; /* read-only, but any value is taken and has no effect */
 };
 /* T: U32 SIZE MS BOOL STR US.  min == max: any value.  Then the help, then members by name. */
 #define CONFIG_ROW(section_, key_, T, field, preset_, min_, max_, ...)                             \

@@ -1,6 +1,8 @@
 /* conn_blocked.c - see conn_blocked.h. */
 #include "core/server/conn_blocked.h"
 
+#include <string.h>
+
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
@@ -89,15 +91,22 @@ bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
 
 static void on_blocked_timer(uv_timer_t *timer);
 
+static bool sees_changes(const struct blocked *b)
+{
+    const struct submit_queue *queue = b->conn->loop->queue;
+
+    for (uint32_t i = 0; queue != NULL && i < b->n_waiters; i++)
+        if (!submit_queue_applies(queue, b->waiters[i].partition)) return false;
+    return true;
+}
+
 static void start_timer(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
-    uint64_t now_ms = uv_now(&loop->uv), ms = UINT64_MAX;
+    uint64_t now_ms = uv_now(&loop->uv),
+             ms = loop->server->routes_reads ? MEMBERSHIP_MS : UINT64_MAX;
 
-    for (uint32_t i = 0; loop->server->routes_reads && i < b->n_waiters; i++) {
-        ms = MEMBERSHIP_MS;
-        b->polling |= !submit_queue_applies(loop->queue, b->waiters[i].partition);
-    }
+    b->polling |= !sees_changes(b);
     if (b->polling) ms = BLOCKED_POLL_MS;
     if (b->until_ms != 0 && (b->until_ms <= now_ms || b->until_ms - now_ms < ms))
         ms = b->until_ms > now_ms ? b->until_ms - now_ms : 0;
@@ -254,11 +263,36 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
     return true;
 }
 
-void blocked_retry(struct conn *conn)
+static bool said_begins(struct slice said, const char *code)
 {
-    conn->blocked->state = BLOCKED_PARKED;
-    conn->blocked->polling = true;
-    start_timer(conn->blocked);
+    return said.bytes >= strlen(code) && memcmp(said.at, code, strlen(code)) == 0;
+}
+
+static bool any_key_is_due(const struct blocked *b)
+{
+    bool due = false;
+
+    for (uint32_t i = 0; !due && i < b->n_waiters; i++) {
+        partition_lock(b->waiters[i].partition, b->conn->loop->now_ms);
+        due = waiter_is_due(&b->waiters[i]);
+        partition_unlock(b->waiters[i].partition);
+    }
+    return due;
+}
+
+bool blocked_goes_on(struct conn *conn, struct slice said)
+{
+    struct blocked *b = conn->blocked;
+
+    if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) b->polling = true;
+    /* What woke it has been replaced by a value of another type since.  A node without the data
+     * cannot tell that from a destination of the wrong type. */
+    else if (!said_begins(said, "-WRONGTYPE") || !sees_changes(b) || any_key_is_due(b))
+        return false;
+    b->state = BLOCKED_PARKED;
+    conn->session.waiting = SESSION_HELD;
+    start_timer(b);
+    return true;
 }
 
 bool blocked_is_parked(const struct conn *conn)
@@ -288,14 +322,21 @@ bool blocked_step(struct conn *conn)
         reply_ending(b, loop);
     } else if (b->state == BLOCKED_PARKED) {
         const struct execute_item item = {b->notice->wait.argc, b->notice->argv, NULL};
+        struct reply *reply = &loop->reply;
+        size_t before = reply->bytes;
 
         if (!b->due) return false;
         b->due = false;
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;
         session->reply_skip_next = b->silent && !session->reply_off;
-        execute_batch(&loop->executor, session, &loop->reply, &item, 1, loop->now_ms);
+        execute_batch(&loop->executor, session, reply, &item, 1, loop->now_ms);
         if (session->waiting != SESSION_CLEAR) return false; /* parked, or on its way */
+        if (conn->blocked != NULL && reply->bytes > before &&
+            blocked_goes_on(conn, slice_of(reply->at + before, reply->bytes - before))) {
+            reply_rewind(reply, before);
+            return false;
+        }
     }
     blocked_end(conn);
     return true;

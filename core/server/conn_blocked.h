@@ -1,7 +1,7 @@
 /* conn_blocked.h - a client whose command has said "not yet" (command/blocking.h).
  *
  *   notice -> PARKED --a key changes on this node--> RUNNING --any other reply--> the end
- *               | ^------------another notice, or no leader for now------'
+ *               | ^------------another notice, or a passing error--------'
  *               '--the time is over, CLIENT UNBLOCK, the client leaves--> the end
  *
  * Every member of a group applies its changes, so the client's node learns of them by itself; a
@@ -18,8 +18,9 @@
 
 /* blocked_park - on the notice at this offset of a reply.  false: no memory; the wait has ended. */
 bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent);
-/* blocked_retry - the command that ran again was not done, and may be later. */
-void blocked_retry(struct conn *conn);
+/* blocked_goes_on - the command has run again, and its reply begins so.  true: that is an error
+ * which does not end the wait. */
+bool blocked_goes_on(struct conn *conn, struct slice said);
 /* blocked_step - nothing is under way: run it again, or end the wait, if either is due.  Replies go
  * into the loop's.  true: the client is not blocked any more. */
 bool blocked_step(struct conn *conn);

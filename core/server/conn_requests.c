@@ -249,17 +249,15 @@ void requests_after_serve(struct conn *conn, bool had_requests)
 /* keeps_waiting - this reply is not for the client, whose command blocks. */
 static bool keeps_waiting(struct conn *conn, struct request *request, struct reply *reply)
 {
-    if (is_notice(request)) {
-        const struct reply notice = request_peek_reply(request);
+    bool notice = is_notice(request);
 
-        if (!blocked_park(conn, &notice, 0, request->silent) && !request->silent)
-            reply_error(reply, REQUEST_NO_MEMORY);
-        return true;
-    }
-    if (conn->blocked == NULL ||
-        !(request_says(request, "-CLUSTERDOWN") || request_says(request, "-TRYAGAIN")))
-        return false;
-    blocked_retry(conn);
+    if (!notice && conn->blocked == NULL) return false;
+    const struct reply said = request_peek_reply(request);
+
+    if (!notice)
+        return blocked_goes_on(conn, slice_of(said.at + said.start, said.bytes - said.start));
+    if (!blocked_park(conn, &said, 0, request->silent) && !request->silent)
+        reply_error(reply, REQUEST_NO_MEMORY);
     return true;
 }
 

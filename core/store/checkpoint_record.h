@@ -69,8 +69,8 @@ size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk); /* as recor
 int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
 
-/* checkpoint_record_of - what e holds, not an object; borrowed under the lock.  *ret_blob is set when the value is
- * better held than copied. */
+/* checkpoint_record_of - what e holds, which is no object; borrowed under the lock.  *ret_blob is
+ * set when the value is better held than copied. */
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
                          struct loom_blob **ret_blob);
 

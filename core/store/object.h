@@ -55,7 +55,7 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes);
         .writer = { sizeof(struct loom_writer), object_buffer_write }                              \
     }
 
-/* ---- under a key, with the partition's lock held ---------------------------------------------- */
+/* ---- under a key, with the partition's lock held --------------------------------------------- */
 
 /* partition_change - the object of *e is about to be changed: *ret is it, or a copy that has taken
  * its place; *e may move.  Never evicts.  LOOM_E_NOMEM: nothing has changed. */

@@ -252,7 +252,7 @@ struct value_view {
     struct loom_blob *blob; /* borrowed, when the value is one: hold it to use it after unlock */
     void *unpacked;         /* of a compressed value; value_release() frees it */
 };
-/* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM when a compressed value cannot be unpacked. */
+/* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM: it cannot be unpacked. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
 /* value_expiry - what clients have given the key; the entry may expire sooner (object.h). */

@@ -27,15 +27,14 @@ void waiters_wake_all(const struct watch *watch)
     }
 }
 
-/* wake_if_there - an entry that has expired counts: the command will see that by itself. */
-static void wake_if_there(struct waiter *first)
+bool waiter_is_due(const struct waiter *waiter)
 {
-    struct partition *p = first->partition;
-    const struct watch *watch = first->watch;
+    struct partition *p = waiter->partition;
+    const struct watch *watch = waiter->watch;
     const struct loom_key key = {watch->key, watch->hash, watch->key_bytes, watch->db};
     loom_entry *e = p->storage_ops->find(p->storage, &key);
 
-    if (first->on_removal || (e != NULL && value_type(p, e) == first->type)) first->wake(first);
+    return waiter->on_removal || (e != NULL && value_type(p, e) == waiter->type);
 }
 
 static void line_link(struct waiter *first, struct waiter **place, struct waiter *next_line)
@@ -67,7 +66,7 @@ int waiter_add(struct waiter *waiter, const struct store_key *key)
         first->previous->next = waiter;
         first->previous = waiter;
     }
-    wake_if_there(first);
+    if (waiter_is_due(first)) first->wake(first);
     return 0;
 }
 
@@ -79,7 +78,7 @@ void waiter_remove(struct waiter *waiter)
     waiter->previous->next = next;
     if (waiter->line_place != NULL && next != waiter) {
         line_link(next, waiter->line_place, waiter->next_line);
-        wake_if_there(next);
+        if (waiter_is_due(next)) next->wake(next);
     } else if (waiter->line_place != NULL) {
         *waiter->line_place = waiter->next_line;
         if (waiter->next_line != NULL) waiter->next_line->line_place = waiter->line_place;

@@ -32,6 +32,8 @@ struct waiter {
 /* waiter_add - at the end of its line.  If the key holds what it waits for already, the first of
  * the line is woken: the change may have come since the command looked.  LOOM_E_NOMEM. */
 int waiter_add(struct waiter *waiter, const struct store_key *key);
+/* waiter_is_due - may the key, as it is now, be of interest to it?  One that has expired may. */
+bool waiter_is_due(const struct waiter *waiter);
 /* waiter_remove - the next of its line is woken if the key holds something for it. */
 void waiter_remove(struct waiter *waiter);
 

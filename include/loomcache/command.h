@@ -156,8 +156,8 @@ struct loom_call_host {
     void *(*scratch)(struct loom_call *, size_t bytes);
     /* Nothing has been changed or answered, and there is nothing to give: let the client wait, and
      * run the command again when one of its keys changes.  The reply that is written after this is
-     * for when the time is over, which in MULTI and in scripts is at once. */
-    void (*block)(struct loom_call *, const struct loom_wait *wait);
+     * for when the time is over, which in MULTI and in scripts is at once: then false. */
+    bool (*block)(struct loom_call *, const struct loom_wait *wait);
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))

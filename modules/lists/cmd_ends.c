@@ -198,8 +198,7 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
 
     if (list_open(&source, call, 0) != 0) return;
     if (list_length(&source) == 0) {
-        if (wait != NULL) loom_block(call, wait);
-        if (wait != NULL) loom_reply_null_array(call);
+        if (wait != NULL && loom_block(call, wait)) loom_reply_null_array(call);
         else loom_reply_null(call);
         return;
     }
