@@ -50,7 +50,7 @@ enum command_flag {
  * from each other.  Everything else runs at the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
-/* EVAL, as the log holds it when there was no room: it may read and remove, but not begin to add. */
+/* EVAL, as the log holds it when there was no room: it may read and remove, but not add. */
 #define COMMAND_EVAL_FULL "loom.eval_full"
 
 struct call;

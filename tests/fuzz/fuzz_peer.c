@@ -402,7 +402,7 @@ static void start(struct run *run)
 static void stop(struct run *run)
 {
     for (uint32_t i = 0; i < PEERS; i++) cluster_link_down(run->node->cluster, run->peers[i], clock_boot_ms());
-    node_free(run->node);
+    node_forget(run->node);
     for (size_t i = 0; i < 3; i++) session_close(&run->sessions[i]);
     free(run->sim.heap);
     random_pretend(NULL);
