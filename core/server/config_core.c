@@ -209,9 +209,10 @@ static int set_seconds(const char *value, struct config_translation *ret, struct
 
 static void get_output_limit(const struct config *config, const struct config_key *key, char *ret)
 {
-    (void)config;
+    const struct config_key *pubsub = config_find(config, "server.subscriber_buffer_max");
+
     snprintf(ret, OPTION_TEXT_MAX, "normal %" PRIu64 " 0 0 slave 0 0 0 pubsub %" PRIu64 " 0 0",
-             key->value.as.whole, key->value.as.whole);
+             key->value.as.whole, (pubsub != NULL ? pubsub : key)->value.as.whole);
 }
 
 /* Groups of class, hard limit, soft limit, seconds: only the hard limit of "normal" is ours. */

@@ -77,7 +77,7 @@ static const char *const names_and_values[][2] = {
     {"slowlog-max-len", "128"},
     {"proto-max-bulk-len", "536870912"},
     {"client-query-buffer-limit", "1073741824"},
-    {"client-output-buffer-limit", "normal 1073741824 0 0 slave 0 0 0 pubsub 1073741824 0 0"},
+    {"client-output-buffer-limit", "normal 1073741824 0 0 slave 0 0 0 pubsub 33554432 0 0"},
     {"loglevel", "notice"},
     {"latency-monitor-threshold", "0"},
     {"hz", "10"},
