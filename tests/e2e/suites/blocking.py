@@ -1,0 +1,140 @@
+"""Commands that wait: on one node, with a log, through any node of a cluster and through a failover."""
+import collections
+import threading
+
+from kit.cluster import Cluster
+from kit.durable import ask_all
+from kit.kinds import clustered, durable, on, volatile
+from kit.runner import lasting
+from kit.until import until
+from kit.wire import Refused, command
+
+CALM = {"cluster__election_timeout": "1s", "cluster__wait": "15s"}
+
+
+def n_blocked(node):
+    with node.wire() as wire:
+        lines = wire.ask("INFO", "clients").decode().split()
+    return next(int(line.split(":")[1]) for line in lines if line.startswith("blocked_clients:"))
+
+
+def blocked(node, *words, then=b""):
+    """A new connection that waits in this command."""
+    wire, before = node.wire(limit_s=60), n_blocked(node)
+    wire.send(command(*words) + then)
+    until(lambda: n_blocked(node) > before, f"{words} to block")
+    return wire
+
+
+def served_in_order(node, pusher):
+    waiting = [blocked(node, "BLPOP", "other", "q", 0) for _ in range(5)]
+    waiting.pop(1).close()
+    until(lambda: n_blocked(node) == 4, "the client that left to be forgotten")
+    assert pusher.ask("RPUSH", "q", *"abcde") == 5
+    assert [wire.reply() for wire in waiting] == [[b"q", letter] for letter in (b"a", b"b", b"c", b"d")]
+    assert pusher.ask("LPOP", "q", 9) == [b"e"] and n_blocked(node) == 0
+
+
+def what_follows_waits(node, pusher):
+    wire = blocked(node, "BRPOP", "q", 0, then=command("INCR", "after") + command("BLPOP", "q", 0.01) + command("PING"))
+    assert pusher.ask("GET", "after") is None
+    ask_all(pusher, [("MULTI",), ("LPUSH", "q", "gone"), ("SET", "q", "a string ends no wait"), ("EXEC",)])
+    ask_all(pusher, [("SET", "some time", "passes")] * 3)
+    pusher.ask("DEL", "q")
+    pusher.ask("LPUSH", "q", "x")
+    assert [wire.reply() for _ in range(4)] == [[b"q", b"x"], 1, None, "PONG"]
+
+
+def destination_is_not_waited_for(node, pusher):
+    mover, taker = blocked(node, "BLMOVE", "from", "to", "LEFT", "LEFT", 0), blocked(node, "BLPOP", "to", 0)
+    pusher.ask("LPUSH", "to", "first")
+    assert taker.reply() == [b"to", b"first"]
+    pusher.ask("LPUSH", "from", "second")
+    assert mover.reply() == b"second"
+
+
+def streams_serve_every_reader(node, pusher):
+    pusher.ask("XADD", "s", "1-1", "old", "v")
+    for group in "gh":
+        pusher.ask("XGROUP", "CREATE", "s", group, "$")
+    readers = [blocked(node, "XREAD", "BLOCK", 0, "STREAMS", "s", "$") for _ in range(2)]
+    first, second, other = (blocked(node, "XREADGROUP", "GROUP", group, "c", "BLOCK", 0, "STREAMS", "s", ">")
+                            for group in "ggh")
+    pusher.ask("XADD", "s", "2-1", "f", "v")
+    for wire in (*readers, first, other):
+        assert wire.reply() == [[b"s", [[b"2-1", [b"f", b"v"]]]]]
+    pusher.ask("DEL", "s")
+    assert isinstance(second.reply(), Refused)
+
+
+def operators_end_it(node, pusher):
+    wire = blocked(node, "BZPOPMIN", "z", 0)
+    with node.wire() as operator:
+        line = next(line for line in operator.ask("CLIENT", "LIST").decode().splitlines() if " flags=b " in line)
+        assert operator.ask("CLIENT", "UNBLOCK", line.split()[0][3:], "ERROR") == 1
+    assert wire.reply().startswith("UNBLOCKED")
+    wire = blocked(node, "BLPOP", "swapped", 0)
+    for words in (("SWAPDB", 0, 1), ("SWAPDB", 0, 2), ("RPUSH", "swapped", "x")):
+        assert not isinstance(pusher.ask(*words), Refused)
+    assert wire.reply() == [b"swapped", b"x"]
+
+
+def everything(node, pusher):
+    for check in (served_in_order, what_follows_waits, destination_is_not_waited_for, streams_serve_every_reader,
+                  operators_end_it):
+        check(node, pusher)
+
+
+@on(volatile, durable, clustered)
+def waits(scene, start):
+    node = start(server__threads=2)
+    with node.wire() as pusher:
+        everything(node, pusher)
+    wire = blocked(node, "BLPOP", "never", 0)
+    node.stop()  # a client that waits for ever does not hold that up
+    assert wire.is_closed()
+
+
+def test_at_a_node_without_the_data(scene):
+    cluster = Cluster(scene, n=4, cluster__expect=4, **CALM).start_all().calm()
+    voters = cluster.status(0)["voters"][0]
+    outside = next(i for i in range(4) if cluster.name(i) not in voters)
+    with cluster.nodes[(outside + 1) % 4].wire() as pusher:
+        wire = blocked(cluster.nodes[outside], "BLPOP", "q", 0)
+        pusher.ask("RPUSH", "q", "x")
+        assert wire.reply() == [b"q", b"x"]
+
+
+@lasting(180)
+def test_at_a_follower_through_a_failover(scene):
+    cluster = Cluster(scene, **CALM).start_all().calm()
+    leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
+    here, there = cluster.nodes[(leader + 1) % 3], cluster.nodes[(leader + 2) % 3]
+    with there.wire() as pusher:
+        everything(here, pusher)
+        waiting = [blocked(here, "BLPOP", "jobs", 0) for _ in range(2)]
+        cluster.kill(leader)
+        until(lambda: pusher.ask("SET", "elected", 1) == "OK", "a new leader")
+        assert pusher.ask("RPUSH", "jobs", "a", "b") == 2
+    assert [wire.reply() for wire in waiting] == [[b"jobs", b"a"], [b"jobs", b"b"]]
+
+
+@lasting(180)
+def test_each_job_is_done_once(scene):
+    """No wake-up is lost, although workers at three nodes race for every job."""
+    cluster, done, n_jobs = Cluster(scene, **CALM).start_all().calm(), [], 600
+
+    def work(node):
+        with node.wire(limit_s=60) as wire:
+            while (job := wire.ask("BLPOP", "jobs", 0)[1]) != b"end":
+                done.append(int(job))
+
+    workers = [threading.Thread(target=work, args=(cluster.nodes[i % 3],)) for i in range(9)]
+    for worker in workers:
+        worker.start()
+    with cluster.nodes[0].wire() as wire:
+        for job in [*range(n_jobs), *["end"] * len(workers)]:
+            wire.ask("RPUSH", "jobs", job)
+    for worker in workers:
+        worker.join()
+    assert collections.Counter(done) == collections.Counter(range(n_jobs))

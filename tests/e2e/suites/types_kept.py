@@ -1,0 +1,78 @@
+"""Values of every type, packed and large, are what they were: after a crash, out of a snapshot that was taken while
+they changed, and on a member that gets a snapshot instead of the log."""
+import random
+
+from kit.cluster import Cluster
+from kit.durable import Durable, ask_all
+from kit.runner import lasting
+from kit.until import until
+from kit.wire import Refused
+
+SCRUBS = "loomcache_check_scrubs_total"
+
+
+def changes(dice, n):
+    """Keys 0 and 1 get most of them and become trees; what is drawn at random has to be drawn alike everywhere."""
+    for _ in range(n):
+        key, name = dice.choice((0, 0, 0, 1, dice.randrange(2, 60))), f"m{dice.randrange(5000)}"
+        value = "v" * dice.choice((1, 8, 30, 30, 300, 5000 if dice.random() < .05 else 0))
+        yield dice.choice((
+            ("HSET", f"h{key}", name, value), ("HINCRBY", f"h{key}", "n", 3), ("RPUSH", f"l{key}", name, value),
+            ("LPOP", f"l{key}"), ("SADD", f"s{key}", name, name + "x"), ("SPOP", f"s{key}"),
+            ("ZADD", f"z{key}", dice.random(), name), ("XADD", f"x{key}", "*", name, value),
+            ("COPY", f"{dice.choice('hlszx')}{key}", f"copy{key}", "REPLACE"), ("EXPIRE", f"h{key}", 100000)))
+
+
+def change(node, dice, n):
+    with node.wire(limit_s=60) as wire:
+        assert not [said for said in ask_all(wire, list(changes(dice, n))) if isinstance(said, Refused)]
+
+
+def digest(node):
+    with node.wire() as wire:
+        return wire.ask("DEBUG", "DIGEST")
+
+
+@lasting(180)
+def test_over_a_crash(scene):
+    durable, dice = Durable(scene, snapshot__entries=0), random.Random(1)
+    node = durable.start()
+    for snapshot in (False, True, True):
+        change(node, dice, 4000)
+        if snapshot:
+            with node.wire() as wire:
+                until(lambda: not isinstance(wire.ask("BGSAVE"), Refused), "a snapshot to begin")
+                change(node, dice, 2000)
+                until(lambda: b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence"), "its end")
+                assert b"rdb_last_bgsave_status:ok" in wire.ask("INFO", "persistence")
+        before = digest(node)
+        node = durable.restart()
+        assert digest(node) == before
+    with node.wire() as wire:
+        assert [wire.ask("OBJECT", "ENCODING", key) for key in ("h0", "z0")] == [b"hashtable", b"skiplist"]
+
+
+@lasting(300)
+def test_on_a_member_that_lags(scene):
+    cluster = Cluster(scene, cluster__scrub_interval="1s", cluster__wait="15s", cluster__election_timeout="1s")
+    dice = random.Random(2)
+    cluster.start_all().calm()
+    away = next(i for i in range(3) if cluster.name(i) != cluster.status(0)["leaders"][0])
+    others = [node for i, node in enumerate(cluster.nodes) if i != away]
+    change(cluster.nodes[away], dice, 2000)
+    cluster.kill(away)
+    for node in others * 2:
+        change(node, dice, 2000)
+        for each in others:
+            with each.wire() as wire:
+                ask_all(wire, [("SET", "filler", "x" * 100000)] * 6)
+                until(lambda wire=wire: wire.ask("SAVE") == "OK", "a snapshot")
+    cluster.start(away)
+    cluster.ready()
+    change(cluster.nodes[away], dice, 2000)
+    until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)
+    assert "takes the place of its data" in cluster.nodes[away].log()
+    for node in cluster.nodes:
+        enough = node.metrics()[SCRUBS] + 2
+        until(lambda node=node, enough=enough: node.metrics()[SCRUBS] >= enough, "two more scrubs", 60)
+        assert node.metrics()["loomcache_check_divergences_total"] == 0
