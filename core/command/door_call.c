@@ -25,11 +25,11 @@ static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const vo
 {
     struct reply *reply = reply_of(c);
 
-    if (kind == LOOM_BULK) {
+    if (kind == LOOM_BULK || (kind == LOOM_DIGITS && reply->proto != 3)) {
         reply_bulk(reply, at, bytes);
         return;
     }
-    reply_raw(reply, "+", 1);
+    reply_raw(reply, kind == LOOM_DIGITS ? "," : "+", 1);
     reply_raw(reply, at, bytes);
     reply_raw(reply, "\r\n", 2);
 }

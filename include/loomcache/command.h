@@ -105,6 +105,7 @@ struct loom_wait {
 enum loom_reply {
     LOOM_BULK = '$',
     LOOM_STATUS = '+', /* "OK": no CR, no LF */
+    LOOM_DIGITS = ',', /* a double that is text already: "1.5", "inf" */
     LOOM_ARRAY = '*',
     LOOM_MAP = '%', /* n pairs.  In RESP2 the core makes arrays of maps and sets */
     LOOM_SET = '~'
@@ -162,6 +163,7 @@ struct loom_call_host {
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
 #define loom_reply_status(c, at, n) ((c)->host->reply_bytes(c, LOOM_STATUS, at, n))
+#define loom_reply_digits(c, at, n) ((c)->host->reply_bytes(c, LOOM_DIGITS, at, n))
 #define loom_reply_ok(c) loom_reply_status(c, "OK", 2)
 #define loom_reply_int(c, n) ((c)->host->reply_int(c, n))
 #define loom_reply_double(c, x) ((c)->host->reply_double(c, x))
