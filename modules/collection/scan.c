@@ -79,6 +79,13 @@ static int parse_options(struct scan *scan)
     return 0;
 }
 
+static struct loom_span name_of(struct scan *scan, const struct element *element)
+{
+    if (scan->shape->tree_name == NULL || collection_is_packed(&scan->collection))
+        return element->name;
+    return scan->shape->tree_name(&scan->collection, element);
+}
+
 /* What one call gives of one sequence: n elements from a place on. */
 struct stretch {
     struct cursor from;
@@ -98,7 +105,8 @@ static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
         if (!all && scan->count == 0 && cursor != last) return cursor;
         last = cursor;
         scan->count -= scan->count > 0;
-        if (at.element.name.bytes > scan->longest) scan->longest = at.element.name.bytes;
+        size_t bytes = name_of(scan, &at.element).bytes;
+        if (bytes > scan->longest) scan->longest = bytes;
     }
     return 0;
 }
@@ -131,7 +139,7 @@ static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct
          i++, cursor_next(&stretch->from)) {
         const struct element *e = &stretch->from.element;
         struct loom_span name =
-            stretch->numbers ? span_from_int(digits, scan_number_of(e->order)) : e->name;
+            stretch->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
 
         if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
         loom_reply_bulk(call, name.at, name.bytes);

@@ -16,6 +16,8 @@ struct scan_shape {
     void (*reply_value)(struct loom_call *call, const struct element *element, bool packed);
     /* Not 0: this sequence has more names, which are numbers, each kept as scan_order_of() it. */
     unsigned number_sequence;
+    /* Optional.  The name of an element of tree_sequence, where that may lie elsewhere. */
+    struct loom_span (*tree_name)(struct collection *c, const struct element *element);
 };
 
 static inline uint64_t scan_order_of(int64_t number)

@@ -11,11 +11,8 @@
 #define MODULES_SETS_SETS_H
 
 #include "modules/collection/argument.h"
-#include "modules/collection/collection.h"
+#include "modules/collection/set_layout.h"
 
-enum { SET_NAMES, SET_NUMBERS };
-
-extern const struct loom_type set_type;
 extern const struct loom_command set_member_rows[], set_algebra_rows[];
 
 static inline int set_open(struct collection *set, struct loom_call *call, uint32_t key)
@@ -23,13 +20,6 @@ static inline int set_open(struct collection *set, struct loom_call *call, uint3
     return collection_open(set, call, key, &set_type);
 }
 
-static inline uint64_t set_size(const struct collection *set)
-{
-    return collection_count(set, SET_NAMES) + collection_count(set, SET_NUMBERS);
-}
-
-/* set_find - true: the cursor is at the member. */
-bool set_find(struct collection *set, struct loom_span member, struct cursor *ret);
 /* set_add - 1: it is new, 0: it was there. */
 int set_add(struct collection *set, struct loom_span member);
 
