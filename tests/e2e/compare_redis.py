@@ -135,7 +135,7 @@ class Comparison:
             if isinstance(reply, bytes):
                 return reply
             cursor, items = text_of(reply[1][0]), reply[1][1][1]
-            found |= {tuple(items[i:i + per]) for i in range(0, len(items), per)}
+            found |= {self.words.element(*items[i:i + per]) for i in range(0, len(items), per)}
             if cursor == b"0":
                 return sorted(found)
 

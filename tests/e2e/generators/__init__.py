@@ -49,6 +49,10 @@ class Words:
         del command
         return reply
 
+    def element(self, *replies):
+        """What must be the same of one element of a scan."""
+        return replies
+
     def one(self, *choices):
         return self.random.choice(choices)
 
@@ -92,10 +96,21 @@ class Words:
     def some(self, word, most=4):
         return [word() for _ in range(self.random.randint(1, most))]
 
+    def options(self, *options, chance=0.3):
+        """Each word or list of words with that chance, in any order."""
+        chosen = [option for option in options if self.random.random() < chance]
+        self.random.shuffle(chosen)
+        return [word for option in chosen for word in (option if isinstance(option, list) else [option])]
+
     def spoiled(self, command):
         """Now and then with an argument less, or one more."""
         chance = self.random.random()
         return command if chance < 0.97 else command[:-1] if chance < 0.985 else command + ["x"]
+
+    def unstalled(self, command):
+        """Valkey 9.1 does not go on with a pipeline after a timeout; in a transaction it does not wait."""
+        waits = command[0].startswith("BZ") or "BLOCK" in command
+        return (["MULTI"], command, ["EXEC"]) if waits and self.version >= (9, 0) else command
 
     def on_keys(self):
         """What may happen to a key of any type."""
