@@ -102,7 +102,8 @@ file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
 foreach(plugin IN LISTS folders)
     loom_criterion(unit_plugin_${plugin} unit/plugins/${plugin})
 endforeach()
-file(GLOB server_kit CONFIGURE_DEPENDS unit/server/*_kit.c unit/command/fixture.c)
+file(GLOB server_kit CONFIGURE_DEPENDS unit/server/*_kit.c unit/command/*_kit.c
+     unit/command/fixture.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true

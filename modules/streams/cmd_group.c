@@ -121,7 +121,7 @@ static const struct loom_command subcommands[] = {
      "key group consumer", "Add a consumer to a group.", NULL},
     {"xgroup|delconsumer", run_delconsumer, 5, 0, UPDATES, "5.0.0",
      "key group consumer", "Remove a consumer and its pending entries.", NULL},
-    {"xgroup|help", run_xgroup_help, 2, 0, {{0}}, "5.0.0", "", "Print this help.", NULL},
+    {"xgroup|help", run_xgroup_help, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
     {0},
 };
 

@@ -195,7 +195,7 @@ static const struct loom_command subcommands[] = {
      "key", "Describe the consumer groups of a stream.", NULL},
     {"xinfo|consumers", run_consumers, 4, 0, READS, "5.0.0",
      "key group", "Describe the consumers of a group.", NULL},
-    {"xinfo|help", run_xinfo_help, 2, 0, {{0}}, "5.0.0", "", "Print this help.", NULL},
+    {"xinfo|help", run_xinfo_help, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
     {0},
 };
 

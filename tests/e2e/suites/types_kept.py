@@ -67,8 +67,8 @@ def test_on_a_member_that_lags(scene):
             with each.wire() as wire:
                 ask_all(wire, [("SET", "filler", "x" * 100000)] * 6)
                 until(lambda wire=wire: wire.ask("SAVE") == "OK", "a snapshot")
-    cluster.start(away)
-    cluster.ready()
+    cluster.stop_all()  # a leader that has just started has no entries from before its snapshot
+    cluster.start_all()
     change(cluster.nodes[away], dice, 2000)
     until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)
     assert "takes the place of its data" in cluster.nodes[away].log()

@@ -55,7 +55,7 @@ Test(checkpoint_load, refuses_what_is_no_record)
     REFUSED(GOOD, 0, "it should not be there");
     REFUSED(GOOD, 2, "record 2 of 2, at byte 7 of 7: it is cut off");
     REFUSED(GOOD "x", 1, "record 2 of 1, at byte 7 of 8: it should not be there");
-    REFUSED("\2\0\0\1\1kv", 1, "kind");
+    REFUSED("\5\0\0\1\1kv", 1, "kind");
     REFUSED("\0\2\0\1\1kv", 1, "flags");
     REFUSED("\0\0\x10\1\1kv", 1, "database");
     REFUSED("\0\0\0\x81\0\1kv", 1, "length of its key");                 /* longer than it need be */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "modules/sorted_sets/sorted_set.h"
-#include "tests/unit/server/type_kit.h"
+#include "tests/unit/command/damage_kit.h"
 
 static struct fixture f;
 

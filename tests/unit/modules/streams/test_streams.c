@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "modules/streams/stream.h"
-#include "tests/unit/server/type_kit.h"
+#include "tests/unit/command/damage_kit.h"
 
 static struct fixture f;
 

@@ -1,5 +1,5 @@
-/* type_kit.c - see type_kit.h. */
-#include "tests/unit/server/type_kit.h"
+/* damage_kit.c - see damage_kit.h. */
+#include "tests/unit/command/damage_kit.h"
 
 #include <criterion/criterion.h>
 #include <stdarg.h>

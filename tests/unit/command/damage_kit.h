@@ -1,6 +1,6 @@
-/* type_kit.h - for the tests of types that are collections, on a fixture with .types. */
-#ifndef TESTS_UNIT_SERVER_TYPE_KIT_H
-#define TESTS_UNIT_SERVER_TYPE_KIT_H
+/* damage_kit.h - for the tests of types: damaged dumps and elements, failing allocations; on a fixture with .types. */
+#ifndef TESTS_UNIT_COMMAND_DAMAGE_KIT_H
+#define TESTS_UNIT_COMMAND_DAMAGE_KIT_H
 
 #include <loomcache/type.h>
 
