@@ -53,12 +53,15 @@ def wrong_in_core(path, quote, target):
     return None
 
 
-def wrong_in_module(path, quote, target):
+def wrong_in_module(root, path, quote, target):
     """Why a file of a module may not include target, or None."""
     if target.startswith("modules/"):
         pair = path.split("/")[1], target.split("/")[1]
         known = pair[1] in (pair[0], LIBRARY) or pair in STANDS_ON
         return None if known else "modules do not know each other"
+    folder = (root / path).parent
+    if target.startswith("core/") and folder.name not in ("modules", LIBRARY) and not (folder / "module.c").exists():
+        return "a module without a module.c stands on <loomcache/command.h>, and knows nothing of the core"
     if quote == '"' and (not target.startswith("core/") or target.startswith("core/ctl/")):
         return "a module includes its own folder and the node's rooms, by their whole paths"
     return None
@@ -73,7 +76,7 @@ def wrong(root, path, quote, target):
     if top == "core":
         return wrong_in_core(path, quote, target)
     if top == "modules":
-        return wrong_in_module(path, quote, target)
+        return wrong_in_module(root, path, quote, target)
     if top == "include":
         if target.startswith("loomcache/") or (quote == "<" and "/" not in target):
             return None
