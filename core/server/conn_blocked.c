@@ -284,6 +284,7 @@ bool blocked_goes_on(struct conn *conn, struct slice said)
 {
     struct blocked *b = conn->blocked;
 
+    if (b == NULL) return false; /* there was no memory to park it again */
     if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) b->polling = true;
     /* What woke it has been replaced by a value of another type since.  A node without the data
      * cannot tell that from a destination of the wrong type. */
@@ -332,7 +333,7 @@ bool blocked_step(struct conn *conn)
         session->reply_skip_next = b->silent && !session->reply_off;
         execute_batch(&loop->executor, session, reply, &item, 1, loop->now_ms);
         if (session->waiting != SESSION_CLEAR) return false; /* parked, or on its way */
-        if (conn->blocked != NULL && reply->bytes > before &&
+        if (reply->bytes > before &&
             blocked_goes_on(conn, slice_of(reply->at + before, reply->bytes - before))) {
             reply_rewind(reply, before);
             return false;
