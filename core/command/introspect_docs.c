@@ -132,6 +132,47 @@ static void print_group(FILE *to, const char *group)
     }
 }
 
+/* The commands of Valkey 9.1 that have no row: tests/e2e/suites/missing.py checks that. */
+static const struct {
+    const char *names, *why;
+} missing[] = {
+    {"FUNCTION, FCALL, FCALL_RO", "Libraries of functions are not kept. Send the code with EVAL."},
+    {"SCRIPT DEBUG",
+     "There is no debugger: a script that stands still would stop its whole group."},
+    {"ACL DELUSER, ACL DRYRUN, ACL GENPASS, ACL GETUSER, ACL LIST, ACL LOAD, "
+     "ACL LOG, ACL SAVE, ACL SETUSER",
+     "There is one user, with one password."},
+    {"MIGRATE, RESTORE-ASKING",
+     "A node does not connect to other servers. Move keys with loomctl, or with DUMP and RESTORE."},
+    {"SYNC, PSYNC, REPLCONF, FAILOVER, CLIENT IMPORT-SOURCE",
+     "Nodes replicate by Raft, not by Valkey's protocol. LOOM.CLUSTER TRANSFER moves a leader."},
+    {"CLUSTER MIGRATESLOTS, CLUSTER CANCELSLOTMIGRATIONS, CLUSTER GETSLOTMIGRATIONS, "
+     "CLUSTER SYNCSLOTS, CLUSTER FLUSHSLOT",
+     "Slots stay in their Raft group, and whole groups move: LOOM.CLUSTER REBALANCE."},
+    {"CLUSTER SLOT-STATS", "Nothing is counted by slot."},
+    {"CLUSTERSCAN", "Not written yet. Use SCAN."},
+    {"CLIENT CAPA", "Not written yet. Its one capability is about Valkey's replicas."},
+    {"MODULE LOAD, MODULE LOADEX, MODULE UNLOAD",
+     "Valkey's modules do not run here. Plugins are named in the settings."},
+    {"MONITOR", "Not written yet. SLOWLOG with a threshold of 0 shows the latest commands."},
+    {"COMMANDLOG", "Not written yet. SLOWLOG has the slow commands; large ones are not recorded."},
+    {"LATENCY GRAPH", "Not written yet. LATENCY HISTORY has the numbers."},
+    {"DELIFEQ, MSETEX", "Not written yet. A script does the same."},
+    {"PFDEBUG, PFSELFTEST", "They serve Valkey's own tests."},
+};
+
+static void print_missing(FILE *to)
+{
+    fputs("\n## What is missing\n\nThese commands of Valkey 9.1 are unknown to LoomCache.\n\n"
+          "| Commands | Why |\n|---|---|\n",
+          to);
+    for (size_t i = 0; i < sizeof missing / sizeof *missing; i++) {
+        fputs("| ", to);
+        print_escaped(to, missing[i].names);
+        fprintf(to, " | %s |\n", missing[i].why);
+    }
+}
+
 void command_document(FILE *to)
 {
     fputs("# Commands\n\n"
@@ -144,4 +185,5 @@ void command_document(FILE *to)
         for (size_t j = 0; j < i && !seen; j++) seen = strcmp(command_at(j)->group, group) == 0;
         if (!seen) print_group(to, group);
     }
+    print_missing(to);
 }
