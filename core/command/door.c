@@ -82,6 +82,8 @@ static struct command translate_row(const struct loom_command *from,
     if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
     if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;
     if (from->flags & LOOM_CMD_BLOCKS) row.flags |= COMMAND_BLOCKS;
+    if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
+        row.flags |= COMMAND_NORMALIZED;
     if (from->children != NULL) row.flags |= COMMAND_SUBCOMMANDS;
     describe_keys(from->keys, &row);
     return row;

@@ -6,6 +6,7 @@
 #include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/door.h"
+#include "core/command/execute.h"
 #include "core/store/types.h"
 
 LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
@@ -300,6 +301,11 @@ static bool host_block(struct loom_call *c, const struct loom_wait *wait)
 
 /* ---- the call -------------------------------------------------------------------------------- */
 
+static int64_t host_clock_skew_ms(struct loom_call *c)
+{
+    return executor_clock_skew_s(door_of(c)->call->executor) * 1000;
+}
+
 static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .reply_bytes = host_reply_bytes,
                                            .reply_int = host_reply_int,
@@ -321,7 +327,8 @@ static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .remove = host_remove,
                                            .random = host_random,
                                            .scratch = host_scratch,
-                                           .block = host_block};
+                                           .block = host_block,
+                                           .clock_skew_ms = host_clock_skew_ms};
 
 void door_call_begin(struct door_call *door, struct call *call)
 {

@@ -1,6 +1,7 @@
 /* normalize.c - see normalize.h. */
 #include "core/command/normalize.h"
 
+#include <loomcache/command.h>
 #include <string.h>
 
 #include "core/base/blob.h"
@@ -42,7 +43,7 @@ static int normalize_time(struct call *call, struct normalized *n, uint32_t arg,
                              NULL);
 }
 
-/* normalize_options - of SET and GETEX.  A time given twice counts as given last. */
+/* normalize_options - of SET and its kin.  A time given twice counts as given last. */
 static int normalize_options(struct call *call, struct normalized *n, uint32_t first)
 {
     uint32_t arg = 0;
@@ -50,6 +51,7 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
     for (uint32_t i = first; i + 1 < call->argc; i++) {
         if (slice_is(call->argv[i], "exat") || slice_is(call->argv[i], "pxat")) arg = ++i;
         else if (slice_is(call->argv[i], "ifeq")) i++;
+        else if (slice_is(call->argv[i], "fields")) break;
     }
     if (arg == 0) return 0;
     return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
@@ -71,6 +73,17 @@ static int normalize_restore(struct call *call, struct normalized *n, uint32_t k
     return 0;
 }
 
+/* normalize_door - of a command of the door, whose row says where its time is. */
+static int normalize_door(struct call *call, struct normalized *n, uint32_t key)
+{
+    const struct command *row = command_find(call->argv[key - 1]);
+    uint32_t flags = row != NULL && row->door != NULL ? row->door->flags : 0;
+
+    if (flags & LOOM_CMD_AT_S) return normalize_time(call, n, key + 1, 1000);
+    if (flags & LOOM_CMD_AT_MS) return normalize_time(call, n, key + 1, 1);
+    return flags & LOOM_CMD_AT_OPTION ? normalize_options(call, n, key + 1) : 0;
+}
+
 int normalize_begin(struct call *call, struct normalized *n)
 {
     /* The name stands before the key, also where another command carries this one. */
@@ -87,7 +100,7 @@ int normalize_begin(struct call *call, struct normalized *n)
     if (slice_is(name, "expireat")) return normalize_time(call, n, key + 1, 1000);
     if (slice_is(name, "pexpireat")) return normalize_time(call, n, key + 1, 1);
     if (slice_is(name, "restore") && call->argc > key + 2) return normalize_restore(call, n, key);
-    return 0;
+    return normalize_door(call, n, key);
 }
 
 void normalize_end(struct call *call, struct normalized *n)

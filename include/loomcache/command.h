@@ -40,9 +40,14 @@ struct loom_keys {
     {.access = access_, .first = (count_at_) + 1, .count_at = count_at_}
 
 enum loom_command_flag {
-    LOOM_CMD_FAST = 1,  /* O(1) or O(log n) */
-    LOOM_CMD_GROWS = 2, /* may need memory: refused with -OOM when there is none */
-    LOOM_CMD_BLOCKS = 4 /* may call loom_block() */
+    LOOM_CMD_FAST = 1,   /* O(1) or O(log n) */
+    LOOM_CMD_GROWS = 2,  /* may need memory: refused with -OOM when there is none */
+    LOOM_CMD_BLOCKS = 4, /* may call loom_block() */
+    /* A client's unix time is by the system's clock, which may have been set; where the command
+     * arrives it is made one by the clock of now_ms.  The key must be argument 1. */
+    LOOM_CMD_AT_S = 8,      /* argument 2 is one, in seconds */
+    LOOM_CMD_AT_MS = 16,    /* in milliseconds */
+    LOOM_CMD_AT_OPTION = 32 /* one may follow EXAT or PXAT, before the word FIELDS */
 };
 
 /* A command is a write if any of its keys is not just read. */
@@ -159,6 +164,8 @@ struct loom_call_host {
      * run the command again when one of its keys changes.  The reply that is written after this is
      * for when the time is over, which in MULTI and in scripts is at once: then false. */
     bool (*block)(struct loom_call *, const struct loom_wait *wait);
+    /* The clock of now_ms less the system's: for a unix time in a reply.  It is a node's own. */
+    int64_t (*clock_skew_ms)(struct loom_call *);
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
@@ -188,5 +195,6 @@ struct loom_call_host {
 #define loom_random(c) ((c)->host->random(c))
 #define loom_scratch(c, bytes) ((c)->host->scratch(c, bytes))
 #define loom_block(c, wait) ((c)->host->block(c, wait))
+#define loom_clock_skew_ms(c) ((c)->host->clock_skew_ms(c))
 
 #endif

@@ -141,6 +141,7 @@ static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct
         struct loom_span name =
             stretch->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
 
+        if (scan->shape->hides != NULL && scan->shape->hides(&scan->collection, e)) continue;
         if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
         loom_reply_bulk(call, name.at, name.bytes);
         if (scan->values)

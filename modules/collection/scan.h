@@ -18,6 +18,8 @@ struct scan_shape {
     unsigned number_sequence;
     /* Optional.  The name of an element of tree_sequence, where that may lie elsewhere. */
     struct loom_span (*tree_name)(struct collection *c, const struct element *element);
+    /* Not NULL: whether an element is to be passed over. */
+    bool (*hides)(struct collection *c, const struct element *element);
 };
 
 static inline uint64_t scan_order_of(int64_t number)

@@ -1,4 +1,6 @@
 /* cmd_read.c - commands that read a hash. */
+#include <stdlib.h>
+
 #include "modules/collection/scan.h"
 #include "modules/hashes/hashes.h"
 
@@ -12,7 +14,7 @@ static void reply_parts(struct loom_call *call, const struct element *element, e
 
 static void run_hget(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
 
     if (hashes_open(&hash, call) != 0) return;
@@ -22,7 +24,7 @@ static void run_hget(struct loom_call *call)
 
 static void run_hmget(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
 
     if (hashes_open(&hash, call) != 0) return;
@@ -35,7 +37,7 @@ static void run_hmget(struct loom_call *call)
 
 static void run_hexists(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
 
     if (hashes_open(&hash, call) == 0)
@@ -44,7 +46,7 @@ static void run_hexists(struct loom_call *call)
 
 static void run_hstrlen(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
 
     if (hashes_open(&hash, call) != 0) return;
@@ -54,44 +56,92 @@ static void run_hstrlen(struct loom_call *call)
 
 static void run_hlen(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
 
-    if (hashes_open(&hash, call) == 0) loom_reply_int(call, (int64_t)collection_count(&hash, 0));
+    if (hashes_open(&hash, call) == 0) loom_reply_int(call, (int64_t)hashes_count(&hash));
 }
 
 static void reply_all(struct loom_call *call, enum parts parts)
 {
-    struct collection hash;
+    struct hash hash;
     struct cursor at;
 
     if (hashes_open(&hash, call) != 0) return;
-    bool small = collection_is_packed(&hash);
-    if (parts == BOTH) loom_reply_map(call, collection_count(&hash, 0));
-    else loom_reply_array(call, collection_count(&hash, 0));
-    for (collection_seek(&hash, 0, 0, &at); at.valid && (small || !loom_reply_full(call));
-         cursor_next(&at))
-        reply_parts(call, &at.element, parts);
+    bool small = collection_is_packed(&hash.all), some_expired = hashes_expired(&hash) > 0;
+    if (parts == BOTH) loom_reply_map(call, hashes_count(&hash));
+    else loom_reply_array(call, hashes_count(&hash));
+    for (collection_seek(&hash.all, HASH_VALUES, 0, &at);
+         at.valid && (small || !loom_reply_full(call)); cursor_next(&at))
+        if (!some_expired || !hashes_hides(&hash.all, &at.element))
+            reply_parts(call, &at.element, parts);
 }
 
 static void run_hgetall(struct loom_call *call) { reply_all(call, BOTH); }
 static void run_hkeys(struct loom_call *call) { reply_all(call, NAMES); }
 static void run_hvals(struct loom_call *call) { reply_all(call, VALUES); }
 
-/* A negative count: a field may come more than once. */
-static void reply_random(struct collection *hash, int64_t count, enum parts parts)
+/* The ranks in HASH_VALUES of the fields that have expired, ascending. */
+struct gaps {
+    uint64_t *ranks, n;
+};
+
+static int compare_gaps(const void *a, const void *b)
 {
-    struct loom_call *call = hash->call;
-    uint64_t size = collection_count(hash, 0);
-    const uint64_t *ranks;
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return (x > y) - (x < y);
+}
+
+static int find_gaps(struct hash *hash, struct gaps *ret)
+{
+    struct cursor queued, at;
+
+    *ret = (struct gaps){NULL, hashes_expired(hash)};
+    if (ret->n == 0) return 0;
+    ret->ranks = loom_scratch(hash->all.call, ret->n * sizeof *ret->ranks);
+    if (ret->ranks == NULL) return LOOM_E_NOMEM;
+    collection_seek(&hash->all, HASH_QUEUE, 0, &queued);
+    for (uint64_t i = 0; i < ret->n; i++, cursor_next(&queued)) {
+        struct loom_span name = queued.element.name;
+
+        collection_find(&hash->all, HASH_VALUES, collection_hash(name), name, &at);
+        ret->ranks[i] = at.rank;
+    }
+    qsort(ret->ranks, ret->n, sizeof *ret->ranks, compare_gaps);
+    return 0;
+}
+
+/* rank: among the fields that have not expired. */
+static void reply_ranked(struct hash *hash, const struct gaps *gaps, uint64_t rank,
+                         enum parts parts)
+{
+    uint64_t low = 0, high = gaps->n;
     struct cursor at;
+
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+
+        if (gaps->ranks[middle] - middle <= rank) low = middle + 1;
+        else high = middle;
+    }
+    if (collection_seek(&hash->all, HASH_VALUES, rank + low, &at))
+        reply_parts(hash->all.call, &at.element, parts);
+}
+
+/* A negative count: a field may come more than once. */
+static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t count,
+                         enum parts parts)
+{
+    struct loom_call *call = hash->all.call;
+    uint64_t size = hashes_count(hash);
+    const uint64_t *ranks;
     int64_t n = collection_draws(call, count, size, &ranks);
 
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)(parts == BOTH && !call->resp3 ? 2 * n : n));
     for (int64_t i = 0; i < n && !loom_reply_full(call); i++) {
-        collection_seek(hash, 0, ranks ? ranks[i] : loom_random(call) % size, &at);
         if (parts == BOTH && call->resp3) loom_reply_array(call, 2);
-        reply_parts(call, &at.element, parts);
+        reply_ranked(hash, gaps, ranks ? ranks[i] : loom_random(call) % size, parts);
     }
 }
 
@@ -106,16 +156,16 @@ static int parse_random(struct loom_call *call, int64_t *ret_count)
 
 static void run_hrandfield(struct loom_call *call)
 {
-    struct collection hash;
-    struct cursor at;
+    struct hash hash;
+    struct gaps gaps;
     int64_t count = 0;
 
-    if ((call->argc > 2 && parse_random(call, &count) != 0) || hashes_open(&hash, call) != 0)
+    if ((call->argc > 2 && parse_random(call, &count) != 0) || hashes_open(&hash, call) != 0 ||
+        find_gaps(&hash, &gaps) != 0)
         return;
-    uint64_t size = collection_count(&hash, 0);
-    if (call->argc > 2) reply_random(&hash, count, call->argc == 4 ? BOTH : NAMES);
-    else if (size > 0 && collection_seek(&hash, 0, loom_random(call) % size, &at))
-        reply_parts(call, &at.element, NAMES);
+    uint64_t size = hashes_count(&hash);
+    if (call->argc > 2) reply_random(&hash, &gaps, count, call->argc == 4 ? BOTH : NAMES);
+    else if (size > 0) reply_ranked(&hash, &gaps, loom_random(call) % size, NAMES);
     else loom_reply_null(call);
 }
 
@@ -127,8 +177,10 @@ static void reply_scanned(struct loom_call *call, const struct element *element,
 
 static void run_hscan(struct loom_call *call)
 {
-    static const struct scan_shape shape = {
-        .type = &hashes_type, .without_values = "novalues", .reply_value = reply_scanned};
+    static const struct scan_shape shape = {.type = &hashes_type,
+                                            .without_values = "novalues",
+                                            .reply_value = reply_scanned,
+                                            .hides = hashes_hides};
 
     scan_run(call, &shape);
 }

@@ -3,27 +3,25 @@
 
 #include "modules/hashes/hashes.h"
 
-static int set_and_commit(struct collection *hash, struct field *field, struct loom_span value)
+static int set_and_commit(struct hash *hash, struct field *field, struct loom_span value)
 {
-    int rc = field_set(hash, field, value);
-
-    return rc != 0 ? rc : collection_commit(hash);
+    return hashes_commit(hash, field_set(hash, field, &value, LOOM_KEEP_TTL));
 }
 
 /* Returns how many fields are new, or LOOM_E_*. */
 static int64_t set_pairs(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
     int64_t added = 0;
 
     if (call->argc % 2 != 0) return argument_count_error(call);
-    int rc = hashes_open(&hash, call);
+    int rc = hashes_open_to_write(&hash, call);
     for (uint32_t i = 2; i < call->argc && rc == 0; i += 2) {
         added += !field_find(&hash, call->argv[i], &field);
-        rc = field_set(&hash, &field, call->argv[i + 1]);
+        rc = field_set(&hash, &field, &call->argv[i + 1], 0);
     }
-    if (rc == 0) rc = collection_commit(&hash);
+    rc = hashes_commit(&hash, rc);
     return rc != 0 ? rc : added;
 }
 
@@ -41,10 +39,10 @@ static void run_hmset(struct loom_call *call)
 
 static void run_hsetnx(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
 
-    if (hashes_open(&hash, call) != 0) return;
+    if (hashes_open_to_write(&hash, call) != 0) return;
     if (field_find(&hash, call->argv[2], &field)) loom_reply_int(call, 0);
     else if (set_and_commit(&hash, &field, call->argv[3]) == 0) loom_reply_int(call, 1);
 }
@@ -52,11 +50,11 @@ static void run_hsetnx(struct loom_call *call)
 static void run_hincrby(struct loom_call *call)
 {
     char digits[SPAN_DIGITS_BYTES];
-    struct collection hash;
+    struct hash hash;
     struct field field;
     int64_t by, value = 0;
 
-    if (argument_int(call, 3, &by) != 0 || hashes_open(&hash, call) != 0) return;
+    if (argument_int(call, 3, &by) != 0 || hashes_open_to_write(&hash, call) != 0) return;
     if (field_find(&hash, call->argv[2], &field) && !span_to_int(field.at.element.value, &value))
         loom_reply_error(call, "ERR hash value is not an integer");
     else if (__builtin_add_overflow(value, by, &value))
@@ -79,7 +77,7 @@ static int add_float(struct loom_call *call, const struct field *field, long dou
 static void run_hincrbyfloat(struct loom_call *call)
 {
     char digits[SPAN_LONG_DOUBLE_BYTES];
-    struct collection hash;
+    struct hash hash;
     struct field field;
     long double sum;
 
@@ -91,7 +89,7 @@ static void run_hincrbyfloat(struct loom_call *call)
         loom_reply_error(call, "ERR value is NaN or Infinity");
         return;
     }
-    if (hashes_open(&hash, call) != 0) return;
+    if (hashes_open_to_write(&hash, call) != 0) return;
     field_find(&hash, call->argv[2], &field);
     if (add_float(call, &field, &sum) != 0) return;
     struct loom_span text = span_from_long_double(digits, sum);
@@ -100,17 +98,17 @@ static void run_hincrbyfloat(struct loom_call *call)
 
 static void run_hdel(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
     struct field field;
     int64_t removed = 0;
+    int rc = hashes_open_to_write(&hash, call);
 
-    if (hashes_open(&hash, call) != 0) return;
-    for (uint32_t i = 2; i < call->argc; i++) {
+    for (uint32_t i = 2; i < call->argc && rc == 0; i++) {
         if (!field_find(&hash, call->argv[i], &field)) continue;
-        if (cursor_remove(&field.at, 1) != 0) return;
+        rc = field_remove(&hash, &field);
         removed++;
     }
-    if (collection_commit(&hash) == 0) loom_reply_int(call, removed);
+    if (hashes_commit(&hash, rc) == 0) loom_reply_int(call, removed);
 }
 
 static int parse_fields(struct loom_call *call)
@@ -119,28 +117,33 @@ static int parse_fields(struct loom_call *call)
 
     if (!span_is(call->argv[2], "fields")) return argument_syntax_error(call);
     if (argument_int(call, 3, &n) != 0) return LOOM_E_INVALID;
-    if (n == call->argc - 4) return 0;
-    return loom_reply_error(call, "ERR numfields should be greater than 0 and match the provided "
-                                  "number of fields");
+    return n == call->argc - 4 ? 0 : loom_reply_error(call, FIELDS_MISCOUNTED);
 }
 
 /* An error would take the values' place in the reply: so no field goes unless all can. */
+void fields_take(struct hash *hash, uint32_t first)
+{
+    struct loom_call *call = hash->all.call;
+    struct field field;
+    int rc = 0;
+
+    for (uint32_t i = first; i < call->argc && !collection_is_packed(&hash->all); i++)
+        if (field_find(hash, call->argv[i], &field) && field_prepare_removal(hash, &field) != 0)
+            return;
+    loom_reply_array(call, call->argc - first);
+    for (uint32_t i = first; i < call->argc && rc == 0; i++) {
+        field_find(hash, call->argv[i], &field);
+        field_reply(call, &field);
+        if (field.exists) rc = field_remove(hash, &field);
+    }
+    hashes_commit(hash, rc);
+}
+
 static void run_hgetdel(struct loom_call *call)
 {
-    struct collection hash;
-    struct field field;
+    struct hash hash;
 
-    if (parse_fields(call) != 0 || hashes_open(&hash, call) != 0) return;
-    for (uint32_t i = 4; i < call->argc && !collection_is_packed(&hash); i++)
-        if (field_find(&hash, call->argv[i], &field) && cursor_prepare_removal(&field.at) != 0)
-            return;
-    loom_reply_array(call, call->argc - 4);
-    for (uint32_t i = 4; i < call->argc; i++) {
-        field_find(&hash, call->argv[i], &field);
-        field_reply(call, &field);
-        if (field.exists && cursor_remove(&field.at, 1) != 0) return;
-    }
-    collection_commit(&hash);
+    if (parse_fields(call) == 0 && hashes_open_to_write(&hash, call) == 0) fields_take(&hash, 4);
 }
 
 #define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}

@@ -1,96 +1,156 @@
-/* type.c - the type "hash": its fields, its encodings in Redis' RDB, and the module's table. */
+/* type.c - the type "hash": its encodings in Redis' RDB, and the module's table. */
 #include "modules/collection/rdb_value.h"
 #include "modules/hashes/hashes.h"
 
-enum { RDB_HASH = 4, RDB_HASH_ZIPMAP = 9, RDB_HASH_ZIPLIST = 13, RDB_HASH_LISTPACK = 16 };
-
-bool field_find(struct collection *hash, struct loom_span name, struct field *ret)
-{
-    bool packed = collection_is_packed(hash);
-
-    ret->wanted.name = name;
-    ret->wanted.order = packed ? 0 : collection_hash(name);
-    ret->exists = packed ? collection_search(hash, 0, name, &ret->at)
-                         : collection_find(hash, 0, ret->wanted.order, name, &ret->at);
-    return ret->exists;
-}
-
-int field_set(struct collection *hash, struct field *field, struct loom_span value)
-{
-    field->wanted.value = value;
-    if (collection_is_packed(hash) && !(field->exists ? cursor_value_fits(&field->at, value)
-                                                      : collection_fits(hash, 0, &field->wanted))) {
-        int rc = collection_unpack_hashed(hash, 0);
-
-        if (rc != 0) return rc;
-        field_find(hash, field->wanted.name, field);
-    }
-    return field->exists ? cursor_set_value(&field->at, value)
-                         : cursor_insert(&field->at, &field->wanted);
-}
-
-void field_reply(struct loom_call *call, const struct field *field)
-{
-    const struct loom_span *value = &field->at.element.value;
-
-    if (field->exists) loom_reply_bulk(call, value->at, value->bytes);
-    else loom_reply_null(call);
-}
+enum {
+    RDB_HASH = 4,
+    RDB_HASH_ZIPMAP = 9,
+    RDB_HASH_ZIPLIST = 13,
+    RDB_HASH_LISTPACK = 16,
+    /* Valkey 9: field, value, time in 8 bytes (-1: none).  Only release candidates of Redis 7.4
+     * meant something else by this byte. */
+    RDB_HASH_VALKEY = 22,
+    /* Redis 7.4: both begin with the soonest time.  Then 1 + the distance from it (0: none), field,
+     * value; or a listpack of field, value, time (0: none). */
+    RDB_HASH_METADATA = 24,
+    RDB_HASH_LISTPACK_EX = 25
+};
+#define RDB_VERSION_VALKEY_9 80
+#define RDB_NO_TIME UINT64_MAX
 
 static const char *hashes_encoding(struct loom_call *call)
 {
-    struct collection hash;
+    struct hash hash;
 
-    return hashes_open(&hash, call) == 0 && collection_is_packed(&hash) ? "listpack" : "hashtable";
+    return hashes_open(&hash, call) == 0 && collection_is_packed(&hash.all) ? "listpack"
+                                                                            : "hashtable";
+}
+
+static void write_time(struct loom_writer *to, uint64_t ms)
+{
+    uint8_t bytes[8];
+
+    for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (uint8_t)(ms >> 8 * i);
+    to->write(to, bytes, sizeof bytes);
 }
 
 static int hashes_dump(struct loom_call *call, struct loom_writer *to)
 {
-    struct collection hash;
+    struct hash hash;
     struct cursor at;
     int rc = hashes_open(&hash, call);
 
     if (rc != 0) return rc;
-    rdb_write_byte(to, RDB_HASH);
-    rdb_write_length(to, collection_count(&hash, 0));
-    for (collection_seek(&hash, 0, 0, &at); at.valid; cursor_next(&at)) {
+    bool with_times = collection_count(&hash.all, HASH_QUEUE) > hashes_expired(&hash);
+    rdb_write_byte(to, with_times ? RDB_HASH_VALKEY : RDB_HASH);
+    rdb_write_length(to, hashes_count(&hash));
+    for (collection_seek(&hash.all, HASH_VALUES, 0, &at); at.valid; cursor_next(&at)) {
+        uint64_t ms = hash.has_times ? hashes_time_of(&hash.all, &at.element) : 0;
+
+        if (ms != 0 && ms <= call->now_ms) continue;
         rdb_write_string(to, at.element.name);
         rdb_write_string(to, at.element.value);
+        if (with_times) write_time(to, ms != 0 ? ms : RDB_NO_TIME);
     }
-    return 1;
+    return with_times ? RDB_VERSION_VALKEY_9 : 1;
+}
+
+/* A payload that is being read into a new hash. */
+struct restoring {
+    struct rdb_reader reader;
+    struct hash hash;
+    uint64_t n_read;
+};
+
+static uint64_t read_time(struct rdb_reader *r)
+{
+    struct loom_span bytes = rdb_read_bytes(r, 8);
+    uint64_t ms = 0;
+
+    for (size_t i = bytes.bytes; i-- > 0;) ms = ms << 8 | (uint8_t)bytes.at[i];
+    return ms;
+}
+
+/* One whose time has come is left out. */
+static void restore_field(struct restoring *s, struct loom_span name, struct loom_span value,
+                          uint64_t ms)
+{
+    struct field field;
+
+    if (s->reader.rc != 0) return;
+    s->n_read++;
+    if ((ms != RDB_NO_TIME && ms > INT64_MAX) || field_find(&s->hash, name, &field))
+        s->reader.rc = LOOM_E_CORRUPT;
+    else if (ms > s->reader.call->now_ms)
+        s->reader.rc = field_set(&s->hash, &field, &value, ms == RDB_NO_TIME ? 0 : ms);
+}
+
+static void restore_items(struct restoring *s, enum rdb_container kind, bool with_times)
+{
+    char digits[3][SPAN_DIGITS_BYTES];
+    struct loom_span name, value, time;
+    struct rdb_items items;
+
+    rdb_items_begin(&items, &s->reader, kind);
+    while (rdb_items_next(&items, digits[0], &name)) {
+        int64_t ms = 0;
+
+        if (!rdb_items_next(&items, digits[1], &value) ||
+            (with_times &&
+             !(rdb_items_next(&items, digits[2], &time) && span_to_int(time, &ms) && ms >= 0))) {
+            if (s->reader.rc == 0) s->reader.rc = LOOM_E_CORRUPT;
+            return;
+        }
+        restore_field(s, name, value, ms != 0 ? (uint64_t)ms : RDB_NO_TIME);
+    }
+}
+
+static void restore_table(struct restoring *s, bool of_valkey)
+{
+    struct rdb_reader *r = &s->reader;
+    uint64_t soonest_ms = of_valkey ? 0 : read_time(r);
+
+    for (uint64_t n = rdb_read_length(r); n > 0 && r->rc == 0; n--) {
+        uint64_t distance = of_valkey ? 0 : rdb_read_length(r);
+        struct loom_span name = rdb_read_string(r), value = rdb_read_string(r);
+
+        if (of_valkey) restore_field(s, name, value, read_time(r));
+        else if (distance == 0) restore_field(s, name, value, RDB_NO_TIME);
+        else if ((distance | soonest_ms) <= INT64_MAX)
+            restore_field(s, name, value, soonest_ms + distance - 1);
+        else if (r->rc == 0) r->rc = LOOM_E_CORRUPT;
+    }
 }
 
 static int hashes_restore(struct loom_call *call, struct loom_span rdb)
 {
-    char name_digits[SPAN_DIGITS_BYTES], value_digits[SPAN_DIGITS_BYTES];
-    struct rdb_reader r = {call, rdb, 0};
-    struct loom_span name, value;
-    struct collection hash;
-    struct rdb_items items;
-    struct field field;
+    struct restoring s = {.reader = {call, rdb, 0}, .hash.is_new = true};
 
-    switch (rdb_read_byte(&r)) {
-    case RDB_HASH: rdb_items_begin(&items, &r, RDB_PAIRS); break;
-    case RDB_HASH_ZIPMAP: rdb_items_begin(&items, &r, RDB_ZIPMAP); break;
-    case RDB_HASH_ZIPLIST: rdb_items_begin(&items, &r, RDB_ZIPLIST); break;
-    case RDB_HASH_LISTPACK: rdb_items_begin(&items, &r, RDB_LISTPACK); break;
+    collection_new(&s.hash.all, call, &hashes_type);
+    switch (rdb_read_byte(&s.reader)) {
+    case RDB_HASH: restore_items(&s, RDB_PAIRS, false); break;
+    case RDB_HASH_ZIPMAP: restore_items(&s, RDB_ZIPMAP, false); break;
+    case RDB_HASH_ZIPLIST: restore_items(&s, RDB_ZIPLIST, false); break;
+    case RDB_HASH_LISTPACK: restore_items(&s, RDB_LISTPACK, false); break;
+    case RDB_HASH_VALKEY: restore_table(&s, true); break;
+    case RDB_HASH_METADATA: restore_table(&s, false); break;
+    case RDB_HASH_LISTPACK_EX:
+        read_time(&s.reader);
+        restore_items(&s, RDB_LISTPACK, true);
+        break;
     default: return LOOM_E_UNSUPPORTED;
     }
-    collection_new(&hash, call, &hashes_type);
-    while (rdb_items_next(&items, name_digits, &name)) {
-        if (!rdb_items_next(&items, value_digits, &value) || field_find(&hash, name, &field))
-            return r.rc != 0 ? r.rc : LOOM_E_CORRUPT;
-        r.rc = field_set(&hash, &field, value);
-    }
-    if (rdb_read_end(&r) != 0) return r.rc;
-    return collection_count(&hash, 0) > 0 ? collection_store(&hash, 0, 0) : LOOM_E_CORRUPT;
+    if (rdb_read_end(&s.reader) != 0) return s.reader.rc;
+    return s.n_read > 0 ? hashes_commit(&s.hash, collection_store(&s.hash.all, 0, 0))
+                        : LOOM_E_CORRUPT;
 }
 
 const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS, .version = 1,
                                       .name = "hash",         .encoding = hashes_encoding,
                                       .dump = hashes_dump,    .restore = hashes_restore};
 
-static const struct loom_command *const tables[] = {hashes_read_rows, hashes_write_rows, NULL};
+static const struct loom_command *const tables[] = {hashes_read_rows, hashes_write_rows,
+                                                    hashes_expire_rows, NULL};
 
 const struct loom_command_ops hashes_commands = {sizeof hashes_commands, "hash", tables,
                                                  &hashes_type};

@@ -32,7 +32,10 @@ static const char *const hashes[] = {
     "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
     "HDEL @h # #", "HGETDEL @h FIELDS 1 #", "HLEN @h", "HSTRLEN @h #", "HEXISTS @h #", "HKEYS @h", "HVALS @h",
     "HGETALL @h", "HINCRBY @h # #", "HINCRBYFLOAT @h # #.5", "HRANDFIELD @h -#", "HSCAN @h 0", "COPY @h @h REPLACE",
-    "PEXPIRE @h #1", "RENAME @h @", "DUMP @h", NULL};
+    "PEXPIRE @h #1", "RENAME @h @", "DUMP @h", "HEXPIRE @h 1 FIELDS 1 #", "HPEXPIRE @h #1 FIELDS 3 # # #",
+    "HEXPIREAT @h ! NX FIELDS 1 #", "HPEXPIREAT @h ~ LT FIELDS 2 # #", "HPERSIST @h FIELDS 2 # #", "HTTL @h FIELDS 1 #",
+    "HPTTL @h FIELDS 1 #", "HEXPIRETIME @h FIELDS 1 #", "HPEXPIRETIME @h FIELDS 1 #", "HGETEX @h PXAT ~ FIELDS 2 # #",
+    "HSETEX @h PX #1 FIELDS 2 # $ # _", "HSETEX @h PX #99 FIELDS 2 # $ # $", NULL};
 static const char *const lists[] = {
     "LPUSH @l $ #", "RPUSH @l _ #", "RPUSH @l _ _", "LPUSHX @l $", "RPUSHX @l $", "LPOP @l", "RPOP @l 2", "LLEN @l",
     "LINDEX @l #", "LRANGE @l 0 #", "LSET @l 0 $", "LINSERT @l BEFORE # $", "LREM @l 0 #", "LTRIM @l 1 #",

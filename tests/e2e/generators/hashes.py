@@ -33,7 +33,27 @@ class Generator(Words):
             return ["HDEL", self.key(), *fields]
         return ["HGETDEL", self.key(), "FIELDS", self.one(*[len(fields)] * 4, self.any_integer()), *fields]
 
+    def timed(self):
+        """Times are long past or far away, and only those that were given as unix times are asked for."""
+        r, key, fields = self.random, self.key(), self.some(self.field)
+        count = ["FIELDS", self.one(*[len(fields)] * 20, self.any_integer())]
+        at_s = self.one(*[r.randint(9999999990, 9999999999)] * 6, 0, 1, -1, "x", 2**63 - 1)
+        at_ms = self.one(*[r.randint(9999999990000, 9999999999000)] * 6, 0, 1, -1, "x")
+        past = self.one(0, 0, -1, 2**63 - 1)
+        conditions = self.maybe(*self.some(lambda: self.one("NX", "XX", "GT", "LT", "LT", "EX"), 2))
+        time = self.one([], ["EXAT", at_s], ["PXAT", at_ms], ["PXAT", at_ms], [self.one("EX", "PX"), past], ["PERSIST"],
+                        ["KEEPTTL"]) + self.one(*[[]] * 20, ["EXAT", at_s], ["EX"])
+        return self.one(
+            [*self.one(["HEXPIREAT", key, at_s], ["HPEXPIREAT", key, at_ms]), *conditions, *count, *fields],
+            [self.one("HEXPIRE", "HPEXPIRE"), key, past, *conditions, *count, *fields],
+            [self.one("HPERSIST", "HEXPIRETIME", "HPEXPIRETIME", "HPEXPIRETIME"), key, *count, *fields],
+            ["HGETEX", key, *time, *count, *fields],
+            ["HSETEX", key, *self.maybe(*self.some(lambda: self.one("NX", "XX", "FNX", "FXX"), 2)), *time, *count,
+             *(word for field in fields for word in (field, self.value()))])
+
     def command(self):
+        if self.version >= (9, 1) and self.random.random() < 0.3:
+            return self.spoiled(self.timed())
         key, field = self.key, self.field
         if self.random.random() < 0.06:
             return self.one(*[self.on_keys] * 6, lambda: ["SET", "text", "x"], lambda: ["DEL", key()],

@@ -49,6 +49,14 @@ def unix_times_follow(scene, start):
                 said = [wire.ask(*words) for words in commands]
                 assert has_1000_s(wire, "k"), (ahead_s, commands, said)
                 assert (wire.ask("EXPIRETIME", "k"), wire.ask("PEXPIRETIME", "k")) == (at, at * 1000)
+            for words in (("HSETEX", "h", "EXAT", at, "FIELDS", 1, "pxat", 5),
+                          ("HEXPIREAT", "h", at, "FIELDS", 1, "pxat"),
+                          ("HPEXPIREAT", "h", at * 1000, "FIELDS", 1, "pxat"),
+                          ("HGETEX", "h", "PXAT", at * 1000, "FIELDS", 2, "pxat", "f")):
+                wire.ask("HSET", "h", "pxat", 1)
+                said = wire.ask(*words)
+                assert 800 < wire.ask("HTTL", "h", "FIELDS", 1, "pxat")[0] <= 1001, (ahead_s, words, said)
+                assert wire.ask("HEXPIRETIME", "h", "FIELDS", 1, "pxat") == [at]
             assert abs(int(wire.ask("TIME")[0]) - clock.now_s()) < 100
             assert wire.ask("EXPIREAT", "k", clock.now_s() - 10) == 1 and wire.ask("EXISTS", "k") == 0
             assert has_1000_s(wire, "relative")
@@ -62,9 +70,11 @@ def test_a_restart_changes_no_time(scene):
         clock.set(0)
         at = clock.now_s() + 1000
         assert wire.ask("LOOM.ONCE", "token", "SET", "absolute", "v", "EXAT", at) == "OK"
+        assert wire.ask("LOOM.ONCE", "other", "HSETEX", "h", "EXAT", at, "FIELDS", 1, "f", "v") == 1
     until((node.folder / "clock").exists, "the skew to be saved")
     with node.restart().wire() as wire:
         assert has_1000_s(wire, "relative") and wire.ask("EXPIRETIME", "absolute") == at
+        assert wire.ask("HEXPIRETIME", "h", "FIELDS", 1, "f") == [at]
 
 
 def test_nodes_whose_clocks_differ_agree(scene):

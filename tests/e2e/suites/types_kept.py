@@ -20,7 +20,9 @@ def changes(dice, n):
             ("HSET", f"h{key}", name, value), ("HINCRBY", f"h{key}", "n", 3), ("RPUSH", f"l{key}", name, value),
             ("LPOP", f"l{key}"), ("SADD", f"s{key}", name, name + "x"), ("SPOP", f"s{key}"),
             ("ZADD", f"z{key}", dice.random(), name), ("XADD", f"x{key}", "*", name, value),
-            ("COPY", f"{dice.choice('hlszx')}{key}", f"copy{key}", "REPLACE"), ("EXPIRE", f"h{key}", 100000)))
+            ("COPY", f"{dice.choice('hlszx')}{key}", f"copy{key}", "REPLACE"), ("EXPIRE", f"h{key}", 100000),
+            ("HSETEX", f"h{key}", "EX", 100000, "FIELDS", 1, name, value),
+            ("HPEXPIRE", "h0", dice.choice((1, 10**8)), "FIELDS", 2, name, f"m{dice.randrange(5000)}")))
 
 
 def change(node, dice, n):
