@@ -49,7 +49,7 @@ static const char *dispatch_refusal(const struct run *run, const struct command 
     if (run->is_replayed && !(row->flags & COMMAND_WRITE) && dispatch_is_local(row))
         return "This command is not allowed from a script that goes into the log, since its answer "
                "differs between nodes and restarts: use EVAL_RO, or the flag no-writes";
-    if (dispatch_is_wide(row) &&
+    if (dispatch_is_wide(row) && !(row->flags & COMMAND_SCRIPT) &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
         return "This command is not allowed from script: it is about all keys, and this cluster "
                "has several Raft groups";

@@ -10,6 +10,7 @@
 #include "core/command/door.h"
 #include "core/replica/state/dedup.h"
 #include "modules/scripting/scripting.h"
+#include "modules/sort/sort.h"
 #include "tests/sim/sim.h"
 
 /* The one administrative command that reads a key. */
@@ -34,6 +35,7 @@ static void register_commands(void)
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
     command_register(command_rows_eval);
+    command_register(command_rows_sort);
     for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i]);
 }
 

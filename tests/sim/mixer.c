@@ -40,12 +40,13 @@ static const char *const lists[] = {
     "LPUSH @l $ #", "RPUSH @l _ #", "RPUSH @l _ _", "LPUSHX @l $", "RPUSHX @l $", "LPOP @l", "RPOP @l 2", "LLEN @l",
     "LINDEX @l #", "LRANGE @l 0 #", "LSET @l 0 $", "LINSERT @l BEFORE # $", "LREM @l 0 #", "LTRIM @l 1 #",
     "LPOS @l #", "LMOVE @l @l LEFT RIGHT", "RPOPLPUSH @l @l", "LMPOP 2 @l @l LEFT", "BLPOP @l @l 1", "BRPOP @l 1",
-    "BLMOVE @l @l LEFT LEFT 1", "BRPOPLPUSH @l @l 1", "BLMPOP 1 1 @l RIGHT", "COPY @l @l REPLACE", "MOVE @l %", NULL};
+    "BLMOVE @l @l LEFT LEFT 1", "BRPOPLPUSH @l @l 1", "BLMPOP 1 1 @l RIGHT", "COPY @l @l REPLACE", "MOVE @l %",
+    "SORT @l ALPHA LIMIT 0 # STORE @l", "SORT @l BY a* ALPHA GET b* STORE @l", "SORT_RO @l BY nosort GET a*", NULL};
 static const char *const sets[] = {
     "SADD @s # # #", "SADD @s _ $ #", "SADD @s _ _", "SREM @s #", "SCARD @s", "SISMEMBER @s #", "SMISMEMBER @s # #",
     "SMEMBERS @s", "SPOP @s", "SPOP @s 2", "SRANDMEMBER @s #", "SMOVE @s @s #", "SINTER @s @s", "SUNION @s @s",
     "SDIFF @s @s", "SINTERCARD 2 @s @s", "SINTERSTORE @s @s @s", "SUNIONSTORE @s @s @s", "SDIFFSTORE @s @s @s",
-    "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", NULL};
+    "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", "SORT @s BY nosort STORE @l", NULL};
 static const char *const sorted_sets[] = {
     "ZADD @z # # #.5 $", "ZADD @z # _ # _", "ZADD @z GT CH # _", "ZINCRBY @z # #", "ZREM @z #", "ZCARD @z",
     "ZSCORE @z #", "ZMSCORE @z # #", "ZRANK @z #", "ZREVRANK @z #", "ZCOUNT @z 0 #", "ZLEXCOUNT @z - +",

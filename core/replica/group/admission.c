@@ -79,6 +79,7 @@ static void admission_write(void *arg, const struct call *write)
 static bool admission_confine(const struct request *request, const struct call *call)
 {
     if (!(call->command->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    if (strcmp(call->command->group, "scripting") != 0) return false; /* SORT only locks like one */
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
     if (logged_has_room(call->store, bytes, 1)) return false;
