@@ -278,10 +278,14 @@ static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t 
     uint64_t sooner_ms = ends_first ? ends_ms : key_expires_ms;
     int rc = sooner_ms != loom_entry_expires_ms(*e) ? entry_expire(key, *e, sooner_ms, e) : 0;
 
-    if (rc != 0) return rc;
+    if (rc != 0 && sooner_ms != 0) return rc;
+    if (rc != 0) { /* no memory for a smaller entry: its old time must not end the key */
+        ends_ms = INT64_MAX;
+        entry_expire(key, *e, ends_ms, e);
+    }
     object->ends_ms = ends_ms;
     object->key_expires_ms = ends_ms != 0 ? key_expires_ms : 0;
-    return 0;
+    return rc;
 }
 
 int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms)
