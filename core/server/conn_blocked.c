@@ -230,10 +230,11 @@ void blocked_end(struct conn *conn)
     leave_lines(b);
     set_blocked(conn, NULL); /* no thread finds it any more */
     pthread_mutex_lock(&loop->post_lock);
-    for (struct blocked **at = &loop->woken; b->woken; at = &(*at)->next_woken) {
-        if (*at != b) continue;
+    if (b->woken) {
+        struct blocked **at = &loop->woken;
+
+        while (*at != b) at = &(*at)->next_woken;
         *at = b->next_woken;
-        b->woken = false;
     }
     pthread_mutex_unlock(&loop->post_lock);
     uv_close((uv_handle_t *)&b->timer, on_blocked_closed);
