@@ -227,6 +227,7 @@ void blocked_end(struct conn *conn)
     struct loop *loop = conn->loop;
 
     if (b == NULL) return;
+    METRIC_SET(conn->active_ms, loop->now_ms); /* the wait was no idleness */
     leave_lines(b);
     set_blocked(conn, NULL); /* no thread finds it any more */
     pthread_mutex_lock(&loop->post_lock);

@@ -95,6 +95,16 @@ def waits(scene, start):
     assert wire.is_closed()
 
 
+def test_a_wait_is_not_idleness(scene):
+    """Or server.idle_timeout would close a worker that has just been given its job."""
+    node = scene.node()
+    with node.wire() as worker, node.wire() as operator:
+        number = worker.ask("CLIENT", "ID")
+        assert worker.ask("BLPOP", "q", 2.2) is None
+        said = dict(word.split("=") for word in operator.ask("CLIENT", "LIST", "ID", number).decode().split())
+        assert int(said["age"]) - int(said["idle"]) >= 2, said
+
+
 def test_at_a_node_without_the_data(scene):
     cluster = Cluster(scene, n=4, cluster__expect=4, **CALM).start_all().calm()
     voters = cluster.status(0)["voters"][0]
