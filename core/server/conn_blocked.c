@@ -25,6 +25,7 @@ struct blocked {
     bool silent;
     bool due;     /* to run again */
     bool polling; /* the timer makes it due */
+    bool doubted; /* it runs again because its -WRONGTYPE may have been out of date */
     /* under the loop's post_lock */
     struct blocked *next_woken;
     bool woken;
@@ -158,6 +159,8 @@ static int join_lines(struct blocked *b, const struct key_places *places)
         rc = waiter_add(&b->waiters[i], &key);
         partition_unlock(key.partition);
     }
+    /* A SWAPDB meanwhile has woken no waiter of these. */
+    if (b->db != store_db(loop->server->store, b->conn->session.db)) blocked_wake(b, ENDING_NONE);
     return rc;
 }
 
@@ -260,6 +263,7 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
     }
     conn->blocked->state = BLOCKED_PARKED;
     conn->blocked->silent = silent;
+    conn->blocked->doubted = false;
     conn->session.waiting = SESSION_HELD;
     start_timer(conn->blocked);
     return true;
@@ -282,16 +286,31 @@ static bool any_key_is_due(const struct blocked *b)
     return due;
 }
 
+/* wrong_type_passes - what woke it had been replaced by a value of another type when it ran.
+ * A node without the data cannot tell that from a destination of the wrong type. */
+static bool wrong_type_passes(struct blocked *b)
+{
+    struct loop *loop = b->conn->loop;
+
+    if (!sees_changes(b) || follow_database(b) != 0) return false;
+    if (!any_key_is_due(b)) {
+        b->doubted = false;
+        return true;
+    }
+    /* The right type may have come after the run.  Once only: a busy source wakes it for ever. */
+    pthread_mutex_lock(&loop->post_lock);
+    b->doubted = !b->doubted && (b->due || b->woken);
+    pthread_mutex_unlock(&loop->post_lock);
+    return b->doubted;
+}
+
 bool blocked_goes_on(struct conn *conn, struct slice said)
 {
     struct blocked *b = conn->blocked;
 
     if (b == NULL) return false; /* there was no memory to park it again */
     if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) b->polling = true;
-    /* What woke it has been replaced by a value of another type since.  A node without the data
-     * cannot tell that from a destination of the wrong type. */
-    else if (!said_begins(said, "-WRONGTYPE") || !sees_changes(b) || any_key_is_due(b))
-        return false;
+    else if (!said_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) return false;
     b->state = BLOCKED_PARKED;
     conn->session.waiting = SESSION_HELD;
     start_timer(b);

@@ -79,9 +79,18 @@ def operators_end_it(node, pusher):
     assert wire.reply() == [b"swapped", b"x"]
 
 
+def it_follows_a_swap_to_another_type(node, pusher):
+    wire = blocked(node, "BLPOP", "typed", 0)
+    ask_all(pusher, [("SELECT", 3), ("SET", "typed", "a string"), ("SELECT", 0), ("SWAPDB", 0, 3)])
+    with node.wire() as witness:
+        assert witness.ask("BLPOP", "nothing", 0.05) is None  # meanwhile it has met the string, as a rule
+    ask_all(pusher, [("DEL", "typed"), ("RPUSH", "typed", "x")])
+    assert wire.reply() == [b"typed", b"x"]
+
+
 def everything(node, pusher):
     for check in (served_in_order, what_follows_waits, destination_is_not_waited_for, streams_serve_every_reader,
-                  operators_end_it):
+                  operators_end_it, it_follows_a_swap_to_another_type):
         check(node, pusher)
 
 
