@@ -8,6 +8,10 @@
  *   listpack   live entries, deleted entries, how many names, the names, 0; then entries
  *   entry      flags; ms and seq less the node's; the values, or how many fields and their names
  *              and values; how many items these were
+ *
+ * Redis 8.6 and 8.8 write 4 and 5, which are only read.  4 ends with what XADD's IDMP remembers:
+ * that is left out.  In 5 a group ends with the entries that XNACK took from their consumers: there
+ * must be none, since here every pending entry has one.
  */
 #ifndef MODULES_STREAMS_RDB_H
 #define MODULES_STREAMS_RDB_H
@@ -15,7 +19,13 @@
 #include "modules/collection/rdb_value.h"
 #include "modules/streams/group.h"
 
-enum rdb_stream_type { RDB_STREAM_1 = 15, RDB_STREAM_2 = 19, RDB_STREAM_3 = 21 };
+enum rdb_stream_type {
+    RDB_STREAM_1 = 15,
+    RDB_STREAM_2 = 19,
+    RDB_STREAM_3 = 21,
+    RDB_STREAM_4 = 26,
+    RDB_STREAM_5 = 27
+};
 enum { RDB_ENTRY_DELETED = 1, RDB_ENTRY_SAME_NAMES = 2 };
 
 #endif

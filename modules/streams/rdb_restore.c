@@ -158,6 +158,21 @@ static void restore_group(struct restoring *r)
     for (uint64_t n = rdb_read_length(&r->reader); n && !r->reader.rc; n--)
         unowned -= restore_consumer(r, &group);
     require(r, !unowned);
+    if (r->type >= RDB_STREAM_5) require(r, rdb_read_length(&r->reader) == 0);
+}
+
+/* Two limits; producers, each a name and its tokens with their ids; two counters. */
+static void skip_producers(struct restoring *r)
+{
+    for (int i = 0; i < 2; i++) rdb_read_length(&r->reader);
+    for (uint64_t n = rdb_read_length(&r->reader); n && !r->reader.rc; n--) {
+        rdb_read_string(&r->reader);
+        for (uint64_t k = rdb_read_length(&r->reader); k && !r->reader.rc; k--) {
+            rdb_read_string(&r->reader);
+            read_id(r);
+        }
+    }
+    for (int i = 0; i < 2; i++) rdb_read_length(&r->reader);
 }
 
 static void restore_header(struct restoring *r)
@@ -180,13 +195,15 @@ int stream_restore(struct loom_call *call, struct loom_span rdb)
     struct restoring r = {.reader = {.call = call, .rest = rdb}};
     struct word_list names = {0}, words = {0};
     r.type = rdb_read_byte(&r.reader);
-    if (r.type != RDB_STREAM_1 && r.type != RDB_STREAM_2 && r.type != RDB_STREAM_3)
+    if (r.type != RDB_STREAM_1 && r.type != RDB_STREAM_2 && r.type != RDB_STREAM_3 &&
+        r.type != RDB_STREAM_4 && r.type != RDB_STREAM_5)
         return LOOM_E_UNSUPPORTED;
     stream_new(&r.stream, call);
     for (uint64_t n = rdb_read_length(&r.reader); n && !r.reader.rc; n--)
         restore_node(&r, &names, &words);
     restore_header(&r);
     for (uint64_t n = rdb_read_length(&r.reader); n && !r.reader.rc; n--) restore_group(&r);
+    if (r.type >= RDB_STREAM_4) skip_producers(&r);
     int rc = rdb_read_end(&r.reader);
     return rc ? rc : collection_store(&r.stream.data, 0, 0);
 }
