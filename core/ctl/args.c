@@ -30,28 +30,52 @@ enum what {
 static const struct flag {
     const char *name, *brief, *value, *help; /* value NULL: takes none */
     enum what what;
-    const char *only, *also; /* the commands that it is for; NULL: any, and no other */
+    const char *commands[3]; /* that it is for; none: any */
 } flags[] = {
-    {"--host", "-h", "HOST", "the node's name or address (127.0.0.1)", WHAT_HOST, NULL, NULL},
-    {"--port", "-p", "PORT", "its port for clients (7654)", WHAT_PORT, NULL, NULL},
-    {"--password", "-a", "PASSWORD", "instead of LOOMCTL_PASSWORD in the environment",
-     WHAT_PASSWORD, NULL, NULL},
-    {"--json", NULL, NULL, "print JSON: one value per line", WHAT_JSON, NULL, NULL},
-    {"--count", NULL, "N", "watch: stop after N times", WHAT_COUNT, "watch", NULL},
-    {"--truncate-at", NULL, "SEGMENT:OFFSET", "wal repair: the first byte to drop",
-     WHAT_TRUNCATE_AT, "wal repair", NULL},
-    {"--yes", NULL, NULL, "wal repair, cluster recover: do not ask", WHAT_YES, "wal repair",
-     "cluster recover"},
-    {"--group", NULL, "N", "wal show: frames of this group only", WHAT_GROUP, "wal show", NULL},
-    {"--from", NULL, "POSITION", "wal show: from this position of the log on", WHAT_FROM,
-     "wal show", NULL},
-    {"--limit", NULL, "N", "wal show: at most N frames (100)", WHAT_LIMIT, "wal show", NULL},
-    {"--unsafe", NULL, NULL, "cluster recover: give up what only the lost nodes have", WHAT_UNSAFE,
-     "cluster recover", NULL},
-    {"--partial", NULL, NULL, "backup, cluster recover: content with the groups the node has",
-     WHAT_PARTIAL, "backup", "cluster recover"},
-    {"--help", NULL, NULL, "print this", WHAT_HELP, NULL, NULL},
-    {"--version", NULL, NULL, "print the version", WHAT_VERSION, NULL, NULL},
+    {"--host", "-h", "HOST", "the node's name or address (127.0.0.1)", WHAT_HOST, {NULL}},
+    {"--port", "-p", "PORT", "its port for clients (7654)", WHAT_PORT, {NULL}},
+    {"--password",
+     "-a",
+     "PASSWORD",
+     "instead of LOOMCTL_PASSWORD in the environment",
+     WHAT_PASSWORD,
+     {NULL}},
+    {"--json", NULL, NULL, "print JSON: one value per line", WHAT_JSON, {NULL}},
+    {"--count", NULL, "N", "watch: stop after N times", WHAT_COUNT, {"watch"}},
+    {"--truncate-at",
+     NULL,
+     "SEGMENT:OFFSET",
+     "wal repair: the first byte to drop",
+     WHAT_TRUNCATE_AT,
+     {"wal repair"}},
+    {"--yes",
+     NULL,
+     NULL,
+     "wal repair, cluster recover: do not ask; import --from: the node may have keys",
+     WHAT_YES,
+     {"wal repair", "cluster recover", "import"}},
+    {"--group", NULL, "N", "wal show: frames of this group only", WHAT_GROUP, {"wal show"}},
+    {"--from",
+     NULL,
+     "POSITION | HOST:PORT",
+     "wal show: from this position on; import: follow this Redis or Valkey",
+     WHAT_FROM,
+     {"wal show", "import"}},
+    {"--limit", NULL, "N", "wal show: at most N frames (100)", WHAT_LIMIT, {"wal show"}},
+    {"--unsafe",
+     NULL,
+     NULL,
+     "cluster recover: give up what only the lost nodes have",
+     WHAT_UNSAFE,
+     {"cluster recover"}},
+    {"--partial",
+     NULL,
+     NULL,
+     "backup, cluster recover: content with the groups the node has; import: with what it can hold",
+     WHAT_PARTIAL,
+     {"backup", "cluster recover", "import"}},
+    {"--help", NULL, NULL, "print this", WHAT_HELP, {NULL}},
+    {"--version", NULL, NULL, "print the version", WHAT_VERSION, {NULL}},
 };
 #define FLAGS (sizeof flags / sizeof flags[0])
 
@@ -150,7 +174,7 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
         rc = take_number(flag, value, 0, UINT16_MAX, &n, error);
         args->group = (int32_t)n;
         break;
-    case WHAT_FROM: return take_number(flag, value, 0, UINT64_MAX, &args->from, error);
+    case WHAT_FROM: args->source = value; break;
     case WHAT_LIMIT: return take_number(flag, value, 1, SHOW_MAX, &args->limit, error);
     case WHAT_UNSAFE: args->unsafe = true; break;
     case WHAT_PARTIAL: args->partial = true; break;
@@ -162,8 +186,9 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
 
 static bool is_for(const struct flag *flag, const char *command)
 {
-    return flag->only == NULL || strcmp(flag->only, command) == 0 ||
-           (flag->also != NULL && strcmp(flag->also, command) == 0);
+    for (size_t i = 0; i < sizeof flag->commands / sizeof *flag->commands; i++)
+        if (flag->commands[i] != NULL && strcmp(flag->commands[i], command) == 0) return true;
+    return flag->commands[0] == NULL;
 }
 
 /* A flag that the command would ignore is a mistake, perhaps a costly one. */
@@ -172,7 +197,7 @@ static int check_flags(const struct ctl_args *args, const bool *given, struct er
     for (size_t i = 0; i < FLAGS; i++)
         if (given[flags[i].what] && !is_for(&flags[i], args->command->name))
             return error_set(error, LOOM_E_CONFIG, "%s is for loomctl %s, not for loomctl %s",
-                             flags[i].name, flags[i].only, args->command->name);
+                             flags[i].name, flags[i].commands[0], args->command->name);
     return 0;
 }
 
@@ -251,6 +276,9 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
     if (!args.help && !args.version) {
         rc = take_command(&args, words, n_words, error);
         if (rc == 0) rc = check_flags(&args, given, error);
+        if (rc == 0 && args.source != NULL && args.command->offline)
+            rc = take_number(find_flag("--from", &(const char *){NULL}), args.source, 0, UINT64_MAX,
+                             &args.from, error);
     }
     if (rc == 0) *ret = args;
     return rc;

@@ -33,11 +33,12 @@ struct ctl_args {
     bool json, help, version;
     uint32_t count;          /* watch: 0: for ever */
     const char *truncate_at; /* wal repair: SEGMENT:OFFSET as given; NULL: not given */
-    bool yes;                /* wal repair, cluster recover: do not ask */
-    bool unsafe;             /* cluster recover: it is meant */
-    bool partial;            /* backup, cluster recover: without groups that the node lacks */
-    int32_t group;           /* wal show: -1: all */
-    uint64_t from, limit;    /* wal show: a position; how many frames, 0: as it likes */
+    bool yes;             /* wal repair, cluster recover: do not ask; import: keys may be there */
+    bool unsafe;          /* cluster recover: it is meant */
+    bool partial;         /* without groups that the node lacks, or keys that it cannot hold */
+    int32_t group;        /* wal show: -1: all */
+    uint64_t from, limit; /* wal show: a position; how many frames, 0: as it likes */
+    const char *source;   /* import: --from as given; NULL: not given */
     const struct ctl_command *command;
     const char *words[CTL_WORDS_MAX]; /* what stands behind the command's name */
     int n_words;

@@ -1,30 +1,28 @@
 /* backup.c - `loomctl backup FILE`: from a node that runs into a file that is whole or not there.
  *
  * LOOM.BACKUP of the node (modules/durable/cmd_backup.h) takes a snapshot, pins it and hands out
- * its files; here they become an archive (core/journal/archive.h) under FILE.part, which is synced,
- * read back, and then gets its name.
+ * its files; here they become an archive (core/journal/archive.h) under FILE.part, which is read
+ * back, synced, and then gets its name.
  */
 #include "core/ctl/backup.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/ctl/backup_check.h"
 #include "core/ctl/interrupt.h"
 #include "core/ctl/link.h"
 #include "core/ctl/meter.h"
+#include "core/ctl/part_file.h"
 #include "core/ctl/print.h"
 #include "core/journal/archive.h"
 
 #define READ_BYTES "524288" /* of each question: a fraction of a millisecond for the node */
 #define POLL_MS 100
 #define STUCK_MS 600000 /* the snapshot's percentage did not move for so long */
-#define PATH_BYTES 4096
 
 struct backup_file {
     const char *name; /* borrowed from the reply */
@@ -38,9 +36,7 @@ struct backup {
     struct backup_file *files;
     uint32_t n_files;
     uint64_t all_bytes, done_bytes;
-    const char *name;
-    char part[PATH_BYTES];
-    int fd; /* of part */
+    struct part_file file;
     struct archive_writer writer;
     struct archive_totals totals;
 };
@@ -137,32 +133,6 @@ static int wait_ready(struct backup *backup, struct error *error)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static int io_failed(const char *name, const char *what, int errno_, struct error *error)
-{
-    return error_set(error, errno_ == ENOSPC ? LOOM_E_NOSPACE : LOOM_E_IO, "%s: %s: %s", name, what,
-                     strerror(errno_));
-}
-
-/* What is there stays as it is; what has the name in the end was checked. */
-static int open_part(struct backup *backup, struct error *error)
-{
-    int n = snprintf(backup->part, sizeof backup->part, "%s.part", backup->name);
-
-    if (n < 0 || (size_t)n >= sizeof backup->part)
-        return error_set(error, LOOM_E_CONFIG, "the file's name is too long");
-    if (access(backup->name, F_OK) == 0)
-        return error_set(error, LOOM_E_INVALID,
-                         "%s exists; a backup does not replace a file: choose another name",
-                         backup->name);
-    backup->fd = disk_real()->ops->open(disk_real(), backup->part, DISK_CREATE);
-    if (backup->fd == -EEXIST)
-        return error_set(error, LOOM_E_INVALID,
-                         "%s exists: another backup is writing it, or one "
-                         "was killed; if so, remove it",
-                         backup->part);
-    return backup->fd >= 0 ? 0 : io_failed(backup->part, "cannot be made", -backup->fd, error);
-}
-
 static int fetch_piece(struct backup *backup, const struct backup_file *file, uint64_t at,
                        uint64_t *ret_n, struct error *error)
 {
@@ -201,7 +171,7 @@ static int fetch_file(struct backup *backup, const struct backup_file *file, str
 
 static int fetch(struct backup *backup, struct error *error)
 {
-    struct archive_fd to = {.fd = backup->fd, .name = backup->part};
+    struct archive_fd to = {.fd = backup->file.fd, .name = backup->file.part};
     int rc = archive_begin(&backup->writer, &(struct archive_sink){archive_fd_put, &to},
                            backup->n_files, backup->all_bytes, error);
 
@@ -210,29 +180,7 @@ static int fetch(struct backup *backup, struct error *error)
         rc = fetch_file(backup, &backup->files[i], error);
     if (rc == 0) rc = archive_end(&backup->writer, &backup->totals, error);
     meter_clear(&backup->meter);
-    if (rc != 0) return rc;
-    rc = fsync(backup->fd) == 0 ? 0 : -errno;
-    return rc == 0 ? 0 : io_failed(backup->part, "cannot be synced", -rc, error);
-}
-
-/* ---- its name -------------------------------------------------------------------------------- */
-
-static int name_it(struct backup *backup, struct error *error)
-{
-    char dir[PATH_BYTES];
-    char *slash;
-    int rc;
-
-    /* link(), not rename(): a file that has come meanwhile is not replaced. */
-    if (link(backup->part, backup->name) != 0 &&
-        (errno == EEXIST || rename(backup->part, backup->name) != 0))
-        return io_failed(backup->name, "cannot be given its name", errno, error);
-    unlink(backup->part);
-    snprintf(dir, sizeof dir, "%s", backup->name);
-    slash = strrchr(dir, '/');
-    if (slash != NULL) slash[slash == dir] = '\0';
-    rc = disk_real()->ops->sync_dir(disk_real(), slash != NULL ? dir : ".");
-    return rc == 0 ? 0 : io_failed(dir, "cannot be synced", -rc, error);
+    return rc;
 }
 
 /* ---- all of it ------------------------------------------------------------------------------- */
@@ -243,7 +191,7 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
 
     if (json) {
         fputs("{\"file\":", stdout);
-        print_json_text(stdout, slice_of(backup->name, strlen(backup->name)));
+        print_json_text(stdout, slice_of(backup->file.name, strlen(backup->file.name)));
         printf(",\"bytes\":%" PRIu64 ",\"members\":%" PRIu32 ",\"items\":%" PRIu64
                ",\"snapshot\":%" PRIu64 ",\"taken_ms\":%" PRIu64 "}\n",
                backup->totals.stream_bytes, backup->totals.n_members, found->totals.n_records,
@@ -251,7 +199,7 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
         return;
     }
     printf("%s: %" PRIu64 " items, %s, the node as of %s; read back, every block is sound\n",
-           backup->name, found->totals.n_records,
+           backup->file.name, found->totals.n_records,
            print_bytes(size, sizeof size, backup->totals.stream_bytes),
            print_time(when, sizeof when, found->taken_ms));
 }
@@ -260,24 +208,21 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     const char *end_words[] = {"LOOM.BACKUP", "END"};
     struct backup backup = {
-        .link = link, .partial = args->partial, .name = args->words[0], .fd = -1};
+        .link = link, .partial = args->partial, .file = {.name = args->words[0], .fd = -1}};
     struct snapshot_found found;
     bool checked = false;
     int rc;
 
     interrupt_watch();
-    rc = open_part(&backup, error);
+    rc = part_file_open(&backup.file, error);
     if (rc == 0) rc = wait_ready(&backup, error);
     if (rc == 0) rc = fetch(&backup, error);
     /* The node keeps nothing for us any more; if it has gone, that is settled as well. */
     if (rc == 0) link_tell(link, 2, end_words, &(struct error){0});
-    if (rc == 0) rc = backup_check(backup.fd, backup.part, &found, error);
+    if (rc == 0) rc = backup_check(backup.file.fd, backup.file.part, &found, error);
     checked = rc == 0;
-    if (rc == 0) rc = name_it(&backup, error);
-    if (backup.fd >= 0) {
-        disk_real()->ops->close(disk_real(), backup.fd);
-        if (rc != 0) unlink(backup.part);
-    }
+    if (rc == 0) rc = part_file_commit(&backup.file, error);
+    part_file_close(&backup.file);
     freeReplyObject(backup.begun);
     free(backup.files);
     if (rc == 0) report(&backup, &found, args->json);

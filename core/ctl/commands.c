@@ -5,7 +5,10 @@
 #include "core/ctl/backup.h"
 #include "core/ctl/cluster.h"
 #include "core/ctl/copy.h"
+#include "core/ctl/export.h"
 #include "core/ctl/files.h"
+#include "core/ctl/follow.h"
+#include "core/ctl/import.h"
 #include "core/ctl/link.h"
 #include "core/ctl/lists.h"
 #include "core/ctl/status.h"
@@ -47,6 +50,14 @@ static int run_shutdown(struct link *link, const struct ctl_args *args, struct e
     int rc = link_shutdown(link, error);
 
     return rc == 0 ? print_done(args, "OK; the node has hung up and is stopping") : rc;
+}
+
+static int run_import(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    if ((args->source != NULL) == (args->n_words == 1))
+        return error_set(error, LOOM_E_CONFIG, "expected loomctl import %s",
+                         args->command->operands);
+    return args->source != NULL ? follow_run(link, args, error) : import_run(link, args, error);
 }
 
 #define ONLINE(name, operands, help, n_min, n_max, run)                                            \
@@ -93,6 +104,10 @@ const struct ctl_command ctl_commands[] = {
     ONLINE("backup", "FILE", "everything the node holds now, into a new file", 1, 1, backup_run),
     ONLINE("copy", "HOST PORT", "every key of every database to another node or cluster", 2, 2,
            copy_run),
+    ONLINE("import", "FILE | --from HOST:PORT",
+           "the keys of a Redis or Valkey: from its RDB file, or live", 0, 1, run_import),
+    ONLINE("export", "FILE", "every key into a new RDB file, for Redis or Valkey", 1, 1,
+           export_run),
     OFFLINE("restore", "FILE DIR", "a backup into an empty folder, for a node to start with", 2, 2,
             backup_restore),
     OFFLINE("wal verify", "[DIR | FILE]", "read and check all of a node's folder, or of a backup",

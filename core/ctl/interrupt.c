@@ -22,6 +22,8 @@ void interrupt_watch(void)
         sigaction(numbers[i], &action, NULL);
 }
 
+bool interrupt_is_noted(void) { return noted != 0; }
+
 int interrupt_check(struct error *error)
 {
     if (!noted) return 0;

@@ -77,7 +77,7 @@ void link_close(struct link *link)
 }
 
 /* The node's words, without a terminal's control characters. */
-static int refused(const struct link *link, const redisReply *reply, struct error *error)
+int link_refused(const struct link *link, const redisReply *reply, struct error *error)
 {
     int rc;
 
@@ -101,7 +101,7 @@ static int take_reply(const struct link *link, redisReply *reply, redisReply **r
         *ret = reply;
         return 0;
     }
-    rc = refused(link, reply, error);
+    rc = link_refused(link, reply, error);
     freeReplyObject(reply);
     return rc;
 }
@@ -137,6 +137,39 @@ int link_receive(struct link *link, redisReply **ret, struct error *error)
     return take_reply(link, reply, ret, error);
 }
 
+int link_send_raw(struct link *link, struct slice commands, struct error *error)
+{
+    if (redisAppendFormattedCommand(link->redis, commands.at, commands.bytes) == REDIS_OK) return 0;
+    return broken(link, errno, error);
+}
+
+int link_receive_any(struct link *link, redisReply **ret, struct error *error)
+{
+    void *reply = NULL;
+
+    if (redisGetReply(link->redis, &reply) != REDIS_OK || reply == NULL)
+        return broken(link, errno, error);
+    *ret = reply;
+    return 0;
+}
+
+int link_prepare_bulk(struct link *link, struct error *error)
+{
+    const char *words[] = {"CONFIG", "GET", "cluster.routing"};
+    redisReply *reply = NULL;
+    int rc = link_ask(link, 3, words, &reply, error);
+
+    if (rc != 0) return rc;
+    if (reply->elements == 2 && slice_is(bulk_of(reply->element[1]), "redirect"))
+        rc = error_set(error, LOOM_E_INVALID,
+                       "%s: it redirects clients; this needs a node with cluster.routing = forward",
+                       link->where);
+    else if (redisSetTimeout(link->redis, timeval_of(LINK_BULK_REPLY_MS)) != REDIS_OK)
+        rc = broken(link, errno, error);
+    freeReplyObject(reply);
+    return rc;
+}
+
 int link_tell(struct link *link, int n_words, const char *const *words, struct error *error)
 {
     redisReply *reply = NULL;
@@ -157,7 +190,7 @@ int link_shutdown(struct link *link, struct error *error)
         if (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET) return 0;
         return broken(link, errno, error);
     }
-    if (reply->type == REDIS_REPLY_ERROR) rc = refused(link, reply, error);
+    if (reply->type == REDIS_REPLY_ERROR) rc = link_refused(link, reply, error);
     freeReplyObject(reply);
     return rc;
 }

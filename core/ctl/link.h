@@ -8,18 +8,26 @@
 #include <hiredis/hiredis.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
 #define LINK_CONNECT_MS 3000
 #define LINK_REPLY_MS 10000
+#define LINK_BULK_REPLY_MS 120000 /* a value may have millions of elements */
 #define LINK_WORDS_MAX 8
 
 struct link {
     redisContext *redis;
     char where[160]; /* "HOST port PORT", for sentences */
 };
+
+static inline struct slice word_of(const char *text) { return slice_of(text, strlen(text)); }
+static inline struct slice bulk_of(const redisReply *reply)
+{
+    return slice_of(reply->str, reply->len);
+}
 
 /* link_open - connect and, with a password, authenticate.  LOOM_E_IO: the node cannot be reached;
  * LOOM_E_CONFIG: it refused the password.  No sentence ever holds the password. */
@@ -35,6 +43,15 @@ int link_ask(struct link *link, int n_words, const char *const *words, redisRepl
  * link_receive - the reply to the oldest one, as link_ask() gives it. */
 int link_send(struct link *link, int n_words, const struct slice *words, struct error *error);
 int link_receive(struct link *link, redisReply **ret, struct error *error);
+/* link_send_raw - commands that are RESP already (copied).
+ * link_receive_any - as link_receive(), but an error reply is a reply.
+ * link_refused - LOOM_E_INVALID, with the words of an error reply. */
+int link_send_raw(struct link *link, struct slice commands, struct error *error);
+int link_receive_any(struct link *link, redisReply **ret, struct error *error);
+int link_refused(const struct link *link, const redisReply *reply, struct error *error);
+/* link_prepare_bulk - before all keys are read or written: replies may take LINK_BULK_REPLY_MS.
+ * LOOM_E_INVALID: the node redirects, so it shows and takes only the keys that it leads. */
+int link_prepare_bulk(struct link *link, struct error *error);
 /* link_tell - one command whose success says no more than OK. */
 int link_tell(struct link *link, int n_words, const char *const *words, struct error *error);
 /* link_shutdown - SHUTDOWN: success is that the node hangs up. */

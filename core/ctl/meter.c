@@ -89,6 +89,11 @@ void meter_percent(struct meter *meter, unsigned percent)
     draw(meter, line);
 }
 
+void meter_say(struct meter *meter, const char *line)
+{
+    if (is_due(meter, clock_monotonic_ns())) draw(meter, line);
+}
+
 void meter_clear(struct meter *meter)
 {
     if (!meter->drawn) return;

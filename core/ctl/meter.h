@@ -22,6 +22,8 @@ void meter_begin(struct meter *meter, const char *what);
 void meter_show(struct meter *meter, uint64_t done, uint64_t all);
 /* meter_percent - the same of a job that is not about bytes. */
 void meter_percent(struct meter *meter, unsigned percent);
+/* meter_say - the same of a job that has no end: any line. */
+void meter_say(struct meter *meter, const char *line);
 /* meter_clear - take the bar away: a line is about to be printed, or the job is over. */
 void meter_clear(struct meter *meter);
 /* meter_line - what meter_show() would say, into at; terminated.  Returns at.  took_ns 0: no pace.

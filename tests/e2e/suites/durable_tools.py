@@ -104,7 +104,7 @@ def test_backup_refused(scene):
     file = scene.file("there.loom", "precious")
     assert "exists" in tool("backup", file, code=1, port=node.port)[1]
     assert file.read_text() == "precious"
-    assert "another backup" in tool("backup", scene.file("x.part", "").with_suffix(""), code=1,
+    assert "another loomctl" in tool("backup", scene.file("x.part", "").with_suffix(""), code=1,
                                     port=node.port)[1]
     assert "No such file" in tool("backup", scene.folder / "no/where.loom", code=1, port=node.port)[1]
     volatile = scene.node()
