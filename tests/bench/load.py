@@ -13,9 +13,9 @@ def say(*words):
 
 
 def compile_tools(folder):
-    """Compiles loadgen.c, floor.c and fdatasync.c into folder; returns their paths."""
+    """Compiles loadgen.c, floor.c, fdatasync.c and play.c into folder; returns their paths."""
     cc = shlex.split(os.environ.get("CC", "cc"))
-    names = ("loadgen", "floor", "fdatasync")
+    names = ("loadgen", "floor", "fdatasync", "play")
     for name in names:
         subprocess.run(cc + ["-D_GNU_SOURCE", "-O2", "-o", os.path.join(folder, name),
                              os.path.join(HERE, name + ".c"), "-lpthread"], check=True, timeout=120)
