@@ -76,15 +76,27 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     return source_fail(s, to->at + 1);
 }
 
+/* take_length - of a bulk or an array in a reply that this node has just written; -1: null. */
+static int64_t take_length(const char **at)
+{
+    const char *digits = *at + 1, *end = digits;
+    int64_t n = -1;
+
+    while (*end != '\r') end++;
+    bytes_to_i64(slice_of(digits, (size_t)(end - digits)), &n);
+    *at = end + 2;
+    return n;
+}
+
 /* take_bulk - of a reply in RESP2; at NULL: null. */
 static struct slice take_bulk(const char **at)
 {
-    char *end;
-    long long bytes = strtoll(*at + 1, &end, 10);
+    int64_t bytes = take_length(at);
+    const char *text = *at;
 
     if (bytes < 0) return slice_of(NULL, 0);
-    *at = end + 2 + bytes + 2;
-    return slice_of(end + 2, (size_t)bytes);
+    *at += bytes + 2;
+    return slice_of(text, (size_t)bytes);
 }
 
 bool source_open(struct source *s, struct call *call)
@@ -97,7 +109,6 @@ bool source_open(struct source *s, struct call *call)
                    [SOURCE_SET] = {"set", WORD("smembers"), 2},
                    [SOURCE_SORTED_SET] = {"zset", WORD("zrange"), 4}};
     struct store_key key;
-    char *end;
 
     *s = (struct source){.call = call, .reply_start = call->reply->bytes};
     if (!source_key(s, call->argv[1], &key)) return false;
@@ -110,8 +121,8 @@ bool source_open(struct source *s, struct call *call)
     const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
 
     if (!source_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
-    s->n_elements = strtoull(s->elements.at + 1, &end, 10);
-    s->next = end + 2;
+    s->next = s->elements.at;
+    s->n_elements = (uint64_t)take_length(&s->next);
     return true;
 }
 

@@ -117,7 +117,11 @@ void type_damage_elements(struct fixture *f, const struct loom_type *type, unsig
     static const struct loom_command *const tables[] = {rows, NULL};
     static const struct loom_command_ops ops = {sizeof ops, "test", tables, NULL};
 
-    if (damaged_type == NULL) cr_assert_eq(door_register(&ops), 0);
+    if (damaged_type == NULL) { /* an executor counts by row */
+        executor_close(&f->executor);
+        cr_assert_eq(door_register(&ops), 0);
+        cr_assert_eq(executor_open(&f->executor, f->store, &(struct error){0}), 0);
+    }
     damaged_type = type;
     while (n-- > 0) {
         cr_assert_not(fixture_refused(f, "COPY model k REPLACE"));

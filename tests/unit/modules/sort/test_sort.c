@@ -4,8 +4,9 @@
 
 static void sort_open(void)
 {
+    fixture_register();
+    command_register(command_rows_sort); /* before the executor counts by row */
     types_open();
-    command_register(command_rows_sort);
 }
 
 TestSuite(sort, .init = sort_open, .fini = types_close);
