@@ -487,8 +487,11 @@ static bool here(const struct executor *x, const struct prepared *p)
     return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
 }
 
-static void prepare(struct executor *x, const struct session *session,
-                    const struct execute_item *items, size_t n, struct prepared *all)
+/* flatten: else it depends on the size of the whole program whether the look-up and the hashes are
+ * inlined here, which is a twentieth of a GET. */
+__attribute__((flatten)) static void prepare(struct executor *x, const struct session *session,
+                                             const struct execute_item *items, size_t n,
+                                             struct prepared *all)
 {
     for (size_t i = 0; i < n; i++) {
         const struct execute_item *item = &items[i];

@@ -89,7 +89,7 @@ static inline struct slot *slot_of(const struct name *name)
     }
 }
 
-static __attribute__((cold)) const struct command *find_long_name(struct slice text)
+static __attribute__((cold, noinline)) const struct command *find_long_name(struct slice text)
 {
     for (size_t i = 0; i < n_rows; i++)
         if (slice_is(text, rows[i].name)) return &rows[i];
