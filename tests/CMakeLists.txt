@@ -140,7 +140,11 @@ endforeach()
 # The simulator of a whole cluster: so many seeds here, a hundred in .ci/run, thousands by scripts/test-long.
 add_executable(sim sim/main.c)
 target_link_libraries(sim PRIVATE loom_sim)
-loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 10)
+set(n_seeds 10)
+if(LOOM_SANITIZE)
+    set(n_seeds 5) # one for each type
+endif()
+loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n_seeds})
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 loom_test(arch 60 ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/arch/includes.py)

@@ -204,6 +204,12 @@ static void queue_forget(struct replica_kit_queue *queue)
     queue->executor = (struct executor){0};
 }
 
+void replica_kit_queue_mute(struct replica_kit *kit, uint32_t i)
+{
+    queue_forget(&kit->queues[i]); /* first: from then on any thread may free what is under way */
+    submit_queue_mute(kit->queues[i].queue);
+}
+
 void replica_kit_queue_close(struct replica_kit *kit, uint32_t i)
 {
     queue_forget(&kit->queues[i]);

@@ -91,6 +91,7 @@ int replica_kit_start(struct replica_kit *kit);
 void replica_kit_stop(struct replica_kit *kit);
 /* replica_kit_queue_close - one submit queue goes, the others stay. */
 void replica_kit_queue_close(struct replica_kit *kit, uint32_t queue);
+void replica_kit_queue_mute(struct replica_kit *kit, uint32_t i); /* only closing may follow */
 /* replica_kit_reboot - stop, the power comes back, start. */
 int replica_kit_reboot(struct replica_kit *kit, uint64_t seed);
 

@@ -241,7 +241,7 @@ static bool mixer_block(void *arg, struct call *call, size_t offset)
 void mixer_event(struct sim_node *node)
 {
     struct sim_mixer *m = &node->mixer;
-    struct slice argv[12];
+    struct slice argv[32];
     char line[400 + 2 * LONG_VALUE_BYTES];
 
     if (node->paused) {

@@ -167,7 +167,7 @@ Test(replica_threads, a_queue_goes_before_the_others)
         replica_kit_turn(&kit, 0);
         replica_kit_send(&kit, 1, "SET a 1");
         replica_kit_turn(&kit, 1);
-        if (i % 3 == 0) submit_queue_mute(kit.queues[0].queue);
+        if (i % 3 == 0) replica_kit_queue_mute(&kit, 0);
         replica_kit_queue_close(&kit, 0);
         disk_sim_hold(kit.sim, false);
         cr_assert_str_eq(replica_kit_wait(&kit, 1), "+OK\r\n");
