@@ -78,7 +78,7 @@ static bool one_key(const struct command *command, uint32_t argc)
 {
     return command->first_key > 0 && command->first_key == command->last_key &&
            argc > (uint32_t)command->first_key &&
-           !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS));
+           !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS | COMMAND_ALL_KEYS));
 }
 
 static bool key_fits(struct call *call, struct slice name)

@@ -292,7 +292,8 @@ static struct request *new_request(struct intake *t, const struct record *record
     }
     if (dedup_is_command(command) && dedup_inner(&call, &inner, why, sizeof why) != NULL)
         return new_refusal(t, why);
-    if (command->first_key > 0 && command->first_key == command->last_key) {
+    if (command->first_key > 0 && command->first_key == command->last_key &&
+        !(command->flags & COMMAND_ALL_KEYS)) {
         struct slice name = record->argv[command->first_key];
 
         if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "its key is too long");
