@@ -56,6 +56,9 @@ if(LOOM_SANITIZE MATCHES thread)
 endif()
 
 function(loom_test name timeout_s command)
+    if(LOOM_SANITIZE MATCHES thread) # it makes a program five to fifteen times slower
+        math(EXPR timeout_s "${timeout_s} * 3")
+    endif()
     if(TARGET ${command})
         set(command $<TARGET_FILE:${command}>)
     endif()
