@@ -17,6 +17,7 @@
 #include <loomcache/command.h>
 
 #include "core/base/bytes.h"
+#include "core/command/epoch.h"
 #include "core/store/store.h"
 #include "core/wire/reply.h"
 
@@ -44,8 +45,10 @@ enum command_flag {
     COMMAND_PUBLISHES = 1 << 28,   /* in a transaction it runs at apply, where that is answered */
     COMMAND_SCRIPT = 1 << 29,      /* with ALL_KEYS: in a cluster, all of the group of its keys */
     COMMAND_NO_SCRIPT = 1 << 15,   /* refused in a script */
-    COMMAND_PROTOCOL_2 = 1 << 16   /* a cluster refuses it while a member may not know it */
+    COMMAND_PROTOCOL_2 = 1 << 16,  /* a cluster refuses it while a member may not know it */
+    COMMAND_PROTOCOL_3 = 1 << 17   /* the same; it is of epoch 2 */
 };
+#define COMMAND_TOO_NEW "TRYAGAIN this command needs all nodes of the cluster to be upgraded"
 /* What a log entry may hold; and what runs where its data are, so that nodes forward it and take it
  * from each other.  Everything else runs at the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
@@ -73,7 +76,16 @@ struct command {
     const struct loom_type *type;    /* ... and the type that came with that */
     /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM. */
     int (*normalize)(struct call *call, struct normalized *n);
+    uint8_t set, epoch; /* it exists since this epoch of this set (epoch.h); 0: always */
 };
+
+/* command_in_force - does it exist in these epochs?  They may be shared. */
+static inline bool command_in_force(const struct command *command, const struct epochs *epochs)
+{
+    uint8_t epoch = __atomic_load_n(&epochs->of[command->set], __ATOMIC_RELAXED);
+
+    return epoch >= (command->flags & COMMAND_PROTOCOL_3 ? 2 : command->epoch);
+}
 
 /* Which arguments of one call are keys. */
 struct key_places {
@@ -123,6 +135,14 @@ struct call {
 int command_register(const struct command *rows);
 /* command_find - by name, any case; NULL: unknown.  A few nanoseconds.  [any-thread] */
 const struct command *command_find(struct slice name);
+/* command_find_in - for what is applied: a command that is not in force is unknown, as it is to a
+ * replica that lacks it. */
+static inline const struct command *command_find_in(struct slice name, const struct epochs *epochs)
+{
+    const struct command *command = command_find(name);
+
+    return command != NULL && command_in_force(command, epochs) ? command : NULL;
+}
 const struct command *command_child(const struct command *parent, struct slice name);
 /* command_resolve - the row that these arguments run, a subcommand's where there are such.  NULL:
  * there is none, or their number does not fit it. */

@@ -77,7 +77,8 @@ static struct command translate_row(const struct loom_command *from,
                           .syntax = from->syntax != NULL ? from->syntax : "",
                           .summary = from->summary,
                           .door = from,
-                          .type = ops->type};
+                          .type = ops->type,
+                          .epoch = (uint8_t)(from->flags / LOOM_CMD_SINCE(1))};
 
     if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
     if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;

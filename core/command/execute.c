@@ -31,6 +31,7 @@ int executor_open(struct executor *x, struct store *store, struct error *error)
     size_t n = command_count();
 
     x->store = store;
+    x->epochs = epochs_newest();
     x->slow_ns = UINT64_MAX;
     x->stats = mem_zalloc(MEM_METRIC, n * sizeof *x->stats);
     if (x->stats == NULL)

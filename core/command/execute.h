@@ -54,6 +54,7 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
 struct executor {
     struct store *store;
     struct execute_hooks hooks;
+    const struct epochs *epochs; /* of the log entry that it applies; else those in force */
     struct command_stats *stats; /* by command_index(); command_count() of them */
     uint64_t slow_ns;            /* METRIC_SET() by any thread; UINT64_MAX: never call slow() */
     uint64_t n_errors;           /* error replies */

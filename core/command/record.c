@@ -57,9 +57,26 @@ void record_begin(struct record_buffer *b, uint64_t stamp_ms)
     b->bytes += RECORD_HEAD_BYTES;
 }
 
-void record_set_version(struct record_buffer *b, uint8_t version)
+void record_epochs(struct record_buffer *b, const struct epochs *epochs)
 {
-    if (b->bytes > 0) b->at[0] = (char)version;
+    char *n_at = room(b, 1 + EPOCH_SETS_MAX * (EPOCH_NAME_BYTES + 2)), *at;
+
+    if (n_at == NULL || b->failed) return;
+    b->at[0] = (char)(epochs->of[EPOCH_OWN_SET] + 1);
+    if (b->at[0] < RECORD_VERSION_EPOCHS) return;
+    *n_at = 0;
+    at = n_at + 1;
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++) {
+        size_t bytes = strlen(epoch_set_at(i)->name);
+
+        if (epochs->of[i] == 0) continue;
+        ++*n_at;
+        at = put_varint(at, bytes);
+        memcpy(at, epoch_set_at(i)->name, bytes);
+        at += bytes;
+        *at++ = (char)epochs->of[i];
+    }
+    b->bytes = (size_t)(at - b->at);
 }
 
 void record_free(struct record_buffer *b)
@@ -219,13 +236,45 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
     r->end = payload.at + payload.bytes;
     if (payload.bytes < RECORD_HEAD_BYTES) return corrupt(r, "too short for its head", error);
     r->version = (uint8_t)payload.at[0];
-    if (r->version != RECORD_VERSION && r->version != RECORD_VERSION_DBS)
+    if (r->version < RECORD_VERSION || r->version > EPOCH_OWN + 1)
         return error_set(error, LOOM_E_CORRUPT,
                          "log entry of version %u, this program knows %u: was the folder written "
                          "by a newer LoomCache?",
-                         r->version, RECORD_VERSION_DBS);
+                         r->version, EPOCH_OWN + 1);
     r->stamp_ms = get_u64(payload.at + 1);
     r->at += RECORD_HEAD_BYTES;
+    r->epochs = slice_of(r->at, 0);
+    if (r->version < RECORD_VERSION_EPOCHS) return 0;
+    if (r->at == r->end) return corrupt(r, "too short for its head", error);
+    uint8_t n = (uint8_t)*r->at++;
+
+    r->epochs.at = r->at;
+    for (struct slice name; n > 0; n--, r->at++)
+        if (!take_slice(r, &name) || r->at == r->end)
+            return corrupt(r, "the epoch of a plugin reaches over the end", error);
+    r->epochs.bytes = (size_t)(r->at - r->epochs.at);
+    return 0;
+}
+
+int record_read_epochs(const struct record_reader *r, struct epochs *ret, struct error *error)
+{
+    struct record_reader list = {.at = r->epochs.at, .end = r->epochs.at + r->epochs.bytes};
+    struct slice name;
+
+    *ret = (struct epochs){{(uint8_t)(r->version - 1)}};
+    while (take_slice(&list, &name)) {
+        uint8_t epoch = (uint8_t)*list.at++;
+        int i = epoch_set_find(name);
+        const struct epoch_set *set = i >= 0 ? epoch_set_at((uint32_t)i) : NULL;
+
+        if (set == NULL || epoch < set->least || epoch > set->newest)
+            return error_set(error, LOOM_E_CORRUPT,
+                             "log entry: it needs epoch %u of the command plugin %.*s, which %s: "
+                             "name a build that knows it in [plugins] commands",
+                             epoch, (int)(name.bytes < 48 ? name.bytes : 48), name.at,
+                             set == NULL ? "is not loaded" : "the one that is loaded lacks");
+        ret->of[i] = epoch;
+    }
     return 0;
 }
 

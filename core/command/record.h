@@ -1,6 +1,7 @@
 /* record.h - what a log entry says: commands, and keys that leave, as bytes.
  *
- *   payload:  u8 version | u64 stamp_ms | record ...
+ *   payload:  u8 version | u64 stamp_ms | epochs | record ...
+ *   epochs:   from version 3 on: u8 n | n x (varint bytes | name of a plugin | u8 epoch)
  *   record:   u8 kind, then
  *     COMMAND  u8 db | argv
  *     EVICT    u8 db | key              a victim of the memory limit
@@ -19,17 +20,19 @@
  * it, on the stamp and on the state alone, so every node that applies it ends up with the same
  * data.
  *
- * Versions differ in one thing: in a cluster's entries of version 1, MOVE, SWAPDB and COPY to
- * another database are refused.  A node of its own writes version 1.
+ * The version is one more than the epoch of the project's own commands (epoch.h).  In a cluster's
+ * entries of version 1, MOVE, SWAPDB and COPY to another database are refused.
  */
 #ifndef CORE_COMMAND_RECORD_H
 #define CORE_COMMAND_RECORD_H
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "core/command/epoch.h"
 
 #define RECORD_VERSION 1
 #define RECORD_VERSION_DBS 2
+#define RECORD_VERSION_EPOCHS 3
 #define RECORD_BY_VERSION 0x80u
 #define RECORD_HEAD_BYTES 9
 #define RECORD_ARGS_MAX (1u << 24) /* the most that server.args_max may be */
@@ -51,8 +54,9 @@ struct record_buffer {
     size_t bytes, room;
     bool failed;
 };
-void record_begin(struct record_buffer *b, uint64_t stamp_ms);     /* keeps a modest buffer */
-void record_set_version(struct record_buffer *b, uint8_t version); /* not RECORD_VERSION */
+void record_begin(struct record_buffer *b, uint64_t stamp_ms); /* keeps a modest buffer */
+/* record_epochs - before the first record; without it the version is 1. */
+void record_epochs(struct record_buffer *b, const struct epochs *epochs);
 void record_free(struct record_buffer *b);
 void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
 void record_key(struct record_buffer *b, enum record_kind kind, uint8_t db, struct slice key);
@@ -83,9 +87,12 @@ struct record_reader {
     struct slice *argv;
     uint32_t argv_room;
     uint8_t version;
+    struct slice epochs;
 };
 /* record_read_begin - LOOM_E_CORRUPT: not a version we know, too short. */
 int record_read_begin(struct record_reader *r, struct slice payload, struct error *error);
+/* record_read_epochs - LOOM_E_CORRUPT: a plugin is not loaded, or does not know its epoch. */
+int record_read_epochs(const struct record_reader *r, struct epochs *ret, struct error *error);
 /* record_read - the next one: 1; 0: the end; LOOM_E_CORRUPT with offset; LOOM_E_NOMEM. */
 int record_read(struct record_reader *r, struct record *ret, struct error *error);
 int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,

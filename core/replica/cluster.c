@@ -25,6 +25,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     c->n_all = replica->n_groups + 1;
     pthread_mutex_init(&c->lock, NULL);
     replica->cluster = c;
+    replica->epochs = (struct epochs){{0}}; /* until its folder says which are in force */
     peers_open_all(c);
     bool has_secret = settings->secret != NULL && settings->secret[0] != '\0';
 
@@ -179,8 +180,7 @@ const char *cluster_broadcast_refusal(struct cluster *c)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return "CLUSTERDOWN the cluster has not formed yet";
     if (cluster_is_removed(c)) return "CLUSTERDOWN " CLUSTER_REMOVED;
-    if (!protocol_in_force(c, PROTOCOL_2))
-        return "TRYAGAIN this command needs all nodes of the cluster to be upgraded";
+    if (!protocol_in_force(c, PROTOCOL_2)) return COMMAND_TOO_NEW;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
             return "TRYAGAIN too much waits to be sent to another node";

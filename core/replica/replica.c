@@ -71,6 +71,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->settings = *settings;
     r->lock_fd = -1;
     r->store = store;
+    r->epochs = *epochs_newest();
     r->disk = settings->disk != NULL ? settings->disk : disk_real();
     r->dir = mem_strdup(MEM_OTHER, settings->dir);
     r->node_id = mem_strdup(MEM_OTHER, settings->node_id);

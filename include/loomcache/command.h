@@ -49,6 +49,8 @@ enum loom_command_flag {
     LOOM_CMD_AT_MS = 16,    /* in milliseconds */
     LOOM_CMD_AT_OPTION = 32 /* one may follow EXAT or PXAT, before the word FIELDS */
 };
+/* Among the flags: the command exists since this epoch (see struct loom_command_ops). */
+#define LOOM_CMD_SINCE(epoch) ((uint32_t)(epoch) << 24)
 
 /* A command is a write if any of its keys is not just read. */
 struct loom_command {

@@ -92,11 +92,11 @@ static const char *dispatch_parse(lua_State *lua, struct engine *e, struct call 
         engine_charge(e, ARGUMENT_STEPS + e->argv[i - 1].bytes / ENGINE_STEP_BYTES);
     }
     call->argc = (uint32_t)n;
-    call->command = command_find(e->argv[0]);
+    call->command = command_find_in(e->argv[0], call->executor->epochs);
     if (call->command != NULL && (call->command->flags & COMMAND_SUBCOMMANDS) && n > 1) {
         const struct command *child = command_child(call->command, e->argv[1]);
 
-        if (child != NULL) call->command = child;
+        if (child != NULL && command_in_force(child, call->executor->epochs)) call->command = child;
     }
     if (call->command == NULL) return "Unknown command called from script";
     if (!command_takes(call->command, call->argc))

@@ -102,7 +102,8 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     uint32_t n = 0;
 
     stage_expire(&group->stage, entry->stamp_ms);
-    queue->session.one_db = entry->one_db;
+    queue->session.one_db = r->cluster != NULL && entry->epochs.of[EPOCH_OWN_SET] == 0;
+    queue->executor->epochs = &entry->epochs;
     if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
     for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
         if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch_keys(request);
@@ -110,6 +111,7 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
         next = request->next;
         request_deliver(queue, request);
     }
+    queue->executor->epochs = &r->epochs;
     group_release(group, entry);
     if (n == 0) return;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);

@@ -130,8 +130,6 @@ static bool encode_requests(struct group *group, struct entry *entry)
     struct record_buffer *b = &group->buffer;
     bool any = false;
 
-    entry->one_db = r->cluster != NULL && !protocol_in_force(r->cluster, PROTOCOL_2);
-    if (r->cluster != NULL && !entry->one_db) record_set_version(b, RECORD_VERSION_DBS);
     for (const struct request *t = entry->requests; t != NULL; t = t->next) {
         if (!t->logged) continue;
         any = true;
@@ -158,7 +156,9 @@ struct request *group_propose_locked(struct submit_queue *queue, struct group *g
         return NULL;
     }
     entry->stamp_ms = group_stamp(group, now_ms);
+    entry->epochs = epochs_load(&group->replica->epochs);
     record_begin(&group->buffer, entry->stamp_ms);
+    record_epochs(&group->buffer, &entry->epochs);
     reserve_all(queue, group, entry, requests, entry->stamp_ms);
     bool kept = group_keep_keys(group, entry), any = encode_requests(group, entry);
 

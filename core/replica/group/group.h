@@ -26,9 +26,9 @@ struct entry {
     struct request *requests;
     struct multi_group *multi_group;
     uint32_t n_swaps; /* its part of swaps_under_way */
-    bool one_db;      /* a cluster's entry of version 1: see record.h */
-    bool arrived;     /* at its multi_group: counted already */
-    bool voided;      /* in a cluster: another leader's entry has its place in the log, so far */
+    struct epochs epochs;
+    bool arrived; /* at its multi_group: counted already */
+    bool voided;  /* in a cluster: another leader's entry has its place in the log, so far */
     struct logged_reservation reservation;
     uint32_t n_keys;           /* keys that leave: victims, expired */
     struct record_buffer keys; /* those, as a payload of their own, for applying */

@@ -74,6 +74,7 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
         left.items -= share.items;
         entry->stamp_ms = group_stamp(group, multi_group->stamp_ms);
         record_begin(&group->buffer, multi_group->stamp_ms);
+        record_epochs(&group->buffer, epochs_newest());
         int rc = admission_reserve(&share, group, entry, &multi_group->reservation);
 
         if (rc != 0) return rc;

@@ -1,4 +1,4 @@
-/* folder.c - the file `cluster`, and the protocol version that it pins; see roster.h. */
+/* folder.c - the file `cluster`, and the protocol version and epochs that it pins; see roster.h. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -6,7 +6,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/replica/membership/roster.h"
+#include "core/replica/membership/membership.h"
 
 #define RETRY_MS 5000u /* after the file could not be written */
 #define FILE_NAME "cluster"
@@ -43,6 +43,10 @@ static size_t write_text(const struct folder *folder, char *at, size_t room)
     if (folder->state != FOLDER_NOTHING) n += write_roster(&folder->roster, at + n, room - n);
     if (folder->protocol > PROTOCOL_1)
         n += (size_t)snprintf(at + n, room - n, "protocol %u\n", folder->protocol);
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (folder->epochs.of[i] != 0)
+            n += (size_t)snprintf(at + n, room - n, "commands %s %u\n", epoch_set_at(i)->name,
+                                  folder->epochs.of[i]);
     if (folder->single_until > 0)
         n += (size_t)snprintf(at + n, room - n, "single %" PRIu64 "\n", folder->single_until);
     for (uint32_t i = group_set_next(&folder->forced, 0); i < REPLICA_GROUPS_MAX;
@@ -71,6 +75,22 @@ static bool parse_member(const char *line, struct founder *ret)
     return true;
 }
 
+/* parse_epoch - what this node cannot run it forgets: its peers refuse it while they know better,
+ * and a plugin is given up by starting all nodes without it. */
+static bool parse_epoch(const char *line, struct folder *ret)
+{
+    char name[EPOCH_NAME_BYTES];
+    unsigned epoch;
+
+    if (sscanf(line, "commands %47s %u", name, &epoch) != 2) return false;
+    int i = epoch_set_find(slice_of(name, strlen(name)));
+
+    if (i >= 0 && epoch >= epoch_set_at((uint32_t)i)->least &&
+        epoch <= epoch_set_at((uint32_t)i)->newest)
+        ret->epochs.of[i] = (uint8_t)epoch;
+    return true;
+}
+
 static bool parse_line(const char *line, struct folder *ret)
 {
     struct roster *f = &ret->roster;
@@ -88,6 +108,7 @@ static bool parse_line(const char *line, struct folder *ret)
     if (sscanf(line, "groups %u", &f->n_groups) == 1) return true;
     if (sscanf(line, "replicas %u", &f->replicas) == 1) return true;
     if (sscanf(line, "protocol %u", &ret->protocol) == 1) return ret->protocol <= PROTOCOL_NEWEST;
+    if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
     if (sscanf(line, "lone %u", &group) == 1) {
         if (group < REPLICA_GROUPS_MAX) group_set_add(&ret->forced, group);
@@ -185,6 +206,9 @@ void folder_publish(struct cluster *c)
     METRIC_SET(c->pristine, c->folder->state == FOLDER_NOTHING && c->log_known);
     __atomic_store_n(&c->protocol, c->folder->protocol != 0 ? c->folder->protocol : PROTOCOL_1,
                      __ATOMIC_RELEASE);
+    epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, (uint8_t)(c->protocol - 1));
+    for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
+        epochs_raise(&c->replica->epochs, i, c->folder->epochs.of[i]);
     __atomic_store_n(&c->formed, state, __ATOMIC_RELEASE);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
@@ -194,67 +218,63 @@ const struct roster *bootstrap_roster(const struct cluster *c)
     return bootstrap_state(c) != BOOTSTRAP_NONE ? &c->folder->roster : NULL;
 }
 
-/* A member that is not linked may come back as any release. */
-static bool member_speaks_newest(struct cluster *c, uint64_t id)
-{
-    const struct peer *peer = peer_of_id(c, id);
-
-    if (id == c->replica->self || members_state(c->members, id) == MEMBER_REMOVED) return true;
-    return peer_is_linked(peer) && peer->version == PROTOCOL_NEWEST &&
-           (c->members->epoch == 0 || peer->members_epoch <= c->members->epoch);
-}
-
-/* protocol_agreed - the version that may be put in force now. */
-static enum protocol protocol_agreed(struct cluster *c)
-{
-    const struct roster *roster = &c->folder->roster;
-    bool all = true;
-
-    if (protocol_in_force(c, PROTOCOL_NEWEST)) return PROTOCOL_NEWEST;
-    for (uint32_t i = 0; i < c->n_peers; i++)
-        if (peer_is_linked(&c->peers[i]) && c->peers[i].upgraded &&
-            memcmp(c->peers[i].cluster_id, roster->id, sizeof roster->id) == 0)
-            return PROTOCOL_NEWEST;
-    pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < c->members->n; i++)
-        all = all && member_speaks_newest(c, c->members->all[i].id);
-    for (uint32_t i = 0; i < roster->n; i++) /* the registry of a new cluster lacks some */
-        all = all && member_speaks_newest(c, roster->all[i].id);
-    pthread_mutex_unlock(&c->lock);
-    return all ? PROTOCOL_NEWEST : PROTOCOL_OLDEST;
-}
-
 /* folder_change - the folder says so from now on; on failure it says what it said, and so do we.
  * Where a restart could find either, what we said until then might be wrong: the node ends. */
 bool folder_change(struct cluster *c, enum folder_state state)
 {
     enum folder_state before = c->folder->state;
-    uint32_t protocol_before = c->folder->protocol;
+    const struct agreement agreed_before = {c->folder->protocol, c->folder->epochs};
     struct error error;
     bool either;
 
     c->folder->state = state;
-    if (state == FOLDER_FORMED || state == FOLDER_STARTED) c->folder->protocol = protocol_agreed(c);
+    if (state == FOLDER_FORMED || state == FOLDER_STARTED) {
+        struct agreement agreed = agreement_now(c);
+
+        c->folder->protocol = agreed.protocol;
+        c->folder->epochs = agreed.epochs;
+    }
     if (folder_write(c->replica->disk, c->replica->dir, c->folder, &either, &error) == 0) {
         folder_publish(c);
         return true;
     }
     c->folder->state = before;
-    c->folder->protocol = protocol_before;
+    c->folder->protocol = agreed_before.protocol;
+    c->folder->epochs = agreed_before.epochs;
     if (either) replica_broken(c->replica, &error);
     else LOG_ERROR("cluster", "%s", error.text);
     return false;
 }
 
+/* is_settled - there is nothing newer that could come into force. */
+static bool is_settled(const struct cluster *c, const struct agreement *best)
+{
+    return protocol_in_force(c, (enum protocol)best->protocol) &&
+           memcmp(&c->folder->epochs.of[1], &best->epochs.of[1], EPOCH_SETS_MAX - 1) == 0;
+}
+
 void protocol_turn(struct cluster *c, uint64_t now_ms)
 {
+    const struct agreement before = {c->protocol, c->folder->epochs};
+    struct agreement agreed = {PROTOCOL_NEWEST, *epochs_newest()};
+
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms ||
-        protocol_in_force(c, protocol_agreed(c)))
+        is_settled(c, &agreed))
         return;
-    c->next_protocol_ms = now_ms + RETRY_MS;
-    if (folder_change(c, c->folder->state))
+    agreed = agreement_now(c);
+    if (is_settled(c, &agreed)) return;
+    if (!folder_change(c, c->folder->state)) {
+        c->next_protocol_ms = now_ms + RETRY_MS;
+        return;
+    }
+    if (c->protocol != before.protocol)
         LOG_INFO("cluster",
                  "all members speak version %u of the peer protocol: it is in force, and older "
                  "releases are turned away from now on",
                  c->protocol);
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (c->folder->epochs.of[i] != before.epochs.of[i])
+            LOG_INFO("cluster",
+                     "all members know epoch %u of the command plugin %s: it is in force",
+                     c->folder->epochs.of[i], epoch_set_at(i)->name);
 }

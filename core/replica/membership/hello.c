@@ -4,7 +4,7 @@
  *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
  *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
- *               u8 n | n x u64 ids it is connected to
+ *               u8 n | n x u64 ids it is connected to | command plugins (agreement.c)
  *   version:    the newest it speaks, and the oldest: between two nodes it is the newest that both
  *               do, so that a cluster can be updated one node after the other.  What stands before
  *               flags never changes; what a later version adds comes behind the rest
@@ -42,8 +42,10 @@ struct hello {
     uint16_t n_groups, replicas, peer_port, client_port;
     uint32_t election_ms, heartbeat_ms;
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
-    bool upgraded;
-    bool has_us; /* it is connected to this node, it says */
+    uint16_t protocol; /* that is in force in its cluster */
+    struct peer_epochs epochs;
+    struct slice plugins; /* borrowed */
+    bool has_us;          /* it is connected to this node, it says */
 };
 
 /* ---- ours ------------------------------------------------------------------------------------ */
@@ -81,6 +83,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_u8(&p, n_connected);
     for (uint32_t i = 0; i < c->n_peers; i++)
         if (c->peers[i].link != PEER_DOWN) pack_u64(&p, c->peers[i].id);
+    agreement_offer(c, &p);
     return packed(&p).bytes;
 }
 
@@ -105,7 +108,7 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
                          "it speaks versions %u to %u of the peer protocol, this node %u to %u: "
                          "update one release at a time",
                          oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
-    ret->upgraded = oldest == PROTOCOL_NEWEST;
+    ret->protocol = oldest;
     ret->flags = unpack_u16(&u);
     ret->id = unpack_u64(&u);
     unpack_bytes(&u, ret->uuid, 16);
@@ -122,6 +125,7 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     unpack_text(&u, ret->host, sizeof ret->host);
     for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
         if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
+    ret->plugins = unpack_rest(&u);
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* what a later version adds comes behind */
@@ -234,7 +238,8 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->peer_port = h->peer_port;
     peer->client_port = h->client_port;
     peer->version = h->version;
-    peer->upgraded = h->upgraded;
+    peer->protocol = h->protocol;
+    peer->epochs = h->epochs;
     peer->bootstrap = h->bootstrap;
     memcpy(peer->cluster_id, h->cluster_id, 16);
     memcpy(peer->nonce, h->nonce, 16);
@@ -251,7 +256,8 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
     struct hello h;
     struct peer *peer;
 
-    if (hello_parse(c, payload, &h, error) != 0 || hello_check(c, &h, error) != 0)
+    if (hello_parse(c, payload, &h, error) != 0 || hello_check(c, &h, error) != 0 ||
+        agreement_meet(c, h.name, h.plugins, &h.epochs, error) != 0)
         return CLUSTER_MEET_REFUSED;
     peer = peer_place(c, h.id, now_ms);
     if (peer == NULL) {

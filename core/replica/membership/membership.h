@@ -72,4 +72,20 @@ int force_command(struct cluster *c, char *at, struct error *error);
 void force_turn(struct cluster *c, uint64_t now_ms);
 void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
 
+/* ---- agreement.c ----------------------------------------------------------------------------- */
+
+struct agreement {
+    uint32_t protocol; /* enum protocol */
+    struct epochs epochs;
+};
+/* agreement_offer, agreement_meet - the end of a hello; that of an older release is empty.
+ * agreement_check - does the peer know all that is in force?  LOOM_E_INVALID with the sentence. */
+void agreement_offer(const struct cluster *c, struct pack *p);
+int agreement_meet(const struct cluster *c, const char *who, struct slice offer,
+                   struct peer_epochs *ret, struct error *error);
+int agreement_check(const struct cluster *c, const char *who, const struct peer_epochs *peer,
+                    struct error *error);
+/* agreement_now - what may be put in force. */
+struct agreement agreement_now(struct cluster *c);
+
 #endif

@@ -50,6 +50,7 @@ struct folder {
     uint64_t single_until;   /* a position in the log: before it, this node was one of its own */
     struct group_set forced; /* force_new_cluster.c: to be told so at the next start */
     uint32_t protocol;       /* enum protocol; 0: the first */
+    struct epochs epochs;    /* in force, of the command plugins that this node has */
     uint32_t n_refused;
     uint8_t refused[ROSTER_REFUSED_MAX][16];
 };

@@ -177,6 +177,8 @@ struct applier {
     struct session session;
     struct reply reply;
     struct record_reader reader;
+    struct epochs epochs;    /* of the entry */
+    struct epochs *in_force; /* the node's; NULL until a group is set */
     uint32_t first_partition, n_partitions;
     struct request_dedup *dedup;
     struct stage *stage, own_stage; /* the latter until one is set */
@@ -199,6 +201,7 @@ struct applier *applier_open(struct store *store, struct error *error)
         mem_free(MEM_OTHER, a);
         return NULL;
     }
+    a->executor.epochs = &a->epochs;
     return a;
 }
 
@@ -217,6 +220,7 @@ void applier_set_group(struct applier *a, struct group *group, bool confined)
     a->first_partition = confined ? group->first_partition : 0;
     a->n_partitions = confined ? group->n_partitions : 0;
     a->dedup = &group->dedup;
+    a->in_force = &group->replica->epochs;
     a->stage = &group->stage;
 }
 
@@ -303,15 +307,27 @@ static int check_leaving(const struct record *record, struct error *error)
                      record->key.bytes, record->db);
 }
 
+/* begin_entry - a node that leads later must not go back behind the epochs that it has applied. */
+static int begin_entry(struct applier *a, struct slice payload, struct error *error)
+{
+    int rc = record_read_begin(&a->reader, payload, error);
+
+    if (rc == 0) rc = record_read_epochs(&a->reader, &a->epochs, error);
+    if (rc != 0) return rc;
+    for (uint32_t i = EPOCH_OWN_SET + 1; a->in_force != NULL && epoch_set_at(i) != NULL; i++)
+        epochs_raise(a->in_force, i, a->epochs.of[i]);
+    stage_expire(a->stage, a->reader.stamp_ms);
+    return 0;
+}
+
 int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms, uint64_t *ret_n,
                 struct error *error)
 {
     struct record record;
     struct slice lent = loan_begin(payload);
     uint64_t n = 0;
-    int rc = record_read_begin(&a->reader, lent, error);
+    int rc = begin_entry(a, lent, error);
 
-    if (rc == 0) stage_expire(a->stage, a->reader.stamp_ms);
     a->upload = 0;
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
         rc = 0;
@@ -368,8 +384,10 @@ static int check_record(struct applier *a, const struct record *record, struct e
 int applier_check(struct applier *a, struct slice payload, struct error *error)
 {
     struct record record;
+    struct epochs epochs;
     int rc = record_read_begin(&a->reader, payload, error);
 
+    if (rc == 0) rc = record_read_epochs(&a->reader, &epochs, error);
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1)
         rc = check_record(a, &record, error);
     return rc;

@@ -73,6 +73,7 @@ struct replica {
     struct group *groups;
     struct submit_queue *queues[REPLICA_QUEUES_MAX];
     uint32_t n_queues;
+    struct epochs epochs;            /* in force; epochs_load(), epochs_raise() */
     uint32_t swaps_under_way;        /* atomic: SWAPDB requests, proposed and not applied */
     uint64_t newest_stamp_ms;        /* atomic */
     uint64_t applied, replayed;      /* atomic */

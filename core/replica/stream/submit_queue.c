@@ -1,5 +1,6 @@
 /* submit_queue.c - see submit_queue.h. */
 #include "core/replica/stream/submit_queue.h"
+#include "core/command/transaction.h"
 
 #include <string.h>
 
@@ -35,6 +36,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
     }
     queue->replica = replica;
     queue->executor = executor;
+    executor->epochs = &replica->epochs;
     queue->hooks = *hooks;
     session_init(&queue->session, 0);
     queue->session.authenticated = true;
@@ -197,14 +199,22 @@ static enum execute_way propose_watch(struct submit_queue *queue, struct call *c
     return EXECUTE_TAKEN;
 }
 
-/* is_too_new - a member may still run a release that could not apply it. */
+/* is_in_force - if not, a member may still run a release that could not apply it.  What waits for
+ * a cluster to form waits for one of this release, but not for one with the same plugins. */
+static bool is_in_force(struct cluster *c, const struct command *command)
+{
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
+    return command_in_force(command, &c->replica->epochs) &&
+           (!(command->flags & COMMAND_PROTOCOL_2) || protocol_in_force(c, PROTOCOL_2));
+}
+
 static bool is_too_new(struct cluster *c, const struct call *call, bool exec)
 {
-    uint32_t flags = exec ? transaction_flags(call->session) : call->command->flags;
-
-    if (dedup_is_command(call->command)) flags = command_find(call->argv[2])->flags;
-    return (flags & COMMAND_PROTOCOL_2) && bootstrap_state(c) == BOOTSTRAP_FORMED &&
-           !protocol_in_force(c, PROTOCOL_2);
+    if (dedup_is_command(call->command)) return !is_in_force(c, command_find(call->argv[2]));
+    if (!exec) return !is_in_force(c, call->command);
+    for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
+        if (!is_in_force(c, q->command)) return true;
+    return false;
 }
 
 /* propose_clustered - on a node of a cluster. */
@@ -227,9 +237,7 @@ static enum execute_way propose_clustered(struct submit_queue *queue, struct cal
         return propose_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
     if (is_too_new(r->cluster, call, exec))
-        return submit_queue_refuse(
-            queue, call, "TRYAGAIN this command needs all nodes of the cluster to be upgraded",
-            ret);
+        return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
     if (where == SCATTER_ONE) group_set_add(&groups, group);
     switch (route_look(queue, call, exec, &groups, why, sizeof why)) {
     case ROUTE_NOW: return EXECUTE_NOW;

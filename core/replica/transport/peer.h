@@ -11,6 +11,11 @@
 /* PROVING: connected, but the peer has not proven yet that it knows the secret. */
 enum peer_link { PEER_DOWN, PEER_PROVING, PEER_LINKED };
 
+/* Of the command plugins that this node has, as its hello said. */
+struct peer_epochs {
+    struct epochs newest, in_force;
+};
+
 /* Another node.  Found by its place in cluster->peers, which never changes; the place is another
  * node's once this one has been gone for long and belongs to no cluster.  Written by the cluster's
  * thread: who it is, and its detector, under cluster->lock; its breaker under forward_lock. */
@@ -27,8 +32,9 @@ struct peer {
     bool pristine;       /* it belongs to no cluster, and its folder is empty */
     bool dialled;        /* by us */
     uint16_t version;    /* of the peer protocol, that is spoken with it */
-    bool upgraded;       /* PROTOCOL_NEWEST is in force in its cluster, it says */
-    uint8_t bootstrap;   /* enum bootstrap_state */
+    uint16_t protocol;   /* that is in force in its cluster, it says */
+    struct peer_epochs epochs;
+    uint8_t bootstrap;           /* enum bootstrap_state */
     uint8_t cluster_id[16];      /* BOOTSTRAP_FORMED: its cluster's */
     uint8_t nonce[16];           /* of its hello */
     uint32_t n_groups, replicas; /* as its folder and its configuration say */
