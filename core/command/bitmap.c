@@ -40,10 +40,15 @@ static void run_setbit(struct call *call)
     }
     if (!call_string(call, 0, STORE_WRITE, &e)) return;
     bytes = e != NULL ? value_bytes(call->keys[0].partition, e) : 0;
-    if (offset / 8 >= bytes) bytes = offset / 8 + 1;
+    bool grows = offset / 8 >= bytes;
+
+    if (grows) bytes = offset / 8 + 1;
     if (!call_edit(call, 0, e, bytes, &at)) return;
-    reply_int(call->reply, (int64_t)bits_read(at, bytes, offset, 1));
+    int64_t old = (int64_t)bits_read(at, bytes, offset, 1);
+
+    reply_int(call->reply, old);
     bits_write(at, offset, 1, (uint64_t)bit);
+    if (grows || old != bit) call_notify(call, 0, LOOM_EVENT_STRING, "setbit");
 }
 
 static void run_getbit(struct call *call)
@@ -215,6 +220,7 @@ static void run_bitop(struct call *call)
     if (bytes == 0) {
         loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
         if (e != NULL) partition_remove(&call->keys[0], e);
+        if (e != NULL) call_notify(call, 0, LOOM_EVENT_GENERIC, "del");
         reply_int(call->reply, 0);
         return;
     }
@@ -228,6 +234,7 @@ static void run_bitop(struct call *call)
         combine(call, operation, loom_blob_at(put.blob), bytes)) {
         put.old = partition_find(&call->keys[0], STORE_PEEK);
         rc = partition_put(&call->keys[0], &put, NULL);
+        if (rc == 0) call_notify(call, 0, LOOM_EVENT_STRING, "set");
         if (rc == 0) reply_int(call->reply, (int64_t)bytes);
         else call_failed(call, rc);
     }

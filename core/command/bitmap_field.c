@@ -117,33 +117,40 @@ static bool field_fit(const struct operation *op, __int128 *value)
     return true;
 }
 
-/* One operation on the value's bytes, and its reply. */
-static void operate(struct call *call, const struct operation *op, char *at, uint64_t bytes)
+/* One operation on the value's bytes, and its reply.  grown: the value has, for this command.
+ * true: that counts as a change. */
+static bool operate(struct call *call, const struct operation *op, char *at, uint64_t bytes,
+                    bool grown)
 {
     __int128 old = field_read(op, at, bytes), value;
 
     if (op->verb == VERB_GET) {
         reply_int(call->reply, (int64_t)old);
-        return;
+        return false;
     }
     /* A negative number set to an unsigned field is a very large one, as in C. */
     if (op->verb == VERB_INCRBY) value = old + op->number;
     else value = op->is_signed ? (__int128)op->number : (__int128)(uint64_t)op->number;
     if (!field_fit(op, &value)) {
         reply_null(call->reply);
-        return;
+        return false;
     }
     bits_write(at, op->offset, op->n_bits, (uint64_t)value);
     reply_int(call->reply, (int64_t)(op->verb == VERB_SET ? old : value));
+    return grown || value != old;
 }
 
-static void operate_all(struct call *call, uint64_t n_operations, char *at, uint64_t bytes)
+static void operate_all(struct call *call, uint64_t n_operations, char *at, uint64_t bytes,
+                        bool grown)
 {
+    bool changed = false;
     struct walk walk = {2, OVERFLOW_WRAP};
     struct operation op;
 
     reply_array(call->reply, n_operations);
-    while (walk_next(call, &walk, &op) == STEP_OPERATION) operate(call, &op, at, bytes);
+    while (walk_next(call, &walk, &op) == STEP_OPERATION)
+        changed |= operate(call, &op, at, bytes, grown);
+    if (changed) call_notify(call, 0, LOOM_EVENT_STRING, "setbit");
 }
 
 static void bitfield(struct call *call, bool read_only)
@@ -168,14 +175,16 @@ static void bitfield(struct call *call, bool read_only)
     }
     if (needed == 0) { /* it only reads */
         if (!call_view(call, 0, STORE_READ, NULL, &view)) return;
-        operate_all(call, n, (char *)(uintptr_t)view.at, view.bytes);
+        operate_all(call, n, (char *)(uintptr_t)view.at, view.bytes, false);
         value_release(&view);
         return;
     }
     if (!call_room(call, 0, needed) || !call_string(call, 0, STORE_WRITE, &e)) return;
     bytes = e != NULL ? value_bytes(call->keys[0].partition, e) : 0;
-    if (bytes < needed) bytes = needed;
-    if (call_edit(call, 0, e, bytes, &at)) operate_all(call, n, at, bytes);
+    bool grows = bytes < needed;
+
+    if (grows) bytes = needed;
+    if (call_edit(call, 0, e, bytes, &at)) operate_all(call, n, at, bytes, grows);
 }
 
 void bitmap_field(struct call *call) { bitfield(call, false); }

@@ -18,6 +18,7 @@
 
 #include "core/base/bytes.h"
 #include "core/command/epoch.h"
+#include "core/store/observer.h"
 #include "core/store/store.h"
 #include "core/wire/reply.h"
 
@@ -123,14 +124,16 @@ struct call {
     uint32_t first_partition, n_partitions;
     uint32_t ordinal; /* in a script: which of its commands, so that each draws other numbers */
     bool locked; /* by EXEC, for every command of its transaction: call_lock() has nothing to do */
-    bool applying; /* from the log: now_ms is the entry's stamp, locks are taken to apply */
-    bool silent;   /* the client has switched this reply off */
-    bool detached; /* its session is not a connection's: run for the log */
+    bool applying;    /* from the log: now_ms is the entry's stamp, locks are taken to apply */
+    bool silent;      /* the client has switched this reply off */
+    bool detached;    /* its session is not a connection's: run for the log */
+    bool unannounced; /* a step of another command, which tells the keyspace event itself */
 };
 
 /* ---- the table -------------------------------------------------------------------------- */
 
 /* command_register - add copies of rows (ends with name == NULL; what they point to is static).
+ * A row called "client|tracking" joins the subcommands of one that is there already.
  * [init]  LOOM_E_LIMIT: too many, or an empty name; LOOM_E_INVALID: there is one already. */
 int command_register(const struct command *rows);
 /* command_find - by name, any case; NULL: unknown.  A few nanoseconds.  [any-thread] */
@@ -207,6 +210,13 @@ static inline uint32_t call_end(const struct call *call)
 {
     return call->n_partitions != 0 ? call->first_partition + call->n_partitions
                                    : store_n_partitions(call->store);
+}
+
+/* call_notify - a keyspace event: this has been done to key i. */
+static inline void call_notify(const struct call *call, uint32_t i, enum loom_event event_class,
+                               const char *name)
+{
+    observer_event(&call->keys[i], event_class, name);
 }
 
 /* call_error - "-ERR " and the text; reply_error() is for errors with another code. */

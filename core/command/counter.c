@@ -30,6 +30,7 @@ static void count_by(struct call *call, int64_t by)
     n = bytes_from_i64(digits, value);
     if (!call_edit(call, 0, e, n, &at)) return;
     memcpy(at, digits, n);
+    call_notify(call, 0, LOOM_EVENT_STRING, "incrby");
     reply_int(call->reply, value);
 }
 
@@ -92,6 +93,7 @@ static void run_incrbyfloat(struct call *call)
     n = float_text(text, value);
     if (!call_edit(call, 0, e, n, &at)) return;
     memcpy(at, text, n);
+    call_notify(call, 0, LOOM_EVENT_STRING, "incrbyfloat");
     reply_bulk(call->reply, text, n);
 }
 

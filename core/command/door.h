@@ -39,6 +39,7 @@ struct door_call {
     bool failed;          /* its reply is an error */
     uint32_t found_key;   /* the last that was looked up; UINT32_MAX: none */
     loom_entry *found;
+    uint32_t removed_key;   /* whose "del" is still to be told; UINT32_MAX: none */
     struct object *in_hand; /* created or being changed, each with a hold */
     struct scratch scratch;
     struct random random;

@@ -248,14 +248,33 @@ static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
     return partition_end_at(door_key(door, key), &door->found, ends_ms) ? host_reply_nomem(c) : 0;
 }
 
+static void tell_removal(struct door_call *door)
+{
+    if (door->removed_key != NO_KEY)
+        call_notify(door->call, door->removed_key, LOOM_EVENT_GENERIC, "del");
+    door->removed_key = NO_KEY;
+}
+
+static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
+                        const char *name)
+{
+    struct door_call *door = door_of(c);
+
+    if (!door->failed) observer_event(door_key(door, key), event_class, name);
+    if (key == door->removed_key) tell_removal(door);
+}
+
 static bool host_remove(struct loom_call *c, uint32_t key)
 {
     struct door_call *door = door_of(c);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
-    if (e != NULL) partition_remove(door_key(door, key), e);
+    if (e == NULL) return false;
+    tell_removal(door);
+    partition_remove(door_key(door, key), e);
     door->found = NULL;
-    return e != NULL;
+    door->removed_key = key;
+    return true;
 }
 
 /* ---- chance and waiting ---------------------------------------------------------------------- */
@@ -328,7 +347,8 @@ static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .random = host_random,
                                            .scratch = host_scratch,
                                            .block = host_block,
-                                           .clock_skew_ms = host_clock_skew_ms};
+                                           .clock_skew_ms = host_clock_skew_ms,
+                                           .notify = host_notify};
 
 void door_call_begin(struct door_call *door, struct call *call)
 {
@@ -344,13 +364,14 @@ void door_call_begin(struct door_call *door, struct call *call)
     door->reply_start = call->reply->bytes;
     door->look = call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
     door->failed = door->seeded = false;
-    door->found_key = NO_KEY;
+    door->found_key = door->removed_key = NO_KEY;
     door->in_hand = NULL;
     door->scratch = (struct scratch){0};
 }
 
 void door_call_end(struct door_call *door)
 {
+    tell_removal(door);
     while (door->in_hand != NULL) {
         struct object *object = door->in_hand;
         /* Nothing takes a hold of what has been changed under this lock: the other is its key's. */

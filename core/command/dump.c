@@ -143,6 +143,15 @@ static void reuse_payload(const struct call *call, struct store_put *put)
     put->blob = blob;
 }
 
+/* notify_restored - one that has expired long ago has only removed what was there. */
+static void notify_restored(const struct call *call, const struct restore *restore, bool replaced)
+{
+    if (call->unannounced) return;
+    if (restore->expires_ms == 0 || restore->expires_ms > call->now_ms)
+        call_notify(call, 0, LOOM_EVENT_GENERIC, "restore");
+    else if (replaced) call_notify(call, 0, LOOM_EVENT_GENERIC, "del");
+}
+
 static int store_restored(struct call *call, const struct restore *restore,
                           const struct rdb_string *string)
 {
@@ -165,14 +174,16 @@ static int store_restored(struct call *call, const struct restore *restore,
     if (put.expires_ms == 0 || put.expires_ms > call->now_ms) rc = partition_put(key, &put, NULL);
     else if (put.old != NULL) /* long gone: what was there goes, nothing comes */
         partition_remove(key, put.old);
+    if (rc == 0) notify_restored(call, restore, put.old != NULL);
 out:
     loom_blob_drop(blob);
     return rc;
 }
 
-static void restore_typed(struct call *call, uint64_t expires_ms)
+static void restore_typed(struct call *call, const struct restore *restore)
 {
     const struct store_key *key = &call->keys[0];
+    uint64_t expires_ms = restore->expires_ms;
     struct slice payload = call->argv[3];
     int rc = 0;
 
@@ -181,6 +192,7 @@ static void restore_typed(struct call *call, uint64_t expires_ms)
 
     if (e != NULL && expires_ms > call->now_ms) rc = partition_expire(key, e, expires_ms, NULL);
     if (e != NULL && (expires_ms <= call->now_ms || rc != 0)) partition_remove(key, e);
+    if (rc == 0) notify_restored(call, restore, true);
     if (rc != 0) call_failed(call, rc);
     else reply_ok(call->reply);
 }
@@ -204,7 +216,7 @@ static void run_restore(struct call *call)
     rc = rdb_parse(call->argv[3], STORE_VALUE_MAX, &string);
     /* one_db: members of the release before may apply this entry too, and know only strings. */
     if (rc == LOOM_E_UNSUPPORTED && !call->session->one_db) {
-        restore_typed(call, restore.expires_ms);
+        restore_typed(call, &restore);
         return;
     }
     if (rc == 0) rc = store_restored(call, &restore, &string);

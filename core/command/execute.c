@@ -326,6 +326,13 @@ static bool joins(const struct call *call)
            command_takes(command, call->argc);
 }
 
+static void hold_call(struct executor *x, struct call *call)
+{
+    /* CLIENT REPLY SKIP still is for this one, when it comes again. */
+    call->session->reply_skip_next = call->silent && !call->session->reply_off;
+    x->hooks.hold(x->hooks.arg, call);
+}
+
 /* deferred - has the command been taken, or held, instead of being run now? */
 static bool deferred(struct executor *x, struct call *call, struct prepared *prepared)
 {
@@ -338,9 +345,8 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
 
     if (way == EXECUTE_NOW) return false;
     if (way == EXECUTE_HOLD) {
-        /* CLIENT REPLY SKIP still is for this one, when it comes again. */
-        call->session->reply_skip_next = call->silent && !call->session->reply_off;
-        x->hooks.hold(x->hooks.arg, call);
+        call->session->attended = METRIC_READ(x->attention) != 0;
+        hold_call(x, call);
     }
     prepared->not_run = true;
     return true;
@@ -441,10 +447,19 @@ void execute_locked(struct executor *x, struct call *call)
     size_t before = call->reply->bytes;
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
+    if (__builtin_expect(METRIC_READ(x->attention), 0)) x->hooks.nested(x->hooks.arg, call);
     run_locked(call);
     if (call->detached) return;
     stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
     count_error(x, call->command, call->reply, before);
+}
+
+/* is_held_back - the room above has looked at it, and it is to wait. */
+static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, struct call *call)
+{
+    if (x->hooks.attend(x->hooks.arg, call)) return false;
+    hold_call(x, call);
+    return true;
 }
 
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared)
@@ -468,6 +483,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     session->reply_skip_next = false;
     reply->proto = session->proto;
     if (!checked(call)) reject(x, call, row, prepared);
+    else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call))
+        prepared->not_run = true;
     else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
     else run_checked(x, call, prepared);
     if (timed) {

@@ -46,6 +46,10 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A command that ran here has left a notice at this offset of its reply (blocking.h): let its
      * client wait.  false: no memory. */
     bool (*block)(void *arg, struct call *call, size_t offset);
+    /* While executor.attention is not 0: a command that has been checked, before it is queued, run
+     * or proposed.  false: it is held.  nested: one that EXEC or a script runs, before it does. */
+    bool (*attend)(void *arg, struct call *call);
+    void (*nested)(void *arg, const struct call *call);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;
@@ -63,6 +67,7 @@ struct executor {
     bool propose_reads; /* reads go to hooks.propose, too: in a cluster */
     uint32_t
         loading; /* METRIC_SET() by any thread: data are being loaded, refuse what needs them */
+    uint32_t attention; /* atomic: bits of the room above; see hooks.attend */
     /* scratch for keys of wide commands */
     struct store_key *keys;
     uint32_t keys_room;

@@ -78,8 +78,11 @@ static void expire(struct call *call, int64_t unit_ms, uint64_t from_ms)
         reply_int(call->reply, 0);
         return;
     }
-    if (when <= (int64_t)call->now_ms) partition_remove(key, e);
+    bool is_past = when <= (int64_t)call->now_ms;
+
+    if (is_past) partition_remove(key, e);
     else rc = partition_expire(key, e, (uint64_t)when, NULL);
+    if (rc == 0) call_notify(call, 0, LOOM_EVENT_GENERIC, is_past ? "del" : "expire");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
 }
@@ -100,6 +103,7 @@ static void run_persist(struct call *call)
         return;
     }
     rc = partition_expire(key, e, 0, NULL);
+    if (rc == 0) call_notify(call, 0, LOOM_EVENT_GENERIC, "persist");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
 }
@@ -113,6 +117,7 @@ static void tell(struct call *call, uint64_t unit_ms, uint64_t from_ms)
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     uint64_t at = e != NULL ? value_expiry(call->keys[0].partition, e) : 0;
 
+    if (e == NULL) observer_missed(&call->keys[0]);
     if (e == NULL) reply_int(call->reply, -2);
     else if (at == 0) reply_int(call->reply, -1);
     else reply_int(call->reply, (int64_t)((at - from_ms + unit_ms / 2) / unit_ms));

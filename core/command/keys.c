@@ -18,6 +18,7 @@ static void run_del(struct call *call)
         loom_entry *e = partition_find(&call->keys[i], STORE_PEEK);
         if (e == NULL) continue;
         partition_remove(&call->keys[i], e);
+        call_notify(call, i, LOOM_EVENT_GENERIC, "del");
         n++;
     }
     reply_int(call->reply, n);
@@ -27,7 +28,10 @@ static void count_found(struct call *call, enum store_look look)
 {
     int64_t n = 0;
 
-    for (uint32_t i = 0; i < call->n_keys; i++) n += partition_find(&call->keys[i], look) != NULL;
+    for (uint32_t i = 0; i < call->n_keys; i++) {
+        if (partition_find(&call->keys[i], look) != NULL) n++;
+        else if (look == STORE_PEEK) observer_missed(&call->keys[i]);
+    }
     reply_int(call->reply, n);
 }
 
@@ -38,6 +42,7 @@ static void run_type(struct call *call)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
 
+    if (e == NULL) observer_missed(&call->keys[0]);
     reply_simple(call->reply, e != NULL ? value_type_name(call->keys[0].partition, e) : "none");
 }
 
@@ -45,8 +50,9 @@ static void run_type(struct call *call)
 
 /* Take e away from one key and put it at another.  For a moment it is there twice, over this
  * partition's limit if need be: the node holds no more afterwards, so nothing is pushed out for it.
- * On failure nothing has changed. */
-static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to)
+ * On failure nothing has changed.  events: the names of what happens to the two. */
+static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
+                      const char *const events[2])
 {
     struct carried carried;
     int rc = carry_take(from->partition, e, &carried);
@@ -57,6 +63,8 @@ static int move_entry(const struct store_key *from, loom_entry *e, const struct 
     if (rc != 0) return rc;
     e = partition_find(from, STORE_PEEK);
     if (e != NULL) partition_remove(from, e);
+    observer_event(from, LOOM_EVENT_GENERIC, events[0]);
+    observer_event(to, LOOM_EVENT_GENERIC, events[1]);
     return 0;
 }
 
@@ -76,7 +84,8 @@ static void rename_key(struct call *call, bool only_new)
         reply_int(call->reply, 0);
         return;
     }
-    rc = same_name(call) ? 0 : move_entry(from, e, to);
+    rc =
+        same_name(call) ? 0 : move_entry(from, e, to, (const char *[]){"rename_from", "rename_to"});
     if (rc != 0) call_failed(call, rc);
     else if (only_new) reply_int(call->reply, 1);
     else reply_ok(call->reply);
@@ -172,6 +181,7 @@ static void run_copy(struct call *call)
         rc = carry_put(&carried, &to, old, false);
         carry_drop(&carried);
     }
+    if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
 }
@@ -194,7 +204,7 @@ static void run_move(struct call *call)
         reply_int(call->reply, 0);
         return;
     }
-    rc = move_entry(&call->keys[0], e, &to);
+    rc = move_entry(&call->keys[0], e, &to, (const char *[]){"move_from", "move_to"});
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
 }
@@ -230,6 +240,7 @@ static void run_swapdb(struct call *call)
     if (a != b) {
         forget_versions(call, a, true);
         forget_versions(call, b, true);
+        observer_changed_all(store_partition(call->store, call_first(call)));
     }
     reply_ok(call->reply);
 }
@@ -245,6 +256,7 @@ static void flush(struct call *call, int db)
     for (uint32_t i = call_first(call); i < call_end(call); i++)
         partition_clear(store_partition(call->store, i), db);
     forget_versions(call, db < 0 ? db : call->session->db, false);
+    observer_changed_all(store_partition(call->store, call_first(call)));
     reply_ok(call->reply);
 }
 

@@ -22,14 +22,15 @@ enum session_waiting {
     SESSION_HELD       /* some, and a command that must come after them: all that follows is held */
 };
 
-/* CLIENT LIST looks from other threads: id, transaction, db, proto, last_command and
- * n_subscriptions are written with METRIC_SET() once the session is in use, the names under the
- * loop's lock. */
+/* CLIENT LIST looks from other threads: id, transaction, db, proto, last_command, tracks, redirect,
+ * monitors and n_subscriptions are written with METRIC_SET() once the session is in use, the names
+ * under the loop's lock. */
 struct session {
     uint64_t id;
     struct transaction *transaction;     /* NULL outside MULTI and WATCH */
     char *name, *lib_name, *lib_version; /* CLIENT SETNAME, SETINFO, from MEM_CONN; NULL: unset */
     struct subscriber *subscriber;       /* NULL: it has had no subscription */
+    uint64_t redirect; /* while it tracks: the client that gets its invalidations; 0: itself */
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
     uint8_t db;
     uint8_t proto; /* 2 or 3 */
@@ -37,6 +38,9 @@ struct session {
     bool close_after_reply;          /* QUIT, protocol errors */
     bool reply_off, reply_skip_next; /* CLIENT REPLY OFF and SKIP */
     bool no_evict, no_touch;
+    bool tracks;   /* CLIENT TRACKING: what it reads must not be older than its invalidations */
+    bool monitors; /* MONITOR */
+    bool attended; /* its next command has been shown to hooks.attend before */
     bool cluster_client;   /* it has sent CLUSTER or READONLY: it knows what MOVED means */
     bool readonly;         /* READONLY: it takes what a follower has */
     bool in_steps;         /* its last request takes several steps, which nothing may overtake */

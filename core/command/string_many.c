@@ -45,6 +45,7 @@ static int put_pairs(struct call *call, uint32_t *ret_put)
     for (uint32_t i = 0; rc == 0 && i < call->n_keys; i++) {
         rc = put_pair(call, i);
         *ret_put += rc == 0;
+        if (rc == 0) call_notify(call, i, LOOM_EVENT_STRING, "set");
     }
     return rc;
 }

@@ -18,16 +18,17 @@ static bool write_argument(struct call *call, loom_entry *e, uint64_t offset, ui
 void string_append(struct call *call)
 {
     struct slice more = call->argv[2];
-    uint64_t bytes;
+    uint64_t bytes = 0;
     loom_entry *e;
 
     if (!call_string(call, 0, STORE_WRITE, &e)) return;
     if (e == NULL) {
-        if (call_put(call, 0, 2, NULL)) reply_int(call->reply, (int64_t)more.bytes);
-        return;
+        if (!call_put(call, 0, 2, NULL)) return;
+    } else {
+        bytes = value_bytes(call->keys[0].partition, e);
+        if (more.bytes != 0 && !write_argument(call, e, bytes, 2)) return;
     }
-    bytes = value_bytes(call->keys[0].partition, e);
-    if (more.bytes != 0 && !write_argument(call, e, bytes, 2)) return;
+    call_notify(call, 0, LOOM_EVENT_STRING, "append");
     reply_int(call->reply, (int64_t)(bytes + more.bytes));
 }
 
@@ -70,6 +71,7 @@ void string_setrange(struct call *call)
     if (part.bytes != 0) { /* writing nothing creates and changes nothing */
         uint64_t needed = (uint64_t)offset + part.bytes;
         if (!write_argument(call, e, (uint64_t)offset, 3)) return;
+        call_notify(call, 0, LOOM_EVENT_STRING, "setrange");
         if (needed > bytes) bytes = needed;
     }
     reply_int(call->reply, (int64_t)bytes);

@@ -101,6 +101,22 @@ static bool given_expiry(struct call *call, const struct given *given, uint64_t 
 
 /* ---- SET ------------------------------------------------------------------------------------ */
 
+static int put_and_notify(struct call *call, const struct store_put *put)
+{
+    int rc = partition_put(&call->keys[0], put, NULL);
+
+    if (rc != 0) return rc;
+    call_notify(call, 0, LOOM_EVENT_STRING, "set");
+    if (put->expires_ms != 0) call_notify(call, 0, LOOM_EVENT_GENERIC, "expire");
+    return 0;
+}
+
+static void remove_and_notify(struct call *call, loom_entry *e)
+{
+    partition_remove(&call->keys[0], e);
+    call_notify(call, 0, LOOM_EVENT_GENERIC, "del");
+}
+
 /* Put and answer with the value that was there.  The answer is written first, while the old entry
  * lives, and taken back if there is no room for the new one. */
 static void put_and_get(struct call *call, const struct store_put *put)
@@ -110,7 +126,7 @@ static void put_and_get(struct call *call, const struct store_put *put)
 
     if (put->old == NULL) reply_null(call->reply);
     else if (!call_reply_value(call, call->keys[0].partition, put->old)) return;
-    rc = partition_put(&call->keys[0], put, NULL);
+    rc = put_and_notify(call, put);
     if (rc == 0) return;
     reply_rewind(call->reply, mark);
     call_failed(call, rc);
@@ -162,7 +178,7 @@ static void set_with_options(struct call *call)
     } else if (get) {
         put_and_get(call, &put);
     } else {
-        rc = partition_put(&call->keys[0], &put, NULL);
+        rc = put_and_notify(call, &put);
         if (rc == 0) reply_ok(call->reply);
         else call_failed(call, rc);
     }
@@ -174,13 +190,18 @@ void string_set(struct call *call)
         set_with_options(call);
         return;
     }
-    if (call_put(call, 0, 2, partition_find(&call->keys[0], STORE_PEEK))) reply_ok(call->reply);
+    if (!call_put(call, 0, 2, partition_find(&call->keys[0], STORE_PEEK))) return;
+    call_notify(call, 0, LOOM_EVENT_STRING, "set");
+    reply_ok(call->reply);
 }
 
 void string_setnx(struct call *call)
 {
-    if (partition_find(&call->keys[0], STORE_PEEK) != NULL) reply_int(call->reply, 0);
-    else if (call_put(call, 0, 2, NULL)) reply_int(call->reply, 1);
+    bool absent = partition_find(&call->keys[0], STORE_PEEK) == NULL;
+
+    if (absent && !call_put(call, 0, 2, NULL)) return;
+    if (absent) call_notify(call, 0, LOOM_EVENT_STRING, "set");
+    reply_int(call->reply, absent);
 }
 
 static void set_expiring(struct call *call, int64_t unit_ms)
@@ -190,7 +211,7 @@ static void set_expiring(struct call *call, int64_t unit_ms)
 
     if (!call_expiry(call, 2, unit_ms, false, &put.expires_ms)) return;
     put.old = partition_find(&call->keys[0], STORE_PEEK);
-    rc = partition_put(&call->keys[0], &put, NULL);
+    rc = put_and_notify(call, &put);
     if (rc == 0) reply_ok(call->reply);
     else call_failed(call, rc);
 }
@@ -216,7 +237,7 @@ void string_getdel(struct call *call)
         reply_null(call->reply);
         return;
     }
-    if (call_reply_value(call, call->keys[0].partition, e)) partition_remove(&call->keys[0], e);
+    if (call_reply_value(call, call->keys[0].partition, e)) remove_and_notify(call, e);
 }
 
 void string_getex(struct call *call)
@@ -235,11 +256,13 @@ void string_getex(struct call *call)
     }
     if ((given.options & OPTION_TIME) && !given_expiry(call, &given, &expires_ms)) return;
     if (expires_ms != 0 && expires_ms <= call->now_ms) {
-        if (call_reply_value(call, key->partition, e)) partition_remove(key, e);
+        if (call_reply_value(call, key->partition, e)) remove_and_notify(call, e);
         return;
     }
-    if (expires_ms != 0 || ((given.options & OPTION_PERSIST) && loom_entry_expires_ms(e) != 0))
+    if (expires_ms != 0 || ((given.options & OPTION_PERSIST) && loom_entry_expires_ms(e) != 0)) {
         rc = partition_expire(key, e, expires_ms, &e);
+        if (rc == 0) call_notify(call, 0, LOOM_EVENT_GENERIC, expires_ms ? "expire" : "persist");
+    }
     if (rc == 0) call_reply_value(call, key->partition, e);
     else call_failed(call, rc);
 }

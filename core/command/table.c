@@ -17,6 +17,8 @@
 #define COMMANDS_MAX 384u
 #define SLOTS 1024u        /* about a quarter full: nearly every name is found at its first slot */
 #define NAME_MAX_BYTES 16u /* the few longer ones have no slot, and are searched for */
+#define EXTENDED_MAX 2u    /* commands that get subcommands from other tables */
+#define EXTENDED_CHILDREN_MAX 32u
 
 struct name {
     uint64_t head, tail; /* the first and the last (at most) 8 bytes, lowered */
@@ -96,18 +98,49 @@ static __attribute__((cold, noinline)) const struct command *find_long_name(stru
     return NULL;
 }
 
+/* register_child - its parent gets a longer list, in the order of the names. */
+static int register_child(const struct command *child, struct slice parent_name)
+{
+    static struct command lists[EXTENDED_MAX][EXTENDED_CHILDREN_MAX + 1];
+    const struct command *parent = command_find(parent_name);
+    size_t i = 0, n = 0;
+
+    if (parent == NULL || parent->children == NULL) return LOOM_E_INVALID;
+    for (; parent->children[n].name != NULL; n++)
+        if (strcmp(parent->children[n].name, child->name) == 0) return LOOM_E_INVALID;
+    while (i < EXTENDED_MAX && lists[i] != parent->children && lists[i]->name != NULL) i++;
+    if (i == EXTENDED_MAX || n >= EXTENDED_CHILDREN_MAX) return LOOM_E_LIMIT;
+    struct command *list = memmove(lists[i], parent->children, n * sizeof *child);
+
+    for (; n > 0 && strcmp(list[n - 1].name, child->name) > 0; n--) list[n] = list[n - 1];
+    list[n] = *child;
+    rows[parent - rows].children = list;
+    return 0;
+}
+
+static int register_parent(const struct command *row)
+{
+    struct slice text = slice_of(row->name, strlen(row->name));
+    struct name name;
+
+    if (n_rows == COMMANDS_MAX || text.bytes == 0) return LOOM_E_LIMIT;
+    if (command_find(text) != NULL) return LOOM_E_INVALID;
+    rows[n_rows++] = *row;
+    if (name_load(text, &name)) *slot_of(&name) = (struct slot){name, (uint32_t)n_rows};
+    return 0;
+}
+
 int command_register(const struct command *from)
 {
-    for (; from->name != NULL; from++) {
-        struct slice text = slice_of(from->name, strlen(from->name));
-        struct name name;
+    int rc = 0;
 
-        if (n_rows == COMMANDS_MAX || text.bytes == 0) return LOOM_E_LIMIT;
-        if (command_find(text) != NULL) return LOOM_E_INVALID;
-        rows[n_rows++] = *from;
-        if (name_load(text, &name)) *slot_of(&name) = (struct slot){name, (uint32_t)n_rows};
+    for (; rc == 0 && from->name != NULL; from++) {
+        const char *bar = strchr(from->name, '|');
+
+        rc = bar != NULL ? register_child(from, slice_of(from->name, (size_t)(bar - from->name)))
+                         : register_parent(from);
     }
-    return 0;
+    return rc;
 }
 
 const struct command *command_find(struct slice text)

@@ -134,6 +134,7 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
     /* Under load there are many turns in a millisecond: once in each is enough. */
     next_ms = earlier_ms(next_ms, now_ms == c->looked_ms ? now_ms + 1 : run_timers(c, now_ms));
     c->looked_ms = now_ms;
+    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_answer(c);
     submit_queue_turn(c->queue, c->queue->now_ms);
     if (c->answers != NULL) next_ms = now_ms + 1; /* the next chunks of large ones */
     /* What was received is made durable, requests or no requests. */
@@ -164,7 +165,7 @@ uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const 
     uint16_t stream = (uint16_t)(LINK_STREAM_BROADCAST + topic);
     uint32_t n_dropped = 0;
 
-    if (!protocol_in_force(c, PROTOCOL_2)) return 0;
+    if (!cluster_carries(c, topic)) return 0;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         struct peer *peer = &c->peers[i];
 
@@ -174,6 +175,62 @@ uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const 
     }
     cluster_wake(c);
     return n_dropped;
+}
+
+bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
+                  const struct slice *parts, size_t n_parts)
+{
+    struct peer *peer = peer_of_id(c, id);
+    bool sent =
+        cluster_carries(c, topic) && peer_is_linked(peer) && !link_out_full(peer->out) &&
+        peer_send(peer, LINK_BROADCAST, (uint16_t)(LINK_STREAM_BROADCAST + topic), parts, n_parts);
+
+    if (sent) cluster_wake(c);
+    return sent;
+}
+
+static bool is_member(const struct group *group, uint64_t id)
+{
+    const struct voters *voters = &group->member->voters;
+    struct adapter_config config;
+
+    for (uint32_t i = 0; i < voters->n_others; i++)
+        if (voters->others[i] == id) return true;
+    adapter_config_now(group->adapter, &config);
+    for (uint32_t i = 0; i < config.n; i++)
+        if (config.members[i].id == id) return true;
+    return false;
+}
+
+void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_topic topic,
+                   const struct slice *parts, size_t n_parts)
+{
+    if (!cluster_leads(c, p)) return;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        const struct peer *peer = &c->peers[i];
+        uint64_t id = METRIC_READ(peer->id);
+
+        if (peer_is_linked(peer) && !METRIC_READ(peer->removed) &&
+            !is_member(group_of_partition(c->replica, p->index), id))
+            cluster_send(c, id, topic, parts, n_parts);
+    }
+}
+
+bool cluster_carries(const struct cluster *c, enum broadcast_topic topic)
+{
+    return protocol_in_force(c, topic < BROADCAST_EVENTS ? PROTOCOL_2 : PROTOCOL_3);
+}
+
+uint64_t cluster_self(const struct cluster *c) { return c->replica->self; }
+
+bool cluster_leads(struct cluster *c, const struct partition *p)
+{
+    return leader_of(c, group_of_partition(c->replica, p->index)->index) == c->replica->self;
+}
+
+void cluster_fence_cleared(struct cluster *c)
+{
+    if (__atomic_load_n(&c->fenced, __ATOMIC_SEQ_CST)) cluster_wake(c);
 }
 
 const char *cluster_broadcast_refusal(struct cluster *c)

@@ -108,7 +108,14 @@ void cluster_done(void *cluster, struct request *request);
  * LINK_BROADCAST, from protocol 2 on: the stream says the topic, the payload is the module's.  At
  * most once, and in order within a topic and a link.  A node without a link hears nothing.
  */
-enum broadcast_topic { BROADCAST_MESSAGE, BROADCAST_SCRIPT, BROADCAST_TOPICS };
+enum broadcast_topic {
+    BROADCAST_MESSAGE,
+    BROADCAST_SCRIPT,
+    BROADCAST_EVENTS, /* this and the next ones: from protocol 3 on */
+    BROADCAST_TRACKING,
+    BROADCAST_WAIT,
+    BROADCAST_TOPICS
+};
 
 /* cluster_listen - heard() runs on the cluster's thread with a borrowed payload; an error closes
  * the link.  [init] */
@@ -118,6 +125,21 @@ void cluster_listen(struct cluster *cluster, enum broadcast_topic topic,
  * link over its watermark keeps the rest of its room for Raft.  [any-thread] */
 uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
                            const struct slice *parts, size_t n_parts);
+/* cluster_send - the same to one node.  false: dropped.  [any-thread] */
+bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
+                  const struct slice *parts, size_t n_parts);
+/* cluster_relay - where the partition's group is led: the same to the nodes that are none of its
+ * members.  Only while an entry of that group is applied. */
+void cluster_relay(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
+                   const struct slice *parts, size_t n_parts);
+/* cluster_carries - do all members know the topic?  Until then nothing of it is sent.
+ * cluster_self - this node's id.  cluster_leads - is this node the last leader that it knows of for
+ * the partition's group?  [any-thread] */
+bool cluster_carries(const struct cluster *cluster, enum broadcast_topic topic);
+uint64_t cluster_self(const struct cluster *cluster);
+bool cluster_leads(struct cluster *cluster, const struct partition *p);
+/* cluster_fence_cleared - answers to other nodes may wait for the store's fence.  [any-thread] */
+void cluster_fence_cleared(struct cluster *cluster);
 /* cluster_broadcast_refusal - the error for a client whose message would not reach a node that is
  * believed alive; NULL: there is none such.  [any-thread] */
 const char *cluster_broadcast_refusal(struct cluster *cluster);

@@ -73,6 +73,7 @@ struct cluster {
     uint64_t next_batch;     /* atomic: numbers of forwarded batches */
     uint64_t next_look_ms;   /* at those that are not answered */
     struct foreign *answers; /* forward_in.c: to batches of other nodes, not sent yet */
+    bool fenced;             /* atomic: some of those wait for the store's fence */
     uint64_t looked_ms;      /* cluster_turn(): when it last did what need not be done every time */
     uint64_t n_elections, n_forwards, n_transfers, n_reads_index, n_uncertain; /* atomic */
 };

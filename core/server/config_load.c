@@ -195,7 +195,6 @@ static bool config_add_constants(struct config *config)
                                             {"lazyfree-lazy-server-del", "no"},
                                             {"lazyfree-lazy-user-del", "no"},
                                             {"lazyfree-lazy-user-flush", "no"},
-                                            {"notify-keyspace-events", ""},
                                             {"activedefrag", "no"},
                                             {"daemonize", "no"}};
     /* When Redis changes a value's encoding.  Ours is part of the data, so no node's setting may

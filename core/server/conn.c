@@ -27,7 +27,6 @@
 #include "core/server/conn_stranger.h"
 #include "core/server/listen.h"
 #include "core/server/module.h"
-#include "core/wire/http.h"
 
 #define WRITE_PIECES 64
 #define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */
@@ -70,6 +69,7 @@ static void unlink_conn(struct conn *conn)
     if (conn->next != NULL) conn->next->prev = conn->prev;
     session_close(&conn->session);
     pthread_mutex_unlock(&loop->conns_lock);
+    if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn); /* no thread gives it one now */
 }
 
 static void output_free(struct conn *conn)
@@ -275,10 +275,16 @@ static void flush(struct conn *conn)
     if (written < total) keep_rest(conn, written);
 }
 
-void conn_begin_reply(struct conn *conn)
+bool conn_begin_reply(struct conn *conn)
 {
-    reply_begin(&conn->loop->reply, conn->session.proto,
-                METRIC_READ(conn->loop->server->limits.output_buffer_max));
+    uint64_t limit = METRIC_READ(conn->loop->server->limits.output_buffer_max);
+
+    reply_begin(&conn->loop->reply, conn->session.proto, limit);
+    if (__builtin_expect(METRIC_READ(conn->tracker) == NULL, 1)) return true;
+    MODULES_TELL(tracker_addressed, conn);
+    if (conn->closing != CONN_CLOSED) flush(conn); /* by themselves: the replies may have to wait */
+    reply_begin(&conn->loop->reply, conn->session.proto, limit);
+    return conn->closing != CONN_CLOSED;
 }
 
 void conn_send_reply(struct conn *conn, bool close)
@@ -297,39 +303,12 @@ void conn_send_reply(struct conn *conn, bool close)
 
 /* ---- HTTP on the client port ----------------------------------------------------------------- */
 
-static int sink_write(void *to, const void *at, size_t bytes)
-{
-    reply_raw(to, at, bytes);
-    return ((struct reply *)to)->failed ? LOOM_E_NOMEM : 0;
-}
-
 /* answer_http - one answer to the request line alone, then the connection ends.  What follows the
  * line is read and dropped until the peer closes (or the sweep does): closing at once would reset
  * the connection under the answer. */
 static void answer_http(struct conn *conn, struct slice line)
 {
-    struct reply *reply = &conn->loop->reply, body = {0};
-    const struct loom_sink sink = {sink_write, &body};
-    struct http_request request = {0};
-    char whole[HTTP_LINE_BYTES + 8], head[HTTP_HEAD_BYTES] = "";
-    const char *type = "text/plain";
-    int status = 400;
-
-    if (line.bytes < HTTP_LINE_BYTES) {
-        memcpy(whole, line.at, line.bytes);
-        memcpy(whole + line.bytes, "\r\n", 2);
-        status = http_parse(slice_of(whole, line.bytes + 2), &request);
-    }
-    reply_begin(&body, 2, 65536);
-    bool head_only = status == HTTP_OK && request.head;
-
-    if (status == HTTP_OK) status = modules_http_page(conn->loop->server, request.path, &sink);
-    if (status == HTTP_MORE) status = 400;
-    if (reply_waiting(&body) > 0) type = "application/json";
-    else reply_raw(&body, http_reason(status), strlen(http_reason(status)));
-    reply_raw(reply, head, http_head(head, status, type, reply_waiting(&body)));
-    if (!head_only) reply_raw(reply, body.at, reply_waiting(&body));
-    reply_free(&body);
+    conn_write_page(conn, line);
     conn->http = true;
     flush(conn);
     if (conn->closing == CONN_OPEN && conn->output == NULL) {
@@ -413,7 +392,7 @@ static void serve(struct conn *conn, struct slice input)
     bool had_requests = conn_has_requests(conn), close = false;
     char text[256];
 
-    conn_begin_reply(conn);
+    if (!conn_begin_reply(conn)) return;
     METRIC_SET(conn->active_ms, loop->now_ms);
     if (conn->session.subscriber != NULL && !had_requests) MODULES_TELL(subscriber_served, conn);
     switch (take(conn, &input, &http)) {
@@ -431,6 +410,7 @@ static void serve(struct conn *conn, struct slice input)
     default: break;
     }
     close = close || conn->session.close_after_reply;
+    requests_served(conn);
     if (conn_has_requests(conn)) requests_after_serve(conn, had_requests);
     if (conn->closing == CONN_OPEN) conn_send_reply(conn, close);
     if (conn->requests != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);

@@ -37,6 +37,7 @@ struct conn {
     struct conn_output *output;     /* NULL: everything has been written */
     struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
     struct blocked *blocked;        /* conn_blocked.h; set under the loop's conns_lock */
+    struct tracker *tracker; /* a module's, for client-side caching; atomic, set under that lock */
     uint64_t created_ms, active_ms; /* unix */
     size_t pending_bytes, output_bytes;
     int fd;          /* the socket, for CLIENT LIST: tcp is the loop's alone */
@@ -70,9 +71,12 @@ void conn_leave(struct conn *conn);
 /* conn_sweep - close it if it has lingered for long enough; the loop asks from time to time. */
 void conn_sweep(struct conn *conn, uint64_t quiet_ms);
 /* conn_begin_reply, conn_send_reply - what is said between them, into the loop's reply, is sent;
- * then the connection closes if it was to.  For answers that come later than their commands. */
-void conn_begin_reply(struct conn *conn);
+ * then the connection closes if it was to.  For answers that come later than their commands.
+ * false: it has been closed, while its invalidations were sent ahead. */
+bool conn_begin_reply(struct conn *conn);
 void conn_send_reply(struct conn *conn, bool close);
+/* conn_write_page - the answer to this request line of HTTP, into the loop's reply. */
+void conn_write_page(struct conn *conn, struct slice line);
 void conn_pause_reading(struct conn *conn);
 void conn_resume_reading(struct conn *conn);
 /* conn_describe - the line that CLIENT LIST shows, without a newline; returns its length.  From any

@@ -43,12 +43,30 @@ void conn_local(struct conn *conn, char *at, size_t room)
     address(&from, at, room);
 }
 
+/* flags_of - Redis' letters, into 8 bytes. */
+static const char *flags_of(const struct conn *conn, char *ret)
+{
+    const struct session *s = &conn->session;
+    char *at = ret;
+
+    if (METRIC_READ(s->monitors)) *at++ = 'O';
+    if (session_is_subscribed(s)) *at++ = 'P';
+    if (METRIC_READ(s->transaction) != NULL) *at++ = 'x';
+    if (conn->blocked != NULL) *at++ = 'b';
+    if (METRIC_READ(s->tracks)) *at++ = 't';
+    if (METRIC_READ(s->no_evict)) *at++ = 'e';
+    if (METRIC_READ(s->no_touch)) *at++ = 'T';
+    if (at == ret) *at++ = 'N';
+    *at = '\0';
+    return ret;
+}
+
 static const char *text_of(const char *text) { return text ? text : ""; }
 
 size_t conn_describe(struct conn *conn, char *at, size_t room)
 {
     const struct session *s = &conn->session;
-    char peer[64], local[64];
+    char peer[64], local[64], flags[8];
     uint64_t now_ms = METRIC_READ(conn->loop->now_ms);
     uint64_t created_ms = conn->created_ms, active_ms = METRIC_READ(conn->active_ms);
     uint16_t last = METRIC_READ(s->last_command);
@@ -56,27 +74,24 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
 
     conn_peer(conn, peer, sizeof peer);
     conn_local(conn, local, sizeof local);
-    int n =
-        snprintf(at, room,
-                 "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
-                 " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu qbuf-free=0"
-                 " argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r"
-                 " cmd=%s user=default redir=-1 resp=%u lib-name=%s lib-ver=%s io-thread=%u",
-                 s->id, peer, local, conn->fd, text_of(s->name),
-                 now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
-                 now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0,
-                 conn->blocked != NULL         ? "b"
-                 : session_is_subscribed(s)    ? "P"
-                 : METRIC_READ(s->transaction) ? "x"
-                                               : "N",
-                 METRIC_READ(s->db), METRIC_READ(s->n_subscriptions[SESSION_CHANNELS]),
-                 METRIC_READ(s->n_subscriptions[SESSION_PATTERNS]),
-                 METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
-                 METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
-                 METRIC_READ(conn->output_bytes),
-                 sizeof *conn + METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes),
-                 command ? command->name : "NULL", METRIC_READ(s->proto), text_of(s->lib_name),
-                 text_of(s->lib_version), conn->loop->index);
+    int n = snprintf(
+        at, room,
+        "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
+        " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu qbuf-free=0"
+        " argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r"
+        " cmd=%s user=default redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s io-thread=%u",
+        s->id, peer, local, conn->fd, text_of(s->name),
+        now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
+        now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0, flags_of(conn, flags),
+        METRIC_READ(s->db), METRIC_READ(s->n_subscriptions[SESSION_CHANNELS]),
+        METRIC_READ(s->n_subscriptions[SESSION_PATTERNS]),
+        METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
+        METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
+        METRIC_READ(conn->output_bytes),
+        sizeof *conn + METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes),
+        command ? command->name : "NULL",
+        METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1, METRIC_READ(s->proto),
+        text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
 
     return n < 0 ? 0 : (size_t)n < room ? (size_t)n : room - 1;
 }

@@ -9,6 +9,7 @@
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_blocked.h"
+#include "core/server/conn_stall.h"
 
 /* What one connection may have under way before it is not read any more. */
 #define REQUESTS_MAX 4096u
@@ -22,19 +23,6 @@ struct held {
     struct loom_blob **blobs; /* NULL: none */
     size_t bytes;
     struct slice argv[];
-};
-
-struct conn_requests {
-    struct conn *conn;
-    struct conn_requests *next_ready, *next_paused;
-    struct request *first, **last;
-    struct held *held_first, **held_last;
-    uint32_t n;
-    size_t bytes;
-    bool ready;    /* in the loop's list of those with something to answer */
-    bool paused;   /* not read until less is under way */
-    bool resuming; /* a held command is being looked at: it may have to go back */
-    bool returned; /* and did */
 };
 
 /* ---- held commands --------------------------------------------------------------------------- */
@@ -71,7 +59,7 @@ static void held_free(struct held *held)
 
 /* ---- hooks ----------------------------------------------------------------------------------- */
 
-static struct conn_requests *requests_of(struct conn *conn)
+struct conn_requests *requests_of(struct conn *conn)
 {
     struct conn_requests *t = conn->requests;
 
@@ -97,7 +85,7 @@ static void make_ready(struct conn_requests *t)
 
 void requests_look_again(struct conn *conn) { make_ready(conn->requests); }
 
-static void append_request(struct conn_requests *t, struct request *request)
+void requests_append(struct conn_requests *t, struct request *request)
 {
     request->owner = t;
     request->after = NULL;
@@ -123,7 +111,7 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
     }
     way = submit_queue_propose(loop->queue, call, key, &request);
     if (way == EXECUTE_TAKEN && request != NULL) {
-        append_request(t, request);
+        requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
     }
     if (way == EXECUTE_TAKEN && request != NULL && request->done) {
@@ -201,7 +189,11 @@ static void count_request(struct loop *loop, struct request *request)
 
 static void on_done(void *arg, struct request *request)
 {
-    if (request->command != NULL && !is_notice(request)) count_request(arg, request);
+    struct loop *loop = arg;
+
+    if (request->command != NULL && !is_notice(request)) count_request(loop, request);
+    if (request->command != NULL && !(request->command->flags & COMMAND_READ))
+        request->ticket = fence_ticket(store_fence(loop->server->store));
     if (request->owner != NULL) make_ready(request->owner);
     else request_free(request);
 }
@@ -235,7 +227,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
         return;
     }
     if (had_requests) {
-        append_request(t, said);
+        requests_append(t, said);
         return;
     }
     said->owner = t;
@@ -246,11 +238,29 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     make_ready(t);
 }
 
+bool requests_are_under_way(const struct conn *conn)
+{
+    return conn->requests != NULL && conn->requests->first != NULL;
+}
+
+void requests_follow(struct conn *conn, struct reply *pushes)
+{
+    if (!requests_are_under_way(conn)) {
+        reply_move_rest(&conn->loop->reply, pushes, 0);
+        return;
+    }
+    struct request *said = request_said(conn->loop->queue, pushes, false);
+
+    if (said != NULL) requests_append(conn->requests, said);
+    else conn_close(conn, "no memory to keep its replies in order");
+}
+
 /* keeps_waiting - this reply is not for the client, whose command blocks. */
 static bool keeps_waiting(struct conn *conn, struct request *request, struct reply *reply)
 {
     bool notice = is_notice(request);
 
+    if (request->command == NULL && request->queue == NULL) return false; /* requests_fence() */
     if (!notice && conn->blocked == NULL) return false;
     const struct reply said = request_peek_reply(request);
 
@@ -264,7 +274,7 @@ static bool keeps_waiting(struct conn *conn, struct request *request, struct rep
 /* answer - the replies that are next in order.  true: nothing is under way any more. */
 static bool answer(struct conn_requests *t, struct reply *reply)
 {
-    while (t->first != NULL && t->first->done) {
+    while (t->first != NULL && t->first->done && !stall_keeps_back(t, t->first)) {
         struct request *request = t->first;
 
         t->first = request->after;
@@ -374,9 +384,11 @@ static void settle_requests(struct conn_requests *t)
     struct loop *loop = conn->loop;
     bool close;
 
-    conn_begin_reply(conn);
+    if (!conn_begin_reply(conn)) return;
     if (answer(t, &loop->reply) && (conn->blocked == NULL || blocked_step(conn)))
         resume(t, &loop->reply);
+    requests_served(conn);
+    if (conn->closing == CONN_CLOSED) return;
     close = conn->session.close_after_reply && t->first == NULL;
     conn_send_reply(conn, close);
     requests_pause_if_full(conn);
@@ -400,7 +412,7 @@ void requests_turn(struct loop *loop)
         if (loop->ready == NULL) break;
         settle_ready(loop);
     }
-    if (loop->ready != NULL) waker_wake(&loop->queue_waker); /* the rest in the next turn */
+    if (loop->ready != NULL) uv_async_send(&loop->wake); /* the rest in the next turn */
     if (loop->paused != NULL) resume_paused(loop);
 }
 
@@ -434,7 +446,7 @@ struct request *requests_defer(const struct call *call)
     if (request == NULL) return NULL;
     request->done = false;
     request->silent = call->silent;
-    append_request(t, request);
+    requests_append(t, request);
     return request;
 }
 
@@ -462,6 +474,7 @@ static void leave_lists(struct conn_requests *t)
             *at = t->next_paused;
             break;
         }
+    stall_leave(t);
 }
 
 void requests_drop(struct conn *conn)
@@ -492,6 +505,8 @@ int requests_open(struct loop *loop, struct error *error)
 
     loop->executor.hooks.hold = on_hold;
     loop->executor.hooks.block = on_block;
+    loop->executor.hooks.attend = stall_attend;
+    loop->executor.hooks.nested = stall_nested;
     if (loop->server->replica == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 

@@ -24,6 +24,24 @@ static inline bool conn_has_requests(const struct conn *conn)
 }
 /* requests_after_serve - what was answered at once goes before the requests that came after it. */
 void requests_after_serve(struct conn *conn, bool had_requests);
+/* requests_served - after commands of the connection have run.  On a node without a log, the loop's
+ * reply is kept back while the store's fence holds what they changed (observer.h). */
+void requests_fence(struct conn *conn);
+static inline void requests_served(struct conn *conn)
+{
+    if (__builtin_expect(store_has_told || store_writer.client != 0, 0)) requests_fence(conn);
+}
+/* requests_follow - these pushes (moved) go behind the replies that are under way; if there are
+ * none, into the loop's reply.  Without memory the connection is closed. */
+bool requests_are_under_way(const struct conn *conn);
+void requests_follow(struct conn *conn, struct reply *pushes);
+/* requests_postpone - the command that runs now, outside MULTI, writes no reply and runs again
+ * after requests_wake() or a tick.  false: no memory. */
+bool requests_postpone(struct call *call);
+/* requests_wake - the fence has been cleared further, or a module lets commands through again.
+ * [any-thread]  requests_retry - the loop looks at the connections that wait for that. */
+void requests_wake(struct server *server);
+void requests_retry(struct loop *loop);
 /* requests_last_words - an error that ends the connection, after everything under way. */
 void requests_last_words(struct conn *conn, const char *error);
 /* requests_pause_if_full - stop reading from a client that has much under way, until it has

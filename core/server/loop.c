@@ -57,6 +57,7 @@ static void run_loop_posts(uv_async_t *wake)
         request = next;
     }
     blocked_run_woken(loop);
+    requests_retry(loop);
 }
 
 static void adopt(struct loop *loop, void *arg)
@@ -104,7 +105,9 @@ static void on_housekeeping(uv_timer_t *timer)
     struct loop *loop = timer->data;
     struct store *store = loop->server->store;
     uint32_t n_loops = METRIC_READ(loop->server->n_loops), n = store_n_partitions(store);
-    uint32_t budget_us = METRIC_READ(loop->server->expire_paused) ? 0 : pace_budget_us(&loop->pace);
+    bool paused = METRIC_READ(loop->server->expire_paused) ||
+                  clock_boot_ms() < METRIC_READ(loop->server->paused_until_ms);
+    uint32_t budget_us = paused ? 0 : pace_budget_us(&loop->pace);
     uint64_t start_ns = clock_monotonic_ns(), expired = 0;
     bool behind = false;
 
@@ -134,6 +137,7 @@ static void on_tick(uv_timer_t *timer)
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
+    requests_retry(loop);
     if (loop->index == 0) MODULES_TELL(tick, server, uv_timer_get_repeat(timer));
 }
 
@@ -147,6 +151,16 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
     (void)arg;
     MODULES_TELL(slow_command, call, ns);
+}
+
+void server_attend(struct server *server, enum attention reason, bool on)
+{
+    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
+        uint32_t *attention = &server->loops[i]->executor.attention;
+
+        if (on) __atomic_fetch_or(attention, reason, __ATOMIC_SEQ_CST);
+        else __atomic_fetch_and(attention, ~(uint32_t)reason, __ATOMIC_SEQ_CST);
+    }
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */

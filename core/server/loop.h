@@ -69,6 +69,8 @@ struct loop {
     struct submit_queue *queue; /* NULL: a node without a log; the rest is conn_requests.c's */
     struct waker queue_waker;
     struct conn_requests *ready, *paused;
+    struct conn_requests *stalled; /* wait for a module, or for the store's fence */
+    bool has_stalled;              /* atomic: requests_wake() wakes the thread */
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
     struct blocked *woken; /* conn_blocked.h; under post_lock too */

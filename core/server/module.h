@@ -52,6 +52,18 @@ struct module {
      * the loop's reply goes before their replies; it is reset, or closed. */
     void (*subscriber_served)(struct conn *conn);
     void (*subscriber_ended)(struct conn *conn);
+    /* Of a connection that has a tracker: something is about to be sent to it, and what is written
+     * to the loop's reply goes first; it is reset, or closed. */
+    void (*tracker_addressed)(struct conn *conn);
+    void (*tracker_ended)(struct conn *conn);
+    /* While server_attend() asks for them.  A command that has been checked, before anything else
+     * is done with it; false: it waits, and comes again after requests_wake() and at every tick.
+     * again: it has been let through before.  A command that EXEC or a script runs. */
+    bool (*command_arrived)(struct call *call, bool again);
+    void (*command_nested)(const struct call *call);
+    /* On a node without a log, after commands that were shown, or have changed what an observer was
+     * told of: what is written to the loop's reply goes behind their replies. */
+    void (*client_served)(struct conn *conn);
     int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
     /* An HTTP request on the clients' port: write JSON.  Returns what the sink refused with. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out,

@@ -68,10 +68,11 @@ struct server {
     uv_timer_t rss_guard;   /* process.h */
     char *password;         /* NULL: none; swapped under password_lock */
     pthread_mutex_t password_lock;
-    uint32_t expire_paused; /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
-    uint32_t stopping;      /* atomic: a shutdown is under way */
-    uint32_t stop_save;     /* atomic: it was asked to take a snapshot */
-    uint32_t serving;       /* atomic: clients may come; what /readyz says */
+    uint32_t expire_paused;   /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
+    uint64_t paused_until_ms; /* atomic: CLIENT PAUSE, by clock_boot_ms(); no key expires */
+    uint32_t stopping;        /* atomic: a shutdown is under way */
+    uint32_t stop_save;       /* atomic: it was asked to take a snapshot */
+    uint32_t serving;         /* atomic: clients may come; what /readyz says */
 };
 
 /* server_of - the node that runs a call.  Not for commands that a log may hold: what they do
@@ -89,6 +90,10 @@ uint64_t server_uptime_ms(const struct server *server);
 /* server_loaded - a module has its data, or (failure is not NULL) cannot get them.  Until the last
  * one has, commands that need data are answered -LOADING.  [control] */
 void server_loaded(struct server *server, const struct error *failure);
+/* server_attend - whether modules are shown every command (module.h), for this reason.  While there
+ * is none it costs a command one branch.  [any-thread] */
+enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4 };
+void server_attend(struct server *server, enum attention reason, bool on);
 /* server_stop - ask for an orderly shutdown; [any-thread], returns at once. */
 void server_stop(struct server *server, const char *why);
 /* server_password_set - NULL or "": none.  server_password_is - in constant time. */

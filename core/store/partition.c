@@ -28,11 +28,14 @@ void partition_quiet(struct partition *p, bool quiet)
     else p->touch_max = quiet ? 0 : LOOM_TOUCH_COUNT_MASK;
 }
 
-static void missed(struct partition *p, uint64_t hash, enum store_look look)
+static void missed(const struct store_key *key, enum store_look look)
 {
+    struct partition *p = key->partition;
+
     if (look != STORE_READ) return;
+    observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
-    if (LOOM_HAS(p->policy_ops, missed)) p->policy_ops->missed(p->policy, hash);
+    if (LOOM_HAS(p->policy_ops, missed)) p->policy_ops->missed(p->policy, key->key.hash);
 }
 
 loom_entry *partition_find(const struct store_key *key, enum store_look look)
@@ -42,12 +45,12 @@ loom_entry *partition_find(const struct store_key *key, enum store_look look)
 
     if (__builtin_expect(p->dry_run != NULL, 0)) return dry_run_found(key, e);
     if (e == NULL) {
-        missed(p, key->key.hash, look);
+        missed(key, look);
         return NULL;
     }
     if ((e->size_flags & LOOM_ENTRY_EXPIRES) && entry_expired(e, p->now_ms)) {
         if (!p->frozen) partition_remove_entry(p, e, LOOM_EXPIRED);
-        missed(p, key->key.hash, look);
+        missed(key, look);
         return NULL;
     }
     if (look == STORE_PEEK) return e;
@@ -88,7 +91,8 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     p->storage_ops->remove(p->storage, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
     p->policy_ops->removed(p->policy, e, hash, why);
-    watch_changed(p, e, hash, true);
+    if (why == LOOM_CLEARED) watch_tell(p, e, hash, true); /* observer_changed_all() */
+    else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
     count_items(p, e, -1);
     p->storage_ops->release(p->storage, e);
@@ -105,12 +109,29 @@ void partition_remove(const struct store_key *key, loom_entry *e)
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
 
+/* remove_lapsed - it has expired or is evicted: that is not the doing of the client at work. */
+static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
+{
+    uint32_t event_class = why == LOOM_EXPIRED ? EVENT_EXPIRED : EVENT_EVICTED;
+    uint64_t client = store_writer.client;
+
+    if (observer_wants(p, event_class)) {
+        const struct loom_key key = {
+            .at = loom_entry_key(e), .bytes = e->key_bytes, .db = loom_entry_db(e)};
+
+        observer_tell_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
+    }
+    store_writer.client = 0;
+    remove_hashed(p, e, hash, why);
+    store_writer.client = client;
+}
+
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 {
     bool given = (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == LOOM_ENTRY_CLAIMED;
 
     if (given && p->logged) partition_claim_over(p, e);
-    remove_hashed(p, e, hash, given ? LOOM_EVICTED : LOOM_DELETED);
+    remove_lapsed(p, e, hash, given ? LOOM_EVICTED : LOOM_DELETED);
     METRIC_ADD(p->stats.evictions, 1);
 }
 
@@ -119,7 +140,8 @@ void partition_remove_entry(struct partition *p, loom_entry *e, enum loom_remova
     uint64_t hash =
         hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
 
-    remove_hashed(p, e, hash, why);
+    if (why == LOOM_EXPIRED) remove_lapsed(p, e, hash, why);
+    else remove_hashed(p, e, hash, why);
     if (why == LOOM_EXPIRED) METRIC_ADD(p->stats.expired, 1);
     if (why == LOOM_DELETED) METRIC_ADD(p->stats.deletes, 1);
 }
@@ -242,6 +264,8 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
             if (put->kind == LOOM_TYPE_STRING) partition_touch(p, e); /* others have looked */
+        } else {
+            observer_event(key, EVENT_NEW, "new");
         }
         watch_changed(p, e, key->key.hash, false);
         if (ret != NULL) *ret = e;

@@ -121,6 +121,8 @@ struct partition {
     bool logged;  /* see logged.h */
     bool frozen;  /* this hold of the lock changes nothing: a reader's, in a logged store */
     bool borrows; /* for now every write does, as with store_put.borrow: a script that has begun */
+    bool tells_changes;      /* atomic: observer.h */
+    uint32_t events;         /* atomic: the classes that are asked for, likewise */
     struct dry_run *dry_run; /* not NULL: this hold of the lock only pretends to write */
     uint32_t digest_mark;    /* what an entry carries that no digest has to add */
     uint64_t *checksum; /* of changes, in the first of those that share it; NULL: none is kept */

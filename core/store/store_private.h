@@ -4,6 +4,7 @@
 
 #include "core/store/digest.h"
 #include "core/store/dry_run.h"
+#include "core/store/observer.h"
 #include "core/store/store.h"
 #include "core/store/versions.h"
 
@@ -38,6 +39,8 @@ struct store {
         uint64_t hashes[DRY_RUN_KEYS];
     } spared;
     struct store_checkpoint checkpoint;
+    struct observers observers;
+    struct fence fence __attribute__((aligned(64)));
     /* What is promised to no partition.  Below zero: partitions owe, see store_rebalance(). */
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
@@ -201,13 +204,20 @@ void waiters_wake(const struct watch *watch, const struct loom_type *holds);
 void waiters_wake_all(const struct watch *watch);
 
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
-/* watch_changed - e has been written, or is leaving: its watchers must know. */
-static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
+/* watch_tell - e has been written, or is leaving: its watchers must know. */
+static inline void watch_tell(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     if (p->watches != NULL) watch_bump(p, e, hash, leaving);
     if (p->versions != NULL && versions_any(p->versions))
         versions_forget(p->versions, slice_of(loom_entry_key(e), e->key_bytes),
                         store_db_logical(p->store, loom_entry_db(e)));
+}
+/* watch_changed - and so must the observer of changes. */
+static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
+{
+    watch_tell(p, e, hash, leaving);
+    if (__builtin_expect(METRIC_READ(p->tells_changes), 0))
+        observer_tell_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
 }
 void watch_bump_all(struct partition *p, int db); /* db < 0: every database */
 void watch_close(struct partition *p);

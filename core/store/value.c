@@ -225,6 +225,7 @@ static int edit_moving(const struct store_key *key, loom_entry *e, uint64_t byte
     }
     value_release(&view);
     if (rc == 0) rc = partition_install(key, e, &v, ROOM_EVICT, ret);
+    if (rc == 0 && e == NULL) observer_event(key, EVENT_NEW, "new");
     if (v.blob == NULL) mem_free(MEM_BUFFER, keep);
     loom_blob_drop(v.blob);
     return rc;
@@ -279,9 +280,12 @@ static int write_into_spare(const struct store_key *key, loom_entry *e, uint64_t
     value_release(&old);
     spare->bytes = v.bytes;
     if (e != NULL) v.expires_ms = loom_entry_expires_ms(e);
-    rc = partition_install(key, e, &v, ROOM_EVICT, &e);
-    if (rc == 0) watch_changed(p, e, key->key.hash, false);
-    return rc;
+    bool is_new = e == NULL;
+
+    if ((rc = partition_install(key, e, &v, ROOM_EVICT, &e)) != 0) return rc;
+    if (is_new) observer_event(key, EVENT_NEW, "new");
+    watch_changed(p, e, key->key.hash, false);
+    return 0;
 }
 
 int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,

@@ -119,6 +119,18 @@ enum loom_reply {
 };
 #define LOOM_KEEP_TTL UINT64_MAX
 
+/* Classes of keyspace events, with their letters in notify-keyspace-events. */
+enum loom_event {
+    LOOM_EVENT_GENERIC = 1,     /* g */
+    LOOM_EVENT_STRING = 2,      /* $ */
+    LOOM_EVENT_LIST = 4,        /* l */
+    LOOM_EVENT_SET = 8,         /* s */
+    LOOM_EVENT_HASH = 16,       /* h */
+    LOOM_EVENT_SORTED_SET = 32, /* z */
+    LOOM_EVENT_STREAM = 64,     /* t */
+    LOOM_EVENT_MODULE = 128     /* d: any other type */
+};
+
 /* What a running command may ask.  Keys are named by number; type NULL is a string. */
 struct loom_call_host {
     uint32_t struct_size;
@@ -168,6 +180,10 @@ struct loom_call_host {
     bool (*block)(struct loom_call *, const struct loom_wait *wait);
     /* The clock of now_ms less the system's: for a unix time in a reply.  It is a node's own. */
     int64_t (*clock_skew_ms)(struct loom_call *);
+    /* Tell subscribers of keyspace events what has been done to the key ("lpush"), after doing it.
+     * Nothing is told once the reply is an error.  The core tells "new" by itself, and "del" for a
+     * key that was removed: behind that key's next event, or when run() returns. */
+    void (*notify)(struct loom_call *, uint32_t key, enum loom_event event_class, const char *name);
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
@@ -198,5 +214,6 @@ struct loom_call_host {
 #define loom_scratch(c, bytes) ((c)->host->scratch(c, bytes))
 #define loom_block(c, wait) ((c)->host->block(c, wait))
 #define loom_clock_skew_ms(c) ((c)->host->clock_skew_ms(c))
+#define loom_notify(c, key, event_class, name) ((c)->host->notify(c, key, event_class, name))
 
 #endif

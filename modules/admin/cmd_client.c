@@ -110,7 +110,7 @@ static bool parse_switch(struct call *call, bool *ret)
         call_syntax_error(call);
         return false;
     }
-    *ret = on;
+    METRIC_SET(*ret, on);
     return true;
 }
 

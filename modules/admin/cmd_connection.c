@@ -43,6 +43,8 @@ static void run_reset(struct call *call)
     /* Before the lock: giving up WATCHes locks partitions. */
     transaction_free(session);
     if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
+    if (METRIC_READ(conn_of(session)->tracker) != NULL)
+        MODULES_TELL(tracker_ended, conn_of(session));
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);
     pthread_mutex_unlock(&loop->conns_lock);

@@ -76,6 +76,15 @@ int collection_commit(struct collection *c)
     return c->changed && c->key != NO_KEY ? collection_store(c, c->key, LOOM_KEEP_TTL) : 0;
 }
 
+int collection_commit_as(struct collection *c, enum loom_event event_class, const char *name)
+{
+    if (!c->changed || c->key == NO_KEY) return 0;
+    int rc = collection_store(c, c->key, LOOM_KEEP_TTL);
+
+    loom_notify(c->call, c->key, event_class, name);
+    return rc;
+}
+
 /* ---- reading -------------------------------------------------------------------------------- */
 
 /* Returns where the sequence's block begins.  One that is absent is opened as an empty block, and

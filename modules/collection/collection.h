@@ -63,6 +63,8 @@ void collection_view(struct collection *c, struct loom_call *call, const struct 
 /* collection_commit - after the last change of an opened one.  A key whose sequences are all empty
  * is removed.  Without a change it does nothing. */
 int collection_commit(struct collection *c);
+/* collection_commit_as - the same, and a change is told as this keyspace event. */
+int collection_commit_as(struct collection *c, enum loom_event event_class, const char *name);
 /* collection_store - a new one in the place of whatever the key holds; an empty one removes it.
  * expires_ms as for loom_write().  From now on it is like one that was opened by that key. */
 int collection_store(struct collection *c, uint32_t key, uint64_t expires_ms);

@@ -153,7 +153,7 @@ static void expire_fields(struct loom_call *call, enum option unit)
         else rc = field_set(&hash, &field, NULL, r.expires_ms);
         if (rc == 0) loom_reply_int(call, answer);
     }
-    hashes_commit(&hash, rc);
+    hashes_commit_as(&hash, rc, is_past(call, &r) ? "hexpired" : "hexpire");
 }
 
 static void run_hexpire(struct loom_call *call) { expire_fields(call, EX); }
@@ -174,7 +174,7 @@ static void run_hpersist(struct loom_call *call)
         else if (field.expires_ms == 0) loom_reply_int(call, NO_TIME);
         else if ((rc = field_set(&hash, &field, NULL, 0)) == 0) loom_reply_int(call, DONE);
     }
-    hashes_commit(&hash, rc);
+    hashes_commit_as(&hash, rc, "hpersist");
 }
 
 static void run_hgetex(struct loom_call *call)
@@ -188,7 +188,7 @@ static void run_hgetex(struct loom_call *call)
         hashes_open_to_write(&hash, call) != 0 || parse_time(call, &r) != 0)
         return;
     if (is_past(call, &r)) {
-        fields_take(&hash, r.first);
+        fields_take(&hash, r.first, "hexpired");
         return;
     }
     loom_reply_array(call, call->argc - r.first);
@@ -197,7 +197,7 @@ static void run_hgetex(struct loom_call *call)
         field_reply(call, &field);
         if (field.exists && r.options != 0) rc = field_set(&hash, &field, NULL, r.expires_ms);
     }
-    hashes_commit(&hash, rc);
+    hashes_commit_as(&hash, rc, r.options & PERSIST ? "hpersist" : "hexpire");
 }
 
 /* FNX and FXX. */
@@ -233,7 +233,10 @@ static void run_hsetex(struct loom_call *call)
         if (!is_past(call, &r)) rc = field_set(&hash, &field, &call->argv[i + 1], r.expires_ms);
         else if (field.exists) rc = field_remove(&hash, &field);
     }
-    if (hashes_commit(&hash, rc) == 0) loom_reply_int(call, 1);
+    if (hashes_commit_as(&hash, rc, is_past(call, &r) ? "hexpired" : "hset") != 0) return;
+    if ((r.options & WITH_TIME) && !is_past(call, &r))
+        loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
+    loom_reply_int(call, 1);
 }
 
 /* ---- telling --------------------------------------------------------------------------------- */

@@ -3,9 +3,10 @@
 
 #include "modules/hashes/hashes.h"
 
-static int set_and_commit(struct hash *hash, struct field *field, struct loom_span value)
+static int set_and_commit(struct hash *hash, struct field *field, struct loom_span value,
+                          const char *event)
 {
-    return hashes_commit(hash, field_set(hash, field, &value, LOOM_KEEP_TTL));
+    return hashes_commit_as(hash, field_set(hash, field, &value, LOOM_KEEP_TTL), event);
 }
 
 /* Returns how many fields are new, or LOOM_E_*. */
@@ -21,7 +22,7 @@ static int64_t set_pairs(struct loom_call *call)
         added += !field_find(&hash, call->argv[i], &field);
         rc = field_set(&hash, &field, &call->argv[i + 1], 0);
     }
-    rc = hashes_commit(&hash, rc);
+    rc = hashes_commit_as(&hash, rc, "hset");
     return rc != 0 ? rc : added;
 }
 
@@ -44,7 +45,7 @@ static void run_hsetnx(struct loom_call *call)
 
     if (hashes_open_to_write(&hash, call) != 0) return;
     if (field_find(&hash, call->argv[2], &field)) loom_reply_int(call, 0);
-    else if (set_and_commit(&hash, &field, call->argv[3]) == 0) loom_reply_int(call, 1);
+    else if (set_and_commit(&hash, &field, call->argv[3], "hset") == 0) loom_reply_int(call, 1);
 }
 
 static void run_hincrby(struct loom_call *call)
@@ -59,7 +60,7 @@ static void run_hincrby(struct loom_call *call)
         loom_reply_error(call, "ERR hash value is not an integer");
     else if (__builtin_add_overflow(value, by, &value))
         loom_reply_error(call, "ERR increment or decrement would overflow");
-    else if (set_and_commit(&hash, &field, span_from_int(digits, value)) == 0)
+    else if (set_and_commit(&hash, &field, span_from_int(digits, value), call->name) == 0)
         loom_reply_int(call, value);
 }
 
@@ -93,7 +94,8 @@ static void run_hincrbyfloat(struct loom_call *call)
     field_find(&hash, call->argv[2], &field);
     if (add_float(call, &field, &sum) != 0) return;
     struct loom_span text = span_from_long_double(digits, sum);
-    if (set_and_commit(&hash, &field, text) == 0) loom_reply_bulk(call, text.at, text.bytes);
+    if (set_and_commit(&hash, &field, text, call->name) == 0)
+        loom_reply_bulk(call, text.at, text.bytes);
 }
 
 static void run_hdel(struct loom_call *call)
@@ -108,7 +110,7 @@ static void run_hdel(struct loom_call *call)
         rc = field_remove(&hash, &field);
         removed++;
     }
-    if (hashes_commit(&hash, rc) == 0) loom_reply_int(call, removed);
+    if (hashes_commit_as(&hash, rc, "hdel") == 0) loom_reply_int(call, removed);
 }
 
 static int parse_fields(struct loom_call *call)
@@ -121,7 +123,7 @@ static int parse_fields(struct loom_call *call)
 }
 
 /* An error would take the values' place in the reply: so no field goes unless all can. */
-void fields_take(struct hash *hash, uint32_t first)
+void fields_take(struct hash *hash, uint32_t first, const char *event)
 {
     struct loom_call *call = hash->all.call;
     struct field field;
@@ -136,14 +138,15 @@ void fields_take(struct hash *hash, uint32_t first)
         field_reply(call, &field);
         if (field.exists) rc = field_remove(hash, &field);
     }
-    hashes_commit(hash, rc);
+    hashes_commit_as(hash, rc, event);
 }
 
 static void run_hgetdel(struct loom_call *call)
 {
     struct hash hash;
 
-    if (parse_fields(call) == 0 && hashes_open_to_write(&hash, call) == 0) fields_take(&hash, 4);
+    if (parse_fields(call) == 0 && hashes_open_to_write(&hash, call) == 0)
+        fields_take(&hash, 4, "hdel");
 }
 
 #define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}

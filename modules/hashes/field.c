@@ -214,7 +214,7 @@ int hashes_open_to_write(struct hash *hash, struct loom_call *call)
         field.expires_ms = first.element.order;
         rc = remove_timed(&hash->all, &field, false);
     }
-    return rc != 0 ? rc : collection_commit(&hash->all);
+    return rc != 0 ? rc : collection_commit_as(&hash->all, LOOM_EVENT_HASH, "hexpired");
 }
 
 int hashes_commit(struct hash *hash, int rc)
@@ -232,4 +232,11 @@ int hashes_commit(struct hash *hash, int rc)
     if (ends_ms != 0 && ends_ms <= all->call->now_ms) loom_remove(all->call, 0);
     else if (!collection_is_packed(all)) own_rc = loom_end_at(all->call, 0, ends_ms);
     return rc != 0 ? rc : own_rc;
+}
+
+int hashes_commit_as(struct hash *hash, int rc, const char *event)
+{
+    rc = hashes_commit(hash, rc);
+    if (rc == 0 && hash->changed) loom_notify(hash->all.call, 0, LOOM_EVENT_HASH, event);
+    return rc;
 }

@@ -33,6 +33,8 @@ int hashes_open_to_write(struct hash *hash, struct loom_call *call);
 /* hashes_commit - ends every write, also one that has failed with rc: the key ends when its last
  * field does.  Returns rc, or its own failure. */
 int hashes_commit(struct hash *hash, int rc);
+/* hashes_commit_as - the same, and a change is told as this keyspace event. */
+int hashes_commit_as(struct hash *hash, int rc, const char *event);
 /* hashes_expired - how many stored fields are: the first so many of HASH_QUEUE.  O(log n). */
 uint64_t hashes_expired(struct hash *hash);
 /* hashes_count - of the others. */
@@ -63,7 +65,7 @@ int field_prepare_removal(struct hash *hash, struct field *field);
 void field_reply(struct loom_call *call, const struct field *field);
 
 /* fields_take - reply the values of the fields from this argument on, remove them, and commit. */
-void fields_take(struct hash *hash, uint32_t first);
+void fields_take(struct hash *hash, uint32_t first, const char *event);
 #define FIELDS_MISCOUNTED                                                                          \
     "ERR numfields should be greater than 0 and match the provided number of fields"
 

@@ -36,8 +36,9 @@ static void run_pfadd(struct loom_call *call)
     }
     bool changed = sketch.bytes > 0 || old.at == sketch_empty.at;
     struct loom_span bytes = sketch.bytes > 0 ? (struct loom_span){sketch.at, sketch.bytes} : old;
-    if (!changed || loom_write(call, 0, NULL, bytes, LOOM_KEEP_TTL) == 0)
-        loom_reply_int(call, changed);
+    if (changed && loom_write(call, 0, NULL, bytes, LOOM_KEEP_TTL) != 0) return;
+    if (changed) loom_notify(call, 0, LOOM_EVENT_STRING, "pfadd");
+    loom_reply_int(call, changed);
 }
 
 /* Of all the command's keys. */
@@ -80,7 +81,9 @@ static void run_pfmerge(struct loom_call *call)
     if (merge_keys(call, registers, &dense) != 0) return;
     sketch_write(registers, !dense, &sketch);
     struct loom_span bytes = {sketch.at, sketch.bytes};
-    if (loom_write(call, 0, NULL, bytes, LOOM_KEEP_TTL) == 0) loom_reply_ok(call);
+    if (loom_write(call, 0, NULL, bytes, LOOM_KEEP_TTL) != 0) return;
+    loom_notify(call, 0, LOOM_EVENT_STRING, "pfadd");
+    loom_reply_ok(call);
 }
 
 /* clang-format off */

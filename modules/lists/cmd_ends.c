@@ -5,6 +5,8 @@
 
 enum end { LEFT, RIGHT };
 
+static const char *const pushed[] = {"lpush", "rpush"}, *const popped[] = {"lpop", "rpop"};
+
 static int parse_end(struct loom_call *call, uint32_t arg, enum end *ret)
 {
     *ret = span_is(call->argv[arg], "left") ? LEFT : RIGHT;
@@ -23,7 +25,7 @@ static int remove_end(struct collection *list, enum end end, uint64_t n)
 
     seek_end(list, end, n, &at);
     int rc = cursor_remove(&at, n);
-    return rc != 0 ? rc : collection_commit(list);
+    return rc != 0 ? rc : collection_commit_as(list, LOOM_EVENT_LIST, popped[end]);
 }
 
 /* ---- push ----------------------------------------------------------------------------------- */
@@ -47,7 +49,8 @@ static void push(struct loom_call *call, enum end end, bool create)
         if (in_place) remove_end(&list, end, i - 2); /* the client will send them all again */
         return;
     }
-    if (collection_commit(&list) == 0) loom_reply_int(call, (int64_t)length + call->argc - 2);
+    if (collection_commit_as(&list, LOOM_EVENT_LIST, pushed[end]) == 0)
+        loom_reply_int(call, (int64_t)length + call->argc - 2);
 }
 
 static void run_lpush(struct loom_call *call) { push(call, LEFT, true); }
@@ -63,7 +66,7 @@ static void pop_one(struct collection *list, enum end end)
 
     seek_end(list, end, 1, &at);
     list_reply_element(list->call, &at);
-    if (cursor_remove(&at, 1) == 0) collection_commit(list);
+    if (cursor_remove(&at, 1) == 0) collection_commit_as(list, LOOM_EVENT_LIST, popped[end]);
 }
 
 static void pop_array(struct collection *list, enum end end, uint64_t n)
@@ -187,7 +190,9 @@ static void rotate(struct collection *list, struct cursor *at, enum end from, en
     if (copy == NULL || cursor_prepare_removal(at) != 0) return;
     struct element element = {.value = {memcpy(copy, at->element.value.at, bytes), bytes}};
     seek_end(list, to, 0, at);
-    if (cursor_insert(at, &element) == 0) remove_end(list, from, 1);
+    if (cursor_insert(at, &element) != 0) return;
+    loom_notify(list->call, 1, LOOM_EVENT_LIST, pushed[to]);
+    remove_end(list, from, 1);
 }
 
 /* The element is in the destination before it leaves the source: no failure loses it. */
@@ -210,8 +215,11 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
     }
     if (list_open(&destination, call, 1) != 0) return;
     seek_end(&destination, to, 0, &place);
-    if (cursor_insert(&place, &at.element) != 0 || collection_commit(&destination) != 0) return;
-    if (cursor_remove(&at, 1) != 0 || collection_commit(&source) != 0)
+    if (cursor_insert(&place, &at.element) != 0 ||
+        collection_commit_as(&destination, LOOM_EVENT_LIST, pushed[to]) != 0)
+        return;
+    if (cursor_remove(&at, 1) != 0 ||
+        collection_commit_as(&source, LOOM_EVENT_LIST, popped[from]) != 0)
         remove_end(&destination, to, 1);
 }
 

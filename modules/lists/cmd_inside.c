@@ -71,7 +71,8 @@ static void run_lset(struct loom_call *call)
     }
     if (argument_int(call, 2, &index) != 0) return;
     if (!seek_index(&list, index, &at)) loom_reply_error(call, "ERR index out of range");
-    else if (cursor_set_value(&at, call->argv[3]) == 0 && collection_commit(&list) == 0)
+    else if (cursor_set_value(&at, call->argv[3]) == 0 &&
+             collection_commit_as(&list, LOOM_EVENT_LIST, "lset") == 0)
         loom_reply_ok(call);
 }
 
@@ -94,7 +95,7 @@ static void run_linsert(struct loom_call *call)
     }
     if (after) cursor_next(&at);
     if (cursor_insert(&at, &(struct element){.value = call->argv[4]}) == 0 &&
-        collection_commit(&list) == 0)
+        collection_commit_as(&list, LOOM_EVENT_LIST, "linsert") == 0)
         loom_reply_int(call, (int64_t)list_length(&list));
 }
 
@@ -128,7 +129,12 @@ static void run_ltrim(struct loom_call *call)
     uint64_t first;
     int64_t n = open_range(&list, call, &first);
 
-    if (n >= 0 && keep_range(&list, first, (uint64_t)n) == 0) loom_reply_ok(call);
+    if (n < 0) return;
+    bool exists = list_length(&list) > 0;
+
+    if (keep_range(&list, first, (uint64_t)n) != 0) return;
+    if (exists) loom_notify(call, 0, LOOM_EVENT_LIST, "ltrim");
+    loom_reply_ok(call);
 }
 
 static void run_lrem(struct loom_call *call)
@@ -149,7 +155,7 @@ static void run_lrem(struct loom_call *call)
         removed += found;
         if (!found || backwards) advance(&at, backwards);
     }
-    if (collection_commit(&list) == 0) loom_reply_int(call, removed);
+    if (collection_commit_as(&list, LOOM_EVENT_LIST, "lrem") == 0) loom_reply_int(call, removed);
 }
 
 struct lpos {

@@ -15,8 +15,8 @@
 
 #include <sys/queue.h>
 
+#include "core/base/index.h"
 #include "core/server/conn.h"
-#include "modules/pubsub/index.h"
 
 #define BROKER_NAME_MAX 65535u
 #define BROKER_PREFIX_MAX 128u

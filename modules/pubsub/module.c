@@ -2,26 +2,48 @@
 #include "core/server/module.h"
 
 #include "core/replica/cluster.h"
+#include "modules/pubsub/keyspace.h"
 #include "modules/pubsub/outbox.h"
 #include "modules/pubsub/pubsub.h"
 
 extern const struct module pubsub_module;
 
+struct pubsub {
+    struct broker broker;
+    struct keyspace keyspace;
+};
+
 struct broker *broker_of(const struct server *server)
 {
-    return module_state(server, &pubsub_module);
+    return &((struct pubsub *)module_state(server, &pubsub_module))->broker;
+}
+
+struct keyspace *keyspace_of(const struct server *server)
+{
+    return &((struct pubsub *)module_state(server, &pubsub_module))->keyspace;
 }
 
 struct pubsub_config {
-    uint64_t buffer_max_bytes; /* live */
+    uint64_t buffer_max_bytes;   /* live */
+    const char *keyspace_events; /* live */
 };
+
+static const struct pubsub_config *pubsub_config(const struct server *server)
+{
+    return config_values(server->config, pubsub_module.options);
+}
+
+static int pubsub_apply_events(struct server *server, struct error *error)
+{
+    (void)error;
+    keyspace_apply(server, pubsub_config(server)->keyspace_events);
+    return 0;
+}
 
 static int pubsub_apply_limit(struct server *server, struct error *error)
 {
-    const struct pubsub_config *own = config_values(server->config, pubsub_module.options);
-
     (void)error;
-    METRIC_SET(broker_of(server)->buffer_max_bytes, own->buffer_max_bytes);
+    METRIC_SET(broker_of(server)->buffer_max_bytes, pubsub_config(server)->buffer_max_bytes);
     return 0;
 }
 
@@ -32,6 +54,11 @@ static const struct config_row pubsub_settings[] = {
         64 * KIB_BYTES, TIB_BYTES,
         "Bytes of messages waiting for one subscriber that reads too slowly; beyond, it is closed.",
         .apply = pubsub_apply_limit),
+    CONFIG_ROW("server", "keyspace_events", STR, keyspace_events, "", 0, 0,
+        "Which changes of keys are published, in Redis' letters. CONFIG SET counts for all nodes.",
+        .verify = keyspace_verify, .accepts = "letters out of " KEYSPACE_LETTERS,
+        .apply = pubsub_apply_events,
+        .redis = "notify-keyspace-events", .get = keyspace_get, .set = keyspace_set),
     {0},
 };
 /* clang-format on */
@@ -43,7 +70,14 @@ static int pubsub_attach(struct server *server, struct error *error)
     random_entropy(&b->seed, sizeof b->seed);
     if (server->cluster != NULL)
         cluster_listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
+    keyspace_attach(server, pubsub_config(server)->keyspace_events);
     return pubsub_apply_limit(server, error);
+}
+
+static void pubsub_tick(struct server *server, uint64_t every_ms)
+{
+    outbox_tick(server, every_ms);
+    keyspace_tick(server);
 }
 
 static void pubsub_client_facts(struct facts *f)
@@ -73,15 +107,15 @@ static void pubsub_stats_facts(struct facts *f)
 
 const struct module pubsub_module = {
     .name = "pubsub",
-    .state_bytes = sizeof(struct broker),
+    .state_bytes = sizeof(struct pubsub),
     .options =
         &(const struct config_table){pubsub_settings, .values_bytes = sizeof(struct pubsub_config)},
     .commands = (const struct command *const[]){command_rows_subscribe, command_rows_publish, NULL},
     .facts = (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = pubsub_client_facts},
                                           {.section = FACTS_STATS, .state = pubsub_stats_facts},
                                           {0}},
-    .start = {[MODULE_ATTACH] = pubsub_attach},
-    .tick = outbox_tick,
+    .start = {[MODULE_ATTACH] = pubsub_attach, [MODULE_SERVE] = keyspace_serve},
+    .tick = pubsub_tick,
     .subscriber_served = subscriber_flush,
     .subscriber_ended = subscriber_end,
 };

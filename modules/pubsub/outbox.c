@@ -49,8 +49,7 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
 
     if (pushes.failed != REPLY_WELL) {
         outbox_cut_off(b, conn);
-    } else if (conn->closing == CONN_OPEN) {
-        conn_begin_reply(conn);
+    } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
         reply_move_rest(&conn->loop->reply, &pushes, 0);
         conn_send_reply(conn, false);
     }

@@ -107,8 +107,9 @@ static void store_result(struct loom_call *call, enum operation operation)
     struct algebra a = {.call = call, .result = &result};
 
     collection_new(&result, call, &set_type);
-    if (compute(&a, 1, operation) == 0 && collection_store(&result, 0, 0) == 0)
-        loom_reply_int(call, (int64_t)set_size(&result));
+    if (compute(&a, 1, operation) != 0 || collection_store(&result, 0, 0) != 0) return;
+    if (set_size(&result) > 0) loom_notify(call, 0, LOOM_EVENT_SET, call->name);
+    loom_reply_int(call, (int64_t)set_size(&result));
 }
 
 static void run_sinterstore(struct loom_call *call) { store_result(call, INTERSECTION); }

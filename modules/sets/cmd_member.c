@@ -14,7 +14,7 @@ static void run_sadd(struct loom_call *call)
         if (rc < 0) return;
         added += rc;
     }
-    if (collection_commit(&set) == 0) loom_reply_int(call, added);
+    if (collection_commit_as(&set, LOOM_EVENT_SET, "sadd") == 0) loom_reply_int(call, added);
 }
 
 static void run_srem(struct loom_call *call)
@@ -29,7 +29,7 @@ static void run_srem(struct loom_call *call)
         if (cursor_remove(&at, 1) != 0) return;
         removed++;
     }
-    if (collection_commit(&set) == 0) loom_reply_int(call, removed);
+    if (collection_commit_as(&set, LOOM_EVENT_SET, "srem") == 0) loom_reply_int(call, removed);
 }
 
 /* The member is in the destination before it leaves the source: no failure loses it. */
@@ -49,7 +49,10 @@ static void run_smove(struct loom_call *call)
     if (!found || span_equal(call->argv[1], call->argv[2])) return;
     int added = set_add(&destination, member);
     if (added < 0 || collection_commit(&destination) != 0) return;
-    if (cursor_remove(&at, 1) == 0 && collection_commit(&source) == 0) return;
+    if (cursor_remove(&at, 1) == 0 && collection_commit_as(&source, LOOM_EVENT_SET, "srem") == 0) {
+        if (added) loom_notify(call, 1, LOOM_EVENT_SET, "sadd");
+        return;
+    }
     if (added && set_find(&destination, member, &at) && cursor_remove(&at, 1) == 0)
         collection_commit(&destination);
 }
@@ -158,7 +161,7 @@ static void pop_some(struct collection *set, uint64_t n)
     }
     while (n-- > 0)
         if (member_seek(set, ranks[n], &member) && cursor_remove(&member.at, 1) != 0) return;
-    collection_commit(set);
+    collection_commit_as(set, LOOM_EVENT_SET, "spop");
 }
 
 static void run_spop(struct loom_call *call)
@@ -169,14 +172,15 @@ static void run_spop(struct loom_call *call)
 
     if (open_counted(&set, call, 0, "value is out of range, must be positive", &count) != 0) return;
     if (call->argc == 2) {
-        if (reply_any(&set, &member) && cursor_remove(&member.at, 1) == 0) collection_commit(&set);
+        if (reply_any(&set, &member) && cursor_remove(&member.at, 1) == 0)
+            collection_commit_as(&set, LOOM_EVENT_SET, "spop");
     } else if (count == 0) {
         loom_reply_set(call, 0);
     } else if ((uint64_t)count < set_size(&set)) {
         pop_some(&set, (uint64_t)count);
     } else {
         set_reply(&set, false);
-        loom_remove(call, 0);
+        if (loom_remove(call, 0)) loom_notify(call, 0, LOOM_EVENT_SET, "spop");
     }
 }
 

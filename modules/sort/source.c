@@ -67,7 +67,7 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     call.keys = key;
     call.n_keys = 1;
     call.reply = to;
-    call.locked = call.detached = true;
+    call.locked = call.detached = call.unannounced = true;
     reply_begin(to, 2, 0);
     execute_locked(call.executor, &call);
     if (to->failed != REPLY_WELL || call.executor->n_nomem != n_nomem) return source_fail(s, NULL);
@@ -192,6 +192,8 @@ bool source_restore(struct source *s, struct slice key, struct slice payload)
     struct store_key made;
 
     if (!source_key(s, key, &made)) return false;
-    return payload.bytes > 0 ? source_run(s, &made, 5, restore, &s->said)
-                             : source_run(s, &made, 2, del, &s->said);
+    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->said);
+    if (!source_run(s, &made, 5, restore, &s->said)) return false;
+    observer_event(&made, LOOM_EVENT_LIST, "sortstore");
+    return true;
 }

@@ -233,7 +233,7 @@ static void combine(struct loom_call *call, enum operation operation, enum outpu
     }
     qsort(c.members, c.n_members, sizeof *c.members, compare_members);
     if (output == OUTPUT_STORE) {
-        sorted_set_store(call, 0, c.members, c.n_members);
+        sorted_set_store(call, 0, c.members, c.n_members, call->name);
         return;
     }
     enum member_form form = member_form_of(call, c.with_scores);

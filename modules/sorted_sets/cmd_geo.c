@@ -73,7 +73,7 @@ static void run_geoadd(struct loom_call *call)
         if (outcome < 0) return;
         counted += outcome == PUT_ADDED || (count_changes && outcome == PUT_UPDATED);
     }
-    if (!collection_commit(&set)) loom_reply_int(call, counted);
+    if (!collection_commit_as(&set, LOOM_EVENT_SORTED_SET, "zadd")) loom_reply_int(call, counted);
 }
 
 static void reply_places(struct loom_call *call, bool as_text)

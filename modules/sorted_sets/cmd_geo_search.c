@@ -238,7 +238,8 @@ static void store_hits(const struct search *s)
         if (s->stores_distance) members[i].score = s->hits[i].distance;
     }
     uint32_t key = s->form & FORM_STORE_FIRST ? 0 : s->stores_distance ? s->call->n_keys - 1 : 1;
-    sorted_set_store(s->call, key, members, s->n_hits);
+    sorted_set_store(s->call, key, members, s->n_hits,
+                     s->form & FORM_STORE_FIRST ? "geosearchstore" : "georadiusstore");
 }
 
 static void search(struct loom_call *call, unsigned form)

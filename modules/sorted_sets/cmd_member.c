@@ -53,7 +53,8 @@ static void add_members(struct loom_call *call, unsigned options)
         if ((outcome = sorted_set_put(&set, &member, options)) < 0) return;
         counted += outcome == PUT_ADDED || (count_changes && outcome == PUT_UPDATED);
     }
-    if (collection_commit(&set)) return;
+    if (collection_commit_as(&set, LOOM_EVENT_SORTED_SET, options & PUT_INCR ? "zincr" : "zadd"))
+        return;
     if (!(options & PUT_INCR)) loom_reply_int(call, counted);
     else if (outcome == PUT_REFUSED) loom_reply_null(call);
     else score_reply(call, member.score);
@@ -72,7 +73,7 @@ static void run_zrem(struct loom_call *call)
         if (rc < 0) return;
         removed += rc;
     }
-    if (!collection_commit(&set)) loom_reply_int(call, removed);
+    if (!collection_commit_as(&set, LOOM_EVENT_SORTED_SET, "zrem")) loom_reply_int(call, removed);
 }
 
 /* ---- ZCARD, ZSCORE, ZRANK ------------------------------------------------------------------- */

@@ -10,7 +10,7 @@ static void pop_members(struct collection *set, uint32_t key, bool highest, uint
     uint64_t count = sorted_set_count(set), n = most < count ? most : count;
     uint64_t first = highest ? count - n : 0;
     sorted_set_reply(set, first, n, highest, form);
-    sorted_set_cut(set, key, first, n);
+    sorted_set_cut(set, key, first, n, highest ? "zpopmax" : "zpopmin");
 }
 
 static void pop_from_key(struct loom_call *call, bool highest)
@@ -55,7 +55,7 @@ static void pop_one_or_wait(struct loom_call *call, bool highest)
     loom_reply_array(call, 3);
     loom_reply_bulk(call, call->argv[1 + key].at, call->argv[1 + key].bytes);
     member_reply(call, member_at(&at), MEMBER_SCORED);
-    sorted_set_cut(&set, key, rank, 1);
+    sorted_set_cut(&set, key, rank, 1, highest ? "zpopmax" : "zpopmin");
 }
 
 /* numkeys key [key ...] MIN|MAX [COUNT count], from arg on. */

@@ -150,7 +150,7 @@ static void run_zrangestore(struct loom_call *call)
     if (!members) return;
     collection_seek(&set, SORTED_SET_BY_SCORE, first, &at);
     for (uint64_t i = 0; i < n; i++, cursor_next(&at)) members[i] = member_at(&at);
-    sorted_set_store(call, 0, members, n);
+    sorted_set_store(call, 0, members, n, call->name);
 }
 
 static void count_range(struct loom_call *call, enum range_kind kind, bool removes)
@@ -160,7 +160,8 @@ static void count_range(struct loom_call *call, enum range_kind kind, bool remov
     uint64_t first;
     if (parse_bounds(call, 2, &range) || sorted_set_open(&set, call, 0)) return;
     uint64_t n = resolve_range(&set, &range, &first);
-    if (!removes || !sorted_set_cut(&set, 0, first, n)) loom_reply_int(call, (int64_t)n);
+    if (!removes || !sorted_set_cut(&set, 0, first, n, call->name))
+        loom_reply_int(call, (int64_t)n);
 }
 
 /* clang-format off */

@@ -317,13 +317,15 @@ int sorted_set_remove(struct collection *set, struct loom_span name)
     return rc;
 }
 
-int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n)
+int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n,
+                   const char *event)
 {
     struct cursor at, named;
     int rc = 0;
     if (!n) return 0;
     if (n == sorted_set_count(set)) {
         loom_remove(set->call, key);
+        loom_notify(set->call, key, LOOM_EVENT_SORTED_SET, event);
         return 0;
     }
     /* All or none, as a pop must not lose members: first comes what can fail. */
@@ -338,10 +340,11 @@ int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_
     }
     collection_seek(set, SORTED_SET_BY_SCORE, first, &at);
     if (!rc) rc = cursor_remove(&at, n);
-    return rc ? rc : collection_commit(set);
+    return rc ? rc : collection_commit_as(set, LOOM_EVENT_SORTED_SET, event);
 }
 
-void sorted_set_store(struct loom_call *call, uint32_t key, const struct member *members, size_t n)
+void sorted_set_store(struct loom_call *call, uint32_t key, const struct member *members, size_t n,
+                      const char *event)
 {
     struct collection set;
     collection_new(&set, call, &sorted_sets_type);
@@ -349,7 +352,9 @@ void sorted_set_store(struct loom_call *call, uint32_t key, const struct member 
         struct member member = members[i];
         if (sorted_set_put(&set, &member, PUT_NX) < 0) return;
     }
-    if (!collection_store(&set, key, 0)) loom_reply_int(call, (int64_t)n);
+    if (collection_store(&set, key, 0)) return;
+    if (n) loom_notify(call, key, LOOM_EVENT_SORTED_SET, event);
+    loom_reply_int(call, (int64_t)n);
 }
 
 /* ---- answering ------------------------------------------------------------------------------ */

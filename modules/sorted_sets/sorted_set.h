@@ -56,11 +56,14 @@ uint64_t sorted_set_below_name(struct collection *set, struct loom_span name, bo
 int sorted_set_put(struct collection *set, struct member *member, unsigned options);
 /* sorted_set_remove - 1, 0 if it was no member, or an error. */
 int sorted_set_remove(struct collection *set, struct loom_span name);
-/* sorted_set_cut - remove n members from a rank on, from the set that this key holds; commits. */
-int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n);
+/* sorted_set_cut - remove n members from a rank on, from the set that this key holds; commits,
+ * and tells the event. */
+int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n,
+                   const char *event);
 /* sorted_set_store - these members, which may lie in the key's old value, in its place; answers
- * how many they are. */
-void sorted_set_store(struct loom_call *call, uint32_t key, const struct member *members, size_t n);
+ * how many they are, and tells the event if there are any. */
+void sorted_set_store(struct loom_call *call, uint32_t key, const struct member *members, size_t n,
+                      const char *event);
 
 /* How members are answered.  PAIRED: each in an array with its score. */
 enum member_form { MEMBER_BARE, MEMBER_SCORED, MEMBER_PAIRED };

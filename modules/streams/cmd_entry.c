@@ -115,8 +115,11 @@ static void run_xadd(struct loom_call *call)
         return;
     }
     struct words words = {call->argv + a.id_at + 1, call->argc - a.id_at - 1};
-    if (choose_id(&s, &a) || stream_append(&s, a.id, words) || stream_trim(&s, &a.trim) < 0) return;
-    if (!collection_commit(&s.data)) stream_id_reply(call, a.id);
+    if (choose_id(&s, &a) || stream_append(&s, a.id, words)) return;
+    int64_t n_trimmed = stream_trim(&s, &a.trim);
+    if (n_trimmed < 0 || collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xadd")) return;
+    if (n_trimmed) loom_notify(call, 0, LOOM_EVENT_STREAM, "xtrim");
+    stream_id_reply(call, a.id);
 }
 
 static void run_xtrim(struct loom_call *call)
@@ -125,7 +128,9 @@ static void run_xtrim(struct loom_call *call)
     struct stream s;
     if (parse_addition(call, false, &a) || stream_open(&s, call, 0)) return;
     int64_t removed = stream_trim(&s, &a.trim);
-    if (removed >= 0 && !collection_commit(&s.data)) loom_reply_int(call, removed);
+    if (removed < 0 || collection_commit(&s.data)) return;
+    if (removed) loom_notify(call, 0, LOOM_EVENT_STREAM, "xtrim");
+    loom_reply_int(call, removed);
 }
 
 /* ---- XDEL, XSETID --------------------------------------------------------------------------- */
@@ -143,7 +148,7 @@ static void run_xdel(struct loom_call *call)
         if (rc || (rc = stream_delete(&s, id)) < 0) return;
         removed += rc;
     }
-    if (!collection_commit(&s.data)) loom_reply_int(call, removed);
+    if (!collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xdel")) loom_reply_int(call, removed);
 }
 
 static int parse_setid(struct loom_call *call, struct stream_id *ret_last, int64_t *ret_added,
@@ -188,7 +193,8 @@ static void run_xsetid(struct loom_call *call)
     s.header.last = last;
     if (added >= 0) s.header.added = (uint64_t)added;
     if (!stream_id_is_zero(max_deleted)) s.header.max_deleted = max_deleted;
-    if (!stream_save(&s) && !collection_commit(&s.data)) loom_reply_ok(call);
+    if (!stream_save(&s) && !collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xsetid"))
+        loom_reply_ok(call);
 }
 
 /* ---- XLEN, XRANGE --------------------------------------------------------------------------- */

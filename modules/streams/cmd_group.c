@@ -47,7 +47,9 @@ static void run_create(struct loom_call *call)
     if (!span_is(call->argv[4], "$") && stream_id_argument(call, 4, &group.state.last)) return;
     if (stream_group_find(&s, group.name, &other))
         loom_reply_error(call, "BUSYGROUP Consumer Group name already exists");
-    else if (!stream_group_create(&s, &group) && !collection_commit(&s.data)) loom_reply_ok(call);
+    else if (!stream_group_create(&s, &group) &&
+             !collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xgroup-create"))
+        loom_reply_ok(call);
 }
 
 static void run_setid(struct loom_call *call)
@@ -66,7 +68,9 @@ static void run_setid(struct loom_call *call)
     group.state.last = s.header.last;
     if (!span_is(call->argv[4], "$") && stream_id_argument_loose(call, 4, 0, &group.state.last))
         return;
-    if (!stream_group_save(&s, &group) && !collection_commit(&s.data)) loom_reply_ok(call);
+    if (!stream_group_save(&s, &group) &&
+        !collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xgroup-setid"))
+        loom_reply_ok(call);
 }
 
 static void run_destroy(struct loom_call *call)
@@ -75,7 +79,8 @@ static void run_destroy(struct loom_call *call)
     struct group group;
     if (open_existing(&s, call)) return;
     if (!stream_group_find(&s, call->argv[3], &group)) loom_reply_int(call, 0);
-    else if (!stream_group_destroy(&s, &group) && !collection_commit(&s.data))
+    else if (!stream_group_destroy(&s, &group) &&
+             !collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xgroup-destroy"))
         loom_reply_int(call, 1);
 }
 
@@ -85,7 +90,7 @@ static void run_createconsumer(struct loom_call *call)
     struct group group;
     struct consumer consumer;
     if (open_existing(&s, call) || stream_group_of_subcommand(&s, &group)) return;
-    int created = consumer_obtain(&s, &group, call->argv[4], &consumer);
+    int created = consumer_enter(&s, 0, &group, call->argv[4], &consumer);
     if (created >= 0 && !collection_commit(&s.data)) loom_reply_int(call, created);
 }
 
@@ -98,7 +103,9 @@ static void run_delconsumer(struct loom_call *call)
     if (open_existing(&s, call) || stream_group_of_subcommand(&s, &group)) return;
     if (consumer_find(&s, &group, call->argv[4], &consumer)) {
         n_pending = stream_list_count(&s, STREAM_PENDING, consumer.state.list);
-        if (consumer_destroy(&s, &group, &consumer) || collection_commit(&s.data)) return;
+        if (consumer_destroy(&s, &group, &consumer) ||
+            collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xgroup-delconsumer"))
+            return;
     }
     loom_reply_int(call, (int64_t)n_pending);
 }

@@ -214,7 +214,7 @@ static void run_xclaim(struct loom_call *call)
         c.group.state.last = c.last;
         if (stream_group_save(&s, &c.group)) return;
     }
-    if (consumer_obtain(&s, &c.group, call->argv[3], &c.consumer) < 0) return;
+    if (consumer_enter(&s, 0, &c.group, call->argv[3], &c.consumer) < 0) return;
     size_t place = loom_reply_later(call);
     for (uint32_t arg = 5; arg < options_at && stream_id_parse(call->argv[arg], 0, &id); arg++) {
         int outcome = claim_entry(&s, &c, id);
@@ -257,7 +257,7 @@ static void run_xautoclaim(struct loom_call *call)
     uint64_t room = stream_list_count(&s, STREAM_PENDING, list), n_taken = 0, n_deleted = 0;
     if (room > (uint64_t)most) room = (uint64_t)most;
     struct stream_id *ids = loom_scratch(call, (room + 1) * sizeof *ids);
-    if (!ids || consumer_obtain(&s, &c.group, call->argv[3], &c.consumer) < 0) return;
+    if (!ids || consumer_enter(&s, 0, &c.group, call->argv[3], &c.consumer) < 0) return;
     bool more = pending_next(&s, list, &id, &at);
     for (; more && attempts && n_taken + n_deleted < room; attempts--) {
         int outcome = claim_entry(&s, &c, id);

@@ -207,7 +207,7 @@ static int serve_consumer(struct reading *r, struct stream *s, uint32_t key, str
     int64_t now_ms = (int64_t)r->call->now_ms;
     bool is_new = !stream_id_compare(r->after[key], ID_MAX);
     struct consumer consumer;
-    int rc = consumer_obtain(s, group, r->consumer, &consumer);
+    int rc = consumer_enter(s, key, group, r->consumer, &consumer);
     if (rc < 0) return rc;
     struct consumer_state old = consumer.state;
     rc = is_new ? deliver_new(r, s, key, group, &consumer)

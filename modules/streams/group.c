@@ -166,6 +166,14 @@ int consumer_obtain(struct stream *s, const struct group *group, struct loom_spa
     return rc ? rc : 1;
 }
 
+int consumer_enter(struct stream *s, uint32_t key, const struct group *group, struct loom_span name,
+                   struct consumer *ret)
+{
+    int rc = consumer_obtain(s, group, name, ret);
+    if (rc > 0) loom_notify(s->call, key, LOOM_EVENT_STREAM, "xgroup-createconsumer");
+    return rc;
+}
+
 int consumer_destroy(struct stream *s, const struct group *group, const struct consumer *consumer)
 {
     uint64_t list = consumer->state.list;

@@ -78,6 +78,9 @@ int64_t stream_group_estimate_read(const struct stream *s, struct stream_id firs
 struct consumer consumer_at(const struct cursor *at);
 bool consumer_find(struct stream *s, const struct group *group, struct loom_span name,
                    struct consumer *ret);
+/* consumer_enter - consumer_obtain() for a client, in the stream of this key: a new one is told. */
+int consumer_enter(struct stream *s, uint32_t key, const struct group *group, struct loom_span name,
+                   struct consumer *ret);
 /* consumer_obtain - find it, or create it as seen now: 0, 1 if it is new, or an error. */
 int consumer_obtain(struct stream *s, const struct group *group, struct loom_span name,
                     struct consumer *ret);

@@ -1,7 +1,7 @@
 /* forward_frame.h - forwarded commands and their answers as bytes, for forward.c and forward_in.c.
  *
- *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | a log entry's payload with
- *                 n records
+ *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | for each that has
+ *                 FORWARD_NAMED (protocol 3), u64 its client | a log entry's payload with n records
  *   LINK_REPLY    u64 batch | u32 n | n x (u8 how | u32 bytes | bytes)
  *                 how: 0 answered, in RESP; 1 not taken: nothing was done; 2 answered in chunks;
  *                 plus FORWARD_TIMED, if the command had that flag: bytes begin with u64 ns it took
@@ -16,7 +16,13 @@
 #include "core/replica/codec/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
-enum { FORWARD_NO_TOUCH = 1, FORWARD_FOLLOWS = 2, FORWARD_PROTO3 = 4, FORWARD_TIMED = 64 };
+enum {
+    FORWARD_NO_TOUCH = 1,
+    FORWARD_FOLLOWS = 2,
+    FORWARD_PROTO3 = 4,
+    FORWARD_NAMED = 8,
+    FORWARD_TIMED = 64
+};
 enum { FORWARD_ANSWERED = 0, FORWARD_NOT_TAKEN = 1, FORWARD_IN_CHUNKS = 2 };
 #define FORWARD_TIME_BYTES 8u
 

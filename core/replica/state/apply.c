@@ -133,7 +133,9 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
                         .n_partitions = request->n_partitions,
                         .applying = request->logged,
                         .detached = true};
+    const struct store_writer outer = store_writer;
 
+    store_writer = (struct store_writer){request->client, request->node, .answers = true};
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
@@ -143,6 +145,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
         apply_command(request, dedup, &call);
     if (request->upload != 0) stage_release(stage);
     request_keep_reply(request, &queue->reply);
+    store_writer = outer;
 }
 
 /* ---- keys that leave ------------------------------------------------------------------------- */
@@ -329,6 +332,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
     int rc = begin_entry(a, lent, error);
 
     a->upload = 0;
+    store_writer.replays = true;
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
         rc = 0;
         if (record.kind == RECORD_UPLOAD) {
@@ -345,6 +349,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
         if (a->upload != 0) stage_release(a->stage);
         a->upload = 0;
     }
+    store_writer.replays = false;
     loan_return(lent, payload);
     if (rc != 0) return rc;
     *ret_stamp_ms = a->reader.stamp_ms;

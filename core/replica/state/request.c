@@ -28,6 +28,7 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->db = call->session->db;
     request->proto = call->session->proto;
     request->no_touch = call->session->no_touch;
+    request->tracks = call->session->tracks;
     request->silent = call->silent;
     request->argv = (struct slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);

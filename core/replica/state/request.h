@@ -45,6 +45,7 @@ struct request {
     bool swaps;       /* exchanges databases, see swaps_under_way */
     bool concludes;   /* its outcome changes its session: request_conclude() */
     bool done, silent, no_touch;
+    bool tracks;          /* its session does: the node that runs it is told whose it is */
     bool follows;         /* in a cluster: its client has others under way, before it */
     uint8_t origin;       /* enum request_origin */
     bool bounced;         /* of a peer, which gets it back: this node does not lead */
@@ -54,6 +55,8 @@ struct request {
     uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
     uint64_t order;    /* in a cluster: of those for its group on this node; 0: not yet */
     uint64_t client;   /* session->id */
+    uint64_t node;     /* of a peer: its id */
+    uint64_t ticket;   /* its owner's: the reply waits for this (fence_holds()) */
     uint32_t first_partition, n_partitions; /* in a cluster: its group's; see struct call */
     uint8_t db, proto;
     uint8_t said_bytes;

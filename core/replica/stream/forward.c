@@ -100,14 +100,15 @@ static bool may_send(struct peer *peer, uint64_t now_ms)
 }
 
 /* batch_send - false: it is not under way, and the caller's. */
-static bool batch_send(struct peer *peer, struct forward_batch *batch)
+static bool batch_send(const struct cluster *c, struct peer *peer, struct forward_batch *batch)
 {
     struct record_buffer b = {0};
-    size_t head_bytes = FORWARD_HEAD_BYTES + batch->n;
-    char *head = mem_alloc(MEM_BUFFER, head_bytes), *flags;
+    char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8)), *flags,
+         *end;
 
     if (head == NULL) return false;
     flags = le_put(le_put(le_put(head, batch->id, 8), batch->way.term, 8), batch->n, 4);
+    end = flags + batch->n;
     record_begin(&b, 0);
     for (uint32_t i = 0; i < batch->n; i++) {
         const struct request *r = batch->requests[i];
@@ -115,10 +116,14 @@ static bool batch_send(struct peer *peer, struct forward_batch *batch)
         flags[i] =
             (char)((r->no_touch ? FORWARD_NO_TOUCH : 0) | (r->follows ? FORWARD_FOLLOWS : 0) |
                    (r->proto == 3 ? FORWARD_PROTO3 : 0) | FORWARD_TIMED);
+        if (r->tracks && protocol_in_force(c, PROTOCOL_3)) {
+            flags[i] |= FORWARD_NAMED;
+            end = le_put(end, r->client, 8);
+        }
         request_encode(r, true, &b);
     }
     bool sent = !b.failed;
-    const struct slice parts[] = {slice_of(head, head_bytes), slice_of(b.at, b.bytes)};
+    const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b.at, b.bytes)};
     uint16_t stream = (uint16_t)(LINK_STREAM_FORWARD + batch->group);
     uint64_t id = batch->id;
 
@@ -149,7 +154,7 @@ struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint
                                     .n = n};
     for (struct request *request = requests; request != NULL; request = request->next)
         batch->requests[n_left++] = request;
-    if (!batch_send(peer, batch)) { /* some of them may have found another way already */
+    if (!batch_send(c, peer, batch)) { /* some of them may have found another way already */
         requests = take_requests(batch, NULL, &n_left);
         free_batch(batch);
         return requests;

@@ -29,6 +29,7 @@ struct foreign {
     uint32_t n_said; /* answered */
     uint32_t chunk_slot, chunk_offset; /* how far large answers have been sent, after all others */
     uint64_t epoch, id, term;
+    uint64_t ticket; /* of the store's fence, which its answers wait for */
     struct slot {
         struct foreign *foreign;
         struct request *request; /* NULL: answered, or freed */
@@ -199,12 +200,23 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer, struct 
     foreign->chunk_offset = 0;
 }
 
+/* is_fenced - said before the last look, so that the cluster's thread is woken when it ends. */
+static bool is_fenced(struct cluster *c, const struct foreign *foreign)
+{
+    const struct fence *fence = store_fence(c->replica->store);
+
+    if (!fence_holds(fence, foreign->ticket)) return false;
+    __atomic_store_n(&c->fenced, true, __ATOMIC_SEQ_CST);
+    return fence_holds(fence, foreign->ticket);
+}
+
 /* send_replies - true: that is over.  A peer that has lost its link has given up waiting. */
 static bool send_replies(struct cluster *c, struct foreign *foreign)
 {
     struct peer *peer = &c->peers[foreign->peer];
     bool waits = peer->epoch == foreign->epoch && peer_is_linked(peer);
 
+    if (waits && is_fenced(c, foreign)) return false;
     while (waits && foreign->n_said < foreign->n)
         if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c->queue, peer, foreign))
             return false;
@@ -240,6 +252,7 @@ void forward_done(struct cluster *c, struct request *request)
 {
     struct foreign *foreign = ((struct slot *)request->owner)->foreign, **last = &c->answers;
 
+    if (request->logged) foreign->ticket = fence_ticket(store_fence(c->replica->store));
     if (!foreign_count_down(foreign)) return;
     for (uint32_t i = 0; i < foreign->n; i++) {
         if (foreign->slots[i].request != NULL) continue;
@@ -260,6 +273,8 @@ struct intake {
     struct foreign *foreign;
     struct session session;
     struct record_reader reader;
+    struct unpack clients; /* of those that are FORWARD_NAMED */
+    uint64_t peer_id;
 };
 
 /* new_refusal - a request that is answered already.  A command that this node does not take (a
@@ -363,6 +378,8 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     if (request->logged && request->chunk_bytes == 0) request->upload = upload;
     request->origin = REQUEST_OF_PEER;
     request->owner = slot;
+    request->node = t->peer_id;
+    if (flags & FORWARD_NAMED) request->client = unpack_u64(&t->clients);
     request->follows = flags & FORWARD_FOLLOWS;
     request->timed = flags & FORWARD_TIMED;
     *slot = (struct slot){.foreign = t->foreign, .request = request};
@@ -377,10 +394,13 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
     if (group >= c->replica->n_groups)
         return error_set(error, LOOM_E_INVALID, "a command is forwarded on stream %u", stream);
     uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
-    struct intake t = {.c = c, .group = cluster_group_at(c, group)};
+    struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
+    size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n;
     int rc = 0;
 
-    if (n == 0 || n > REQUESTS_MAX || in.bytes < FORWARD_HEAD_BYTES + (size_t)n)
+    for (uint32_t i = 0; i < n && head_bytes <= in.bytes; i++)
+        if (in.at[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
+    if (n == 0 || n > REQUESTS_MAX || in.bytes < head_bytes)
         return error_set(error, LOOM_E_INVALID, "forwarded commands that do not fit their message");
     t.foreign = mem_zalloc(MEM_CONN, sizeof *t.foreign + n * sizeof(struct slot));
     if (t.foreign == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for what is forwarded");
@@ -393,9 +413,9 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
                                   .term = le_get(in.at + 8, 8)};
     session_init(&t.session, 0);
     t.session.authenticated = true;
-    rc = record_read_begin(
-        &t.reader, slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n),
-        error);
+    t.clients =
+        unpack_of(slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n));
+    rc = record_read_begin(&t.reader, slice_of(in.at + head_bytes, in.bytes - head_bytes), error);
     for (uint32_t i = 0; rc == 0 && i < n; i++)
         rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.foreign->slots[i], error);
     record_reader_free(&t.reader);

@@ -246,8 +246,8 @@ static bool stale_read(const struct submit_queue *queue, const struct call *call
 {
     const struct member *m = group->member;
 
-    return call->session->readonly && METRIC_READ(m->voters.belongs) && !member_installing(m) &&
-           !check_is_quarantined(group) &&
+    return call->session->readonly && !call->session->tracks && METRIC_READ(m->voters.belongs) &&
+           !member_installing(m) && !check_is_quarantined(group) &&
            METRIC_READ(m->staleness.fresh_ms) +
                    queue->replica->cluster->settings.max_staleness_ms >=
                now_ms;

@@ -1,5 +1,5 @@
 /* index.c - see index.h. */
-#include "modules/pubsub/index.h"
+#include "core/base/index.h"
 
 #include "core/base/error.h"
 #include "core/base/mem.h"

@@ -1,8 +1,8 @@
 /* index.h - a chained hash table of nodes that are part of their owners.  It knows hashes only: the
  * caller walks a chain and compares.  Zeroed is empty, and an empty one holds no memory.
  * Thread: [owner].  O(1), but for the moments in which it is resized. */
-#ifndef MODULES_PUBSUB_INDEX_H
-#define MODULES_PUBSUB_INDEX_H
+#ifndef CORE_BASE_INDEX_H
+#define CORE_BASE_INDEX_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,0 +1,36 @@
+/* conn_page.c - the answer to HTTP on the clients' port.  See conn.h. */
+#include "core/server/conn.h"
+#include "core/server/module.h"
+#include "core/wire/http.h"
+
+static int sink_write(void *to, const void *at, size_t bytes)
+{
+    reply_raw(to, at, bytes);
+    return ((struct reply *)to)->failed ? LOOM_E_NOMEM : 0;
+}
+
+void conn_write_page(struct conn *conn, struct slice line)
+{
+    struct reply *reply = &conn->loop->reply, body = {0};
+    const struct loom_sink sink = {sink_write, &body};
+    struct http_request request = {0};
+    char whole[HTTP_LINE_BYTES + 8], head[HTTP_HEAD_BYTES] = "";
+    const char *type = "text/plain";
+    int status = 400;
+
+    if (line.bytes < HTTP_LINE_BYTES) {
+        memcpy(whole, line.at, line.bytes);
+        memcpy(whole + line.bytes, "\r\n", 2);
+        status = http_parse(slice_of(whole, line.bytes + 2), &request);
+    }
+    reply_begin(&body, 2, 65536);
+    bool head_only = status == HTTP_OK && request.head;
+
+    if (status == HTTP_OK) status = modules_http_page(conn->loop->server, request.path, &sink);
+    if (status == HTTP_MORE) status = 400;
+    if (reply_waiting(&body) > 0) type = "application/json";
+    else reply_raw(&body, http_reason(status), strlen(http_reason(status)));
+    reply_raw(reply, head, http_head(head, status, type, reply_waiting(&body)));
+    if (!head_only) reply_raw(reply, body.at, reply_waiting(&body));
+    reply_free(&body);
+}

@@ -1,0 +1,116 @@
+/* conn_stall.c - see conn_stall.h. */
+#include "core/server/conn_stall.h"
+
+#include "core/server/module.h"
+
+static void stall(struct conn_requests *t)
+{
+    struct loop *loop = t->conn->loop;
+
+    __atomic_store_n(&loop->has_stalled, true, __ATOMIC_SEQ_CST);
+    if (t->stalled) return;
+    t->stalled = true;
+    t->next_stalled = loop->stalled;
+    loop->stalled = t;
+}
+
+void stall_leave(struct conn_requests *t)
+{
+    struct conn_requests **at = &t->conn->loop->stalled;
+
+    if (!t->stalled) return;
+    while (*at != t) at = &(*at)->next_stalled;
+    *at = t->next_stalled;
+}
+
+void requests_wake(struct server *server)
+{
+    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++)
+        if (__atomic_exchange_n(&server->loops[i]->has_stalled, false, __ATOMIC_SEQ_CST))
+            uv_async_send(&server->loops[i]->wake);
+}
+
+void requests_retry(struct loop *loop)
+{
+    for (; loop->stalled != NULL; loop->stalled = loop->stalled->next_stalled) {
+        loop->stalled->stalled = false;
+        requests_look_again(loop->stalled->conn);
+    }
+    if (loop->ready != NULL) requests_turn(loop);
+}
+
+/* ---- commands that wait ---------------------------------------------------------------------- */
+
+bool stall_attend(void *arg, struct call *call)
+{
+    struct conn *conn = conn_of(call->session);
+    bool again = call->session->attended || conn->blocked != NULL;
+
+    if (((struct loop *)arg)->queue == NULL) store_writer.client = call->session->id;
+    call->session->attended = false;
+    MODULES_EACH (module) {
+        /* Without memory to keep it, it runs. */
+        if (module->command_arrived == NULL || module->command_arrived(call, again) ||
+            requests_of(conn) == NULL)
+            continue;
+        stall(conn->requests);
+        return false;
+    }
+    return true;
+}
+
+void stall_nested(void *arg, const struct call *call)
+{
+    (void)arg;
+    MODULES_TELL(command_nested, call);
+}
+
+bool requests_postpone(struct call *call)
+{
+    struct session *session = call->session;
+    struct conn_requests *t = requests_of(conn_of(session));
+
+    if (t == NULL) return false;
+    session->reply_skip_next = call->silent && !session->reply_off;
+    session->attended = METRIC_READ(call->executor->attention) != 0;
+    call->executor->hooks.hold(call->executor->hooks.arg, call);
+    stall(t);
+    return true;
+}
+
+/* ---- replies that wait ----------------------------------------------------------------------- */
+
+/* Stalled before the last look, so that the thread is woken when it ends. */
+bool stall_keeps_back(struct conn_requests *t, const struct request *request)
+{
+    if (request->ticket == 0) return false;
+    const struct fence *fence = store_fence(t->conn->loop->server->store);
+
+    if (fence_holds(fence, request->ticket)) stall(t);
+    return fence_holds(fence, request->ticket);
+}
+
+void requests_fence(struct conn *conn)
+{
+    struct loop *loop = conn->loop;
+    bool has_told = store_has_told;
+
+    store_has_told = false;
+    if (loop->queue != NULL) return; /* each request gets a ticket when it is done */
+    store_writer.client = 0;
+    MODULES_TELL(client_served, conn);
+    uint64_t ticket = has_told ? fence_ticket(store_fence(loop->server->store)) : 0;
+
+    if (ticket == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
+    struct conn_requests *t = requests_of(conn);
+    struct request *said = t != NULL ? request_said(NULL, &loop->reply, false) : NULL;
+
+    if (said == NULL) {
+        conn_close(conn, "no memory to keep its replies back");
+        return;
+    }
+    said->ticket = ticket;
+    requests_append(t, said);
+    conn->session.waiting = SESSION_HELD;
+    if (!stall_keeps_back(t, said)) uv_async_send(&loop->wake); /* requests_retry() */
+}

@@ -1,0 +1,43 @@
+/* observer.c - see observer.h. */
+#include "core/store/observer.h"
+
+#include "core/store/store_private.h"
+
+_Thread_local struct store_writer store_writer;
+_Thread_local bool store_has_told;
+
+struct observers *store_observers(struct store *store) { return &store->observers; }
+struct fence *store_fence(struct store *store) { return &store->fence; }
+
+void store_ask_events(struct store *store, uint32_t classes)
+{
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        __atomic_store_n(&store->partitions[i].events, classes, __ATOMIC_SEQ_CST);
+}
+
+void store_ask_changes(struct store *store, bool on)
+{
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        __atomic_store_n(&store->partitions[i].tells_changes, on, __ATOMIC_SEQ_CST);
+}
+
+void observer_tell_event(const struct partition *p, const struct loom_key *key,
+                         uint32_t event_class, const char *name)
+{
+    const struct observers *to = &p->store->observers;
+    const struct key_event event = {p, event_class, name, slice_of(key->at, key->bytes),
+                                    store_db_logical(p->store, key->db)};
+
+    /* Acquire: the observer was filled in before it asked. */
+    if (p->dry_run == NULL && __atomic_load_n(&p->events, __ATOMIC_ACQUIRE) != 0)
+        to->event(to->event_arg, &event);
+}
+
+void observer_tell_change(const struct partition *p, const struct slice *key)
+{
+    const struct observers *to = &p->store->observers;
+
+    if (!__atomic_load_n(&p->tells_changes, __ATOMIC_ACQUIRE)) return;
+    store_has_told = true;
+    to->changed(to->changed_arg, p, key);
+}
