@@ -22,12 +22,60 @@ static uint64_t get_number(const char *at, size_t bytes)
     return value;
 }
 
+static void keep_places(const struct call *call, const struct loom_wait *wait)
+{
+    const struct waiter like = {.type = call->command->type,
+                                .line = wait->line,
+                                .ticket = call->ticket & ~BLOCKING_AGAIN,
+                                .on_removal = wait->on_removal};
+
+    for (uint32_t i = 0; i < call->n_keys && (wait->n_keys == 0 || i < wait->n_keys); i++)
+        if (call->ticket & BLOCKING_AGAIN) proxy_rest(&call->keys[i], like.ticket);
+        else proxy_add(&like, &call->keys[i], wait->timeout_ms);
+}
+
+static void give_up_places(const struct call *call, uint64_t ticket)
+{
+    for (uint32_t i = 0; i < call->n_keys; i++)
+        proxy_remove(&call->keys[i], ticket & ~BLOCKING_AGAIN);
+}
+
+void blocking_served(const struct call *call)
+{
+    if (call->ticket & BLOCKING_AGAIN) give_up_places(call, call->ticket);
+}
+
+static void run_unwait(struct call *call)
+{
+    int64_t ticket;
+
+    if (!call_i64(call, 1, &ticket)) return;
+    give_up_places(call, (uint64_t)ticket);
+    reply_ok(call->reply);
+}
+
+const struct command command_rows_blocking[] = {
+    {.name = BLOCKING_UNWAIT,
+     .run = run_unwait,
+     .arity = -3,
+     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3,
+     .first_key = 2,
+     .last_key = -1,
+     .key_step = 1,
+     .group = "cluster",
+     .since = "1.0.0",
+     .syntax = "ticket key [key ...]",
+     .summary = "Sent by a node: its blocked client has left the lines of these keys."},
+    {.name = NULL},
+};
+
 void blocking_begin(struct call *call, const struct loom_wait *wait)
 {
     uint32_t argc = wait->argc != 0 ? wait->argc : call->argc;
     char head[HEAD_BYTES];
 
     waiters_expect(call->store);
+    if (call->ticket != 0 && wait->line != 0) keep_places(call, wait);
     put_number(head, wait->timeout_ms, 8);
     put_number(head + 8, wait->line, 8);
     put_number(head + 16, wait->n_keys, 4);

@@ -8,6 +8,10 @@
  *   an array of bulk strings, marked as a push, which no command answers otherwise:
  *   >n | u64 timeout_ms, u64 line, u32 n_keys, u8 on_removal | the arguments to run ...
  *   with, as the last element, the command's reply for when the time is over
+ *
+ * In a cluster each attempt has its client's ticket with it in the log, by which every member keeps
+ * that client's place in the lines (store/waiter.h).  LOOM.UNWAIT gives up the places of one that
+ * has not been served.  Neither has an effect on data or replies.
  */
 #ifndef CORE_COMMAND_BLOCKING_H
 #define CORE_COMMAND_BLOCKING_H
@@ -17,9 +21,13 @@
 #include "core/command/command.h"
 
 #define BLOCKING_MARK ">"
+#define BLOCKING_AGAIN UINT64_C(1) /* in a call's ticket: it is not the first attempt */
+#define BLOCKING_UNWAIT "loom.unwait"
 
 /* blocking_begin - write all of the notice but its last element. */
 void blocking_begin(struct call *call, const struct loom_wait *wait);
+/* blocking_served - a call with a ticket has had another reply. */
+void blocking_served(const struct call *call);
 
 struct blocking_notice {
     struct loom_wait wait; /* with the arguments to run */

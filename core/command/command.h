@@ -123,6 +123,8 @@ struct call {
      */
     uint32_t first_partition, n_partitions;
     uint32_t ordinal; /* in a script: which of its commands, so that each draws other numbers */
+    uint64_t ticket;  /* of a blocking command in a cluster's log: blocking.h; 0: it has none */
+    bool may_yield, yielded; /* turn.h */
     bool locked; /* by EXEC, for every command of its transaction: call_lock() has nothing to do */
     bool applying;    /* from the log: now_ms is the entry's stamp, locks are taken to apply */
     bool silent;      /* the client has switched this reply off */
@@ -184,6 +186,7 @@ extern const struct command command_rows_scan[];
 extern const struct command command_rows_dump[];
 extern const struct command command_rows_transaction[];
 extern const struct command command_rows_object[];
+extern const struct command command_rows_blocking[];
 extern const struct command command_rows_introspect[]; /* COMMAND */
 
 /* MEMORY USAGE, for the room that registers MEMORY: keys and locks as for any row with a key. */

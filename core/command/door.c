@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "core/command/admit.h"
+#include "core/command/blocking.h"
+#include "core/command/turn.h"
 #include "core/store/types.h"
 
 #define CHILDREN_MAX 64u /* subcommands of all commands together, with each list's end */
@@ -23,24 +25,38 @@ static bool make_room_for(struct call *call, const struct store_key *key)
     return rc == 0 && key->partition->dry_run == NULL;
 }
 
-/* written_key - the first of a call that is not just read. */
+/* is_built_dry - with a log: this is the dry run of a command that builds. */
+static bool is_built_dry(const struct call *call)
+{
+    return call->keys[0].partition->dry_run != NULL && call->keys[0].partition->logged;
+}
+
+/* written_key - the one that grows: the first that is not just read; of a move the second. */
 static const struct store_key *written_key(const struct call *call)
 {
     const struct loom_keys *groups = call->command->door->keys;
 
-    return &call->keys[groups[0].access == LOOM_KEY_READ ? call->n_keys - 1 : 0];
+    bool last = groups[0].access == LOOM_KEY_READ || groups[1].access == LOOM_KEY_UPDATE;
+
+    return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
 static void door_run(struct call *call)
 {
     struct door_call door;
 
+    if (call->may_yield && !call->locked && turn_yields_locked(call)) return;
+    /* With one key it has nothing to build from, or stores nothing. */
+    bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
+
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
-        !make_room_for(call, written_key(call)))
+        !(builds && is_built_dry(call)) && !make_room_for(call, written_key(call)))
         return;
     door_call_begin(&door, call);
+    if (builds) door_call_bound(&door);
     call->command->door->run(&door.public);
     door_call_end(&door);
+    if (call->ticket != 0 && !door.blocked) blocking_served(call);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -65,6 +81,15 @@ static void describe_keys(const struct loom_keys *groups, struct command *row)
     row->last_key = -1;
 }
 
+static bool builds_a_value(const struct loom_keys *groups)
+{
+    unsigned accesses = 0;
+
+    for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++)
+        accesses |= 1u << groups[i].access;
+    return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
+}
+
 static struct command translate_row(const struct loom_command *from,
                                     const struct loom_command_ops *ops)
 {
@@ -82,6 +107,7 @@ static struct command translate_row(const struct loom_command *from,
 
     if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
     if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;
+    if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) row.flags |= COMMAND_EXPANDS;
     if (from->flags & LOOM_CMD_BLOCKS) row.flags |= COMMAND_BLOCKS;
     if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
         row.flags |= COMMAND_NORMALIZED;
@@ -156,8 +182,9 @@ int door_restore(struct call *call, struct slice rdb)
     struct door_call door;
     int rc = LOOM_E_UNSUPPORTED;
 
-    if (!make_room_for(call, &call->keys[0])) return LOOM_E_CANCELLED;
+    if (!is_built_dry(call) && !make_room_for(call, &call->keys[0])) return LOOM_E_CANCELLED;
     door_call_begin(&door, call);
+    door_call_bound(&door);
     for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++)
         if (type->restore != NULL)
             rc = type->restore(&door.public, (struct loom_span){rdb.at, rdb.bytes});

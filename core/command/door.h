@@ -3,8 +3,12 @@
  *   door.c       their rows are translated and registered; types answer DUMP, RESTORE and OBJECT
  *   door_call.c  what a running command may ask
  *
- * Such a command cannot be run dry, so its growth is estimated from its arguments, and room is made
+ * A change in place cannot be run dry: its growth is estimated from its arguments, and room is made
  * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
+ *
+ * A command that builds (it only reads and overwrites keys: SUNIONSTORE, RESTORE) may need far
+ * more.  It is stopped at the memory limit.  Applying must not fail for that, so with a log it is
+ * built twice: first in the dry run of the node that proposes it.
  */
 #ifndef CORE_COMMAND_DOOR_H
 #define CORE_COMMAND_DOOR_H
@@ -44,9 +48,14 @@ struct door_call {
     struct scratch scratch;
     struct random random;
     bool seeded;
+    /* Of one that builds: what each new object may weigh, and what is left for scratch. */
+    uint64_t build_max_bytes, scratch_left_bytes;
+    bool blocked; /* its reply is a notice */
 };
 
 void door_call_begin(struct door_call *door, struct call *call);
+/* door_call_bound - after door_call_begin(), for a command that builds. */
+void door_call_bound(struct door_call *door);
 /* door_call_end - charges what has changed, and lets go of the rest. */
 void door_call_end(struct door_call *door);
 

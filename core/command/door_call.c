@@ -7,6 +7,7 @@
 #include "core/command/call.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
+#include "core/store/dry_run.h"
 #include "core/store/types.h"
 
 LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
@@ -16,6 +17,11 @@ LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
 #define NO_KEY UINT32_MAX
 
 static struct door_call *door_of(struct loom_call *c) { return (struct door_call *)(void *)c; }
+
+static bool is_dry(const struct door_call *door)
+{
+    return door->call->n_keys > 0 && door->call->keys[0].partition->dry_run != NULL;
+}
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
@@ -103,14 +109,30 @@ static bool host_reply_full(struct loom_call *c)
     return reply->failed || door_of(c)->failed;
 }
 
-static int host_reply_nomem(struct loom_call *c) { return door_failed(door_of(c), LOOM_E_NOMEM); }
+static int host_reply_nomem(struct loom_call *c)
+{
+    struct door_call *door = door_of(c);
+    bool over_limit = door->scratch_left_bytes == 0;
+
+    for (const struct object *object = door->in_hand; object != NULL; object = object->next)
+        over_limit |= object->heap_max_bytes == 0;
+    if (over_limit && is_dry(door)) dry_run_overflow(door->call->keys[0].partition);
+    door_failed(door, over_limit ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
+    return LOOM_E_NOMEM;
+}
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
 static void *host_scratch(struct loom_call *c, size_t bytes)
 {
-    char *at = bytes < SIZE_MAX / 2 ? scratch_take(&door_of(c)->scratch, bytes + 8) : NULL;
+    struct door_call *door = door_of(c);
+    char *at = NULL;
 
+    if (bytes < SIZE_MAX / 2) {
+        door->scratch_left_bytes -=
+            bytes < door->scratch_left_bytes ? bytes : door->scratch_left_bytes;
+        if (door->scratch_left_bytes > 0) at = scratch_take(&door->scratch, bytes + 8);
+    }
     if (at == NULL) host_reply_nomem(c);
     return at != NULL ? at + (uintptr_t)at % 16 : NULL;
 }
@@ -128,6 +150,7 @@ static int host_create(struct loom_call *c, const struct loom_type *type, struct
     struct object *object = object_new(type, c->now_ms);
 
     if (object == NULL) return host_reply_nomem(c);
+    object->heap_max_bytes = door_of(c)->build_max_bytes;
     *ret = take_in_hand(door_of(c), object);
     return 0;
 }
@@ -225,6 +248,7 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     const struct store_key *k = door_key(door, key);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
+    if (is_dry(door)) return door_failed(door, LOOM_E_CANCELLED); /* what it adopted is not there */
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
     struct object *object = object_of(k->partition, e);
 
@@ -244,6 +268,7 @@ static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
     struct door_call *door = door_of(c);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
+    if (is_dry(door)) return 0;
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
     return partition_end_at(door_key(door, key), &door->found, ends_ms) ? host_reply_nomem(c) : 0;
 }
@@ -314,8 +339,9 @@ static bool host_block(struct loom_call *c, const struct loom_wait *wait)
     struct door_call *door = door_of(c);
 
     LOOM_ASSERT(door->call->command->flags & COMMAND_BLOCKS);
-    if (!door->call->locked) blocking_begin(door->call, wait);
-    return !door->call->locked;
+    door->blocked = !door->call->locked;
+    if (door->blocked) blocking_begin(door->call, wait);
+    return door->blocked;
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */
@@ -363,10 +389,24 @@ void door_call_begin(struct door_call *door, struct call *call)
     door->call = call;
     door->reply_start = call->reply->bytes;
     door->look = call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
-    door->failed = door->seeded = false;
+    door->failed = door->seeded = door->blocked = false;
     door->found_key = door->removed_key = NO_KEY;
     door->in_hand = NULL;
     door->scratch = (struct scratch){0};
+    door->build_max_bytes = door->scratch_left_bytes = UINT64_MAX;
+}
+
+void door_call_bound(struct door_call *door)
+{
+    const struct store *store = door->call->store;
+    uint64_t max_bytes = store_max_memory(store);
+
+    if (max_bytes == 0 || door->call->applying) return;
+    door->build_max_bytes = door->scratch_left_bytes = max_bytes;
+    if (store_evicts(store) || is_dry(door)) return;
+    uint64_t used_bytes = store_used_bytes(store);
+
+    door->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
 }
 
 void door_call_end(struct door_call *door)
@@ -380,6 +420,7 @@ void door_call_end(struct door_call *door)
         door->in_hand = object->next;
         if (resident) partition_settle(object->partition, object);
         object->partition = NULL;
+        object->heap_max_bytes = UINT64_MAX;
         loom_blob_drop(&object->blob);
     }
     if (door->scratch.chunks != NULL) scratch_reset(&door->scratch, 0);

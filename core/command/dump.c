@@ -5,6 +5,7 @@
 #include "core/command/door.h"
 #include "core/command/rdb.h"
 #include "core/command/session.h"
+#include "core/store/access.h"
 #include "core/store/types.h"
 
 #define DUMP_SMALL_BYTES 1024u
@@ -70,11 +71,11 @@ static void run_dump(struct call *call)
 struct restore {
     bool replace, absolute;
     uint64_t expires_ms;
+    struct access access;
 };
 
-/* How long a key has not been used, and how often it was: checked, though our policies keep their
- * own account and begin anew. */
-static bool parse_usage(struct call *call, uint32_t arg, bool idle)
+/* For OBJECT alone: the policies keep their own account, and begin anew. */
+static bool parse_usage(struct call *call, uint32_t arg, bool idle, struct access *ret)
 {
     int64_t value;
 
@@ -87,6 +88,8 @@ static bool parse_usage(struct call *call, uint32_t arg, bool idle)
         call_error(call, "Invalid FREQ value, must be >= 0 and <= 255");
         return false;
     }
+    if (idle) ret->idle_s = (uint64_t)value;
+    else ret->count = (uint8_t)value;
     return true;
 }
 
@@ -103,10 +106,10 @@ static bool parse_options(struct call *call, struct restore *ret)
         } else if (slice_is(name, "absttl")) {
             ret->absolute = true;
         } else if (has_value && !frequency && slice_is(name, "idletime")) {
-            if (!parse_usage(call, ++i, true)) return false;
+            if (!parse_usage(call, ++i, true, &ret->access)) return false;
             idle = true;
         } else if (has_value && !idle && slice_is(name, "freq")) {
-            if (!parse_usage(call, ++i, false)) return false;
+            if (!parse_usage(call, ++i, false, &ret->access)) return false;
             frequency = true;
         } else {
             call_syntax_error(call);
@@ -180,31 +183,54 @@ out:
     return rc;
 }
 
+static void reply_restored(struct call *call, const struct restore *restore)
+{
+    struct partition *p = call->keys[0].partition;
+    const loom_entry *e =
+        p->tracks && p->dry_run == NULL ? partition_find(&call->keys[0], STORE_PEEK) : NULL;
+
+    if (e != NULL) access_set(p, e, restore->access);
+    reply_ok(call->reply);
+}
+
 static void restore_typed(struct call *call, const struct restore *restore)
 {
-    const struct store_key *key = &call->keys[0];
     uint64_t expires_ms = restore->expires_ms;
+    const struct store_key *key = &call->keys[0];
     struct slice payload = call->argv[3];
     int rc = 0;
 
     if (door_restore(call, slice_of(payload.at, payload.bytes - RDB_TAIL_BYTES)) != 0) return;
-    loom_entry *e = expires_ms != 0 ? partition_find(key, STORE_PEEK) : NULL;
+    loom_entry *e =
+        expires_ms != 0 && key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
 
     if (e != NULL && expires_ms > call->now_ms) rc = partition_expire(key, e, expires_ms, NULL);
     if (e != NULL && (expires_ms <= call->now_ms || rc != 0)) partition_remove(key, e);
     if (rc == 0) notify_restored(call, restore, true);
     if (rc != 0) call_failed(call, rc);
-    else reply_ok(call->reply);
+    else reply_restored(call, restore);
+}
+
+/* is_busy - a key may be gone when the entry is applied, so a dry run for the log measures a
+ * collection all the same. */
+static bool is_busy(const struct call *call)
+{
+    const struct partition *p = call->keys[0].partition;
+    struct slice payload = call->argv[3];
+
+    if (p->dry_run != NULL && p->logged && payload.bytes > 0 && payload.at[0] != RDB_TYPE_STRING)
+        return false;
+    return partition_find(&call->keys[0], STORE_PEEK) != NULL;
 }
 
 static void run_restore(struct call *call)
 {
-    struct restore restore = {0};
+    struct restore restore = {.access.count = ACCESS_COUNT_NEW};
     struct rdb_string string;
     int rc;
 
     if (!parse_options(call, &restore)) return;
-    if (!restore.replace && partition_find(&call->keys[0], STORE_PEEK) != NULL) {
+    if (!restore.replace && is_busy(call)) {
         reply_error(call->reply, "BUSYKEY Target key name already exists.");
         return;
     }
@@ -222,7 +248,7 @@ static void run_restore(struct call *call)
     if (rc == 0) rc = store_restored(call, &restore, &string);
     if (rc == LOOM_E_UNSUPPORTED || rc == LOOM_E_CORRUPT) call_error(call, "Bad data format");
     else if (rc != 0) call_failed(call, rc);
-    else reply_ok(call->reply);
+    else reply_restored(call, &restore);
 }
 
 /* ---- the table ------------------------------------------------------------------------------ */

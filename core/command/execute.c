@@ -1,7 +1,6 @@
 /* execute.c - see execute.h. */
 #include "core/command/execute.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -10,7 +9,10 @@
 #include "core/command/blocking.h"
 #include "core/command/normalize.h"
 #include "core/command/stats.h"
+#include "core/command/turn.h"
+#include "core/command/unknown.h"
 #include "core/store/logged.h"
+#include "core/store/waiter.h"
 
 /* Who wants to see commands that took less than this wants each timed, short ones too. */
 #define TIME_ALL_NS 1000000u
@@ -207,23 +209,30 @@ void execute_call(struct executor *x, struct call *call)
 
 void execute_dry_run(const struct call *call, struct dry_run *dry)
 {
+    bool wide = call->command->flags & COMMAND_SCRIPT; /* SORT reads keys that it does not name */
+    struct executor *x = call->executor;
+    uint64_t n_nomem = x->n_nomem;
     struct reply unheard = {0};
     struct partition_set set = {{0}};
     struct call copy = *call;
 
-    if (call->command->flags & COMMAND_SCRIPT) return;
+    if (wide && !((call->command->flags & COMMAND_EXPANDS) && x->hooks.propose != NULL)) return;
     reply_begin(&unheard, 2, 1); /* over its limit at once: nothing is copied into it */
     copy.reply = &unheard;
-    copy.executor = NULL; /* a failure is not counted */
-    if (keys_make(call->executor, &copy) && copy.n_keys > 0) {
-        for (uint32_t i = 0; i < copy.n_keys; i++)
-            partition_set_add(&set, copy.keys[i].partition->index);
+    copy.may_yield = false;
+    if (!wide) copy.executor = NULL; /* a failure is not counted */
+    if (keys_make(x, &copy) && copy.n_keys > (wide ? 1 : 0)) {
+        uint32_t n = wide ? store_n_partitions(copy.store) : copy.n_keys;
+
+        for (uint32_t i = 0; i < n; i++)
+            partition_set_add(&set, wide ? i : copy.keys[i].partition->index);
         partition_set_lock(&set, copy.store, copy.now_ms);
-        for (uint32_t i = 0; i < copy.n_keys; i++) dry_run_attach(copy.keys[i].partition, dry);
+        dry_run_attach_all(copy.store, &set, dry);
         copy.command->run(&copy);
-        for (uint32_t i = 0; i < copy.n_keys; i++) dry_run_attach(copy.keys[i].partition, NULL);
+        dry_run_attach_all(copy.store, &set, NULL);
         partition_set_unlock(&set, copy.store);
     }
+    x->n_nomem = n_nomem;
     reply_free(&unheard);
 }
 
@@ -238,51 +247,20 @@ static void reject(struct executor *x, struct call *call, const struct command *
     if (row != NULL) METRIC_ADD(x->stats[command_index(row)].rejected, 1);
 }
 
-static void unknown(struct call *call)
-{
-    char with[160];
-    size_t n = 0;
-
-    with[0] = '\0';
-    for (uint32_t i = 1; i < call->argc && n < 128; i++) {
-        int room = (int)(128 - n), bytes = (int)call->argv[i].bytes;
-
-        n += (size_t)snprintf(with + n, sizeof with - n, "'%.*s' ", bytes < room ? bytes : room,
-                              call->argv[i].at);
-    }
-    call_error(call, "unknown command '%.*s', with args beginning with: %s",
-               (int)(call->argv[0].bytes < 128 ? call->argv[0].bytes : 128), call->argv[0].at,
-               with);
-}
-
-static void unknown_child(struct call *call)
-{
-    const char *name = call->command->name;
-    char upper[32];
-    size_t n = 0;
-
-    for (; n < sizeof upper - 1 && name[n] != '\0'; n++)
-        upper[n] = (char)(name[n] >= 'a' && name[n] <= 'z' ? name[n] - 32 : name[n]);
-    upper[n] = '\0';
-    call_error(call, "unknown subcommand '%.*s'. Try %s HELP.",
-               (int)(call->argv[1].bytes < 128 ? call->argv[1].bytes : 128), call->argv[1].at,
-               upper);
-}
-
 /* checked - may this call run (or be queued)?  If not the reply has been written. */
 static bool checked(struct call *call)
 {
     const struct command *command = call->command;
 
     if (command == NULL) {
-        unknown(call);
+        unknown_reply_command(call);
         return false;
     }
     if (command->flags & COMMAND_SUBCOMMANDS && call->argc > 1) {
         const struct command *child = command_child(command, call->argv[1]);
 
         if (child == NULL) {
-            unknown_child(call);
+            unknown_reply_child(call);
             return false;
         }
         call->command = command = child;
@@ -412,6 +390,23 @@ static void run_normalized(struct executor *x, struct call *call, struct prepare
     normalize_end(call, &normalized);
 }
 
+/* run_in_turn - on a node where clients have blocked. */
+__attribute__((noinline)) static void run_in_turn(struct executor *x, struct call *call,
+                                                  struct prepared *prepared)
+{
+    bool normalized = call->command->flags & COMMAND_NORMALIZED;
+
+    if (x->hooks.yield == NULL || !turn_yields(call, prepared->hashed ? &prepared->key : NULL)) {
+        call->may_yield = x->hooks.yield != NULL;
+        if (normalized) run_normalized(x, call, prepared);
+        else run_checked(x, call, prepared);
+    }
+    if (!call->yielded) return;
+    call->session->attended = METRIC_READ(x->attention) != 0;
+    hold_call(x, call);
+    prepared->not_run = true;
+}
+
 static void count_error(struct executor *x, const struct command *row, const struct reply *reply,
                         size_t before)
 {
@@ -485,6 +480,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     if (!checked(call)) reject(x, call, row, prepared);
     else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call))
         prepared->not_run = true;
+    else if (__builtin_expect(waiters_expected(x->store), 0)) run_in_turn(x, call, prepared);
     else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
     else run_checked(x, call, prepared);
     if (timed) {

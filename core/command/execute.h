@@ -50,6 +50,9 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
      * or proposed.  false: it is held.  nested: one that EXEC or a script runs, before it does. */
     bool (*attend)(void *arg, struct call *call);
     void (*nested)(void *arg, const struct call *call);
+    /* A key of this command has a turn (turn.h), and its partition is locked.  true: hold() is to
+     * keep the command until that goes on. */
+    bool (*yield)(void *arg, struct call *call, struct partition *p, struct watch *watch);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;

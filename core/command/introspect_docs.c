@@ -142,8 +142,7 @@ static const struct {
     {"ACL DELUSER, ACL DRYRUN, ACL GENPASS, ACL GETUSER, ACL LIST, ACL LOAD, "
      "ACL LOG, ACL SAVE, ACL SETUSER",
      "There is one user, with one password."},
-    {"MIGRATE, RESTORE-ASKING",
-     "A node does not connect to other servers. Move keys with loomctl, or with DUMP and RESTORE."},
+    {"RESTORE-ASKING", "Slots never move key by key. MIGRATE sends RESTORE."},
     {"SYNC, PSYNC, REPLCONF, FAILOVER, CLIENT IMPORT-SOURCE",
      "Nodes replicate by Raft, not by Valkey's protocol. LOOM.CLUSTER TRANSFER moves a leader."},
     {"CLUSTER MIGRATESLOTS, CLUSTER CANCELSLOTMIGRATIONS, CLUSTER GETSLOTMIGRATIONS, "
@@ -157,7 +156,6 @@ static const struct {
     {"MONITOR", "Not written yet. SLOWLOG with a threshold of 0 shows the latest commands."},
     {"COMMANDLOG", "Not written yet. SLOWLOG has the slow commands; large ones are not recorded."},
     {"LATENCY GRAPH", "Not written yet. LATENCY HISTORY has the numbers."},
-    {"DELIFEQ, MSETEX", "Not written yet. A script does the same."},
     {"PFDEBUG, PFSELFTEST", "They serve Valkey's own tests."},
 };
 

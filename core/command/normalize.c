@@ -57,6 +57,14 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
     return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
 }
 
+static int normalize_msetex(struct call *call, struct normalized *n)
+{
+    struct key_places keys;
+
+    command_key_places(call->command, call->argc, call->argv, &keys);
+    return keys.n > 0 ? normalize_options(call, n, 2 + 2 * keys.n) : 0;
+}
+
 static int normalize_restore(struct call *call, struct normalized *n, uint32_t key)
 {
     struct slice payload = call->argv[key + 2];
@@ -96,6 +104,7 @@ int normalize_begin(struct call *call, struct normalized *n)
 
     if (call->argc < key + 2 || (call->argc == key + 2 && name.bytes == 3)) return 0; /* SET k v */
     if (slice_is(name, "set")) return normalize_options(call, n, key + 2);
+    if (slice_is(name, "msetex")) return normalize_msetex(call, n);
     if (slice_is(name, "getex")) return normalize_options(call, n, key + 1);
     if (slice_is(name, "expireat")) return normalize_time(call, n, key + 1, 1000);
     if (slice_is(name, "pexpireat")) return normalize_time(call, n, key + 1, 1);

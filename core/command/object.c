@@ -5,6 +5,7 @@
  */
 #include "core/command/call.h"
 #include "core/command/door.h"
+#include "core/store/access.h"
 #include "core/store/types.h"
 
 #define EMBSTR_MAX_BYTES 44u
@@ -52,22 +53,27 @@ static void run_refcount(struct call *call)
     if (find_or_null(call) != NULL) reply_int(call->reply, 1);
 }
 
-/* Policies order keys by accesses, not by the clock, and an entry has no room for a time.  Redis
- * too answers only one of IDLETIME and FREQ, and tools know this sentence. */
+/* Redis too answers only one of IDLETIME and FREQ, and tools know how this sentence begins. */
 static void run_idletime(struct call *call)
 {
-    if (find_or_null(call) != NULL)
-        call_error(call, "An LFU maxmemory policy is selected, idle time not tracked. Please note "
-                         "that when switching between policies at runtime LRU and LFU data will "
-                         "take some time to adjust.");
-}
-
-/* Hits, up to 15; a policy that goes by this count has a lower bound for it, and ages it. */
-static void run_freq(struct call *call)
-{
+    struct partition *p = call->keys[0].partition;
     const loom_entry *e = find_or_null(call);
 
-    if (e != NULL) reply_int(call->reply, e->touch & LOOM_TOUCH_COUNT_MASK);
+    if (e == NULL) return;
+    if (p->tracks) reply_int(call->reply, (int64_t)access_get(p, e).idle_s);
+    else
+        call_error(call, "An LFU maxmemory policy is selected, idle time not tracked. Start "
+                         "LoomCache with storage.track_access = true to have it.");
+}
+
+/* Untracked: hits, up to 15; a policy that goes by this count has a lower bound for it. */
+static void run_freq(struct call *call)
+{
+    struct partition *p = call->keys[0].partition;
+    const loom_entry *e = find_or_null(call);
+
+    if (e == NULL) return;
+    reply_int(call->reply, p->tracks ? access_get(p, e).count : e->touch & LOOM_TOUCH_COUNT_MASK);
 }
 
 static void run_object_help(struct call *call)
@@ -77,9 +83,9 @@ static void run_object_help(struct call *call)
         "ENCODING <key>",
         "    The encoding that Redis would use for the value.",
         "FREQ <key>",
-        "    How often the key was used: a small count, at most 15.",
+        "    How often the key was used: logarithmic with storage.track_access, else at most 15.",
         "IDLETIME <key>",
-        "    For how long the key was not used; no policy here tells.",
+        "    Seconds since the key was used; it needs storage.track_access.",
         "REFCOUNT <key>",
         "    References to the value; always 1.",
         "HELP",
@@ -134,8 +140,10 @@ void command_memory_usage(struct call *call)
 static const struct command object_children[] = {
     OBJECT_ROW("encoding", run_encoding, "2.2.3", "Replies how Redis would encode a value."),
     OBJECT_ROW("refcount", run_refcount, "2.2.3", "Replies 1 for a key that exists."),
-    OBJECT_ROW("idletime", run_idletime, "2.2.3", "Says that idle times are not kept."),
-    OBJECT_ROW("freq", run_freq, "4.0.0", "Replies a small count of the hits on a key."),
+    OBJECT_ROW("idletime", run_idletime, "2.2.3",
+               "Replies the seconds since a key was used; needs storage.track_access."),
+    OBJECT_ROW("freq", run_freq, "4.0.0",
+               "Replies a count of the hits on a key; up to 15 without storage.track_access."),
     {.name = "object|help",
      .run = run_object_help,
      .arity = 2,

@@ -179,14 +179,17 @@ void record_chunk(struct record_buffer *b, struct slice chunk)
     b->bytes = (size_t)(at + chunk.bytes - b->at);
 }
 
-void record_upload(struct record_buffer *b, uint64_t upload)
+static void put_id(struct record_buffer *b, int kind, uint64_t id)
 {
     char *at = room(b, 1 + VARINT_BYTES);
 
     if (at == NULL) return;
-    *at++ = RECORD_UPLOAD;
-    b->bytes = (size_t)(put_varint(at, upload) - b->at);
+    *at++ = (char)kind;
+    b->bytes = (size_t)(put_varint(at, id) - b->at);
 }
+
+void record_upload(struct record_buffer *b, uint64_t upload) { put_id(b, RECORD_UPLOAD, upload); }
+void record_ticket(struct record_buffer *b, uint64_t ticket) { put_id(b, RECORD_TICKET, ticket); }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -325,10 +328,16 @@ static int take_count(struct record_reader *r, uint32_t *ret, struct error *erro
 
 int record_read(struct record_reader *r, struct record *ret, struct error *error)
 {
+    uint64_t ticket = 0;
     int rc;
 
     if (r->at == r->end) return 0;
-    *ret = (struct record){.kind = (enum record_kind)(uint8_t)*r->at++};
+    if (*r->at == RECORD_TICKET) {
+        r->at++;
+        if (!take_varint(r, &ticket) || r->at == r->end || *r->at != RECORD_COMMAND)
+            return corrupt(r, "a ticket without a command", error);
+    }
+    *ret = (struct record){.kind = (enum record_kind)(uint8_t)*r->at++, .ticket = ticket};
     switch (ret->kind) {
     case RECORD_COMMAND: rc = take_argv(r, ret, error); break;
     case RECORD_EVICT:

@@ -13,6 +13,7 @@
  *                                       record itself stands in that group's entry of the bundle
  *     CHUNK    varint bytes | bytes     of large values that go ahead: core/replica/state/stage.h
  *     UPLOAD   varint id                the next record gets those values
+ *     TICKET   varint ticket            of the next record, a command that may block: blocking.h
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes
  *
@@ -46,6 +47,7 @@ enum record_kind {
     RECORD_CHUNK = 16,
     RECORD_UPLOAD = 17
 };
+#define RECORD_TICKET 24 /* not a kind that a reader meets: it is read with its command */
 
 /* ---- writing: into a buffer that grows; failed once memory is short ----------------------- */
 
@@ -67,6 +69,7 @@ void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const stru
 void record_part(struct record_buffer *b, uint16_t group);
 void record_chunk(struct record_buffer *b, struct slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
+void record_ticket(struct record_buffer *b, uint64_t ticket);
 
 /* ---- reading ------------------------------------------------------------------------------ */
 
@@ -77,6 +80,7 @@ struct record {
     struct slice key;         /* EVICT, EXPIRE */
     struct slice chunk;       /* CHUNK */
     uint64_t upload;          /* UPLOAD */
+    uint64_t ticket;          /* COMMAND: of the TICKET that was read with it, or 0 */
     uint32_t argc;            /* COMMAND */
     const struct slice *argv; /* in the reader; good until the next record is read */
     uint32_t n_watched;       /* EXEC: read on with record_read_watched(), _count(), _inner() */

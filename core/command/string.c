@@ -9,6 +9,9 @@
 #define EXPANDS (GROWS | COMMAND_EXPANDS)
 #define FAST COMMAND_FAST
 
+static const struct loom_keys msetex_keys[LOOM_KEY_GROUPS] = {
+    LOOM_KEYS_COUNTED(LOOM_KEY_OVERWRITE, 1)};
+
 const struct command command_rows_string[] = {
     {"get", string_get, 2, READ | FAST, 1, 1, 1, "string", "1.0.0", "key",
      "Returns the value of a key.", .children = NULL},
@@ -19,6 +22,8 @@ const struct command command_rows_string[] = {
      .children = NULL},
     {"append", string_append, 3, EXPANDS | FAST, 1, 1, 1, "string", "2.0.0", "key value",
      "Adds bytes to the end of a value; creates an absent key.", .children = NULL},
+    {"delifeq", string_delifeq, 3, WRITE | FAST | COMMAND_PROTOCOL_3, 1, 1, 1, "string", "9.0.0",
+     "key value", "Deletes a key if it has this value.", .children = NULL},
     {"getdel", string_getdel, 2, WRITE | FAST, 1, 1, 1, "string", "6.2.0", "key",
      "Returns the value of a key and deletes it.", .children = NULL},
     {"getex", string_getex, -2, WRITE | FAST | COMMAND_NORMALIZED, 1, 1, 1, "string", "6.2.0",
@@ -36,6 +41,12 @@ const struct command command_rows_string[] = {
      "Returns the values of several keys at one moment.", .children = NULL},
     {"mset", string_mset, -3, GROWS, 1, -1, 2, "string", "1.0.1", "key value [key value ...]",
      "Sets several keys at one moment.", .children = NULL},
+    {"msetex", string_msetex, -4, GROWS | COMMAND_NORMALIZED | COMMAND_PROTOCOL_3, 1, -1, 2,
+     "string", "9.1.0",
+     "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | "
+     "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+     "Sets several keys at one moment, with one time to live; on a condition if asked.",
+     .key_groups = msetex_keys},
     {"msetnx", string_msetnx, -3, GROWS, 1, -1, 2, "string", "1.0.1", "key value [key value ...]",
      "Sets several keys at one moment, unless one of them exists.", .children = NULL},
     {"psetex", string_psetex, 4, GROWS | FAST, 1, 1, 1, "string", "2.6.0", "key milliseconds value",

@@ -13,12 +13,18 @@ void string_psetex(struct call *call);
 void string_getset(struct call *call);
 void string_getdel(struct call *call);
 void string_getex(struct call *call);
+void string_delifeq(struct call *call);
+void string_msetex(struct call *call); /* it shares the options of SET */
 
 /* string_many.c: several keys */
 void string_mget(struct call *call);
 void string_mset(struct call *call);
 void string_msetnx(struct call *call);
 void string_lcs(struct call *call);
+/* string_put_pairs - every second argument from first on under the call's keys, with like's expiry.
+ * All of them or, where there is no room, none.  Only a machine without memory stops it half way;
+ * *ret_put says how many were stored then. */
+int string_put_pairs(struct call *call, uint32_t first, struct store_put like, uint32_t *ret_put);
 
 /* string_range.c: part of a value */
 void string_append(struct call *call);

@@ -17,12 +17,13 @@ void string_mget(struct call *call)
     }
 }
 
-/* Key i of MSET is argument 1 + 2 * i, its value the one after it. */
-static int put_pair(struct call *call, uint32_t i)
+/* The value of key i is argument first + 2 * i.  put: with the expiry. */
+static int put_pair(struct call *call, uint32_t first, uint32_t i, struct store_put put)
 {
-    struct store_put put = {.value = call->argv[2 + 2 * i], .blob = call_blob(call, 2 + 2 * i)};
     int rc;
 
+    put.value = call->argv[first + 2 * i];
+    put.blob = call_blob(call, first + 2 * i);
     put.old = partition_find(&call->keys[i], STORE_PEEK);
     rc = partition_put(&call->keys[i], &put, NULL);
     if (rc != LOOM_E_NOSPACE || i == 0) return rc;
@@ -32,20 +33,19 @@ static int put_pair(struct call *call, uint32_t i)
     return partition_put(&call->keys[i], &put, NULL);
 }
 
-/* All of them or, where there is no room, none.  Only a machine without memory stops it half way;
- * *ret_put says how many were stored then. */
-static int put_pairs(struct call *call, uint32_t *ret_put)
+int string_put_pairs(struct call *call, uint32_t first, struct store_put like, uint32_t *ret_put)
 {
     uint64_t max_memory = store_max_memory(call->store);
     int rc = 0;
 
     *ret_put = 0;
     for (uint32_t i = 0; max_memory != 0 && i < call->n_keys; i++)
-        if (call->argv[2 + 2 * i].bytes >= max_memory) return LOOM_E_NOSPACE; /* would never fit */
+        if (call->argv[first + 2 * i].bytes >= max_memory) return LOOM_E_NOSPACE; /* never fits */
     for (uint32_t i = 0; rc == 0 && i < call->n_keys; i++) {
-        rc = put_pair(call, i);
+        rc = put_pair(call, first, i, like);
         *ret_put += rc == 0;
         if (rc == 0) call_notify(call, i, LOOM_EVENT_STRING, "set");
+        if (rc == 0 && like.expires_ms != 0) call_notify(call, i, LOOM_EVENT_GENERIC, "expire");
     }
     return rc;
 }
@@ -59,7 +59,7 @@ void string_mset(struct call *call)
         call_wrong_args(call);
         return;
     }
-    rc = put_pairs(call, &n_put);
+    rc = string_put_pairs(call, 2, (struct store_put){0}, &n_put);
     if (rc == 0) reply_ok(call->reply);
     else call_failed(call, rc);
 }
@@ -78,7 +78,7 @@ void string_msetnx(struct call *call)
             reply_int(call->reply, 0);
             return;
         }
-    rc = put_pairs(call, &n_put);
+    rc = string_put_pairs(call, 2, (struct store_put){0}, &n_put);
     if (rc == 0) {
         reply_int(call->reply, 1);
         return;

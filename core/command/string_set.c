@@ -35,6 +35,7 @@ enum {
     OPTION_GET = 1 << 9,
 
     OPTIONS_OF_SET = OPTION_TIME | OPTION_KEEPTTL | OPTION_IF | OPTION_GET,
+    OPTIONS_OF_MSETEX = OPTION_TIME | OPTION_KEEPTTL | OPTION_NX | OPTION_XX,
     OPTIONS_OF_GETEX = OPTION_TIME | OPTION_PERSIST
 };
 
@@ -218,6 +219,51 @@ static void set_expiring(struct call *call, int64_t unit_ms)
 
 void string_setex(struct call *call) { set_expiring(call, 1000); }
 void string_psetex(struct call *call) { set_expiring(call, 1); }
+
+void string_msetex(struct call *call)
+{
+    struct store_put like = {0};
+    struct given given = {0, 0, 0};
+    int64_t n;
+    uint32_t n_put;
+
+    if (!bytes_to_i64(call->argv[1], &n) || n <= 0 || n > INT32_MAX) {
+        call_error(call, "invalid numkeys value or out of range");
+        return;
+    }
+    if (call->n_keys == 0) {
+        call_syntax_error(call);
+        return;
+    }
+    if (!options_parse(call, 2 + 2 * call->n_keys, OPTIONS_OF_MSETEX, &given)) return;
+    if ((given.options & OPTION_TIME) && !given_expiry(call, &given, &like.expires_ms)) return;
+    like.keep_expiry = (given.options & OPTION_KEEPTTL) != 0;
+    for (uint32_t i = 0; (given.options & OPTION_IF) && i < call->n_keys; i++) {
+        bool exists = partition_find(&call->keys[i], STORE_PEEK) != NULL;
+
+        if (exists == ((given.options & OPTION_XX) != 0)) continue;
+        reply_int(call->reply, 0);
+        return;
+    }
+    int rc = string_put_pairs(call, 3, like, &n_put);
+
+    if (rc == 0) reply_int(call->reply, 1);
+    else call_failed(call, rc);
+}
+
+void string_delifeq(struct call *call)
+{
+    const struct given given = {.options = OPTION_IFEQ, .expected_arg = 2};
+    loom_entry *e;
+    bool holds;
+
+    if (!call_string(call, 0, STORE_PEEK, &e)) return;
+    int rc = condition_holds(call, &given, e, &holds);
+
+    if (rc == 0 && holds) remove_and_notify(call, e);
+    if (rc == 0) reply_int(call->reply, holds);
+    else call_failed(call, rc);
+}
 
 /* ---- GET with an effect --------------------------------------------------------------------- */
 

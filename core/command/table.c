@@ -192,7 +192,7 @@ size_t command_index(const struct command *command)
 }
 
 /* find_key_group - *ret_first and how many; none where the arguments do not say. */
-static uint32_t find_key_group(const struct loom_keys *group, uint32_t argc,
+static uint32_t find_key_group(const struct loom_keys *group, uint32_t step, uint32_t argc,
                                const struct slice *argv, uint32_t *ret_first)
 {
     int64_t base = 0, n;
@@ -206,7 +206,7 @@ static uint32_t find_key_group(const struct loom_keys *group, uint32_t argc,
     if (group->count_at == 0) n = (group->last < 0 ? argc : base) + group->last - first + 1;
     else if (base + group->count_at >= argc || !bytes_to_i64(argv[base + group->count_at], &n))
         return 0;
-    if (n <= 0 || n > argc - first) return 0;
+    if (n <= 0 || n > (argc - first) / step) return 0;
     *ret_first = (uint32_t)first;
     return (uint32_t)(group->half ? n / 2 : n);
 }
@@ -219,7 +219,7 @@ bool command_key_places(const struct command *command, uint32_t argc, const stru
 
     *ret = (struct key_places){.step = step > 0 ? (uint32_t)step : 1};
     for (size_t i = 0; groups != NULL && i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
-        ret->runs[i].n = find_key_group(&groups[i], argc, argv, &ret->runs[i].first);
+        ret->runs[i].n = find_key_group(&groups[i], ret->step, argc, argv, &ret->runs[i].first);
         ret->n += ret->runs[i].n;
     }
     if (groups != NULL || first <= 0) return true;

@@ -54,17 +54,19 @@ struct config {
         uint32_t args_max;                /* * */
         uint64_t inline_max_bytes;        /* * */
         uint64_t output_buffer_max_bytes; /* * */
+        uint32_t turn_max_ms;             /* * */
         uint32_t idle_timeout_ms;         /* * 0: never */
         uint32_t tcp_keepalive_ms;        /* * 0: off; for connections accepted from now on */
         uint32_t backlog;
     } server;
     struct {
         const char *backend;
-        uint64_t max_memory_bytes;   /* * 0: no limit */
-        uint32_t max_items;          /* * 0: no limit */
-        uint64_t rss_max_bytes;      /* * 0: no guard */
-        uint32_t partitions;         /* a power of two, 1 to 256 */
-        uint32_t compress;           /* * enum config_compress */
+        uint64_t max_memory_bytes; /* * 0: no limit */
+        uint32_t max_items;        /* * 0: no limit */
+        uint64_t rss_max_bytes;    /* * 0: no guard */
+        uint32_t partitions;       /* a power of two, 1 to 256 */
+        uint32_t compress;         /* * enum config_compress */
+        bool track_access;
         uint64_t compress_min_bytes; /* * */
         uint64_t inline_max_bytes;   /* larger values are blobs */
         uint32_t expire_interval_ms; /* * */

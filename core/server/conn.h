@@ -37,7 +37,8 @@ struct conn {
     struct conn_output *output;     /* NULL: everything has been written */
     struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
     struct blocked *blocked;        /* conn_blocked.h; set under the loop's conns_lock */
-    struct tracker *tracker; /* a module's, for client-side caching; atomic, set under that lock */
+    struct tracker *tracker;  /* a module's, for client-side caching; atomic, set under that lock */
+    struct turn_client *turn; /* conn_turn.h; NULL: it has had no part in one */
     uint64_t created_ms, active_ms; /* unix */
     size_t pending_bytes, output_bytes;
     int fd;          /* the socket, for CLIENT LIST: tcp is the loop's alone */
@@ -55,6 +56,9 @@ static inline struct conn *conn_of(struct session *session)
 
 /* conn_open - take over an accepted socket. */
 void conn_open(struct loop *loop, int fd);
+/* conn_open_trusted - the same for one end of a socket pair, by which this process is a client of
+ * itself: it needs no password, and gets a place beyond server.max_clients. */
+void conn_open_trusted(struct loop *loop, int fd);
 /* conn_serve_turn - serve what was read in this turn of the loop; at its end, conn_on_turn_end().
  */
 void conn_serve_turn(struct loop *loop);

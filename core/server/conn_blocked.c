@@ -7,6 +7,7 @@
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_requests.h"
+#include "core/server/conn_turn.h"
 #include "core/store/waiter.h"
 
 #define MEMBERSHIP_MS 1000 /* between two looks whether this node still gets the keys' changes */
@@ -20,6 +21,7 @@ struct blocked {
     const struct command *command;
     uv_timer_t timer;
     uint64_t until_ms; /* by uv_now(); 0: for ever */
+    uint64_t ticket;   /* 0: other nodes keep no place for it */
     uint8_t state;     /* enum blocked_state */
     uint8_t db;        /* physical: where its waiters are */
     bool silent;
@@ -68,7 +70,7 @@ void blocked_run_woken(struct loop *loop)
     }
     loop->woken = NULL;
     pthread_mutex_unlock(&loop->post_lock);
-    if (any) requests_turn(loop);
+    if (turn_clients_run(loop) || any) requests_turn(loop);
 }
 
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
@@ -138,6 +140,69 @@ static void leave_lines(struct blocked *b)
     }
 }
 
+/* rest_in_lines - it has found nothing, and its turn is over; unless it was called again since. */
+static void rest_in_lines(struct blocked *b)
+{
+    struct loop *loop = b->conn->loop;
+
+    for (uint32_t i = 0; i < b->n_waiters; i++) {
+        partition_lock(b->waiters[i].partition, loop->now_ms);
+        pthread_mutex_lock(&loop->post_lock);
+        bool again = b->due || b->woken;
+
+        pthread_mutex_unlock(&loop->post_lock);
+        if (!again) waiter_rest(&b->waiters[i]);
+        partition_unlock(b->waiters[i].partition);
+    }
+}
+
+uint64_t blocked_ticket(struct conn *conn)
+{
+    static uint32_t n_tickets;
+    const struct server *server = conn->loop->server;
+
+    if (conn->blocked != NULL)
+        return conn->blocked->ticket != 0 ? conn->blocked->ticket | BLOCKING_AGAIN : 0;
+    if (server->cluster == NULL) return 0;
+    uint64_t node = hash_key(server->run_id, sizeof server->run_id, 0, 0) >> 33 | 1;
+
+    return node << 32 | __atomic_add_fetch(&n_tickets, 2, __ATOMIC_RELAXED);
+}
+
+void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t argc,
+                    const struct slice *argv)
+{
+    struct session session = {.db = db, .proto = 2, .authenticated = true};
+    struct request *request = NULL;
+    struct reply unheard = {0};
+    struct key_places places;
+    char digits[24];
+
+    if (METRIC_READ(loop->server->stopping) ||
+        !command_key_places(command_resolve(argc, argv), argc, argv, &places))
+        return;
+    struct slice *words = mem_alloc(MEM_CONN, (2 + places.n) * sizeof *words);
+
+    if (words == NULL) return;
+    words[0] = slice_of(BLOCKING_UNWAIT, sizeof BLOCKING_UNWAIT - 1);
+    words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)ticket));
+    for (uint32_t i = 0; i < places.n; i++) words[2 + i] = argv[key_places_at(&places, i)];
+    struct call call = {.command = command_find(words[0]),
+                        .executor = &loop->executor,
+                        .store = loop->server->store,
+                        .session = &session,
+                        .reply = &unheard,
+                        .argc = 2 + places.n,
+                        .argv = words,
+                        .now_ms = loop->now_ms};
+
+    reply_begin(&unheard, 2, 0);
+    submit_queue_propose(loop->queue, &call, NULL, &request);
+    if (request != NULL && request->done) request_free(request);
+    reply_free(&unheard);
+    mem_free(MEM_CONN, words);
+}
+
 static int join_lines(struct blocked *b, const struct key_places *places)
 {
     struct loop *loop = b->conn->loop;
@@ -150,6 +215,7 @@ static int join_lines(struct blocked *b, const struct key_places *places)
 
         b->waiters[i] = (struct waiter){.type = b->command->type,
                                         .line = wait->line,
+                                        .ticket = b->ticket,
                                         .on_removal = wait->on_removal,
                                         .wake = on_key_changed,
                                         .owner = b};
@@ -171,6 +237,7 @@ static int follow_database(struct blocked *b)
 
     if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
     leave_lines(b);
+    b->ticket = 0; /* its proxies are in the lines of the other database */
     command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &places);
     return join_lines(b, &places);
 }
@@ -187,7 +254,7 @@ static void set_blocked(struct conn *conn, struct blocked *b)
     METRIC_ADD(loop->stats.n_blocked, b != NULL ? 1 : UINT64_MAX);
 }
 
-static int blocked_begin(struct conn *conn, struct blocking_notice *notice)
+static int blocked_begin(struct conn *conn, struct blocking_notice *notice, uint64_t ticket)
 {
     const struct command *command = command_resolve(notice->wait.argc, notice->argv);
     struct loop *loop = conn->loop;
@@ -206,6 +273,7 @@ static int blocked_begin(struct conn *conn, struct blocking_notice *notice)
     b->conn = conn;
     b->notice = notice;
     b->command = command;
+    b->ticket = notice->wait.line != 0 ? ticket : 0;
     b->n_waiters = places.n;
     uv_update_time(&loop->uv);
     /* One more, since the loop's clock is cut to milliseconds: the time is never too short. */
@@ -231,6 +299,8 @@ void blocked_end(struct conn *conn)
 
     if (b == NULL) return;
     METRIC_SET(conn->active_ms, loop->now_ms); /* the wait was no idleness */
+    if (b->ticket != 0)
+        blocked_unwait(loop, b->ticket, conn->session.db, b->notice->wait.argc, b->notice->argv);
     leave_lines(b);
     set_blocked(conn, NULL); /* no thread finds it any more */
     pthread_mutex_lock(&loop->post_lock);
@@ -246,16 +316,18 @@ void blocked_end(struct conn *conn)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent)
+bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent,
+                  uint64_t ticket)
 {
     int rc = LOOM_E_NOMEM;
 
     if (conn->blocked != NULL) {
         rc = follow_database(conn->blocked);
+        if (rc == 0) rest_in_lines(conn->blocked);
     } else {
         struct blocking_notice *notice = blocking_parse(reply, offset);
 
-        if (notice != NULL) rc = blocked_begin(conn, notice);
+        if (notice != NULL) rc = blocked_begin(conn, notice, ticket);
     }
     if (rc != 0) {
         blocked_end(conn);
@@ -309,8 +381,13 @@ bool blocked_goes_on(struct conn *conn, struct slice said)
     struct blocked *b = conn->blocked;
 
     if (b == NULL) return false; /* there was no memory to park it again */
-    if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) b->polling = true;
-    else if (!said_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) return false;
+    if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) {
+        b->polling = true;
+    } else if (!said_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
+        if (!said_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
+        return false;
+    }
+    rest_in_lines(b);
     b->state = BLOCKED_PARKED;
     conn->session.waiting = SESSION_HELD;
     start_timer(b);

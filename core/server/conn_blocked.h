@@ -5,8 +5,8 @@
  *               '--the time is over, CLIENT UNBLOCK, the client leaves--> the end
  *
  * Every member of a group applies its changes, so the client's node learns of them by itself; a
- * node that is no member runs the command again every BLOCKED_POLL_MS.  Clients of one node are
- * served in the order of their arrival; between nodes the first to ask again wins.  What the client
+ * node that is no member runs the command again every BLOCKED_POLL_MS.  Clients are served in the
+ * order of their arrival, over all members (store/waiter.h).  What the client
  * sends meanwhile is held (conn_requests.h).  Thread: the connection's loop.
  */
 #ifndef CORE_SERVER_CONN_BLOCKED_H
@@ -17,7 +17,14 @@
 #define BLOCKED_POLL_MS 100
 
 /* blocked_park - on the notice at this offset of a reply.  false: no memory; the wait has ended. */
-bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent);
+bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent,
+                  uint64_t ticket);
+/* blocked_ticket - for the attempt that is about to be proposed; 0: none. */
+uint64_t blocked_ticket(struct conn *conn);
+/* blocked_unwait - tell the other members that the client of this command has left.  If that fails
+ * they find out when it misses its turn. */
+void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t argc,
+                    const struct slice *argv);
 /* blocked_goes_on - the command has run again, and its reply begins so.  true: that is an error
  * which does not end the wait. */
 bool blocked_goes_on(struct conn *conn, struct slice said);

@@ -10,6 +10,8 @@
 #include "core/command/stats.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_stall.h"
+#include "core/server/conn_turn.h"
+#include "core/store/waiter.h"
 
 /* What one connection may have under way before it is not read any more. */
 #define REQUESTS_MAX 4096u
@@ -109,7 +111,10 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
+    if (call->command->flags & COMMAND_BLOCKS) call->ticket = blocked_ticket(t->conn);
+    else if (waiters_expected(call->store)) turn_client_announce(t->conn, call, key);
     way = submit_queue_propose(loop->queue, call, key, &request);
+    if (t->conn->turn != NULL) turn_client_proposed(t->conn, request);
     if (way == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
@@ -162,7 +167,16 @@ static bool on_block(void *arg, struct call *call, size_t offset)
     struct conn *conn = conn_of(call->session);
 
     (void)arg;
-    return requests_of(conn) != NULL && blocked_park(conn, call->reply, offset, call->silent);
+    return requests_of(conn) != NULL && blocked_park(conn, call->reply, offset, call->silent, 0);
+}
+
+static bool on_yield(void *arg, struct call *call, struct partition *p, struct watch *watch)
+{
+    struct conn *conn = conn_of(call->session);
+
+    (void)arg;
+    /* A blocked client's command is running again: the turn is its own. */
+    return conn->blocked == NULL && requests_of(conn) != NULL && turn_client_yield(conn, p, watch);
 }
 
 static bool is_notice(struct request *request)
@@ -192,6 +206,9 @@ static void on_done(void *arg, struct request *request)
     struct loop *loop = arg;
 
     if (request->command != NULL && !is_notice(request)) count_request(loop, request);
+    else if (request->owner == NULL && request->line_ticket != 0 &&
+             !(request->line_ticket & BLOCKING_AGAIN))
+        blocked_unwait(loop, request->line_ticket, request->db, request->argc, request->argv);
     if (request->command != NULL && !(request->command->flags & COMMAND_READ))
         request->ticket = fence_ticket(store_fence(loop->server->store));
     if (request->owner != NULL) make_ready(request->owner);
@@ -266,7 +283,7 @@ static bool keeps_waiting(struct conn *conn, struct request *request, struct rep
 
     if (!notice)
         return blocked_goes_on(conn, slice_of(said.at + said.start, said.bytes - said.start));
-    if (!blocked_park(conn, &said, 0, request->silent) && !request->silent)
+    if (!blocked_park(conn, &said, 0, request->silent, request->line_ticket) && !request->silent)
         reply_error(reply, REQUEST_NO_MEMORY);
     return true;
 }
@@ -281,6 +298,7 @@ static bool answer(struct conn_requests *t, struct reply *reply)
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->bytes -= request->bytes;
+        if (t->conn->turn != NULL) turn_client_answered(t->conn, request);
         request_conclude(request, &t->conn->session);
         if (!keeps_waiting(t->conn, request, reply)) request_reply(request, reply);
         request_free(request);
@@ -483,6 +501,7 @@ void requests_drop(struct conn *conn)
 
     if (t == NULL) return;
     blocked_end(conn);
+    turn_client_end(conn);
     leave_lists(t);
     for (struct request *request = t->first, *next; request != NULL; request = next) {
         next = request->after;
@@ -507,6 +526,7 @@ int requests_open(struct loop *loop, struct error *error)
     loop->executor.hooks.block = on_block;
     loop->executor.hooks.attend = stall_attend;
     loop->executor.hooks.nested = stall_nested;
+    loop->executor.hooks.yield = on_yield;
     if (loop->server->replica == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 

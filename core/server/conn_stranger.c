@@ -82,3 +82,15 @@ bool stranger_displace(struct loop *loop, const char *last_words)
     conn_close(conn, "it has run no command, and its place is needed");
     return true;
 }
+
+void conn_open_trusted(struct loop *loop, int fd)
+{
+    struct conn *newest = loop->conns;
+
+    __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
+    conn_open(loop, fd);
+    if (loop->conns == newest || loop->conns == NULL || loop->conns->fd != fd) return; /* failed */
+    loop->conns->session.authenticated = true;
+    stranger_remove(loop->conns);
+}

@@ -71,6 +71,7 @@ struct loop {
     struct conn_requests *ready, *paused;
     struct conn_requests *stalled; /* wait for a module, or for the store's fence */
     bool has_stalled;              /* atomic: requests_wake() wakes the thread */
+    struct turn_client *yielding;  /* conn_turn.h */
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
     struct blocked *woken; /* conn_blocked.h; under post_lock too */

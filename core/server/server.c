@@ -88,6 +88,7 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->output_buffer_max, config->server.output_buffer_max_bytes);
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
+    METRIC_SET(limits->turn_max_ms, config->server.turn_max_ms);
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
     return 0;
 }
@@ -181,6 +182,7 @@ static int open_store(struct server *server, struct error *error)
         .max_items = config->storage.max_items,
         .inline_max = (uint32_t)config->storage.inline_max_bytes,
         .compress = (enum store_compress)config->storage.compress,
+        .track_access = config->storage.track_access,
         .compress_min = config->storage.compress_min_bytes};
     struct store_plugins plugins = {.storage = config->storage_plugin,
                                     .policy = config->eviction_plugin};
@@ -208,8 +210,9 @@ static int start_loops(struct server *server, struct error *error)
 int server_register_commands(struct error *error)
 {
     static const struct command *const tables[] = {
-        command_rows_string,      command_rows_counter,    command_rows_bitmap, command_rows_keys,
-        command_rows_expire,      command_rows_scan,       command_rows_dump,   command_rows_object,
+        command_rows_string,      command_rows_counter,    command_rows_bitmap,
+        command_rows_keys,        command_rows_expire,     command_rows_scan,
+        command_rows_dump,        command_rows_object,     command_rows_blocking,
         command_rows_transaction, command_rows_introspect,
     };
 

@@ -33,7 +33,7 @@ struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
     uint32_t args_max;
-    uint32_t idle_timeout_ms, tcp_keepalive_ms;
+    uint32_t idle_timeout_ms, tcp_keepalive_ms, turn_max_ms;
 };
 
 struct server_stats { /* control thread's, and the loops' summed: see loop_stats in loop.h */

@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 
 #include "core/base/loan.h"
+#include "core/base/mem.h"
 #include "core/base/metric.h"
 
 #if defined(__SANITIZE_ADDRESS__)
@@ -35,6 +36,7 @@ enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 /* One row per unit.  A span's row is that of its first unit.  A slot's own links (free, open) are
  * in the row of its first unit too: a slot is in one of those lists only while it is no span. */
 struct arena_row {
+    uint32_t *words;     /* of a span: arena_word(); NULL: none was asked for */
     uint32_t next, prev; /* spans with room of one class */
     uint32_t slot_next, slot_prev;
     uint32_t free_ref;        /* freed blocks, linked through their first four bytes */
@@ -112,6 +114,8 @@ int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
 void arena_close(struct arena *arena)
 {
     if (arena->base == NULL) return;
+    for (uint32_t unit = SLOT_UNITS; unit < arena->n_slots * SLOT_UNITS; unit++)
+        mem_free(MEM_OTHER, arena->rows[unit].words);
     SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
     munmap(arena->base, arena->reserved_bytes);
     munmap(arena->rows, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_row));
@@ -121,7 +125,7 @@ void arena_close(struct arena *arena)
 static bool commit_pages(struct arena *arena)
 {
     uint32_t from = arena->n_slots_committed, to = from + COMMIT_SLOTS;
-    const size_t row_bytes = SLOT_UNITS * sizeof(struct arena_row); /* a slot's rows: 256 bytes */
+    const size_t row_bytes = SLOT_UNITS * sizeof(struct arena_row);
     const size_t page = 4096;
 
     if (to > arena->n_slots_max) to = arena->n_slots_max;
@@ -263,6 +267,8 @@ static void span_drop(struct arena *arena, uint32_t unit)
 
     span_unlink(arena, unit);
     arena->rows[unit].state = UNIT_FREE;
+    mem_free(MEM_OTHER, arena->rows[unit].words);
+    arena->rows[unit].words = NULL;
     METRIC_ADD(arena->span_bytes, -(uint64_t)span_bytes_of(class));
     if (class_bytes(class) <= SMALL_MAX) unit_give(arena, unit);
     else slot_give(arena, unit);
@@ -301,6 +307,18 @@ static uint32_t unit_of(const struct arena *arena, const void *at)
     uint32_t slot = unit & ~(SLOT_UNITS - 1);
 
     return arena->rows[slot].slot_state == UNIT_CARVED ? unit : slot;
+}
+
+uint32_t *arena_word(struct arena *arena, const void *block)
+{
+    uint32_t unit = unit_of(arena, block);
+    struct arena_row *row = &arena->rows[unit];
+    uint32_t size = class_bytes(row->class);
+    size_t offset = (size_t)((const char *)block - arena->base) - (size_t)unit * UNIT_BYTES;
+
+    if (row->words == NULL)
+        row->words = mem_zalloc(MEM_OTHER, span_bytes_of(row->class) / size * sizeof *row->words);
+    return row->words != NULL ? &row->words[offset / size] : NULL;
 }
 
 void arena_free(struct arena *arena, void *at, size_t bytes)

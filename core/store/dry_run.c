@@ -70,6 +70,22 @@ void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t byt
     if (known != NULL) known->charge += (int64_t)bytes;
 }
 
+void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry)
+{
+    for (uint32_t word = 0; word < STORE_PARTITIONS_MAX / 64; word++)
+        for (uint64_t bits = set->bits[word]; bits != 0; bits &= bits - 1)
+            dry_run_attach(&store->partitions[word * 64 + (uint32_t)__builtin_ctzll(bits)], dry);
+}
+
+void dry_run_overflow(struct partition *p)
+{
+    int64_t bytes = METRIC_READ(p->store->max_memory) + 1;
+
+    p->dry_run->n_changes++;
+    p->dry_run->bytes += bytes;
+    p->dry_run->whole_bytes += bytes;
+}
+
 /* ---- large writes ---------------------------------------------------------------------------- */
 
 int64_t dry_run_large_bytes(const struct store *store)

@@ -33,6 +33,10 @@ static inline void dry_run_init(struct dry_run *dry)
 }
 /* dry_run_attach - with the lock held; with NULL again before it is released. */
 static inline void dry_run_attach(struct partition *p, struct dry_run *dry) { p->dry_run = dry; }
+void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry);
+
+/* dry_run_overflow - the command was stopped: it would store more than the limit as a whole. */
+void dry_run_overflow(struct partition *p);
 
 /* dry_run_large_bytes - a write above this is large; INT64_MAX where memory has no limit. */
 int64_t dry_run_large_bytes(const struct store *store);

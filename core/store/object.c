@@ -22,9 +22,15 @@ static struct object *heap_owner(struct loom_heap *heap)
 
 static void *heap_alloc(struct loom_heap *heap, size_t bytes)
 {
+    struct object *object = heap_owner(heap);
+
+    if (object->heap_bytes + bytes > object->heap_max_bytes) {
+        object->heap_max_bytes = 0;
+        return NULL;
+    }
     void *at = mem_alloc(MEM_BLOB, bytes);
 
-    if (at != NULL) heap_owner(heap)->heap_bytes += mem_charge_of(bytes);
+    if (at != NULL) object->heap_bytes += mem_charge_of(bytes);
     return at;
 }
 
@@ -99,6 +105,7 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms)
     if (object == NULL) return NULL;
     object->blob = (struct loom_blob){.refs = 1, .destroy = object_destroy};
     object->type = type;
+    object->heap_max_bytes = UINT64_MAX;
     object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown};
     object->charge = object->heap_bytes = mem_charge_of(bytes);
     object->generation = now_ms << GENERATION_BITS;

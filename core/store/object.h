@@ -19,7 +19,9 @@ struct object {
     const struct loom_type *type;
     struct loom_heap heap;
     uint64_t heap_bytes; /* now */
-    uint64_t charge;     /* what its key is charged: heap_bytes, as of partition_settle() */
+    /* An allocation beyond this fails, and sets it to 0.  For one that a command is building. */
+    uint64_t heap_max_bytes;
+    uint64_t charge; /* what its key is charged: heap_bytes, as of partition_settle() */
     /* Rises with every command that changes it, from a start that follows from the log's time:
      * what WATCH and the replicas' checksum compare in place of the whole value. */
     uint64_t generation;

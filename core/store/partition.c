@@ -2,22 +2,29 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/store/access.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
 #define RECLAIM_BUDGET 2048 /* allocations that one tick frees: about 0.2 ms */
 
+#define TOUCH_TRACKED 0x80u /* in touch_kind, so that an untracked hit has no more to ask */
+
+static void tell_policy(struct partition *p, loom_entry *e)
+{
+    uint8_t kind = p->touch_kind & ~TOUCH_TRACKED;
+
+    if (p->touch_kind & TOUCH_TRACKED) access_note(p, e);
+    if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
+    else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & LOOM_ENTRY_CLAIMED))
+        p->policy_ops->accessed(p->policy, e);
+}
+
 void partition_touch(struct partition *p, loom_entry *e)
 {
     p->clock++;
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < p->touch_max) e->touch++;
-    switch (p->touch_kind) {
-    case LOOM_TOUCH_STAMP: e->word.mark.stamp = p->clock; break;
-    case LOOM_TOUCH_CALL:
-        if (!(e->size_flags & LOOM_ENTRY_CLAIMED)) p->policy_ops->accessed(p->policy, e);
-        break;
-    default: break;
-    }
+    if (p->touch_kind > LOOM_TOUCH_COUNT) tell_policy(p, e);
 }
 
 void partition_quiet(struct partition *p, bool quiet)
@@ -26,6 +33,7 @@ void partition_quiet(struct partition *p, bool quiet)
     /* Hits are counted under every policy, for OBJECT FREQ. */
     if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = p->policy_ops->touch.max;
     else p->touch_max = quiet ? 0 : LOOM_TOUCH_COUNT_MASK;
+    if (p->tracks && !quiet) p->touch_kind |= TOUCH_TRACKED;
 }
 
 static void missed(const struct store_key *key, enum store_look look)
@@ -161,6 +169,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     }
     e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->clock++;
+    if (__builtin_expect(p->tracks, 0)) access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
     p->policy_ops->inserted(p->policy, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
@@ -179,6 +188,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     checkpoint_keep(p, old);
     e->word = old->word;
     e->touch = old->touch;
+    if (__builtin_expect(p->tracks, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->storage_ops->replace(p->storage, old, e, key->key.hash);
     if (LOOM_HAS(p->policy_ops, moved))
@@ -507,6 +517,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
         if (++steps % 16 == 0 && clock_monotonic_ns() - start_ns > budget_us * 1000ull) break;
     }
     if (!p->logged) expiry_sample_end(&sample, p);
+    proxies_sweep(p, now_ms);
     room_return(p);
     partition_held(p, start_ns);
     partition_unlock(p);

@@ -134,6 +134,7 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
 
 static void partition_close(struct partition *p)
 {
+    proxies_sweep(p, UINT64_MAX);
     if (p->policy_plugin != NULL) p->policy_ops->fini(p->policy);
     plugin_instance_destroy(p->policy_plugin);
     if (p->storage_plugin != NULL) p->storage_ops->fini(p->storage);
@@ -168,6 +169,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->n_partitions = n;
     store->checkpoint.bound = CHECKPOINT_BOUND_DEFAULT;
     for (uint32_t i = 0; i < n; i++) {
+        store->partitions[i].tracks = settings->track_access;
         if (partition_open(&store->partitions[i], store, (uint16_t)i, plugins, error) == 0)
             continue;
         store->n_partitions = i + 1;

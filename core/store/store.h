@@ -49,6 +49,7 @@ struct store_settings {
     uint32_t inline_max;   /* larger values are blobs; at most STORE_INLINE_MAX */
     enum store_compress compress;
     uint64_t compress_min;
+    bool track_access;  /* access.h */
     uint64_t hash_seed; /* 0: drawn from the kernel */
 };
 
@@ -103,6 +104,15 @@ struct partition_digest {
     uint64_t checksum; /* see partition.checksum */
 };
 
+/* A partition's blocked clients (waiter.h).  The numbers are relaxed. */
+struct proxy;
+struct partition_waiting {
+    uint32_t n_turns;   /* waiters that are called, and announcements */
+    uint32_t n_keys[2]; /* that clients of this node wait for; [1]: also for their removal */
+    uint32_t n_proxies;
+    struct proxy *proxies;
+};
+
 struct partition {
     pthread_mutex_t lock;
     /* read-mostly: what a hit needs */
@@ -118,6 +128,7 @@ struct partition {
     uint32_t checkpoint_mark; /* LOOM_ENTRY_MARK or 0: the mark of entries that need no writing */
     uint32_t checkpointing;   /* a checkpoint is under way */
     struct store *store;
+    bool tracks;  /* accesses, in its arena's side words: access.h */
     bool logged;  /* see logged.h */
     bool frozen;  /* this hold of the lock changes nothing: a reader's, in a logged store */
     bool borrows; /* for now every write does, as with store_put.borrow: a script that has begun */
@@ -138,6 +149,7 @@ struct partition {
     bool expire_behind;        /* relaxed: the last step of expiry ended where many had expired */
     struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until a key is watched */
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
+    struct partition_waiting waiting;
     struct random random;
     struct arena arena;
     struct partition_checkpoint checkpoint;

@@ -190,8 +190,11 @@ void checkpoint_cancel(struct partition *p, int db);
 
 struct watch {
     struct watch *next;
-    struct waiter *lines; /* waiter.h */
+    struct waiter *lines, *yielding; /* waiter.h */
     uint64_t hash, version;
+    uint64_t turn_ends_ms; /* 0: no command has yielded to this turn */
+    uint32_t n_called, n_announced;
+    uint32_t n_waiters[2]; /* as partition_waiting.n_keys */
     uint32_t refs;
     uint16_t key_bytes;
     uint8_t db;
@@ -202,6 +205,17 @@ struct watch {
 struct loom_type;
 void waiters_wake(const struct watch *watch, const struct loom_type *holds);
 void waiters_wake_all(const struct watch *watch);
+/* line_join, line_leave - of a waiter that has its watch. */
+void line_join(struct waiter *waiter);
+void line_leave(struct waiter *waiter);
+struct waiter *line_find(const struct watch *watch, uint64_t ticket);
+/* turn_step - a call or an announcement has just been counted off the watch. */
+void turn_step(struct partition *p, struct watch *watch);
+void proxy_free(struct waiter *waiter);
+/* proxies_sweep - those go that are too old, or overdue. */
+void proxies_sweep(struct partition *p, uint64_t now_ms);
+
+struct watch *watch_find(const struct store_key *key); /* NULL: it has none */
 
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
 /* watch_tell - e has been written, or is leaving: its watchers must know. */

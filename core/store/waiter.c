@@ -11,19 +11,48 @@ void waiters_expect(struct store *store)
 
 bool waiters_expected(const struct store *store) { return METRIC_READ(store->had_waiters); }
 
+uint64_t waiters_count_keys(const struct store *store, bool on_removal)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        n += METRIC_READ(store->partitions[i].waiting.n_keys[on_removal]);
+    return n;
+}
+
+/* ---- calling --------------------------------------------------------------------------------- */
+
+static void waiter_call(struct waiter *waiter)
+{
+    if (!waiter->called) {
+        waiter->called = true;
+        waiter->overdue_ms = 0;
+        waiter->watch->n_called++;
+        METRIC_ADD(waiter->partition->waiting.n_turns, 1);
+    }
+    if (waiter->wake != NULL) waiter->wake(waiter);
+}
+
+void waiter_rest(struct waiter *waiter)
+{
+    if (!waiter->called) return;
+    waiter->called = false;
+    waiter->watch->n_called--;
+    turn_step(waiter->partition, waiter->watch);
+}
+
 void waiters_wake(const struct watch *watch, const struct loom_type *holds)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
-        if (first->on_removal || (holds != NULL && first->type == holds)) first->wake(first);
+        if (first->on_removal || (holds != NULL && first->type == holds)) waiter_call(first);
 }
 
 void waiters_wake_all(const struct watch *watch)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line) {
-        struct waiter *w = first;
-
-        do w->wake(w);
-        while ((w = w->next) != first);
+        waiter_call(first);
+        for (struct waiter *w = first->next; w != first; w = w->next)
+            if (w->wake != NULL) w->wake(w);
     }
 }
 
@@ -37,6 +66,8 @@ bool waiter_is_due(const struct waiter *waiter)
     return waiter->on_removal || (e != NULL && value_type(p, e) == waiter->type);
 }
 
+/* ---- lines ----------------------------------------------------------------------------------- */
+
 static void line_link(struct waiter *first, struct waiter **place, struct waiter *next_line)
 {
     *place = first;
@@ -45,32 +76,31 @@ static void line_link(struct waiter *first, struct waiter **place, struct waiter
     if (next_line != NULL) next_line->line_place = &first->next_line;
 }
 
-int waiter_add(struct waiter *waiter, const struct store_key *key)
+static void line_put_before(struct waiter *waiter, struct waiter *other)
 {
-    struct watch *watch = partition_watch(key);
-    struct waiter *first;
-
-    if (watch == NULL) return LOOM_E_NOMEM;
-    waiter->partition = key->partition;
-    waiter->watch = watch;
-    first = waiter->line != 0 ? watch->lines : NULL;
-    while (first != NULL && (first->line != waiter->line || first->type != waiter->type))
-        first = first->next_line;
-    if (first == NULL) {
-        first = waiter->next = waiter->previous = waiter;
-        line_link(waiter, &watch->lines, watch->lines);
-    } else {
-        waiter->line_place = NULL;
-        waiter->next = first;
-        waiter->previous = first->previous;
-        first->previous->next = waiter;
-        first->previous = waiter;
-    }
-    if (waiter_is_due(first)) first->wake(first);
-    return 0;
+    waiter->line_place = NULL;
+    waiter->next = other;
+    waiter->previous = other->previous;
+    other->previous->next = waiter;
+    other->previous = waiter;
 }
 
-void waiter_remove(struct waiter *waiter)
+void line_join(struct waiter *waiter)
+{
+    struct watch *watch = waiter->watch;
+    struct waiter *first = waiter->line != 0 ? watch->lines : NULL;
+
+    while (first != NULL && (first->line != waiter->line || first->type != waiter->type))
+        first = first->next_line;
+    if (first != NULL) {
+        line_put_before(waiter, first);
+    } else {
+        waiter->next = waiter->previous = waiter;
+        line_link(waiter, &watch->lines, watch->lines);
+    }
+}
+
+void line_leave(struct waiter *waiter)
 {
     struct waiter *next = waiter->next;
 
@@ -78,11 +108,68 @@ void waiter_remove(struct waiter *waiter)
     waiter->previous->next = next;
     if (waiter->line_place != NULL && next != waiter) {
         line_link(next, waiter->line_place, waiter->next_line);
-        if (waiter_is_due(next)) next->wake(next);
+        if (waiter_is_due(next)) waiter_call(next);
     } else if (waiter->line_place != NULL) {
         *waiter->line_place = waiter->next_line;
         if (waiter->next_line != NULL) waiter->next_line->line_place = waiter->line_place;
     }
+    waiter_rest(waiter); /* after the next was called: the turn goes on */
+}
+
+/* From both ends: the first is served, and the last has just come. */
+struct waiter *line_find(const struct watch *watch, uint64_t ticket)
+{
+    for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
+        for (struct waiter *a = first, *b = first->previous;; a = a->next, b = b->previous) {
+            if (a->ticket == ticket) return a;
+            if (b->ticket == ticket) return b;
+            if (a == b || a->next == b) break;
+        }
+    return NULL;
+}
+
+/* ---- clients of this node -------------------------------------------------------------------- */
+
+static void count_waiter(const struct waiter *waiter, int32_t step)
+{
+    for (int kind = 0; kind <= (int)waiter->on_removal; kind++) {
+        uint32_t *n = &waiter->watch->n_waiters[kind];
+
+        *n += (uint32_t)step;
+        if (*n == (step > 0 ? 1u : 0u))
+            METRIC_ADD(waiter->partition->waiting.n_keys[kind], (uint32_t)step);
+    }
+}
+
+int waiter_add(struct waiter *waiter, const struct store_key *key)
+{
+    struct watch *watch = partition_watch(key);
+
+    if (watch == NULL) return LOOM_E_NOMEM;
+    struct waiter *proxy = waiter->ticket != 0 ? line_find(watch, waiter->ticket) : NULL;
+
+    waiter->partition = key->partition;
+    waiter->watch = watch;
+    waiter->called = false;
+    count_waiter(waiter, 1);
+    if (proxy == NULL || proxy->wake != NULL) { /* a key may be named twice */
+        line_join(waiter);
+        if (waiter->line_place != NULL && waiter_is_due(waiter)) waiter_call(waiter);
+        return 0;
+    }
+    waiter->placed = true;
+    line_put_before(waiter, proxy);
+    if (proxy->line_place != NULL) line_link(waiter, proxy->line_place, proxy->next_line);
+    proxy->line_place = NULL;
+    if (proxy->called) waiter_call(waiter);
+    proxy_free(proxy);
+    return 0;
+}
+
+void waiter_remove(struct waiter *waiter)
+{
+    line_leave(waiter);
+    count_waiter(waiter, -1);
     partition_unwatch(waiter->partition, waiter->watch);
     waiter->watch = NULL;
 }

@@ -19,6 +19,14 @@ static struct watch *watch_lookup(struct partition *p, const void *key, uint16_t
     return NULL;
 }
 
+struct watch *watch_find(const struct store_key *key)
+{
+    const struct loom_key *k = &key->key;
+
+    if (key->partition->watches == NULL) return NULL;
+    return watch_lookup(key->partition, k->at, k->bytes, k->db, k->hash);
+}
+
 struct watch *partition_watch(const struct store_key *key)
 {
     struct partition *p = key->partition;

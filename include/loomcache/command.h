@@ -52,7 +52,9 @@ enum loom_command_flag {
 /* Among the flags: the command exists since this epoch (see struct loom_command_ops). */
 #define LOOM_CMD_SINCE(epoch) ((uint32_t)(epoch) << 24)
 
-/* A command is a write if any of its keys is not just read. */
+/* A command is a write if any of its keys is not just read.  One that GROWS, reads some keys and
+ * overwrites the others is stopped when it builds more than the memory limit: its allocations fail.
+ * To find that out before the log has it, run() may be called once more, without any effect. */
 struct loom_command {
     const char *name; /* lower case, up to 24 bytes; a subcommand's is "xinfo|stream" */
     void (*run)(struct loom_call *call);

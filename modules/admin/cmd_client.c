@@ -233,7 +233,7 @@ const struct command cmd_rows_client[] = {
         "OFF is accepted, ON is not supported."),
     ROW("trackinginfo", run_trackinginfo, 2, 0, "6.2.0", "", "Says that there is no tracking."),
     ROW("unblock", run_unblock, -3, COMMAND_ADMIN, "5.0.0", "client-id [TIMEOUT | ERROR]",
-        "Replies 0: no client ever waits."),
+        "Ends the wait of a blocked client."),
     ROW("unpause", run_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Accepted: nothing is paused."),
     CMD_END,
 };

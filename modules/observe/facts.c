@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/plugin/host.h"
+#include "core/store/waiter.h"
 #include "modules/observe/info.h"
 #include "modules/observe/observe.h"
 
@@ -144,6 +145,11 @@ static void client_facts(struct facts *f)
          GAUGE("loomcache_query_buffer_bytes", "Held by unfinished commands."));
     FACT(f, "blocked_clients", info_totals(f->server).n_blocked,
          GAUGE("loomcache_blocked_clients", "Clients that wait in a blocking command."));
+    FACT(f, "total_blocking_keys", f->describing ? 0 : waiters_count_keys(f->server->store, false),
+         GAUGE("loomcache_blocking_keys", "Keys that blocked clients wait for."));
+    FACT(f, "total_blocking_keys_on_nokey",
+         f->describing ? 0 : waiters_count_keys(f->server->store, true),
+         GAUGE("loomcache_blocking_keys_on_removal", "Of those, keys whose removal ends a wait."));
     facts_zeros(f, "tracking_clients clients_in_timeout_table");
 }
 

@@ -198,7 +198,10 @@ static void dispatch_run(struct engine *e, struct call *call)
         return;
     }
     if ((flags & COMMAND_GROWS) && run->script->is_full && !run->script->allows_oom &&
-        !run->has_written) {
+        !run->has_written &&
+        (epochs_load(call->executor->epochs).of[EPOCH_OWN_SET] >=
+             2 || /* before, SMOVE did not count */
+         strcmp(call->command->name, "smove") != 0)) {
         call_failed(call, LOOM_E_NOSPACE);
         return;
     }

@@ -193,7 +193,7 @@ const struct loom_command set_member_rows[] = {
      "key member [member ...]", "Add members to a set; how many are new.", NULL},
     {"srem", run_srem, -3, LOOM_CMD_FAST, UPDATE, "1.0.0", "key member [member ...]",
      "Remove members of a set.", NULL},
-    {"smove", run_smove, 4, LOOM_CMD_FAST,
+    {"smove", run_smove, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}, "1.0.0",
      "source destination member", "Move a member from one set to another.", NULL},
     {"spop", run_spop, -2, LOOM_CMD_FAST, UPDATE, "1.0.0", "key [count]",

@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/rdb.h"
+#include "core/store/dry_run.h"
 #include "core/store/object.h"
 #include "modules/collection/rdb_value.h"
 #include "modules/sort/sort.h"
@@ -76,7 +77,16 @@ static bool sort_parse(struct call *call, struct sort *s)
 
 static bool sort_has_room(struct sort *s, const struct object_buffer *buffer)
 {
+    struct call *call = s->source.call;
+    struct partition *p = store_partition(call->store, call_first(call));
+    uint64_t max_bytes = call->applying || s->store == 0 ? 0 : store_max_memory(call->store);
+
     if (buffer->failed) return source_fail(&s->source, NULL);
+    if (max_bytes != 0 && buffer->bytes > max_bytes) {
+        if (p->dry_run != NULL) dry_run_overflow(p);
+        call_failed(call, LOOM_E_NOSPACE);
+        return false;
+    }
     return buffer->bytes <= STORE_VALUE_MAX || source_fail(&s->source, TOO_LARGE);
 }
 
@@ -224,7 +234,7 @@ const struct command command_rows_sort[] = {
     {.name = "sort",
      .run = run_sort,
      .arity = -2,
-     .flags = COMMAND_WRITE | COMMAND_GROWS | LIKE_A_SCRIPT,
+     .flags = COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
      .first_key = 1,
      .last_key = -1,
      .key_step = 1,

@@ -27,7 +27,8 @@ static const char *const strings[] = {
     "FLUSHALL", "EXPIRE @ 1", "PEXPIRE @ #", "EXPIREAT @ !", "PEXPIREAT @ ~", "PERSIST @", "TTL @", "PTTL @",
     "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE", "DUMP @",
     "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
-    "MEMORY USAGE @", "LOOM.ONCE # INCR @", "WATCH @", "UNWATCH", NULL};
+    "MEMORY USAGE @", "LOOM.ONCE # INCR @", "LOOM.UNWAIT # @l", "DELIFEQ @ $",
+    "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH", NULL};
 static const char *const hashes[] = {
     "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
     "HDEL @h # #", "HGETDEL @h FIELDS 1 #", "HLEN @h", "HSTRLEN @h #", "HEXISTS @h #", "HKEYS @h", "HVALS @h",

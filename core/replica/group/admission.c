@@ -49,7 +49,8 @@ static void admission_add(struct measuring *m, const struct call *call)
                      bytes <= dry_run_large_bytes(call->store) &&
                      logged_has_room(call->store, bytes, items);
 
-        plain |= (call->command->flags & COMMAND_SCRIPT) != 0; /* it cannot be tried out */
+        /* A script cannot be tried out; SORT, which only locks like one, can. */
+        plain |= (call->command->flags & (COMMAND_SCRIPT | COMMAND_EXPANDS)) == COMMAND_SCRIPT;
         if (!plain) execute_dry_run(call, dry);
         if (plain || admission_in_flight(m, call, false)) {
             if (dry->bytes < bytes) dry->bytes = bytes;

@@ -131,6 +131,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
                         .now_ms = stamp_ms,
                         .first_partition = request->first_partition,
                         .n_partitions = request->n_partitions,
+                        .ticket = request->line_ticket,
                         .applying = request->logged,
                         .detached = true};
     const struct store_writer outer = store_writer;
@@ -268,6 +269,7 @@ static struct call call_of(struct applier *a, const struct record *record)
                          .now_ms = a->reader.stamp_ms,
                          .first_partition = a->first_partition,
                          .n_partitions = a->n_partitions,
+                         .ticket = record->ticket,
                          .applying = true,
                          .detached = true};
 }

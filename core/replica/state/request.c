@@ -25,6 +25,7 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->argc = call->argc;
     request->bytes = bytes + size.blob_bytes;
     request->client = call->session->id;
+    request->line_ticket = call->ticket;
     request->db = call->session->db;
     request->proto = call->session->proto;
     request->no_touch = call->session->no_touch;
@@ -65,6 +66,7 @@ void request_set_transaction(struct request *request, struct transaction *transa
 void request_encode(const struct request *request, bool whole, struct record_buffer *to)
 {
     if (request->upload != 0) record_upload(to, request->upload);
+    if (request->line_ticket != 0) record_ticket(to, request->line_ticket);
     if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
     else if (request->transaction == NULL)
         record_command(to, request->db, request->argc, request->argv);

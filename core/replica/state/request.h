@@ -54,9 +54,10 @@ struct request {
     uint64_t upload;      /* in a cluster: its values have gone ahead under this id; 0: none have */
     uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
     uint64_t order;    /* in a cluster: of those for its group on this node; 0: not yet */
-    uint64_t client;   /* session->id */
-    uint64_t node;     /* of a peer: its id */
-    uint64_t ticket;   /* its owner's: the reply waits for this (fence_holds()) */
+    uint64_t line_ticket; /* in a cluster: call.ticket */
+    uint64_t client;      /* session->id */
+    uint64_t node;        /* of a peer: its id */
+    uint64_t ticket;      /* its owner's: the reply waits for this (fence_holds()) */
     uint32_t first_partition, n_partitions; /* in a cluster: its group's; see struct call */
     uint8_t db, proto;
     uint8_t said_bytes;

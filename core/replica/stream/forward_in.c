@@ -299,6 +299,7 @@ static struct request *new_request(struct intake *t, const struct record *record
     char why[200];
 
     call.command = command;
+    call.ticket = record->ticket;
     if (command == NULL || !(command->flags & COMMAND_ROUTED)) {
         snprintf(why, sizeof why, "unknown command '%.*s'; is that node of an older release?",
                  (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64),

@@ -77,7 +77,8 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
     *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
     if (keys.n == 0) return false;
     /* A key without its value: MSET will say so. */
-    if (c->last_key < 0 && (call->argc - first) % ret->step != 0) return false;
+    if (c->key_groups == NULL && c->last_key < 0 && (call->argc - first) % ret->step != 0)
+        return false;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
         struct slice name = call->argv[key_places_at(&keys, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);

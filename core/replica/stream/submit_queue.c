@@ -217,6 +217,17 @@ static bool is_too_new(struct cluster *c, const struct call *call, bool exec)
     return false;
 }
 
+/* keeps_places - may blocking commands have tickets?  A node that is no member of the group would
+ * not know when it is its clients' turn. */
+static bool keeps_places(const struct submit_queue *queue, uint32_t group)
+{
+    struct replica *r = queue->replica;
+
+    return bootstrap_state(r->cluster) == BOOTSTRAP_FORMED &&
+           protocol_in_force(r->cluster, PROTOCOL_3) &&
+           submit_queue_applies(queue, store_partition(r->store, r->groups[group].first_partition));
+}
+
 /* propose_clustered - on a node of a cluster. */
 static enum execute_way propose_clustered(struct submit_queue *queue, struct call *call,
                                           const struct store_key *key, bool exec,
@@ -239,6 +250,8 @@ static enum execute_way propose_clustered(struct submit_queue *queue, struct cal
     if (is_too_new(r->cluster, call, exec))
         return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
     if (where == SCATTER_ONE) group_set_add(&groups, group);
+    if (call->ticket != 0 && (where != SCATTER_ONE || !keeps_places(queue, group)))
+        call->ticket = 0;
     switch (route_look(queue, call, exec, &groups, why, sizeof why)) {
     case ROUTE_NOW: return EXECUTE_NOW;
     case ROUTE_SCATTER: return scatter_propose(queue, call, strict, ret);

@@ -57,6 +57,10 @@ class Generator(Words):
             lambda: ["MGET"] + [key() for _ in range(self.random.randint(1, 5))],
             lambda: [self.one("MSET", "MSETNX")]
             + [w for _ in range(self.random.randint(1, 3)) for w in (key(), self.value())],
+            lambda: ["DELIFEQ" if self.version >= (9, 0) else "GETSET", key(), self.value()],
+            lambda: ["MSETEX", self.one("2", "2", "2", "1", "3", "0"), key(), self.value(), key(), self.value()]
+            + self.maybe(self.one("NX", "XX", "GET")) + self.maybe(*self.expiry())
+            if self.version >= (9, 1) else ["GET", key()],
             lambda: ["APPEND", key(), self.value()],
             lambda: ["STRLEN", key()],
             lambda: [self.one("GETRANGE", "SUBSTR"), key(), self.any_integer(), self.any_integer()],

@@ -9,13 +9,14 @@ from kit.runner import lasting
 from kit.until import until
 from kit.wire import Refused, command
 
-CALM = {"cluster__election_timeout": "1s", "cluster__wait": "15s"}
+PATIENT = {"server__turn_max": "30s"}  # on a busy machine a turn can outlast the default
+CALM = {"cluster__election_timeout": "1s", "cluster__wait": "15s", **PATIENT}
 
 
-def n_blocked(node):
+def n_blocked(node, field="blocked_clients"):
     with node.wire() as wire:
         lines = wire.ask("INFO", "clients").decode().split()
-    return next(int(line.split(":")[1]) for line in lines if line.startswith("blocked_clients:"))
+    return next(int(line.split(":")[1]) for line in lines if line.startswith(field + ":"))
 
 
 def blocked(node, *words, then=b""):
@@ -33,6 +34,31 @@ def served_in_order(node, pusher):
     assert pusher.ask("RPUSH", "q", *"abcde") == 5
     assert [wire.reply() for wire in waiting] == [[b"q", letter] for letter in (b"a", b"b", b"c", b"d")]
     assert pusher.ask("LPOP", "q", 9) == [b"e"] and n_blocked(node) == 0
+
+
+def nobody_overtakes(node, pusher):
+    for newcomer, answer in ((("LPOP", "q"), None), (("BLPOP", "q", 0.01), None), (("LLEN", "q"), 0),
+                             (("DEL", "q"), 0)):
+        wire = blocked(node, "BLPOP", "q", 0)
+        assert ask_all(pusher, [("RPUSH", "q", "x"), newcomer]) == [1, answer]
+        assert wire.reply() == [b"q", b"x"]
+    wire = blocked(node, "BLPOP", "q", 0)
+    pusher.ask("RPUSH", "q", "x")
+    assert ask_all(pusher, [("MULTI",), ("LPOP", "q"), ("EXEC",)])[2] == [None] and wire.reply() == [b"q", b"x"]
+    wire = blocked(node, "BLPOP", "q", 0)
+    pusher.ask("RPUSH", "q", "x")
+    assert pusher.ask("EVAL", "return redis.call('lpop', KEYS[1])", 1, "q") is None and wire.reply() == [b"q", b"x"]
+
+
+def keys_are_counted(node, pusher):
+    pusher.ask("XGROUP", "CREATE", "counted", "g", "$", "MKSTREAM")
+    wires = [blocked(node, *words) for words in (("BLPOP", "a", "b", 0), ("BZPOPMIN", "a", 0),
+             ("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "counted", ">"))]
+    fields = ("total_blocking_keys", "total_blocking_keys_on_nokey")
+    until(lambda: [n_blocked(node, field) for field in fields] == [3, 1], "their keys to be counted")
+    for wire in wires:
+        wire.close()
+    until(lambda: not any(n_blocked(node, field) for field in (*fields, "blocked_clients")), "them to be forgotten")
 
 
 def what_follows_waits(node, pusher):
@@ -89,15 +115,16 @@ def it_follows_a_swap_to_another_type(node, pusher):
 
 
 def everything(node, pusher):
-    for check in (served_in_order, what_follows_waits, destination_is_not_waited_for, streams_serve_every_reader,
-                  operators_end_it, it_follows_a_swap_to_another_type):
+    for check in (served_in_order, keys_are_counted, what_follows_waits, destination_is_not_waited_for,
+                  streams_serve_every_reader, operators_end_it, it_follows_a_swap_to_another_type):
         check(node, pusher)
 
 
 @on(volatile, durable, clustered)
 def waits(scene, start):
-    node = start(server__threads=2)
+    node = start(server__threads=2, **PATIENT)
     with node.wire() as pusher:
+        nobody_overtakes(node, pusher)
         everything(node, pusher)
     wire = blocked(node, "BLPOP", "never", 0)
     node.stop()  # a client that waits for ever does not hold that up
@@ -139,8 +166,30 @@ def test_at_a_follower_through_a_failover(scene):
 
 
 @lasting(180)
+def test_one_order_over_all_nodes(scene):
+    cluster = Cluster(scene, **CALM).start_all().calm()
+    leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
+    first, second, third = (cluster.nodes[(leader + i) % 3] for i in (1, 2, 0))  # the leader's would be quickest
+    with third.wire() as pusher:
+        until(lambda: pusher.ask("DELIFEQ", "q", "") == 0, "the newest protocol to be in force")
+        for node in (first, second):
+            with node.wire() as wire:
+                until(lambda wire=wire: wire.ask("DELIFEQ", "q", "") == 0, "the newest protocol to be in force")
+        waiting = [blocked(node, "BLPOP", "q", 0) for node in (first, second, first, third, third, second, first)]
+        waiting.pop(2).close()
+        until(lambda: n_blocked(first) == 2, "the client that left to be forgotten")
+        assert pusher.ask("RPUSH", "q", 0) == 1 and pusher.ask("RPUSH", "q", 1, 2, 3, 4, 5) >= 5
+        assert [int(wire.reply()[1]) for wire in waiting] == list(range(6))
+        # The clients of a node that has died hold the line up once, and take nothing with them.
+        waiting = [blocked(node, "BLPOP", "q", 0) for node in (first, first, first, third)]
+        cluster.kill((leader + 1) % 3)
+        pusher.ask("RPUSH", "q", "x")
+        assert waiting[-1].reply() == [b"q", b"x"]
+
+
+@lasting(180)
 def test_each_job_is_done_once(scene):
-    """No wake-up is lost, although workers at three nodes race for every job."""
+    """No wake-up is lost, although workers at three nodes come and go between the jobs."""
     cluster, done, n_jobs = Cluster(scene, **CALM).start_all().calm(), [], 600
 
     def work(node):

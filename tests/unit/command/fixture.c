@@ -13,9 +13,9 @@
 void fixture_register(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string,      command_rows_counter,    command_rows_bitmap, command_rows_keys,
-        command_rows_expire,      command_rows_scan,       command_rows_dump,   command_rows_object,
-        command_rows_transaction, command_rows_introspect,
+        command_rows_string,   command_rows_counter,     command_rows_bitmap,     command_rows_keys,
+        command_rows_expire,   command_rows_scan,        command_rows_dump,       command_rows_object,
+        command_rows_blocking, command_rows_transaction, command_rows_introspect,
     };
 
     if (command_count() != 0) return;
@@ -30,6 +30,7 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
                                       .max_items = setup.max_items,
                                       .inline_max = setup.inline_max ? setup.inline_max : 4096,
                                       .compress = setup.compress_min ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
+                                      .track_access = setup.track_access,
                                       .compress_min = setup.compress_min,
                                       .hash_seed = 1};
     struct store_plugins plugins = {0};

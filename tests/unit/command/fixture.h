@@ -35,7 +35,8 @@ struct fixture_setup {
     uint64_t max_items;
     uint32_t inline_max;   /* 0: 4096 */
     uint64_t compress_min; /* not 0: with LZ4 from this length on */
-    bool types;            /* with the commands of all data types, modules_commands[] */
+    bool track_access;
+    bool types; /* with the commands of all data types, modules_commands[] */
 };
 
 struct fixture {

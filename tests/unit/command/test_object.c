@@ -58,11 +58,31 @@ Test(object, subcommands)
         {"OBJECT HELP me", WRONG_ARGS("object|help")}, {"OBJECT REFCOUNT no", NIL}, {"OBJECT IDLETIME no", NIL},
         {"OBJECT FREQ no", NIL}, {"SET k v", OK}, {"OBJECT REFCOUNT k", INT("1")},
         {"OBJECT IDLETIME k",
-         ERROR("ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that "
-               "when switching between policies at runtime LRU and LFU data will take some time to "
-               "adjust.")},
+         ERROR("ERR An LFU maxmemory policy is selected, idle time not tracked. Start LoomCache with "
+               "storage.track_access = true to have it.")},
         {"OBJECT FREQ k", INT("0")}, {"TOUCH k", INT("1")}, {"OBJECT FREQ k", INT("1")});
     cr_assert_eq(strncmp(fixture_say(&f, "OBJECT HELP"), "*11\r\n+OBJECT ", 13), 0);
+}
+
+Test(object, tracked_accesses)
+{
+    fixture_close(&f);
+    fixture_open(&f, &(struct fixture_setup){.track_access = true, .types = true});
+    FIXTURE_STEPS(&f, {"SET k v", OK}, {"SET other v", OK}, {"RPUSH list a", INT("1")}, {"OBJECT FREQ k", INT("5")});
+    f.now_ms += 125000;
+    FIXTURE_STEPS(&f, {"TYPE k", "+string\r\n"}, {"EXISTS k", INT("1")}, {"OBJECT IDLETIME k", INT("125")},
+                  {"OBJECT FREQ k", INT("3")}, {"GET k", BULK("1", "v")}, {"OBJECT IDLETIME k", INT("0")},
+                  {"OBJECT FREQ k", INT("4")}, {"OBJECT IDLETIME other", INT("125")},
+                  {"RPUSH list " FORTY_FOUR, INT("2")}, {"OBJECT IDLETIME list", INT("0")},
+                  {"OBJECT FREQ list", INT("4")}, {"DEL other", INT("1")}, {"SET other v", OK},
+                  {"OBJECT IDLETIME other", INT("0")});
+    for (int i = 0; i < 1000; i++) fixture_say(&f, "GET k");
+    long count = atol(fixture_say(&f, "OBJECT FREQ k") + 1);
+
+    cr_assert(count > 8 && count < 50, "%ld", count);
+#define TEN "\"\\x00\\xc0\\n\\t\\x00\\xbem\\x06\\x89Z(\\x00\\n\""
+    FIXTURE_STEPS(&f, {"RESTORE k 0 " TEN " REPLACE IDLETIME 1000", OK}, {"OBJECT IDLETIME k", INT("1000")},
+                  {"RESTORE k 0 " TEN " REPLACE FREQ 100", OK}, {"OBJECT FREQ k", INT("100")});
 }
 
 /* ---- MEMORY USAGE --------------------------------------------------------------------------- */

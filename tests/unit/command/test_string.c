@@ -309,3 +309,13 @@ Test(string, every_command_is_one_access)
     }
     fixture_close(&one);
 }
+
+Test(string, delifeq_and_msetex)
+{
+    FIXTURE_STEPS(&f, {"MSETEX 2 a 1 b 2 EX 10", INT("1")}, {"TTL b", INT("10")}, {"MSETEX 2 c 3 a 4 NX", INT("0")},
+                  {"MSETEX 2 a 4 c 3 XX", INT("0")}, {"EXISTS c", INT("0")}, {"MSETEX 1 a 5 XX KEEPTTL", INT("1")},
+                  {"TTL a", INT("10")}, {"MSETEX 1 b ex", INT("1")}, {"TTL b", INT("-1")}, {"MSETEX 2 a 1 b", SYNTAX},
+                  {"MSETEX 1 a 1 GET", SYNTAX}, {"MSETEX 0 a 1", ERROR("ERR invalid numkeys value or out of range")},
+                  {"MSETEX 1 a 1 PX 0", ERROR("ERR invalid expire time in 'msetex' command")},
+                  {"DELIFEQ a 1", INT("0")}, {"DELIFEQ a 5", INT("1")}, {"DELIFEQ a 5", INT("0")});
+}

@@ -1,0 +1,169 @@
+/* conn_turn.c - see conn_turn.h. */
+#include "core/server/conn_turn.h"
+
+#include "core/base/mem.h"
+#include "core/command/turn.h"
+#include "core/server/conn_requests.h"
+#include "core/store/waiter.h"
+
+struct announcement {
+    struct announcement *next;
+    const struct request *request; /* NULL: it is being proposed */
+    struct partition *partition;
+    struct watch *watch;
+};
+
+struct turn_client {
+    struct conn *conn;
+    struct turn_client *next, **place; /* in loop->yielding; place NULL: it does not yield */
+    struct waiter waiter;
+    uv_timer_t timer;
+    bool woken; /* atomic */
+    struct announcement *first, **last;
+    struct announcement **fresh; /* from here on they have no request yet; NULL: all have */
+};
+
+static struct turn_client *turn_client_of(struct conn *conn)
+{
+    struct turn_client *c = conn->turn;
+
+    if (c != NULL || (c = mem_zalloc(MEM_CONN, sizeof *c)) == NULL) return c;
+    c->conn = conn;
+    c->last = &c->first;
+    uv_timer_init(&conn->loop->uv, &c->timer);
+    c->timer.data = c;
+    return conn->turn = c;
+}
+
+/* ---- yielding -------------------------------------------------------------------------------- */
+
+static void on_turn_step(struct waiter *waiter)
+{
+    struct turn_client *c = waiter->owner;
+
+    if (!__atomic_exchange_n(&c->woken, true, __ATOMIC_RELAXED))
+        uv_async_send(&c->conn->loop->wake);
+}
+
+static void on_turn_over(uv_timer_t *timer)
+{
+    struct turn_client *c = timer->data;
+
+    on_turn_step(&c->waiter);
+}
+
+static void stop_yielding(struct turn_client *c)
+{
+    struct partition *p = c->waiter.partition;
+
+    if (c->place == NULL) return;
+    partition_lock(p, c->conn->loop->now_ms);
+    turn_leave(&c->waiter);
+    partition_unlock(p);
+    uv_timer_stop(&c->timer);
+    *c->place = c->next;
+    if (c->next != NULL) c->next->place = c->place;
+    c->place = NULL;
+}
+
+bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *watch)
+{
+    struct loop *loop = conn->loop;
+    struct turn_client *c = turn_client_of(conn);
+
+    if (c == NULL) return false;
+    if (c->place != NULL) return true; /* a reply has let it look again before it was woken */
+    c->waiter = (struct waiter){.wake = on_turn_step, .owner = c};
+    METRIC_SET(c->woken, false);
+    uint64_t ms = turn_yield(&c->waiter, p, watch, METRIC_READ(loop->server->limits.turn_max_ms));
+
+    if (ms == 0) return false;
+    uv_timer_start(&c->timer, on_turn_over, ms, 0);
+    c->next = loop->yielding;
+    c->place = &loop->yielding;
+    if (c->next != NULL) c->next->place = &c->next;
+    loop->yielding = c;
+    return true;
+}
+
+/* The newest is first in this list, and so comes last in that of the loop's turn. */
+bool turn_clients_run(struct loop *loop)
+{
+    bool any = false;
+
+    for (struct turn_client *c = loop->yielding, *next; c != NULL; c = next) {
+        next = c->next;
+        if (!METRIC_READ(c->woken)) continue;
+        stop_yielding(c);
+        requests_look_again(c->conn);
+        any = true;
+    }
+    return any;
+}
+
+/* ---- announcing ------------------------------------------------------------------------------ */
+
+static void announce_key(void *conn, const struct store_key *key)
+{
+    struct watch *watch = turn_announce(key);
+    struct turn_client *c = watch != NULL ? turn_client_of(conn) : NULL;
+    struct announcement *a = c != NULL ? mem_alloc(MEM_CONN, sizeof *a) : NULL;
+
+    if (a == NULL) {
+        if (watch != NULL) turn_arrived(key->partition, watch);
+        return;
+    }
+    *a = (struct announcement){.partition = key->partition, .watch = watch};
+    if (c->fresh == NULL) c->fresh = c->last;
+    *c->last = a;
+    c->last = &a->next;
+}
+
+static void withdraw(struct turn_client *c, struct announcement **at)
+{
+    struct announcement *a = *at;
+
+    partition_lock(a->partition, c->conn->loop->now_ms);
+    turn_arrived(a->partition, a->watch);
+    partition_unlock(a->partition);
+    *at = a->next;
+    if (*at == NULL) c->last = at;
+    mem_free(MEM_CONN, a);
+}
+
+void turn_client_announce(struct conn *conn, const struct call *call, const struct store_key *key)
+{
+    turn_each_supplied(call, key, announce_key, conn);
+}
+
+void turn_client_proposed(struct conn *conn, const struct request *request)
+{
+    struct turn_client *c = conn->turn;
+
+    if (c == NULL || c->fresh == NULL) return;
+    while (request == NULL && *c->fresh != NULL) withdraw(c, c->fresh);
+    for (struct announcement *a = *c->fresh; a != NULL; a = a->next) a->request = request;
+    c->fresh = NULL;
+}
+
+void turn_client_answered(struct conn *conn, const struct request *request)
+{
+    struct turn_client *c = conn->turn;
+
+    while (c->first != NULL && c->first->request == request) withdraw(c, &c->first);
+}
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void on_turn_client_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
+
+void turn_client_end(struct conn *conn)
+{
+    struct turn_client *c = conn->turn;
+
+    if (c == NULL) return;
+    stop_yielding(c);
+    while (c->first != NULL) withdraw(c, &c->first);
+    conn->turn = NULL;
+    uv_close((uv_handle_t *)&c->timer, on_turn_client_closed);
+}

@@ -1,0 +1,108 @@
+/* waiter_proxy.c - the places of other nodes' clients; see waiter.h. */
+#include "core/base/mem.h"
+#include "core/store/store_private.h"
+#include "core/store/waiter.h"
+
+struct proxy {
+    struct waiter waiter;        /* first */
+    struct proxy *next, **place; /* all of its partition */
+};
+
+static struct waiter *find_ticket(const struct store_key *key, uint64_t ticket)
+{
+    const struct watch *watch = watch_find(key);
+
+    return watch != NULL ? line_find(watch, ticket) : NULL;
+}
+
+static struct proxy *proxy_new(const struct store_key *key)
+{
+    struct partition *p = key->partition;
+    bool has_room = p->waiting.n_proxies < PROXIES_MAX / store_n_partitions(p->store);
+    struct proxy *proxy = has_room ? mem_zalloc(MEM_CONN, sizeof *proxy) : NULL;
+
+    if (proxy == NULL || (proxy->waiter.watch = partition_watch(key)) == NULL) {
+        mem_free(MEM_CONN, proxy);
+        return NULL;
+    }
+    proxy->waiter.partition = p;
+    proxy->next = p->waiting.proxies;
+    proxy->place = &p->waiting.proxies;
+    if (proxy->next != NULL) proxy->next->place = &proxy->next;
+    p->waiting.proxies = proxy;
+    METRIC_ADD(p->waiting.n_proxies, 1);
+    return proxy;
+}
+
+void proxy_free(struct waiter *waiter)
+{
+    struct proxy *proxy = (struct proxy *)(void *)waiter;
+
+    line_leave(waiter);
+    *proxy->place = proxy->next;
+    if (proxy->next != NULL) proxy->next->place = proxy->place;
+    METRIC_ADD(waiter->partition->waiting.n_proxies, UINT32_MAX);
+    partition_unwatch(waiter->partition, waiter->watch);
+    mem_free(MEM_CONN, proxy);
+}
+
+void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms)
+{
+    struct waiter *w = find_ticket(key, like->ticket);
+    struct proxy *proxy = w == NULL ? proxy_new(key) : NULL;
+
+    if (w != NULL && !w->placed) { /* the leader's answer was here before the entry */
+        w->placed = true;
+        if (w->next == w) return;
+        line_leave(w);
+        line_join(w);
+    }
+    if (proxy == NULL) return;
+    if (timeout_ms == 0 || timeout_ms > PROXY_LIFE_MS) timeout_ms = PROXY_LIFE_MS;
+    w = &proxy->waiter;
+    w->type = like->type;
+    w->line = like->line;
+    w->ticket = like->ticket;
+    w->on_removal = like->on_removal;
+    w->placed = true;
+    w->until_ms = key->partition->now_ms + timeout_ms + PROXY_GRACE_MS;
+    line_join(w);
+}
+
+void proxy_rest(const struct store_key *key, uint64_t ticket)
+{
+    struct waiter *w = find_ticket(key, ticket);
+
+    if (w != NULL && w->wake == NULL) waiter_rest(w);
+}
+
+void proxy_remove(const struct store_key *key, uint64_t ticket)
+{
+    struct waiter *w = find_ticket(key, ticket);
+
+    if (w != NULL && w->wake == NULL) proxy_free(w);
+}
+
+/* give_up_node - or each client of a node that has died would hold the line up in its turn. */
+static void give_up_node(struct waiter *first)
+{
+    struct waiter *w = first;
+
+    do
+        if (w->wake == NULL && w->ticket >> 32 == first->ticket >> 32) w->until_ms = 0;
+    while ((w = w->next) != first);
+}
+
+void proxies_sweep(struct partition *p, uint64_t now_ms)
+{
+    for (struct proxy *proxy = p->waiting.proxies; proxy != NULL; proxy = proxy->next) {
+        struct waiter *w = &proxy->waiter;
+
+        if (w->called && w->overdue_ms == 0) w->overdue_ms = now_ms + PROXY_GRACE_MS;
+        else if (w->called && w->overdue_ms <= now_ms) give_up_node(w);
+    }
+    for (struct proxy *proxy = p->waiting.proxies, *next; proxy != NULL; proxy = next) {
+        next = proxy->next;
+        if (proxy->waiter.until_ms <= now_ms) proxy_free(&proxy->waiter);
+    }
+}

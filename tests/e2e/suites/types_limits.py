@@ -1,0 +1,100 @@
+"""The types against the limits: under each eviction policy, and with commands that store far more than they say."""
+import struct
+
+from kit import where
+from kit.durable import ask_all
+from kit.kinds import clustered, durable, on, volatile
+from kit.until import until
+from kit.wire import Refused
+
+LIMIT = 4 << 20
+ADDS = {"hash": lambda key, i, text: ("HSET", key, i, text), "list": lambda key, i, text: ("RPUSH", key, text),
+        "set": lambda key, i, text: ("SADD", key, f"{i}{text}"),
+        "zset": lambda key, i, text: ("ZADD", key, i, f"{i}{text}"),
+        "stream": lambda key, i, text: ("XADD", key, "*", "f", text)}
+LENGTHS = {"hash": "HLEN", "list": "LLEN", "set": "SCARD", "zset": "ZCARD", "stream": "XLEN"}
+
+
+def info(wire, field):
+    return next(int(line.split(b":")[1]) for line in wire.ask("INFO").split() if line.startswith(field.encode() + b":"))
+
+
+def is_oom(said):
+    return isinstance(said, Refused) and said.startswith("OOM")
+
+
+def fill_beyond_the_limit(wire, name, evicts):
+    """Packed values and trees.  What was refused has changed nothing; what stays is whole."""
+    wire.ask("CONFIG", "RESETSTAT")
+    writes = [(f"{name}{key}", i) for key in range(500) for i in range(1 if key % 2 else 8)]
+    said = ask_all(wire, [ADDS[name](key, i, "x" * 900) for key, i in writes])
+    assert all(is_oom(one) for one in said if isinstance(one, Refused))
+    assert any(map(is_oom, said)) != evicts and (info(wire, "evicted_keys") > 0) == evicts
+    until(lambda: info(wire, "used_memory_dataset") <= (1 << 20) * 1.1, "the limit to hold")
+    taken = {}
+    for (key, _), one in zip(writes, said):
+        taken[key] = taken.get(key, 0) + (not is_oom(one))
+    lengths = ask_all(wire, [(LENGTHS[name], key) for key in taken])
+    assert any(lengths) and all(n <= most if evicts else n == most for n, most in zip(lengths, taken.values()))
+    wire.ask("FLUSHALL")
+
+
+@on(volatile, durable)
+def each_type_under_each_policy(scene, start):
+    policies = sorted(path.stem.partition("_")[2] for path in (where.build() / "plugins").glob("eviction_*.so"))
+    assert "none" in policies and len(policies) >= 5, policies
+    for policy in policies:
+        node = start(eviction__policy=policy, storage__max_memory="1MiB", storage__partitions=2,
+                     persistence__sync="never")
+        with node.wire(limit_s=60) as wire:
+            for name in ADDS:
+                fill_beyond_the_limit(wire, name, policy != "none")
+        node.stop()
+
+
+def sealed(body):
+    crc, body = 0, body + struct.pack("<H", 9)
+    table = list(range(256))
+    for _ in range(8):
+        table = [n >> 1 ^ (0x95AC9329AC4BC9B5 if n & 1 else 0) for n in table]
+    for byte in body:
+        crc = table[(crc ^ byte) & 255] ^ crc >> 8
+    return body + struct.pack("<Q", crc)
+
+
+def inflating_list(n_elements):
+    """Each element is 264,001 bytes, and 3,002 of LZF."""
+    packed = b"\x00x" + b"\xe0\xff\x00" * 1000
+    element = b"\xc3\x80" + struct.pack(">I", len(packed)) + b"\x80" + struct.pack(">I", 264001) + packed
+    return sealed(b"\x01\x80" + struct.pack(">I", n_elements) + element * n_elements)
+
+
+@on(volatile, durable, clustered)
+def nothing_is_built_beyond_the_limit(scene, start):
+    with start(storage__max_memory=LIMIT).wire(limit_s=60) as wire:
+        wire.ask("SET", "bystander", "x" * 100000)
+        assert wire.ask("RESTORE", "small", 0, inflating_list(2)) == "OK" and wire.ask("LLEN", "small") == 2
+        large = ("RESTORE", "small", 10000, inflating_list(40))
+        assert is_oom(wire.ask(*large, "REPLACE"))
+        said = ask_all(wire, [("MULTI",), ("DEL", "small"), large, ("EXEC",)])[3]
+        assert is_oom(said) or is_oom(said[1])
+        wire.ask("RPUSH", "names", *["stander"] * 100)
+        assert is_oom(wire.ask("SORT", "names", "BY", "nosort", "GET", "by*", "STORE", "sorted"))
+        assert wire.ask("SORT", "names", "BY", "nosort", "LIMIT", 0, 2, "GET", "by*", "STORE", "sorted") == 2
+        assert wire.ask("EXISTS", "bystander") == 1 and info(wire, "evicted_keys") == 0
+
+
+@on(volatile, durable)
+def without_eviction_the_limits_hold(scene, start):
+    with start(eviction__policy="none", storage__max_memory=LIMIT, storage__max_items=6,
+               storage__partitions=1).wire(limit_s=60) as wire:
+        for i in range(0, 1500, 100):
+            wire.ask("SADD", "large", *(f"{k:01000}" for k in range(i, i + 100)))
+        assert wire.ask("SUNIONSTORE", "second", "large") == 1500
+        for words in (("SUNIONSTORE", "third", "large"), ("ZUNIONSTORE", "third", 1, "large")):
+            assert is_oom(wire.ask(*words)), words
+        assert wire.ask("SINTERSTORE", "third", "large", "absent") == 0 and info(wire, "used_memory_dataset") <= LIMIT
+        ask_all(wire, [("SADD", "set", *range(20)), ("RPUSH", "list", *range(20))])
+        for i in range(10):
+            ask_all(wire, [("SMOVE", "set", f"set{i}", i), ("LMOVE", "list", f"list{i}", "LEFT", "LEFT")])
+        assert wire.ask("DBSIZE") == 6
