@@ -54,8 +54,10 @@ enum command_flag {
  * from each other.  Everything else runs at the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
-/* EVAL, as the log holds it when there was no room: it may read and remove, but not add. */
+/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
 #define COMMAND_EVAL_FULL "loom.eval_full"
+#define COMMAND_EVALSHA_FULL "loom.evalsha_full"
+#define COMMAND_FCALL_FULL "loom.fcall_full"
 
 struct call;
 struct normalized; /* normalize.h */

@@ -136,7 +136,6 @@ static void print_group(FILE *to, const char *group)
 static const struct {
     const char *names, *why;
 } missing[] = {
-    {"FUNCTION, FCALL, FCALL_RO", "Libraries of functions are not kept. Send the code with EVAL."},
     {"SCRIPT DEBUG",
      "There is no debugger: a script that stands still would stop its whole group."},
     {"ACL DELUSER, ACL DRYRUN, ACL GENPASS, ACL GETUSER, ACL LIST, ACL LOAD, "

@@ -135,13 +135,15 @@ static bool get_length(struct slice *rest, uint64_t *ret)
     return true;
 }
 
-static int parse_integer(struct slice rest, struct rdb_string *ret)
+static int parse_integer(struct slice *from, struct rdb_string *ret)
 {
+    const struct slice rest = *from;
     unsigned form = (unsigned char)rest.at[0];
     size_t n = form == INT_8 ? 1 : form == INT_16 ? 2 : 4;
     int64_t number;
 
-    if (rest.bytes != 1 + n) return LOOM_E_CORRUPT;
+    if (rest.bytes < 1 + n) return LOOM_E_CORRUPT;
+    *from = slice_of(rest.at + 1 + n, rest.bytes - 1 - n);
     number = (int64_t)get_le(rest.at + 1, n);
     if (n == 1) number = (int8_t)number;
     else if (n == 2) number = (int16_t)number;
@@ -152,42 +154,51 @@ static int parse_integer(struct slice rest, struct rdb_string *ret)
     return 0;
 }
 
-static int parse_lzf(struct slice rest, uint64_t max_bytes, struct rdb_string *ret)
+static int parse_stored(struct slice *rest, uint64_t bytes, struct rdb_string *ret)
 {
-    uint64_t packed_bytes, bytes;
-
-    rest = slice_of(rest.at + 1, rest.bytes - 1);
-    if (!get_length(&rest, &packed_bytes) || !get_length(&rest, &bytes)) return LOOM_E_CORRUPT;
-    if (packed_bytes != rest.bytes || bytes == 0) return LOOM_E_CORRUPT;
-    /* Memory is set aside for what the payload claims: believe only what LZF can do. */
-    if (bytes > max_bytes || bytes / LZF_GROWTH_MAX > packed_bytes) return LOOM_E_CORRUPT;
-    ret->bytes = bytes;
-    ret->stored = rest;
-    ret->packed = true;
+    if (bytes > rest->bytes) return LOOM_E_CORRUPT;
+    ret->stored = slice_of(rest->at, bytes);
+    *rest = slice_of(rest->at + bytes, rest->bytes - bytes);
     return 0;
 }
 
-int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret)
+static int parse_lzf(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
 {
-    struct slice rest;
-    uint64_t bytes;
+    uint64_t packed_bytes, bytes;
 
-    if (payload.bytes < 2 + RDB_TAIL_BYTES) return LOOM_E_CORRUPT;
-    if ((unsigned char)payload.at[0] != RDB_TYPE_STRING) return LOOM_E_UNSUPPORTED;
-    rest = slice_of(payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
-    switch ((unsigned char)rest.at[0]) {
+    *rest = slice_of(rest->at + 1, rest->bytes - 1);
+    if (!get_length(rest, &packed_bytes) || !get_length(rest, &bytes)) return LOOM_E_CORRUPT;
+    /* Memory is set aside for what the payload claims: believe only what LZF can do. */
+    if (bytes == 0 || bytes > max_bytes || bytes / LZF_GROWTH_MAX > packed_bytes)
+        return LOOM_E_CORRUPT;
+    ret->bytes = bytes;
+    ret->packed = true;
+    return parse_stored(rest, packed_bytes, ret);
+}
+
+int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
+{
+    if (rest->bytes == 0) return LOOM_E_CORRUPT;
+    switch ((unsigned char)rest->at[0]) {
     case INT_8:
     case INT_16:
     case INT_32: return parse_integer(rest, ret);
     case LZF: return parse_lzf(rest, max_bytes, ret);
     default: break;
     }
-    if (!get_length(&rest, &bytes) || bytes != rest.bytes || bytes > max_bytes)
-        return LOOM_E_CORRUPT;
-    ret->bytes = bytes;
-    ret->stored = rest;
+    if (!get_length(rest, &ret->bytes) || ret->bytes > max_bytes) return LOOM_E_CORRUPT;
     ret->packed = false;
-    return 0;
+    return parse_stored(rest, ret->bytes, ret);
+}
+
+int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret)
+{
+    if (payload.bytes < 2 + RDB_TAIL_BYTES) return LOOM_E_CORRUPT;
+    if ((unsigned char)payload.at[0] != RDB_TYPE_STRING) return LOOM_E_UNSUPPORTED;
+    struct slice rest = slice_of(payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
+    int rc = rdb_take(&rest, max_bytes, ret);
+
+    return rc == 0 && rest.bytes > 0 ? LOOM_E_CORRUPT : rc;
 }
 
 int rdb_unpack(const struct rdb_string *string, char *to)

@@ -20,6 +20,8 @@
 #define RDB_VERSION_WRITTEN 9u /* Redis 5 and later read it */
 #define RDB_VERSION_MAX 11u    /* in a log; newer ones are rewritten: normalize.h */
 #define RDB_TYPE_STRING 0u
+#define RDB_TYPE_LIBRARY 245u /* FUNCTION DUMP: for each library this, and its code as a string */
+#define RDB_VERSION_LIBRARY 10u
 #define RDB_HEAD_MAX 10u /* type, 0x81, 64 bits of length */
 #define RDB_TAIL_BYTES 10u
 
@@ -50,6 +52,9 @@ struct rdb_string {
  * LOOM_E_CORRUPT: lengths that do not add up, or a value longer than max_bytes.  *ret must not be
  * copied (stored may point into it). */
 int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret);
+
+/* rdb_take - the same of the string that *rest begins with, which moves on. */
+int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret);
 
 /* rdb_unpack - the value of a packed string into to, which has room for string->bytes.
  * LOOM_E_CORRUPT: not LZF, or not of that length; to is then partly written. */

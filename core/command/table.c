@@ -184,11 +184,11 @@ size_t command_index(const struct command *command)
 {
     if (__builtin_expect(command >= rows && command < rows + n_rows, 1))
         return (size_t)(command - rows);
-    for (size_t i = 0; i < n_rows; i++)
-        for (const struct command *child = rows[i].children; child && child->name; child++)
-            if (child == command) return i;
-    LOOM_ASSERT(!"a row that was never registered");
-    return 0;
+    const struct command *parent =
+        command_find(slice_of(command->name, strcspn(command->name, "|")));
+
+    LOOM_ASSERT(parent != NULL);
+    return (size_t)(parent - rows);
 }
 
 /* find_key_group - *ret_first and how many; none where the arguments do not say. */

@@ -31,6 +31,7 @@ static int copy_key(void *arg, const struct walk_key *key)
 static int copy_all(struct copy *c)
 {
     struct error *error = c->walk.error;
+    redisReply *libraries = NULL;
     int rc = link_prepare_bulk(c->walk.from, error);
 
     if (rc == 0) rc = link_prepare_bulk(&c->to, error);
@@ -38,7 +39,11 @@ static int copy_all(struct copy *c)
     if (rc != 0) return rc;
     interrupt_watch();
     c->feed = (struct feed){.link = &c->to, .error = error};
-    rc = walk_run(&c->walk, "copying");
+    rc = walk_libraries(&c->walk, &libraries);
+    if (libraries != NULL)
+        rc = feed_libraries(&c->feed, bulk_of(libraries), "the libraries of functions");
+    freeReplyObject(libraries);
+    if (rc == 0) rc = walk_run(&c->walk, "copying");
     if (rc == 0) rc = feed_flush(&c->feed);
     feed_close(&c->feed);
     if (rc == 0) return 0;

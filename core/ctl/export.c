@@ -169,6 +169,19 @@ static int export_key(void *arg, const struct walk_key *key)
     return e->pending.bytes >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
 
+/* A payload of FUNCTION DUMP is the file's records of libraries, and a tail. */
+static int export_libraries(struct export *e, struct walk *walk)
+{
+    redisReply *reply;
+    int rc = walk_libraries(walk, &reply);
+
+    if (reply == NULL) return rc;
+    ctl_buffer_append(&e->pending, slice_of(reply->str, reply->len - RDB_TAIL_BYTES));
+    e->version = RDB_VERSION_LIBRARY;
+    freeReplyObject(reply);
+    return 0;
+}
+
 /* The checksum covers the head, which is known last; so it comes of reading the file back. */
 static int read_back(struct export *e, uint64_t *ret_crc)
 {
@@ -183,7 +196,7 @@ static int read_back(struct export *e, uint64_t *ret_crc)
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
         meter_show(&meter, record.offset, e->offset);
         rc = interrupt_check(e->error);
-        n_keys++;
+        n_keys += record.kind == RDB_RECORD_KEY;
     }
     meter_clear(&meter);
     *ret_crc = file.crc;
@@ -227,6 +240,7 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     interrupt_watch();
     if (rc == 0) rc = part_file_open(&e.file, error);
     if (rc == 0) rc = walk_count(&walk);
+    if (rc == 0) rc = export_libraries(&e, &walk);
     if (rc == 0) rc = walk_run(&walk, "exporting");
     if (rc == 0) rc = finish_file(&e);
     if (rc == 0) rc = part_file_commit(&e.file, error);

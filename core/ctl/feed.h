@@ -50,6 +50,8 @@ struct feed_commands {
 /* All is copied, and sent when the batch is full.  feed_flush() stands between the two kinds. */
 int feed_restore(struct feed *feed, const struct feed_key *key);
 int feed_send(struct feed *feed, const struct feed_commands *commands);
+/* feed_libraries - a payload of FUNCTION DUMP, sent at once; they replace those of their names. */
+int feed_libraries(struct feed *feed, struct slice payload, const char *place);
 /* feed_flush - 0: all has been done.  A failure stays. */
 int feed_flush(struct feed *feed);
 /* feed_leave_out - one line on standard error, and one more of n_left_out. */

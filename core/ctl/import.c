@@ -18,6 +18,7 @@ static int take_record(struct feed *feed, const struct rdb_record *record)
     if (record->kind == RDB_RECORD_KEY)
         return feed_restore(feed, &(struct feed_key){record->db, record->key, record->payload,
                                                      record->expires_ms, true, place});
+    if (record->kind == RDB_RECORD_LIBRARY) return feed_libraries(feed, record->payload, place);
     if (!feed->partial)
         return error_set(feed->error, LOOM_E_UNSUPPORTED,
                          "%s: LoomCache cannot hold %s; --partial leaves it out", place,

@@ -310,7 +310,8 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     case RDB_OPCODE_SLOT_INFO: pass_shape(f, "lll"); break;
     case RDB_OPCODE_FUNCTION:
         pass_shape(f, "s");
-        ret->what = "a library of functions";
+        if (f->oversized) ret->what = "a library that is too large";
+        else if (f->rc == 0) seal_payload(f, opcode, 1, ret);
         break;
     case RDB_OPCODE_MODULE_AUX:
         pass_shape(f, "lm");
@@ -350,11 +351,13 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
         else read_key(f, first, ret);
         if (f->rc == 0 && (f->raw.failed || f->text.failed))
             f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
-    } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END);
+    } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END &&
+             first != RDB_OPCODE_FUNCTION);
     if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, place));
     f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0; /* its key is still to come */
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
-    else ret->kind = ret->what != NULL ? RDB_RECORD_FOREIGN : RDB_RECORD_KEY;
+    else if (ret->what != NULL) ret->kind = RDB_RECORD_FOREIGN;
+    else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;
     return 0;
 }
 

@@ -34,11 +34,11 @@ enum rdb_opcode {
 
 /* Good until the next rdb_file_next(). */
 struct rdb_record {
-    enum { RDB_RECORD_KEY, RDB_RECORD_FOREIGN, RDB_RECORD_END } kind;
+    enum { RDB_RECORD_KEY, RDB_RECORD_LIBRARY, RDB_RECORD_FOREIGN, RDB_RECORD_END } kind;
     uint64_t offset; /* in the file */
     uint64_t db;
     struct slice key;     /* at NULL: what is foreign is no key; one that is too long is cut */
-    struct slice payload; /* KEY */
+    struct slice payload; /* KEY: for RESTORE; LIBRARY: for FUNCTION RESTORE */
     int64_t expires_ms;   /* KEY: unix time; 0: never */
     const char *what;     /* FOREIGN: why LoomCache cannot hold it; the file goes on behind it */
 };

@@ -1,6 +1,7 @@
 /* walk.c - see walk.h. */
 #include "core/ctl/walk.h"
 
+#include "core/command/rdb.h"
 #include "core/ctl/interrupt.h"
 
 #define BATCH_KEYS 512u
@@ -165,5 +166,22 @@ int walk_run(struct walk *w, const char *what)
     for (unsigned db = 0; rc == 0 && db < WALK_DATABASES; db++)
         if (w->n_keys[db] > 0) rc = walk_database(w, db);
     meter_clear(&w->meter);
+    return rc;
+}
+
+int walk_libraries(struct walk *walk, redisReply **ret)
+{
+    const struct slice words[] = {word_of("FUNCTION"), word_of("DUMP")};
+    redisReply *reply = NULL;
+    int rc = link_send(walk->from, 2, words, walk->error);
+
+    *ret = NULL;
+    if (rc == 0) rc = link_receive_any(walk->from, &reply, walk->error);
+    if (rc != 0) return rc;
+    if (reply->type == REDIS_REPLY_STRING && reply->len > RDB_TAIL_BYTES) *ret = reply;
+    else if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "unknown command") == NULL &&
+             strstr(reply->str, "to be upgraded") == NULL)
+        rc = link_refused(walk->from, reply, walk->error);
+    if (*ret == NULL) freeReplyObject(reply);
     return rc;
 }

@@ -34,5 +34,8 @@ struct walk {
 int walk_count(struct walk *walk);
 /* walk_run - after walk_count(), with a meter that says what.  Heeds interrupt_check(). */
 int walk_run(struct walk *walk, const char *what);
+/* walk_libraries - the payload of FUNCTION DUMP, for freeReplyObject().  *ret NULL: the source has
+ * no library, or no such command. */
+int walk_libraries(struct walk *walk, redisReply **ret);
 
 #endif

@@ -34,6 +34,8 @@ static int open_groups(struct replica *r, struct error *error)
     }
     for (uint32_t i = 0; i < n_partitions; i++)
         store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        store_partition(r->store, i * each)->catalog = &r->groups[i].catalog;
     return 0;
 }
 
@@ -214,8 +216,10 @@ void replica_close(struct replica *r)
         pthread_mutex_destroy(&r->groups[i].lock);
     }
     for (uint32_t i = 0; i < r->n_queues; i++) submit_queue_free(r->queues[i]);
-    for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++)
+    for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++) {
         store_partition(r->store, i)->versions = NULL;
+        store_partition(r->store, i)->catalog = NULL;
+    }
     mem_free(MEM_OTHER, r->groups);
     if (r->lock_fd >= 0) disk_unlock(r->lock_fd);
     pthread_mutex_destroy(&r->status_lock);

@@ -48,6 +48,11 @@ void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes)
     value_release(&view);
 }
 
+void digest_add_catalog(struct partition *p)
+{
+    if (p->checksum != NULL) *p->checksum += catalog_digest(p->catalog);
+}
+
 /* ---- one entry ------------------------------------------------------------------------------- */
 
 /* A value that is being hashed.  The blob of a large one is held, so that it stays as it is. */
@@ -152,6 +157,7 @@ void digest_begin(struct partition *p, uint64_t stamp_ms)
     pthread_mutex_lock(&p->lock);
     LOOM_ASSERT(!d->walking && d->large == NULL);
     memset(&p->store->digests[p->index * n], 0, n * sizeof(struct digest_range));
+    if (p->catalog != NULL) p->store->digests[p->index * n].sum = catalog_digest(p->catalog);
     for (uint8_t db = 0; db < STORE_DBS; db++) d->logical[store_db(p->store, db)] = db;
     p->digest_mark ^= ENTRY_DIGESTED;
     d->stamp_ms = stamp_ms;

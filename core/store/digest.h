@@ -28,6 +28,10 @@
  * which lives as long as the store.  The caller lets one thread at a time change them.  [init] */
 uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n);
 
+/* digest_add_catalog - that of this partition, which is locked, may have changed.  The digest has
+ * it in the partition's first range. */
+void digest_add_catalog(struct partition *p);
+
 struct digest_range {
     uint64_t sum;      /* of the entries' hashes */
     uint64_t weighted; /* of each times a hash of its key: see digest_search() */

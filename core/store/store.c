@@ -176,6 +176,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
         store_close(store);
         return NULL;
     }
+    store->partitions[0].catalog = &store->catalog;
     return store;
 no_memory:
     error_set(error, LOOM_E_NOMEM, "no memory for %u partitions", n);
@@ -189,6 +190,7 @@ void store_close(struct store *store)
     checkpoint_end(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
     while (objects_reclaim(UINT32_MAX)) continue;
+    catalog_clear(&store->catalog);
     free(store->partitions);
     mem_free(MEM_OTHER, store);
 }

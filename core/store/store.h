@@ -79,6 +79,7 @@ struct flight {
 struct dry_run; /* dry_run.h */
 struct watch;
 struct versions;
+struct catalog;
 #define PARTITION_WATCH_BUCKETS 256
 
 /* A partition's part in a checkpoint (checkpoint.h). */
@@ -150,6 +151,7 @@ struct partition {
     struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until a key is watched */
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct partition_waiting waiting;
+    struct catalog *catalog;   /* in the first of its store, or Raft group (catalog.h); else NULL */
     struct random random;
     struct arena arena;
     struct partition_checkpoint checkpoint;

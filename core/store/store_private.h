@@ -2,6 +2,7 @@
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
+#include "core/store/catalog.h"
 #include "core/store/digest.h"
 #include "core/store/dry_run.h"
 #include "core/store/observer.h"
@@ -46,6 +47,7 @@ struct store {
     int64_t pool_items;
     struct flight flight_bytes, flight_items;
     struct digest_range digests[DIGEST_RANGES]; /* each under its partition's lock */
+    struct catalog catalog;                     /* until Raft groups bring their own */
 };
 
 /* ---- limit.c ------------------------------------------------------------------------------ */

@@ -1,8 +1,8 @@
 /* api.c - the table that scripts know as redis, and as server. */
 #include "core/base/log.h"
 #include "core/server/server.h"
-#include "modules/scripting/catalog.h"
 #include "modules/scripting/convert.h"
+#include "modules/scripting/known.h"
 #include "modules/scripting/library.h"
 
 #define LOG_STEPS 10000
@@ -18,7 +18,7 @@ static int api_error_table(lua_State *lua, const char *text)
     return 1;
 }
 
-static int api_raise(lua_State *lua, const char *text)
+int api_raise(lua_State *lua, const char *text)
 {
     api_error_table(lua, text);
     return lua_error(lua);
@@ -35,13 +35,13 @@ static int api_pcall(lua_State *lua)
 static int api_sha1hex(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
-    char sha[CATALOG_SHA_BYTES + 1];
+    char sha[SHA_BYTES + 1];
     struct slice text;
 
     if (lua_gettop(lua) != 1) return api_raise(lua, "wrong number of arguments");
     text.at = lua_tolstring(lua, 1, &text.bytes);
     engine_charge(e, 100 + text.bytes);
-    if (!catalog_sha(text, sha)) engine_abort(e, ENGINE_NOMEM);
+    if (!sha_of(text, sha)) engine_abort(e, ENGINE_NOMEM);
     lua_pushstring(lua, sha);
     return 1;
 }
@@ -81,9 +81,10 @@ static int api_setresp(lua_State *lua)
     return 0;
 }
 
-/* api_log - at the node that answers; a replay is silent. */
+/* api_log - at the node that answers; a replay is silent, as is a library that is loaded again. */
 static int api_log(lua_State *lua)
 {
+    const struct run *run = &engine_of(lua)->run;
     double level = lua_tonumber(lua, 1);
     char line[512] = "";
     size_t used = 0;
@@ -100,7 +101,8 @@ static int api_log(lua_State *lua)
                                      lua_tostring(lua, i));
     for (char *at = line; *at != '\0'; at++)
         if ((unsigned char)*at < ' ') *at = ' ';
-    if (server_of(engine_of(lua)->run.call) == NULL) return 0;
+    if (server_of(run->call) == NULL || (run->is_loading && run->script->function != NULL))
+        return 0;
     if (level >= LEVEL_WARNING) LOG_WARN("script", "%s", line);
     else if (level >= LEVEL_NOTICE) LOG_INFO("script", "%s", line);
     else LOG_DEBUG("script", "%s", line);
@@ -135,6 +137,25 @@ static int api_acl_check_cmd(lua_State *lua)
     return 1;
 }
 
+static void api_add_constants(lua_State *lua)
+{
+    static const struct {
+        const char *name;
+        int value;
+    } numbers[] = {{"LOG_DEBUG", LEVEL_DEBUG},   {"LOG_VERBOSE", LEVEL_VERBOSE},
+                   {"LOG_NOTICE", LEVEL_NOTICE}, {"LOG_WARNING", LEVEL_WARNING},
+                   {"REPL_NONE", REPL_NONE},     {"REPL_AOF", REPL_AOF},
+                   {"REPL_SLAVE", REPL_REPLICA}, {"REPL_REPLICA", REPL_REPLICA},
+                   {"REPL_ALL", REPL_ALL},       {"REDIS_VERSION_NUM", VERSION_NUMBER}};
+
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        lua_pushinteger(lua, numbers[i].value);
+        lua_setfield(lua, -2, numbers[i].name);
+    }
+    lua_pushliteral(lua, SERVER_REDIS_VERSION);
+    lua_setfield(lua, -2, "REDIS_VERSION");
+}
+
 void api_open(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"call", api_call},
@@ -148,20 +169,14 @@ void api_open(lua_State *lua)
                                          {"set_repl", api_set_repl},
                                          {"acl_check_cmd", api_acl_check_cmd},
                                          {0}};
-    static const struct {
-        const char *name;
-        int value;
-    } numbers[] = {{"LOG_DEBUG", LEVEL_DEBUG},   {"LOG_VERBOSE", LEVEL_VERBOSE},
-                   {"LOG_NOTICE", LEVEL_NOTICE}, {"LOG_WARNING", LEVEL_WARNING},
-                   {"REPL_NONE", REPL_NONE},     {"REPL_AOF", REPL_AOF},
-                   {"REPL_SLAVE", REPL_REPLICA}, {"REPL_REPLICA", REPL_REPLICA},
-                   {"REPL_ALL", REPL_ALL},       {"REDIS_VERSION_NUM", VERSION_NUMBER}};
 
     luaL_register(lua, NULL, functions);
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
-        lua_pushinteger(lua, numbers[i].value);
-        lua_setfield(lua, -2, numbers[i].name);
-    }
-    lua_pushliteral(lua, SERVER_REDIS_VERSION);
-    lua_setfield(lua, -2, "REDIS_VERSION");
+    api_add_constants(lua);
+}
+
+void api_open_loading(lua_State *lua)
+{
+    lua_pushcfunction(lua, api_log);
+    lua_setfield(lua, -2, "log");
+    api_add_constants(lua);
 }

@@ -1,95 +1,41 @@
-/* cmd_eval.c - EVAL, EVALSHA and their forms that only read.
+/* cmd_eval.c - EVAL, EVALSHA, FCALL and their forms that only read.
  *
- * EVALSHA of a known script becomes EVAL where it arrives.  One that is still called EVALSHA when
- * it runs was not known there, and says so on every node: applying a log asks no catalog.
+ * A hash or a function's name is looked up where the command runs, in the catalog of its group.
+ * Only the hash of a script that this node alone knows (known.h) gives way to the text on arrival.
  */
 #include "core/command/normalize.h"
 #include "core/server/cmd_rows.h"
+#include "core/store/digest.h"
+#include "core/store/logged.h"
+#include "modules/scripting/budget.h"
+#include "modules/scripting/functions.h"
 #include "modules/scripting/scripting.h"
 
 #define FIRST_KEY 3u
 
-/* ---- the shebang ----------------------------------------------------------------------------- */
-
-/* shebang_word - take the next one off the text; empty: there is none. */
-static struct slice shebang_word(struct slice *text, const char *between)
-{
-    const char *at = text->at, *end = at + text->bytes;
-
-    while (at < end && *at != '\0' && strchr(between, *at) != NULL) at++;
-    const char *first = at;
-
-    while (at < end && (*at == '\0' || strchr(between, *at) == NULL)) at++;
-    *text = slice_of(at, (size_t)(end - at));
-    return slice_of(first, (size_t)(at - first));
-}
-
-static bool shebang_flags(struct call *call, struct slice flags, struct script *script)
-{
-    for (struct slice flag; (flag = shebang_word(&flags, ",")).bytes > 0;) {
-        if (slice_is(flag, "no-writes")) {
-            script->read_only = true;
-        } else if (slice_is(flag, "allow-oom")) {
-            script->allows_oom = true;
-        } else if (!slice_is(flag, "allow-stale") && !slice_is(flag, "allow-cross-slot-keys") &&
-                   !slice_is(flag, "no-cluster")) {
-            call_error(call, "Unexpected flag in script shebang: %.*s", CMD_SHOWN(flag, 128));
-            return false;
-        }
-    }
-    return true;
-}
-
-bool script_parse(struct call *call, struct slice body, struct script *ret)
-{
-    static const char blanks[] = " \t\r", option[] = "flags=";
-    const size_t n = sizeof option - 1;
-
-    *ret = (struct script){.body = body, .code = body};
-    if (body.bytes < 2 || memcmp(body.at, "#!", 2) != 0) return true;
-    const char *end = memchr(body.at, '\n', body.bytes);
-
-    if (end == NULL) {
-        call_error(call, "Invalid script shebang");
-        return false;
-    }
-    struct slice line = slice_of(body.at, (size_t)(end - body.at));
-    struct slice word = shebang_word(&line, blanks);
-
-    ret->code = slice_of(end, body.bytes - (size_t)(end - body.at)); /* lines keep their numbers */
-    if (!slice_is(word, "#!lua")) {
-        call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
-        return false;
-    }
-    while ((word = shebang_word(&line, blanks)).bytes > 0) {
-        if (word.bytes < n || memcmp(word.at, option, n) != 0) {
-            call_error(call, "Unknown lua shebang option: %.*s", CMD_SHOWN(word, 128));
-            return false;
-        }
-        if (!shebang_flags(call, slice_of(word.at + n, word.bytes - n), ret)) return false;
-    }
-    return true;
-}
+static bool eval_is_write(const struct call *call) { return call->command->flags & COMMAND_WRITE; }
 
 /* ---- on arrival ------------------------------------------------------------------------------ */
 
-/* eval_remember - for EVALSHA; one that cannot be kept runs all the same. */
+/* eval_remember - what no catalog will; one that cannot be kept runs all the same. */
 static int eval_remember(struct call *call, struct normalized *n)
 {
-    char sha[CATALOG_SHA_BYTES + 1];
+    char sha[SHA_BYTES + 1];
 
     (void)n;
-    if (server_of(call) == NULL) return 0; /* an executor without a node has no catalog */
-    catalog_add(catalog_of(server_of(call)), call->argv[1], CATALOG_EVAL, sha);
+    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
+    if (!eval_is_write(call) || !catalogs_are_in_force(call))
+        known_add(known_of(server_of(call)), call->argv[1], CATALOG_EVAL, sha);
     return 0;
 }
 
 static int eval_resolve(struct call *call, struct normalized *n)
 {
-    struct slice name = slice_of("eval_ro", call->command->flags & COMMAND_WRITE ? 4 : 7);
+    struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
 
-    if (server_of(call) != NULL)
-        n->payload = catalog_find(catalog_of(server_of(call)), call->argv[1]);
+    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
+    n->payload = known_find(known_of(server_of(call)), call->argv[1],
+                            eval_is_write(call) && catalogs_are_in_force(call));
     if (n->payload == NULL) return 0;
     int rc = normalize_replace(call, n, 0, name, NULL);
 
@@ -120,36 +66,119 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
     return true;
 }
 
-static void run_eval(struct call *call)
+static bool eval_is_old(const struct call *call)
+{
+    return call->applying && eval_is_write(call) && !catalogs_are_in_force(call);
+}
+
+/* eval_may_learn - a read runs on one member only, so it leaves a log's catalog as it is. */
+static bool eval_may_learn(const struct call *call)
+{
+    return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);
+}
+
+/* eval_start - false: it was refused, or did not compile. */
+static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
+{
+    bool has_flags = script->code.at != script->body.at;
+    bool declares_writes = has_flags && !script->read_only;
+
+    script->read_only |= !eval_is_write(call);
+    /* The leader has renamed the command, not its row: the longer names are LOOM.*_FULL. */
+    script->is_full = call->argv[0].bytes > strlen("evalsha_ro") ||
+                      (!call->applying && store_is_full(call->store));
+    if (declares_writes && !eval_is_write(call))
+        call_error(call, "Can not execute a script with write flag using *_ro command.");
+    else if (declares_writes && script->is_full && !script->allows_oom)
+        call_failed(call, LOOM_E_NOSPACE);
+    else if (budget_admits(call, script)) return engine_run(call, script, n_keys);
+    return false;
+}
+
+static void eval_learn(struct call *call, size_t reply_start)
+{
+    char sha[SHA_BYTES + 1];
+    int rc = LOOM_E_NOMEM;
+
+    if (sha_of(call->argv[1], sha))
+        rc = catalog_add(catalog_of(call), CATALOG_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
+    digest_add_catalog(store_partition(call->store, call_first(call)));
+    if (rc != LOOM_E_NOMEM || !call->applying) return;
+    reply_rewind(call->reply, reply_start); /* other members know it */
+    call_failed(call, rc);
+}
+
+static void run_evalsha(struct call *call)
 {
     struct script script;
     uint32_t n_keys;
 
     if (!eval_count_keys(call, &n_keys)) return;
-    if (slice_is(call->argv[0], "evalsha") || slice_is(call->argv[0], "evalsha_ro")) {
+    struct catalog_item *item =
+        eval_is_old(call) ? NULL : sha_find(catalog_of(call), call->argv[1]);
+
+    if (item == NULL) {
         reply_error(call->reply, SCRIPT_UNKNOWN);
         return;
     }
-    if (!script_parse(call, call->argv[1], &script)) return;
-    bool is_read = !(call->command->flags & COMMAND_WRITE);
-    bool declares_writes = script.code.at != script.body.at && !script.read_only;
-
-    script.read_only |= is_read;
-    script.is_full = slice_is(call->argv[0], COMMAND_EVAL_FULL) ||
-                     (!call->applying && store_is_full(call->store));
-    if (declares_writes && is_read)
-        call_error(call, "Can not execute a script with write flag using *_ro command.");
-    else if (declares_writes && script.is_full && !script.allows_oom)
-        call_failed(call, LOOM_E_NOSPACE);
-    else engine_run(call, &script, n_keys);
+    if (eval_may_learn(call)) catalog_touch(catalog_of(call), item);
+    if (!script_parse(call, item->body, &script)) return;
+    script.hash = item->hash;
+    eval_start(call, &script, n_keys);
 }
 
-#define ROW(name_, access_, flags_, normalize_, since_, first_, summary_)                          \
+static void run_eval(struct call *call)
+{
+    const size_t reply_start = call->reply->bytes;
+    struct script script;
+    uint32_t n_keys;
+
+    if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], &script)) return;
+    script.is_old = eval_is_old(call);
+    if (eval_start(call, &script, n_keys) && eval_may_learn(call)) eval_learn(call, reply_start);
+}
+
+/* run_sha_or_text - eval_resolve() changes the words, not the row. */
+static void run_sha_or_text(struct call *call)
+{
+    if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro") ||
+        slice_is(call->argv[0], COMMAND_EVAL_FULL))
+        run_eval(call);
+    else run_evalsha(call);
+}
+
+static void run_fcall(struct call *call)
+{
+    const struct catalog_item *function = functions_find(catalog_of(call), call->argv[1]);
+    struct script script;
+    struct slice library;
+    uint32_t n_keys;
+
+    if (function == NULL) {
+        call_error(call, "Function not found");
+        return;
+    }
+    if (!bytes_to_i64(call->argv[FIRST_KEY - 1], &(int64_t){0})) {
+        call_error(call, "Bad number of keys provided");
+        return;
+    }
+    if (!eval_count_keys(call, &n_keys) ||
+        !script_parse_library(call, function->library->body, &script, &library))
+        return;
+    const struct registered about = functions_read(function);
+
+    script.hash = function->library->hash;
+    script.function = function;
+    script.read_only = about.flags & FUNCTIONS_NO_WRITES;
+    script.allows_oom = about.flags & FUNCTIONS_ALLOW_OOM;
+    eval_start(call, &script, n_keys);
+}
+
+#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, summary_)                    \
     {.name = name_,                                                                                \
-     .run = run_eval,                                                                              \
+     .run = run_,                                                                                  \
      .arity = -3,                                                                                  \
-     .flags = (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT |                   \
-              COMMAND_NORMALIZED | COMMAND_PROTOCOL_2,                                             \
+     .flags = (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,                    \
      .first_key = 1,                                                                               \
      .last_key = -1,                                                                               \
      .key_step = 1,                                                                                \
@@ -160,17 +189,27 @@ static void run_eval(struct call *call)
      .syntax = first_ " numkeys [key [key ...]] [arg [arg ...]]",                                  \
      .summary = summary_}
 #define WRITES (COMMAND_WRITE | COMMAND_GROWS)
+#define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
+#define FCALL COMMAND_PROTOCOL_3
 
 const struct command command_rows_eval[] = {
-    ROW("eval", LOOM_KEY_UPDATE, WRITES, eval_remember, "2.6.0", "script",
+    ROW("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
         "Runs a Lua script, with no other command in between."),
-    ROW("evalsha", LOOM_KEY_UPDATE, WRITES, eval_resolve, "2.6.0", "sha1",
-        "Runs a Lua script that the node knows by its SHA-1."),
-    ROW("eval_ro", LOOM_KEY_READ, COMMAND_READ, eval_remember, "7.0.0", "script",
+    ROW("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0", "sha1",
+        "Runs a Lua script that is known by its SHA-1."),
+    ROW("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0", "script",
         "Runs a Lua script that only reads."),
-    ROW("evalsha_ro", LOOM_KEY_READ, COMMAND_READ, eval_resolve, "7.0.0", "sha1",
-        "Runs a Lua script that only reads, and that the node knows by its SHA-1."),
-    ROW(COMMAND_EVAL_FULL, LOOM_KEY_UPDATE, COMMAND_WRITE, eval_remember, "1.0.0", "script",
-        "Runs a Lua script as on a node that has no room; the log holds EVAL so then."),
+    ROW("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve, "7.0.0",
+        "sha1", "Runs a Lua script that only reads, and that is known by its SHA-1."),
+    ROW("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
+        "Runs a function of a library, with no other command in between."),
+    ROW("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0", "function",
+        "Runs a function that has the flag no-writes."),
+    ROW(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember, "1.0.0",
+        "script", "Runs a Lua script as on a node that has no room; the log holds EVAL so then."),
+    ROW(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE, COMMAND_WRITE | COMMAND_PROTOCOL_3,
+        NULL, "1.0.0", "sha1", "The same for EVALSHA."),
+    ROW(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL, "1.0.0",
+        "function", "The same for FCALL."),
     CMD_END,
 };

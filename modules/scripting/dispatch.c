@@ -3,6 +3,7 @@
 
 #include "core/command/call.h"
 #include "core/store/logged.h"
+#include "modules/scripting/budget.h"
 #include "modules/scripting/convert.h"
 #include "modules/scripting/library.h"
 
@@ -10,7 +11,7 @@
 #define ARGUMENT_STEPS 5
 #define ALL_KEYS_STEPS 100000
 /* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
-#define SAID_BYTES_MAX ((size_t)2 * ENGINE_STEPS_MAX * ENGINE_STEP_BYTES)
+#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * ENGINE_STEP_BYTES + 4096)
 
 static bool dispatch_is(const struct command *row, const char *name)
 {
@@ -151,15 +152,21 @@ static void dispatch_execute(struct engine *e, struct call *call)
 {
     struct executor *x = call->executor;
     int64_t (*skew)(const struct executor *x) = x->hooks.clock_skew_s;
-    bool expands = call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
+    bool is_old = e->run.script->is_old;
+    bool expands = is_old && call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
     uint64_t before = expands ? dispatch_string_bytes(call) : 0, n_nomem = x->n_nomem;
+    struct bill bill = {0};
 
     x->hooks.clock_skew_s = NULL;
     dispatch_prepare(&e->run, call, true);
-    execute_locked(x, call);
+    bool runs = is_old || budget_quote(e, call, &bill);
+
+    if (runs) execute_locked(x, call);
+    if (runs) budget_measure(call, &bill);
     dispatch_prepare(&e->run, call, false);
     x->hooks.clock_skew_s = skew;
     if (x->n_nomem != n_nomem) engine_abort(e, ENGINE_NOMEM);
+    budget_pay(e, &bill, runs);
     uint64_t after = expands ? dispatch_string_bytes(call) : 0;
 
     if (after > before) engine_charge(e, (after - before) / ENGINE_STEP_BYTES);
@@ -172,6 +179,7 @@ static struct slice dispatch_said(struct engine *e)
     size_t bytes = reply_waiting(said);
     struct iovec pieces[64];
 
+    if (said->failed == REPLY_OVER_LIMIT) engine_abort(e, ENGINE_OUT_OF_STEPS);
     engine_check(e, said);
     engine_charge(e, bytes / ENGINE_STEP_BYTES);
     if (said->n_blobs == 0) return slice_of(said->at, bytes);
@@ -190,7 +198,8 @@ static void dispatch_run(struct engine *e, struct call *call)
     struct run *run = &e->run;
     uint32_t flags = call->command->flags;
 
-    reply_begin(call->reply, call->session->proto, SAID_BYTES_MAX);
+    reply_begin(call->reply, call->session->proto,
+                SAID_BYTES_MAX(run->script->is_old ? 2 * ENGINE_STEPS_MAX : run->steps_left));
     if (call->n_keys == 0 && dispatch_is(call->command, "time")) {
         reply_array(call->reply, 2);
         reply_bulk_int(call->reply, (int64_t)(call->now_ms / 1000));

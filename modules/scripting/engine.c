@@ -2,9 +2,11 @@
 #include "modules/scripting/engine.h"
 
 #include "core/base/mem.h"
-#include "modules/scripting/catalog.h"
+#include "modules/scripting/budget.h"
 #include "modules/scripting/convert.h"
+#include "modules/scripting/functions.h"
 #include "modules/scripting/heap.h"
+#include "modules/scripting/known.h"
 #include "modules/scripting/library.h"
 
 #define HOOK_STEPS 500
@@ -14,7 +16,7 @@
 #define FIRST_PAUSE_PERCENT 2000 /* most scripts end before the first collection */
 #define PAUSE_PERCENT 200
 
-/* The stack of every image; the base has no script. */
+/* The stack of every image; the base has no script, a library its functions (functions.h). */
 enum { AT_GLOBALS = 1, AT_HANDLER, AT_SCRIPT };
 
 struct image {
@@ -29,7 +31,11 @@ static uint64_t all_image_bytes; /* atomic */
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-void engine_abort(struct engine *e, enum engine_end why) { longjmp(e->exit, (int)why); }
+void engine_abort(struct engine *e, enum engine_end why)
+{
+    e->run.end = why;
+    longjmp(e->exit, 1);
+}
 
 void engine_check(struct engine *e, const struct reply *buffer)
 {
@@ -161,11 +167,41 @@ static void engine_make_base(struct engine *e)
     if (e->base == NULL) engine_abort(e, ENGINE_NOMEM);
 }
 
-/* engine_load - the heap becomes the script's image.  false: Lua's complaint is on the stack. */
-static bool engine_load(struct engine *e, struct slice code)
+/* engine_compile - onto the stack of the base.  false: the reply says why not. */
+static bool engine_compile(struct engine *e, const struct script *script)
 {
-    uint64_t hash = hash_key(code.at, code.bytes, 0, 0);
+    struct run *run = &e->run;
+    lua_State *lua = e->lua;
 
+    if (sandbox_load(lua, script->code, script->is_library ? "@user_function" : "@user_script") !=
+        0) {
+        call_error(run->call, "Error compiling %s: %s",
+                   script->is_library ? "function" : "script (new function)",
+                   lua_tostring(lua, -1));
+        return false;
+    }
+    if (!script->is_library) return true;
+    run->steps_left = ENGINE_LOAD_STEPS_MAX;
+    run->is_loading = true;
+    bool good = functions_load(lua);
+
+    run->is_loading = false;
+    run->steps_left = ENGINE_STEPS_MAX;
+    if (good) return true;
+    bool has_code = convert_field(lua, "err", LUA_TSTRING);
+
+    call_error(run->call, "Error registering functions: %s%s", has_code ? "" : "ERR ",
+               lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "unknown error");
+    return false;
+}
+
+/* engine_load - the heap becomes the script's image.  false: the reply says why not. */
+static bool engine_load(struct engine *e, const struct script *script)
+{
+    const struct slice code = script->code, body = script->body;
+    uint64_t hash = script->hash != 0 ? script->hash : hash_key(body.at, body.bytes, 0, 0);
+
+    hash = hash << 1 | script->is_library;
     for (uint32_t i = 0; i < e->n_images; i++) {
         if (e->hashes[i] != hash) continue;
         struct image *image = e->images[i];
@@ -179,7 +215,7 @@ static bool engine_load(struct engine *e, struct slice code)
     if (e->base == NULL) engine_make_base(e);
     else image_restore(e, e->base);
     e->run.steps_left = ENGINE_STEPS_MAX;
-    if (sandbox_load(e->lua, code, "@user_script") != 0) return false;
+    if (!engine_compile(e, script)) return false;
     lua_gc(e->lua, LUA_GCSETPAUSE, FIRST_PAUSE_PERCENT);
     lua_gc(e->lua, LUA_GCCOLLECT, 0);
     lua_gc(e->lua, LUA_GCSETPAUSE, PAUSE_PERCENT);
@@ -189,14 +225,18 @@ static bool engine_load(struct engine *e, struct slice code)
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
-static void engine_set_list(lua_State *lua, const char *name, const struct slice *all, uint32_t n)
+/* engine_push_list - a function's argument; for a script it becomes the global of this name. */
+static void engine_push_list(struct engine *e, const char *name, const struct slice *all,
+                             uint32_t n)
 {
+    lua_State *lua = e->lua;
+
     lua_createtable(lua, (int)n, 0);
     for (uint32_t i = 0; i < n; i++) {
         lua_pushlstring(lua, all[i].at, all[i].bytes);
         lua_rawseti(lua, -2, (int)i + 1);
     }
-    lua_setfield(lua, AT_GLOBALS, name);
+    if (!e->run.script->is_library) lua_setfield(lua, AT_GLOBALS, name);
 }
 
 /* engine_reply_error - the error on the stack, with the script's name and the line. */
@@ -204,32 +244,56 @@ static void engine_reply_error(struct engine *e, struct reply *reply)
 {
     const struct run *run = &e->run;
     lua_State *lua = e->lua;
-    char sha[CATALOG_SHA_BYTES + 1];
+    char name[FUNCTIONS_NAME_MAX + 1];
     bool has_code = convert_field(lua, "err", LUA_TSTRING);
 
-    if (!catalog_sha(run->script->body, sha)) sha[0] = '\0';
+    if (run->script->is_library)
+        snprintf(name, sizeof name, "%.*s", (int)run->call->argv[1].bytes, run->call->argv[1].at);
+    else if (!sha_of(run->script->body, name)) name[0] = '\0';
     lua_pushstring(lua, has_code ? "" : "ERR ");
     if (lua_isstring(lua, -2)) lua_pushvalue(lua, -2);
     else lua_pushstring(lua, lua_isnil(lua, -2) ? "nil" : "unknown error");
     if (run->error_line == 0) lua_pushliteral(lua, "");
-    else lua_pushfstring(lua, " script: %s, on @%s:%d.", sha, run->error_source, run->error_line);
+    else lua_pushfstring(lua, " script: %s, on @%s:%d.", name, run->error_source, run->error_line);
     lua_concat(lua, 3);
     convert_line(lua, '-', reply);
 }
 
 static bool engine_evaluate(struct engine *e, struct call *call, uint32_t n_keys)
 {
-    if (!engine_load(e, e->run.script->code)) {
-        call_error(call, "Error compiling script (new function): %s", lua_tostring(e->lua, -1));
-        return false;
-    }
-    if (e->run.call == NULL) return true;
+    const struct catalog_item *function = e->run.script->function;
+
+    if (!engine_load(e, e->run.script)) return false;
     e->run.steps_left = ENGINE_STEPS_MAX;
-    engine_set_list(e->lua, "KEYS", call->argv + 3, n_keys);
-    engine_set_list(e->lua, "ARGV", call->argv + 3 + n_keys, call->argc - 3 - n_keys);
-    if (lua_pcall(e->lua, 0, 1, AT_HANDLER) == 0) convert_to_reply(e->lua, call->reply);
+    if (e->run.only_compiles)
+        return e->run.functions == NULL || functions_list(e->lua, call, e->run.functions);
+    e->run.has_begun = true;
+    if (function != NULL) {
+        lua_pushlstring(e->lua, function->name.at, function->name.bytes);
+        lua_rawget(e->lua, AT_SCRIPT);
+    }
+    engine_push_list(e, "KEYS", call->argv + 3, n_keys);
+    engine_push_list(e, "ARGV", call->argv + 3 + n_keys, call->argc - 3 - n_keys);
+    if (lua_pcall(e->lua, function != NULL ? 2 : 0, 1, AT_HANDLER) == 0)
+        convert_to_reply(e->lua, call->reply);
     else engine_reply_error(e, call->reply);
     return true;
+}
+
+static void engine_reply_end(const struct run *run, enum engine_end why)
+{
+    static const char rest[] = "what it had written until then stays";
+    struct call *call = run->call;
+
+    if (why == ENGINE_NOMEM) call_failed(call, LOOM_E_NOMEM);
+    else if (why == ENGINE_OUT_OF_STEPS && run->is_loading)
+        call_error(call, "Error registering functions: ERR FUNCTION LOAD timeout");
+    else if (why == ENGINE_OUT_OF_STEPS)
+        call_error(call, "script was ended after %d steps; %s", ENGINE_STEPS_MAX, rest);
+    else if (why == ENGINE_OUT_OF_BYTES)
+        call_error(call, "script was ended at %u MiB of new data; %s", BUDGET_BYTES_MAX >> 20,
+                   rest);
+    else call_error(call, "script was ended at %u MiB of memory; %s", HEAP_BYTES >> 20, rest);
 }
 
 /* engine_guard - engine_evaluate(), and where it lands when it is over a limit. */
@@ -237,24 +301,10 @@ static bool engine_guard(struct engine *e, struct call *call, uint32_t n_keys)
 {
     const size_t before = call->reply->bytes;
 
-    switch (setjmp(e->exit)) {
-    case 0: return engine_evaluate(e, call, n_keys);
-    case ENGINE_NOMEM:
-        reply_rewind(call->reply, before);
-        call_failed(call, LOOM_E_NOMEM);
-        return false;
-    case ENGINE_OUT_OF_STEPS:
-        reply_rewind(call->reply, before);
-        call_error(call, "script was ended after %d steps; what it had written until then stays",
-                   ENGINE_STEPS_MAX);
-        return false;
-    default:
-        reply_rewind(call->reply, before);
-        call_error(call,
-                   "script was ended at %u MiB of memory; what it had written until then stays",
-                   HEAP_BYTES >> 20);
-        return false;
-    }
+    if (setjmp(e->exit) == 0) return engine_evaluate(e, call, n_keys);
+    reply_rewind(call->reply, before);
+    engine_reply_end(&e->run, e->run.end);
+    return e->run.has_begun;
 }
 
 /* ---- coming and going ------------------------------------------------------------------------ */
@@ -297,13 +347,15 @@ static bool engine_use(struct call *call, const struct run *run, uint32_t n_keys
     }
     e->n_runs++;
     e->run = *run;
+    budget_open(&e->run);
     bool good = engine_guard(e, call, n_keys);
 
+    budget_close(&e->run);
     engine_release(e);
     return good;
 }
 
-void engine_run(struct call *call, const struct script *script, uint32_t n_keys)
+bool engine_run(struct call *call, const struct script *script, uint32_t n_keys)
 {
     const struct run run = {.call = call,
                             .script = script,
@@ -314,12 +366,16 @@ void engine_run(struct call *call, const struct script *script, uint32_t n_keys)
                                         .no_touch = call->session->no_touch,
                                         .one_db = call->session->one_db}};
 
-    engine_use(call, &run, n_keys);
+    return engine_use(call, &run, n_keys);
 }
 
-bool engine_compiles(struct call *call, const struct script *script)
+bool engine_compiles(struct call *call, const struct script *script, struct catalog *functions)
 {
-    return engine_use(call, &(struct run){.script = script}, 0);
+    return engine_use(
+        call,
+        &(struct run){
+            .call = call, .script = script, .only_compiles = true, .functions = functions},
+        0);
 }
 
 void engines_close(void)

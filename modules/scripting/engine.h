@@ -18,33 +18,41 @@
 #include <setjmp.h>
 
 #include "core/command/execute.h"
+#include "core/store/catalog.h"
 
 /* Part of what a log means: with other numbers its scripts could end elsewhere. */
-#define ENGINE_STEPS_MAX 100000000 /* a step is an instruction of Lua, or as much work */
-#define ENGINE_STEP_BYTES 4        /* that are parsed, encoded or stored in one */
-#define ENGINE_ARGS_MAX 16384      /* of one command */
-#define ENGINE_DEPTH_MAX 1000      /* of nested tables that C code follows */
+#define ENGINE_STEPS_MAX 100000000     /* a step is an instruction of Lua, or as much work */
+#define ENGINE_LOAD_STEPS_MAX 20000000 /* of a library's own code, while it is loaded */
+#define ENGINE_STEP_BYTES 4            /* that are parsed, encoded or stored in one */
+#define ENGINE_ARGS_MAX 16384          /* of one command */
+#define ENGINE_DEPTH_MAX 1000          /* of nested tables that C code follows */
 
 #define ENGINE_IMAGES 256u
 
-enum engine_end { ENGINE_OUT_OF_STEPS = 1, ENGINE_OUT_OF_HEAP, ENGINE_NOMEM };
+enum engine_end { ENGINE_OUT_OF_STEPS = 1, ENGINE_OUT_OF_HEAP, ENGINE_OUT_OF_BYTES, ENGINE_NOMEM };
 
 /* A script as a client sent it, its shebang understood. */
 struct script {
-    struct slice body, code; /* all of it; what Lua reads */
-    bool read_only, allows_oom;
+    struct slice body, code;             /* all of it; what Lua reads */
+    uint64_t hash;                       /* of body, as a catalog has it; 0: not made yet */
+    const struct catalog_item *function; /* of a library: the one to call */
+    bool is_library, read_only, allows_oom;
+    bool is_old;  /* of an entry from before there was a budget (budget.h): it has steps alone */
     bool is_full; /* there is no room, and nothing may be evicted */
 };
 
 /* What one run can change beside its heap; zeroed before it. */
 struct run {
-    struct call *call; /* NULL: the script is only compiled */
+    struct call *call;
     const struct script *script;
     bool is_replayed; /* other nodes, or a recovery, must come to the same data */
-    bool has_written;
+    bool has_begun, has_written;
+    bool only_compiles, is_loading; /* the latter: a library's own code runs */
+    struct catalog *functions;      /* NULL, or where that library's are to be listed */
     struct session session;
-    int64_t steps_left;
+    int64_t steps_left, bytes_left;
     uint32_t n_commands;
+    enum engine_end end; /* once it is aborted */
     struct random random;
     bool is_seeded;
     int error_line; /* of an error that no pcall has caught; 0: unknown */
@@ -74,10 +82,12 @@ struct engine {
 };
 
 /* engine_run - one reply.  The partitions of the call are locked, and stay so.  Its arguments from
- * the fourth on are n_keys of KEYS, then ARGV. */
-void engine_run(struct call *call, const struct script *script, uint32_t n_keys);
-/* engine_compiles - false: the reply says why not. */
-bool engine_compiles(struct call *call, const struct script *script);
+ * the fourth on are n_keys of KEYS, then ARGV.  false: it was not compiled.  How it ends is not
+ * told, since that may depend on the room for the reply, which is a node's own. */
+bool engine_run(struct call *call, const struct script *script, uint32_t n_keys);
+/* engine_compiles - false: the reply says why not.  functions: NULL, or for a library the catalog
+ * whose newest it is; its functions are added. */
+bool engine_compiles(struct call *call, const struct script *script, struct catalog *functions);
 void engines_close(void);     /* those that are idle */
 uint64_t engines_bytes(void); /* of all images */
 

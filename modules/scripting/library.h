@@ -9,16 +9,24 @@
 
 /* sandbox_open - all libraries, into a new state.  Pushes the table behind the read-only _G. */
 void sandbox_open(lua_State *lua);
+/* sandbox_protect - the table on top gives way to its read-only view. */
+void sandbox_protect(lua_State *lua);
+/* sandbox_forbid_unknown - to read what this table lacks is an error. */
+void sandbox_forbid_unknown(lua_State *lua, int table);
 /* sandbox_load - as luaL_loadbuffer(), of source text alone. */
 int sandbox_load(lua_State *lua, struct slice code, const char *name);
 
 /* Each adds to the table on top of the stack. */
-void api_open(lua_State *lua);     /* redis, server */
-void pattern_open(lua_State *lua); /* string.find, match, gmatch, gsub */
-void json_open(lua_State *lua);    /* cjson */
-void msgpack_open(lua_State *lua); /* cmsgpack */
-void packing_open(lua_State *lua); /* struct */
-void bitop_open(lua_State *lua);   /* bit */
+void api_open(lua_State *lua);         /* redis, server */
+void api_open_loading(lua_State *lua); /* of that, what a library may use while it is loaded */
+void pattern_open(lua_State *lua);     /* string.find, match, gmatch, gsub */
+void json_open(lua_State *lua);        /* cjson */
+void msgpack_open(lua_State *lua);     /* cmsgpack */
+void packing_open(lua_State *lua);     /* struct */
+void bitop_open(lua_State *lua);       /* bit */
+
+/* api_raise - as an error of redis.call; it does not return. */
+int api_raise(lua_State *lua, const char *text);
 
 /* dispatch_command - run the command whose words are the stack, and push its reply.  false: that is
  * an error, as a table. */

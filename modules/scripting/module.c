@@ -6,7 +6,7 @@
 
 extern const struct module scripting_module;
 
-struct catalog *catalog_of(const struct server *server)
+struct known *known_of(const struct server *server)
 {
     return module_state(server, &scripting_module);
 }
@@ -15,38 +15,45 @@ static int scripting_attach(struct server *server, struct error *error)
 {
     (void)error;
     if (server->cluster != NULL)
-        cluster_listen(server->cluster, BROADCAST_SCRIPT, script_heard, catalog_of(server));
+        cluster_listen(server->cluster, BROADCAST_SCRIPT, known_heard, known_of(server));
     return 0;
 }
 
 static void scripting_close(struct server *server)
 {
-    catalog_clear(catalog_of(server));
+    known_clear(known_of(server));
     engines_close();
 }
 
 static void scripting_memory_facts(struct facts *f)
 {
-    const struct catalog *c = catalog_of(f->server);
+    const struct catalog *own = &known_of(f->server)->catalog;
+    const struct catalogs_count count = catalogs_count(f->server->store);
 
     FACT(f, "used_memory_lua", engines_bytes(),
          GAUGE("loomcache_script_image_bytes",
                "Compiled scripts that are kept for their next run."));
-    FACT(f, "used_memory_scripts", METRIC_READ(c->bytes),
-         GAUGE("loomcache_script_text_bytes", "Scripts that are known by their SHA-1."));
+    FACT(f, "used_memory_scripts", count.bytes + METRIC_READ(own->script_bytes),
+         GAUGE("loomcache_script_text_bytes", "The text of known scripts and of libraries."));
     FACT(f, "number_of_cached_scripts",
-         METRIC_READ(c->n[CATALOG_EVAL]) + METRIC_READ(c->n[CATALOG_LOAD]));
+         count.n[CATALOG_EVAL] + count.n[CATALOG_LOAD] + METRIC_READ(own->n[CATALOG_EVAL]) +
+             METRIC_READ(own->n[CATALOG_LOAD]));
+    FACT(f, "number_of_functions", count.n[CATALOG_FUNCTION]);
+    FACT(f, "number_of_libraries", count.n[CATALOG_LIBRARY]);
 }
 
 static void scripting_stats_facts(struct facts *f)
 {
-    FACT(f, "evicted_scripts", METRIC_READ(catalog_of(f->server)->n_evicted));
+    FACT(f, "evicted_scripts",
+         catalogs_count(f->server->store).n_evicted +
+             METRIC_READ(known_of(f->server)->catalog.n_evicted));
 }
 
 const struct module scripting_module = {
     .name = "scripting",
-    .state_bytes = sizeof(struct catalog),
-    .commands = (const struct command *const[]){command_rows_eval, command_rows_script, NULL},
+    .state_bytes = sizeof(struct known),
+    .commands = (const struct command *const[]){command_rows_eval, command_rows_script,
+                                                command_rows_function, NULL},
     .facts =
         (const struct fact_source[]){{.section = FACTS_MEMORY, .state = scripting_memory_facts},
                                      {.section = FACTS_STATS, .state = scripting_stats_facts},

@@ -29,9 +29,16 @@ static int sandbox_unknown_global(lua_State *lua)
                       luaL_checkstring(lua, 2));
 }
 
-/* sandbox_protect - the table on top gives way to its read-only view.  getmetatable() of that is
- * read-only too: it is the view itself. */
-static void sandbox_protect(lua_State *lua)
+void sandbox_forbid_unknown(lua_State *lua, int table)
+{
+    lua_createtable(lua, 0, 1);
+    lua_pushcfunction(lua, sandbox_unknown_global);
+    lua_setfield(lua, -2, "__index");
+    lua_setmetatable(lua, table);
+}
+
+/* getmetatable() of the view is read-only too: it is the view itself. */
+void sandbox_protect(lua_State *lua)
 {
     lua_newtable(lua);
     lua_createtable(lua, 0, 3);
@@ -321,10 +328,7 @@ void sandbox_open(lua_State *lua)
     lua_pushboolean(lua, false);
     lua_setfield(lua, 1, "ARGV");
 
-    lua_createtable(lua, 0, 1);
-    lua_pushcfunction(lua, sandbox_unknown_global);
-    lua_setfield(lua, -2, "__index");
-    lua_setmetatable(lua, 1);
+    sandbox_forbid_unknown(lua, 1);
     lua_pushvalue(lua, 1);
     sandbox_protect(lua);
     lua_pushvalue(lua, -1);

@@ -36,6 +36,8 @@ static void register_commands(void)
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
     command_register(command_rows_eval);
+    command_register(command_rows_script);
+    command_register(command_rows_function);
     command_register(command_rows_sort);
     for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i]);
 }

@@ -67,14 +67,25 @@ static const char *const streams[] = {
     "XGROUP SETID @x g% 0", "XREADGROUP GROUP g% c% COUNT 2 BLOCK 1 STREAMS @x >",
     "XREADGROUP GROUP g% c% STREAMS @x 0", "XACK @x g% ~-0", "XPENDING @x g%", "XCLAIM @x g% c% # ~-0 FORCE",
     "XAUTOCLAIM @x g% c% # 0", "XINFO STREAM @x FULL", "COPY @x @x REPLACE", NULL};
+#define COUNT "return(redis.call([[incr]],KEYS[1]))"
+#define COUNT_SHA "c1d017adb6c15e97a450fde286335bc82d8bd988"
+#define APPEND "return(redis.call([[append]],KEYS[1],1))"
+#define APPEND_SHA "9637b8a2e57cc786b4bd942799af590d28af7641"
+#define LIBRARY(body) "\"\\x23\\x21lua name=l%\\nredis.register_function('f%',function(k)" body "end)\""
 static const char *const scripts[] = {
+    "SCRIPT LOAD " COUNT, "FUNCTION LOAD REPLACE " LIBRARY("redis.call('set',k[1],math.random(99)+#)"),
+    "EVAL " APPEND " 1 @", "EVALSHA " COUNT_SHA " 1 @", "EVALSHA " APPEND_SHA " 1 @", "FCALL f% 1 @", "FCALL f% 1 @",
+    "FUNCTION LOAD " LIBRARY("redis.call('setrange',k[1],#000,1)"), "FUNCTION DELETE l%", "FUNCTION FLUSH",
+    "FUNCTION LIST", "FUNCTION DUMP", "FUNCTION RESTORE & REPLACE", "FCALL_RO f% 0", "LOOM.FCALL_FULL f% 1 @",
+    "SCRIPT FLUSH", "SCRIPT EXISTS " COUNT_SHA " " APPEND_SHA, "SCRIPT SHOW " COUNT_SHA,
+    "LOOM.EVALSHA_FULL " COUNT_SHA " 1 @",
     "EVAL redis.call([[set]],KEYS[1],math.random(99)..tostring({})) 1 @",
     "EVAL redis.call([[set]],KEYS[1],redis.call([[keys]],[[*]])[1]or[[0]],[[px]],#1) 1 @",
     "EVAL redis.call([[set]],KEYS[1],redis.call([[pttl]],ARGV[1])) 1 @ @",
     "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(cjson.encode(redis.call([[hscan]],ARGV[1],0)))) 1 @ @h",
     "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(redis.call([[dump]],ARGV[1])or[[]])) 1 @ @h",
     "EVAL redis.call([[rpush]],KEYS[1],0,unpack(redis.call([[srandmember]],ARGV[1],2))) 1 @l @s",
-    "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA $ 1 @", "EVALSHA_RO $ 0",
+    "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA_RO $ 0",
     "LOOM.EVAL_FULL redis.pcall([[incr]],KEYS[1])redis.call([[del]],ARGV[1]) 1 @ @", NULL};
 /* clang-format on */
 static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams, scripts};
@@ -191,7 +202,10 @@ static void mixer_hears(struct sim_node *node)
 
     if (bytes > 0) memcpy(said, node->reply.at + node->reply.start, bytes < sizeof said ? bytes : sizeof said - 1);
     if (strstr(said, "ERR the leader") != NULL) sim_wrong(sim, "%s: %s: %s", node->name, pattern, said);
-    if (strcmp(pattern, "DUMP @") == 0 && said[0] == '$' && said[1] != '-' && reply_waiting(&node->reply) < 32) {
+    bool dumps = strcmp(pattern, "DUMP @") == 0 || strcmp(pattern, "FUNCTION DUMP") == 0;
+
+    if (dumps && said[0] == '$' && said[1] != '-' &&
+        reply_waiting(&node->reply) < (*pattern == 'D' ? 32 : sizeof said)) {
         m->dump_bytes = (size_t)atoi(said + 1);
         memcpy(m->dump, strchr(said, '\n') + 1, m->dump_bytes);
     } else if (strcmp(pattern, "GET counter") == 0) {

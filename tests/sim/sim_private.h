@@ -62,7 +62,7 @@ struct sim_mixer { /* mixer.c */
     bool counts;      /* the plan is to count up */
     int seen;         /* the counter */
     uint32_t own_key; /* not 0: the plan is to watch this key */
-    char dump[64];
+    char dump[320];
     size_t dump_bytes;
 };
 

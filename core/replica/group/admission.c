@@ -77,15 +77,23 @@ static void admission_write(void *arg, const struct call *write)
 
 /* admission_confine - a script is not refused for want of room, or no queue could ever be emptied.
  * But applying never fails for the limit, so the entry says that there was none. */
-static bool admission_confine(const struct request *request, const struct call *call)
+static bool admission_confine(const struct replica *r, const struct request *request,
+                              const struct call *call)
 {
-    if (!(call->command->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
-    if (strcmp(call->command->group, "scripting") != 0) return false; /* SORT only locks like one */
+    const struct command *row = call->command;
+    const char *name = NULL;
+
+    if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    /* SORT and FUNCTION LOAD only lock like one. */
+    if (strcmp(row->group, "scripting") != 0 || row->first_key == 0) return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
     if (logged_has_room(call->store, bytes, 1)) return false;
-    if (slice_is(request->argv[0], "eval"))
-        request->argv[0] = slice_of(COMMAND_EVAL_FULL, sizeof COMMAND_EVAL_FULL - 1);
+    if (slice_is(request->argv[0], "eval")) name = COMMAND_EVAL_FULL;
+    if (slice_is(request->argv[0], "fcall")) name = COMMAND_FCALL_FULL;
+    if (slice_is(request->argv[0], "evalsha")) name = COMMAND_EVALSHA_FULL;
+    if (name != NULL && command_find_in(slice_of(name, strlen(name)), &r->epochs) != NULL)
+        request->argv[0] = slice_of(name, strlen(name));
     return true;
 }
 
@@ -110,7 +118,7 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
                               .now_ms = stamp_ms};
     struct measuring m;
 
-    if (admission_confine(request, &call)) return 0;
+    if (admission_confine(queue->replica, request, &call)) return 0;
     m.replica = queue->replica;
     m.request = request;
     m.stage = &group_of_partition(m.replica, request->first_partition)->stage;

@@ -96,6 +96,7 @@ static void drop_sections(struct capture *t, uint32_t group)
 {
     dedup_copy_drop(&t->dedup[group]);
     stage_clear(&t->stages[group]);
+    catalog_copy_drop(&t->catalogs[group]);
     mem_free(MEM_BUFFER, t->versions[group].at);
     t->versions[group].at = NULL;
 }
@@ -129,6 +130,7 @@ static int note_position(struct capture *t, bool *ret_loading)
         if (rc == 0)
             rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
         if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
+        if (rc == 0) rc = catalog_copy(&group->catalog, &t->catalogs[i]);
     }
     t->registry.bytes = t->registry.n = 0;
     if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
@@ -199,6 +201,9 @@ int capture_write_sections(struct capture *t, struct error *error)
         while (rc == 0 && dedup_copy_next(&t->dedup[i], head, &body))
             rc = write_section(t, (uint16_t)i, slice_of(head, sizeof head), body, error);
         if (rc == 0) rc = write_stage(t, (uint16_t)i, error);
+        for (size_t k = 0; rc == 0 && k < t->catalogs[i].n_sections; k++)
+            rc = write_section(t, (uint16_t)i, slice_of("", 0),
+                               catalog_copy_section(&t->catalogs[i], k), error);
         if (rc == 0 && t->versions[i].at != NULL)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
                                slice_of(t->versions[i].at, t->versions[i].bytes), error);

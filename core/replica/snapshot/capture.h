@@ -19,6 +19,7 @@ struct capture {
     struct checkpoint_records registry;         /* the metadata group's state */
     struct dedup_copy dedup[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
+    struct catalog_copy catalogs[REPLICA_GROUPS_MAX];
     struct capture_versions {
         char *at; /* NULL: none */
         size_t bytes;
@@ -34,8 +35,8 @@ struct capture {
  * group's lock.  *ret_loading: nothing was done, the store holds half of a group that another node
  * has sent. */
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error);
-/* capture_write_sections - what groups remember of LOOM.ONCE and have staged, as at the
- * checkpoint. */
+/* capture_write_sections - what groups remember of LOOM.ONCE, what they have staged, and their
+ * scripts, as at the checkpoint. */
 int capture_write_sections(struct capture *t, struct error *error);
 /* capture_tell - it is on disk, as the newest.  Takes each group's lock. */
 void capture_tell(struct capture *t);

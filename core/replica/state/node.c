@@ -73,6 +73,8 @@ int group_load_section(struct group *group, struct slice section, struct error *
     if (stage_is_section(section)) return stage_load(&group->stage, section, error);
     if (section.bytes > 0 && section.at[0] == VERSIONS_TAG)
         return versions_load(&group->versions, section, error);
+    if (section.bytes > 0 && section.at[0] == CATALOG_TAG)
+        return catalog_load(&group->catalog, section, error);
     return dedup_load(&group->dedup, section, error);
 }
 
@@ -81,6 +83,7 @@ void group_clear_sections(struct group *group)
     dedup_clear(&group->dedup);
     versions_clear(&group->versions);
     stage_clear(&group->stage);
+    catalog_clear(&group->catalog);
 }
 
 void group_clear_partition(struct group *group, uint32_t i)

@@ -11,6 +11,7 @@
 #include "core/replica/state/dedup.h"
 #include "core/replica/state/request.h"
 #include "core/replica/state/stage.h"
+#include "core/store/catalog.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
 #include "core/store/versions.h"
@@ -50,9 +51,10 @@ struct group {
     struct stage stage;         /* and so is this */
     struct versions versions;   /* likewise */
     struct record_buffer buffer;
-    uint64_t waiting;      /* atomic: 1 while head is not NULL; in a cluster: while anything is not
+    uint64_t waiting;       /* atomic: 1 while head is not NULL; in a cluster: while anything is not
                             * durable, not told to the engine, or not applied */
-    struct member *member; /* in a cluster; NULL on a standalone node */
+    struct member *member;  /* in a cluster; NULL on a standalone node */
+    struct catalog catalog; /* part of its state, too; under the locks of its partitions */
 };
 
 #define REPLICA_CHANGED_PLACES 16384u

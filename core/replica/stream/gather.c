@@ -100,6 +100,29 @@ static bool gather_lists(const struct gather *m, struct reply *to)
     return true;
 }
 
+static bool gather_every(const struct gather *m, struct reply *to)
+{
+    int64_t n = array_begun(&m->parts[0]);
+
+    if (n < 0) return false;
+    for (uint32_t i = 1; i < m->n_parts; i++)
+        if (array_begun(&m->parts[i]) != n) return false;
+    reply_array(to, (uint64_t)n);
+    while (n-- > 0) {
+        int64_t every = 1, one = 0;
+
+        for (uint32_t i = 0; i < m->n_parts; i++) {
+            size_t bytes = head_of(&m->parts[i], ':', &one);
+
+            if (bytes == 0) return false;
+            reply_cut(&m->parts[i], bytes);
+            every &= one;
+        }
+        reply_int(to, every);
+    }
+    return true;
+}
+
 /* weight_of - the pair at i.  A value that is there counts, whatever was counted a moment later. */
 static uint64_t weight_of(const struct gather *m, uint32_t i)
 {
@@ -146,10 +169,8 @@ static bool by_kind(const struct gather *m, struct reply *to)
     case GATHER_VALUES: return gather_values(m, to);
     case GATHER_LISTS: return gather_lists(m, to);
     case GATHER_ANY: gather_any(m, to); return true;
-    case GATHER_SAME:
-        if (m->n_parts != 1) return false;
-        reply_move_rest(to, &m->parts[0], 0);
-        return true;
+    case GATHER_EVERY: return gather_every(m, to);
+    case GATHER_SAME: reply_move_rest(to, &m->parts[0], 0); return true;
     }
     return false;
 }

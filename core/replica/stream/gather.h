@@ -10,7 +10,8 @@ enum gather_kind {
     GATHER_VALUES,  /* arrays of strings or nulls, mixed as `order` says */
     GATHER_LISTS,   /* arrays, one behind the other */
     GATHER_ANY,     /* pairs of a value and its weight: one that is not null, else null */
-    GATHER_SAME     /* there is one part, and its reply is the whole's */
+    GATHER_EVERY,   /* arrays of 0 and 1: 1 where all have it */
+    GATHER_SAME     /* all say the same: the first part's reply is the whole's */
 };
 
 struct gather {

@@ -34,7 +34,7 @@ struct scatter {
 
 /* ---- what can be split ----------------------------------------------------------------------- */
 
-enum by { BY_KEYS, BY_GROUPS, BY_CURSOR };
+enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS /* for a strict client, too */, BY_CURSOR };
 
 struct way {
     const char *name;
@@ -44,13 +44,25 @@ struct way {
 
 static const struct way *way_of(const struct command *command)
 {
-    static const struct way ways[] = {
-        {"mget", BY_KEYS, GATHER_VALUES},      {"mset", BY_KEYS, GATHER_OK},
-        {"del", BY_KEYS, GATHER_NUMBERS},      {"unlink", BY_KEYS, GATHER_NUMBERS},
-        {"exists", BY_KEYS, GATHER_NUMBERS},   {"touch", BY_KEYS, GATHER_NUMBERS},
-        {"dbsize", BY_GROUPS, GATHER_NUMBERS}, {"keys", BY_GROUPS, GATHER_LISTS},
-        {"flushall", BY_GROUPS, GATHER_OK},    {"flushdb", BY_GROUPS, GATHER_OK},
-        {"randomkey", BY_GROUPS, GATHER_ANY},  {"scan", BY_CURSOR, GATHER_SAME}};
+    static const struct way ways[] = {{"mget", BY_KEYS, GATHER_VALUES},
+                                      {"mset", BY_KEYS, GATHER_OK},
+                                      {"del", BY_KEYS, GATHER_NUMBERS},
+                                      {"unlink", BY_KEYS, GATHER_NUMBERS},
+                                      {"exists", BY_KEYS, GATHER_NUMBERS},
+                                      {"touch", BY_KEYS, GATHER_NUMBERS},
+                                      {"dbsize", BY_GROUPS, GATHER_NUMBERS},
+                                      {"keys", BY_GROUPS, GATHER_LISTS},
+                                      {"flushall", BY_GROUPS, GATHER_OK},
+                                      {"flushdb", BY_GROUPS, GATHER_OK},
+                                      {"randomkey", BY_GROUPS, GATHER_ANY},
+                                      {"scan", BY_CURSOR, GATHER_SAME},
+                                      {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+                                      {"script|flush", BY_ALL_GROUPS, GATHER_OK},
+                                      {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+                                      {"function|load", BY_GROUPS, GATHER_SAME},
+                                      {"function|delete", BY_GROUPS, GATHER_OK},
+                                      {"function|flush", BY_GROUPS, GATHER_OK},
+                                      {"function|restore", BY_GROUPS, GATHER_OK}};
 
     for (size_t i = 0; i < sizeof ways / sizeof ways[0]; i++)
         if (strcmp(ways[i].name, command->name) == 0) return &ways[i];
@@ -115,6 +127,9 @@ static enum scatter_where look_all(const struct replica *r, const struct call *c
 {
     uint64_t cursor;
 
+    /* What only reads the catalog finds it in any group. */
+    if ((call->command->flags & COMMAND_SCRIPT) && (way == NULL || r->n_groups == 1))
+        return SCATTER_ONE;
     if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) { /* SWAPDB: there is no other */
         if (r->n_groups == 1) return SCATTER_ONE;
         *ret_error = "ERR SWAPDB needs all keys in one log, and this cluster has several groups";
@@ -451,7 +466,7 @@ enum execute_way scatter_propose(struct submit_queue *queue, struct call *call, 
     if (way->by == BY_KEYS) return by_keys(queue, call, way, ret);
     struct plan plan = {0};
 
-    for (uint32_t i = 0; strict && i < r->n_groups; i++)
+    for (uint32_t i = 0; strict && way->by != BY_ALL_GROUPS && i < r->n_groups; i++)
         if (r->groups[i].member != NULL && member_leads(&r->groups[i]))
             group_set_add(&plan.scope, i);
     if (group_set_count(&plan.scope) == 0)

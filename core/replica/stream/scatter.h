@@ -10,7 +10,8 @@
  * of the first part that failed.
  *
  * What is split: MGET, MSET, DEL, UNLINK, EXISTS, TOUCH by their keys; DBSIZE, KEYS, RANDOMKEY,
- * FLUSHALL, FLUSHDB into one part for each group.  SCAN is one part, to the group that its cursor
+ * FLUSHALL, FLUSHDB, SCRIPT EXISTS and what changes scripts or functions into one part for each
+ * group.  SCAN is one part, to the group that its cursor
  * is in, then one to the next group while its page is not full.
  * Of everything else all keys lie in one group, or it is refused: -CROSSSLOT, as Redis says
  * it.

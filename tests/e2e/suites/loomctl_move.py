@@ -151,9 +151,14 @@ def test_what_cannot_be_held_is_named(scene):
     file = saved(scene, source)
     process, said = start(scene, node.port, "import", file)
     assert process.wait(30) == 1 and not contents(node.wire())
-    assert "a library of functions" in said.read_text() and 'key "longlong' in said.read_text(), said.read_text()
+    assert 'key "longlong' in said.read_text(), said.read_text()
     out, named = ctl(node, "import", file, "--partial")
-    assert "2 left out" in out and named.count("left out: offset ") == 2, out + named
+    assert "1 left out" in out and named.count("left out: offset ") == 1, out + named
+    exported, copied, again = scene.folder / "exported.rdb", scene.node(), scene.node()
+    ctl(node, "export", exported)
+    ctl(again, "import", exported)
+    ctl(node, "copy", "127.0.0.1", copied.port)
+    assert [each.wire().ask("FCALL", "f", 0) for each in (node, again, copied)] == [1] * 3
     do(source, ("DEL", "long" * 20000))
     check_same(source, node.wire())
     file.write_bytes(b"REDIS0003\x0b\x03bad\x03abc\x00\x04good\x01v\xff")  # an intset that is none

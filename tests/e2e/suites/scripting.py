@@ -1,4 +1,5 @@
 """Scripts: atomic across threads, and the same after a restart and on every replica."""
+import hashlib
 import itertools
 import threading
 
@@ -24,6 +25,12 @@ ENDLESS = "pcall(string.rep, nil, 99e6) while true do redis.call('incr', KEYS[1]
 MOVE = "return redis.call('decr', KEYS[1]) + redis.call('incr', 'to')"
 
 
+LIBRARY = """#!lua name=%s
+redis.register_function('bump', function(keys) return redis.call('incrby', keys[1], %d) end)
+redis.register_function{function_name='peek', flags={'no-writes'}, callback=function(keys)
+    return redis.call('get', keys[1]) end}"""
+
+
 def write_chancy(wire, tag, n=10):
     """By EVALSHA, alone and in MULTI; {key: value} as it was answered."""
     sha, written = wire.ask("SCRIPT", "LOAD", CHANCY), {}
@@ -37,6 +44,10 @@ def write_chancy(wire, tag, n=10):
     written[f"n{tag}"] = wire.ask("GET", f"n{tag}")
     assert all(isinstance(value, bytes) for value in written.values()), written
     return written
+
+
+def sha_of(script):
+    return hashlib.sha1(script.encode()).hexdigest()
 
 
 def holds(wire, written):
@@ -81,12 +92,18 @@ def test_a_restart_comes_to_the_same_data(scene):
         wire = durable.start().wire()
         atomic(durable.node)
         written = write_chancy(wire, "a")
-        assert wire.ask("SAVE") == "OK"
+        saved, taught = wire.ask("SCRIPT", "LOAD", "return 1"), sha_of("return 2")
+        assert wire.ask("FUNCTION", "LOAD", LIBRARY % ("lib", 1)) == b"lib" and wire.ask("SAVE") == "OK"
+        assert wire.ask("FCALL", "bump", 1, "f") == 1 and wire.ask("EVAL", "return 2", 0) == 2
+        assert wire.ask("FUNCTION", "LOAD", "REPLACE", LIBRARY % ("lib", 10)) == b"lib"
         written |= write_chancy(wire, "b")
         assert "differs between nodes" in wire.ask("EVAL", "return redis.call('randomkey')", 0)
         assert isinstance(wire.ask("EVAL_RO", "return redis.call('randomkey')", 0), bytes)
         wire = durable.restart(storage__partitions=32).wire()
         assert holds(wire, written) and wire.ask("GET", "to") == b"303"
+        assert [wire.ask("EVALSHA", sha, 0) for sha in (saved, taught)] == [1, 2]
+        assert wire.ask("FLUSHALL") == "OK" and wire.ask("DBSIZE") == 0 and wire.ask("FCALL", "bump", 1, "f") == 10
+        assert wire.ask("EVAL_RO", "return 3", 0) == wire.ask("EVALSHA_RO", sha_of("return 3"), 0) == 3
         assert b"pubsub_delivered_messages:0\r" in wire.ask("INFO", "stats")
         durable.stop()
 
@@ -97,14 +114,19 @@ def test_a_full_node_makes_room_or_refuses(scene):
         options = {"storage__max_items": 200, "eviction__policy": policy}
         durable = Durable(scene, folder=scene.folder / policy, **options)
         wire = (durable.start() if logged else scene.node(**options)).wire()
-        refusals = [reply for reply in (wire.ask("EVAL", fill, 0, i) for i in range(20)) if reply is not None]
+        sha = wire.ask("SCRIPT", "LOAD", fill)
+        assert wire.ask("FUNCTION", "LOAD", LIBRARY % ("lib", 1)) == b"lib"
+        replies = [wire.ask("EVAL", fill, 0, i) if i % 2 else wire.ask("EVALSHA", sha, 0, i) for i in range(20)]
+        refusals = [reply for reply in replies if reply is not None]
         if policy == "lru":
             assert not refusals
             until(lambda wire=wire: wire.ask("DBSIZE") <= 200, "the limit to hold")
+            assert wire.ask("FCALL", "bump", 1, "f") == 1
             continue
         assert len(refusals) == 13 and all(each.startswith("OOM") for each in refusals)
         assert wire.ask("DBSIZE") == 211, "a script was stopped half way"
         assert wire.ask("EVAL", "#!lua\nreturn 1", 0).startswith("OOM")
+        assert wire.ask("FCALL", "bump", 1, "f").startswith("OOM") and wire.ask("FCALL", "peek", 1, "n") == b"7"
         assert wire.ask("EVAL", "#!lua flags=allow-oom\nreturn redis.call('incr', 'm')", 0) == 1
         assert wire.ask("EVAL", "return redis.call('del', 'n') + redis.call('incr', 'o')", 0) == 2
         if logged:
@@ -113,7 +135,7 @@ def test_a_full_node_makes_room_or_refuses(scene):
 
 def takes_scripts(node):
     wire = node.wire()
-    until(lambda: wire.ask("EVAL", "return 1", 0) == 1, "the node to take scripts")
+    until(lambda: "not found" in wire.ask("FCALL", "none", 0), "the node to take scripts and functions")
     return wire
 
 
@@ -124,8 +146,7 @@ def test_replicas_agree_and_go_on_without_their_leader(scene):
     for listener in listeners:
         listener.ask("SUBSCRIBE", "c")
     sha = wires[0].ask("SCRIPT", "LOAD", "return 7")
-    for wire in wires:
-        until(lambda wire=wire: wire.ask("EVALSHA", sha, 0) == 7, "the script to be known")
+    assert [wire.ask("EVALSHA", sha, 0) for wire in wires] == [7] * 3
     for i, wire in enumerate(wires):
         written |= write_chancy(wire, "abc"[i])
     sent = [key.split(":")[1].encode() for key in written if ":" in key]
@@ -143,7 +164,7 @@ def test_replicas_agree_and_go_on_without_their_leader(scene):
     assert holds(wire, written)
     cluster.start(leader)
     own = takes_scripts(cluster.ready().nodes[leader])
-    assert own.ask("EVALSHA", sha, 0).startswith("NOSCRIPT") and holds(own, written)
+    assert own.ask("EVALSHA", sha, 0) == 7 and holds(own, written)
     assert not any("quarantine" in node.log() for node in cluster.nodes)
     cluster.stop_all()
 
@@ -164,6 +185,18 @@ def test_a_script_stays_in_its_group(scene):
         assert wire.ask("EVAL", bump, 2, "a", "b", "a").startswith("CROSSSLOT")
         assert "several Raft groups" in wire.ask("EVAL", "return redis.call('keys', '*')", 0)
         assert "too long" in wire.ask("EVAL", bump, 1, "k" * 70_000, "b")
+    one, other = cluster.nodes[0].wire(), cluster.nodes[1].wire()
+    assert one.ask("FUNCTION", "LOAD", LIBRARY % ("lib", 5)) == b"lib" and one.ask("EVAL", "return 8", 1, "a") == 8
+    sha = one.ask("SCRIPT", "LOAD", "return 9")
+    assert other.ask("SCRIPT", "EXISTS", sha, sha_of("return 8")) == [1, 0], "EVAL teaches its own group"
+    for key in "{a}f", "{b}f":
+        assert other.ask("FCALL", "bump", 1, key) == 5 and other.ask("FCALL_RO", "peek", 1, key) == b"5"
+        assert other.ask("EVALSHA", sha, 1, key) == 9
+    one.send(command("MULTI") + command("FUNCTION", "FLUSH") + command("EXEC"))
+    assert "all Raft groups" in [one.reply() for _ in range(3)][-1][0]
+    assert one.ask("FUNCTION", "DELETE", "lib") == one.ask("SCRIPT", "FLUSH") == "OK"
+    for key in "ab":
+        assert "not found" in other.ask("FCALL", "bump", 1, key) and "NOSCRIPT" in other.ask("EVALSHA", sha, 1, key)
     cluster.stop_all()
 
 

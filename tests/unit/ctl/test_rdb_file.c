@@ -45,10 +45,10 @@ static int read_all(const char *at, size_t bytes, char *said, size_t room)
         char key[16] = "-";
 
         if (r.key.at != NULL) print_plain(key, sizeof key, r.key);
-        if (r.kind == RDB_RECORD_KEY && !rdb_verify(r.payload) && !rdb_is_newer(r.payload)) abort();
+        if (r.kind != RDB_RECORD_FOREIGN && !rdb_verify(r.payload) && !rdb_is_newer(r.payload)) abort();
         if (n + 100 > room) continue;
         if (r.kind == RDB_RECORD_FOREIGN) n += (size_t)sprintf(said + n, "%s: %s\n", key, r.what);
-        else n += (size_t)sprintf(said + n, "%s %d %lld\n", key, r.payload.at[0], (long long)r.expires_ms);
+        else n += (size_t)sprintf(said + n, "%s %d %lld\n", key, (uint8_t)r.payload.at[0], (long long)r.expires_ms);
     }
     if (rc == 0) snprintf(said + n, room - n, "stream %llu", (unsigned long long)file.stream_db);
     else snprintf(said + n, room - n, "%s", error.text);
@@ -72,7 +72,7 @@ Test(rdb_file, every_kind_of_record)
 
     read_all(file, with_checksum(file, redis, sizeof redis - 1), said, sizeof said);
     cr_assert_str_eq(said, "a 0 513\n-2 1 2000\nzzzzzzzzzz 3 0\nd 5 0\ne 18 0\nf 15 0\ng 21 0\n"
-                           "h 26 0\ni 27 0\nj 24 0\nk 25 0\n-: a library of functions\n"
+                           "h 26 0\ni 27 0\nj 24 0\nk 25 0\n- 245 0\n"
                            "-: a module's own data\nl: a value of a module\n"
                            "m: an array, a type that only Redis has\n"
                            "-: a module's notes on the next key\nn 0 3\n"

@@ -8,7 +8,7 @@ void script_kit_open(void) { cmd_kit_open(&kit, NULL); }
 
 void script_kit_close(void)
 {
-    catalog_clear(catalog_of(&kit.server));
+    known_clear(known_of(&kit.server));
     engines_close();
     reply_free(&said);
     cmd_kit_close(&kit);

@@ -73,3 +73,34 @@ Test(engine, a_run_is_the_same_after_any_other_and_in_any_release)
     cr_expect_str_eq(first, "$40\r\n3a8a44685fe716ae098a11478620877d1e14b44f\r\n",
                      "%s: members of different releases, and old logs, would not agree with this one", first);
 }
+
+#define BYTES "-ERR script was ended at 64 MiB of new data"
+#define FILL(command, key)                                                                                             \
+    "for i = 1, 20 do local t = {} for k = 1, 1000 do t[k] = i * 1000 + k end redis.call('" command "', '" key         \
+    "', unpack(t)) end "
+#define ROUNDS(...) LATE "while true do redis.call(" __VA_ARGS__ ") redis.call('incr', 'n') end"
+#define COUNT "return tonumber(redis.call('getdel', 'n'))"
+
+/* How often each comes round is part of what a log means. */
+Test(engine, the_work_of_commands_is_counted)
+{
+    SCRIPT_STEPS(
+        {FILL("rpush", "l") FILL("sadd", "s") "redis.call('setbit', 'b', 8e6, 1)", "$-1"},
+        {ROUNDS("'lrem', 'l', 0, 'x'"), STEPS}, {COUNT, ":24\r\n"}, {ROUNDS("'sintercard', 1, 's'"), STEPS},
+        {COUNT, ":1\r\n"}, {ROUNDS("'sscan', 's', 0, 'match', 'x', 'count', 1e9"), STEPS}, {COUNT, ":6\r\n"},
+        {ROUNDS("'bitcount', 'b'"), STEPS}, {COUNT, ":31\r\n"}, {"redis.call('lcs', 'b', 'b', 'len')", STEPS},
+        {LATE "redis.call('srandmember', 's', -1e6)", STEPS},
+        {"redis.call('sadd', 'few', 1) for i = 1, 1e3 do redis.call('sinter', 's', 'few') end return 1", ":1\r\n"});
+}
+
+Test(engine, what_is_added_to_the_data_is_counted)
+{
+    SCRIPT_STEPS(
+        {"redis.call('setrange', 'k', 1e8, 'x')", BYTES}, {"redis.call('setbit', 'k', 1e9, 1)", BYTES},
+        {"redis.call('bitfield', 'k', 'set', 'u8', '#100000000', 1)", BYTES}, {"return redis.call('dbsize')", ":0\r\n"},
+        {"local v = string.rep('x', 1e6) for i = 1, 80 do redis.call('set', 'v', v) end return 1", ":1\r\n"},
+        {"for i = 1, 1e9 do redis.call('copy', 'v', i) end", BYTES}, {"return redis.call('dbsize')", ":69\r\n"},
+        {"redis.call('flushall') local v = string.rep('x', 1e6) while true do redis.call('rpush', 'l', v) end", BYTES},
+        {"return redis.call('llen', 'l')", ":67\r\n"}, {"for i = 1, 1e9 do redis.call('copy', 'l', i) end", BYTES},
+        {"return redis.call('dbsize')", ":3\r\n"});
+}

@@ -1,0 +1,115 @@
+/* shebang.c - the first line of a script or a library. */
+#include "core/server/cmd_rows.h"
+#include "modules/scripting/functions.h"
+#include "modules/scripting/scripting.h"
+
+static const char blanks[] = " \t\r";
+
+/* shebang_word - take the next one off the text; empty: there is none. */
+static struct slice shebang_word(struct slice *text, const char *between)
+{
+    const char *at = text->at, *end = at + text->bytes;
+
+    while (at < end && *at != '\0' && strchr(between, *at) != NULL) at++;
+    const char *first = at;
+
+    while (at < end && (*at == '\0' || strchr(between, *at) == NULL)) at++;
+    *text = slice_of(at, (size_t)(end - at));
+    return slice_of(first, (size_t)(at - first));
+}
+
+static bool shebang_flags(struct call *call, struct slice flags, struct script *script)
+{
+    for (struct slice flag; (flag = shebang_word(&flags, ",")).bytes > 0;) {
+        if (slice_is(flag, "no-writes")) {
+            script->read_only = true;
+        } else if (slice_is(flag, "allow-oom")) {
+            script->allows_oom = true;
+        } else if (!slice_is(flag, "allow-stale") && !slice_is(flag, "allow-cross-slot-keys") &&
+                   !slice_is(flag, "no-cluster")) {
+            call_error(call, "Unexpected flag in script shebang: %.*s", CMD_SHOWN(flag, 128));
+            return false;
+        }
+    }
+    return true;
+}
+
+bool script_parse(struct call *call, struct slice body, struct script *ret)
+{
+    static const char option[] = "flags=";
+    const size_t n = sizeof option - 1;
+
+    *ret = (struct script){.body = body, .code = body};
+    if (body.bytes < 2 || memcmp(body.at, "#!", 2) != 0) return true;
+    const char *end = memchr(body.at, '\n', body.bytes);
+
+    if (end == NULL) {
+        call_error(call, "Invalid script shebang");
+        return false;
+    }
+    struct slice line = slice_of(body.at, (size_t)(end - body.at));
+    struct slice word = shebang_word(&line, blanks);
+
+    ret->code = slice_of(end, body.bytes - (size_t)(end - body.at)); /* lines keep their numbers */
+    if (!slice_is(word, "#!lua")) {
+        call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
+        return false;
+    }
+    while ((word = shebang_word(&line, blanks)).bytes > 0) {
+        if (word.bytes < n || memcmp(word.at, option, n) != 0) {
+            call_error(call, "Unknown lua shebang option: %.*s", CMD_SHOWN(word, 128));
+            return false;
+        }
+        if (!shebang_flags(call, slice_of(word.at + n, word.bytes - n), ret)) return false;
+    }
+    return true;
+}
+
+static bool shebang_name(struct call *call, struct slice line, struct slice *ret)
+{
+    static const char option[] = "name=";
+    const size_t n = sizeof option - 1;
+
+    *ret = slice_of(NULL, 0);
+    for (struct slice word; (word = shebang_word(&line, blanks)).bytes > 0;) {
+        if (word.bytes < n || !slice_is(slice_of(word.at, n), option)) {
+            call_error(call, "Invalid metadata value given: %.*s", CMD_SHOWN(word, 128));
+            return false;
+        }
+        if (ret->at != NULL) {
+            call_error(call, "Invalid metadata value, name argument was given multiple times");
+            return false;
+        }
+        *ret = slice_of(word.at + n, word.bytes - n);
+    }
+    if (ret->bytes >= 2 && (*ret->at == '"' || *ret->at == '\'') &&
+        ret->at[ret->bytes - 1] == *ret->at)
+        *ret = slice_of(ret->at + 1, ret->bytes - 2);
+    if (ret->at == NULL) call_error(call, "Library name was not given");
+    else if (!functions_is_name(*ret)) call_error(call, FUNCTIONS_BAD_NAME);
+    else return true;
+    return false;
+}
+
+bool script_parse_library(struct call *call, struct slice body, struct script *ret,
+                          struct slice *ret_name)
+{
+    bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
+    const char *end = has_shebang ? memchr(body.at, '\n', body.bytes) : NULL;
+
+    if (end == NULL) {
+        call_error(call, has_shebang ? "Invalid library metadata" : "Missing library metadata");
+        return false;
+    }
+    struct slice line = slice_of(body.at, (size_t)(end - body.at));
+    struct slice engine = shebang_word(&line, blanks);
+
+    *ret = (struct script){.body = body,
+                           .code = slice_of(end, body.bytes - (size_t)(end - body.at)),
+                           .is_library = true};
+    if (!shebang_name(call, line, ret_name)) return false;
+    engine = slice_of(engine.at + 2, engine.bytes - 2);
+    if (slice_is(engine, "lua")) return true;
+    call_error(call, "Engine '%.*s' not found", CMD_SHOWN(engine, 128));
+    return false;
+}
