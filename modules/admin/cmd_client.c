@@ -168,36 +168,6 @@ static void run_unblock(struct call *call)
     }
 }
 
-static void run_tracking(struct call *call)
-{
-    if (slice_is(call->argv[2], "off")) reply_ok(call->reply);
-    else if (slice_is(call->argv[2], "on"))
-        call_error(call, "CLIENT TRACKING is not supported: this server does not tell clients "
-                         "which keys have changed");
-    else call_syntax_error(call);
-}
-
-static void run_caching(struct call *call)
-{
-    call_error(call, "CLIENT CACHING can be called only when the client is in tracking mode with "
-                     "OPTIN or OPTOUT mode enabled");
-}
-
-static void run_getredir(struct call *call) { reply_int(call->reply, -1); }
-
-static void run_trackinginfo(struct call *call)
-{
-    struct reply *reply = call->reply;
-
-    reply_map(reply, 3);
-    reply_text(reply, "flags");
-    reply_set(reply, 1);
-    reply_text(reply, "off");
-    reply_pair_int(reply, "redirect", -1);
-    reply_text(reply, "prefixes");
-    reply_array(reply, 0);
-}
-
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define ROW(name, run, arity, flags, since, syntax, summary)                                       \
@@ -205,10 +175,7 @@ static void run_trackinginfo(struct call *call)
             summary)
 
 const struct command cmd_rows_client[] = {
-    ROW("caching", run_caching, 3, 0, "6.0.0", "<YES | NO>",
-        "Part of tracking, which is not supported."),
     ROW("getname", run_getname, 2, 0, "2.6.9", "", "Replies the name of this connection."),
-    ROW("getredir", run_getredir, 2, 0, "6.0.0", "", "Replies -1: there is no tracking."),
     ROW("help", cmd_help, 2, 0, "5.0.0", "", "Lists the subcommands."),
     ROW("id", run_id, 2, 0, "5.0.0", "", "Replies the id of this connection."),
     ROW("info", run_info, 2, 0, "6.2.0", "", "Describes this connection."),
@@ -229,9 +196,6 @@ const struct command cmd_rows_client[] = {
     ROW("setinfo", run_setinfo, 4, 0, "7.2.0", "<LIB-NAME libname | LIB-VER libver>",
         "Notes the client library's name or version."),
     ROW("setname", run_setname, 3, 0, "2.6.9", "connection-name", "Names this connection."),
-    ROW("tracking", run_tracking, -3, 0, "6.0.0", "<ON | OFF>",
-        "OFF is accepted, ON is not supported."),
-    ROW("trackinginfo", run_trackinginfo, 2, 0, "6.2.0", "", "Says that there is no tracking."),
     ROW("unblock", run_unblock, -3, COMMAND_ADMIN, "5.0.0", "client-id [TIMEOUT | ERROR]",
         "Ends the wait of a blocked client."),
     ROW("unpause", run_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Accepted: nothing is paused."),

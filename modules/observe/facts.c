@@ -150,7 +150,7 @@ static void client_facts(struct facts *f)
     FACT(f, "total_blocking_keys_on_nokey",
          f->describing ? 0 : waiters_count_keys(f->server->store, true),
          GAUGE("loomcache_blocking_keys_on_removal", "Of those, keys whose removal ends a wait."));
-    facts_zeros(f, "tracking_clients clients_in_timeout_table");
+    facts_zeros(f, "clients_in_timeout_table");
 }
 
 #define NETWORK_BYTES                                                                              \
@@ -195,7 +195,7 @@ static void stats_facts(struct facts *f)
          COUNTER("loomcache_overwrites_total", "Values replaced by another one."));
     FACT(f, NULL, s.deletes, COUNTER("loomcache_deletes_total", "Keys removed by a command."));
     facts_zeros(f, "latest_fork_usec total_forks");
-    facts_zeros(f, "migrate_cached_sockets tracking_total_keys");
+    facts_zeros(f, "migrate_cached_sockets");
     FACT(f, "total_error_replies", t.errors);
     FACT(f, "client_output_buffer_limit_disconnections", t.output_overruns,
          COUNTER("loomcache_output_overruns_total",

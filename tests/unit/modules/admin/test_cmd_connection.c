@@ -143,8 +143,7 @@ Test(cmd_client, what_is_not_there_says_so)
               {"CLIENT UNBLOCK x", "-ERR value is not an integer or out of range\r\n"},
               {"CLIENT UNBLOCK 1 foo", "-ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR\r\n"},
               {"CLIENT TRACKING OFF", OK}, {"CLIENT TRACKING foo", SYNTAX},
-              {"CLIENT TRACKING ON", "-ERR CLIENT TRACKING is not supported: this server does not "
-                                     "tell clients which keys have changed\r\n"},
+              {"CLIENT TRACKING ON PREFIX a", "-ERR PREFIX option requires BCAST mode to be enabled\r\n"},
               {"CLIENT GETREDIR", ":-1\r\n"}, {"CLIENT UNPAUSE", OK},
               {"CLIENT PAUSE 100", "-ERR CLIENT PAUSE is not supported: commands here never wait\r\n"},
               {"CLIENT NO-TOUCH on", OK}, {"CLIENT NO-EVICT maybe", SYNTAX},

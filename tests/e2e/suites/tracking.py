@@ -1,0 +1,235 @@
+"""Client-side caching: every mode, and histories in which no cache may be older than an answered write."""
+import select
+import threading
+import time
+
+from kit import kinds
+from kit.cluster import Cluster
+from kit.network import Network
+from kit.runner import lasting, long
+from kit.until import until
+from kit.wire import Closed, Refused, command
+
+STEADY = {"server__threads": 2, "cluster__wait": "15s", "cluster__election_timeout": "2s", "persistence__sync": "never"}
+
+
+def fact(wire, name):
+    return int(wire.ask("INFO").decode().split(f"\n{name}:")[1].split()[0])
+
+
+class Reader:
+    """A client of RESP3 with a cache, as libraries keep one."""
+
+    def __init__(self, node, *options):
+        self.wire, self.cache, self.heard = node.wire(), {}, []
+        self.wire.ask("HELLO", 3)
+        until(lambda: self.wire.ask("CLIENT", "TRACKING", "ON", *options) == "OK", "tracking to begin")
+
+    def reply(self):
+        while isinstance(said := self.wire.reply(), list) and said[:1] == [b"invalidate"]:
+            self.heard += [None] if said[1] is None else [key.decode() for key in said[1]]
+            for key in list(self.cache) if said[1] is None else said[1]:
+                self.cache.pop(key, None)
+        return said
+
+    def ask(self, *words):
+        self.wire.send(command(*words))
+        return self.reply()
+
+    def fetch(self, keys):
+        self.wire.send(b"".join(command("GET", key) for key in keys))
+        for key in keys:
+            if not isinstance(value := self.reply(), Refused):
+                self.cache[key] = int(value or 0)
+
+    def news(self):
+        """The keys that were invalidated since the last time; None is everything."""
+        assert self.ask("PING") == "PONG"
+        heard, self.heard = self.heard, []
+        return heard
+
+
+def modes(node, writer):
+    plain, optin, optout = Reader(node), Reader(node, "OPTIN"), Reader(node, "OPTOUT", "NOLOOP")
+    bcast = Reader(node, "BCAST", "PREFIX", "a", "PREFIX", "h")
+    for reader, word in (optin, "YES"), (optout, "NO"):
+        assert reader.ask("CLIENT", "CACHING", word) == "OK"
+    for reader in plain, optin, optout:
+        reader.ask("GET", "a")
+        for words in ("MULTI",), ("HGETALL", "h"), ("EXEC",), ("EVAL", "return redis.call('get', KEYS[1])", 1, "s"):
+            reader.ask(*words)
+    for words in ("SET", "a", 1), ("HSET", "h", "f", 1), ("SET", "s", 1), ("SET", "a", 2), ("SET", "other", 1):
+        writer.ask(*words)
+    assert [each.news() for each in (plain, optin, optout)] == [["a", "h", "s"], ["a"], ["h", "s"]]
+    assert bcast.news() == ["a", "h", "a"]
+
+    for reader, expected in (plain, ["own"]), (optout, []):
+        reader.ask("GET", "own")
+        assert reader.ask("SET", "own", 1) == "OK" and not reader.heard and reader.news() == expected
+    optout.ask("SET", "brief", 1, "PX", 100)
+    if optout.ask("GET", "brief") is not None:
+        until(lambda: "brief" in optout.news(), "the key that expires to be invalidated")
+
+    receiver, redirected = node.wire(), node.wire()
+    number = receiver.ask("CLIENT", "ID")
+    receiver.ask("SUBSCRIBE", "__redis__:invalidate")
+    assert redirected.ask("CLIENT", "TRACKING", "ON", "REDIRECT", number) == "OK"
+    assert redirected.ask("CLIENT", "GETREDIR") == number and b"flags=t" in redirected.ask("CLIENT", "INFO")
+    redirected.ask("GET", "a")
+    writer.ask("DEL", "a")
+    assert receiver.reply() == [b"message", b"__redis__:invalidate", [b"a"]]
+    assert bcast.news() == ["a"] and bcast.ask("RESET") == "RESET" and writer.ask("FLUSHALL") == "OK"
+    assert receiver.reply()[2] is None and plain.news() == [None] and bcast.news() == []
+
+
+@kinds.on(kinds.volatile, kinds.durable)
+def all_modes(scene, start):
+    node = start()
+    modes(node, node.wire())
+
+
+def test_the_table_is_bounded(scene):
+    node = scene.node(tracking__max_keys=10, tracking__max_memory="64KiB")
+    reader, wire = Reader(node), node.wire()
+    reader.fetch([b"%d" % i for i in range(25)])
+    assert set(reader.news()) == {str(i) for i in range(15)} and fact(wire, "tracking_total_keys") == 10
+    reader.fetch([b"%9999d" % i for i in range(10)])
+    reader.news()
+    assert fact(wire, "tracking_used_memory") <= 65536 and fact(wire, "tracking_total_keys") == len(reader.cache)
+    reader.wire.close()
+    until(lambda: fact(wire, "tracking_used_memory") == fact(wire, "tracking_clients") == 0, "the table to be empty")
+
+
+def test_the_invalidation_is_there_before_the_ok(scene):
+    """Also when the reader's thread is busy: the writer waits."""
+    node = scene.node(tracking__lease="30s")
+    reader, writer = Reader(node), node.wire()
+    assert (b"io-thread=0" in reader.ask("CLIENT", "INFO")) != (b"io-thread=0" in writer.ask("CLIENT", "INFO"))
+    for i in range(200):
+        reader.ask("GET", "k")
+        writer.send(command("SET", "k", i) + command("PING"))
+        assert writer.reply() == "OK" and select.select([reader.wire.socket], [], [], 0)[0], f"round {i}"
+        assert writer.reply() == "PONG" and reader.news() == ["k"]
+
+
+class History:
+    """Counters are increased at some nodes and cached at others.  What was answered before a PING was sent must
+    be in the cache when the PONG has come, or the key must not be."""
+    KEYS = [b"k%d" % i for i in range(3)]
+
+    def __init__(self, writers, readers):
+        self.answered, self.wrong, self.is_over = dict.fromkeys(self.KEYS, 0), [], False
+        self.n_writes, self.n_hits = 0, 0
+        self.threads = [threading.Thread(target=self.guarded, args=(self.write, node.wire())) for node in writers]
+        self.threads += [threading.Thread(target=self.guarded, args=(self.read, Reader(node, *options), i % 2))
+                         for node in readers for i, options in enumerate(([], [], ["BCAST"]))]
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.is_over = True
+        for thread in self.threads:
+            thread.join()
+        assert not self.wrong, self.wrong[0]
+
+    def guarded(self, run, *args):
+        try:
+            while not self.is_over:
+                run(*args)
+                time.sleep(.001)  # a pace, not a wait
+        except (Closed, ConnectionError):
+            pass  # its node was killed
+        except Exception as error:  # pylint: disable=broad-except
+            self.wrong.append(repr(error))
+
+    def write(self, wire):
+        key = self.KEYS[self.n_writes % len(self.KEYS)]
+        if isinstance(value := wire.ask("INCR", key), int):
+            self.answered[key] = max(self.answered[key], value)
+            self.n_writes += 1
+
+    def read(self, reader, writes_too):
+        if writes_too:  # its reads are answered behind a reply that waits for other readers
+            reader.wire.send(command("INCR", "other"))
+            missing = [key for key in [b"other", *self.KEYS] if key not in reader.cache]
+            reader.wire.send(b"".join(command("GET", key) for key in missing))
+            reader.reply()
+            reader.cache.update((key, int(value or 0)) for key in missing
+                                if not isinstance(value := reader.reply(), Refused))
+        else:
+            reader.fetch([key for key in self.KEYS if key not in reader.cache])
+        answered = dict(self.answered)
+        reader.news()
+        for key in answered.keys() & reader.cache.keys():
+            assert reader.cache[key] >= answered[key], f"{key} is {reader.cache[key]}, not {answered[key]}"
+            self.n_hits += 1
+
+    def goes_on(self, n):
+        n_writes, n_hits = self.n_writes + n, self.n_hits + n // 10
+        until(lambda: self.wrong or (self.n_writes >= n_writes and self.n_hits >= n_hits), "writes and hits", 90)
+
+
+@kinds.on(kinds.volatile, kinds.durable)
+def a_history(scene, start):
+    node = start(server__threads=3, tracking__lease="30s")
+    with History([node] * 2, [node] * 2) as history:
+        history.goes_on(600)
+    assert fact(node.wire(), "tracking_wait_timeouts") == 0, "replies have waited for each other"
+
+
+def leader_of(cluster, i=0):
+    return [cluster.name(k) for k in range(len(cluster.nodes))].index(cluster.status(i)["leaders"][0])
+
+
+@lasting(120)
+def test_through_any_node(scene):
+    cluster = Cluster(scene, tracking__lease="30s", **STEADY).start_all().calm()
+    leader = leader_of(cluster)
+    nodes = cluster.nodes[leader:] + cluster.nodes[:leader]
+    modes(nodes[1], nodes[2].wire())
+    modes(nodes[0], nodes[1].wire())
+    reader, writer = Reader(nodes[1]), nodes[2].wire()
+    for i in range(50):
+        reader.ask("GET", "k")
+        assert writer.ask("SET", "k", i) == "OK" and select.select([reader.wire.socket], [], [], 0)[0], f"round {i}"
+        assert reader.news() == ["k"]
+    with History(nodes, nodes) as history:
+        history.goes_on(300)
+    cluster.stop_all()
+
+
+def troubled(scene, n_nodes, n_rounds):
+    network = Network(scene, n_nodes)
+    options = {**STEADY, "server__threads": 1, "cluster__election_timeout": "500ms", "cluster__wait": "500ms"}
+    cluster = Cluster(scene, n=n_nodes, network=network, **options).start_all().calm()
+    with History(cluster.nodes, cluster.nodes) as history:
+        for _ in range(n_rounds):
+            history.goes_on(50)
+            leader = leader_of(cluster)
+            follower = (leader + 1) % n_nodes
+            cluster.pause(follower)  # writes go on without it, after a while
+            history.goes_on(50)
+            cluster.go_on(follower)
+            history.goes_on(50)
+            network.cut(leader)  # its readers have heard of no change when another node leads
+            history.goes_on(50)
+            network.heal()
+            cluster.ready()
+        history.goes_on(50)
+        cluster.kill(leader_of(cluster))
+        history.goes_on(50)
+    assert sum(fact(node.wire(), "tracking_cache_drops") for node in cluster.nodes if node) > 0
+    cluster.stop_all()
+
+
+@lasting(180)
+def test_a_pause_a_partition_and_a_failover(scene):
+    troubled(scene, 3, 1)
+
+
+@long
+def test_with_nodes_that_have_no_replica(scene):
+    troubled(scene, 5, 10)
