@@ -57,6 +57,17 @@ bool call_i64(struct call *call, uint32_t arg, int64_t *ret)
     return false;
 }
 
+bool call_timeout(struct call *call, uint32_t arg, int64_t *ret)
+{
+    const char *error = NULL;
+
+    if (!bytes_to_i64(call->argv[arg], ret)) error = "not an integer or out of range";
+    else if (*ret < 0) error = "negative";
+    else if (*ret > INT64_MAX - (int64_t)call->now_ms) error = "out of range";
+    if (error != NULL) call_error(call, "timeout is %s", error);
+    return error == NULL;
+}
+
 bool call_expiry(struct call *call, uint32_t arg, int64_t unit_ms, bool absolute, uint64_t *ret)
 {
     int64_t at;

@@ -41,6 +41,7 @@ enum command_flag {
     COMMAND_NO_SLOWLOG = 1 << 13,  /* carries secrets (AUTH), or its parts are logged (EXEC) */
     COMMAND_EXPANDS = 1 << 20,     /* GROWS, perhaps by far more than its arguments hold */
     COMMAND_NORMALIZED = 1 << 21,  /* an argument may be rewritten on arrival: normalize.h */
+    COMMAND_UNLOCKED = 1 << 25,    /* must not run under EXEC's locks: it runs before the others */
     COMMAND_BLOCKS = 1 << 14,      /* its reply may be a notice: blocking.h */
     COMMAND_SUBSCRIBED = 1 << 27,  /* allowed to a client of RESP2 that has subscriptions */
     COMMAND_PUBLISHES = 1 << 28,   /* in a transaction it runs at apply, where that is answered */
@@ -232,6 +233,8 @@ void call_syntax_error(struct call *call);
 void call_failed(struct call *call, int code);
 /* call_i64 - parse an argument; on failure the reply has been written and false is returned. */
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret);
+/* call_timeout - milliseconds, not negative. */
+bool call_timeout(struct call *call, uint32_t arg, int64_t *ret);
 /* call_expiry - seconds or milliseconds, relative or absolute, to unix ms; as Redis refuses:
  * "ERR invalid expire time in 'set' command".  unit_ms: 1 or 1000. */
 bool call_expiry(struct call *call, uint32_t arg, int64_t unit_ms, bool absolute, uint64_t *ret);

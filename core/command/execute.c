@@ -490,7 +490,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     }
     count_error(x, prepared->not_run ? NULL : row, reply, before);
     /* As it is now: CLIENT REPLY ON is answered. */
-    if (__builtin_expect(skip || session->reply_off, 0)) reply_rewind(reply, before);
+    if (__builtin_expect(skip || session->reply_off, 0) && (call->silent || session->reply_off))
+        reply_rewind(reply, before);
 }
 
 /* ---- the batch ------------------------------------------------------------------------------- */

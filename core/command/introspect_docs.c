@@ -152,7 +152,6 @@ static const struct {
     {"CLIENT CAPA", "Not written yet. Its one capability is about Valkey's replicas."},
     {"MODULE LOAD, MODULE LOADEX, MODULE UNLOAD",
      "Valkey's modules do not run here. Plugins are named in the settings."},
-    {"MONITOR", "Not written yet. SLOWLOG with a threshold of 0 shows the latest commands."},
     {"COMMANDLOG", "Not written yet. SLOWLOG has the slow commands; large ones are not recorded."},
     {"LATENCY GRAPH", "Not written yet. LATENCY HISTORY has the numbers."},
     {"PFDEBUG, PFSELFTEST", "They serve Valkey's own tests."},

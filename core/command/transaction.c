@@ -77,6 +77,12 @@ uint32_t session_watched(const struct session *session)
     return session->transaction != NULL ? session->transaction->watched.n : 0;
 }
 
+void transaction_refuse(struct call *call)
+{
+    call_error(call, "Command not allowed inside a transaction");
+    transaction_spoil(call->session);
+}
+
 void transaction_spoil(struct session *session)
 {
     if (session_in_multi(session)) session->transaction->spoiled = true;
@@ -232,19 +238,65 @@ void transaction_run(struct call *exec, struct transaction *t)
     for (const struct queued *q = t->first; q != NULL; q = q->next) run_queued(exec, t, q);
 }
 
+int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q)
+{
+    struct reply side = {.proto = exec->reply->proto};
+    struct call call = {.command = q->command,
+                        .executor = exec->executor,
+                        .store = exec->store,
+                        .session = exec->session,
+                        .reply = &side,
+                        .argc = q->argc,
+                        .argv = q->argv,
+                        .blobs = q->blobs,
+                        .now_ms = exec->now_ms};
+    int rc = 0;
+
+    reply_begin(&side, exec->reply->proto, 0);
+    execute_locked(exec->executor, &call);
+    size_t bytes = reply_waiting(&side);
+    char *said = scratch_take(&t->scratch, bytes + 1);
+
+    if (said == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
+    else if (bytes != 0) memcpy(said, side.at + side.start, bytes);
+    q->said = true;
+    q->argv[0] = slice_of(said, bytes);
+    reply_free(&side);
+    return rc;
+}
+
+/* run_unlocked - CONFIG, unless a watched key has changed by now. */
+static int run_unlocked(struct call *exec, struct transaction *t)
+{
+    struct partition_set set = {{0}};
+    int rc = 0;
+
+    watched_partitions(&t->watched, &set);
+    partition_set_lock(&set, exec->store, exec->now_ms);
+    bool changed = watched_changed(&t->watched, exec->now_ms);
+
+    partition_set_unlock(&set, exec->store);
+    if (changed) return LOOM_E_CANCELLED;
+    for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next)
+        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_side(exec, t, q);
+    return rc;
+}
+
 static void run_all(struct call *exec, struct transaction *t)
 {
     struct partition_set set = t->partitions;
-    bool changed;
+    int rc = admit_transaction(exec, t) != 0 ? LOOM_E_NOSPACE : 0;
 
-    if (admit_transaction(exec, t) != 0) {
-        call_failed(exec, LOOM_E_NOSPACE);
+    if (rc == 0 && (t->flags & COMMAND_UNLOCKED)) rc = run_unlocked(exec, t);
+    if (rc != 0 && rc != LOOM_E_CANCELLED) {
+        call_failed(exec, rc);
         return;
     }
     if (t->wide) partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);
-    changed = watched_changed(&t->watched, exec->now_ms);
+    bool changed = rc != 0 || watched_changed(&t->watched, exec->now_ms);
+
     watched_clear(&t->watched, exec->now_ms, true);
     if (changed) {
         reply_null_array(exec->reply);
@@ -291,7 +343,7 @@ static void run_multi(struct call *call)
     if (t == NULL) {
         call_failed(call, LOOM_E_NOMEM);
     } else if (t->in_multi) {
-        call_error(call, "MULTI calls can not be nested");
+        transaction_refuse(call);
     } else {
         t->in_multi = true;
         reply_ok(call->reply);

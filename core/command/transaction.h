@@ -85,6 +85,8 @@ struct transaction {
 
 /* transaction_get - the session's, made when there is none; NULL: no memory. */
 struct transaction *transaction_get(struct session *session);
+/* transaction_refuse - this command may not stand in MULTI: EXEC will answer EXECABORT. */
+void transaction_refuse(struct call *call);
 /* transaction_trim - let it go when it holds nothing. */
 void transaction_trim(struct session *session);
 /* transaction_add - copy a command into the queue.  LOOM_E_NOMEM, LOOM_E_INVALID.  The limits of a
@@ -92,6 +94,9 @@ void transaction_trim(struct session *session);
 int transaction_add(struct transaction *t, const struct call *call);
 /* transaction_run - the queue, one after the other; every lock it needs is held.  A reply each. */
 void transaction_run(struct call *exec, struct transaction *t);
+/* transaction_run_side - one of them now, with no lock held; its reply is kept for its place.
+ * LOOM_E_NOMEM. */
+int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q);
 /* transaction_forget - queue, prints and memory; the watches have been let go. */
 void transaction_forget(struct transaction *t);
 /* transaction_free - forget queue and watches.  No partition may be locked by this thread. */

@@ -12,7 +12,7 @@
 #include "core/store/versions.h"
 
 #define PRINT_ABSENT 0u
-#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES) /* others: run_side() */
+#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES) /* others: run_sides() */
 
 /* print_of - the key's partition is locked. */
 static uint64_t print_of(const struct call *exec, const struct store_key *key)
@@ -86,42 +86,15 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
     else if (memcmp(ret, &(struct partition_set){{0}}, sizeof *ret) == 0) partition_set_add(ret, 0);
 }
 
-/* run_side - what touches no data (SELECT, PING, CLIENT, INFO) runs now, on its own session: later,
- * the session may be gone, or another thread's.  Its reply is kept for its place. */
-static int run_side(struct call *exec, struct transaction *t, struct queued *q)
-{
-    struct reply side = {.proto = exec->reply->proto};
-    struct call call = {.command = q->command,
-                        .executor = exec->executor,
-                        .store = exec->store,
-                        .session = exec->session,
-                        .reply = &side,
-                        .argc = q->argc,
-                        .argv = q->argv,
-                        .blobs = q->blobs,
-                        .now_ms = exec->now_ms};
-    int rc = 0;
-
-    reply_begin(&side, exec->reply->proto, 0);
-    execute_locked(exec->executor, &call);
-    size_t bytes = reply_waiting(&side);
-    char *said = scratch_take(&t->scratch, bytes + 1);
-
-    if (said == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
-    else if (bytes != 0) memcpy(said, side.at + side.start, bytes);
-    q->said = true;
-    q->argv[0] = slice_of(said, bytes);
-    reply_free(&side);
-    return rc;
-}
-
+/* run_sides - what touches no data (SELECT, PING, CLIENT, INFO) runs now, on its own session:
+ * later, the session may be gone, or another thread's. */
 static int run_sides(struct call *exec, struct transaction *t)
 {
     int rc = 0;
 
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
         q->db = exec->session->db;
-        if (!(q->command->flags & RUN_AT_APPLY)) rc = run_side(exec, t, q);
+        if (!(q->command->flags & RUN_AT_APPLY)) rc = transaction_run_side(exec, t, q);
     }
     return rc;
 }

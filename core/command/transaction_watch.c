@@ -163,7 +163,7 @@ static void watch_apply(struct call *call)
 void transaction_run_watch(struct call *call)
 {
     if (call->applying) watch_apply(call);
-    else if (session_in_multi(call->session)) call_error(call, "WATCH inside MULTI is not allowed");
+    else if (session_in_multi(call->session)) transaction_refuse(call);
     else if (watch_keys(call, WATCHED_LOCAL)) reply_ok(call->reply);
 }
 

@@ -223,6 +223,8 @@ bool cluster_carries(const struct cluster *c, enum broadcast_topic topic)
 
 uint64_t cluster_self(const struct cluster *c) { return c->replica->self; }
 
+uint64_t cluster_leader(struct cluster *c, uint32_t group) { return leader_of(c, group); }
+
 bool cluster_leads(struct cluster *c, const struct partition *p)
 {
     return leader_of(c, group_of_partition(c->replica, p->index)->index) == c->replica->self;

@@ -180,6 +180,7 @@ struct cluster_view {
 };
 void cluster_view(struct cluster *cluster, struct cluster_view *ret);
 size_t cluster_nodes(struct cluster *cluster, struct cluster_node *ret, size_t room);
+uint64_t cluster_leader(struct cluster *cluster, uint32_t group); /* without its lock; 0: unknown */
 bool cluster_group(struct cluster *cluster, uint32_t group, struct cluster_group *ret);
 /* cluster_is_removed - this node was removed from the cluster, and knows it: it has no part in
  * anything any more.  [any-thread] */

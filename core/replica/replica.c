@@ -227,3 +227,16 @@ void replica_close(struct replica *r)
     mem_free(MEM_OTHER, r->node_id);
     mem_free(MEM_OTHER, r);
 }
+
+uint64_t replica_sync_soon(struct replica *r)
+{
+    uint64_t position = log_position(r->log);
+
+    log_sync_soon(r->log);
+    return position + 1;
+}
+
+bool replica_is_synced(const struct replica *r, uint64_t position)
+{
+    return log_durable_position(r->log) + 1 >= position;
+}

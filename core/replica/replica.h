@@ -95,6 +95,10 @@ int replica_recover(struct replica *replica, struct error *error);
 /* replica_cancel - make a recovery under way return LOOM_E_CANCELLED soon.  [any-thread] */
 void replica_cancel(struct replica *replica);
 void replica_status(const struct replica *replica, struct replica_status *ret);
+/* replica_sync_soon - what the log holds now goes to the disk, whatever sync says.  Returns what to
+ * ask replica_is_synced() for; not 0.  [any-thread] */
+uint64_t replica_sync_soon(struct replica *replica);
+bool replica_is_synced(const struct replica *replica, uint64_t position);
 void replica_group_status(const struct replica *replica, uint32_t group,
                           struct replica_group_status *ret);
 const struct log_stats *replica_log_stats(const struct replica *replica); /* NULL before READY */

@@ -86,6 +86,9 @@ void conn_resume_reading(struct conn *conn);
 /* conn_describe - the line that CLIENT LIST shows, without a newline; returns its length.  From any
  * thread, with the loop's conns_lock held. */
 size_t conn_describe(struct conn *conn, char *at, size_t room);
+/* conn_flags - that line's letters; returns ret. */
+#define CONN_FLAGS_BYTES 8
+const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES]);
 /* conn_kill - close the connection with this id, wherever it is; false: there is none such.  From
  * any thread; it is gone a moment later.  (The calling connection itself: close_after_reply.) */
 bool conn_kill(struct server *server, uint64_t id);

@@ -43,8 +43,7 @@ void conn_local(struct conn *conn, char *at, size_t room)
     address(&from, at, room);
 }
 
-/* flags_of - Redis' letters, into 8 bytes. */
-static const char *flags_of(const struct conn *conn, char *ret)
+const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES])
 {
     const struct session *s = &conn->session;
     char *at = ret;
@@ -66,7 +65,7 @@ static const char *text_of(const char *text) { return text ? text : ""; }
 size_t conn_describe(struct conn *conn, char *at, size_t room)
 {
     const struct session *s = &conn->session;
-    char peer[64], local[64], flags[8];
+    char peer[64], local[64], flags[CONN_FLAGS_BYTES];
     uint64_t now_ms = METRIC_READ(conn->loop->now_ms);
     uint64_t created_ms = conn->created_ms, active_ms = METRIC_READ(conn->active_ms);
     uint16_t last = METRIC_READ(s->last_command);
@@ -82,7 +81,7 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
         " cmd=%s user=default redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s io-thread=%u",
         s->id, peer, local, conn->fd, text_of(s->name),
         now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
-        now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0, flags_of(conn, flags),
+        now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0, conn_flags(conn, flags),
         METRIC_READ(s->db), METRIC_READ(s->n_subscriptions[SESSION_CHANNELS]),
         METRIC_READ(s->n_subscriptions[SESSION_PATTERNS]),
         METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),

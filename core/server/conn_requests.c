@@ -11,6 +11,7 @@
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_stall.h"
 #include "core/server/conn_turn.h"
+#include "core/server/module.h"
 #include "core/store/waiter.h"
 
 /* What one connection may have under way before it is not read any more. */
@@ -330,6 +331,7 @@ static bool go_on(struct conn_requests *t, struct held *held, struct reply *repl
     t->returned = false;
     execute_batch(&conn->loop->executor, &conn->session, reply, &item, 1, conn->loop->now_ms);
     t->resuming = false;
+    if (!t->returned) stall_let_go(t);
     return !t->returned;
 }
 
@@ -403,8 +405,10 @@ static void settle_requests(struct conn_requests *t)
     bool close;
 
     if (!conn_begin_reply(conn)) return;
-    if (answer(t, &loop->reply) && (conn->blocked == NULL || blocked_step(conn)))
-        resume(t, &loop->reply);
+    if (answer(t, &loop->reply)) {
+        if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_served, conn);
+        if (conn->blocked == NULL || blocked_step(conn)) resume(t, &loop->reply);
+    }
     requests_served(conn);
     if (conn->closing == CONN_CLOSED) return;
     close = conn->session.close_after_reply && t->first == NULL;

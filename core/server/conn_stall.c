@@ -14,10 +14,24 @@ static void stall(struct conn_requests *t)
     loop->stalled = t;
 }
 
+static void stall_command(struct conn_requests *t)
+{
+    METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
+    t->postponed = true;
+    stall(t);
+}
+
+void stall_let_go(struct conn_requests *t)
+{
+    if (t->postponed) METRIC_ADD(t->conn->loop->stats.n_blocked, UINT64_MAX);
+    t->postponed = t->conn->session.attended = false;
+}
+
 void stall_leave(struct conn_requests *t)
 {
     struct conn_requests **at = &t->conn->loop->stalled;
 
+    stall_let_go(t);
     if (!t->stalled) return;
     while (*at != t) at = &(*at)->next_stalled;
     *at = t->next_stalled;
@@ -53,7 +67,7 @@ bool stall_attend(void *arg, struct call *call)
         if (module->command_arrived == NULL || module->command_arrived(call, again) ||
             requests_of(conn) == NULL)
             continue;
-        stall(conn->requests);
+        stall_command(conn->requests);
         return false;
     }
     return true;
@@ -74,7 +88,7 @@ bool requests_postpone(struct call *call)
     session->reply_skip_next = call->silent && !session->reply_off;
     session->attended = METRIC_READ(call->executor->attention) != 0;
     call->executor->hooks.hold(call->executor->hooks.arg, call);
-    stall(t);
+    stall_command(t);
     return true;
 }
 

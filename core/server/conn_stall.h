@@ -14,11 +14,12 @@ struct conn_requests {
     struct held *held_first, **held_last;
     uint32_t n;
     size_t bytes;
-    bool ready;    /* in the loop's list of those with something to answer */
-    bool paused;   /* not read until less is under way */
-    bool stalled;  /* in the loop's list of those */
-    bool resuming; /* a held command is being looked at: it may have to go back */
-    bool returned; /* and did */
+    bool ready;     /* in the loop's list of those with something to answer */
+    bool paused;    /* not read until less is under way */
+    bool stalled;   /* in the loop's list of those */
+    bool postponed; /* a module holds its next command: it counts as blocked */
+    bool resuming;  /* a held command is being looked at: it may have to go back */
+    bool returned;  /* and did */
 };
 
 /* requests_of - the connection's, made when there are none.  NULL: no memory. */
@@ -30,6 +31,8 @@ bool stall_attend(void *arg, struct call *call);
 void stall_nested(void *arg, const struct call *call);
 /* stall_keeps_back - must this reply still wait for the fence?  Then the connection is stalled. */
 bool stall_keeps_back(struct conn_requests *t, const struct request *request);
+/* stall_let_go - a held command has been run or proposed.  stall_leave - the connection closes. */
+void stall_let_go(struct conn_requests *t);
 void stall_leave(struct conn_requests *t);
 
 #endif

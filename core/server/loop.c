@@ -90,7 +90,8 @@ static void sweep_idle(struct loop *loop)
 
         conn_sweep(conn, quiet_ms);
         if (conn->closing != CONN_CLOSED && conn->blocked == NULL && idle_ms != 0 &&
-            quiet_ms > idle_ms && !session_is_subscribed(&conn->session)) {
+            quiet_ms > idle_ms && !session_is_subscribed(&conn->session) &&
+            !conn->session.monitors && !conn_has_requests(conn)) {
             METRIC_ADD(loop->stats.idle_closed, 1);
             conn_close(conn, "idle for longer than server.idle_timeout");
         }

@@ -64,6 +64,8 @@ struct module {
     /* On a node without a log, after commands that were shown, or have changed what an observer was
      * told of: what is written to the loop's reply goes behind their replies. */
     void (*client_served)(struct conn *conn);
+    /* A module has a message for this node's subscribers. */
+    void (*announced)(struct server *server, const char *channel, const char *text);
     int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
     /* An HTTP request on the clients' port: write JSON.  Returns what the sink refused with. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out,

@@ -412,12 +412,12 @@ static uint64_t clear_all(struct partition *p)
         return n;
     }
     LOOM_ASSERT(!p->frozen);
+    watch_bump_present(p);
     p->policy_ops->cleared(p->policy);
     p->storage_ops->clear(p->storage);
     p->digest.lost |= p->digest.walking;
     METRIC_SET(p->claimed_bytes, 0);
     METRIC_SET(p->claimed_items, 0);
-    watch_bump_all(p, -1);
     METRIC_SET(p->stats.n_items, 0);
     METRIC_SET(p->stats.n_expiring, 0);
     METRIC_SET(p->stats.raw_bytes, 0);

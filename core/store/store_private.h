@@ -236,6 +236,7 @@ static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t ha
         observer_tell_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
 }
 void watch_bump_all(struct partition *p, int db); /* db < 0: every database */
+void watch_bump_present(struct partition *p);     /* before all its entries go at once */
 void watch_close(struct partition *p);
 
 #endif

@@ -91,6 +91,18 @@ void watch_bump_all(struct partition *p, int db)
         }
 }
 
+void watch_bump_present(struct partition *p)
+{
+    for (uint32_t i = 0; p->watches != NULL && i < PARTITION_WATCH_BUCKETS; i++)
+        for (struct watch *w = p->watches[i]; w != NULL; w = w->next) {
+            const struct loom_key key = {
+                .at = w->key, .hash = w->hash, .bytes = w->key_bytes, .db = w->db};
+
+            w->version += p->storage_ops->find(p->storage, &key) != NULL;
+            waiters_wake_all(w);
+        }
+}
+
 void watch_close(struct partition *p)
 {
     if (p->watches == NULL) return;

@@ -1,7 +1,6 @@
 /* cmd_client.c - CLIENT: a connection looks at itself and changes how it is served.  Looking at
  * the others, and closing them: cmd_client_list.c. */
 #include "modules/admin/cmd_client.h"
-#include "core/server/conn_blocked.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -9,6 +8,8 @@
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
+#include "core/server/conn_blocked.h"
+#include "modules/admin/admin.h"
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
@@ -130,7 +131,7 @@ static void run_reply(struct call *call)
     struct session *session = call->session;
 
     if (slice_is(call->argv[2], "on")) {
-        session->reply_off = session->reply_skip_next = false;
+        session->reply_off = session->reply_skip_next = call->silent = false;
         reply_ok(call->reply);
     } else if (slice_is(call->argv[2], "off")) {
         session->reply_off = true;
@@ -141,16 +142,7 @@ static void run_reply(struct call *call)
     }
 }
 
-/* ---- what is not there ----------------------------------------------------------------------- */
-
-/* Commands of a paused client would have to wait somewhere; here they run as they come. */
-static void run_pause(struct call *call)
-{
-    call_error(call, "CLIENT PAUSE is not supported: commands here never wait");
-}
-
-/* Nothing is ever paused, so nothing has to go on. */
-static void run_unpause(struct call *call) { reply_ok(call->reply); }
+/* ---- others ---------------------------------------------------------------------------------- */
 
 static void run_unblock(struct call *call)
 {
@@ -170,6 +162,10 @@ static void run_unblock(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
+#define FILTERS                                                                                    \
+    "[ID client-id [client-id ...]] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [USER username] "  \
+    "[ADDR ip:port] [LADDR ip:port] [IP ip] [NAME name] [LIB-NAME name] [LIB-VER version] "        \
+    "[DB db] [FLAGS flags] [MAXAGE seconds] [IDLE seconds]"
 #define ROW(name, run, arity, flags, since, syntax, summary)                                       \
     CMD_ROW("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
             summary)
@@ -180,17 +176,16 @@ const struct command cmd_rows_client[] = {
     ROW("id", run_id, 2, 0, "5.0.0", "", "Replies the id of this connection."),
     ROW("info", run_info, 2, 0, "6.2.0", "", "Describes this connection."),
     ROW("kill", client_kill, -3, COMMAND_ADMIN, "2.4.0",
-        "<ip:port | [ID client-id] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [USER username] "
-        "[ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE seconds]>",
-        "Closes the connections that all of the filters fit."),
-    ROW("list", client_list, -2, COMMAND_ADMIN, "2.4.0",
-        "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]",
-        "Describes the connections, a line each."),
+        "<ip:port | [SKIPME <YES | NO>] " FILTERS ">",
+        "Closes the connections that all of the filters fit; NOT-ID and so on are opposites."),
+    ROW("list", client_list, -2, COMMAND_ADMIN, "2.4.0", FILTERS,
+        "Describes the connections that the same filters fit, a line each."),
     ROW("no-evict", run_no_evict, 3, COMMAND_ADMIN, "7.0.0", "<ON | OFF>",
-        "Noted; clients are not evicted here."),
+        "Noted: no client is ever evicted for memory here."),
     ROW("no-touch", run_no_touch, 3, 0, "7.2.0", "<ON | OFF>",
         "Whether commands of this connection count as accesses."),
-    ROW("pause", run_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]", "Not supported."),
+    ROW("pause", client_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]",
+        "Lets the commands of this node's clients wait, or those that write; no key expires."),
     ROW("reply", run_reply, 3, 0, "3.2.0", "<ON | OFF | SKIP>",
         "Whether commands of this connection are answered."),
     ROW("setinfo", run_setinfo, 4, 0, "7.2.0", "<LIB-NAME libname | LIB-VER libver>",
@@ -198,6 +193,6 @@ const struct command cmd_rows_client[] = {
     ROW("setname", run_setname, 3, 0, "2.6.9", "connection-name", "Names this connection."),
     ROW("unblock", run_unblock, -3, COMMAND_ADMIN, "5.0.0", "client-id [TIMEOUT | ERROR]",
         "Ends the wait of a blocked client."),
-    ROW("unpause", run_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Accepted: nothing is paused."),
+    ROW("unpause", client_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Ends CLIENT PAUSE."),
     CMD_END,
 };

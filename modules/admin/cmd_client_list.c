@@ -10,26 +10,6 @@
 #include "core/server/cmd_text.h"
 #include "modules/admin/cmd_client.h"
 
-/* Other nodes are no clients here: Redis' types for replication fit none. */
-enum client_type { CLIENT_ANY = 0, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_NONE };
-
-static bool parse_client_type(struct call *call, struct slice text, enum client_type *ret)
-{
-    *ret = CLIENT_ANY;
-    if (slice_is(text, "normal")) *ret = CLIENT_NORMAL;
-    if (slice_is(text, "pubsub")) *ret = CLIENT_PUBSUB;
-    if (slice_is(text, "master") || slice_is(text, "replica") || slice_is(text, "slave"))
-        *ret = CLIENT_NONE;
-    if (*ret == CLIENT_ANY) call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
-    return *ret != CLIENT_ANY;
-}
-
-static bool is_of_type(const struct conn *conn, enum client_type type)
-{
-    return type == CLIENT_ANY ||
-           type == (session_is_subscribed(&conn->session) ? CLIENT_PUBSUB : CLIENT_NORMAL);
-}
-
 /* ---- numbers of connections ------------------------------------------------------------------ */
 
 struct ids {
@@ -66,176 +46,246 @@ static bool ids_have(const struct ids *sorted, uint64_t id)
     return sorted->n > 0 && bsearch(&id, sorted->at, sorted->n, sizeof id, compare) != NULL;
 }
 
-/* ---- LIST ------------------------------------------------------------------------------------ */
+/* ---- filters --------------------------------------------------------------------------------- */
 
-struct listing {
-    struct text text;
-    struct ids ids;
-    bool only_ids;
-    enum client_type type;
+enum filter_kind {
+    FILTER_ID,
+    FILTER_TYPE,
+    FILTER_USER,
+    FILTER_ADDR,
+    FILTER_LADDR,
+    FILTER_IP,
+    FILTER_NAME,
+    FILTER_LIB_NAME,
+    FILTER_LIB_VER,
+    FILTER_DB,
+    FILTER_FLAGS,
+    FILTER_MAXAGE, /* from here on there is no opposite */
+    FILTER_IDLE,
+    FILTER_SKIPME,
+    FILTER_KINDS
 };
 
-static bool parse_list(struct call *call, struct listing *listing)
+struct filter {
+    bool given;
+    struct slice text;
+    uint64_t number;
+    struct ids ids;
+};
+
+struct choice {
+    struct filter filters[2][FILTER_KINDS]; /* what must fit, and (NOT-) what must not */
+    uint64_t me, now_ms;
+    struct text text; /* LIST: the lines */
+    struct ids found; /* KILL */
+};
+
+/* Other nodes are no clients here: Redis' types for replication fit none. */
+static bool is_type(struct slice text)
 {
+    return slice_is(text, "normal") || slice_is(text, "pubsub") || slice_is(text, "master") ||
+           slice_is(text, "primary") || slice_is(text, "replica") || slice_is(text, "slave");
+}
+
+/* parse_ids - as many as follow; *arg is left at the last. */
+static bool parse_ids(struct call *call, uint32_t *arg, struct ids *ids)
+{
+    bool kills = slice_is(call->argv[1], "kill");
     uint64_t id;
 
-    if (call->argc == 2) return true;
-    if (call->argc == 4 && slice_is(call->argv[2], "type"))
-        return parse_client_type(call, call->argv[3], &listing->type);
-    if (call->argc < 4 || !slice_is(call->argv[2], "id")) {
-        call_syntax_error(call);
+    if (!bytes_to_u64(call->argv[*arg], &id) || (kills && id == 0)) {
+        call_error(call, kills ? "client-id should be greater than 0" : "Invalid client ID");
         return false;
     }
-    listing->only_ids = true;
-    for (uint32_t i = 3; i < call->argc; i++) {
-        if (!bytes_to_u64(call->argv[i], &id)) {
-            call_error(call, "Invalid client ID");
+    ids_add(ids, id);
+    for (; *arg + 1 < call->argc && bytes_to_u64(call->argv[*arg + 1], &id); ++*arg)
+        ids_add(ids, id);
+    if (ids->failed) call_failed(call, LOOM_E_NOMEM);
+    else qsort(ids->at, ids->n, sizeof *ids->at, compare);
+    return !ids->failed;
+}
+
+static bool parse_value(struct call *call, enum filter_kind kind, struct filter *filter)
+{
+    struct slice text = filter->text;
+    bool is_number = bytes_to_u64(text, &filter->number);
+    bool is_time = kind == FILTER_MAXAGE || kind == FILTER_IDLE;
+    const char *time_name = kind == FILTER_IDLE ? "idle" : "maxage";
+    int64_t seconds = 0;
+
+    if (kind == FILTER_TYPE && !is_type(text))
+        call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
+    else if (kind == FILTER_USER && !slice_equal(text, slice_of("default", 7)))
+        call_error(call, "No such user '%.*s'", CMD_SHOWN(text, 128));
+    else if (kind == FILTER_DB && (!is_number || filter->number >= STORE_DBS))
+        call_error(call, "DB number should be between 0 and %u", STORE_DBS - 1);
+    else if (is_time && !bytes_to_i64(text, &seconds))
+        call_error(call, "%s is not an integer or out of range", time_name);
+    else if (is_time && seconds <= 0) call_error(call, "%s should be greater than 0", time_name);
+    else if (kind == FILTER_SKIPME && !slice_is(text, "yes") && !slice_is(text, "no"))
+        call_syntax_error(call);
+    else return true;
+    return false;
+}
+
+static bool parse_filters(struct call *call, struct choice *choice)
+{
+    static const char *const words[FILTER_KINDS] = {
+        "id",       "type",    "user", "addr",  "laddr",  "ip",   "name",
+        "lib-name", "lib-ver", "db",   "flags", "maxage", "idle", "skipme"};
+
+    for (uint32_t i = 2; i < call->argc; i++) {
+        struct slice word = call->argv[i++];
+        bool negated = word.bytes > 4 && slice_is(slice_of(word.at, 4), "not-");
+        enum filter_kind kind = 0, end = negated ? FILTER_MAXAGE : FILTER_KINDS;
+
+        if (negated) word = slice_of(word.at + 4, word.bytes - 4);
+        while (kind < end && !slice_is(word, words[kind])) kind++;
+        if (kind == end || i == call->argc) {
+            call_syntax_error(call);
             return false;
         }
-        ids_add(&listing->ids, id);
+        struct filter *filter = &choice->filters[negated][kind];
+
+        filter->given = true;
+        filter->text = call->argv[i];
+        if (kind == FILTER_ID ? !parse_ids(call, &i, &filter->ids)
+                              : !parse_value(call, kind, filter))
+            return false;
     }
-    if (listing->ids.failed) {
-        call_failed(call, LOOM_E_NOMEM);
-        return false;
-    }
-    qsort(listing->ids.at, listing->ids.n, sizeof *listing->ids.at, compare);
     return true;
 }
 
+static bool text_is(struct slice wanted, const char *text)
+{
+    return text != NULL && slice_equal(wanted, slice_of(text, strlen(text)));
+}
+
+static bool address_fits(struct conn *conn, enum filter_kind kind, struct slice wanted)
+{
+    char text[64];
+
+    if (kind == FILTER_LADDR) conn_local(conn, text, sizeof text);
+    else conn_peer(conn, text, sizeof text);
+    if (kind != FILTER_IP) return text_is(wanted, text);
+    strrchr(text, ':')[text[0] == '[' ? -1 : 0] = '\0';
+    return text_is(wanted, text + (text[0] == '['));
+}
+
+static bool flags_fit(const struct conn *conn, struct slice wanted)
+{
+    char flags[CONN_FLAGS_BYTES];
+
+    conn_flags(conn, flags);
+    for (size_t i = 0; i < wanted.bytes; i++)
+        if (memchr(flags, wanted.at[i], strlen(flags)) == NULL) return false;
+    return true;
+}
+
+static uint64_t seconds_since(const struct choice *choice, uint64_t ms)
+{
+    return choice->now_ms > ms ? (choice->now_ms - ms) / 1000 : 0;
+}
+
+static bool filter_fits(const struct choice *choice, enum filter_kind kind,
+                        const struct filter *filter, struct conn *conn)
+{
+    const struct session *s = &conn->session;
+
+    switch (kind) {
+    case FILTER_ID: return ids_have(&filter->ids, s->id);
+    case FILTER_TYPE: return slice_is(filter->text, session_is_subscribed(s) ? "pubsub" : "normal");
+    case FILTER_USER: return true;
+    case FILTER_NAME: return text_is(filter->text, s->name);
+    case FILTER_LIB_NAME: return text_is(filter->text, s->lib_name);
+    case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);
+    case FILTER_DB: return METRIC_READ(s->db) == filter->number;
+    case FILTER_FLAGS: return flags_fit(conn, filter->text);
+    case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
+    case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
+    case FILTER_SKIPME: return s->id != choice->me || slice_is(filter->text, "no");
+    default: return address_fits(conn, kind, filter->text);
+    }
+}
+
+static bool is_chosen(const struct choice *choice, struct conn *conn)
+{
+    for (enum filter_kind kind = 0; kind < FILTER_KINDS; kind++)
+        for (int negated = 0; negated < 2; negated++) {
+            const struct filter *filter = &choice->filters[negated][kind];
+
+            if (filter->given && filter_fits(choice, kind, filter, conn) == negated) return false;
+        }
+    return true;
+}
+
+static void choice_free(struct choice *choice)
+{
+    mem_free(MEM_BUFFER, choice->filters[0][FILTER_ID].ids.at);
+    mem_free(MEM_BUFFER, choice->filters[1][FILTER_ID].ids.at);
+    mem_free(MEM_BUFFER, choice->found.at);
+}
+
+/* ---- LIST ------------------------------------------------------------------------------------ */
+
 static void list_one(void *arg, struct conn *conn)
 {
-    struct listing *listing = arg;
+    struct choice *choice = arg;
     char line[CLIENT_LINE_BYTES];
 
-    if (!is_of_type(conn, listing->type)) return;
-    if (listing->only_ids && !ids_have(&listing->ids, conn->session.id)) return;
-    text_add_bytes(&listing->text, line, conn_describe(conn, line, sizeof line));
-    text_add_bytes(&listing->text, "\n", 1);
+    if (!is_chosen(choice, conn)) return;
+    text_add_bytes(&choice->text, line, conn_describe(conn, line, sizeof line));
+    text_add_bytes(&choice->text, "\n", 1);
 }
 
 void client_list(struct call *call)
 {
-    struct listing listing = {0};
+    struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
 
-    if (parse_list(call, &listing)) {
-        conn_each(server_of(call), list_one, &listing);
-        text_reply(call, &listing.text);
+    if (parse_filters(call, &choice)) {
+        conn_each(server_of(call), list_one, &choice);
+        text_reply(call, &choice.text);
     }
-    mem_free(MEM_BUFFER, listing.ids.at);
+    choice_free(&choice);
 }
 
 /* ---- KILL ------------------------------------------------------------------------------------ */
 
-struct kill {
-    uint64_t id;                      /* 0: any */
-    const struct slice *peer, *local; /* NULL: any */
-    uint64_t max_age_ms;              /* 0: any; else only older ones */
-    enum client_type type;
-    bool skip_me;
-    uint64_t me, now_ms;
-    struct ids found;
-};
-
-static bool parse_positive(struct call *call, uint32_t arg, const char *what, uint64_t *ret)
-{
-    if (bytes_to_u64(call->argv[arg], ret) && *ret > 0) return true;
-    call_error(call, "%s should be greater than 0", what);
-    return false;
-}
-
-static bool parse_filter(struct call *call, uint32_t i, struct kill *kill)
-{
-    struct slice name = call->argv[i], value = call->argv[i + 1];
-    uint64_t seconds;
-
-    if (slice_is(name, "id")) return parse_positive(call, i + 1, "client-id", &kill->id);
-    if (slice_is(name, "type")) return parse_client_type(call, value, &kill->type);
-    if (slice_is(name, "maxage")) {
-        if (!parse_positive(call, i + 1, "maxage", &seconds)) return false;
-        kill->max_age_ms = seconds < UINT64_MAX / 1000 ? seconds * 1000 : UINT64_MAX;
-    } else if (slice_is(name, "user")) {
-        if (!slice_equal(value, slice_of("default", 7))) {
-            call_error(call, "No such user '%.*s'", CMD_SHOWN(value, 128));
-            return false;
-        }
-    } else if (slice_is(name, "addr")) {
-        kill->peer = &call->argv[i + 1];
-    } else if (slice_is(name, "laddr")) {
-        kill->local = &call->argv[i + 1];
-    } else if (slice_is(name, "skipme") && (slice_is(value, "yes") || slice_is(value, "no"))) {
-        kill->skip_me = slice_is(value, "yes");
-    } else {
-        call_syntax_error(call);
-        return false;
-    }
-    return true;
-}
-
-static bool address_is(struct conn *conn, const struct slice *wanted,
-                       void (*read)(struct conn *conn, char *at, size_t room))
-{
-    char text[64];
-
-    if (wanted == NULL) return true;
-    read(conn, text, sizeof text);
-    return slice_equal(*wanted, slice_of(text, strlen(text)));
-}
-
 static void kill_one(void *arg, struct conn *conn)
 {
-    struct kill *kill = arg;
-    uint64_t id = conn->session.id;
-    uint64_t age_ms = kill->now_ms > conn->created_ms ? kill->now_ms - conn->created_ms : 0;
+    struct choice *choice = arg;
 
-    if (!is_of_type(conn, kill->type)) return;
-    if (kill->id != 0 && kill->id != id) return;
-    if (kill->skip_me && kill->me == id) return;
-    if (kill->max_age_ms != 0 && age_ms < kill->max_age_ms) return;
-    if (!address_is(conn, kill->peer, conn_peer) || !address_is(conn, kill->local, conn_local))
-        return;
-    ids_add(&kill->found, id);
+    if (is_chosen(choice, conn)) ids_add(&choice->found, conn->session.id);
 }
 
 /* Who is closed by now does not count. */
-static size_t kill_found(struct call *call, const struct kill *kill)
+static void kill_chosen(struct call *call, struct choice *choice)
 {
     size_t n = 0;
 
-    for (size_t i = 0; i < kill->found.n; i++) {
-        if (kill->found.at[i] == kill->me) {
-            call->session->close_after_reply = true;
-            n++;
-        } else {
-            n += conn_kill(server_of(call), kill->found.at[i]);
-        }
+    conn_each(server_of(call), kill_one, choice);
+    if (choice->found.failed) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
     }
-    return n;
+    for (size_t i = 0; i < choice->found.n; i++) {
+        if (choice->found.at[i] == choice->me) call->session->close_after_reply = true;
+        n += choice->found.at[i] == choice->me || conn_kill(server_of(call), choice->found.at[i]);
+    }
+    server_audit(server_of(call), "CLIENT KILL by client %llu: %zu closed",
+                 (unsigned long long)choice->me, n);
+    if (call->argc > 3) reply_int(call->reply, (int64_t)n);
+    else if (n == 0) call_error(call, "No such client");
+    else reply_ok(call->reply);
 }
 
 void client_kill(struct call *call)
 {
+    struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
     bool old_form = call->argc == 3;
-    struct kill kill = {.skip_me = !old_form, .me = call->session->id, .now_ms = call->now_ms};
 
-    if (old_form) {
-        kill.peer = &call->argv[2];
-    } else if (call->argc % 2 != 0) {
-        call_syntax_error(call);
-        return;
-    }
-    for (uint32_t i = 2; !old_form && i < call->argc; i += 2)
-        if (!parse_filter(call, i, &kill)) return;
-    conn_each(server_of(call), kill_one, &kill);
-    if (kill.found.failed) {
-        call_failed(call, LOOM_E_NOMEM);
-    } else {
-        size_t n = kill_found(call, &kill);
-
-        server_audit(server_of(call), "CLIENT KILL by client %llu: %zu closed",
-                     (unsigned long long)kill.me, n);
-        if (!old_form) reply_int(call->reply, (int64_t)n);
-        else if (n == 0) call_error(call, "No such client");
-        else reply_ok(call->reply);
-    }
-    mem_free(MEM_BUFFER, kill.found.at);
+    choice.filters[0][FILTER_SKIPME] = (struct filter){!old_form, .text = slice_of("yes", 3)};
+    if (old_form) choice.filters[0][FILTER_ADDR] = (struct filter){true, .text = call->argv[2]};
+    if (old_form || parse_filters(call, &choice)) kill_chosen(call, &choice);
+    choice_free(&choice);
 }

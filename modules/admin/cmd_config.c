@@ -1,7 +1,7 @@
 /* cmd_config.c - CONFIG: the configuration, read and changed while the node runs.
  *
- * Not inside MULTI: EXEC holds locks of partitions, and a change of the memory limit wants them
- * while it holds the configuration's. */
+ * Inside MULTI it runs before the other commands: EXEC holds locks of partitions, and a change of
+ * the memory limit wants them while it holds the configuration's. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -144,14 +144,14 @@ static void run_resetstat(struct call *call)
             "2.0.0", syntax, summary)
 
 const struct command cmd_rows_config[] = {
-    ROW("get", run_get, -3, COMMAND_NO_MULTI, "parameter [parameter ...]",
+    ROW("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
         "Replies the settings that glob patterns match, by our names and by Redis'."),
     ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
-    ROW("resetstat", run_resetstat, 2, COMMAND_NO_MULTI, "",
+    ROW("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
         "Counts what INFO shows from zero again."),
-    ROW("rewrite", run_rewrite, 2, COMMAND_NO_MULTI, "",
+    ROW("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",
         "Writes what CONFIG SET changed into the configuration file."),
-    ROW("set", run_set, -4, COMMAND_NO_MULTI | COMMAND_NO_SLOWLOG,
+    ROW("set", run_set, -4, COMMAND_UNLOCKED | COMMAND_NO_SLOWLOG,
         "parameter value [parameter value ...]", "Changes settings: all of them or none."),
     CMD_END,
 };

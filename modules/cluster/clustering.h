@@ -13,6 +13,7 @@
 
 #include "core/server/host_services.h"
 #include "core/server/module.h"
+#include "modules/cluster/copies.h"
 #include "modules/cluster/mesh.h"
 #include "modules/cluster/peers.h"
 
@@ -22,11 +23,15 @@ struct clustering {    /* the module's state */
     struct loom_discovery_sink sink; /* lent to the discovery until fini() */
     struct peers peers;
     uint64_t warnings_hash; /* of what was said about the last set of peers */
+    struct copies copies;
+    bool has_sentinel_clients; /* atomic: SENTINEL has been asked */
+    uint64_t master_id;        /* as announced last; [the first I/O thread] */
+    char master_address[CLUSTER_NAME_BYTES + 8];
 };
 
 extern const struct module cluster_module;
 extern const struct fact_source cluster_facts[];
-extern const struct command command_rows_cluster[];
+extern const struct command command_rows_cluster[], command_rows_sentinel[], command_rows_wait[];
 
 static inline struct clustering *clustering_of(const struct server *server)
 {
@@ -36,5 +41,8 @@ static inline struct clustering *clustering_of(const struct server *server)
 /* discovery_open - start the plugin, if one is configured; what it finds goes to the mesh. */
 int discovery_open(struct server *server, struct error *error);
 void discovery_close(struct server *server);
+
+/* sentinel_tick - publishes +switch-master here when the first group has another leader. */
+void sentinel_tick(struct server *server, uint64_t every_ms);
 
 #endif

@@ -113,6 +113,7 @@ static int clustering_start(struct server *server, struct error *error)
 {
     struct mesh *mesh = clustering_of(server)->mesh;
 
+    if (mesh != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_heard, server);
     return mesh != NULL ? mesh_start(mesh, error) : 0;
 }
 
@@ -187,9 +188,11 @@ const struct module cluster_module = {
     .name = "cluster",
     .options = &cluster_options,
     .state_bytes = sizeof(struct clustering),
-    .commands = (const struct command *const[]){command_rows_cluster, NULL},
+    .commands = (const struct command *const[]){command_rows_cluster, command_rows_sentinel,
+                                                command_rows_wait, NULL},
     .facts = cluster_facts,
     .phases = cluster_phases,
+    .tick = sentinel_tick,
     .start = {[MODULE_OPEN] = clustering_open,
               [MODULE_ATTACH] = clustering_join,
               [MODULE_SERVE] = clustering_start},

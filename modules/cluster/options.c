@@ -164,6 +164,8 @@ static const struct config_row rows[] = {
         .verify = durable_verify_rate, .accepts = DURABLE_ACCEPTS_RATE),
     CONFIG_ROW("cluster", "lease", BOOL, lease, "false", 0, 0,
         "Let leaders read without asking the others, trusting that clocks run at one speed."),
+    CONFIG_ROW("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
+        "The master's name for clients that are configured for Sentinel; on a single node too."),
     CONFIG_ROW("cluster", "secret", STR, secret, "", 0, 512,
         "What every node of the cluster must know to be let in; empty: anybody is.",
         .secret = true),

@@ -15,6 +15,7 @@ struct cluster_config {
     const char *host;  /* "": clustering.h says what then */
     uint32_t routing;  /* enum config_routing */
     uint32_t election_timeout_ms, heartbeat_ms;
+    const char *sentinel_name;
     uint32_t wait_ms;
     uint32_t max_staleness_ms;
     uint32_t replace_after_ms;    /* 0: never */

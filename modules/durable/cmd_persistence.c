@@ -1,4 +1,4 @@
-/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF WAITAOF.
+/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF.
  *
  * Redis' two files are one thing here: a snapshot lets the log before it be forgotten, so BGSAVE
  * and BGREWRITEAOF both begin one.  Data are safe without: the log has every write. */
@@ -122,54 +122,6 @@ static void run_save(struct call *call)
     if (!wait_for(call, &status)) call_failed(call, LOOM_E_NOMEM);
 }
 
-/* ---- WAIT, WAITAOF --------------------------------------------------------------------------- */
-
-static bool parse_timeout(struct call *call, uint32_t arg)
-{
-    int64_t timeout;
-
-    if (!bytes_to_i64(call->argv[arg], &timeout)) {
-        call_error(call, "timeout is not an integer or out of range");
-        return false;
-    }
-    if (timeout >= 0) return true;
-    call_error(call, "timeout is negative");
-    return false;
-}
-
-/* Waiting would not bring replicas: the answer is known at once. */
-static void run_wait(struct call *call)
-{
-    int64_t replicas;
-
-    if (call_i64(call, 1, &replicas) && parse_timeout(call, 2)) reply_int(call->reply, 0);
-}
-
-/* With sync = always what was answered is on disk: there is nothing to wait for. */
-static void run_waitaof(struct call *call)
-{
-    int64_t local, replicas;
-
-    if (!call_i64(call, 1, &local)) return;
-    if (local < 0 || local > 1) {
-        call_error(call, "value is out of range, value must between 0 and 1");
-        return;
-    }
-    if (!call_i64(call, 2, &replicas) || !parse_timeout(call, 3)) return;
-    if (local != 0 && server_of(call)->replica == NULL) {
-        call_error(call, "WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
-        return;
-    }
-    if (local != 0 && durable_sync(server_of(call)) != LOG_SYNC_ALWAYS) {
-        call_error(call, "WAITAOF with numlocal wants persistence.sync = always");
-        return;
-    }
-    reply_array(call->reply, 2);
-    reply_int(call->reply,
-              server_of(call)->replica != NULL && durable_sync(server_of(call)) == LOG_SYNC_ALWAYS);
-    reply_int(call->reply, 0);
-}
-
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define ROW(name, run, arity, flags, since, syntax, summary)                                       \
@@ -184,10 +136,6 @@ const struct command command_rows_persistence[] = {
         "Begins a snapshot; refused while one is being taken, and without persistence."),
     ROW("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
         "Begins a snapshot, after which the log before it can go."),
-    ROW("wait", run_wait, 3, 0, "3.0.0", "numreplicas timeout",
-        "Replies 0 at once: there are no replicas."),
-    ROW("waitaof", run_waitaof, 4, 0, "7.2.0", "numlocal numreplicas timeout",
-        "Replies at once: 1 when every write that was answered is on disk, and 0 replicas."),
     CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
                   "Hands out a snapshot, for loomctl backup."),
     CMD_END,

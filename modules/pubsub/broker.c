@@ -171,10 +171,27 @@ struct publication {
     uint64_t n_receivers;
 };
 
-static void topic_deliver(struct broker *b, const struct topic *topic, struct publication *p)
+/* push_write - returns its bytes in the outbox, if others can copy them; else none. */
+static struct slice push_write(struct reply *out, const struct topic *topic,
+                               const struct publication *p)
 {
     static const struct slice words[] = {{"message", 7}, {"pmessage", 8}, {"smessage", 8}};
+    size_t before = out->bytes;
+
+    reply_push(out, topic->kind == TOPIC_PATTERN ? 4 : 3);
+    reply_bulk(out, words[topic->kind].at, words[topic->kind].bytes);
+    if (topic->kind == TOPIC_PATTERN) reply_bulk(out, topic->name, topic->bytes);
+    reply_bulk(out, p->channel.at, p->channel.bytes);
+    if (p->shared != NULL) reply_blob(out, p->shared, loom_blob_at(p->shared), p->text.bytes);
+    else reply_bulk(out, p->text.at, p->text.bytes);
+    if (p->shared != NULL || out->failed != REPLY_WELL) return slice_of(NULL, 0);
+    return slice_of(out->at + before, out->bytes - before);
+}
+
+static void topic_deliver(struct broker *b, const struct topic *topic, struct publication *p)
+{
     const struct subscription *subscription = NULL;
+    struct slice written[2] = {{0}}; /* in RESP2 and in RESP3 */
 
     if (topic == NULL) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
@@ -183,13 +200,10 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
     }
     LIST_FOREACH (subscription, &topic->subscriptions, of_topic) {
         struct reply *out = outbox_open(b, subscription->subscriber);
+        struct slice *same = &written[out->proto == 3];
 
-        reply_push(out, topic->kind == TOPIC_PATTERN ? 4 : 3);
-        reply_bulk(out, words[topic->kind].at, words[topic->kind].bytes);
-        if (topic->kind == TOPIC_PATTERN) reply_bulk(out, topic->name, topic->bytes);
-        reply_bulk(out, p->channel.at, p->channel.bytes);
-        if (p->shared != NULL) reply_blob(out, p->shared, loom_blob_at(p->shared), p->text.bytes);
-        else reply_bulk(out, p->text.at, p->text.bytes);
+        if (same->bytes > 0) reply_raw(out, same->at, same->bytes);
+        else *same = push_write(out, topic, p);
     }
     p->n_receivers += topic->n_subscriptions;
 }

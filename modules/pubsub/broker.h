@@ -51,9 +51,10 @@ struct subscription {
 struct subscriber {
     struct conn *conn;
     struct subscription_list subscriptions[SESSION_SUBSCRIPTIONS];
-    size_t bytes;                 /* against SUBSCRIBER_BYTES_MAX */
-    struct reply outbox;          /* whole pushes; once it has failed the client is closed */
-    LIST_ENTRY(subscriber) ready; /* in its loop's mailbox, while is_ready */
+    size_t bytes;                       /* against SUBSCRIBER_BYTES_MAX */
+    struct reply outbox;                /* whole pushes; once it has failed the client is closed */
+    LIST_ENTRY(subscriber) ready;       /* in its loop's mailbox, while is_ready */
+    LIST_ENTRY(subscriber) of_monitors; /* while session.monitors */
     bool is_ready;
 };
 
@@ -68,11 +69,12 @@ struct broker {
     struct index topics, subscriptions;
     struct topic_list all[TOPIC_KINDS];
     uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* by their length */
+    struct subscriber_list monitors;
     uint64_t seed;
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
     /* METRIC_READ() without the lock */
     uint64_t buffer_max_bytes;
-    uint64_t n_topics[TOPIC_KINDS], n_clients, n_delivered, n_cut_off;
+    uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_cut_off;
     uint64_t n_dropped; /* atomic: copies for other nodes */
 };
 

@@ -26,14 +26,14 @@ void subscriber_end(struct conn *conn)
             pthread_mutex_unlock(&b->lock);
         }
     pthread_mutex_lock(&b->lock);
+    monitor_end(b, s);
     outbox_discard(s);
     pthread_mutex_unlock(&b->lock);
     mem_free(MEM_CONN, s);
     conn->session.subscriber = NULL;
 }
 
-/* subscriber_get - the session's, made when there is none.  NULL: the reply says why. */
-static struct subscriber *subscriber_get(struct call *call)
+struct subscriber *subscriber_get(struct call *call)
 {
     struct session *session = call->session;
 

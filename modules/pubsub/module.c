@@ -80,6 +80,12 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
     keyspace_tick(server);
 }
 
+static void pubsub_announce(struct server *server, const char *channel, const char *text)
+{
+    broker_publish(broker_of(server), TOPIC_CHANNEL, slice_of(channel, strlen(channel)),
+                   slice_of(text, strlen(text)));
+}
+
 static void pubsub_client_facts(struct facts *f)
 {
     FACT(f, "pubsub_clients", METRIC_READ(broker_of(f->server)->n_clients),
@@ -110,7 +116,8 @@ const struct module pubsub_module = {
     .state_bytes = sizeof(struct pubsub),
     .options =
         &(const struct config_table){pubsub_settings, .values_bytes = sizeof(struct pubsub_config)},
-    .commands = (const struct command *const[]){command_rows_subscribe, command_rows_publish, NULL},
+    .commands = (const struct command *const[]){command_rows_subscribe, command_rows_publish,
+                                                command_rows_monitor, NULL},
     .facts = (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = pubsub_client_facts},
                                           {.section = FACTS_STATS, .state = pubsub_stats_facts},
                                           {0}},
@@ -118,4 +125,7 @@ const struct module pubsub_module = {
     .tick = pubsub_tick,
     .subscriber_served = subscriber_flush,
     .subscriber_ended = subscriber_end,
+    .command_arrived = monitor_arrived,
+    .command_nested = monitor_nested,
+    .announced = pubsub_announce,
 };

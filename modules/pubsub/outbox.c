@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
+#include "core/server/conn_requests.h"
 
 void outbox_discard(struct subscriber *s)
 {
@@ -62,12 +63,14 @@ static void outbox_send_all(struct loop *loop, void *arg)
 {
     struct broker *b = arg;
     struct mailbox *mailbox = &b->mailboxes[loop->index];
-    struct subscriber *s;
 
     conn_serve_turn(loop); /* a confirmation may still wait for the end of the turn */
     pthread_mutex_lock(&b->lock);
     mailbox->posted = false;
-    while ((s = LIST_FIRST(&mailbox->ready)) != NULL) {
+    for (struct subscriber *s = LIST_FIRST(&mailbox->ready), *next; s != NULL; s = next) {
+        next = LIST_NEXT(s, ready);
+        /* Replies that the store's fence keeps back may hold confirmations and earlier messages. */
+        if (loop->queue == NULL && requests_are_under_way(s->conn)) continue;
         LIST_REMOVE(s, ready);
         LIST_INSERT_HEAD(&mailbox->sending, s, ready);
     }
@@ -104,7 +107,7 @@ void outbox_tick(struct server *server, uint64_t every_ms)
     struct broker *b = broker_of(server);
 
     (void)every_ms;
-    if (METRIC_READ(b->n_clients) == 0) return;
+    if (METRIC_READ(b->n_clients) == 0 && METRIC_READ(b->n_monitors) == 0) return;
     pthread_mutex_lock(&b->lock);
     for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) outbox_wake(b, server->loops[i]);
     pthread_mutex_unlock(&b->lock);

@@ -53,7 +53,7 @@ static int tracking_apply(struct server *server, struct error *error)
     (void)error;
     for (bool more = true; more;) {
         pthread_mutex_lock(&t->lock);
-        t->server = server;
+        if (t->server == NULL) t->server = server; /* others read it without the lock */
         t->max_keys = own->max_keys;
         t->max_bytes = own->max_memory_bytes;
         more = table_trim(t, TRIM_AT_ONCE);

@@ -56,8 +56,8 @@ static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t 
         if (i < t->n_nodes &&
             (t->nodes[i].audience.session != 0 || now_ms < t->nodes[i].heard_ms + 2 * LEASE_MAX_MS))
             continue;
+        t->nodes[i] = (struct tracking_node){.id = id};
         node = &t->nodes[i];
-        *node = (struct tracking_node){.id = id};
         if (i == t->n_nodes) t->n_nodes++;
     }
     if (node != NULL) node->heard_ms = now_ms;

@@ -180,10 +180,10 @@ static void notices_say(const struct conn *conn, const struct reply *in, struct 
     if (conn->session.proto != 3 && !session_is_subscribed(&conn->session)) return;
     to->proto = conn->session.proto;
     for (size_t at = 0; at < in->bytes || in->failed != REPLY_WELL;) {
-        struct notice notice =
-            in->failed ? (struct notice){.kind = NOTICE_ALL} : notice_read(in, at);
+        struct notice notice = {.kind = NOTICE_ALL};
         int64_t id;
 
+        if (in->failed == REPLY_WELL) notice = notice_read(in, at);
         if (notice.kind == NOTICE_KEY) {
             at = say_keys(in, at, to);
             continue;

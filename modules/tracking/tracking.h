@@ -30,6 +30,7 @@ enum tracker_mode {
 
 LIST_HEAD(interest_list, interest);
 LIST_HEAD(tracker_list, tracker);
+TAILQ_HEAD(subject_queue, subject);
 
 /* A key or a prefix; it exists while a reader has an interest in it. */
 struct subject {
@@ -109,7 +110,7 @@ struct tracking {
     /* table.c */
     struct index trackers, subjects, interests;
     struct tracker_list readers;
-    TAILQ_HEAD(, subject) keys; /* the oldest first */
+    struct subject_queue keys; /* the oldest first */
     uint32_t n_of_length[PREFIX_BYTES_MAX + 1];
     /* notices.c */
     struct tracker_mailbox mailboxes[SERVER_LOOPS_MAX];

@@ -169,7 +169,7 @@ def test_live_settings(scene):
             fill(wire, 100)
             assert wire.ask("GET", "k1") == b"x" * 20
         assert wire.ask("CONFIG", "SET", "appendfsync", "everysec") == "OK"
-        assert "sync = always" in wire.ask("WAITAOF", 1, 0, 0)
+        assert wire.ask("WAITAOF", 1, 0, 0) == [1, 0]
         assert wire.ask("CONFIG", "SET", "snapshot.entries", 50) == "OK"
         assert wire.ask("CONFIG", "GET", "save")[1] == b"1 50"
         for i in range(200):  # one by one: each is an entry of its own

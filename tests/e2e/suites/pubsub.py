@@ -1,4 +1,6 @@
 """Messages: across threads and nodes, in order, with transactions, and to clients that do not read."""
+import resource
+import socket
 import threading
 
 import redis
@@ -6,6 +8,7 @@ import redis
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.network import Network
+from kit.runner import Skip
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -107,6 +110,29 @@ def test_a_slow_subscriber_is_closed_and_an_idle_one_is_not(scene):
         assert wire.ask("CLIENT", "KILL", "TYPE", "pubsub") == 1 and quick.is_closed()
         until(lambda: fact(wire, "pubsub_channels") == 0, "its channel to go")
         assert "too long" in wire.ask("SUBSCRIBE", "x" * 65_536) and "too long" in wire.ask("PUBLISH", "x" * 65_536, "")
+
+
+def test_ten_thousand_subscribers_and_a_hundred_thousand_patterns(scene):
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    if most < 11_000:
+        raise Skip(f"a process may have only {most} files here")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    node = scene.node(server__max_clients=10_500)
+    wire, patterns, crowd = node.wire(), node.wire(), []
+    scene.cleanups.append(lambda: [each.close() for each in crowd])
+    for _ in range(10_000):
+        crowd.append(socket.create_connection(("127.0.0.1", node.port), 30))
+        crowd[-1].sendall(command("SUBSCRIBE", "user:77:news"))
+    patterns.send(command("PSUBSCRIBE", *(f"user:{i}:*" for i in range(100_000))))
+    assert [patterns.reply() for _ in range(100_000)][-1] == [b"psubscribe", b"user:99999:*", 100_000]
+    until(lambda: fact(wire, "pubsub_clients") == 10_001, "all to have subscribed")
+    assert [wire.ask("PUBLISH", "user:77:news", text) for text in ("one", "two")] == [10_001] * 2
+    assert [patterns.reply()[1::2] for _ in range(2)] == [[b"user:77:*", b"one"], [b"user:77:*", b"two"]]
+    expected = (b"*3\r\n$9\r\nsubscribe\r\n$12\r\nuser:77:news\r\n:1\r\n"
+                + command("message", "user:77:news", "one") + command("message", "user:77:news", "two"))
+    for each in crowd:
+        with each.makefile("rb") as file:
+            assert file.read(len(expected)) == expected
 
 
 def test_a_durable_node(scene):

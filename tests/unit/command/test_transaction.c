@@ -18,7 +18,7 @@ TestSuite(transaction, .init = open_node, .fini = close_node);
 
 #define QUEUED "+QUEUED\r\n"
 #define ABORTED ERROR("EXECABORT Transaction discarded because of previous errors.")
-#define NO_WATCH ERROR("ERR WATCH inside MULTI is not allowed")
+#define NOT_INSIDE ERROR("ERR Command not allowed inside a transaction")
 
 /* ---- queueing ------------------------------------------------------------------------------- */
 
@@ -55,9 +55,8 @@ Test(transaction, errors_while_queueing_spoil_it)
         cr_expect_str_eq(fixture_say(&f, bad[i][0]), bad[i][1]);
         FIXTURE_STEPS(&f, {"SET l v", QUEUED}, {"EXEC", ABORTED}, {"EXISTS k l", INT("0")});
     }
-    /* These are errors, but not of the transaction. */
-    FIXTURE_STEPS(&f, {"MULTI", OK}, {"MULTI", ERROR("ERR MULTI calls can not be nested")}, {"WATCH a", NO_WATCH},
-                  {"SET k v", QUEUED}, {"EXEC", ARRAY("1") OK});
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"MULTI", NOT_INSIDE}, {"EXEC", ABORTED}, {"MULTI", OK}, {"WATCH a", NOT_INSIDE},
+                  {"EXEC", ABORTED});
 }
 
 Test(transaction, discard)

@@ -49,8 +49,8 @@ Test(cmd_config, set)
     cr_expect_gt(strlen(reply), strlen(start) + 10, "a reason follows: %s", reply);
     reply = cmd_say(&kit, "CONFIG SET timeout 1 port 1");
     cr_expect_not_null(strstr(reply, "argument 'port') - "), "%s", reply);
-    CMD_STEPS(&kit, {"MULTI", OK}, {"CONFIG SET timeout 1", "-ERR Command not allowed inside a transaction\r\n"},
-              {"EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n"});
+    CMD_STEPS(&kit, {"MULTI", OK}, {"GET a", "+QUEUED\r\n"}, {"CONFIG SET maxmemory 100mb", "+QUEUED\r\n"},
+              {"EXEC", "*2\r\n$-1\r\n" OK});
     cmd_kit_close(&kit);
 }
 

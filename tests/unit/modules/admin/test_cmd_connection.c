@@ -129,8 +129,9 @@ Test(cmd_client, reply)
 
     cmd_kit_open(&kit, NULL);
     CMD_STEPS(&kit, {"CLIENT REPLY foo", SYNTAX}, {"CLIENT REPLY SKIP", ""}, {"PING", ""}, {"PING", "+PONG\r\n"},
-              {"CLIENT REPLY OFF", ""}, {"PING", ""}, {"NOSUCH", ""}, {"CLIENT REPLY SKIP", ""},
-              {"CLIENT REPLY ON", OK}, {"PING", "+PONG\r\n"}, {"CLIENT REPLY ON", OK});
+              {"CLIENT REPLY SKIP", ""}, {"CLIENT REPLY ON", OK}, {"CLIENT REPLY OFF", ""}, {"PING", ""},
+              {"NOSUCH", ""}, {"CLIENT REPLY SKIP", ""}, {"CLIENT REPLY ON", OK}, {"PING", "+PONG\r\n"},
+              {"CLIENT REPLY ON", OK});
     cmd_kit_close(&kit);
 }
 
@@ -145,9 +146,9 @@ Test(cmd_client, what_is_not_there_says_so)
               {"CLIENT TRACKING OFF", OK}, {"CLIENT TRACKING foo", SYNTAX},
               {"CLIENT TRACKING ON PREFIX a", "-ERR PREFIX option requires BCAST mode to be enabled\r\n"},
               {"CLIENT GETREDIR", ":-1\r\n"}, {"CLIENT UNPAUSE", OK},
-              {"CLIENT PAUSE 100", "-ERR CLIENT PAUSE is not supported: commands here never wait\r\n"},
-              {"CLIENT NO-TOUCH on", OK}, {"CLIENT NO-EVICT maybe", SYNTAX},
-              {"CLIENT FOO", "-ERR unknown subcommand 'FOO'. Try CLIENT HELP.\r\n"}, {"CLIENT", WRONG_ARGS("client")});
+              {"CLIENT PAUSE -1", "-ERR timeout is negative\r\n"}, {"CLIENT NO-TOUCH on", OK},
+              {"CLIENT NO-EVICT maybe", SYNTAX}, {"CLIENT FOO", "-ERR unknown subcommand 'FOO'. Try CLIENT HELP.\r\n"},
+              {"CLIENT", WRONG_ARGS("client")});
     cr_expect(kit.conn.session.no_touch);
     cmd_kit_close(&kit);
 }

@@ -1,0 +1,134 @@
+"""What else applications ask of a connection: CLIENT PAUSE and KILL, MONITOR, WAIT, SENTINEL."""
+import re
+import subprocess
+
+from redis.sentinel import Sentinel
+
+from kit import kinds
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.runner import lasting
+from kit.until import until
+from kit.wire import command
+from suites import node_clients
+
+
+def named(node, name):
+    wire = node.wire()
+    assert wire.ask("CLIENT", "SETNAME", name) == "OK"
+    return wire
+
+
+@kinds.on(kinds.volatile, kinds.durable)
+def pause(scene, start):
+    node = start()
+    admin, writer, queuer = node.wire(), named(node, "writer"), node.wire()
+    assert [queuer.ask(*words) for words in (["MULTI"], ["INCR", "m"])] == ["OK", "QUEUED"]
+    assert admin.ask("CLIENT", "PAUSE", 600_000, "WRITE") == admin.ask("CLIENT", "PAUSE", 1, "WRITE") == "OK"
+    writer.send(command("GET", "n") + command("INCR", "n") + command("GET", "n"))
+    queuer.send(command("EXEC"))
+    assert writer.reply() is None
+    until(lambda: b"blocked_clients:2" in admin.ask("INFO"), "the commands to wait")
+    assert admin.ask("MGET", "n", "m") == [None, None] and not writer.is_over() and not queuer.is_over()
+    assert admin.ask("CLIENT", "UNPAUSE") == "OK"
+    assert [writer.reply(), writer.reply(), queuer.reply()] == [1, b"1", [1]]
+
+    before_s, _ = map(int, admin.ask("TIME"))
+    assert admin.ask("CLIENT", "PAUSE", 1100) == "OK" and int(writer.ask("TIME")[0]) > before_s
+    assert admin.ask("CLIENT", "PAUSE", 600_000) == "OK"
+    writer.send(command("PING"))
+    node.stop()
+
+
+def test_kill_and_list_by_filters(scene):
+    node = scene.node()
+    admin, a, b = node.wire(), named(node, "a"), named(node, "b")
+    b.ask("SELECT", 3)
+    b.ask("CLIENT", "NO-TOUCH", "ON")
+
+    def names(*filters):
+        return re.findall(rb" name=(\S*)", admin.ask("CLIENT", "LIST", *filters))
+    assert names("DB", 3) == names("FLAGS", "T") == names("NOT-NAME", "a", "SKIPME", "yes") == [b"b"]
+    assert names("IP", "127.0.0.1", "NOT-ID", b.ask("CLIENT", "ID"), admin.ask("CLIENT", "ID")) == [b"a"]
+    assert admin.ask("CLIENT", "KILL", "NAME", "a", "IDLE", 999) == 0
+    assert admin.ask("CLIENT", "KILL", "NOT-DB", 3) == 1 and a.is_closed() and b.ask("PING") == "PONG"
+
+
+def test_monitor(scene):
+    node = scene.node(server__requirepass="sesame", server__subscriber_buffer_max="256KiB")
+    monitor, slow, wire = node.wire(), node.wire(receive_bytes=4096), node.wire()
+    for each in slow, monitor:
+        assert each.ask("AUTH", "sesame") == each.ask("MONITOR") == "OK"
+    for words in (("AUTH", "sesame"), ("HELLO", 2, "AUTH", "default", "sesame"), ("CONFIG", "SET", "requirepass", "x"),
+                  ("SELECT", 2), ("SET", "k", b'"\n\xff'), ("EVAL", "redis.call('get', 'k')", 0),
+                  ("ECHO", "x" * 20_000)):
+        wire.ask(*words)
+    peer = "%s:%d" % wire.socket.getsockname()
+    assert [monitor.reply().split(" ", 1)[1].replace(peer, "c").replace("x" * 16_379, "x") for _ in range(7)] == [
+        '[0 c] "AUTH" "(redacted)"', '[0 c] "HELLO" "2" "AUTH" "(redacted)" "(redacted)"', '[0 c] "SELECT" "2"',
+        r'[2 c] "SET" "k" "\"\n\xff"', '[2 c] "EVAL" "redis.call(\'get\', \'k\')" "0"', '[2 lua] "get" "k"',
+        '[2 c] "ECHO" "x" "... (3621 more bytes)"']
+
+    def is_cut_off():
+        assert all(wire.ask("SET", "k", "x" * 10_000) == "OK" and "SET" in monitor.reply() for _ in range(50))
+        return wire.ask("CLIENT", "LIST", "FLAGS", "O").count(b"\n") == 1
+    until(is_cut_off, "the slow monitor to be closed")
+    assert slow.is_closed() and monitor.ask("RESET") == "RESET" and wire.ask("CLIENT", "LIST", "FLAGS", "O") == b""
+
+
+def test_waitaof_syncs(scene):
+    wire = Durable(scene, persistence__sync="never").start().wire()
+    wire.send(b"SET k 1\r\nWAITAOF 0 0 0\r\nWAITAOF 1 0 0\r\nWAIT 1 0\r\n")
+    assert [wire.reply() for _ in range(4)] == ["OK", [0, 0], [1, 0], 0]
+
+
+@lasting(120)
+def test_wait_counts_replicas(scene):
+    cluster = Cluster(scene, server__threads=1, persistence__sync="never", cluster__groups=2, cluster__wait="15s")
+    wire = cluster.start_all().calm().nodes[0].wire()
+    assert wire.ask("SET", "k", 1) == "OK" and wire.ask("WAIT", 1, 0) == 1 and wire.ask("WAITAOF", 0, 0, 0) == [0, 0]
+    assert wire.ask("WAIT", 2, 0) == 2 and wire.ask("WAITAOF", 1, 2, 0) == [1, 2] and wire.ask("WAIT", 3, 50) in (1, 2)
+    cluster.kill(2)
+    until(lambda: wire.ask("SET", "k", 2) == "OK", "a leader")
+    assert wire.ask("WAIT", 2, 200) == 1 and wire.ask("WAITAOF", 1, 1, 0) == [1, 1]
+    wire.send(command("WAIT", 2, 0) + command("PING"))
+    cluster.start(2)
+    assert [wire.reply(), wire.reply()] == [2, "PONG"]
+    wire.send(command("WAIT", 3, 0))
+    cluster.stop_all()
+
+
+def by_ioredis(ports):
+    done = subprocess.run([node_clients.packages(), "sentinel.mjs", *map(str, ports)], cwd=node_clients.FOLDER,
+                          capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@lasting(300)
+def test_sentinel_on_one_node(scene):
+    node = scene.node()
+    sentinel = Sentinel([("127.0.0.1", node.port)], socket_timeout=20)
+    assert sentinel.discover_master("mymaster") == ("127.0.0.1", node.port)
+    assert sentinel.master_for("mymaster").set("k", 1) and sentinel.slave_for("mymaster").get("k") == b"1"
+    assert node.wire().ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "other") is None
+    assert node.wire().ask("SENTINEL", "REPLICAS", "other") == "ERR No such master with that name"
+    by_ioredis([node.port])
+
+
+@lasting(300)
+def test_sentinel_follows_the_leader(scene):
+    cluster = Cluster(scene, server__threads=1, cluster__election_timeout="1s", cluster__wait="15s").start_all().calm()
+    sentinel = Sentinel([("localhost", port) for port in cluster.ports], min_other_sentinels=2, socket_timeout=20)
+    leader = cluster.ports.index(sentinel.discover_master("mymaster")[1])
+    assert cluster.name(leader) == cluster.status(0)["leaders"][0]
+    assert {port for _, port in sentinel.discover_slaves("mymaster")} == set(cluster.ports) - {cluster.ports[leader]}
+    assert sentinel.master_for("mymaster").set("k", 1) and sentinel.slave_for("mymaster").get("k") == b"1"
+    by_ioredis(cluster.ports)
+    listener = cluster.nodes[leader - 1].wire()
+    assert len(listener.ask("SENTINEL", "SENTINELS", "mymaster")) == 2 and listener.ask("SUBSCRIBE", "+switch-master")
+    cluster.kill(leader)
+    name, _, old_port, _, new_port = listener.reply()[2].decode().split()
+    assert (name, int(old_port)) == ("mymaster", cluster.ports[leader])
+    until(lambda: sentinel.discover_master("mymaster")[1] == int(new_port), "all to name the new master")
+    assert sentinel.master_for("mymaster").incr("k") == 2
+    cluster.stop_all()
