@@ -143,6 +143,21 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
+void cluster_stalled(struct cluster *c, uint64_t now_ms)
+{
+    c->excused_until_ms = now_ms + CLUSTER_EXCUSED_MS;
+    for (uint32_t i = 0; protocol_in_force(c, PROTOCOL_3) && i < cluster_n_peers(c); i++)
+        peer_send(&c->peers[i], LINK_STALLED, LINK_STREAM_CONTROL, &(struct slice){"", 0}, 1);
+}
+
+static void stalled_heard(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    peer->excused_until_ms = now_ms + CLUSTER_EXCUSED_MS;
+    pthread_mutex_lock(&c->lock);
+    detector_heartbeat(&peer->detector, now_ms);
+    pthread_mutex_unlock(&c->lock);
+}
+
 void cluster_done(void *arg, struct request *request)
 {
     struct cluster *c = arg;
@@ -284,6 +299,7 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     if (peer->link == PEER_DOWN) return;
     peer_set_link(peer, PEER_DOWN);
     peer->down_ms = now_ms;
+    peer->excused_until_ms = 0;
     link_out_shut(peer->out);
     if (!was_linked) return;
     LOG_INFO("cluster", "the connection to '%s' (%016" PRIx64 ") is gone", peer->name, peer->id);
@@ -374,6 +390,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
     case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
     case LINK_BROADCAST: return broadcast_frame(c, stream, payload, error);
+    case LINK_STALLED: stalled_heard(c, peer, now_ms); return 0;
     case LINK_RECONCILE: reconciler_heard(c, peer, &u, now_ms); return 0;
     case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "a frame of unknown kind %u", kind);

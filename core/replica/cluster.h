@@ -100,6 +100,11 @@ size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size
 /* cluster_turn - after submit_queue_time(): everything that is due: timers of groups, parked
  * commands, gossip, transfers; then the submit queue's turn.  Returns when to come again. */
 uint64_t cluster_turn(struct cluster *cluster, uint64_t now_ms);
+/* cluster_stalled - a script keeps this thread from its turn (base/stall.h).  The other nodes are
+ * told so; for CLUSTER_EXCUSED_MS no leader is deposed, or gives up, over this node's silence.  It
+ * only puts a message into each link. */
+#define CLUSTER_EXCUSED_MS 1000u
+void cluster_stalled(struct cluster *cluster, uint64_t now_ms);
 /* cluster_done - the done() hook of the cluster's submit queue. */
 void cluster_done(void *cluster, struct request *request);
 

@@ -54,8 +54,9 @@ struct cluster {
         int (*heard)(void *arg, struct slice payload); /* NULL: its module is left out */
         void *arg;
     } listeners[BROADCAST_TOPICS];
-    uint64_t now_ms;   /* of the turn; relaxed */
-    uint32_t protocol; /* atomic: protocol_in_force() */
+    uint64_t now_ms;           /* of the turn; relaxed */
+    uint64_t excused_until_ms; /* a script has kept this node from its groups: cluster_stalled() */
+    uint32_t protocol;         /* atomic: protocol_in_force() */
     uint64_t next_protocol_ms, next_gossip_ms;
     uint8_t nonces[128][16]; /* of our hellos, not answered yet: hello.c */
     uint32_t next_nonce;

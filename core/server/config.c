@@ -60,9 +60,13 @@ int config_get(struct config *config, struct slice glob,
             each(arg, key->name, hidden ? "******" : key->text);
     }
     for (const struct config_key *key = first; key < end; key++) {
-        if (!config_name_matches(wanted, key->row.redis)) continue;
-        (key->row.get ? key->row.get : config_get_plain)(config, key, value);
-        each(arg, key->row.redis, value);
+        const char *const names[] = {key->row.redis, key->row.redis_before};
+
+        for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+            if (!config_name_matches(wanted, names[i])) continue;
+            (key->row.get ? key->row.get : config_get_plain)(config, key, value);
+            each(arg, names[i], value);
+        }
     }
     config_unlock(config);
     glob_free(wanted);
@@ -87,7 +91,9 @@ static int config_translate(const struct config *config, const char *name, const
     for (size_t i = 0; i < config->state->n_keys; i++) {
         struct config_key *key = &config->state->keys[i];
         const struct config_row *row = &key->row;
-        if (row->redis == NULL || strcasecmp(row->redis, name) != 0) continue;
+        bool is_old_name = row->redis_before != NULL && strcasecmp(row->redis_before, name) == 0;
+
+        if (!is_old_name && (row->redis == NULL || strcasecmp(row->redis, name) != 0)) continue;
         if (row->get == NULL || (row->set && (row->settable == NULL || row->settable(config)))) {
             *ret_key = key;
             return row->set ? row->set(value, ret, error) : 0;

@@ -41,7 +41,7 @@ struct config_row {
     /* Redis' name of the key.  get() spells the value as Redis does, into OPTION_TEXT_MAX bytes;
      * set() reads that spelling.  A name with get() and no set() is read-only, and so is one whose
      * settable() says no. */
-    const char *redis;
+    const char *redis, *redis_before; /* the latter: NULL, or an older name that it still takes */
     void (*get)(const struct config *config, const struct config_key *key, char *ret);
     int (*set)(const char *value, struct config_translation *ret, struct error *error);
     bool (*settable)(const struct config *config);

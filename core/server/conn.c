@@ -279,6 +279,7 @@ bool conn_begin_reply(struct conn *conn)
 {
     uint64_t limit = METRIC_READ(conn->loop->server->limits.output_buffer_max);
 
+    conn->loop->addressed = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     if (__builtin_expect(METRIC_READ(conn->tracker) == NULL, 1)) return true;
     MODULES_TELL(tracker_addressed, conn);
@@ -296,6 +297,7 @@ void conn_send_reply(struct conn *conn, bool close)
         setsockopt(conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
     }
     flush(conn);
+    conn->loop->addressed = NULL;
     if (conn->closing == CONN_FINISHING || (close && conn->closing == CONN_OPEN)) conn_finish(conn);
     /* What no client reads, up to the output limit of it, must not wait for the next command. */
     if (conn->closing == CONN_CLOSED) reply_begin(&conn->loop->reply, 2, 0);

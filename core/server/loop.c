@@ -148,6 +148,11 @@ void loop_set_tick(struct loop *loop, void *arg)
     uv_timer_again(&loop->tick);
 }
 
+static void on_stall(void *loop, bool is_announced)
+{
+    if (!is_announced) MODULES_TELL(stalled, loop);
+}
+
 static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
     (void)arg;
@@ -173,6 +178,7 @@ static void *loop_main(void *arg)
 
     snprintf(name, sizeof name, "io %u", loop->index);
     pthread_setname_np(pthread_self(), name);
+    stall_attend_with(on_stall, loop);
     uv_run(&loop->uv, UV_RUN_DEFAULT);
     return NULL;
 }

@@ -53,7 +53,8 @@ struct loop {
     struct pace pace;
     struct executor executor;
     struct resp_batch batch;
-    struct reply reply; /* scratch of the turn */
+    struct reply reply;     /* scratch of the turn */
+    struct conn *addressed; /* NULL, or for whom that is being written; only compared */
     uv_check_t turn_end;
     char *read_buffer; /* LOOP_BUFFER_BYTES, of which read_used belong to the reads below */
     uint32_t read_used, n_reads;

@@ -45,6 +45,7 @@ struct module {
 
     /* Events of the I/O threads, on those; none is on the path of an ordinary command. */
     void (*tick)(struct server *server, uint64_t every_ms); /* housekeeping of the first thread */
+    void (*stalled)(struct loop *loop); /* from within a long script, or a wait for one: stall.h */
     void (*keys_expired)(struct server *server, uint64_t took_ns);
     void (*slow_command)(const struct call *call, uint64_t took_ns); /* executor.slow_ns or more */
     void (*client_closed)(struct server *server, uint64_t client_id);

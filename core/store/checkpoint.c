@@ -120,7 +120,7 @@ static void partition_end(struct partition *p)
     struct checkpoint_object *objects;
     struct checkpoint_chunk *first;
 
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     objects = p->checkpoint.objects;
     p->checkpoint.objects = NULL;
     first = p->checkpoint.first;

@@ -154,7 +154,7 @@ void digest_begin(struct partition *p, uint64_t stamp_ms)
     struct partition_digest *d = &p->digest;
     size_t n = DIGEST_RANGES / p->store->n_partitions;
 
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     LOOM_ASSERT(!d->walking && d->large == NULL);
     memset(&p->store->digests[p->index * n], 0, n * sizeof(struct digest_range));
     if (p->catalog != NULL) p->store->digests[p->index * n].sum = catalog_digest(p->catalog);
@@ -204,7 +204,7 @@ bool digest_step_held(struct partition *p, int64_t *budget)
 {
     bool done;
 
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     hash_held(p, budget);
     done = p->digest.large == NULL;
     pthread_mutex_unlock(&p->lock);
@@ -215,7 +215,7 @@ bool digest_step(struct partition *p, int64_t *budget)
 {
     bool done;
 
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     hash_held(p, budget);
     while (*budget > 0 && p->digest.walking) {
         visit_place(p, budget);
@@ -237,7 +237,7 @@ bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
     size_t n = DIGEST_RANGES / p->store->n_partitions, first = p->index * n;
     bool whole;
 
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     memcpy(&ret[first], &p->store->digests[first], n * sizeof *ret);
     whole = !p->digest.lost;
     pthread_mutex_unlock(&p->lock);
@@ -265,7 +265,7 @@ bool digest_search(struct partition *p, struct digest_search *search)
 {
     uint32_t n = 0;
 
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     do search->cursor = p->storage_ops->scan(p->storage, search->cursor, search_each, search);
     while (search->cursor != 0 && ++n < SEARCH_VISITS);
     pthread_mutex_unlock(&p->lock);

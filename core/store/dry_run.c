@@ -111,7 +111,7 @@ static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 
-        pthread_mutex_lock(&p->lock);
+        stall_lock(&p->lock);
         used += p->bytes.used;
         evictable += p->entry_bytes;
         room_return_all(p);

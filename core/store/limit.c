@@ -162,7 +162,7 @@ void room_use(struct partition *p, int64_t bytes, int64_t items)
 
 int room_refuse(struct partition *p)
 {
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     METRIC_ADD(p->stats.oom, 1);
     pthread_mutex_unlock(&p->lock);
     return LOOM_E_NOSPACE;

@@ -42,7 +42,7 @@ void logged_read(struct partition *p)
 void partition_apply(struct partition *p, uint64_t stamp_ms)
 {
     LOOM_ASSERT(p->logged);
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     p->frozen = false;
     p->now_ms = stamp_ms;
     if (p->stamp_ms < stamp_ms) p->stamp_ms = stamp_ms;

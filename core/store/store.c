@@ -334,7 +334,7 @@ void store_reset_stats(struct store *store)
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 
-        pthread_mutex_lock(&p->lock);
+        stall_lock(&p->lock);
         METRIC_SET(p->stats.hits, 0);
         METRIC_SET(p->stats.misses, 0);
         METRIC_SET(p->stats.evictions, 0);
@@ -349,7 +349,7 @@ void store_reset_stats(struct store *store)
 
 void partition_lock(struct partition *p, uint64_t now_ms)
 {
-    pthread_mutex_lock(&p->lock);
+    stall_lock(&p->lock);
     p->now_ms = now_ms;
     if (__builtin_expect(p->logged, 0)) logged_read(p);
 }

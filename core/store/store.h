@@ -31,6 +31,7 @@
 #include "core/base/hash.h"
 #include "core/base/metric.h"
 #include "core/base/random.h"
+#include "core/base/stall.h"
 #include "core/plugin/host.h"
 #include "core/store/arena.h"
 
@@ -151,7 +152,7 @@ struct partition {
     struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until a key is watched */
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct partition_waiting waiting;
-    struct catalog *catalog;   /* in the first of its store, or Raft group (catalog.h); else NULL */
+    struct catalog *catalog; /* in the first of its store, or Raft group (catalog.h); else NULL */
     struct random random;
     struct arena arena;
     struct partition_checkpoint checkpoint;

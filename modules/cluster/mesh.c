@@ -17,6 +17,7 @@
 
 #define TRANSFER_MS 50 /* between two tries */
 #define STOP_MS 1000   /* for what waits to be written, at the end */
+#define STALLED_MS 30  /* away from its loop, before it says so */
 #define GREETER_BYTES 65536
 #define CLOSE_TURNS 2000 /* of 1 ms, for a name that is still being resolved */
 
@@ -248,6 +249,19 @@ static void turn(void *arg)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
+/* on_stall - now_ms is when the thread last came from its loop. */
+static void on_stall(void *arg, bool is_announced)
+{
+    struct mesh *mesh = arg;
+    uint64_t now_ms = clock_boot_ms();
+
+    if (!is_announced && now_ms < mesh->now_ms + STALLED_MS) return;
+    cluster_stalled(mesh->cluster, now_ms);
+    mesh->is_stalled = true;
+    send_all(mesh);
+    mesh->is_stalled = false;
+}
+
 static void *run(void *arg)
 {
     struct mesh *mesh = arg;
@@ -255,6 +269,7 @@ static void *run(void *arg)
     pthread_setname_np(pthread_self(), "peers");
     mesh->now_ms = clock_boot_ms();
     mesh->calls->start(mesh->cluster, mesh->queue, mesh->now_ms);
+    if (mesh->queue != NULL) stall_attend_with(on_stall, mesh);
     uv_run(&mesh->uv, UV_RUN_DEFAULT);
     __atomic_store_n(&mesh->ended, 1, __ATOMIC_RELEASE);
     return NULL;

@@ -249,7 +249,8 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
         return true;
     }
     write_put(conn->mesh, write);
-    mesh_conn_close(conn, uv_strerror(rc));
+    if (conn->mesh->is_stalled) conn->write_error = rc;
+    else mesh_conn_close(conn, uv_strerror(rc));
     return false;
 }
 
@@ -258,6 +259,10 @@ void mesh_conn_send(struct mesh_conn *conn)
     struct mesh *mesh = conn->mesh;
     struct link_out *out = mesh->calls->out(mesh->cluster, conn->peer);
 
+    if (conn->write_error != 0) {
+        if (!mesh->is_stalled) mesh_conn_close(conn, uv_strerror(conn->write_error));
+        return;
+    }
     for (int i = 0; conn->n_writes < MESH_WRITES_MAX && link_waiting(out); i++) {
         struct mesh_write *write = i < ROUNDS_MAX ? write_get(mesh) : NULL;
         size_t n;

@@ -48,6 +48,7 @@ struct mesh_conn {
     uint32_t peer; /* once linked */
     uint64_t since_ms, until_ms, heard_ms;
     uint32_t n_writes;             /* under way */
+    int write_error;               /* not 0: one has failed during a stall */
     char at[MESH_AT_BYTES];        /* the other side: its address */
     char name[CLUSTER_NAME_BYTES]; /* what it was dialled as; "" */
 };
@@ -87,6 +88,7 @@ struct mesh {
     uint32_t stopping, ended, transferring, n_led, queue_woken; /* atomic */
     uint64_t now_ms, turned_ms, next_look_ms, next_tick_ms, next_transfer_ms, stop_until_ms;
     bool closed_all;
+    bool is_stalled; /* it writes from within other work: no connection may be closed now */
 
     struct executor executor;
     struct pace pace;

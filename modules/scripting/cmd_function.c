@@ -314,7 +314,7 @@ static void run_function_stats(struct call *call)
 
     reply_map(reply, 2);
     reply_text(reply, "running_script");
-    reply_null(reply);
+    busy_describe(reply);
     reply_text(reply, "engines");
     reply_map(reply, 1);
     reply_text(reply, "LUA");
@@ -323,11 +323,6 @@ static void run_function_stats(struct call *call)
     reply_int(reply, (int64_t)count.n[CATALOG_LIBRARY]);
     reply_text(reply, "functions_count");
     reply_int(reply, (int64_t)count.n[CATALOG_FUNCTION]);
-}
-
-static void run_function_kill(struct call *call)
-{
-    reply_error(call->reply, "NOTBUSY No scripts in execution right now.");
 }
 
 #define ROW(name, run, arity, flags, syntax, summary)                                              \
@@ -341,7 +336,7 @@ static const struct command function_rows[] = {
         "Removes a library with its functions."),
     ROW("dump", run_function_dump, 2, READS, "", "Replies all libraries, in Redis' format."),
     ROW("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Removes all libraries."),
-    ROW("kill", run_function_kill, 2, OF_NODE, "",
+    ROW("kill", busy_kill, 2, OF_NODE, "",
         "Ends a function of this node that is in no log and has not written."),
     ROW("list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         "Describes libraries and their functions."),

@@ -148,11 +148,6 @@ static void run_flush(struct call *call)
     run_own_flush(call);
 }
 
-static void run_kill(struct call *call)
-{
-    reply_error(call->reply, "NOTBUSY No scripts in execution right now.");
-}
-
 #define ROW(name_, run_, arity_, access_, since_, syntax_, summary_)                               \
     {.name = name_,                                                                                \
      .run = run_,                                                                                  \
@@ -169,7 +164,7 @@ static const struct command script_rows[] = {
         "Tells which of the scripts are known."),
     ROW("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
         "Forgets all scripts, at every node."),
-    CMD_ROW("script|kill", run_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
+    CMD_ROW("script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
             "", "Ends a script of this node that is in no log and has not written."),
     ROW("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
         "Makes a script known by its SHA-1, at every node."),

@@ -9,6 +9,7 @@
 
 #define COMMAND_STEPS 100
 #define ARGUMENT_STEPS 5
+#define DEAR_STEPS 2000000 /* of one command: others are told before it runs */
 #define ALL_KEYS_STEPS 100000
 /* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
 #define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * ENGINE_STEP_BYTES + 4096)
@@ -31,6 +32,12 @@ static bool dispatch_is_local(const struct command *row)
            strncmp(row->name, "memory|", 7) == 0;
 }
 
+/* dispatch_is_wait - a script does not wait, and knows of no copy of what it has written. */
+static bool dispatch_is_wait(const struct run *run, const struct command *row)
+{
+    return !run->script->is_old && (dispatch_is(row, "wait") || dispatch_is(row, "waitaof"));
+}
+
 /* dispatch_refusal - why this row may not run here; NULL: it may. */
 static const char *dispatch_refusal(const struct run *run, const struct command *row)
 {
@@ -38,7 +45,8 @@ static const char *dispatch_refusal(const struct run *run, const struct command 
 
     if (!(row->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
         bool is_pure = dispatch_is(row, "time") || dispatch_is(row, "select") ||
-                       dispatch_is(row, "ping") || dispatch_is(row, "echo");
+                       dispatch_is(row, "ping") || dispatch_is(row, "echo") ||
+                       dispatch_is_wait(run, row);
 
         return is_pure ? NULL : "This command is not allowed from script";
     }
@@ -161,6 +169,7 @@ static void dispatch_execute(struct engine *e, struct call *call)
     dispatch_prepare(&e->run, call, true);
     bool runs = is_old || budget_quote(e, call, &bill);
 
+    if (runs && bill.n_steps > DEAR_STEPS) stall_announce();
     if (runs) execute_locked(x, call);
     if (runs) budget_measure(call, &bill);
     dispatch_prepare(&e->run, call, false);
@@ -206,6 +215,12 @@ static void dispatch_run(struct engine *e, struct call *call)
         reply_bulk_int(call->reply, (int64_t)(call->now_ms % 1000 * 1000));
         return;
     }
+    if (call->n_keys == 0 && dispatch_is_wait(run, call->command)) {
+        const char *none = dispatch_is(call->command, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
+
+        reply_raw(call->reply, none, strlen(none));
+        return;
+    }
     if ((flags & COMMAND_GROWS) && run->script->is_full && !run->script->allows_oom &&
         !run->has_written &&
         (epochs_load(call->executor->epochs).of[EPOCH_OWN_SET] >=
@@ -214,6 +229,9 @@ static void dispatch_run(struct engine *e, struct call *call)
         call_failed(call, LOOM_E_NOSPACE);
         return;
     }
+    if (run->busy.call != NULL && !run->has_written &&
+        (flags & (COMMAND_WRITE | COMMAND_PUBLISHES)) && !busy_writes(&run->busy))
+        engine_abort(e, ENGINE_KILLED);
     dispatch_execute(e, call);
     if (call->reply->failed != REPLY_WELL || *call->reply->at == '-') return;
     if (flags & COMMAND_WRITE) run->has_written = true;

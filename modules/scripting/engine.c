@@ -10,6 +10,8 @@
 #include "modules/scripting/library.h"
 
 #define HOOK_STEPS 500
+#define LOOK_STEPS 250000 /* about a millisecond */
+#define RUN_STEPS 1000    /* what a run is thought to take beside its steps */
 #define ALLOCATION_STEPS 8
 #define ALLOCATED_STEP_BYTES 16
 #define IMAGES_BYTES_MAX (32u << 20)
@@ -35,6 +37,25 @@ void engine_abort(struct engine *e, enum engine_end why)
 {
     e->run.end = why;
     longjmp(e->exit, 1);
+}
+
+static void engine_grant(struct engine *e, int64_t n_steps)
+{
+    e->run.steps_left = n_steps;
+    e->run.look_at = n_steps > LOOK_STEPS ? n_steps - LOOK_STEPS : 0;
+}
+
+void engine_look_up(struct engine *e)
+{
+    struct run *run = &e->run;
+    bool is_logged = run->call->applying && (run->call->command->flags & COMMAND_WRITE);
+
+    if (run->steps_left < 0) engine_abort(e, ENGINE_OUT_OF_STEPS);
+    engine_grant(e, run->steps_left);
+    if (run->has_begun && !busy_goes_on(&run->busy, run->call, run->script->is_library,
+                                        is_logged || run->has_written))
+        engine_abort(e, ENGINE_KILLED);
+    stall_goes_on();
 }
 
 void engine_check(struct engine *e, const struct reply *buffer)
@@ -181,12 +202,12 @@ static bool engine_compile(struct engine *e, const struct script *script)
         return false;
     }
     if (!script->is_library) return true;
-    run->steps_left = ENGINE_LOAD_STEPS_MAX;
+    engine_grant(e, ENGINE_LOAD_STEPS_MAX);
     run->is_loading = true;
     bool good = functions_load(lua);
 
     run->is_loading = false;
-    run->steps_left = ENGINE_STEPS_MAX;
+    engine_grant(e, ENGINE_STEPS_MAX);
     if (good) return true;
     bool has_code = convert_field(lua, "err", LUA_TSTRING);
 
@@ -211,10 +232,10 @@ static bool engine_load(struct engine *e, const struct script *script)
         image_restore(e, image);
         return true;
     }
-    e->run.steps_left = ENGINE_STEPS_MAX;
+    engine_grant(e, ENGINE_STEPS_MAX);
     if (e->base == NULL) engine_make_base(e);
     else image_restore(e, e->base);
-    e->run.steps_left = ENGINE_STEPS_MAX;
+    engine_grant(e, ENGINE_STEPS_MAX);
     if (!engine_compile(e, script)) return false;
     lua_gc(e->lua, LUA_GCSETPAUSE, FIRST_PAUSE_PERCENT);
     lua_gc(e->lua, LUA_GCCOLLECT, 0);
@@ -264,7 +285,7 @@ static bool engine_evaluate(struct engine *e, struct call *call, uint32_t n_keys
     const struct catalog_item *function = e->run.script->function;
 
     if (!engine_load(e, e->run.script)) return false;
-    e->run.steps_left = ENGINE_STEPS_MAX;
+    engine_grant(e, ENGINE_STEPS_MAX);
     if (e->run.only_compiles)
         return e->run.functions == NULL || functions_list(e->lua, call, e->run.functions);
     e->run.has_begun = true;
@@ -286,6 +307,9 @@ static void engine_reply_end(const struct run *run, enum engine_end why)
     struct call *call = run->call;
 
     if (why == ENGINE_NOMEM) call_failed(call, LOOM_E_NOMEM);
+    else if (why == ENGINE_KILLED)
+        call_error(call, "Script killed by user with %s KILL...",
+                   run->script->is_library ? "FUNCTION" : "SCRIPT");
     else if (why == ENGINE_OUT_OF_STEPS && run->is_loading)
         call_error(call, "Error registering functions: ERR FUNCTION LOAD timeout");
     else if (why == ENGINE_OUT_OF_STEPS)
@@ -347,10 +371,17 @@ static bool engine_use(struct call *call, const struct run *run, uint32_t n_keys
     }
     e->n_runs++;
     e->run = *run;
+    stall_expect();
     budget_open(&e->run);
     bool good = engine_guard(e, call, n_keys);
 
     budget_close(&e->run);
+    busy_leave(&e->run.busy);
+    e->n_steps += (uint64_t)(ENGINE_STEPS_MAX - e->run.steps_left + RUN_STEPS);
+    if (e->n_steps > LOOK_STEPS) { /* one entry of the log may hold thousands of short ones */
+        e->n_steps = 0;
+        stall_goes_on();
+    }
     engine_release(e);
     return good;
 }

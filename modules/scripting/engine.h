@@ -19,6 +19,7 @@
 
 #include "core/command/execute.h"
 #include "core/store/catalog.h"
+#include "modules/scripting/busy.h"
 
 /* Part of what a log means: with other numbers its scripts could end elsewhere. */
 #define ENGINE_STEPS_MAX 100000000     /* a step is an instruction of Lua, or as much work */
@@ -29,7 +30,13 @@
 
 #define ENGINE_IMAGES 256u
 
-enum engine_end { ENGINE_OUT_OF_STEPS = 1, ENGINE_OUT_OF_HEAP, ENGINE_OUT_OF_BYTES, ENGINE_NOMEM };
+enum engine_end {
+    ENGINE_OUT_OF_STEPS = 1,
+    ENGINE_OUT_OF_HEAP,
+    ENGINE_OUT_OF_BYTES,
+    ENGINE_KILLED,
+    ENGINE_NOMEM
+};
 
 /* A script as a client sent it, its shebang understood. */
 struct script {
@@ -51,6 +58,8 @@ struct run {
     struct catalog *functions;      /* NULL, or where that library's are to be listed */
     struct session session;
     int64_t steps_left, bytes_left;
+    int64_t look_at; /* at so many steps left it looks up from its work */
+    struct busy busy;
     uint32_t n_commands;
     enum engine_end end; /* once it is aborted */
     struct random random;
@@ -70,8 +79,8 @@ struct engine {
     lua_State *lua;
     jmp_buf exit;
     struct run run;
-    uint64_t n_runs;
-    struct reply said, text; /* a command's reply; bytes that become a string */
+    uint64_t n_runs, n_steps; /* the latter: of short runs, since it last gave a sign of life */
+    struct reply said, text;  /* a command's reply; bytes that become a string */
     struct image *base, *images[ENGINE_IMAGES];
     uint64_t hashes[ENGINE_IMAGES]; /* of their scripts */
     uint32_t n_images;
@@ -101,10 +110,12 @@ static inline struct engine *engine_of(lua_State *lua)
     return engine;
 }
 _Noreturn void engine_abort(struct engine *e, enum engine_end why);
+/* engine_look_up - aborts the run if it is over or killed; else tells others that it goes on. */
+void engine_look_up(struct engine *e);
 static inline void engine_charge(struct engine *e, uint64_t n_steps)
 {
     e->run.steps_left -= (int64_t)n_steps;
-    if (e->run.steps_left < 0) engine_abort(e, ENGINE_OUT_OF_STEPS);
+    if (__builtin_expect(e->run.steps_left < e->run.look_at, 0)) engine_look_up(e);
 }
 /* engine_check - abort if a buffer of the engine has failed. */
 void engine_check(struct engine *e, const struct reply *buffer);

@@ -2,6 +2,7 @@
 #include "core/server/module.h"
 
 #include "core/replica/cluster.h"
+#include "modules/scripting/options.h"
 #include "modules/scripting/scripting.h"
 
 extern const struct module scripting_module;
@@ -13,10 +14,9 @@ struct known *known_of(const struct server *server)
 
 static int scripting_attach(struct server *server, struct error *error)
 {
-    (void)error;
     if (server->cluster != NULL)
         cluster_listen(server->cluster, BROADCAST_SCRIPT, known_heard, known_of(server));
-    return 0;
+    return scripting_apply_options(server, error);
 }
 
 static void scripting_close(struct server *server)
@@ -58,6 +58,8 @@ const struct module scripting_module = {
         (const struct fact_source[]){{.section = FACTS_MEMORY, .state = scripting_memory_facts},
                                      {.section = FACTS_STATS, .state = scripting_stats_facts},
                                      {0}},
+    .options = &scripting_options,
+    .stalled = busy_attend,
     .start = {[MODULE_ATTACH] = scripting_attach},
     .stop = {[MODULE_CLOSE] = scripting_close},
 };

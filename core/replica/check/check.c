@@ -89,7 +89,7 @@ static void check_group(struct check *check, uint64_t now_ms)
     struct error error;
     uint64_t heir = 0;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->member != NULL && group->adapter != NULL) {
         ballots_count(check, now_ms);
         heir = quarantine_turn(check, now_ms);

@@ -75,7 +75,7 @@ static size_t evidence_print(struct checks *all, char *text)
     for (uint32_t i = 0; i < all->c->replica->n_groups; i++) {
         const struct check *check = &all->groups[i];
 
-        pthread_mutex_lock(&check->group->lock);
+        stall_lock(&check->group->lock);
         if (check->state != CHECK_SOUND)
             n += (size_t)snprintf(text + n, FILE_BYTES - n, "%s %u %" PRIu64 "\n",
                                   check->state == CHECK_DISPUTED ? "disputed" : "quarantined", i,

@@ -120,7 +120,7 @@ int check_ask_reinstall(struct cluster *c, uint32_t group, uint64_t source, stru
 
     if (group >= c->replica->n_groups)
         return error_set(error, LOOM_E_INVALID, "there is no group %u", group);
-    pthread_mutex_lock(&cluster_group_at(c, group)->lock);
+    stall_lock(&cluster_group_at(c, group)->lock);
     rc = reinstall_from(&c->checks->groups[group], source, error);
     pthread_mutex_unlock(&cluster_group_at(c, group)->lock);
     return rc;

@@ -77,7 +77,7 @@ struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t n
     for (uint32_t i = 0; peer_is_linked(peer) && i < c->replica->n_groups; i++) {
         struct check *check = &all->groups[i];
 
-        pthread_mutex_lock(&check->group->lock);
+        stall_lock(&check->group->lock);
         struct check_voter *to = check_voter_of(check, peer->id);
 
         if (to != NULL) {
@@ -161,7 +161,7 @@ int check_report_heard(struct cluster *c, const struct peer *peer, struct unpack
                              peer->name);
         struct check *check = &c->checks->groups[report.group];
 
-        pthread_mutex_lock(&check->group->lock);
+        stall_lock(&check->group->lock);
         struct check_voter *from = check_voter_of(check, peer->id);
 
         if (from != NULL) take_group_report(check, from, &report);

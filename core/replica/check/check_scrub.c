@@ -25,7 +25,7 @@ void check_ask_scrub(struct cluster *c)
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         struct check *check = &c->checks->groups[i];
 
-        pthread_mutex_lock(&check->group->lock);
+        stall_lock(&check->group->lock);
         check->scrub.asked = true;
         pthread_mutex_unlock(&check->group->lock);
     }
@@ -149,7 +149,7 @@ static void scrub_step(struct check *check, uint64_t now_ms)
         holds |= !digest_step_held(scrub_partition(check, i), &budget);
     for (uint32_t i = 0; done && i < group->n_partitions; i++)
         done = digest_step(scrub_partition(check, i), &budget);
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     scrub->work_left -= scrub->work_left < STEP_WORK ? scrub->work_left : STEP_WORK;
     if (done) scrub_end(check, now_ms);
     else METRIC_SET(scrub->step_ms, now_ms + (holds ? 0 : scrub_pause_ms(scrub, now_ms)));

@@ -192,7 +192,7 @@ void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     struct follower *f = &group->member->follower;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (f->n > 0 && !keep_waiting(c, group, now_ms)) parking_add(group, follower_take(f));
     pthread_mutex_unlock(&group->lock);
 }
@@ -353,7 +353,7 @@ int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, s
     if (!u.bad) {
         struct group *group = cluster_group_at(c, i);
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (what == READ_ASK) ask_heard(c->queue, group, peer, number, &u);
         else if (what == READ_INDEX) index_heard(c->queue, group, number, &u);
         else commit_heard(c->queue, group, number, &u);

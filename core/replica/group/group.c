@@ -181,7 +181,7 @@ struct request *group_propose_locked(struct submit_queue *queue, struct group *g
 void group_propose(struct submit_queue *queue, struct group *group, struct request *requests,
                    uint64_t now_ms)
 {
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     requests = group_propose_locked(queue, group, requests, now_ms);
     LOOM_ASSERT(requests == NULL); /* in a cluster they come by route() */
     group_advance_and_unlock(queue, group);
@@ -254,7 +254,7 @@ void group_advance(struct submit_queue *queue, struct group_set set)
 
         group_set_remove(&set, i);
         if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE)) continue;
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         group_advance_locked(queue, group, &set);
         pthread_mutex_unlock(&group->lock);
     }

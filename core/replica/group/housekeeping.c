@@ -67,7 +67,7 @@ bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t
     bool behind = false;
 
     if (entry == NULL) return false;
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     entry->stamp_ms = group_stamp_peek(group, now_ms);
     record_begin(&group->buffer, entry->stamp_ms);
     if ((group->member == NULL || member_leads(group)) &&

@@ -112,7 +112,7 @@ int member_bootstrap(struct group *group, const struct adapter_config *config, s
     if (replica_write_durably(r, frames, 2, error) != 0) return LOOM_E_IO;
     boot.positions = &frames[1].position;
     boot.bundles = &frames[0].position;
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     adapter_close(group->adapter);
     group->adapter = NULL;
     rc = member_open(group, &boot, error);
@@ -254,7 +254,7 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
     if (rc != 0) return rc;
     in->message.peer = peer->id;
     if (in->message.kind == ADAPTER_INSTALL) return 0; /* announced with its file: install.c */
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->adapter != NULL) {
         rc = member_step(group, peer, in, now_ms, error);
         member_advance(queue, group);
@@ -297,13 +297,27 @@ void member_drop_queue(struct submit_queue *queue, struct group *group)
     group->member->n_voided = 0;
 }
 
+/* is_excused - does a script explain the silence of the leader, or of a leader's members? */
+static bool is_excused(const struct group *group, uint64_t now_ms)
+{
+    const struct cluster *c = cluster_of(group);
+    bool leads = adapter_state(group->adapter) == ADAPTER_LEADER;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (now_ms < c->peers[i].excused_until_ms &&
+            (leads || c->peers[i].id == adapter_leader(group->adapter)))
+            return true;
+    return now_ms < c->excused_until_ms;
+}
+
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms)
 {
     struct adapter_update update;
     struct error error;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->adapter != NULL && now_ms >= group->member->election.deadline_ms) {
+        if (is_excused(group, now_ms)) adapter_postpone(group->adapter, now_ms);
         if (adapter_tick(group->adapter, now_ms, &update, &error) != 0)
             replica_broken(group->replica, &error);
         else member_handle_ready(group, &update);
@@ -323,7 +337,7 @@ int member_change(struct submit_queue *queue, struct group *group, enum adapter_
     struct adapter_update update;
     int rc;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     rc = adapter_change(group->adapter, change, member, now_ms, &update, error);
     if (rc == 0) {
         member_handle_ready(group, &update);
@@ -339,7 +353,7 @@ int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id
     struct adapter_update update;
     int rc;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     rc = adapter_transfer(group->adapter, id, now_ms, &update, error);
     if (rc == 0) {
         /* A delayed TimeoutNow may end our lead at any time from here on. */
@@ -359,7 +373,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     struct member_boot nothing = {0};
     int rc;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     /* As the log has them (history.c): a member that forgot its vote could give another. */
     nothing.boot.current_term = adapter_term(group->adapter);
     nothing.boot.vote = group->member->election.vote;

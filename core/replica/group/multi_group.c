@@ -129,7 +129,7 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
     }
     *multi_group = (struct multi_group){
         .request = request, .groups = *groups, .n_groups = parts->n, .n_left = parts->n};
-    for (uint32_t i = 0; i < parts->n; i++) pthread_mutex_lock(&parts->groups[i]->lock);
+    for (uint32_t i = 0; i < parts->n; i++) stall_lock(&parts->groups[i]->lock);
     rc = parts_fill(queue, parts, multi_group, now_ms);
     if (rc == 0) {
         if (request->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);

@@ -128,7 +128,7 @@ void away_return(struct group *group, uint64_t way, uint32_t n, struct request *
 {
     struct away *away = &group->member->away;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     LOOM_ASSERT(away->n >= n);
     away->n -= n;
     if (away->way == way) away->n_there -= n;

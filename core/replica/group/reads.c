@@ -312,7 +312,7 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
          i = group_set_next(&rounds->asked, i + 1)) {
         struct group *group = cluster_group_at(c, i);
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         rounds->terms[i] = adapter_term(group->adapter);
         /* A sole voter has its majority at once. */
         if (!round_count(c, group)) peers = whom_to_ask(c, group, peers);
@@ -409,7 +409,7 @@ int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint
     }
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         if (!group_set_has(&c->rounds->asked, i)) continue;
-        pthread_mutex_lock(&cluster_group_at(c, i)->lock);
+        stall_lock(&cluster_group_at(c, i)->lock);
         round_count(c, cluster_group_at(c, i));
         pthread_mutex_unlock(&cluster_group_at(c, i)->lock);
     }

@@ -34,7 +34,7 @@ static uint64_t write_barrier(struct group *group, uint64_t *ret_term)
 {
     uint64_t index = 0;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->member != NULL && member_leads(group))
         index = member_submit_barrier(group, slice_of(NULL, 0));
     if (index != 0) {
@@ -87,7 +87,7 @@ static bool is_past(struct cluster *c, uint32_t i)
     bool belongs, past;
     uint64_t term;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     belongs = group->member != NULL && METRIC_READ(group->member->voters.belongs);
     past = belongs && place->index != 0 && group->applied >= place->index;
     term = belongs ? group->applied_term : 0;

@@ -354,7 +354,7 @@ static void first_look(struct cluster *c)
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (group->last_index > 0 || group->applied > 0) {
             empty = false;
             sole_voter &= group->member != NULL && group->member->voters.sole;

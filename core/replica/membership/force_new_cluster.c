@@ -138,7 +138,7 @@ static struct log_end log_end_of(struct group *group)
 {
     struct log_end log_end = {0};
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->member != NULL && member_installing(group->member)) {
         log_end.index = LOG_END_LOADING;
     } else if (group->member != NULL && group->adapter != NULL && group->last_index > 0) {
@@ -291,7 +291,7 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
     struct adapter_config config;
     int rc = 0;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     adapter_config_now(group->adapter, &config);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {

@@ -37,7 +37,7 @@ void log_loss_remember(struct cluster *c, struct peer *peer)
 
         peer->acked[i] = (struct acked){.said = UINT64_MAX};
         if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) continue;
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER)
             peer->acked[i] = (struct acked){adapter_term(group->adapter),
                                             adapter_match(group->adapter, peer->id), UINT64_MAX};
@@ -58,7 +58,7 @@ void log_loss_say(struct cluster *c, struct peer *peer)
         struct group *group = cluster_group_at(c, i);
         uint64_t term = UINT64_MAX, last = 0; /* says nothing */
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (group->member != NULL && group->adapter != NULL && !member_installing(group->member)) {
             term = adapter_term(group->adapter);
             last = adapter_persisted_index(group->adapter);
@@ -91,7 +91,7 @@ static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t i
 {
     struct adapter_config config;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     adapter_config_now(group->adapter, &config);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t i = 0; i < config.n; i++) {
@@ -123,7 +123,7 @@ static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uin
     struct group *group = cluster_group_at(c, i);
     uint64_t index = peer->acked[i].index;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     bool leads_still = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER &&
                        adapter_term(group->adapter) == peer->acked[i].term;
     pthread_mutex_unlock(&group->lock);

@@ -58,7 +58,7 @@ static uint64_t answered_ms(const struct group *group, uint64_t id, uint64_t ter
 static bool view_group(struct group *group, struct group_view *ret)
 {
     if (group->member == NULL || !member_leads(group)) return false;
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     bool leads = group->adapter != NULL && member_leads(group);
     if (leads) {
         adapter_config_now(group->adapter, &ret->config);
@@ -387,7 +387,7 @@ static uint32_t give_everything(struct cluster *c, uint64_t now_ms)
         bool leads = false, transferring = false;
         uint64_t to;
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (group->adapter != NULL) {
             leads = adapter_state(group->adapter) == ADAPTER_LEADER;
             transferring = adapter_transferring(group->adapter);
@@ -478,7 +478,7 @@ static bool is_remainder(struct cluster *c, uint32_t i, uint64_t now_ms)
     bool remainder;
 
     if (n_want == 0 || ids_contain(want, n_want, c->replica->self)) return false;
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     remainder =
         group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
         adapter_state(group->adapter) != ADAPTER_LEADER &&
@@ -521,7 +521,7 @@ void membership_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t
     struct group *group = cluster_group_at(c, i);
     bool out;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     out = group->member != NULL && group->adapter != NULL && member_leads(group) &&
           is_out(group, peer->id);
     pthread_mutex_unlock(&group->lock);

@@ -79,7 +79,7 @@ static int propose_here(struct cluster *c, struct slice command)
     struct group *group = metadata_group(c);
     int rc = LOOM_E_STATE;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->member != NULL && member_leads(group)) {
         rc = member_submit(group, command, NULL);
         __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE); /* the next turn looks after it */
@@ -253,7 +253,7 @@ static bool is_quiet(struct group *group)
 {
     bool quiet;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     quiet = group->member != NULL && member_leads(group) && group->applied == group->last_index;
     pthread_mutex_unlock(&group->lock);
     return quiet;

@@ -196,7 +196,7 @@ int roster_start(struct cluster *c, const struct roster *roster, struct error *e
         struct group *group = cluster_group_at(c, i);
         struct adapter_config config;
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         bool empty = group->last_index == 0 && group->applied == 0;
         pthread_mutex_unlock(&group->lock);
         if (empty && first_config(c, roster, members, i, &config, error))

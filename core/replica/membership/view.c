@@ -42,7 +42,7 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     bool leads;
 
     if (id != c->replica->self) return peer_reachable(peer_of_id(c, id));
-    pthread_mutex_lock(&group->lock); /* or did we lead it, and no node does now? */
+    stall_lock(&group->lock); /* or did we lead it, and no node does now? */
     leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&group->lock);
     return leads;
@@ -127,7 +127,7 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         ret->slot_first = (uint16_t)(index * each);
         ret->slot_last = (uint16_t)((index + 1) * each - 1);
     }
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->member != NULL && group->adapter != NULL) {
         ret->term = adapter_term(group->adapter);
         ret->commit = group->commit;
@@ -184,7 +184,7 @@ static void measure_lag(struct cluster *c, struct cluster_node *all, size_t n)
         struct adapter_config config;
 
         if (group->member == NULL || !member_leads(group)) continue;
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER) {
             adapter_config_now(group->adapter, &config);
             for (uint32_t k = 0; k < config.n; k++)

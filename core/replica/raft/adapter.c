@@ -301,6 +301,12 @@ int adapter_persisted(struct raft_adapter *adapter, uint64_t index, uint64_t now
     return rc != 0 ? rc : adapter_finish(adapter, ret, error);
 }
 
+void adapter_postpone(struct raft_adapter *adapter, uint64_t now_ms)
+{
+    if (adapter_leader(adapter) != 0 && now_ms > adapter->raft.election_timer_start)
+        adapter->raft.election_timer_start = now_ms;
+}
+
 int adapter_tick(struct raft_adapter *adapter, uint64_t now_ms, struct adapter_update *ret,
                  struct error *error)
 {

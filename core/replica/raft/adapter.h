@@ -176,6 +176,10 @@ int adapter_persisted(struct raft_adapter *adapter, uint64_t index, uint64_t now
 /* adapter_tick - time has passed. */
 int adapter_tick(struct raft_adapter *adapter, uint64_t now_ms, struct adapter_update *ret,
                  struct error *error);
+/* adapter_postpone - right before a tick with the same time: a follower waits for its leader, and a
+ * leader for its majority, for another election timeout.  Safety never rests on these timers
+ * running out. */
+void adapter_postpone(struct raft_adapter *adapter, uint64_t now_ms);
 /* adapter_receive - a message came; not ADAPTER_INSTALL.  LOOM_E_INVALID: no member says such a
  * thing, close the link.  Late and repeated messages are welcome. */
 int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *message,

@@ -433,7 +433,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     if (rc == 0 && restored) rc = force_new_cluster(h->r->cluster, error);
     if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);
     for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++) {
-        pthread_mutex_lock(&h->r->groups[i].lock);
+        stall_lock(&h->r->groups[i].lock);
         rc = start_member(h, i, error);
         pthread_mutex_unlock(&h->r->groups[i].lock);
     }

@@ -153,7 +153,7 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
     memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
     uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
 
-    for (uint32_t i = 0; i < n; i++) pthread_mutex_lock(&r->groups[i].lock);
+    for (uint32_t i = 0; i < n; i++) stall_lock(&r->groups[i].lock);
     if (rc == 0) rc = note_position(t, ret_loading);
     if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
     for (uint32_t i = n; i > 0; i--) pthread_mutex_unlock(&r->groups[i - 1].lock);
@@ -295,7 +295,7 @@ void capture_tell(struct capture *t)
         struct error error;
         int rc;
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         METRIC_ADD(group->n_entries, 0 - t->n_entries[i]);
         __atomic_fetch_sub(&r->entries_since_snapshot, t->n_entries[i], __ATOMIC_RELAXED);
         if (r->cluster == NULL) rc = tell_standalone(group, g, &error);
@@ -312,7 +312,7 @@ uint64_t capture_log_needed(struct replica *r)
     for (uint32_t i = 0; r->cluster != NULL && i < n_all(r); i++) {
         struct group *group = &r->groups[i];
 
-        pthread_mutex_lock(&group->lock);
+        stall_lock(&group->lock);
         if (group->member != NULL && group->member->cache.first <= group->member->cache.last) {
             const struct cache *cache = &group->member->cache;
 

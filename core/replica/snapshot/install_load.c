@@ -91,7 +91,7 @@ static void arriving_accept(struct installs *all, struct arriving *a, uint64_t n
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     enum install_why why = 0;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     /* A repair may leave the index as it is: a checkpoint of the old data must not count as the
      * new. */
     if (a->offer.term == INSTALL_TERM_REPAIR)
@@ -124,7 +124,7 @@ static int load_section(void *arg, struct slice piece, struct error *error)
     struct group *group = arg;
     int rc;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     rc = group_load_section(group, piece, error);
     pthread_mutex_unlock(&group->lock);
     return rc;
@@ -147,7 +147,7 @@ static void load_finish(struct installs *all, struct arriving *a, uint64_t now_m
 
     arriving_close(all, a);
     (void)disk->ops->unlink(disk, a->path);
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     member_set_data(group->member, DATA_UNSAVED);
     arriving_set(a, ARRIVING_LOADED, now_ms);
     pthread_mutex_unlock(&group->lock);

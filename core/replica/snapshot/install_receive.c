@@ -134,7 +134,7 @@ static enum install_why why_unwanted(struct installs *all, const struct peer *pe
     enum install_why why = 0;
     int64_t left;
 
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     if (group->adapter == NULL || group->member == NULL || member_installing(group->member)) {
         why = INSTALL_LATER;
     } else if (offer->term == INSTALL_TERM_REPAIR) {

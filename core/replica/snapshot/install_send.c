@@ -415,7 +415,7 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
     pthread_mutex_lock(&all->lock);
     wanted_ms = s->wanted_ms;
     pthread_mutex_unlock(&all->lock);
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     wanted = now_ms < wanted_ms + WANTED_MS && check_may_send_snapshot(group, s->peer);
     pthread_mutex_unlock(&group->lock);
     if (s->state == SENDING_DONE) {

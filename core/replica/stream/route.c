@@ -143,7 +143,7 @@ static void route_batch(struct submit_queue *queue, struct group *group, struct 
     struct request_list lists[VERDICTS];
 
     for (int i = 0; i < VERDICTS; i++) lists[i] = (struct request_list){NULL, &lists[i].first};
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     const struct place to = place_of(group);
     const bool elsewhere = is_elsewhere(group, &to),
                any = m->parking.first != NULL || m->parking.moving;
@@ -192,7 +192,7 @@ void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_
     if (METRIC_READ(m->parking.n) == 0 ||
         (now_ms < m->parking.retry_ms && now_ms < METRIC_READ(m->parking.until_ms)))
         return;
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     const struct place to = place_of(group);
 
     expired = parking_take_expired(&m->parking, now_ms);
@@ -214,7 +214,7 @@ void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_
     if (requests == NULL) return;
     while (requests != NULL)
         route_batch(queue, group, take_batch(&requests), queue->now_ms, &earlier);
-    pthread_mutex_lock(&group->lock);
+    stall_lock(&group->lock);
     m->parking.moving = false;
     pthread_mutex_unlock(&group->lock);
 }

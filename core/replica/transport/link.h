@@ -61,6 +61,7 @@ enum link_kind {
     LINK_READ = 12,
     LINK_TIME = 13,
     LINK_BROADCAST = 14,
+    LINK_STALLED = 15, /* cluster_stalled(); no payload */
     LINK_KINDS
 };
 

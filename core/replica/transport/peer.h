@@ -40,6 +40,7 @@ struct peer {
     uint32_t n_groups, replicas; /* as its folder and its configuration say */
     uint64_t members_epoch;      /* of its registry */
     uint64_t members_sent_ms;
+    uint64_t excused_until_ms; /* it has said that a script keeps it from its groups */
     uint64_t connected_ms, linked_ms, down_ms;
     uint64_t epoch; /* of connections */
     struct link_out *out;

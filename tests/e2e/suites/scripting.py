@@ -1,6 +1,7 @@
 """Scripts: atomic across threads, and the same after a restart and on every replica."""
 import hashlib
 import itertools
+import select
 import threading
 
 import redis
@@ -200,13 +201,56 @@ def test_a_script_stays_in_its_group(scene):
     cluster.stop_all()
 
 
+def test_a_long_script_is_killed_or_not_and_others_are_told(scene):
+    for threads in 1, 2:
+        node = scene.node(server__threads=threads)
+        runner, other = node.wire(), node.wire()
+        assert other.ask("CONFIG", "SET", "lua-time-limit", 1) == "OK" and runner.ask("PING") == "PONG"
+        assert other.ask("SCRIPT", "KILL").startswith("NOTBUSY")
+
+        def caught(script, kill, runner=runner, other=other):
+            """(what KILL says, what the script says), if that came while the script ran."""
+            runner.send(command("EVAL", script, 0))
+            busy = False
+            while not busy and not select.select([runner.socket], [], [], 0.002)[0]:
+                busy = other.ask("PING").startswith("BUSY")
+            said = other.ask(kill, "KILL"), runner.reply()
+            return said if busy and not said[0].startswith("NOTBUSY") else None
+
+        assert until(lambda: caught("while true do pcall(redis.call, 'ping') end", "SCRIPT"), "a kill") == (
+            "OK", "ERR Script killed by user with SCRIPT KILL...")
+        if threads == 1:
+            kill, said = until(lambda: caught("redis.call('set', 'k', 1) while true do end", "SCRIPT"), "a refusal")
+            assert kill.startswith("UNKILLABLE") and "was ended after" in said
+        assert other.ask("PING") == runner.ask("PING") == "PONG"
+
+
+def test_a_pipeline_of_scripts_cannot_outrun_the_memory_limit(scene):
+    durable = Durable(scene, server__threads=1, cluster__groups=1)
+    wire = durable.start().wire()
+    grow = [command("EVAL", "return redis.call('setrange', KEYS[1], 4e7, 'x')", 1, i) for i in range(50)]
+    wire.send(command("MULTI") + b"".join(grow) + command("EXEC"))
+    said = [wire.reply() for _ in range(52)][-1]
+    assert said[:2] == [40_000_001] * 2 and all(each.startswith("TRYAGAIN") for each in said[2:]), said
+    assert "64 MiB of new data" in until(lambda: (said := wire.ask("EVAL", "redis.call('setbit', 'k', 4e9, 1)", 0))
+                                         and not said.startswith("TRYAGAIN") and said, "the account to be settled")
+    assert durable.restart().wire().ask("DBSIZE") == 2
+
+
 @long
-def test_a_cluster_outlives_a_script_that_does_not_end(scene):
-    """It stops every member for longer than an election timeout."""
+def test_a_cluster_keeps_its_leader_through_scripts_that_do_not_end(scene):
+    """Each stops every member for longer than an election timeout."""
     cluster = Cluster(scene, server__threads=1, cluster__wait="15s").start_all().calm()
-    for i, node in enumerate(cluster.nodes):
-        said = takes_scripts(node).ask("EVAL", "redis.call('incr', 'n') while true do end", 0)
-        assert "was ended after" in said or said.startswith("UNCERTAIN"), said
-        for other in cluster.nodes:
-            until(lambda other=other, i=i: other.wire().ask("GET", "n") == b"%d" % (i + 1), "it to be done, once")
+    wires = [takes_scripts(node) for node in cluster.nodes]
+    for i in range(100):
+        wires[0].ask("SADD", "set", *range(i * 2000, i * 2000 + 2000))
+    before = [node.log() for node in cluster.nodes]
+    loops = ["", "redis.call('sunionstore', 'to', 'set')", "redis.call('incr', 'm')"]
+    for i, wire in enumerate(wires):
+        wire.send(command("EVAL", f"redis.call('incr', 'n') while true do {loops[i]} end", 0) * 2)
+        said = [wire.reply() for _ in range(2)]
+        assert all("was ended after" in each for each in said), said
+        assert [other.ask("GET", "n") for other in wires] == [b"%d" % (2 * i + 2)] * 3
+    news = [node.log()[len(old):] for node, old in zip(cluster.nodes, before)]
+    assert not any(word in each for each in news for word in ("term", "leader", "quarantine")), news
     cluster.stop_all()

@@ -1,0 +1,76 @@
+/* conn_stalled.c - see conn_stalled.h. */
+#include "core/server/conn_stalled.h"
+
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+
+#include "core/server/conn_requests.h"
+
+#define INPUT_BYTES 16384u
+#define OUTPUT_BYTES 2048u /* and one reply more: what an empty socket takes at once */
+
+static bool stalled_is_idle(const struct conn *conn)
+{
+    const struct session *s = &conn->session;
+
+    return conn != conn->loop->addressed && conn->closing == CONN_OPEN && !conn->http &&
+           !conn->queued && conn->pending == NULL && conn->output == NULL &&
+           conn->blocked == NULL && !conn_has_requests(conn) && s->authenticated &&
+           METRIC_READ(conn->tracker) == NULL && s->transaction == NULL && s->subscriber == NULL &&
+           !s->reply_off && !s->reply_skip_next;
+}
+
+/* stalled_answer - how many bytes of the input have their replies. */
+static size_t stalled_answer(struct conn *conn, struct slice input, struct reply *reply,
+                             bool (*answer)(struct call *call))
+{
+    static const struct resp_limits limits = {.max_args = INPUT_BYTES,
+                                              .max_inline_bytes = INPUT_BYTES,
+                                              .max_bulk_bytes = INPUT_BYTES,
+                                              .max_command_bytes = INPUT_BYTES,
+                                              .big_bulk_bytes = 2 * INPUT_BYTES};
+    struct resp_batch batch = {0};
+    struct resp_pending *pending = NULL;
+    struct resp_command command;
+    struct slice rest = input;
+    size_t bytes = 0;
+
+    while (reply_waiting(reply) < OUTPUT_BYTES &&
+           resp_parse(&batch, &pending, &limits, &rest, &command) == RESP_COMMAND) {
+        struct call call = {.command = command_resolve(command.argc, command.argv),
+                            .executor = &conn->loop->executor,
+                            .store = conn->loop->server->store,
+                            .session = &conn->session,
+                            .reply = reply,
+                            .argc = command.argc,
+                            .argv = command.argv};
+
+        if (call.command == NULL || !answer(&call)) break;
+        bytes = input.bytes - rest.bytes;
+    }
+    resp_forget(&pending);
+    resp_batch_free(&batch);
+    return reply->failed == REPLY_WELL ? bytes : 0;
+}
+
+void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
+{
+    char input[INPUT_BYTES];
+    struct reply reply = {0};
+
+    for (struct conn *conn = loop->conns; conn != NULL; conn = conn->next) {
+        const int now = MSG_DONTWAIT | MSG_NOSIGNAL;
+        ssize_t n = stalled_is_idle(conn) ? recv(conn->fd, input, sizeof input, now | MSG_PEEK) : 0;
+        int n_unsent = 0;
+
+        if (n <= 0 || ioctl(conn->fd, SIOCOUTQNSD, &n_unsent) != 0 || n_unsent > 0) continue;
+        reply_begin(&reply, conn->session.proto, 0);
+        size_t bytes = stalled_answer(conn, slice_of(input, (size_t)n), &reply, answer);
+
+        if (bytes > 0 && (recv(conn->fd, input, bytes, now) != (ssize_t)bytes ||
+                          send(conn->fd, reply.at, reply.bytes, now) != (ssize_t)reply.bytes))
+            shutdown(conn->fd, SHUT_RDWR); /* the loop closes it when it sees that */
+    }
+    reply_free(&reply);
+}
