@@ -401,7 +401,7 @@ void door_call_bound(struct door_call *door)
     const struct store *store = door->call->store;
     uint64_t max_bytes = store_max_memory(store);
 
-    if (max_bytes == 0 || door->call->applying) return;
+    if (max_bytes == 0 || (door->call->keys[0].partition->logged && !is_dry(door))) return;
     door->build_max_bytes = door->scratch_left_bytes = max_bytes;
     if (store_evicts(store) || is_dry(door)) return;
     uint64_t used_bytes = store_used_bytes(store);

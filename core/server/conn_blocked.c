@@ -411,6 +411,21 @@ static void reply_ending(const struct blocked *b, struct loop *loop)
     else reply_raw(&loop->reply, b->notice->timeout_reply.at, b->notice->timeout_reply.bytes);
 }
 
+/* yields_elsewhere - called on one key, it might take what another has for an earlier client. */
+static bool yields_elsewhere(struct blocked *b)
+{
+    bool yields = false;
+
+    for (uint32_t i = 0; b->n_waiters > 1 && !yields && i < b->n_waiters; i++) {
+        const struct waiter *w = &b->waiters[i];
+
+        partition_lock(w->partition, b->conn->loop->now_ms);
+        yields = waiter_is_behind(w) && turn_client_yield(b->conn, w->partition, w->watch);
+        partition_unlock(w->partition);
+    }
+    return yields;
+}
+
 bool blocked_step(struct conn *conn)
 {
     struct blocked *b = conn->blocked;
@@ -424,7 +439,7 @@ bool blocked_step(struct conn *conn)
         struct reply *reply = &loop->reply;
         size_t before = reply->bytes;
 
-        if (!b->due) return false;
+        if (!b->due || yields_elsewhere(b)) return false;
         b->due = false;
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;

@@ -68,6 +68,22 @@ bool waiter_is_due(const struct waiter *waiter)
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
+static struct waiter *line_first(const struct waiter *waiter)
+{
+    struct waiter *first = waiter->line != 0 ? waiter->watch->lines : NULL;
+
+    while (first != NULL && (first->line != waiter->line || first->type != waiter->type))
+        first = first->next_line;
+    return first;
+}
+
+bool waiter_is_behind(const struct waiter *waiter)
+{
+    const struct waiter *first = line_first(waiter);
+
+    return first != NULL && first->called && first->owner != waiter->owner;
+}
+
 static void line_link(struct waiter *first, struct waiter **place, struct waiter *next_line)
 {
     *place = first;
@@ -88,10 +104,8 @@ static void line_put_before(struct waiter *waiter, struct waiter *other)
 void line_join(struct waiter *waiter)
 {
     struct watch *watch = waiter->watch;
-    struct waiter *first = waiter->line != 0 ? watch->lines : NULL;
+    struct waiter *first = line_first(waiter);
 
-    while (first != NULL && (first->line != waiter->line || first->type != waiter->type))
-        first = first->next_line;
     if (first != NULL) {
         line_put_before(waiter, first);
     } else {

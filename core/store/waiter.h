@@ -51,6 +51,8 @@ struct waiter {
 int waiter_add(struct waiter *waiter, const struct store_key *key);
 /* waiter_is_due - may the key, as it is now, be of interest to it?  One that has expired may. */
 bool waiter_is_due(const struct waiter *waiter);
+/* waiter_is_behind - is another client the first of its line, and called? */
+bool waiter_is_behind(const struct waiter *waiter);
 /* waiter_rest - its command has run, and found nothing. */
 void waiter_rest(struct waiter *waiter);
 /* waiter_remove - the next of its line is called if the key holds something for it. */

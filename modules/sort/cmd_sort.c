@@ -79,7 +79,8 @@ static bool sort_has_room(struct sort *s, const struct object_buffer *buffer)
 {
     struct call *call = s->source.call;
     struct partition *p = store_partition(call->store, call_first(call));
-    uint64_t max_bytes = call->applying || s->store == 0 ? 0 : store_max_memory(call->store);
+    bool is_applied = p->logged && p->dry_run == NULL; /* then no limit of this node counts */
+    uint64_t max_bytes = is_applied || s->store == 0 ? 0 : store_max_memory(call->store);
 
     if (buffer->failed) return source_fail(&s->source, NULL);
     if (max_bytes != 0 && buffer->bytes > max_bytes) {

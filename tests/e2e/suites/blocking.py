@@ -50,6 +50,13 @@ def nobody_overtakes(node, pusher):
     assert pusher.ask("EVAL", "return redis.call('lpop', KEYS[1])", 1, "q") is None and wire.reply() == [b"q", b"x"]
 
 
+def nor_by_way_of_another_key(node, pusher):
+    for _ in range(5):
+        earlier, later = blocked(node, "BLPOP", "a", 0), blocked(node, "BLPOP", "a", "b", 0)
+        ask_all(pusher, [("MULTI",), ("RPUSH", "b", 2), ("RPUSH", "a", 1), ("EXEC",)])
+        assert [later.reply(), earlier.reply()] == [[b"b", b"2"], [b"a", b"1"]]
+
+
 def keys_are_counted(node, pusher):
     pusher.ask("XGROUP", "CREATE", "counted", "g", "$", "MKSTREAM")
     wires = [blocked(node, *words) for words in (("BLPOP", "a", "b", 0), ("BZPOPMIN", "a", 0),
@@ -125,6 +132,7 @@ def waits(scene, start):
     node = start(server__threads=2, **PATIENT)
     with node.wire() as pusher:
         nobody_overtakes(node, pusher)
+        nor_by_way_of_another_key(node, pusher)
         everything(node, pusher)
     wire = blocked(node, "BLPOP", "never", 0)
     node.stop()  # a client that waits for ever does not hold that up

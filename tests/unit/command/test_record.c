@@ -250,6 +250,8 @@ Test(record, sentences)
                   "abc",
              "an impossible count"),
         CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key without its print"),
+        CASE(HEAD "\x18\x07", "a ticket without a command"),
+        CASE(HEAD "\x18\x07\x02\0\x01k", "a ticket without a command"),
         CASE(HEAD "\x05\0", "a part without its group"),
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
