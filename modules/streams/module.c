@@ -7,8 +7,13 @@ const struct loom_type streams_type = {
 };
 
 static const struct loom_command *const tables[] = {
-    stream_entry_commands,   stream_read_commands, stream_group_commands,
-    stream_pending_commands, stream_info_commands, NULL,
+    stream_entry_commands,
+    stream_read_commands,
+    stream_group_commands,
+    stream_pending_commands,
+    stream_info_commands,
+    stream_delete_commands,
+    NULL,
 };
 
 const struct loom_command_ops streams_commands = {

@@ -31,7 +31,8 @@ struct stream {
 
 extern const struct loom_type streams_type;
 extern const struct loom_command stream_entry_commands[], stream_read_commands[],
-    stream_group_commands[], stream_pending_commands[], stream_info_commands[];
+    stream_group_commands[], stream_pending_commands[], stream_delete_commands[],
+    stream_info_commands[];
 
 /* For "%.*s" in an error: a name, cut to a length that a line can bear. */
 #define QUOTED(span) (int)((span).bytes < 128 ? (span).bytes : 128), (span).at

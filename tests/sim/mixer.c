@@ -66,6 +66,7 @@ static const char *const streams[] = {
     "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP DELCONSUMER @x g% c%",
     "XGROUP SETID @x g% 0", "XREADGROUP GROUP g% c% COUNT 2 BLOCK 1 STREAMS @x >",
     "XREADGROUP GROUP g% c% STREAMS @x 0", "XACK @x g% ~-0", "XPENDING @x g%", "XCLAIM @x g% c% # ~-0 FORCE",
+    "XDELEX @x DELREF IDS 1 ~-0", "XACKDEL @x g% ACKED IDS 1 ~-0",
     "XAUTOCLAIM @x g% c% # 0", "XINFO STREAM @x FULL", "COPY @x @x REPLACE", NULL};
 #define COUNT "return(redis.call([[incr]],KEYS[1]))"
 #define COUNT_SHA "c1d017adb6c15e97a450fde286335bc82d8bd988"

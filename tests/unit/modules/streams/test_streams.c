@@ -170,3 +170,21 @@ Test(streams, damage_is_refused_or_harmless)
     cr_assert_gt(type_damage_dump(&f, everything), 500);
     type_damage_elements(&f, &streams_type, 1500, everything);
 }
+
+/* As Redis 8.8 answers. */
+Test(streams, deleting_with_regard_to_groups)
+{
+    for (int i = 1; i <= 5; i++) type_say(&f, "XADD d %d-1 f v", i);
+    TYPE_STEPS(&f, {"XDELEX d ACKED IDS 2 5-1 9-1", "*2 :1 :-1"}, {"XGROUP CREATE d g 0", "+OK"},
+               {"XGROUP CREATE d h 0", "+OK"});
+    type_say(&f, "XREADGROUP GROUP g c COUNT 3 STREAMS d >");
+    type_say(&f, "XREADGROUP GROUP h c COUNT 2 STREAMS d >");
+    TYPE_STEPS(&f, {"XDELEX d ACKED IDS 3 1-1 3-1 9-1", "*3 :2 :2 :2"}, {"XDELEX absent IDS 1 x", "*1 :-1"},
+               {"XDELEX d IDS 2 1-1 x", "-ERR Invalid stream ID specified as stream command argument"},
+               {"XDELEX d IDS 0 1", "-ERR Number of IDs must be a positive integer"},
+               {"XDELEX d IDS 2 1", "-ERR The `numids` parameter must match the number of arguments"},
+               {"XDELEX d ACKED DELREF IDS 1 9", "-ERR syntax error"}, {"XACKDEL d absent IDS 1 1-1", "*1 :-1"},
+               {"XACKDEL d g ACKED IDS 3 1-1 3-1 4-1", "*3 :2 :2 :-1"}, {"XACKDEL d h ACKED IDS 1 1-1", "*1 :1"},
+               {"XLEN d", ":3"}, {"XDELEX d IDS 1 2-1 DELREF", "*1 :1"}, {"XACK d g 2-1", ":0"},
+               {"XACK d h 2-1", ":0"});
+}
