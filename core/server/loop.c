@@ -13,8 +13,10 @@
 #include "core/server/conn_requests.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
+#include "core/store/object.h"
 
-#define IDLE_SWEEP 512 /* connections looked at per tick */
+#define RECLAIM_STEP 256 /* allocations, each a cache miss or two: about 0.2 ms */
+#define IDLE_SWEEP 512   /* connections looked at per tick */
 
 struct loop_request {
     struct loop_request *next;
@@ -101,6 +103,12 @@ static void sweep_idle(struct loop *loop)
 }
 
 /* on_housekeeping - expiry and debts of this loop's share of the partitions. */
+/* A large value that has gone is freed in steps, with the thread's clients in between. */
+static void on_reclaim(uv_timer_t *timer)
+{
+    if (objects_reclaim(RECLAIM_STEP)) uv_timer_start(timer, on_reclaim, 1, 0);
+}
+
 static void on_housekeeping(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
@@ -138,6 +146,7 @@ static void on_tick(uv_timer_t *timer)
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
+    on_reclaim(&loop->reclaim);
     requests_retry(loop);
     if (loop->index == 0) MODULES_TELL(tick, server, uv_timer_get_repeat(timer));
 }
@@ -216,6 +225,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, run_loop_posts);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->tick);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
+    if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->reclaim);
     if (rc == 0) rc = uv_check_init(&loop->uv, &loop->turn_end);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "I/O thread %u: no event loop: %s", loop->index,
@@ -279,6 +289,7 @@ static void stop_here(struct loop *loop, void *arg)
     requests_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);
     uv_close((uv_handle_t *)&loop->catch_up, NULL);
+    uv_close((uv_handle_t *)&loop->reclaim, NULL);
     uv_close((uv_handle_t *)&loop->wake, NULL);
     uv_close((uv_handle_t *)&loop->turn_end, NULL);
 }

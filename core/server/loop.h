@@ -50,6 +50,7 @@ struct loop {
     uv_loop_t uv;
     uv_async_t wake;
     uv_timer_t tick, catch_up; /* the second one while housekeeping is behind */
+    uv_timer_t reclaim;        /* while large values are being freed */
     struct pace pace;
     struct executor executor;
     struct resp_batch batch;

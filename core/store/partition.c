@@ -6,7 +6,7 @@
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
-#define RECLAIM_BUDGET 2048 /* allocations that one tick frees: about 0.2 ms */
+#define RECLAIM_BUDGET 16 /* allocations that one tick frees; a server's threads do the rest */
 
 #define TOUCH_TRACKED 0x80u /* in touch_kind, so that an untracked hit has no more to ask */
 

@@ -38,15 +38,30 @@ struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value)
     return span_of(at, bytes_from_i64(at, value));
 }
 
+/* Up to 15 digits and a power of ten are both exact, so their quotient is rounded as strtod() does.
+ * false: it is written otherwise. */
+static bool plain_decimal(struct loom_span text, double *ret)
+{
+    size_t first = text.bytes > 0 && text.at[0] == '-', i = first;
+    int64_t digits = 0, divisor = 1;
+
+    if (text.bytes > 15) return false;
+    for (; i < text.bytes && (unsigned)(text.at[i] - '0') < 10; i++)
+        digits = digits * 10 + (text.at[i] - '0');
+    if (i == first || (i < text.bytes && text.at[i++] != '.')) return false;
+    for (; i < text.bytes; i++, divisor *= 10) {
+        if ((unsigned)(text.at[i] - '0') >= 10) return false;
+        digits = digits * 10 + (text.at[i] - '0');
+    }
+    *ret = (first ? -(double)digits : (double)digits) / (double)divisor;
+    return true;
+}
+
 bool span_to_double(struct loom_span text, double *ret)
 {
     char copy[SPAN_LONG_DOUBLE_BYTES], *end;
-    int64_t whole;
 
-    if (text.bytes <= 15 && span_to_int(text, &whole)) { /* most scores, and exact */
-        *ret = (double)whole;
-        return true;
-    }
+    if (plain_decimal(text, ret)) return true;
     if (text.bytes == 0 || text.bytes >= sizeof copy) return false;
     if (strchr(" \t\n\v\f\r", text.at[0]) != NULL) return false; /* strtod() would skip them */
     memcpy(copy, text.at, text.bytes);

@@ -138,20 +138,26 @@ void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, 
     resize(b, b->count - n, b->body_bytes - size);
 }
 
+void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32_t bytes,
+                        uint32_t trailing)
+{
+    struct block_lengths old = block_lengths(b, index);
+    uint32_t begin = offset + old.name, behind = b->body_bytes - begin - old.value + trailing;
+    unsigned width = b->format.value_width;
+
+    if (behind) memmove(b->body + begin + bytes, b->body + begin + old.value, behind);
+    store(b->slots + (index + 1) * b->stride - width, bytes, width);
+    resize(b, b->count, b->body_bytes - old.value + bytes);
+}
+
 void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_span value,
                      uint32_t trailing)
 {
     struct block_lengths old = block_lengths(b, index);
-    uint32_t begin = offset + old.name;
-    unsigned width = b->format.value_width;
 
-    if (value.bytes != old.value) {
-        memmove(b->body + begin + value.bytes, b->body + begin + old.value,
-                b->body_bytes - begin - old.value + trailing);
-        store(b->slots + (index + 1) * b->stride - width, value.bytes, width);
-        resize(b, b->count, b->body_bytes - old.value + (uint32_t)value.bytes);
-    }
-    if (value.bytes) memcpy(b->body + begin, value.at, value.bytes);
+    if (value.bytes != old.value)
+        block_resize_value(b, index, offset, (uint32_t)value.bytes, trailing);
+    if (value.bytes) memcpy(b->body + offset + old.name, value.at, value.bytes);
 }
 
 /* ---- reading -------------------------------------------------------------------------------- */

@@ -34,7 +34,7 @@ struct element {
     struct loom_span value; /* not compared */
 };
 
-/* A large element's name and value, outside of its leaf.  Never changed. */
+/* A large element's name and value, outside of its leaf.  Never changed while it is shared. */
 struct far {
     atomic_uint references;
     uint32_t name_bytes, value_bytes;
@@ -221,10 +221,12 @@ uint32_t block_plan(const struct block_needs *needs, struct block_format *ret);
 void block_create(struct block *b, char *head, const struct block_format *format);
 /* block_extend - by elements of another block, which its format admits. */
 void block_extend(struct block *b, const struct block *source, uint32_t from, uint32_t to);
-/* These three move the `trailing` bytes behind the block along with its end. */
+/* These four move the `trailing` bytes behind the block along with its end. */
 void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct item *item,
                   uint32_t trailing);
 void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing);
+void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32_t bytes,
+                        uint32_t trailing);
 void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_span value,
                      uint32_t trailing);
 

@@ -7,6 +7,7 @@
 #include <xxhash.h>
 
 #define NO_KEY UINT32_MAX
+#define MANY_ELEMENTS 8192 /* a longer range that is removed is freed later */
 
 uint64_t collection_hash(struct loom_span name) { return XXH3_64bits(name.at, name.bytes) >> 32; }
 
@@ -422,6 +423,28 @@ int cursor_set_value(struct cursor *cursor, struct loom_span value)
     return tree_set_value(&c->owner, cursor, value) == 0 ? 0 : loom_reply_nomem(c->call);
 }
 
+int cursor_extend_value(struct cursor *cursor, size_t more, char **ret)
+{
+    *ret = NULL;
+    if (!cursor->valid || cursor->tree == NULL) return 0;
+    int rc = edit_tree(cursor);
+
+    if (rc == 0) *ret = tree_extend_value(&cursor->collection->owner, cursor, more);
+    return rc;
+}
+
+/* Into an object under no key, which the core releases in steps. */
+static int remove_many(struct cursor *cursor, uint64_t n)
+{
+    struct collection *c = cursor->collection;
+    struct loom_object waste;
+    int rc = loom_create(c->call, c->type, &waste);
+
+    if (rc != 0) return rc;
+    rc = tree_remove_many(&c->owner, cursor, n, &(struct owner){waste.at, waste.heap});
+    return rc == 0 ? 0 : loom_reply_nomem(c->call);
+}
+
 int cursor_remove(struct cursor *cursor, uint64_t n)
 {
     struct collection *c = cursor->collection;
@@ -430,6 +453,8 @@ int cursor_remove(struct cursor *cursor, uint64_t n)
     if (cursor->tree == NULL) return remove_packed(cursor, n);
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
+    if (n > MANY_ELEMENTS && cursor->tree->count - cursor->rank > MANY_ELEMENTS)
+        return remove_many(cursor, n);
     return tree_remove(&c->owner, cursor, n) == 0 ? 0 : loom_reply_nomem(c->call);
 }
 

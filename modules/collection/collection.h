@@ -98,6 +98,9 @@ int cursor_insert(struct cursor *cursor, const struct element *element);
 bool cursor_value_fits(const struct cursor *cursor, struct loom_span value);
 /* cursor_set_value - of its element. */
 int cursor_set_value(struct cursor *cursor, struct loom_span value);
+/* cursor_extend_value - by so many bytes that are not set, if there is room for them where it lies:
+ * *ret is then the whole value, to be written at once; else NULL, and cursor_set_value() is due. */
+int cursor_extend_value(struct cursor *cursor, size_t more, char **ret);
 /* cursor_remove - n elements from the cursor on; it is then at what followed them.  All or
  * none: it needs memory in a shared tree. */
 int cursor_remove(struct cursor *cursor, uint64_t n);

@@ -1,6 +1,8 @@
 /* node.c - see node.h. */
 #include "modules/collection/node.h"
 
+#define FAR_ROUNDED_BYTES 8192u
+
 static void *take(const struct owner *owner, size_t bytes)
 {
     void *at = owner->heap->alloc(owner->heap, bytes);
@@ -37,15 +39,23 @@ static bool let_go(atomic_uint *references)
 
 /* ---- far elements --------------------------------------------------------------------------- */
 
+/* A small one has all of the allocator's size, into which its value may grow. */
+size_t far_bytes_for(size_t bytes)
+{
+    bytes += sizeof(struct far);
+    if (bytes > FAR_ROUNDED_BYTES) return bytes;
+    return sizeof(struct node) + leaf_room_for((uint32_t)(bytes - sizeof(struct node)));
+}
+
 static size_t far_bytes(const struct far *far)
 {
-    return sizeof *far + far->name_bytes + far->value_bytes;
+    return far_bytes_for((size_t)far->name_bytes + far->value_bytes);
 }
 
 struct far *far_new(const struct owner *owner, const struct element *element)
 {
     struct loom_span name = element->name, value = element->value;
-    struct far *far = take(owner, sizeof *far + name.bytes + value.bytes);
+    struct far *far = take(owner, far_bytes_for(name.bytes + value.bytes));
 
     if (far == NULL) return NULL;
     atomic_init(&far->references, 1);
@@ -179,6 +189,45 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf)
     for (uint32_t i = 0; i < found; i++) far_release(owner, fars[i]);
     node_free(owner, leaf);
     return 1 + found;
+}
+
+/* Its first tree is a chain of inner nodes, each the first branch of the next. */
+static struct inner *room_in_chain(const struct owner *to)
+{
+    struct inner *newest = (struct inner *)to->forest->trees[0].root, *inner;
+
+    if (newest != NULL && newest->node.count < INNER_BRANCHES) return newest;
+    if ((inner = inner_new(to, UINT8_MAX, INNER_BRANCHES)) == NULL) return NULL;
+    if (newest != NULL) inner->branches[inner->node.count++].child = &newest->node;
+    to->forest->trees[0].root = &inner->node;
+    return inner;
+}
+
+static void move_charge(const struct owner *from, const struct owner *to, size_t bytes)
+{
+    disown(from, bytes);
+    to->forest->bytes += bytes;
+}
+
+bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner)
+{
+    struct inner *chain = room_in_chain(to);
+    struct far *fars[BLOCK_ELEMENTS];
+    struct block b;
+
+    if (chain == NULL) return false;
+    for (uint32_t i = 0; i < inner->node.count; i++) __builtin_prefetch(inner->branches[i].child);
+    for (uint32_t i = 0; i < inner->node.count; i++) {
+        const struct node *leaf = inner->branches[i].child;
+
+        block_open(&b, leaf_head(leaf));
+        for (uint32_t k = fars_of(&b, 0, 0, b.count, fars); k-- > 0;)
+            move_charge(from, to, far_bytes(fars[k]));
+        move_charge(from, to, leaf->bytes);
+    }
+    move_charge(from, to, inner->node.bytes);
+    chain->branches[chain->node.count++].child = &inner->node;
+    return true;
 }
 
 /* ---- forests -------------------------------------------------------------------------------- */

@@ -75,6 +75,12 @@ struct node *node_unshare(const struct owner *owner, struct node *node);
 /* leaf_release - give up a leaf, shared or not, with its elements.  Returns how many frees. */
 uint32_t leaf_release(const struct owner *owner, struct node *leaf);
 
+/* inner_hand_over - a private parent of leaves, which is in no tree any more, goes to another forest
+ * with all that it is charged: one that is only to be released.  false: no memory; it stays. */
+bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner);
+
+/* far_bytes_for - what is allocated for so many bytes of name and value. */
+size_t far_bytes_for(size_t bytes);
 struct far *far_new(const struct owner *owner, const struct element *element);
 void far_release(const struct owner *owner, struct far *far);
 /* far_release_range - those among n elements of a block. */

@@ -45,9 +45,14 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct 
 
 int tree_insert(const struct owner *owner, struct cursor *cursor, const struct element *element);
 int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_span value);
+/* tree_extend_value - as cursor_extend_value(), which cannot fail. */
+char *tree_extend_value(const struct owner *owner, struct cursor *cursor, size_t more);
 /* These two want a cursor at an element, and n > 0.  tree_own_range - make private what the removal
  * of so many elements writes to. */
 int tree_own_range(const struct owner *owner, struct cursor *cursor, uint64_t n);
 int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n);
+/* tree_remove_many - the same; most of their leaves are not freed, but handed over (node.h). */
+int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t n,
+                     const struct owner *waste);
 
 #endif

@@ -10,13 +10,14 @@
 #define LARGE_TREE 1024u /* from so many elements on, a new leaf at an end has its final size */
 
 /* Leaves that are searched and changed at random are small; those of lists are touched at the ends
- * alone, and the larger they are, the less their heads and branches weigh. */
+ * alone, and the larger they are, the less their heads and branches weigh.  Not 2 KiB: jemalloc has
+ * only two of those in a slab, and spends 128 bytes on each slab. */
 static bool leaf_may_hold(const struct block_format *format, uint32_t count, uint32_t bytes)
 {
     bool sorted = format->order_width > 0 || format->name_width == 1;
 
     if (count > BLOCK_ELEMENTS || bytes > LEAF_MOST_BYTES) return false;
-    return bytes + sizeof(struct node) <= (sorted ? 1024u : 2048u) || count <= (sorted ? 16u : 64u);
+    return bytes + sizeof(struct node) <= (sorted ? 1024u : 1792u) || count <= (sorted ? 16u : 64u);
 }
 
 /* ---- the path ------------------------------------------------------------------------------- */
@@ -384,13 +385,12 @@ static void tidy_leaf(const struct owner *owner, struct cursor *cursor)
     (void)move_leaf(owner, cursor, block_bytes(&cursor->block), NULL);
 }
 
-/* The cursor's leaf with all its elements; it need not be private.  Ends the cursor's path. */
-static void remove_leaf(const struct owner *owner, struct cursor *cursor)
+/* The node at the end of the cursor's path has gone, with so many elements.  Ends that path. */
+static void unlink_node(const struct owner *owner, struct cursor *cursor, uint32_t n_elements)
 {
     unsigned level = cursor->depth;
 
-    count_more(cursor, -(int32_t)cursor->block.count);
-    leaf_release(owner, cursor->leaf);
+    count_more(cursor, -(int32_t)n_elements);
     while (level > 0 && cursor->path[level - 1]->node.count == 1)
         node_free(owner, &cursor->path[--level]->node);
     if (level == 0) {
@@ -450,19 +450,18 @@ int tree_own_range(const struct owner *owner, struct cursor *cursor, uint64_t n)
     return rc;
 }
 
-int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n)
+BLOCK_INLINE void remove_owned(const struct owner *owner, struct cursor *cursor, uint64_t n)
 {
     struct block *block = &cursor->block;
 
-    if ((n == 1 ? own_leaf(owner, cursor) : tree_own_range(owner, cursor, n)) != 0)
-        return LOOM_E_NOMEM;
     while (n > 0 && cursor->valid) {
         uint32_t here = block->count - cursor->index;
 
         if (here > n) here = (uint32_t)n;
         n -= here;
         if (here == block->count) {
-            remove_leaf(owner, cursor);
+            leaf_release(owner, cursor->leaf); /* which need not be private */
+            unlink_node(owner, cursor, here);
         } else {
             if (block->format.name_width == 2)
                 far_release_range(owner, block, cursor->index, cursor->offset, here);
@@ -473,6 +472,37 @@ int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n)
             else if (cursor_load(cursor) || cursor->rank == cursor->tree->count) continue;
         }
         tree_seek(cursor->tree, cursor->rank, cursor);
+    }
+}
+
+int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n)
+{
+    if ((n == 1 ? own_leaf(owner, cursor) : tree_own_range(owner, cursor, n)) != 0)
+        return LOOM_E_NOMEM;
+    remove_owned(owner, cursor, n);
+    return 0;
+}
+
+/* Leaves are freed up to where a parent begins, and behind the last one that goes as a whole. */
+int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t n,
+                     const struct owner *waste)
+{
+    if (tree_own_range(owner, cursor, n) != 0) return LOOM_E_NOMEM;
+    while (n > 0 && cursor->valid) {
+        struct inner *parent = cursor->depth > 0 ? cursor->path[cursor->depth - 1] : NULL;
+        uint32_t turn = parent != NULL ? cursor->turns[cursor->depth - 1] : 0;
+        uint64_t rest = parent ? parent->end - parent->branches[turn].rank - cursor->index : n;
+        uint64_t here = rest < n ? rest : n;
+
+        n -= here;
+        if (parent != NULL && here == rest && turn == 0 && cursor->index == 0 &&
+            inner_hand_over(owner, waste, parent)) {
+            cursor->depth--;
+            unlink_node(owner, cursor, (uint32_t)here);
+            tree_seek(cursor->tree, cursor->rank, cursor);
+        } else {
+            remove_owned(owner, cursor, here);
+        }
     }
     return 0;
 }
@@ -510,4 +540,29 @@ int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom
     block_set_value(block, cursor->index, cursor->offset, value, 0);
     cursor_load(cursor);
     return 0;
+}
+
+char *tree_extend_value(const struct owner *owner, struct cursor *cursor, size_t more)
+{
+    struct block *block = &cursor->block;
+
+    if (own_leaf(owner, cursor) != 0) return NULL;
+    struct block_lengths old = block_lengths(block, cursor->index);
+    if (old.name & BLOCK_FAR) {
+        struct far *far = block_far(block, cursor->offset);
+        size_t bytes = (size_t)far->name_bytes + far->value_bytes;
+
+        if (atomic_load_explicit(&far->references, memory_order_acquire) != 1 ||
+            far_bytes_for(bytes + more) != far_bytes_for(bytes))
+            return NULL;
+        far->value_bytes += (uint32_t)more;
+    } else {
+        if (old.name + old.value + more > NEAR_BYTES ||
+            (old.value + more) >> 8 * block->format.value_width ||
+            block_bytes(block) + more > leaf_room(cursor->leaf))
+            return NULL;
+        block_resize_value(block, cursor->index, cursor->offset, old.value + (uint32_t)more, 0);
+    }
+    cursor_load(cursor);
+    return (char *)cursor->element.value.at;
 }

@@ -169,13 +169,19 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
     size_t bytes = chunk_write_entry(NULL, chunk.id, id, words, own_names);
     if (chunk.added >= CHUNK_ENTRIES || chunk.entries.bytes + bytes > CHUNK_ENTRIES_BYTES)
         return begin_chunk(s, id, words);
-    char *to = buffer_of(s, chunk.whole.bytes + bytes);
-    if (!to) return LOOM_E_NOMEM;
-    memcpy(to, chunk.whole.at, chunk.whole.bytes);
+    char *in_place = NULL;
+    /* A damaged chunk may be too short for its counts. */
+    int rc = chunk.whole.at == at.element.value.at ? cursor_extend_value(&at, bytes, &in_place) : 0;
+    char *to = rc || in_place ? in_place : buffer_of(s, chunk.whole.bytes + bytes);
+    if (!to) return rc ? rc : LOOM_E_NOMEM;
+    if (!in_place) {
+        chunk_read(&at.element, &chunk); /* its leaf may have been copied */
+        memcpy(to, chunk.whole.at, chunk.whole.bytes);
+    }
     chunk_write_entry(to + chunk.whole.bytes, chunk.id, id, words, own_names);
     to[CHUNK_LIVE_AT]++;
     to[CHUNK_ADDED_AT]++;
-    return cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
+    return in_place ? 0 : cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
 }
 
 /* The header is written first: if there is no memory for the rest, the old one still fits. */

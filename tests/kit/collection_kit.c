@@ -90,7 +90,7 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
         for (uint32_t i = 0; i < b.count; offset += block_size(&b, i++)) {
             if (!(block_lengths(&b, i).name & BLOCK_FAR)) continue;
             const struct far *far = block_far(&b, offset);
-            *bytes += (int64_t)sizeof *far + far->name_bytes + far->value_bytes;
+            *bytes += (int64_t)far_bytes_for((size_t)far->name_bytes + far->value_bytes);
         }
         LOOM_ASSERT(offset == b.body_bytes);
         *ret_order = block_order(&b, 0);
@@ -275,6 +275,8 @@ void fake_call_init(struct fake_call *f)
 void fake_call_return(struct fake_call *f)
 {
     for (size_t i = 0; i < sizeof f->created / sizeof *f->created; i++) {
+        if (f->created[i] != NULL) /* it may have been given what another has disowned */
+            f->created[i]->charged_bytes = (int64_t)f->created[i]->forest.bytes;
         fake_object_free(f->created[i], 7);
         f->created[i] = NULL;
     }

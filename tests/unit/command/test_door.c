@@ -228,8 +228,8 @@ Test(door, an_object_is_charged_and_freed_in_steps, .init = open_plain, .fini = 
     cr_assert_geq(store_used_bytes(f.store), before + 4000 * LETTER_BYTES);
     FIXTURE_STEPS(&f, {"DEL k", INT("1")});
     cr_assert_eq(store_used_bytes(f.store), before);
-    for (; mem_used(MEM_BLOB) > 0 && n_steps < 100; n_steps++) store_tick(f.store, 0, f.now_ms, 100);
-    cr_assert_eq(n_steps, 2);
+    for (; mem_used(MEM_BLOB) > 0 && n_steps < 1000; n_steps++) store_tick(f.store, 0, f.now_ms, 100);
+    cr_assert(n_steps > 100 && n_steps < 1000, "%d steps", n_steps);
 }
 
 Test(door, a_growing_object_pushes_others_out, .fini = close_clean)

@@ -1,6 +1,7 @@
 /* test_cost.c - what a collection weighs, and how much one step of its release does. */
 #include <criterion/criterion.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "modules/collection/argument.h"
 #include "tests/kit/collection_kit.h"
@@ -74,10 +75,38 @@ Test(cost, list_that_grows_at_both_ends)
     struct fake_object *copy = fake_object_share(fake.object);
     cr_assert_eq(fake.object->forest.trees[0].root->height, 3);
     collection_seek(&c, 0, 5, &at);
+    fake.object->n_frees = 0;
     cursor_remove(&at, 4 * N - 10);
+    cr_assert_leq(fake.object->n_frees, 300, "the rest is freed later");
     expect_bytes(10, 10, 600);
     fake_object_audit(copy);
     cr_assert_leq(fake_object_free(copy, 64), 64 + TREE_DEPTH);
+}
+
+Test(cost, long_ranges_leave_the_right_elements)
+{
+    static char large[2000];
+    struct cursor at;
+
+    for (uint64_t i = 0; i < N; i++)
+        collection_append(&c, 0, &(struct element){.order = i, .value = {large, i % 1000 ? 30 : sizeof large}});
+    cr_assert_eq(collection_commit(&c), 0);
+    static const struct {
+        uint64_t rank, n, next_order;
+    } cuts[] = {{100001, 50000, 150001}, {0, 70007, 70007}, {150000, UINT64_MAX, 0}, {0, UINT64_MAX, 0}};
+
+    for (size_t i = 0; i < sizeof cuts / sizeof *cuts; i++) {
+        uint64_t before = collection_count(&c, 0);
+
+        fake.object->n_frees = 0;
+        collection_seek(&c, 0, cuts[i].rank, &at);
+        cr_assert_eq(cursor_remove(&at, cuts[i].n), 0);
+        cr_assert_leq(fake.object->n_frees, 300);
+        cr_assert_eq(at.valid ? at.element.order : 0, cuts[i].next_order);
+        cr_assert_eq(collection_count(&c, 0), at.valid ? before - cuts[i].n : cuts[i].rank);
+        fake_object_audit(fake.object);
+        fake_call_return(&fake);
+    }
 }
 
 Test(cost, reading_changes_nothing)
@@ -98,3 +127,22 @@ Test(cost, reading_changes_nothing)
 }
 
 Test(cost, the_hash_is_for_ever) { cr_assert_eq(collection_hash(span_of("abc", 3)), 0x78af5f94); }
+
+Test(cost, plain_decimals_are_read_as_by_strtod)
+{
+    unsigned seed = 1, n_wrong = 0;
+
+    for (int i = 0; i < 100000; i++) {
+        char text[20];
+        int n = 1 + rand_r(&seed) % 17;
+        double ours, theirs;
+
+        for (int k = 0; k < n; k++) text[k] = (char)('0' + rand_r(&seed) % 10);
+        if (n > 2) text[1 + rand_r(&seed) % (n - 1)] = '.';
+        if (n > 3 && i % 2) text[0] = '-';
+        text[n] = '\0';
+        theirs = strtod(text, NULL);
+        n_wrong += !span_to_double(span_of(text, (size_t)n), &ours) || memcmp(&ours, &theirs, sizeof ours) != 0;
+    }
+    cr_assert_eq(n_wrong, 0);
+}
