@@ -61,16 +61,22 @@ def test_clustered(scene):
     clustered(scene, 500, 20)
 
 
+# For each of nine generators: 2.7 million commands in all.
+
+
 @long
+@lasting(1800)
 def test_volatile_at_length(scene):
-    volatile(scene, 50_000, random.randrange(10**6))
+    volatile(scene, 80_000, random.randrange(10**6))
 
 
 @long
+@lasting(1800)
 def test_durable_at_length(scene):
-    durable(scene, 30_000, random.randrange(10**6))
+    durable(scene, 80_000, random.randrange(10**6))
 
 
 @long
+@lasting(1800)
 def test_clustered_at_length(scene):
-    clustered(scene, 20_000, random.randrange(10**6))
+    clustered(scene, 60_000, random.randrange(10**6))

@@ -1,0 +1,180 @@
+/* fuzz_types.c - any bytes are a value of some type under the key "k", or are refused; then all commands of that type
+ * bear it, and a checkpoint of it loads again.  The first byte says how they come:
+ *
+ *   0       by RESTORE, under a right checksum: from a client, and then in a leader's entry, with the same outcome
+ *   n > 0   as n records of a snapshot, out of a file or from a peer */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/command/door.h"
+#include "core/command/execute.h"
+#include "core/command/rdb.h"
+#include "core/plugin/registry.h"
+#include "core/replica/state/apply.h"
+#include "core/replica/state/node.h"
+#include "core/store/checkpoint.h"
+#include "core/store/logged.h"
+
+#define INPUT_MAX (8u << 10)
+#define NOW_MS 1700000000000ull
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* clang-format off */
+static const char *const lines[] = {
+    "OBJECT ENCODING k", "DUMP k", "COPY k copy",
+    "HGETALL k", "HSCAN k 0", "HRANDFIELD k 3 WITHVALUES", "HTTL k FIELDS 1 a", "HSET k a 1 z 2",
+    "HPEXPIRE k 5 FIELDS 2 a b", "HDEL k a b c",
+    "LRANGE k 0 -1", "LINSERT k AFTER a b", "LPOS k b RANK -1", "LSET k 1 c", "LREM k 0 a", "RPOP k 3", "LTRIM k 1 -2",
+    "SMEMBERS k", "SSCAN k 0", "SADD k 1 a", "SUNIONSTORE other k copy", "SREM k 2 b", "SPOP k 3",
+    "ZRANGE k 0 -1 WITHSCORES", "ZSCAN k 0", "ZRANK k a", "ZINCRBY k 1.5 a", "ZADD k 1 z", "GEOPOS k a",
+    "ZUNIONSTORE other 2 k copy", "ZREM k b", "ZPOPMIN k 3",
+    "XRANGE k - +", "XREVRANGE k + -", "XINFO STREAM k FULL", "XINFO GROUPS k", "XPENDING k g", "XADD k * f v",
+    "XREADGROUP GROUP g c STREAMS k >", "XREADGROUP GROUP g c STREAMS k 0", "XAUTOCLAIM k g d 0 0", "XACK k g 1-1",
+    "XACKDEL k g ACKED IDS 1 2-1", "XDELEX k DELREF IDS 1 3-1",
+    "XDEL k 2-1", "XTRIM k MAXLEN 1", "XGROUP DELCONSUMER k g c", "XGROUP DESTROY k g",
+    "PFCOUNT k", "PFADD k a", "PFMERGE other k", "DUMP k", "DEL k"};
+/* clang-format on */
+
+static struct store_plugins plugins;
+
+/* The plugins lie beside the programs of the tests. */
+static void prepare(void)
+{
+    static const struct command *const tables[] = {command_rows_keys, command_rows_dump, command_rows_object};
+    struct registry *registry;
+    struct error error;
+    char path[4096 + 16];
+    ssize_t n = readlink("/proc/self/exe", path, 4096);
+
+    LOOM_ASSERT(n > 0);
+    path[n] = '\0';
+    *strrchr(path, '/') = '\0';
+    strcpy(strrchr(path, '/'), "/plugins");
+    if (registry_create(path, &registry, &error) != 0 ||
+        registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy, &error) != 0) {
+        fprintf(stderr, "fuzz_types: %s\n", error.text);
+        exit(1);
+    }
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
+    for (size_t i = 0; modules_commands[i] != NULL; i++) LOOM_ASSERT(door_register(modules_commands[i]) == 0);
+}
+
+static struct store *open_store(void)
+{
+    const struct store_settings settings = {
+        .n_partitions = 1, .max_memory = 8 << 20, .inline_max = 4096, .hash_seed = 1};
+    struct store *store = store_open(&settings, &plugins, &(struct error){0});
+
+    LOOM_ASSERT(store != NULL);
+    return store;
+}
+
+struct client {
+    struct executor executor;
+    struct session session;
+    struct reply reply;
+};
+
+static void ask(struct client *c, uint32_t argc, const struct slice *argv)
+{
+    reply_begin(&c->reply, 2, 1 << 20);
+    execute_batch(&c->executor, &c->session, &c->reply, &(struct execute_item){argc, argv, NULL}, 1, NOW_MS);
+}
+
+static void say(struct client *c, const char *line)
+{
+    struct slice argv[12];
+    uint32_t argc = 0;
+
+    for (size_t bytes; *line != '\0'; line += bytes + (line[bytes] == ' '))
+        argv[argc++] = slice_of(line, bytes = strcspn(line, " "));
+    ask(c, argc, argv);
+}
+
+static void apply_too(const struct slice argv[4], uint64_t n_items)
+{
+    struct store *store = open_store();
+    struct record_buffer entry = {0};
+    struct error error;
+    uint64_t stamp_ms, n = 0;
+
+    store_set_logged(store);
+    struct applier *applier = applier_open(store, &error);
+
+    record_begin(&entry, NOW_MS);
+    record_command(&entry, 0, 4, argv);
+    LOOM_ASSERT(applier != NULL && applier_run(applier, slice_of(entry.at, entry.bytes), &stamp_ms, &n, &error) == 0);
+    LOOM_ASSERT(store_db_items(store, 0, NULL) == n_items);
+    record_free(&entry);
+    applier_close(applier);
+    store_close(store);
+}
+
+static void restore(struct client *c, struct slice body)
+{
+    char *payload = malloc(body.bytes + RDB_TAIL_BYTES);
+
+    LOOM_ASSERT(payload != NULL);
+    memcpy(payload, body.at, body.bytes);
+    const struct slice argv[] = {
+        {"RESTORE", 7}, {"k", 1}, {"0", 1}, {payload, rdb_seal(payload, body.bytes, RDB_VERSION_MAX)}};
+
+    ask(c, 4, argv);
+    if (memcmp(c->reply.at, "-OOM", 4) != 0) apply_too(argv, store_db_items(c->executor.store, 0, NULL));
+    free(payload);
+}
+
+static void cut_all(struct store *store, struct checkpoint_records *ret)
+{
+    int rc = checkpoint_begin(store);
+
+    LOOM_ASSERT(rc == 0);
+    do rc = checkpoint_step(store, 0, ret, 1000, 1000000, 1);
+    while (rc == 1);
+    LOOM_ASSERT(rc == 0);
+    checkpoint_end(store);
+}
+
+static void reload(struct store *store)
+{
+    struct checkpoint_records records = {0};
+    struct store *other = open_store();
+
+    cut_all(store, &records);
+    LOOM_ASSERT(
+        checkpoint_load(other, slice_of(records.at, records.bytes), records.n, NULL, NULL, &(struct error){0}) == 0);
+    checkpoint_records_free(&records);
+    store_close(other);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct client c = {0};
+    struct error error = {0};
+    int rc = 0;
+
+    if (size < 2 || size > INPUT_MAX) return 0;
+    if (plugins.storage == NULL) prepare();
+    struct store *store = open_store();
+    const struct slice input = slice_of(data + 1, size - 1);
+
+    LOOM_ASSERT(executor_open(&c.executor, store, &error) == 0);
+    session_init(&c.session, 1);
+    c.session.authenticated = true;
+    if (data[0] == 0) restore(&c, input);
+    else rc = checkpoint_load(store, input, data[0], NULL, NULL, &error);
+    LOOM_ASSERT(rc == 0 || (rc == LOOM_E_CORRUPT && error.text[0] != '\0'));
+    if (rc == 0 && store_db_items(store, 0, NULL) > 0) {
+        if (data[0] == 0) reload(store);
+        for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) say(&c, lines[i]);
+    }
+    reply_free(&c.reply);
+    session_close(&c.session);
+    executor_close(&c.executor);
+    store_close(store);
+    return 0;
+}
