@@ -75,8 +75,8 @@ struct node *node_unshare(const struct owner *owner, struct node *node);
 /* leaf_release - give up a leaf, shared or not, with its elements.  Returns how many frees. */
 uint32_t leaf_release(const struct owner *owner, struct node *leaf);
 
-/* inner_hand_over - a private parent of leaves, which is in no tree any more, goes to another forest
- * with all that it is charged: one that is only to be released.  false: no memory; it stays. */
+/* inner_hand_over - a private parent of leaves, about to leave its tree, goes with its charge to
+ * a forest that is only to be released.  false: no memory; it stays. */
 bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner);
 
 /* far_bytes_for - what is allocated for so many bytes of name and value. */
