@@ -5,8 +5,11 @@ Every server gets the very same commands, from a file, by play.c.  --scale 0.02 
 memory  growth of the resident size per element, beyond the bytes of keys, fields, members and values;
         a score or an integer counts as 8 bytes, a stream's ID as 16, its field's name not at all
 cpu     the server's own CPU clock per command, 50 connections, rounds interleaved and rotated
-stall   the slowest GET of another client, on a server with one thread, during COPY or DEL of a very
-        large hash and the second after it; beside it the same while nothing happens
+sizes   the representation: memory and cpu, at pipeline 16 on one thread, of values of 10, 1,000 and 10
+        million elements.  The peers pack small ones, and keep hash tables, skip lists and lists of chunks
+stall   the slowest GET of another client, on a server with one thread, during a command on a very large
+        value and the second after it; beside it the same while nothing happens
+checkpoint  the same during a snapshot of a very large hash that is being changed, and how far memory rises
 queue   messages per second through three durable nodes with one group; producers and consumers
         wait for each reply, and are spread over all nodes
 """
@@ -197,10 +200,72 @@ def cpu(bench):
             f"{o.rounds} rounds:\n\n" + table(["case", *names, "x best peer", "rounds", "target", "met"], rows))
 
 
+# ---- sizes ----
+
+def score_of(k):
+    return k * 2654435761 % 10**8
+
+
+SIZED = {  # type: (bytes of payload, the command that adds, the words of element k, {operation: commands})
+    "hash": (28, "HSET", lambda k: (b"field:%08d" % k, b"value:%08d" % k),
+             {"HGET": ["HGET {key} field:{k:08}"], "HSET, HDEL": ["HSET {key} other:{k:08} value:{k:08}",
+                                                                  "HDEL {key} other:{k:08}"]}),
+    "set": (15, "SADD", lambda k: (b"member:%08d" % k,),
+            {"SISMEMBER": ["SISMEMBER {key} member:{k:08}"],
+             "SADD, SREM": ["SADD {key} other:{k:08}", "SREM {key} other:{k:08}"]}),
+    "zset": (23, "ZADD", lambda k: (b"%d" % score_of(k), b"member:%08d" % k),
+             {"ZSCORE": ["ZSCORE {key} member:{k:08}"], "ZRANK": ["ZRANK {key} member:{k:08}"],
+              "ZINCRBY": ["ZINCRBY {key} 1234567 member:{k:08}"]}),
+    "list": (14, "RPUSH", lambda k: (b"entry:%08d" % k,),
+             {"LPUSH, RPOP": ["LPUSH {key} entry:{k:08}", "RPOP {key}"], "LINDEX": ["LINDEX {key} {k}"]})}
+
+
+def filling(adds, words_of, n_keys, size):
+    """The same elements for each key, up to 100 to a command."""
+    for first in range(0, size, 100):
+        words = [word for k in range(first, min(first + 100, size)) for word in words_of(k)]
+        tail = b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in words])
+        for key in range(n_keys):
+            yield b"*%d\r\n$%d\r\n%s\r\n$10\r\nkey:%06d\r\n%s" % (len(words) + 2, len(adds), adds.encode(), key, tail)
+
+
+def sizes(bench):
+    names, rows, dice = names_of(bench), [], random.Random(1)
+
+    def add_row(kind, size, what, figures):
+        best = min((figures[name] for name in names[1:]), default=None)
+        rows.append([kind, size, what] + [f"{figures[name]:.2f}" for name in names]
+                    + [f"{figures['loomcache'] / best:.2f}" if best and best > 0 else ""])
+
+    for (kind, (payload, adds, words_of, operations)), size in itertools.product(
+            SIZED.items(), (10, 1000, scaled(bench, 10000000))):
+        say(f"types, sizes: {kind} of {size}")
+        n_keys = max(1, scaled(bench, 1000000) // size)
+        script = Script(bench, [filling(adds, words_of, n_keys, size)], 20)
+        running, beyond = [Server(bench, name, 1, LIMIT_MB) for name in names], {}
+        for server in running:
+            before = server.rss_bytes()
+            script.play(server)
+            beyond[server.name] = (server.settled_rss_bytes() - before) / (n_keys * size) - payload
+        add_row(kind, size, "bytes", beyond)
+        for operation, texts in operations.items():
+            n_each = (320 if operation == "LINDEX" and size > 1000 else scaled(bench, 32000, 3200)) // len(texts) // 10
+            drawn = [[(f"key:{dice.randrange(n_keys):06}", dice.randrange(size)) for _ in range(n_each)]
+                     for _ in range(10)]
+            script = Script(bench, [[resp(text.format(key=key, k=k)) for key, k in some for text in texts]
+                                    for some in drawn], 16)
+            got = rounds_of(running, bench.options.rounds, lambda server, _, script=script: script.play(server))
+            add_row(kind, size, operation, {name: median([r["cpu"] for r in got[name]]) for name in names})
+        for server in running:
+            server.kill()
+    return ("Bytes beyond the payload for each element, its key included, and CPU microseconds per command:\n\n"
+            + table(["type", "elements", "", *names, "x best peer"], rows))
+
+
 # ---- stall ----
 
-def slowest_ms(server, *words):
-    """Of GETs one after the other, until a second after the command's reply."""
+def slowest_ms(server, work):
+    """Of GETs one after the other, until a second after work() has returned."""
     slowest, end, get = 0, None, resp("GET other")
     with socket.create_connection(("127.0.0.1", server.port), 120) as other, \
             concurrent.futures.ThreadPoolExecutor() as pool:
@@ -210,32 +275,76 @@ def slowest_ms(server, *words):
             other.sendall(get)
             other.recv(100)
             if asked is None:  # the first GET also waited for the connection to be accepted
-                asked = pool.submit(servers.ask, server.port, *words)
+                asked = pool.submit(work)
                 continue
             slowest = max(slowest, time.monotonic() - began)
             if end is None and asked.done():
                 end = time.monotonic() + 1
-    if asked.result() != "1":
-        raise SystemExit(f"bench: {server.name}: {words[0]}: {asked.result()}")
+    asked.result()
     return slowest * 1e3
+
+
+def saying(server, *texts):
+    def work():
+        for text in texts:
+            if (said := servers.ask(server.port, *text.split())) not in ("1", "OK"):
+                raise SystemExit(f"bench: {server.name}: {text}: {said}")
+    return work
+
+
+def large_hash(bench, n):
+    return Script(bench, [numbered("HSET large | f{} v{}", range(0, n, 100), 100)], 10, "hash")
 
 
 def stall(bench):
     n, rows = scaled(bench, 10000000), []
     if available_bytes() < n * 200:
         return f"Stalls are left out: {available_bytes() >> 20} MiB are free.\n\n"
-    script = Script(bench, [numbered("HSET large | f{} v{}", range(0, n, 100), 100)], 10)
+    fields = large_hash(bench, n)
+    entries = Script(bench, [numbered("RPUSH list | entry:{}", range(0, n, 100), 100)], 10)
+    more = Script(bench, [numbered("HSET large g{} v", range(n // 100))], 1, "more")
     for name in names_of(bench):
-        say(f"types, stall: {n} fields in {name}")
+        say(f"types, stall: {n} elements in {name}")
         server = Server(bench, name, 1, LIMIT_MB)
-        script.play(server)
-        idle, copy = slowest_ms(server, "EXISTS", "large"), slowest_ms(server, "COPY", "large", "copy")
-        delete = max(slowest_ms(server, "DEL", key) for key in ("copy", "large"))  # the two may share all
+        fields.play(server)
+        entries.play(server)
+        ms = [slowest_ms(server, work) for work in (
+            saying(server, "EXISTS large"), lambda server=server: more.play(server), saying(server, "COPY large copy"),
+            saying(server, "DEL copy", "DEL large"),  # the two may share all
+            saying(server, f"LTRIM list {n // 2} -1"), saying(server, "PEXPIRE list 1"))]
         server.kill()
-        rows.append([name] + [f"{ms:.2f}" for ms in (idle, copy, delete)]
-                    + verdict(max(copy, delete), STALL_TARGET_MS if name == "loomcache" else None))
-    return (f"The slowest GET in ms, beside a hash of {n} fields:\n\n"
-            + table(["server", "nothing happens", "COPY", "DEL", "target", "met"], rows))
+        rows.append([name] + [f"{one:.2f}" for one in ms]
+                    + verdict(max(ms[1:]), STALL_TARGET_MS if name == "loomcache" else None))
+    return (f"The slowest GET in ms, beside a hash and a list of {n} elements:\n\n"
+            + table(["server", "nothing happens", "HSET of new fields", "COPY", "DEL", "LTRIM of half", "expiry",
+                     "target", "met"], rows))
+
+
+def checkpoint(bench):
+    n = scaled(bench, 10000000)
+    if available_bytes() < n * 200 or not durable.open_disk(bench):
+        return "The checkpoint is left out: it needs memory, and a folder on a real disk.\n\n"
+    say(f"types, checkpoint: {n} fields")
+    server = Server(bench, "loomcache", 1, LIMIT_MB, sync="never", settings=["snapshot.entries=0"])
+    large_hash(bench, n).play(server)
+    changes = Script(bench, [numbered("HSET large f{} w", random.Random(1).choices(range(n), k=n // 10000))], 1)
+    while "rdb_bgsave_in_progress:1" in servers.ask(server.port, "INFO", "persistence"):
+        time.sleep(0.1)
+    before = most = server.settled_rss_bytes()
+    n_changes = 0
+
+    def work():
+        nonlocal most, n_changes
+        servers.ask(server.port, "BGSAVE")
+        while "rdb_bgsave_in_progress:1" in servers.ask(server.port, "INFO", "persistence"):
+            changes.play(server)
+            most, n_changes = max(most, server.rss_bytes()), n_changes + changes.n_commands
+    idle, during = slowest_ms(server, lambda: changes.play(server)), slowest_ms(server, work)
+    server.kill()
+    durable.close_disk(bench)
+    return (f"A snapshot of a hash of {n} fields, with {n_changes} HSETs meanwhile:\n\n"
+            + table(["slowest GET in ms, without a snapshot", "with it", "memory x before", "target", "met"],
+                    [[f"{idle:.2f}", f"{during:.2f}", f"{most / before:.2f}"] + verdict(most / before, 1.5)]))
 
 
 # ---- queue ----
@@ -268,7 +377,7 @@ def queue(bench):
             "a round:\n\n" + table(["commands", "messages/s", "CPU us of all nodes per message"], rows))
 
 
-PARTS = {"memory": memory, "cpu": cpu, "stall": stall, "queue": queue}
+PARTS = {"memory": memory, "cpu": cpu, "sizes": sizes, "stall": stall, "checkpoint": checkpoint, "queue": queue}
 
 
 def data_types(bench):
