@@ -281,8 +281,11 @@ bool conn_begin_reply(struct conn *conn)
 
     conn->loop->addressed = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
-    if (__builtin_expect(METRIC_READ(conn->tracker) == NULL, 1)) return true;
-    MODULES_TELL(tracker_addressed, conn);
+    bool has_tracker = METRIC_READ(conn->tracker) != NULL;
+
+    if (__builtin_expect(!has_tracker && conn->session.subscriber == NULL, 1)) return true;
+    if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_addressed, conn);
+    if (has_tracker) MODULES_TELL(tracker_addressed, conn);
     if (conn->closing != CONN_CLOSED) flush(conn); /* by themselves: the replies may have to wait */
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     return conn->closing != CONN_CLOSED;

@@ -62,6 +62,19 @@ static void run_loop_posts(uv_async_t *wake)
     requests_retry(loop);
 }
 
+static void on_before_sleep(uv_prepare_t *prepare)
+{
+    uv_prepare_stop(prepare);
+    MODULES_TELL(before_sleep, prepare->data);
+}
+
+void loop_before_sleep(struct loop *loop)
+{
+    loop->before_sleep.data = loop;
+    if (loop->before_sleep.type == UV_PREPARE && !uv_is_closing((uv_handle_t *)&loop->before_sleep))
+        uv_prepare_start(&loop->before_sleep, on_before_sleep);
+}
+
 static void adopt(struct loop *loop, void *arg)
 {
     int fd = (int)(intptr_t)arg;
@@ -226,6 +239,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->tick);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->reclaim);
+    if (rc == 0) rc = uv_prepare_init(&loop->uv, &loop->before_sleep);
     if (rc == 0) rc = uv_check_init(&loop->uv, &loop->turn_end);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "I/O thread %u: no event loop: %s", loop->index,
@@ -292,6 +306,7 @@ static void stop_here(struct loop *loop, void *arg)
     uv_close((uv_handle_t *)&loop->reclaim, NULL);
     uv_close((uv_handle_t *)&loop->wake, NULL);
     uv_close((uv_handle_t *)&loop->turn_end, NULL);
+    uv_close((uv_handle_t *)&loop->before_sleep, NULL);
 }
 
 void loop_join(struct loop *loop)

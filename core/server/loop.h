@@ -57,7 +57,8 @@ struct loop {
     struct reply reply;     /* scratch of the turn */
     struct conn *addressed; /* NULL, or for whom that is being written; only compared */
     uv_check_t turn_end;
-    char *read_buffer; /* LOOP_BUFFER_BYTES, of which read_used belong to the reads below */
+    uv_prepare_t before_sleep; /* while a module has asked for it */
+    char *read_buffer;         /* LOOP_BUFFER_BYTES, of which read_used belong to the reads below */
     uint32_t read_used, n_reads;
     struct loop_read reads[LOOP_TURN];
     uint64_t now_ms;            /* unix; one reading per turn */
@@ -97,6 +98,9 @@ static inline void loop_time(struct loop *loop)
     METRIC_SET(loop->now_ms, clock_steady_ms(server_clock(loop->server), uv_now(&loop->uv)));
 }
 
+/* loop_before_sleep - tell the modules (module.h) before this thread next waits for events.  It
+ * costs no system call, unlike a post to itself. */
+void loop_before_sleep(struct loop *loop);
 /* loop_post - run a function on the loop's thread soon.  [any-thread] */
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg);
 /* loop_adopt - hand an accepted socket to this loop.  [any-thread]; on failure fd is closed. */

@@ -53,6 +53,8 @@ struct module {
      * the loop's reply goes before their replies; it is reset, or closed. */
     void (*subscriber_served)(struct conn *conn);
     void (*subscriber_ended)(struct conn *conn);
+    void (*subscriber_addressed)(struct conn *conn); /* as tracker_addressed, and before it */
+    void (*before_sleep)(struct loop *loop);         /* loop_before_sleep() */
     /* Of a connection that has a tracker: something is about to be sent to it, and what is written
      * to the loop's reply goes first; it is reset, or closed. */
     void (*tracker_addressed)(struct conn *conn);

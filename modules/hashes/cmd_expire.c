@@ -211,6 +211,20 @@ static bool fields_allow(struct hash *hash, const struct request *r)
     return true;
 }
 
+/* Fields whose time had come are never stored, but told as if they had been. */
+static int commit_expired(struct hash *hash, int rc)
+{
+    struct loom_call *call = hash->all.call;
+    bool was_absent = !hash->changed && hashes_count(hash) == 0;
+
+    loom_notify(call, 0, LOOM_EVENT_HASH, "hset");
+    loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
+    rc = hashes_commit(hash, rc);
+    loom_notify(call, 0, LOOM_EVENT_HASH, "hexpired");
+    if (was_absent) loom_notify(call, 0, LOOM_EVENT_GENERIC, "del");
+    return rc;
+}
+
 static void run_hsetex(struct loom_call *call)
 {
     struct request r = {0};
@@ -233,7 +247,8 @@ static void run_hsetex(struct loom_call *call)
         if (!is_past(call, &r)) rc = field_set(&hash, &field, &call->argv[i + 1], r.expires_ms);
         else if (field.exists) rc = field_remove(&hash, &field);
     }
-    if (hashes_commit_as(&hash, rc, is_past(call, &r) ? "hexpired" : "hset") != 0) return;
+    if ((is_past(call, &r) ? commit_expired(&hash, rc) : hashes_commit_as(&hash, rc, "hset")) != 0)
+        return;
     if ((r.options & WITH_TIME) && !is_past(call, &r))
         loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
     loom_reply_int(call, 1);

@@ -220,16 +220,19 @@ static void patterns_deliver(struct broker *b, struct publication *p)
     }
 }
 
-uint64_t broker_publish(struct broker *b, enum topic_kind kind, struct slice channel,
-                        struct slice text)
+uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
+                        struct slice channel, struct slice text)
 {
     struct publication p = {.channel = channel, .text = text};
 
     pthread_mutex_lock(&b->lock);
+    b->wakes_later = own != NULL;
     topic_deliver(b, broker_find(b, kind, channel), &p);
     if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0) patterns_deliver(b, &p);
     METRIC_ADD(b->n_delivered, p.n_receivers);
+    b->wakes_later = false;
     pthread_mutex_unlock(&b->lock);
+    if (own != NULL && p.n_receivers > 0) loop_before_sleep(own);
     loom_blob_drop(p.shared);
     return p.n_receivers;
 }

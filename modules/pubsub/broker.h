@@ -48,6 +48,9 @@ struct subscription {
     struct subscriber *subscriber;
 };
 
+/* Who may write to a subscriber's socket: its own thread; any that borrows it; one that has. */
+enum socket_loan { SOCKET_OWNED, SOCKET_LENT, SOCKET_BORROWED };
+
 struct subscriber {
     struct conn *conn;
     struct subscription_list subscriptions[SESSION_SUBSCRIPTIONS];
@@ -55,6 +58,8 @@ struct subscriber {
     struct reply outbox;                /* whole pushes; once it has failed the client is closed */
     LIST_ENTRY(subscriber) ready;       /* in its loop's mailbox, while is_ready */
     LIST_ENTRY(subscriber) of_monitors; /* while session.monitors */
+    struct reply *unsent; /* what a borrower could not write: before all else; NULL: nothing */
+    uint8_t loan;         /* enum socket_loan */
     bool is_ready;
 };
 
@@ -70,6 +75,7 @@ struct broker {
     struct topic_list all[TOPIC_KINDS];
     uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* by their length */
     struct subscriber_list monitors;
+    bool wakes_later; /* during a publication: its thread will call outbox_dispatch() */
     uint64_t seed;
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
     /* METRIC_READ() without the lock */
@@ -94,8 +100,9 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
                         struct slice name);
 
 /* broker_publish - into the outboxes of this node; how many.  kind: TOPIC_CHANNEL or TOPIC_SHARD.
- * Takes the lock itself. */
-uint64_t broker_publish(struct broker *b, enum topic_kind kind, struct slice channel,
-                        struct slice text);
+ * own: the I/O thread that this runs on, if it may send them before it sleeps; else NULL.  Takes
+ * the lock itself. */
+uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
+                        struct slice channel, struct slice text);
 
 #endif

@@ -15,7 +15,7 @@ int publish_heard(void *arg, struct slice payload)
     size_t n = head[1] | (size_t)head[2] << 8, left = payload.bytes - HEAD_BYTES;
 
     if (n > left) return LOOM_E_INVALID;
-    broker_publish(arg, head[0], slice_of(head + HEAD_BYTES, n),
+    broker_publish(arg, NULL, head[0], slice_of(head + HEAD_BYTES, n),
                    slice_of(head + HEAD_BYTES + n, left - n));
     return 0;
 }
@@ -49,7 +49,9 @@ static void publish_message(struct call *call, enum topic_kind kind)
 
         if (n_dropped > 0) __atomic_fetch_add(&b->n_dropped, n_dropped, __ATOMIC_RELAXED);
     }
-    reply_int(call->reply, (int64_t)broker_publish(b, kind, channel, text));
+    struct loop *own = call->detached ? NULL : conn_of(call->session)->loop;
+
+    reply_int(call->reply, (int64_t)broker_publish(b, own, kind, channel, text));
 }
 
 static void run_publish(struct call *call) { publish_message(call, TOPIC_CHANNEL); }

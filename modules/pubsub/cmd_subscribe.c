@@ -19,6 +19,7 @@ void subscriber_end(struct conn *conn)
     struct broker *b = broker_of(conn->loop->server);
     struct subscriber *s = conn->session.subscriber;
 
+    outbox_end_loan(b, s, NULL);
     for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
         while (!LIST_EMPTY(&s->subscriptions[kind])) {
             pthread_mutex_lock(&b->lock); /* for each: there may be a million */

@@ -156,7 +156,7 @@ static void publish_on(struct broker *b, const char *kind, uint8_t db, struct sl
     at[n++] = (char)('0' + db % 10);
     n = (size_t)(stpcpy(at + n, "__:") - at);
     memcpy(at + n, tail.at, tail.bytes);
-    broker_publish(b, TOPIC_CHANNEL, slice_of(at, n + tail.bytes), text);
+    broker_publish(b, NULL, TOPIC_CHANNEL, slice_of(at, n + tail.bytes), text);
     if (at != small) mem_free(MEM_BUFFER, at);
 }
 

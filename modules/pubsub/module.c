@@ -82,7 +82,7 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
 
 static void pubsub_announce(struct server *server, const char *channel, const char *text)
 {
-    broker_publish(broker_of(server), TOPIC_CHANNEL, slice_of(channel, strlen(channel)),
+    broker_publish(broker_of(server), NULL, TOPIC_CHANNEL, slice_of(channel, strlen(channel)),
                    slice_of(text, strlen(text)));
 }
 
@@ -125,6 +125,8 @@ const struct module pubsub_module = {
     .tick = pubsub_tick,
     .subscriber_served = subscriber_flush,
     .subscriber_ended = subscriber_end,
+    .subscriber_addressed = outbox_reclaim,
+    .before_sleep = outbox_dispatch,
     .command_arrived = monitor_arrived,
     .command_nested = monitor_nested,
     .announced = pubsub_announce,

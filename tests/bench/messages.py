@@ -15,7 +15,7 @@ TARGET = 1
 MESSAGE = b"*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$64\r\n" + b"x" * 64 + b"\r\n"
 CASES = [  # subscribers, patterns that match nothing, pipeline, messages in a round
     (1, 0, 1, 5000), (1, 0, 16, 50000), (100, 0, 1, 500), (100, 0, 16, 3200),
-    (10000, 0, 1, 5), (10000, 0, 16, 64), (1, 100000, 16, 160)]
+    (10000, 0, 1, 5), (10000, 0, 16, 64), (1, 100000, 16, 48)]
 
 
 def read(connection, n_bytes):

@@ -8,7 +8,7 @@ import redis
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.network import Network
-from kit.runner import Skip
+from kit.runner import Skip, long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -79,6 +79,18 @@ def test_across_threads(scene):
         assert listeners[1].ask("PING")[2] == b"%d" % i and listeners[1].reply() == [b"pong", b""]
 
 
+def test_what_the_publishers_thread_cannot_write_comes_first(scene):
+    """It borrows the socket of an idle subscriber, which takes only a part."""
+    node = scene.node()
+    listener, publisher = subscribed(node, "c", receive_bytes=4096), node.wire()
+    for size in 10, 3000, 8_000_000, 10, 10, 3000:
+        texts = [b"%d" % i * size for i in range(3)]
+        assert all(publisher.ask("PUBLISH", "c", text) == 1 for text in texts)
+        listener.send(command("PING") * (size > 10))
+        assert [listener.reply()[2] for _ in texts] == texts and (size == 10 or listener.reply()[0] == b"pong")
+        assert publisher.ask("PUBLISH", "c", "lent") == 1 and listener.reply()[2] == b"lent"
+
+
 def test_pushes_stand_between_replies(scene):
     node = Durable(scene, server__threads=2).start()
     both, publisher, n = node.wire(), node.wire(), 300
@@ -112,6 +124,7 @@ def test_a_slow_subscriber_is_closed_and_an_idle_one_is_not(scene):
         assert "too long" in wire.ask("SUBSCRIBE", "x" * 65_536) and "too long" in wire.ask("PUBLISH", "x" * 65_536, "")
 
 
+@long
 def test_ten_thousand_subscribers_and_a_hundred_thousand_patterns(scene):
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     if most < 11_000:

@@ -97,7 +97,7 @@ Test(broker, the_prefixes_find_what_trying_every_pattern_finds)
         struct slice channel = draw_text(&random, "aaabbb*\\", at);
 
         LIST_FOREACH (topic, &b->all[TOPIC_PATTERN], of_kind) n += glob_match(topic->glob, channel);
-        if (broker_publish(b, TOPIC_CHANNEL, channel, text_of("")) != n) cr_assert_fail("round %d", round);
+        if (broker_publish(b, NULL, TOPIC_CHANNEL, channel, text_of("")) != n) cr_assert_fail("round %d", round);
         pushes();
     }
 }
@@ -107,7 +107,7 @@ Test(broker, an_outbox_stops_growing_at_the_limit)
     static char text[3000];
 
     cmd_say(&kit, "SUBSCRIBE a");
-    for (int i = 0; i < 1000; i++) broker_publish(b, TOPIC_CHANNEL, text_of("a"), slice_of(text, sizeof text));
+    for (int i = 0; i < 1000; i++) broker_publish(b, NULL, TOPIC_CHANNEL, text_of("a"), slice_of(text, sizeof text));
     cr_expect_eq(kit.conn.session.subscriber->outbox.failed, REPLY_OVER_LIMIT);
     cr_expect_leq(kit.conn.session.subscriber->outbox.room, b->buffer_max_bytes);
     cr_expect_str_eq(pushes(), "", "half a message was let out");
@@ -125,7 +125,7 @@ Test(broker, a_failed_allocation_leaves_nothing_behind)
         mem_fail_at(0);
     }
     cr_expect_gt(k, 5);
-    cr_expect_eq(broker_publish(b, TOPIC_CHANNEL, text_of("abc"), text_of("")), 1);
+    cr_expect_eq(broker_publish(b, NULL, TOPIC_CHANNEL, text_of("abc"), text_of("")), 1);
 }
 
 Test(broker, a_frame_of_another_node_is_checked)
