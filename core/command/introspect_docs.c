@@ -167,12 +167,11 @@ static void print_missing(FILE *to)
         print_escaped(to, missing[i].names);
         fprintf(to, " | %s |\n", missing[i].why);
     }
-    fputs(
-        "\nOf what only Redis 8.8 has, XDELEX and XACKDEL are here. Not written yet: DELEX "
-        "(use DELIFEQ), DIGEST,\nINCREX, XNACK, XCFGSET, and the options that only Redis gives to "
-        "older commands, such as XADD's IDMP and\nXTRIM's ACKED. Arrays, vector sets, JSON, search, "
-        "time series and Bloom filters are not planned.\n",
-        to);
+    fputs("\nOf what only Redis 8.8 has, XDELEX and XACKDEL are here. Not written yet: "
+          "DELEX (use DELIFEQ), DIGEST,\nINCREX, XNACK, XCFGSET, and the options that only "
+          "Redis gives to older commands, such as XADD's IDMP and\nXTRIM's ACKED. Arrays, vector "
+          "sets, JSON, search, time series and Bloom filters are not planned.\n",
+          to);
 }
 
 void command_document(FILE *to)
