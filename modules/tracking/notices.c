@@ -85,8 +85,8 @@ static void notice_keep(struct tracking *t, struct tracker *receiver, struct not
     struct tracker_mailbox *mailbox = &t->mailboxes[receiver->conn->loop->index];
     struct reply *to = behind ? &receiver->behind : &receiver->ahead;
 
-    if (is_repeated(to, receiver->last_at, notice, at)) return;
-    receiver->last_at = to->bytes;
+    if (is_repeated(to, receiver->last_at[behind], notice, at)) return;
+    receiver->last_at[behind] = to->bytes;
     notice_write(to, notice, at);
     METRIC_ADD(t->n_notices, 1);
     if (!behind && mailbox->ready_ticket == 0) mailbox->ready_ticket = fence_raise(t);

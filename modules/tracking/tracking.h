@@ -65,7 +65,7 @@ struct tracker {
     /* as a receiver: notices.c */
     struct reply ahead;  /* notices that go before any reply */
     struct reply behind; /* and those that must follow the replies under way */
-    size_t last_at;      /* where the newest of `ahead` begins */
+    size_t last_at[2];   /* where the newest begins, in each */
     LIST_ENTRY(tracker) of_mailbox;
     bool is_ready;
     /* its own thread's, without the lock */

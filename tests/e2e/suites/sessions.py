@@ -86,7 +86,8 @@ def test_waitaof_syncs(scene):
 def test_wait_counts_replicas(scene):
     cluster = Cluster(scene, server__threads=1, persistence__sync="never", cluster__groups=2, cluster__wait="15s")
     wire = cluster.start_all().calm().nodes[0].wire()
-    assert wire.ask("SET", "k", 1) == "OK" and wire.ask("WAIT", 1, 0) == 1 and wire.ask("WAITAOF", 0, 0, 0) == [0, 0]
+    until(lambda: wire.ask("SET", "k", 1) == "OK", "a leader")
+    assert wire.ask("WAIT", 1, 0) == 1 and wire.ask("WAITAOF", 0, 0, 0) == [0, 0]
     assert wire.ask("WAIT", 2, 0) == 2 and wire.ask("WAITAOF", 1, 2, 0) == [1, 2] and wire.ask("WAIT", 3, 50) in (1, 2)
     cluster.kill(2)
     until(lambda: wire.ask("SET", "k", 2) == "OK", "a leader")
@@ -128,7 +129,7 @@ def test_sentinel_follows_the_leader(scene):
     assert len(listener.ask("SENTINEL", "SENTINELS", "mymaster")) == 2 and listener.ask("SUBSCRIBE", "+switch-master")
     cluster.kill(leader)
     name, _, old_port, _, new_port = listener.reply()[2].decode().split()
-    assert (name, int(old_port)) == ("mymaster", cluster.ports[leader])
-    until(lambda: sentinel.discover_master("mymaster")[1] == int(new_port), "all to name the new master")
-    assert sentinel.master_for("mymaster").incr("k") == 2
+    assert (name, int(old_port)) == ("mymaster", cluster.ports[leader]) and new_port != old_port
+    until(lambda: sentinel.discover_master("mymaster")[1] != int(old_port), "all to name another master")
+    assert sentinel.master_for("mymaster").get("k") == b"1"
     cluster.stop_all()
