@@ -17,7 +17,7 @@ static bool stalled_is_idle(const struct conn *conn)
     return conn != conn->loop->addressed && conn->closing == CONN_OPEN && !conn->http &&
            !conn->queued && conn->pending == NULL && conn->output == NULL &&
            conn->blocked == NULL && !conn_has_requests(conn) && s->authenticated &&
-           METRIC_READ(conn->tracker) == NULL && s->transaction == NULL && s->subscriber == NULL &&
+           METRIC_READ(conn->tracker) == NULL && session_watched(s) == 0 && s->subscriber == NULL &&
            !s->reply_off && !s->reply_skip_next;
 }
 

@@ -1,6 +1,6 @@
 /* conn_stalled.h - answering clients from within a stall of their thread (base/stall.h).
  *
- * Only a connection that is owed nothing and is in the middle of nothing is looked at, past libuv:
+ * Only a connection that is owed nothing and watches no key is looked at, past libuv:
  * whole commands at the front of its socket are shown to answer(), and taken if it has replied.
  * What it declines stays in the socket, with all that follows, and is served after the stall.
  * Cost: a system call for each connection of the thread.

@@ -1,6 +1,7 @@
 /* busy.c - see busy.h. */
 #include "modules/scripting/busy.h"
 
+#include "core/command/transaction.h"
 #include "core/server/conn_stalled.h"
 
 #define SHOWN_WORDS 8u
@@ -49,12 +50,11 @@ void busy_leave(struct busy *b)
 
 /* ---- for other clients ----------------------------------------------------------------------- */
 
+#define BUSY "BUSY LoomCache is busy running a script. You can only call %s KILL or FUNCTION STATS."
+
 static void busy_reply(struct reply *reply, bool is_function)
 {
-    reply_error(
-        reply,
-        "BUSY LoomCache is busy running a script. You can only call %s KILL or FUNCTION STATS.",
-        is_function ? "FUNCTION" : "SCRIPT");
+    reply_error(reply, BUSY, is_function ? "FUNCTION" : "SCRIPT");
 }
 
 void busy_kill(struct call *call)
@@ -121,18 +121,28 @@ static bool busy_is_overdue(bool *ret_is_function)
     return is;
 }
 
-/* busy_answer - what changes a connection (MULTI, SELECT, WATCH) waits: the commands behind it must
- * not run without it. */
+/* busy_answer - what changes a connection (SELECT, WATCH) waits: the commands behind it must not
+ * run without it.  A transaction that has been refused a command runs none. */
 static bool busy_answer(struct call *call)
 {
     const struct command *row = call->command;
     bool is_function;
 
     if (!busy_is_overdue(&is_function)) return false;
-    if (row->run == busy_kill || strcmp(row->name, "function|stats") == 0) row->run(call);
-    else if ((row->flags & (COMMAND_READ | COMMAND_WRITE)) || strcmp(row->name, "ping") == 0)
+    if (session_in_multi(call->session) && strcmp(row->name, "exec") == 0) {
+        reply_error(call->reply, "EXECABORT Transaction discarded because of: " BUSY,
+                    is_function ? "FUNCTION" : "SCRIPT");
+        transaction_free(call->session); /* it has no watches, which would lock partitions */
+    } else if (row->run == busy_kill || strcmp(row->name, "function|stats") == 0 ||
+               strcmp(row->name, "multi") == 0) {
+        if (session_in_multi(call->session)) return false;
+        row->run(call);
+    } else if ((row->flags & (COMMAND_READ | COMMAND_WRITE)) || strcmp(row->name, "ping") == 0) {
         busy_reply(call->reply, is_function);
-    else return false;
+        transaction_spoil(call->session);
+    } else {
+        return false;
+    }
     return true;
 }
 

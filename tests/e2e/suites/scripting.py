@@ -225,6 +225,24 @@ def test_a_long_script_is_killed_or_not_and_others_are_told(scene):
         assert other.ask("PING") == runner.ask("PING") == "PONG"
 
 
+def test_a_transaction_that_meets_a_long_script_runs_whole_or_not_at_all(scene):
+    node = scene.node(server__threads=1, server__script_busy_after="1ms")
+    runner, other = node.wire(), node.wire()
+
+    def is_refused():
+        other.ask("DEL", "n")
+        assert [other.ask("MULTI"), other.ask("INCR", "n")] == ["OK", "QUEUED"]
+        runner.send(command("EVAL", "while true do end", 0))
+        while not (busy := other.ask("INCR", "n").startswith("BUSY")) and not runner.is_over():
+            pass
+        said = other.ask("EXEC")
+        other.ask("SCRIPT", "KILL")
+        runner.reply()
+        assert not busy or (said.startswith("EXECABORT") and other.ask("GET", "n") is None)
+        return busy
+    until(is_refused, "a command of a transaction to be refused")
+
+
 def test_a_pipeline_of_scripts_cannot_outrun_the_memory_limit(scene):
     durable = Durable(scene, server__threads=1, cluster__groups=1)
     wire = durable.start().wire()
