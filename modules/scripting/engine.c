@@ -14,6 +14,7 @@
 #define RUN_STEPS 1000    /* what a run is thought to take beside its steps */
 #define ALLOCATION_STEPS 8
 #define ALLOCATED_STEP_BYTES 16
+#define IDLE_ENGINES_MAX 8u
 #define IMAGES_BYTES_MAX (32u << 20)
 #define FIRST_PAUSE_PERCENT 2000 /* most scripts end before the first collection */
 #define PAUSE_PERCENT 200
@@ -333,13 +334,27 @@ static bool engine_guard(struct engine *e, struct call *call, uint32_t n_keys)
 
 /* ---- coming and going ------------------------------------------------------------------------ */
 
+/* engine_take_idle - the thread's own, whose heap its processor has cached; another's only when
+ * there are many. */
+static struct engine *engine_take_idle(void)
+{
+    struct engine **at = &idle;
+    uint32_t n = 0;
+
+    pthread_mutex_lock(&idle_lock);
+    while (*at != NULL && !pthread_equal((*at)->thread, pthread_self()) && ++n < IDLE_ENGINES_MAX)
+        at = &(*at)->next;
+    struct engine *e = *at;
+
+    if (e != NULL) *at = e->next;
+    pthread_mutex_unlock(&idle_lock);
+    return e;
+}
+
 static struct engine *engine_acquire(void)
 {
-    pthread_mutex_lock(&idle_lock);
-    struct engine *e = idle;
+    struct engine *e = engine_take_idle();
 
-    if (e != NULL) idle = e->next;
-    pthread_mutex_unlock(&idle_lock);
     if (e != NULL) return e;
     e = mem_alloc(MEM_OTHER, sizeof *e);
     if (e == NULL) return NULL;
@@ -356,6 +371,7 @@ static void engine_release(struct engine *e)
     reply_begin(&e->said, 2, 0);
     reply_begin(&e->text, 2, 0);
     pthread_mutex_lock(&idle_lock);
+    e->thread = pthread_self();
     e->next = idle;
     idle = e;
     pthread_mutex_unlock(&idle_lock);

@@ -8,7 +8,7 @@
  * sees.  C code under it therefore owns nothing: it uses Lua's memory, or the engine's buffers.
  *
  * Thread: any.  Engines belong to the process, since a log is also applied without a server; there
- * are as many as scripts have ever run at once.  Cost: one copy of the image, 50 KiB and up.
+ * is one for each thread that runs scripts.  Cost: one copy of the image, 50 KiB and up.
  */
 #ifndef MODULES_SCRIPTING_ENGINE_H
 #define MODULES_SCRIPTING_ENGINE_H
@@ -75,6 +75,7 @@ struct run {
 
 struct engine {
     struct engine *next; /* of those that are idle */
+    pthread_t thread;    /* that had it last */
     struct heap *heap;
     lua_State *lua;
     jmp_buf exit;

@@ -1,4 +1,4 @@
-"""Hashes, lists, sets, sorted sets and streams, beside Redis and Valkey.
+"""Hashes, lists, sets, sorted sets, streams and scripts, beside Redis and Valkey.
 
 Every server gets the very same commands, from a file, by play.c.  --scale 0.02 is a short run.
 
@@ -14,6 +14,7 @@ queue   messages per second through three durable nodes with one group; producer
         wait for each reply, and are spread over all nodes
 """
 import concurrent.futures
+import hashlib
 import itertools
 import os
 import random
@@ -127,6 +128,25 @@ def memory(bench):
 
 # ---- cpu ----
 
+LUA = {  # as the libraries have them: rate-limiter-flexible, redis-py's lock, a reliable queue
+    "limiter": """redis.call('set', KEYS[1], 0, 'EX', ARGV[2], 'NX')
+local consumed = redis.call('incrby', KEYS[1], ARGV[1])
+local ttl = redis.call('pttl', KEYS[1])
+if ttl == -1 then redis.call('expire', KEYS[1], ARGV[2]) ttl = 1000 * ARGV[2] end
+return {consumed, ttl}""",
+    "release": """local token = redis.call('get', KEYS[1])
+if not token or token ~= ARGV[1] then return 0 end
+redis.call('del', KEYS[1])
+return 1""",
+    "move": """local job = redis.call('rpop', KEYS[1])
+if not job then return nil end
+redis.call('lpush', KEYS[2], job)
+redis.call('hset', KEYS[3], job, ARGV[1])
+return job"""}
+SHA = {name: hashlib.sha1(text.encode()).hexdigest() for name, text in LUA.items()}
+LOAD = [b"*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$%d\r\n%s\r\n" % (len(text), text.encode()) for text in LUA.values()]
+
+
 def cases(n_keys):
     """name: (commands that set the scene once; or anew for each round, by a connection's count of
     commands; a connection's commands, by its number and random numbers)"""
@@ -150,6 +170,16 @@ def cases(n_keys):
                 [f"XGROUP CREATE stream:{i} group 0 MKSTREAM"]
                 + [f"XADD stream:{i} {k + 1}-1 field value" for k in range(n_each // 2)]]
 
+    def locks(n_each):
+        return LOAD + list(numbered("SET lock:{} token:{} EX 3600", range(CONNECTIONS * n_each)))
+
+    def release(i, numbers):
+        own = range(i * len(numbers), (i + 1) * len(numbers))
+        return numbered(f"EVALSHA {SHA['release']} 1 lock:{{}} token:{{}}", own)
+
+    def jobs(n_each):
+        return LOAD + list(numbered("LPUSH waiting job:{}", range(CONNECTIONS * n_each)))
+
     def ten_ranks(_, numbers):
         return (resp(f"ZRANGE zset {k} {k + 9}") for k in numbers)
 
@@ -165,7 +195,10 @@ def cases(n_keys):
             "ZRANGE of 10": (ranked, None, ten_ranks),
             "ZINCRBY": (ranked, None, each("ZINCRBY zset 1000 member:{}")),
             "XADD": ([], None, each("XADD stream * field value:{}")),
-            "XREADGROUP with XACK": (None, streams, read_and_acknowledge)}
+            "XREADGROUP with XACK": (None, streams, read_and_acknowledge),
+            "EVALSHA of a rate limiter": (LOAD, None, each(f"EVALSHA {SHA['limiter']} 1 limit:{{}} 1 3600")),
+            "EVALSHA of a lock's release": (None, locks, release),
+            "EVALSHA of a queue's move": (None, jobs, each(f"EVALSHA {SHA['move']} 3 waiting active begun {{}}"))}
 
 
 def cpu(bench):
