@@ -11,16 +11,16 @@ FOLDER = where.E2E / "node"
 PASSWORD = "a password"
 
 
-def packages():
-    """The folder with the installed clients; `npm ci` when the lock file is newer than they are."""
+def packages(folder=FOLDER):
+    """Node.js, with the packages of a folder installed; `npm ci` when the lock file is newer than they are."""
     node, npm = shutil.which("node"), shutil.which("npm")
     assert node and npm, "node and npm are needed (make test installs them: scripts/setup test)"
-    installed = FOLDER / "node_modules" / ".package-lock.json"
-    lock = FOLDER / "package-lock.json"
-    with open(FOLDER / "package.json", "rb") as turn:
+    installed = folder / "node_modules" / ".package-lock.json"
+    lock = folder / "package-lock.json"
+    with open(folder / "package.json", "rb") as turn:
         fcntl.flock(turn, fcntl.LOCK_EX)  # other suites ask, too, and `npm ci` first deletes what is there
         if not installed.exists() or installed.stat().st_mtime < lock.stat().st_mtime:
-            done = subprocess.run([npm, "ci", "--no-fund", "--no-audit"], cwd=FOLDER, timeout=170,
+            done = subprocess.run([npm, "ci", "--no-fund", "--no-audit"], cwd=folder, timeout=170,
                                   capture_output=True, text=True, check=False)
             assert done.returncode == 0, f"npm ci failed: {done.stderr[-600:]}"
             installed.touch()

@@ -1,0 +1,173 @@
+"""What applications are made of: client libraries with every type; queues, locks, limiters and websockets
+against three nodes whose leader is killed. The long ones need `scripts/setup libraries`, which tests/long/e2e runs."""
+import contextlib
+import itertools
+import os
+import shutil
+import subprocess
+
+import redis
+
+from kit import where
+from kit.cluster import Cluster
+from kit.runner import Skip, lasting, long
+from kit.until import until
+from suites import node_clients
+
+FOLDER = where.E2E / "libraries"
+N_JOBS = 3000
+
+
+def program(name):
+    assert shutil.which(name), f"{name} is needed: scripts/setup libraries"
+    return name
+
+
+def says_done(*words, **how):
+    done = subprocess.run(list(map(str, words)), capture_output=True, text=True, timeout=200, check=False, **how)
+    assert done.returncode == 0 and done.stdout == "done\n", done.stdout + done.stderr
+
+
+# ---- every type ----
+
+def test_redis_py(scene):
+    r = redis.Redis(port=scene.node().port, socket_timeout=30, decode_responses=True)
+    assert [r.set("string", "v"), r.get("string"), r.setbit("bits", 9, 1), r.bitcount("bits")] == [True, "v", 0, 1]
+    assert [r.hset("hash", mapping={"a": 1}), r.hincrbyfloat("hash", "a", 0.5)] == [1, 1.5]
+    assert r.hgetall("hash") == dict(r.hscan_iter("hash")) == {"a": "1.5"}
+    assert [r.rpush("list", *"abc"), tuple(r.blpop("list", 1))] == [3, ("list", "a")]
+    assert [r.sadd("set", *"ab"), r.sadd("other", "b"), set(r.sinter("set", "other"))] == [2, 1, {"b"}]
+    assert r.zadd("zset", {"a": 2.5, "b": 2}) == 2
+    assert [tuple(each) for each in r.zrange("zset", 0, -1, withscores=True)] == [("b", 2), ("a", 2.5)]
+    assert r.geoadd("geo", (13.361389, 38.115556, "p", 15.087269, 37.502669, "c")) == 2
+    assert r.geodist("geo", "p", "c", "km") == 166.2742
+    assert [r.pfadd("hll", *"aba"), r.pfcount("hll")] == [1, 2]
+    assert [r.xadd("stream", {"f": "v"}, "1-1"), r.xgroup_create("stream", "g", 0)] == ["1-1", True]
+    assert r.xreadgroup("g", "anna", {"stream": ">"}) == [["stream", [("1-1", {"f": "v"})]]]
+    assert [r.xpending("stream", "g")["pending"], r.xack("stream", "g", "1-1")] == [1, 1]
+    r.function_load("#!lua name=l\nredis.register_function('n', function(k) return redis.call('llen', k[1]) end)")
+    assert r.fcall("n", 1, "list") == 2
+
+
+@lasting(300)
+def test_ioredis_and_node_redis(scene):
+    node = node_clients.packages()
+    for package in ["ioredis-5", "redis-5"] + ["ioredis", "redis"] * (node_clients.node_major(node) >= 20):
+        says_done(node, node_clients.FOLDER / "types.mjs", package, scene.node().port)
+
+
+@long
+def test_phpredis(scene):
+    says_done(program("php"), FOLDER / "types.php", scene.node().port)
+
+
+@long
+@lasting(300)
+def test_go_redis(scene):
+    debian = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(scene.folder / "go"),
+              "CGO_ENABLED": "0"}
+    says_done(program("go"), "run", FOLDER / "types.go", scene.node().port, env=os.environ | debian)
+
+
+# ---- through the death of a leader ----
+
+def three_nodes(scene):
+    cluster = Cluster(scene, server__threads=1, eviction__policy="none", cluster__election_timeout="1s",
+                      cluster__wait="15s").start_all().calm()
+    for node in cluster.nodes:
+        until(lambda node=node: "not found" in node.wire().ask("FCALL", "none", 0), "the node to take scripts")
+    return cluster
+
+
+def kill_leader(cluster):
+    """Returns which node it was, once the others have a new one."""
+    leader = [cluster.name(i) for i in range(3)].index(cluster.status(0)["leaders"][0])
+    cluster.kill(leader)
+    until(lambda: isinstance(cluster.nodes[leader - 1].wire().ask("INCR", "probe"), int), "another leader")
+    return leader
+
+
+def end(cluster):
+    assert not any("quarantine" in node.log() for node in cluster.nodes)
+    cluster.stop_all()
+
+
+@contextlib.contextmanager
+def running(words, **how):
+    with subprocess.Popen(list(map(str, words)), text=True, **how) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def work_through_a_failover(scene, library):
+    node = node_clients.packages(FOLDER)
+    if node_clients.node_major(node) < 20:
+        raise Skip(f"{library} wants Node.js 20")
+    cluster = three_nodes(scene)
+    with running([node, FOLDER / "work.mjs", library, N_JOBS, *(each.port for each in cluster.nodes)],
+                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        said = list(itertools.takewhile(lambda line: line != "under way\n", process.stdout))
+        assert process.poll() is None, said
+        cluster.start(kill_leader(cluster))
+        said = process.communicate("killed\n", timeout=200)[0]
+        assert process.returncode == 0 and said.endswith(f"done {N_JOBS}\n"), said
+    end(cluster.ready())
+
+
+@long
+@lasting(400)
+def test_bullmq(scene):
+    work_through_a_failover(scene, "bullmq")
+
+
+@long
+@lasting(400)
+def test_socket_io(scene):
+    work_through_a_failover(scene, "socketio")
+
+
+@long
+@lasting(400)
+def test_redlock(scene):
+    work_through_a_failover(scene, "redlock")
+
+
+@long
+@lasting(400)
+def test_rate_limiter(scene):
+    work_through_a_failover(scene, "limiter")
+
+
+@long
+@lasting(400)
+def test_sidekiq(scene):
+    """Sidekiq takes a job by BRPOP, and loses it if that answer is lost: at most one for each of its threads."""
+    cluster, n_threads, jobs = three_nodes(scene), 4, FOLDER / "jobs.rb"
+    at = [os.environ | {"REDIS_URL": f"redis://127.0.0.1:{node.port}/0"} for node in cluster.nodes]
+
+    def enqueue(i, first, last):
+        subprocess.run([program("ruby"), jobs, str(first), str(last)], env=at[i], check=True, timeout=200)
+
+    def n_done(i):
+        said = cluster.nodes[i].wire().ask("SCARD", "done")
+        return said if isinstance(said, int) else 0
+
+    enqueue(0, 0, N_JOBS)
+    with contextlib.ExitStack() as stack:
+        log = stack.enter_context(open(scene.folder / "sidekiq.log", "w", encoding="utf-8"))
+        workers = [stack.enter_context(running([program("sidekiq"), "-r", jobs, "-c", n_threads], env=env, stdout=log,
+                                               stderr=log, cwd=scene.folder)) for env in at]
+        until(lambda: n_done(0) >= N_JOBS // 10, "the first jobs", 120)
+        dead = kill_leader(cluster)
+        enqueue(dead - 1, N_JOBS, N_JOBS + 500)
+        cluster.start(dead)
+        cluster.ready()
+        until(lambda: n_done(dead) >= N_JOBS + 500 - 3 * n_threads, "the other jobs", 200)
+        for worker in workers[:dead] + workers[dead + 1:]:
+            worker.terminate()
+            assert worker.wait(60) == 0
+        enqueue(dead, -99, 0)  # for the one whose own node had died
+        until(lambda: all(cluster.nodes[dead].wire().ask("SMISMEMBER", "done", *range(-99, 0))), "its jobs", 120)
+    end(cluster)
