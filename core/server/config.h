@@ -54,6 +54,7 @@ struct config {
         uint32_t args_max;                /* * */
         uint64_t inline_max_bytes;        /* * */
         uint64_t output_buffer_max_bytes; /* * */
+        uint32_t turn_grace_ms;           /* * */
         uint32_t turn_max_ms;             /* * */
         uint32_t idle_timeout_ms;         /* * 0: never */
         uint32_t tcp_keepalive_ms;        /* * 0: off; for connections accepted from now on */

@@ -20,6 +20,7 @@
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/shutdown.h"
+#include "core/store/waiter.h"
 
 uint64_t server_uptime_ms(const struct server *server)
 {
@@ -89,6 +90,7 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->turn_max_ms, config->server.turn_max_ms);
+    if (server->store != NULL) proxies_set_grace(server->store, config->server.turn_grace_ms);
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
     return 0;
 }
@@ -192,7 +194,9 @@ static int open_store(struct server *server, struct error *error)
     plugins.policy_settings = config_settings(config, PLUGIN_EVICTION, config->eviction.policy,
                                               &plugins.n_policy_settings);
     server->store = store_open(&settings, &plugins, error);
-    return server->store ? 0 : error->code;
+    if (server->store == NULL) return error->code;
+    proxies_set_grace(server->store, config->server.turn_grace_ms);
+    return 0;
 }
 
 static int start_loops(struct server *server, struct error *error)

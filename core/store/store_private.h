@@ -31,6 +31,7 @@ struct store {
     uint8_t db_map[STORE_DBS]; /* logical -> physical */
     uint8_t refuse_writes;
     bool logged;
+    uint32_t proxy_grace_ms;       /* relaxed; waiter.h */
     bool had_waiters;              /* relaxed; waiter.h */
     int64_t max_memory, max_items; /* 0: unlimited */
     /* The keys of the newest large write (dry_run.h).  Relaxed: of two at once a mixture stays. */

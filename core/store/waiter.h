@@ -22,7 +22,6 @@
 
 #include "core/store/store.h"
 
-#define PROXY_GRACE_MS 1000   /* for its client to answer a call; then its node loses its places */
 #define PROXY_LIFE_MS 3600000 /* at most: its node may have died */
 #define PROXIES_MAX 65536u    /* of a store */
 
@@ -83,6 +82,9 @@ void turn_leave(struct waiter *waiter);
 
 /* ---- proxies (waiter_proxy.c); without memory or room a client only loses its place ---------- */
 
+/* proxies_set_grace - how long a proxy's client may take to answer a call; then its node loses its
+ * places in that line.  [any-thread] */
+void proxies_set_grace(struct store *store, uint32_t ms);
 /* proxy_add - a first attempt has found nothing; like gives type, line, ticket and on_removal. */
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms);
 /* proxy_rest - a later one has found nothing. */

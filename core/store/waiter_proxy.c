@@ -8,6 +8,8 @@ struct proxy {
     struct proxy *next, **place; /* all of its partition */
 };
 
+void proxies_set_grace(struct store *store, uint32_t ms) { METRIC_SET(store->proxy_grace_ms, ms); }
+
 static struct waiter *find_ticket(const struct store_key *key, uint64_t ticket)
 {
     const struct watch *watch = watch_find(key);
@@ -65,7 +67,8 @@ void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t 
     w->ticket = like->ticket;
     w->on_removal = like->on_removal;
     w->placed = true;
-    w->until_ms = key->partition->now_ms + timeout_ms + PROXY_GRACE_MS;
+    w->until_ms =
+        key->partition->now_ms + timeout_ms + METRIC_READ(key->partition->store->proxy_grace_ms);
     line_join(w);
 }
 
@@ -98,7 +101,8 @@ void proxies_sweep(struct partition *p, uint64_t now_ms)
     for (struct proxy *proxy = p->waiting.proxies; proxy != NULL; proxy = proxy->next) {
         struct waiter *w = &proxy->waiter;
 
-        if (w->called && w->overdue_ms == 0) w->overdue_ms = now_ms + PROXY_GRACE_MS;
+        if (w->called && w->overdue_ms == 0)
+            w->overdue_ms = now_ms + METRIC_READ(p->store->proxy_grace_ms);
         else if (w->called && w->overdue_ms <= now_ms) give_up_node(w);
     }
     for (struct proxy *proxy = p->waiting.proxies, *next; proxy != NULL; proxy = next) {

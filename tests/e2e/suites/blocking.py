@@ -175,7 +175,7 @@ def test_at_a_follower_through_a_failover(scene):
 
 @lasting(180)
 def test_one_order_over_all_nodes(scene):
-    cluster = Cluster(scene, **CALM).start_all().calm()
+    cluster = Cluster(scene, server__turn_grace="30s", **CALM).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
     first, second, third = (cluster.nodes[(leader + i) % 3] for i in (1, 2, 0))  # the leader's would be quickest
     with third.wire() as pusher:
@@ -191,6 +191,7 @@ def test_one_order_over_all_nodes(scene):
         # The clients of a node that has died hold the line up once, and take nothing with them.
         waiting = [blocked(node, "BLPOP", "q", 0) for node in (first, first, first, third)]
         cluster.kill((leader + 1) % 3)
+        assert pusher.ask("CONFIG", "SET", "server.turn_grace", "200ms") == "OK"
         pusher.ask("RPUSH", "q", "x")
         assert waiting[-1].reply() == [b"q", b"x"]
 

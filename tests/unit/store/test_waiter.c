@@ -5,6 +5,7 @@
 #include "tests/kit/store_kit.h"
 
 #define NOW_MS 1000000
+#define GRACE_MS 1000
 #define TICKET(node, n) ((uint64_t)(node) << 32 | 2 * (n))
 
 static struct store *store;
@@ -13,6 +14,7 @@ static struct store_key key;
 static void open_locked(void)
 {
     store = store_kit_open("lru", &(struct store_settings)STORE_KIT_SETTINGS, NULL);
+    proxies_set_grace(store, GRACE_MS);
     store_key_make(store, slice_of("k", 1), 0, &key);
     partition_lock(key.partition, NOW_MS);
 }
@@ -93,13 +95,13 @@ Test(waiter, a_node_that_misses_its_turn_loses_its_places)
     for (int i = 1; i <= 3; i++) apply_attempt(TICKET(2, i), 0);
     apply_attempt(TICKET(3, 1), 10);
     cr_assert_eq(waiter_add(&w, &key), 0);
-    tick(NOW_MS + 10 + PROXY_GRACE_MS);
+    tick(NOW_MS + 10 + GRACE_MS);
     cr_assert_eq(key.partition->waiting.n_proxies, 3, "one has timed out");
     change();
     tick(NOW_MS + 5000);
-    tick(NOW_MS + 5000 + PROXY_GRACE_MS - 1);
+    tick(NOW_MS + 5000 + GRACE_MS - 1);
     cr_assert_eq(n, 0);
-    tick(NOW_MS + 5000 + PROXY_GRACE_MS);
+    tick(NOW_MS + 5000 + GRACE_MS);
     cr_assert(n > 0 && key.partition->waiting.n_proxies == 0);
     waiter_remove(&w);
 }
