@@ -63,13 +63,16 @@ loom_program(loomctl core/ctl/main.c)
 target_link_options(loomctl PRIVATE -Wl,--as-needed)
 target_link_libraries(loomctl PRIVATE loom_ctl)
 loom_program(loomcache-check core/check/*.c)
+target_link_options(loomcache-check PRIVATE -Wl,--as-needed)
 
 # --- what is measured in process, built when asked for: --target policy_cost ---------------------
-if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/policy_cost.c)
-    add_executable(policy_cost EXCLUDE_FROM_ALL
-        tests/bench/policy_cost.c tests/kit/policy_kit.c tests/kit/policy_kit_host.c)
-    target_link_libraries(policy_cost PRIVATE loom_flags ${CMAKE_DL_LIBS})
-endif()
+foreach(name policy_cost policy_misses)
+    if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/${name}.c)
+        add_executable(${name} EXCLUDE_FROM_ALL
+            tests/bench/${name}.c tests/kit/policy_kit.c tests/kit/policy_kit_host.c)
+        target_link_libraries(${name} PRIVATE loom_flags ${CMAKE_DL_LIBS})
+    endif()
+endforeach()
 
 # --- the plugins: each folder says what it is in one line ---------------------------------------
 file(GLOB plugin_lists CONFIGURE_DEPENDS plugins/*/CMakeLists.txt)

@@ -10,7 +10,7 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        cluster debug format help package setup-build setup-test
+        bench-policies cluster debug format help package setup-build setup-test
 .DEFAULT_GOAL := build
 
 ## build      the release build, in build/release/ (the default)
@@ -44,7 +44,7 @@ cluster: build/dev/build.ninja
 ## test-long  what takes longer than a coffee; the result is recorded in docs/test-long.md
 test-long: build build/dev/build.ninja
 	@cmake --build build/dev
-	@scripts/test-long $(ARGS)
+	@scripts/test-long '$(ARGS)'
 
 ## test-docker  image, compose and package, as in docs/operations.md; needs an engine or root
 test-docker: build/dev/build.ninja
@@ -55,6 +55,13 @@ test-docker: build/dev/build.ninja
 bench: build | setup-test
 	@scripts/setup bench
 	@tests/bench/run build/release $(ARGS)
+
+## bench-policies  miss ratio, CPU and memory of each eviction policy; the longest hold of a swap
+bench-policies: build | setup-test
+	@cmake --build build/release --target policy_cost policy_misses
+	@scripts/policy-table build/release
+	@build/release/policy_cost build/release
+	@tests/bench/policies build/release
 
 ## fuzz       each fuzzer for SECONDS_EACH (60)
 fuzz: | setup-test

@@ -4,6 +4,7 @@
 #   unit/plugins/<name>/*.c     one per plugin                             unit_plugin_<name>
 #   abi/*.c                     one Criterion program                      abi
 #   abi/fixtures/<name>.c[c]    <build>/tests/fixtures/<name>.so: odd plugins for those tests
+#   abi/v1.0/<name>.c           <build>/tests/fixtures/{v1.0,grown}_<name>.so
 #   sim/*.c                     the simulated cluster, by seed: sim FROM TO     sim
 #   kit/*.c                     linked into all of the above
 #   tools/<name>.c              <build>/tests/<name>: a program that tests run, the kit linked in
@@ -88,6 +89,8 @@ function(loom_criterion name folder)
         add_executable(${name} ${sources} unit/no_certificates.c)
         target_link_libraries(${name} PRIVATE
             loom_kit loom_core PkgConfig::CRITERION)
+        # Assertions expand to much code that runs once: optimising it costs more than it brings.
+        target_compile_options(${name} PRIVATE -O0 -Wno-format-truncation)
         if(name STREQUAL unit_ctl)
             target_link_libraries(${name} PRIVATE loom_ctl)
         endif()
@@ -128,6 +131,26 @@ foreach(source IN LISTS fixtures)
         PREFIX "" OUTPUT_NAME ${name} C_VISIBILITY_PRESET hidden
         LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
     target_link_libraries(fixture_${name} PRIVATE LoomCache::headers)
+endforeach()
+
+# A plugin of each kind against the headers as they were frozen, and as a later release may have them.
+file(GLOB frozen_headers abi/v1.0/loomcache/*.h)
+foreach(header IN LISTS frozen_headers)
+    cmake_path(GET header FILENAME name)
+    file(READ ${header} text)
+    string(REPLACE "/* --- 1.0 --- */" "uint64_t later[3];" text "${text}")
+    file(CONFIGURE OUTPUT grown/loomcache/${name} CONTENT "${text}" @ONLY)
+endforeach()
+file(GLOB frozen_plugins abi/v1.0/*.c)
+foreach(headers ${CMAKE_CURRENT_SOURCE_DIR}/abi/v1.0 ${CMAKE_CURRENT_BINARY_DIR}/grown)
+    cmake_path(GET headers FILENAME release)
+    foreach(source IN LISTS frozen_plugins)
+        cmake_path(GET source STEM name)
+        add_library(${release}_${name} MODULE ${source})
+        set_target_properties(${release}_${name} PROPERTIES
+            PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
+        target_include_directories(${release}_${name} PRIVATE ${headers})
+    endforeach()
 endforeach()
 
 file(GLOB fuzzers CONFIGURE_DEPENDS fuzz/fuzz_*.c)

@@ -8,8 +8,8 @@
 #include "core/command/turn.h"
 #include "core/store/types.h"
 
-#define CHILDREN_MAX 64u /* subcommands of all commands together, with each list's end */
-#define ELEMENT_BYTES 8  /* what an argument is thought to cost beyond its bytes */
+#define CHILDREN_MAX 256u /* subcommands of all commands together, with each list's end */
+#define ELEMENT_BYTES 8   /* what an argument is thought to cost beyond its bytes */
 
 /* ---- running --------------------------------------------------------------------------------- */
 
@@ -52,9 +52,10 @@ static void door_run(struct call *call)
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
         !(builds && is_built_dry(call)) && !make_room_for(call, written_key(call)))
         return;
-    door_call_begin(&door, call);
+    door_call_begin(&door, call, call->command->set);
     if (builds) door_call_bound(&door);
-    call->command->door->run(&door.public);
+    if (call->command->set == EPOCH_OWN_SET) call->command->door->run(&door.public);
+    else door_plugin_run(&door);
     door_call_end(&door);
     if (call->ticket != 0 && !door.blocked) blocking_served(call);
 }
@@ -91,20 +92,22 @@ static bool builds_a_value(const struct loom_keys *groups)
 }
 
 static struct command translate_row(const struct loom_command *from,
-                                    const struct loom_command_ops *ops)
+                                    const struct loom_command_ops *ops, uint8_t set)
 {
     struct command row = {.name = from->name,
                           .run = from->run != NULL ? door_run : call_wrong_args,
                           .arity = (int16_t)from->arity,
                           .flags = COMMAND_PROTOCOL_2,
-                          .group = ops->group,
-                          .since = from->since,
+                          .group = ops->group != NULL ? ops->group : "module",
+                          .since = from->since != NULL ? from->since : "1.0.0",
                           .syntax = from->syntax != NULL ? from->syntax : "",
                           .summary = from->summary,
                           .door = from,
                           .type = ops->type,
+                          .set = set,
                           .epoch = (uint8_t)(from->flags / LOOM_CMD_SINCE(1))};
 
+    if (set != EPOCH_OWN_SET && row.epoch == 0) row.epoch = 1;
     if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
     if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;
     if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) row.flags |= COMMAND_EXPANDS;
@@ -116,29 +119,34 @@ static struct command translate_row(const struct loom_command *from,
     return row;
 }
 
-static int register_row(const struct loom_command *from, const struct loom_command_ops *ops)
+static int register_row(const struct loom_command *from, const struct loom_command_ops *ops,
+                        uint8_t set)
 {
     static struct command children[CHILDREN_MAX];
     static size_t n_children;
-    struct command rows[2] = {translate_row(from, ops)};
+    struct command rows[2] = {translate_row(from, ops, set)};
 
     if (from->children != NULL) rows[0].children = &children[n_children];
-    for (const struct loom_command *child = from->children; child != NULL; child++) {
+    for (const struct loom_command *child = from->children; child != NULL;
+         child = door_next_row(ops, child)) {
         if (n_children == CHILDREN_MAX) return LOOM_E_LIMIT;
         n_children++;
         if (child->name == NULL) break;
-        children[n_children - 1] = translate_row(child, ops);
+        children[n_children - 1] = translate_row(child, ops, set);
+        if (children[n_children - 1].epoch < rows[0].epoch)
+            children[n_children - 1].epoch = rows[0].epoch;
     }
     return command_register(rows);
 }
 
-int door_register(const struct loom_command_ops *ops)
+int door_register(const struct loom_command_ops *ops, uint8_t set)
 {
     int rc = ops->type != NULL ? types_register(ops->type) : 0;
 
     for (const struct loom_command *const *table = ops->commands; *table != NULL; table++)
-        for (const struct loom_command *row = *table; rc == 0 && row->name != NULL; row++)
-            rc = register_row(row, ops);
+        for (const struct loom_command *row = *table; rc == 0 && row->name != NULL;
+             row = door_next_row(ops, row))
+            rc = register_row(row, ops, set);
     return rc;
 }
 
@@ -149,7 +157,7 @@ const char *door_encoding(struct call *call, const struct loom_type *type)
     struct door_call door;
 
     if (type->encoding == NULL) return type->name;
-    door_call_begin(&door, call);
+    door_call_begin(&door, call, door_set_of_type(type));
     door.look = STORE_PEEK;
     const char *name = type->encoding(&door.public);
 
@@ -166,7 +174,7 @@ int door_dump(struct call *call, const struct loom_type *type, struct loom_write
         call_error(call, "a value of type %s has no form in Redis' RDB", type->name);
         return LOOM_E_UNSUPPORTED;
     }
-    door_call_begin(&door, call);
+    door_call_begin(&door, call, door_set_of_type(type));
     door.look = STORE_PEEK; /* DUMP has looked */
     int rc = type->dump(&door.public, to);
 
@@ -179,16 +187,19 @@ int door_dump(struct call *call, const struct loom_type *type, struct loom_write
 int door_restore(struct call *call, struct slice rdb)
 {
     const struct loom_type *type;
-    struct door_call door;
+    struct door_call door = {0};
     int rc = LOOM_E_UNSUPPORTED;
 
     if (!is_built_dry(call) && !make_room_for(call, &call->keys[0])) return LOOM_E_CANCELLED;
-    door_call_begin(&door, call);
-    door_call_bound(&door);
-    for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++)
-        if (type->restore != NULL)
+    for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
+        uint8_t set = door_set_of_type(type);
+
+        door_call_begin(&door, call, set);
+        door_call_bound(&door);
+        if (type->restore != NULL && (set == EPOCH_OWN_SET || door.public.epoch != 0))
             rc = type->restore(&door.public, (struct loom_span){rdb.at, rdb.bytes});
-    door_call_end(&door);
+        door_call_end(&door);
+    }
     if (rc != 0 && !door.failed) call_error(call, "Bad data format");
     return rc;
 }

@@ -2,6 +2,7 @@
  *
  *   door.c       their rows are translated and registered; types answer DUMP, RESTORE and OBJECT
  *   door_call.c  what a running command may ask
+ *   door_plugin.c  those of shared objects are checked, as tables and while they run
  *
  * A change in place cannot be run dry: its growth is estimated from its arguments, and room is made
  * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
@@ -15,7 +16,7 @@
 
 #include <loomcache/command.h>
 
-#include "core/command/command.h"
+#include "core/command/execute.h"
 #include "core/store/object.h"
 #include "core/wire/scratch.h"
 
@@ -24,7 +25,10 @@ extern const struct loom_command_ops *const modules_commands[];
 
 /* door_register - the commands and the type; *ops is static.  Errors as command_register() and
  * types_register().  [init] */
-int door_register(const struct loom_command_ops *ops);
+int door_register(const struct loom_command_ops *ops, uint8_t set);
+/* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance
+ * outlives all commands and values.  LOOM_E_CONFIG with a sentence.  [init] */
+int door_register_plugin(struct plugin_instance *instance, struct error *error);
 
 /* Of key 0 of a call, which holds a value of this type.  NULL, or not 0: the reply says why. */
 const char *door_encoding(struct call *call, const struct loom_type *type);
@@ -33,7 +37,7 @@ int door_dump(struct call *call, const struct loom_type *type, struct loom_write
 /* door_restore - into key 0, by the type whose bytes these are.  Not 0: the reply says why. */
 int door_restore(struct call *call, struct slice rdb);
 
-/* ---- between the two files ------------------------------------------------------------------- */
+/* ---- between those files --------------------------------------------------------------------- */
 
 struct door_call {
     struct loom_call public; /* first */
@@ -53,7 +57,26 @@ struct door_call {
     bool blocked; /* its reply is a notice */
 };
 
-void door_call_begin(struct door_call *door, struct call *call);
+#define DOOR_FLAGS (2u * LOOM_CMD_AT_OPTION - 1)
+#define DOOR_ROW_BYTES_1_0 sizeof(struct loom_command)
+#define DOOR_TYPE_BYTES_1_0 sizeof(struct loom_type)
+
+static inline const struct loom_command *door_next_row(const struct loom_command_ops *ops,
+                                                       const struct loom_command *row)
+{
+    return (const struct loom_command *)(const void *)((const char *)row + ops->row_size);
+}
+/* door_epochs - a dry run has no executor. */
+static inline const struct epochs *door_epochs(const struct call *call)
+{
+    return call->executor != NULL ? call->executor->epochs : epochs_newest();
+}
+void *door_plugin_self(uint8_t set);
+uint8_t door_set_of_type(const struct loom_type *type);
+void door_plugin_run(struct door_call *door);
+bool door_holds_object(struct door_call *door, uint32_t key);
+
+void door_call_begin(struct door_call *door, struct call *call, uint8_t set);
 /* door_call_bound - after door_call_begin(), for a command that builds. */
 void door_call_bound(struct door_call *door);
 /* door_call_end - charges what has changed, and lets go of the rest. */

@@ -172,6 +172,13 @@ static loom_entry *door_find(struct door_call *door, uint32_t key, enum store_lo
     return door->found;
 }
 
+bool door_holds_object(struct door_call *door, uint32_t key)
+{
+    const loom_entry *e = door_find(door, key, STORE_PEEK);
+
+    return e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT;
+}
+
 static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
                      struct loom_held *ret)
 {
@@ -351,6 +358,12 @@ static int64_t host_clock_skew_ms(struct loom_call *c)
     return executor_clock_skew_s(door_of(c)->call->executor) * 1000;
 }
 
+static int host_to_int(struct loom_call *c, struct loom_span text, int64_t *ret)
+{
+    if (bytes_to_i64(slice_of(text.at, text.bytes), ret)) return 0;
+    return host_reply_error(c, "ERR value is not an integer or out of range");
+}
+
 static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .reply_bytes = host_reply_bytes,
                                            .reply_int = host_reply_int,
@@ -370,13 +383,14 @@ static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .adopt = host_adopt,
                                            .end_at = host_end_at,
                                            .remove = host_remove,
+                                           .to_int = host_to_int,
                                            .random = host_random,
                                            .scratch = host_scratch,
                                            .block = host_block,
                                            .clock_skew_ms = host_clock_skew_ms,
                                            .notify = host_notify};
 
-void door_call_begin(struct door_call *door, struct call *call)
+void door_call_begin(struct door_call *door, struct call *call, uint8_t set)
 {
     door->public = (struct loom_call){.struct_size = sizeof door->public,
                                       .resp3 = call->reply->proto == 3,
@@ -385,7 +399,9 @@ void door_call_begin(struct door_call *door, struct call *call)
                                       .argc = call->argc,
                                       .n_keys = call->n_keys,
                                       .argv = (const struct loom_span *)(const void *)call->argv,
-                                      .now_ms = call->now_ms};
+                                      .now_ms = call->now_ms,
+                                      .self = set != EPOCH_OWN_SET ? door_plugin_self(set) : NULL,
+                                      .epoch = METRIC_READ(door_epochs(call)->of[set])};
     door->call = call;
     door->reply_start = call->reply->bytes;
     door->look = call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;

@@ -1,10 +1,10 @@
 /* epoch.h - which commands exist, and how they behave, as a number for each set of them.
  *
- * A set is the project's own commands, or those of one plugin.  Whoever adds a command to it, or
- * changes what one does, raises its epoch.  Nodes of a cluster may know different ones; in force is
- * the newest that all members know (core/replica/membership/agreement.c), and each log entry names
- * those that were in force when it was proposed (record.h).  So every replica, and every later
- * recovery, runs an entry's commands alike, whatever else it has learnt since.
+ * A set is the project's own commands, or those of one plugin.  A build that adds a command to
+ * it, or changes what one does, raises its epoch.  Nodes of a cluster may know different ones; in
+ * force is the newest that all members know (core/replica/membership/agreement.c), and each log
+ * entry names those that were in force when it was proposed (record.h).  So every replica, and
+ * every later recovery, runs an entry's commands alike, whatever else it has learnt since.
  *
  * Thread: sets are added before threads start; the rest is [any-thread].
  */

@@ -11,6 +11,7 @@
 #include "core/ctl/import.h"
 #include "core/ctl/link.h"
 #include "core/ctl/lists.h"
+#include "core/ctl/plugin.h"
 #include "core/ctl/status.h"
 
 static int print_done(const struct ctl_args *args, const char *text)
@@ -71,6 +72,8 @@ const struct ctl_command ctl_commands[] = {
     ONLINE("ping", "", "whether the node answers", 0, 0, run_ping),
     ONLINE("plugins", "", "the plugins that are loaded, their settings and counters", 0, 0,
            list_plugins),
+    ONLINE("plugin swap", "KIND NAME", "another policy, discovery or exporter, node after node", 2,
+           2, plugin_run_swap),
     ONLINE("config get", "PATTERN", "keys that match, such as 'storage.*'; passwords are not shown",
            1, 1, list_config),
     ONLINE("config set", "KEY VALUE", "change a key while the node runs", 2, 2, run_config_set),
@@ -108,6 +111,8 @@ const struct ctl_command ctl_commands[] = {
            "the keys of a Redis or Valkey: from its RDB file, or live", 0, 1, run_import),
     ONLINE("export", "FILE", "every key into a new RDB file, for Redis or Valkey", 1, 1,
            export_run),
+    OFFLINE("plugin new", "KIND NAME", "a folder with a plugin that builds, to begin with", 2, 2,
+            plugin_run_new),
     OFFLINE("restore", "FILE DIR", "a backup into an empty folder, for a node to start with", 2, 2,
             backup_restore),
     OFFLINE("wal verify", "[DIR | FILE]", "read and check all of a node's folder, or of a backup",

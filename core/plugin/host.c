@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
@@ -33,12 +34,14 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     log_line(&instance->places[level], level, instance->from, "%s", line);
 }
 
-static int host_fail(const struct loom_host *host, int code, const char *format, ...)
+static int host_fail(const struct loom_host *host, int code, const char *key, const char *format,
+                     ...)
 {
     struct plugin_instance *instance = plugin_host_instance(host);
     va_list args;
 
     instance->why.code = code;
+    snprintf(instance->why_key, sizeof instance->why_key, "%s", key != NULL ? key : "");
     va_start(args, format);
     vsnprintf(instance->why.text, sizeof instance->why.text, format, args);
     va_end(args);
@@ -74,7 +77,8 @@ static bool is_counter_name(const char *name)
            strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == n;
 }
 
-static uint64_t *host_counter(const struct loom_host *host, const char *name, const char *help)
+static uint64_t *add_metric(const struct loom_host *host, const char *name, const char *help,
+                            bool is_gauge)
 {
     struct plugin_instance *instance = plugin_host_instance(host);
     uint32_t n = instance->n_counters;
@@ -91,9 +95,20 @@ static uint64_t *host_counter(const struct loom_host *host, const char *name, co
     if (counter == NULL) return NULL;
     counter->name = memcpy(counter + 1, name, n_name);
     counter->help = memcpy((char *)(counter + 1) + n_name, help, n_help);
+    counter->is_gauge = is_gauge;
     instance->counters[n] = counter;
     __atomic_store_n(&instance->n_counters, n + 1, __ATOMIC_RELEASE);
     return &counter->value;
+}
+
+static uint64_t *host_counter(const struct loom_host *host, const char *name, const char *help)
+{
+    return add_metric(host, name, help, false);
+}
+
+static uint64_t *host_gauge(const struct loom_host *host, const char *name, const char *help)
+{
+    return add_metric(host, name, help, true);
 }
 
 static const void *host_extension(const struct loom_host *host, const char *id)
@@ -138,27 +153,62 @@ static void fill_host(struct plugin_instance *instance)
         .free = host_free,
         .charge = host_charge,
         .counter = host_counter,
+        .gauge = host_gauge,
+        .version = "LoomCache " LOOM_VERSION,
         .now_ms = instance->env.now_ms,
         .extension = host_extension,
     };
 }
 
+static void free_string(char *text)
+{
+    if (text != NULL) explicit_bzero(text, strlen(text)); /* it may be a secret */
+    mem_free(MEM_PLUGIN, text);
+}
+
 /* options_apply() leaves STR fields pointing at texts of others. */
-static int own_strings(struct plugin_instance *instance)
+static int own_strings(struct plugin_instance *instance, const struct option_setting *settings,
+                       size_t n_settings)
 {
     const struct loom_option *table = instance->plugin->options;
     size_t n = options_count(table);
     struct option_value value;
 
     for (size_t i = 0; i < n; i++) {
+        const struct option_setting *set = option_setting_find(settings, n_settings, table[i].key);
+
+        if (set != NULL && (instance->places_set[i] = mem_strdup(MEM_PLUGIN, set->place)) == NULL)
+            return LOOM_E_NOMEM;
         if (table[i].type != LOOM_OPT_STR) continue;
         option_load(&table[i], instance->self, &value);
-        value.as.text = mem_strdup(MEM_PLUGIN, value.as.text);
+        value.as.text = instance->strings[i] = mem_strdup(MEM_PLUGIN, value.as.text);
         if (value.as.text == NULL) return LOOM_E_NOMEM;
-        instance->strings[instance->n_strings++] = (char *)(uintptr_t)value.as.text;
         option_store(&table[i], instance->self, &value);
     }
     return 0;
+}
+
+/* say_why - what fail() said, behind the place of the option that it blamed. */
+static int say_why(const struct plugin_instance *instance, int code, struct error *error)
+{
+    const struct plugin *plugin = instance->plugin;
+    const struct loom_option *option = options_find(plugin->options, instance->why_key);
+    char text[OPTION_TEXT_MAX];
+    struct option_value value;
+
+    if (code >= 0) code = LOOM_E_CONFIG;
+    const char *why = instance->why.code != 0 ? instance->why.text : error_name(code);
+
+    if (option == NULL)
+        return error_set(error, code, "%s %s does not start: %.400s",
+                         plugin_kind_noun(plugin->kind), plugin->name, why);
+    const char *place = instance->places_set[option - plugin->options];
+
+    option_load(option, instance->self, &value);
+    error_set(error, code, "%.400s", why);
+    option_wrap(error, place != NULL ? place : "default", instance->from, option->key,
+                option_shown(option, option_format(&value, text, sizeof text)));
+    return code;
 }
 
 int plugin_instance_create(const struct plugin *plugin, const struct option_setting *settings,
@@ -180,8 +230,11 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     if (instance->self == NULL) goto no_memory;
     rc =
         options_apply(plugin->options, instance->from, settings, n_settings, instance->self, error);
-    if (rc == 0) rc = own_strings(instance);
+    if (rc == 0) rc = own_strings(instance, settings, n_settings);
     if (rc == LOOM_E_NOMEM) goto no_memory;
+    if (rc == 0 && plugin_head(plugin)->check != NULL &&
+        (rc = plugin_head(plugin)->check(instance->self, &instance->host)) != 0)
+        rc = say_why(instance, rc, error);
     if (rc == 0) *ret = instance;
     else plugin_instance_destroy(instance);
     return rc;
@@ -192,6 +245,37 @@ no_memory:
                      plugin_kind_noun(plugin->kind), plugin->name);
 }
 
+int plugin_check(const struct plugin *plugin, const struct option_setting *settings,
+                 size_t n_settings, struct error *error)
+{
+    const uint64_t now_ms = clock_unix_ms();
+    const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = &now_ms, .quiet = true};
+    struct plugin_instance *instance = NULL;
+    int rc = plugin_instance_create(plugin, settings, n_settings, &env, &instance, error);
+
+    plugin_instance_destroy(instance);
+    return rc;
+}
+
+int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
+                           const struct option_value *value)
+{
+    char **string = &instance->strings[option - instance->plugin->options], *was = *string;
+    struct option_value own = *value;
+
+    if (option->type == LOOM_OPT_STR) {
+        char *copy = mem_strdup(MEM_PLUGIN, value->as.text);
+
+        if (copy == NULL) return LOOM_E_NOMEM;
+        own.as.text = *string = copy;
+    }
+    option_store(option, instance->self, &own);
+    if (plugin_head(instance->plugin)->changed != NULL)
+        plugin_head(instance->plugin)->changed(instance->self, option);
+    free_string(was);
+    return 0;
+}
+
 void plugin_instance_destroy(struct plugin_instance *instance)
 {
     if (instance == NULL) return;
@@ -200,18 +284,17 @@ void plugin_instance_destroy(struct plugin_instance *instance)
     if (instance->used_bytes != 0 && !instance->env.quiet)
         LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->from,
                  (long long)instance->used_bytes);
-    for (size_t i = 0; i < instance->n_strings; i++) mem_free(MEM_PLUGIN, instance->strings[i]);
+    for (size_t i = 0; i < OPTIONS_MAX; i++) {
+        free_string(instance->strings[i]);
+        mem_free(MEM_PLUGIN, instance->places_set[i]);
+    }
     for (uint32_t i = 0; i < instance->n_counters; i++) mem_free(MEM_PLUGIN, instance->counters[i]);
     mem_free(MEM_PLUGIN, instance);
 }
 
 int plugin_instance_failed(struct plugin_instance *instance, int code, struct error *error)
 {
-    const struct plugin *plugin = instance->plugin;
-
-    if (code >= 0) code = LOOM_E_CONFIG;
-    error_set(error, code, "%s %s does not start: %.400s", plugin_kind_noun(plugin->kind),
-              plugin->name, instance->why.code != 0 ? instance->why.text : error_name(code));
+    code = say_why(instance, code, error);
     plugin_instance_destroy(instance);
     return code;
 }

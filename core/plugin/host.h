@@ -47,6 +47,7 @@ struct plugin_counter {
     uint64_t value;   /* read with METRIC_READ() */
     const char *name; /* "ghost_hits": exported as loomcache_plugin_<plugin>_<name>_total */
     const char *help;
+    bool is_gauge; /* then without _total */
 };
 
 struct plugin_instance {
@@ -55,21 +56,30 @@ struct plugin_instance {
     void *self; /* zeroed, options filled in */
     struct plugin_env env;
     struct error why;              /* what fail() said last */
+    char why_key[OPTION_KEY_MAX];  /* ... and of which option; "": of none */
+    uint64_t n_faults;             /* answers that the core has refused; atomic */
     int64_t used_bytes;            /* self, and what the host gave or was told; METRIC_READ() */
     char from[OPTION_KEY_MAX * 2]; /* "eviction.sieve": section, and who speaks in the log */
     struct log_place places[4];    /* one per level */
-    char *strings[OPTIONS_MAX];    /* copies behind STR options */
-    size_t n_strings;
+    char *strings[OPTIONS_MAX];    /* copies behind STR options, by row */
+    char *places_set[OPTIONS_MAX]; /* where each was set; NULL: it has its preset */
     struct plugin_counter *counters[PLUGIN_COUNTERS_MAX];
     uint32_t n_counters;                 /* see plugin_instance_counters() */
     struct plugin_instance *next, *prev; /* the registry's list */
 };
 
 /* plugin_instance_create - allocate self, fill options: presets, then the settings (all of one
- * section; copied).  The error has its place. */
+ * section; copied); then ask check().  The error has its place. */
 int plugin_instance_create(const struct plugin *plugin, const struct option_setting *settings,
                            size_t n_settings, const struct plugin_env *env,
                            struct plugin_instance **ret, struct error *error);
+/* plugin_check - would those settings be taken?  Nothing is started. */
+int plugin_check(const struct plugin *plugin, const struct option_setting *settings,
+                 size_t n_settings, struct error *error);
+/* plugin_instance_change - a LOOM_LIVE option, a row of plugin->options, gets a checked value, and
+ * the plugin hears of it.  With the instance's lock, or on its thread.  LOOM_E_NOMEM. */
+int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
+                           const struct option_value *value);
 /* plugin_instance_destroy - after fini(), or after a failed init().  NULL is fine. */
 void plugin_instance_destroy(struct plugin_instance *instance);
 /* plugin_instance_failed - init() returned code: put its sentence into error ("eviction plugin

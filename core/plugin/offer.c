@@ -3,41 +3,52 @@
 
 #include <string.h>
 
+#include <loomcache/command.h>
 #include <loomcache/discovery.h>
 #include <loomcache/eviction.h>
 #include <loomcache/exporter.h>
 #include <loomcache/storage.h>
 
+#include "core/base/mem.h"
 #include "core/plugin/options.h"
 
-#define KIND_ID_MAX 80          /* bytes of a kind id that are looked at */
+#define KIND_ID_MAX 80 /* bytes of a kind id that are looked at */
+#define OPTION_BYTES_1_0 64
 #define OPS_BYTES_MAX (1 << 16) /* a struct_size beyond this is garbage */
 
 struct function {
     const char *name;
     size_t offset;
+    bool required;
 };
-#define FUNCTION(ops, field) {#field, offsetof(struct ops, field)}
+#define NEEDS(field) {#field, offsetof(OPS, field), true}
+#define MAY(field) {#field, offsetof(OPS, field), false}
 
-static const struct function eviction_functions[] = {FUNCTION(loom_eviction_ops, init),
-                                                     FUNCTION(loom_eviction_ops, fini),
-                                                     FUNCTION(loom_eviction_ops, inserted),
-                                                     FUNCTION(loom_eviction_ops, removed),
-                                                     {NULL, 0}};
+/* clang-format off */
+#define OPS struct loom_eviction_ops
+static const struct function eviction_functions[] = {
+    NEEDS(init), NEEDS(fini), NEEDS(inserted), NEEDS(removed), MAY(evict), MAY(restored),
+    MAY(accessed), MAY(missed), MAY(moved), MAY(cleared), MAY(resized), MAY(verify), MAY(check),
+    MAY(changed), {0}};
+#undef OPS
+#define OPS struct loom_storage_ops
 static const struct function storage_functions[] = {
-    FUNCTION(loom_storage_ops, init),    FUNCTION(loom_storage_ops, fini),
-    FUNCTION(loom_storage_ops, find),    FUNCTION(loom_storage_ops, charge_of),
-    FUNCTION(loom_storage_ops, charged), FUNCTION(loom_storage_ops, create),
-    FUNCTION(loom_storage_ops, insert),  FUNCTION(loom_storage_ops, replace),
-    FUNCTION(loom_storage_ops, remove),  FUNCTION(loom_storage_ops, release),
-    FUNCTION(loom_storage_ops, scan),    FUNCTION(loom_storage_ops, sample),
-    FUNCTION(loom_storage_ops, clear),   {NULL, 0}};
-static const struct function discovery_functions[] = {FUNCTION(loom_discovery_ops, init),
-                                                      FUNCTION(loom_discovery_ops, refresh),
-                                                      FUNCTION(loom_discovery_ops, fini),
-                                                      {NULL, 0}};
+    NEEDS(init), NEEDS(fini), NEEDS(find), NEEDS(charge_of), NEEDS(charged), NEEDS(create),
+    NEEDS(insert), NEEDS(replace), NEEDS(remove), NEEDS(release), NEEDS(scan), NEEDS(sample),
+    NEEDS(clear), MAY(value), MAY(prefetch), MAY(tick), MAY(written), MAY(check), MAY(changed),
+    {0}};
+#undef OPS
+#define OPS struct loom_discovery_ops
+static const struct function discovery_functions[] = {
+    NEEDS(init), NEEDS(fini), MAY(refresh), MAY(check), MAY(changed), {0}};
+#undef OPS
+#define OPS struct loom_exporter_ops
 static const struct function exporter_functions[] = {
-    FUNCTION(loom_exporter_ops, init), FUNCTION(loom_exporter_ops, fini), {NULL, 0}};
+    NEEDS(init), NEEDS(fini), MAY(check), MAY(changed), {0}};
+#undef OPS
+#define OPS struct loom_command_ops
+static const struct function command_functions[] = {MAY(init), MAY(fini), MAY(check), {0}};
+/* clang-format on */
 
 static int check_eviction(const void *table, struct error *error)
 {
@@ -50,37 +61,41 @@ static int check_eviction(const void *table, struct error *error)
         (ops->touch.max < 1 || ops->touch.max > LOOM_TOUCH_COUNT_MASK))
         return error_set(error, LOOM_E_CONFIG, "has touch.max %u: LOOM_TOUCH_COUNT needs 1 to 15",
                          ops->touch.max);
-    if (ops->touch.kind == LOOM_TOUCH_CALL && !LOOM_HAS(ops, accessed))
+    if (ops->touch.kind == LOOM_TOUCH_CALL && ops->accessed == NULL)
         return error_set(error, LOOM_E_CONFIG, "has no accessed(), which LOOM_TOUCH_CALL needs");
-    if (LOOM_HAS(ops, evict) && !LOOM_HAS(ops, restored))
+    if (ops->evict != NULL && ops->restored == NULL)
         return error_set(error, LOOM_E_CONFIG, "has no restored(), which evict() needs");
     return 0;
 }
 
+#define OPTIONS_ANY (LOOM_REQUIRED | LOOM_SECRET)
+
 static const struct kind {
     const char *name, *noun, *id;
-    size_t ops_bytes;              /* up to the last required field */
-    size_t instance_size, options; /* offsets */
+    size_t ops_bytes, least_bytes; /* as this host knows them; up to the last required field */
+    uint32_t option_flags;
     const struct function *functions;
     int (*check)(const void *table, struct error *error);
 } kinds[PLUGIN_KINDS] = {
     [PLUGIN_EVICTION] = {"eviction", "eviction policy", LOOM_KIND_EVICTION,
-                         offsetof(struct loom_eviction_ops, evict),
-                         offsetof(struct loom_eviction_ops, instance_size),
-                         offsetof(struct loom_eviction_ops, options), eviction_functions,
-                         check_eviction},
+                         sizeof(struct loom_eviction_ops),
+                         offsetof(struct loom_eviction_ops, evict), OPTIONS_ANY | LOOM_LIVE,
+                         eviction_functions, check_eviction},
     [PLUGIN_STORAGE] = {"storage", "storage backend", LOOM_KIND_STORAGE,
-                        offsetof(struct loom_storage_ops, prefetch),
-                        offsetof(struct loom_storage_ops, instance_size),
-                        offsetof(struct loom_storage_ops, options), storage_functions, NULL},
+                        sizeof(struct loom_storage_ops),
+                        offsetof(struct loom_storage_ops, prefetch), OPTIONS_ANY | LOOM_LIVE,
+                        storage_functions, NULL},
     [PLUGIN_DISCOVERY] = {"discovery", "discovery plugin", LOOM_KIND_DISCOVERY,
                           sizeof(struct loom_discovery_ops),
-                          offsetof(struct loom_discovery_ops, instance_size),
-                          offsetof(struct loom_discovery_ops, options), discovery_functions, NULL},
+                          offsetof(struct loom_discovery_ops, refresh), OPTIONS_ANY | LOOM_LIVE,
+                          discovery_functions, NULL},
     [PLUGIN_EXPORTER] = {"exporter", "exporter", LOOM_KIND_EXPORTER,
                          sizeof(struct loom_exporter_ops),
-                         offsetof(struct loom_exporter_ops, instance_size),
-                         offsetof(struct loom_exporter_ops, options), exporter_functions, NULL},
+                         offsetof(struct loom_exporter_ops, fini) + sizeof(void *),
+                         OPTIONS_ANY | LOOM_LIVE, exporter_functions, NULL},
+    [PLUGIN_COMMAND] = {"command", "command plugin", LOOM_KIND_COMMAND,
+                        sizeof(struct loom_command_ops), offsetof(struct loom_command_ops, type),
+                        OPTIONS_ANY | LOOM_CLUSTER, command_functions, NULL},
 };
 
 const char *plugin_kind_name(enum plugin_kind kind) { return kinds[kind].name; }
@@ -113,11 +128,16 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
             return error_set(error, LOOM_E_CONFIG, "offers %s, this host speaks %s",
                              option_printable(id, shown, sizeof shown), kinds[i].id + stem);
     }
+    if (strncmp(id, "loom.draft.", 11) == 0)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "offers %s, which was a draft: build it again, with this release's headers",
+            option_printable(id, shown, sizeof shown));
     return error_set(error, LOOM_E_CONFIG,
-                     "offers the kind \"%s\", which this host does not know; it knows %s, %s, %s "
-                     "and %s",
+                     "offers the kind \"%s\", which this host does not know; it knows %s, %s, %s, "
+                     "%s and %s",
                      option_printable(id, shown, sizeof shown), kinds[0].id, kinds[1].id,
-                     kinds[2].id, kinds[3].id);
+                     kinds[2].id, kinds[3].id, kinds[4].id);
 }
 
 static int check_name(const char *name, struct error *error)
@@ -132,52 +152,123 @@ static int check_name(const char *name, struct error *error)
                      option_printable(name, shown, sizeof shown), OPTION_KEY_MAX - 1);
 }
 
-static int check_ops(const struct kind *kind, const char *ops, struct error *error)
+static uintptr_t function_at(const void *ops, const struct function *f)
 {
-    uint32_t struct_size;
-    void (*function)(void);
+    uintptr_t address;
 
-    memcpy(&struct_size, ops, sizeof struct_size);
-    if (struct_size < kind->ops_bytes || struct_size > OPS_BYTES_MAX)
+    memcpy(&address, (const char *)ops + f->offset, sizeof address);
+    return address;
+}
+
+/* copy_ops - into a zeroed table of this host's size. */
+static int copy_ops(const struct kind *kind, const void *from, void *ops, struct error *error)
+{
+    const struct plugin_head *head = from;
+
+    if (head->struct_size < kind->least_bytes || head->struct_size > OPS_BYTES_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "has a table of functions of %u bytes, this host expects at least %zu: "
                          "is struct_size set?",
-                         struct_size, kind->ops_bytes);
-    for (const struct function *f = kind->functions; f->name != NULL; f++) {
-        memcpy(&function, ops + f->offset, sizeof function);
-        if (function == NULL)
+                         head->struct_size, kind->least_bytes);
+    if (head->needs != 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "needs features that this host does not have (%#x): update LoomCache",
+                         head->needs);
+    memcpy(ops, from, head->struct_size < kind->ops_bytes ? head->struct_size : kind->ops_bytes);
+    for (const struct function *f = kind->functions; f->name != NULL; f++)
+        if (f->required && function_at(ops, f) == 0)
             return error_set(error, LOOM_E_CONFIG, "has no %s(), which is required", f->name);
-    }
     return kind->check ? kind->check(ops, error) : 0;
 }
 
-int offer_check(const struct loom_offer *offer, struct plugin *ret, struct error *error)
+/* copy_options - its rows may be longer than this host's.  One too many shows that there is no
+ * end. */
+static int copy_options(const struct kind *kind, const struct loom_option *from,
+                        struct loom_option *to, struct error *error)
 {
-    const struct kind *kind;
-    enum plugin_kind number = PLUGIN_EVICTION;
-    int rc;
+    for (size_t n = 0; from != NULL && from->struct_size != 0 && n <= OPTIONS_MAX; n++) {
+        if (from->struct_size < OPTION_BYTES_1_0 || from->struct_size % 8 != 0 || from->key == NULL)
+            return error_set(error, LOOM_E_CONFIG, "row %zu was not made by LOOM_OPTION()", n + 1);
+        if (from->flags & ~kind->option_flags)
+            return error_set(
+                error, LOOM_E_CONFIG,
+                "option %.*s has flags (%#x) that this host does not take of this kind",
+                OPTION_KEY_MAX, from->key, from->flags & ~kind->option_flags);
+        memcpy(&to[n], from, from->struct_size < sizeof *to ? from->struct_size : sizeof *to);
+        to[n].struct_size = sizeof *to;
+        from = LOOM_NEXT(from);
+    }
+    return 0;
+}
 
-    if (offer->kind == NULL || offer->name == NULL || offer->ops == NULL)
-        return error_set(error, LOOM_E_CONFIG, "has an offer without kind, name or functions");
-    rc = check_kind(offer->kind, &number, error);
-    if (rc == 0) rc = check_name(offer->name, error);
-    if (rc != 0) return rc;
-    kind = &kinds[number];
-    ret->kind = number;
-    ret->name = offer->name;
-    ret->about = offer->about ? offer->about : "";
-    ret->ops = offer->ops;
-    rc = check_ops(kind, offer->ops, error);
-    if (rc != 0)
+static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, struct error *error)
+{
+    const struct kind *kind = &kinds[plugin->kind];
+    struct loom_option *options = (struct loom_option *)(plugin + 1);
+    struct plugin_head *head = (struct plugin_head *)(options + OPTIONS_MAX + 2);
+
+    plugin->name = offer->name;
+    plugin->about = offer->about ? offer->about : "";
+    plugin->ops = head;
+    if (copy_ops(kind, offer->ops, head, error) != 0)
         return error_wrap(error, "offers %s %s, which is not acceptable", kind->noun, offer->name);
-    memcpy(&ret->instance_bytes, (const char *)offer->ops + kind->instance_size, 4);
-    memcpy(&ret->options, (const char *)offer->ops + kind->options, sizeof ret->options);
-    if (ret->instance_bytes > REGISTRY_INSTANCE_MAX)
+    plugin->instance_bytes = head->instance_size;
+    plugin->options = head->options != NULL ? options : NULL;
+    if (plugin->instance_bytes > REGISTRY_INSTANCE_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "offers %s %s with an instance of %u bytes; at most %u are given",
-                         kind->noun, offer->name, ret->instance_bytes, REGISTRY_INSTANCE_MAX);
-    rc = options_verify(ret->options, ret->instance_bytes, error);
-    return rc == 0
-               ? 0
-               : error_wrap(error, "offers %s %s with a bad option table", kind->noun, offer->name);
+                         kind->noun, offer->name, plugin->instance_bytes, REGISTRY_INSTANCE_MAX);
+    if (copy_options(kind, head->options, options, error) != 0 ||
+        options_verify(plugin->options, plugin->instance_bytes, error) != 0)
+        return error_wrap(error, "offers %s %s with a bad option table", kind->noun, offer->name);
+    return 0;
+}
+
+int offer_take(const struct loom_offer *offer, struct plugin **ret, struct error *error)
+{
+    enum plugin_kind kind = PLUGIN_EVICTION;
+    struct plugin *plugin;
+    struct error unheard;
+
+    if (error == NULL) error = &unheard;
+    if (offer->kind == NULL || offer->name == NULL || offer->ops == NULL)
+        return error_set(error, LOOM_E_CONFIG, "has an offer without kind, name or functions");
+    if (check_kind(offer->kind, &kind, error) != 0 || check_name(offer->name, error) != 0)
+        return LOOM_E_CONFIG;
+    plugin =
+        mem_zalloc(MEM_CONFIG, sizeof *plugin + (OPTIONS_MAX + 2) * sizeof(struct loom_option) +
+                                   kinds[kind].ops_bytes);
+    if (plugin == NULL) return error_set(error, LOOM_E_NOMEM, "cannot be loaded: out of memory");
+    plugin->kind = kind;
+    if (fill_plugin(offer, plugin, error) != 0) {
+        mem_free(MEM_CONFIG, plugin);
+        return LOOM_E_CONFIG;
+    }
+    *ret = plugin;
+    return 0;
+}
+
+const char *offer_function(const struct plugin *plugin, uintptr_t from, uintptr_t address,
+                           uintptr_t *ret_begin)
+{
+    const char *name = NULL;
+
+    *ret_begin = 0;
+    for (const struct function *f = kinds[plugin->kind].functions; f->name != NULL; f++) {
+        uintptr_t begin = function_at(plugin->ops, f);
+
+        if (begin < from || begin > address || begin <= *ret_begin) continue;
+        *ret_begin = begin;
+        name = f->name;
+    }
+    const struct loom_command_ops *ops = plugin->kind == PLUGIN_COMMAND ? plugin->ops : NULL;
+
+    for (size_t i = 0; ops != NULL && ops->commands != NULL && ops->commands[i] != NULL; i++)
+        for (const struct loom_command *row = ops->commands[i]; row->name != NULL && ops->row_size;
+             row = (const void *)((const char *)row + ops->row_size)) {
+            if ((uintptr_t)row->run > address || (uintptr_t)row->run <= *ret_begin) continue;
+            *ret_begin = (uintptr_t)row->run;
+            name = row->name;
+        }
+    return name;
 }

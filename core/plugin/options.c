@@ -112,9 +112,20 @@ static bool parse_us(const char *text, int64_t *ret)
     return true;
 }
 
-static bool parse_any(uint32_t type, const char *text, struct option_value *ret)
+static bool parse_choice(const char *const *choices, const char *text, struct option_value *ret)
 {
-    switch (type) {
+    for (size_t i = 0; i < OPTION_CHOICES_MAX && choices[i] != NULL; i++) {
+        ret->as.whole = i;
+        ret->choice = choices[i];
+        if (strcasecmp(choices[i], text) == 0) return true;
+    }
+    return false;
+}
+
+static bool parse_any(const struct loom_option *option, const char *text, struct option_value *ret)
+{
+    switch (option->type) {
+    case LOOM_OPT_CHOICE: return parse_choice(option->choices, text, ret);
     case LOOM_OPT_U32:
         return parse_whole(text, no_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
     case LOOM_OPT_SIZE: return parse_whole(text, size_units, &ret->as.whole);
@@ -151,7 +162,7 @@ int option_parse(const struct loom_option *option, const char *text, struct opti
     struct option_value value = {.type = option->type};
     char form[160];
 
-    if (!parse_any(option->type, text, &value) || !in_range(option, &value))
+    if (!parse_any(option, text, &value) || !in_range(option, &value))
         return error_set(error, LOOM_E_CONFIG, "expected %s",
                          option_accepts(option, form, sizeof form));
     *ret = value;
@@ -194,6 +205,7 @@ static size_t field_bytes(uint32_t type)
 {
     switch (type) {
     case LOOM_OPT_U32:
+    case LOOM_OPT_CHOICE:
     case LOOM_OPT_MS: return sizeof(uint32_t);
     case LOOM_OPT_SIZE: return sizeof(uint64_t);
     case LOOM_OPT_BOOL: return sizeof(bool);
@@ -211,8 +223,7 @@ void option_store(const struct loom_option *option, void *instance,
     char *field = (char *)instance + option->offset;
     uint32_t narrow = (uint32_t)value->as.whole;
 
-    if (option->type == LOOM_OPT_U32 || option->type == LOOM_OPT_MS)
-        memcpy(field, &narrow, sizeof narrow);
+    if (field_bytes(option->type) == sizeof(uint32_t)) memcpy(field, &narrow, sizeof narrow);
     else memcpy(field, &value->as, field_bytes(option->type));
 }
 
@@ -221,9 +232,9 @@ void option_load(const struct loom_option *option, const void *instance, struct 
     const void *field = (const char *)instance + option->offset;
 
     *ret = (struct option_value){.type = option->type};
-    if (option->type == LOOM_OPT_U32 || option->type == LOOM_OPT_MS)
-        ret->as.whole = *(const uint32_t *)field;
+    if (field_bytes(option->type) == sizeof(uint32_t)) ret->as.whole = *(const uint32_t *)field;
     else memcpy(&ret->as, field, field_bytes(option->type));
+    if (option->type == LOOM_OPT_CHOICE) ret->choice = option->choices[ret->as.whole];
 }
 
 bool option_equal(const struct option_value *a, const struct option_value *b)
@@ -236,6 +247,13 @@ bool option_equal(const struct option_value *a, const struct option_value *b)
     case OPTION_US: return a->as.us == b->as.us;
     default: return a->as.whole == b->as.whole;
     }
+}
+
+bool option_is_preset(const struct loom_option *option, const struct option_value *value)
+{
+    struct option_value preset;
+
+    return option_parse(option, option->preset, &preset, NULL) == 0 && option_equal(&preset, value);
 }
 
 /* --- value to text ---------------------------------------------------------------------------- */
@@ -263,6 +281,7 @@ char *option_format(const struct option_value *value, char *at, size_t bytes)
     case LOOM_OPT_BOOL: snprintf(at, bytes, "%s", value->as.truth ? "true" : "false"); break;
     case LOOM_OPT_FLOAT: format_real(value->as.real, at, bytes); break;
     case LOOM_OPT_STR: snprintf(at, bytes, "%s", value->as.text); break;
+    case LOOM_OPT_CHOICE: snprintf(at, bytes, "%s", value->choice); break;
     case OPTION_US:
         if (value->as.us < 0) snprintf(at, bytes, "off");
         else format_whole((uint64_t)value->as.us, us_units, at, bytes);
@@ -284,11 +303,24 @@ static void format_bound(uint32_t type, double bound, char *at, size_t bytes)
     option_format(&value, at, bytes);
 }
 
+static char *list_choices(const char *const *choices, char *at, size_t bytes)
+{
+    *at = '\0';
+    for (size_t i = 0, used = 0; i < OPTION_CHOICES_MAX && choices[i] != NULL && used < bytes; i++)
+        used += (size_t)snprintf(at + used, bytes - used, "%s%s",
+                                 i == 0                   ? ""
+                                 : choices[i + 1] != NULL ? ", "
+                                                          : " or ",
+                                 choices[i]);
+    return at;
+}
+
 char *option_accepts(const struct loom_option *option, char *at, size_t bytes)
 {
     char range[80] = "", low[32], high[32];
     const char *example = option->preset;
 
+    if (option->type == LOOM_OPT_CHOICE) return list_choices(option->choices, at, bytes);
     if (option->type == LOOM_OPT_BOOL) {
         snprintf(at, bytes, "true or false (or yes, no, on, off, 1, 0)");
         return at;
@@ -372,8 +404,10 @@ static int verify_option(const struct loom_option *option, size_t instance_bytes
     if (option->offset % bytes != 0 || option->offset > instance_bytes ||
         instance_bytes - option->offset < bytes)
         return error_set(error, LOOM_E_CONFIG,
-                         "its field at %u does not lie in the instance of %zu bytes",
+                         "its field at %" PRIu64 " does not lie in the instance of %zu bytes",
                          option->offset, instance_bytes);
+    if (option->type == LOOM_OPT_CHOICE && option->choices == NULL)
+        return error_set(error, LOOM_E_CONFIG, "it has no choices");
     if (!(option->min <= option->max))
         return error_set(error, LOOM_E_CONFIG, "its range is upside down");
     if (option->preset == NULL || option->help == NULL)
@@ -399,6 +433,14 @@ int options_verify(const struct loom_option *table, size_t instance_bytes, struc
     return 0;
 }
 
+const struct option_setting *option_setting_find(const struct option_setting *settings, size_t n,
+                                                 const char *key)
+{
+    while (n-- > 0)
+        if (strcmp(settings[n].key, key) == 0) return &settings[n];
+    return NULL;
+}
+
 int options_apply(const struct loom_option *table, const char *section,
                   const struct option_setting *settings, size_t n_settings, void *instance,
                   struct error *error)
@@ -417,10 +459,15 @@ int options_apply(const struct loom_option *table, const char *section,
         int rc = option ? option_parse(option, s->value, &value, error)
                         : options_unknown(table, s->key, error);
         if (rc != 0) {
-            option_wrap(error, s->place, section, s->key, s->value);
+            option_wrap(error, s->place, section, s->key, option_shown(option, s->value));
             return rc;
         }
         if (instance != NULL) option_store(option, instance, &value);
     }
+    for (size_t i = 0; instance != NULL && i < n; i++)
+        if ((table[i].flags & LOOM_REQUIRED) &&
+            !option_setting_find(settings, n_settings, table[i].key))
+            return error_set(error, LOOM_E_CONFIG, "[%s] %s is not set, and has to be: %s", section,
+                             table[i].key, table[i].help);
     return 0;
 }

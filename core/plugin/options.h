@@ -19,7 +19,8 @@
 
 #define OPTION_TEXT_MAX 4096 /* bytes of one value as text, NUL included */
 #define OPTIONS_MAX 64       /* keys of one plugin */
-#define OPTION_KEY_MAX 48    /* bytes of a key or of a plugin's name, NUL included */
+#define OPTION_CHOICES_MAX 64
+#define OPTION_KEY_MAX 48 /* bytes of a key or of a plugin's name, NUL included */
 
 /* A type of the core's own: int64_t microseconds, "500us" "10ms" "2s", or "off" (-1). */
 #define OPTION_US 100u
@@ -32,12 +33,13 @@ struct option_setting {
 struct option_value {
     uint32_t type; /* enum loom_option_type, or OPTION_US */
     union {
-        uint64_t whole; /* U32 SIZE MS */
+        uint64_t whole; /* U32 SIZE MS CHOICE */
         int64_t us;     /* OPTION_US */
         bool truth;
         double real;
         const char *text; /* borrowed from the text that was parsed */
     } as;
+    const char *choice; /* its word */
 };
 
 /* option_parse - text into a checked value; LOOM_E_CONFIG with "expected a size from 1KiB to 4GiB,
@@ -47,6 +49,15 @@ int option_parse(const struct loom_option *option, const char *text, struct opti
 /* option_wrap - "place: [section] key = value: " before the sentence.  Returns error's code. */
 int option_wrap(struct error *error, const char *place, const char *section, const char *key,
                 const char *value);
+
+/* option_shown - the value, unless it is a secret's; option may be NULL. */
+static inline const char *option_shown(const struct loom_option *option, const char *value)
+{
+    return option != NULL && (option->flags & LOOM_SECRET) && *value != '\0' ? "***" : value;
+}
+/* option_setting_find - the last one for this key; NULL: none. */
+const struct option_setting *option_setting_find(const struct option_setting *settings, size_t n,
+                                                 const char *key);
 
 /* option_printable - text of unknown origin for a sentence: cut to bytes - 1 (at least 3), and
  * nothing in it that a terminal would interpret.  Returns at. */
@@ -59,6 +70,7 @@ char *option_env_name(const char *section, const char *key, char *at, size_t byt
 void option_store(const struct loom_option *option, void *instance,
                   const struct option_value *value);
 void option_load(const struct loom_option *option, const void *instance, struct option_value *ret);
+bool option_is_preset(const struct loom_option *option, const struct option_value *value);
 bool option_equal(const struct option_value *a, const struct option_value *b);
 
 /* option_format - as a user would write it, parsing back to the same value ("64MiB", "250ms").
@@ -80,7 +92,7 @@ int options_verify(const struct loom_option *table, size_t instance_bytes, struc
 
 /* options_apply - presets, then the settings, into a zeroed instance.  STR fields point to presets
  * and to the settings' values: both must outlive the instance (see host.h, which copies).
- * instance NULL: the settings are only checked. */
+ * instance NULL: the settings are only checked, and what is required may be missing. */
 int options_apply(const struct loom_option *table, const char *section,
                   const struct option_setting *settings, size_t n_settings, void *instance,
                   struct error *error);

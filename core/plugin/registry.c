@@ -9,12 +9,18 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
+#include "core/plugin/blame.h"
 #include "core/plugin/elf.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
+
+#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
+#define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
+#endif
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
 #define NAMES_MAX 128 /* candidates for "did you mean" */
@@ -77,7 +83,10 @@ void registry_destroy(struct registry *registry)
 {
     if (registry == NULL) return;
     LOOM_ASSERT(registry->instances.first == NULL);
-    for (size_t i = 0; i < registry->n_plugins; i++) mem_free(MEM_CONFIG, registry->plugins[i]);
+    for (size_t i = 0; i < registry->n_plugins; i++) {
+        blame_remove(registry->plugins[i]);
+        mem_free(MEM_CONFIG, registry->plugins[i]);
+    }
     for (size_t i = 0; i < registry->n_files; i++) mem_free(MEM_CONFIG, registry->files[i].path);
     pthread_mutex_destroy(&registry->instances.lock);
     mem_free(MEM_CONFIG, registry->split);
@@ -146,42 +155,60 @@ static int open_plugin(const char *path, const struct loom_plugin **ret, struct 
                          "describes itself in %u bytes, this host expects at least %zu: is "
                          "struct_size set?",
                          about->struct_size, sizeof *about);
-    if (about->offers == NULL || about->n_offers == 0)
+    if (about->abi / 100 != LOOM_ABI / 100)
+        return error_set(error, LOOM_E_CONFIG,
+                         "was built for another interface than version %u: build it again, with "
+                         "this release's headers",
+                         LOOM_ABI / 100);
+    if (about->offers == NULL || about->offers->struct_size == 0)
         return error_set(error, LOOM_E_CONFIG, "offers nothing");
-    if (about->n_offers > REGISTRY_OFFERS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "offers %zu things; at most %d are believed",
-                         about->n_offers, REGISTRY_OFFERS_MAX);
     *ret = about;
     return 0;
 }
 
-static int take_offer(struct registry *registry, const struct loom_plugin *about, size_t i,
-                      const char *path, struct error *error)
+static int check_place(const struct registry *registry, const struct plugin *offered,
+                       struct error *error)
 {
-    const struct plugin *before;
-    struct plugin offered, *plugin;
-    int rc;
+    const struct plugin *before = find_loaded(registry, offered->kind, offered->name);
 
-    memset(&offered, 0, sizeof offered);
-    rc = offer_check(&about->offers[i], &offered, error);
-    if (rc != 0) return rc;
-    before = find_loaded(registry, offered.kind, offered.name);
     if (before != NULL)
         return error_set(error, LOOM_E_CONFIG, "offers %s %s, which %s offers already",
-                         plugin_kind_noun(offered.kind), offered.name,
-                         before->file == path ? "it" : before->file);
+                         plugin_kind_noun(offered->kind), offered->name,
+                         before->file == offered->file ? "it" : before->file);
     if (registry->n_plugins == REGISTRY_PLUGINS_MAX)
         return error_set(error, LOOM_E_CONFIG, "is one plugin too many: at most %d are loaded",
                          REGISTRY_PLUGINS_MAX);
-    offered.registry = registry;
-    offered.vendor = about->vendor ? about->vendor : "";
-    offered.version = about->version ? about->version : "";
-    offered.license = about->license ? about->license : "";
-    offered.file = path;
-    plugin = mem_alloc(MEM_CONFIG, sizeof *plugin);
-    if (plugin == NULL) return no_memory(error);
-    *plugin = offered;
-    registry->plugins[registry->n_plugins++] = plugin;
+    return 0;
+}
+
+static int take_offers(struct registry *registry, const struct loom_plugin *about, const char *path,
+                       struct error *error)
+{
+    size_t n = 0;
+
+    for (const struct loom_offer *o = about->offers; o->struct_size != 0; o = LOOM_NEXT(o)) {
+        struct plugin *plugin;
+
+        if (o->struct_size < sizeof *o || o->struct_size > UINT16_MAX || o->struct_size % 8 != 0)
+            return error_set(error, LOOM_E_CONFIG, "has an offer that LOOM_OFFER() did not make");
+        if (++n > REGISTRY_OFFERS_MAX)
+            return error_set(error, LOOM_E_CONFIG,
+                             "offers too many things; at most %d are believed",
+                             REGISTRY_OFFERS_MAX);
+        int rc = offer_take(o, &plugin, error);
+
+        if (rc != 0) return rc;
+        plugin->registry = registry;
+        plugin->vendor = about->vendor ? about->vendor : "";
+        plugin->version = about->version ? about->version : "";
+        plugin->license = about->license ? about->license : "";
+        plugin->file = path;
+        if ((rc = check_place(registry, plugin, error)) != 0) {
+            mem_free(MEM_CONFIG, plugin);
+            return rc;
+        }
+        registry->plugins[registry->n_plugins++] = plugin;
+    }
     return 0;
 }
 
@@ -201,10 +228,11 @@ static int take_file(struct registry *registry, const char *path, const struct s
     if (rc != 0) return rc;
     copy = mem_strdup(MEM_CONFIG, path);
     if (copy == NULL) return no_memory(error);
-    for (size_t i = 0; i < about->n_offers && rc == 0; i++)
-        rc = take_offer(registry, about, i, copy, error);
+    rc = take_offers(registry, about, copy, error);
     if (rc == 0) {
         registry->files[registry->n_files++] = (struct file){copy, st->st_dev, st->st_ino};
+        for (size_t i = n_before; i < registry->n_plugins; i++)
+            blame_add(registry->plugins[i], about);
         return 0;
     }
     while (registry->n_plugins > n_before)
@@ -236,6 +264,20 @@ out:
 }
 
 /* --- the search path -------------------------------------------------------------------------- */
+
+void registry_default_path(char *ret, size_t bytes)
+{
+    char program[PATH_MAX - 64] = "", installed[PATH_MAX], real[PATH_MAX], *slash;
+    struct stat st;
+
+    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 &&
+        (slash = strrchr(program, '/')) != NULL)
+        *slash = '\0';
+    snprintf(ret, bytes, "%s/plugins", program);
+    if (stat(ret, &st) == 0 && S_ISDIR(st.st_mode)) return;
+    snprintf(installed, sizeof installed, "%s/" LOOM_PLUGINS_FROM_BIN, program);
+    if (realpath(installed, real) != NULL) snprintf(ret, bytes, "%s", real);
+}
 
 static bool in_folder(const struct registry *registry, size_t i, const char *file, char *ret,
                       size_t bytes)

@@ -8,8 +8,8 @@
  *
  * Every refusal is one sentence with the file's name, LOOM_E_CONFIG.
  *
- * Thread: [control] or before threads start.  A struct plugin never changes and is never freed
- * before registry_destroy(): pointers to it may be handed to any thread.
+ * Thread: one at a time; a node's is under its configuration's lock.  A struct plugin never changes
+ * and is never freed before registry_destroy(): pointers to it may be handed to any thread.
  */
 #ifndef CORE_PLUGIN_REGISTRY_H
 #define CORE_PLUGIN_REGISTRY_H
@@ -25,6 +25,7 @@ enum plugin_kind {
     PLUGIN_STORAGE,
     PLUGIN_DISCOVERY,
     PLUGIN_EXPORTER,
+    PLUGIN_COMMAND,
     PLUGIN_KINDS
 };
 
@@ -36,11 +37,17 @@ enum plugin_kind {
 
 struct registry;
 
+/* How every kind's ops begin. */
+struct __attribute__((may_alias)) plugin_head {
+    LOOM_OPS_HEAD;
+};
+
 /* One offer that passed every check. */
 struct plugin {
     struct registry *registry;
     enum plugin_kind kind;
-    const char *name, *about;          /* the offer's */
+    const char *name, *about; /* the offer's */
+    /* Copies, as large as this host knows them; what the plugin's lack is 0. */
     const void *ops;                   /* struct loom_<kind>_ops */
     const struct loom_option *options; /* NULL: none */
     uint32_t instance_bytes;
@@ -48,11 +55,19 @@ struct plugin {
     const char *file;                       /* path it was loaded from */
 };
 
+static inline const struct plugin_head *plugin_head(const struct plugin *plugin)
+{
+    return plugin->ops;
+}
+
 /* registry_create - path: folders, separated by ':'; copied.  Nothing is loaded yet. */
 int registry_create(const char *path, struct registry **ret, struct error *error);
 /* registry_destroy - forget the plugins; no instance may be left.  NULL is fine. */
 void registry_destroy(struct registry *registry);
 const char *registry_path(const struct registry *registry);
+
+/* registry_default_path - plugins/ beside the program, else where they were installed. */
+void registry_default_path(char *ret, size_t bytes);
 
 /* registry_load - a file: a path when it has a '/', else a name in the search path.  The same file
  * again is nothing to do. */

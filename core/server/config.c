@@ -47,12 +47,13 @@ static bool config_name_matches(struct glob *glob, const char *name)
 int config_get(struct config *config, struct slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg)
 {
-    const struct config_key *first = config->state->keys, *end = first + config->state->n_keys;
+    const struct config_key *first = config->state->keys, *end;
     struct glob *wanted = glob_compile(glob, CONFIG_NAME_MAX, true);
     char value[OPTION_TEXT_MAX];
 
     if (wanted == NULL) return LOOM_E_NOMEM;
     config_lock(config);
+    end = first + config->state->n_keys;
     for (const struct config_key *key = first; key < end; key++) {
         /* Redis shows the password, so we do; a secret that clients cannot set is not shown. */
         bool hidden = key->row.secret && key->row.apply == NULL && *key->text != '\0';
@@ -132,19 +133,17 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     key = config_find(config, name);
     if (key == NULL) rc = config_translate(config, name, value, &key, &ours, error);
     if (rc != 0 || key == NULL) return rc;
-    if (key->values == NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "a plugin's key cannot change while the node runs: set it in the "
-                         "file and restart");
+    bool is_live = config_is_live(config, key);
+
     rc = config_stage(key, ours.text, &change, error);
-    if (rc == 0 && key->row.apply == NULL && !option_equal(&key->value, &change.value))
+    if (rc == 0 && !is_live && !option_equal(&key->value, &change.value))
         rc = error_set(error, LOOM_E_CONFIG,
                        "[%s] %s cannot change while the node runs: set it in the file and restart",
                        key->row.section, key->row.option.key);
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
             rc = error_set(error, LOOM_E_CONFIG, "the same key is given twice");
-    if (rc != 0 || key->row.apply == NULL) {
+    if (rc != 0 || !is_live) {
         mem_free(MEM_CONFIG, change.text);
         return rc;
     }

@@ -28,6 +28,8 @@
 enum config_compress { CONFIG_COMPRESS_NONE = 0, CONFIG_COMPRESS_LZ4 };
 
 #define CONFIG_EXPORTERS_MAX 8
+#define CONFIG_COMMANDS_MAX 15
+#define CONFIG_POLICY_BYTES 64
 #define CONFIG_ADDRESSES_MAX 16
 #define CONFIG_WARNINGS_MAX 64
 
@@ -73,17 +75,18 @@ struct config {
         uint32_t expire_interval_ms; /* * */
     } storage;
     struct {
-        const char *policy;
+        const char *policy; /* * */
     } eviction;
     struct {
-        const char *plugin;
+        const char *plugin; /* * */
     } discovery;
     struct {
-        const char *plugins; /* comma list */
+        const char *plugins; /* * comma list */
     } exporter;
     struct {
         const char *path; /* never empty after loading: the default is filled in */
-        const char *load;
+        const char *load, *commands;
+        uint32_t watchdog_ms;
     } plugins;
     struct {
         uint32_t level;   /* * enum loom_log_level */
@@ -94,11 +97,13 @@ struct config {
         uint32_t drain_ms; /* * */
     } shutdown;
 
-    /* The chosen plugins, loaded and checked. */
+    /* The chosen plugins, loaded and checked; live as the keys that choose them are. */
     struct registry *registry;
     const struct plugin *storage_plugin, *eviction_plugin, *discovery_plugin;
     const struct plugin *exporter_plugins[CONFIG_EXPORTERS_MAX];
-    size_t n_exporters;
+    const struct plugin *command_plugins[CONFIG_COMMANDS_MAX];
+    size_t n_exporters, n_commands;
+    bool only_expiring; /* the policy is a volatile-* */
 
     /* Sentences for the log, once there is one: unknown LOOMCACHE_ variables. */
     char *warnings[CONFIG_WARNINGS_MAX];
@@ -150,15 +155,8 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
  * 0 or 2. */
 int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
 
-/* config_settings - the keys set for one plugin, to hand to plugin_instance_create(). */
-const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
-                                             const char *name, size_t *ret_n);
-
 /* config_threads - server.threads, resolved: at least 1, at most 64. */
 uint32_t config_threads(const struct config *config);
-
-/* config_redis_policy - the nearest of Redis' names for eviction.policy. */
-const char *config_redis_policy(const struct config *config);
 
 /* One address to listen on. */
 struct config_address {
@@ -174,6 +172,34 @@ int config_addresses(const char *bind, struct config_address *ret, size_t room,
 
 /* config_is_remote - other machines can reach an address of this valid bind list. */
 bool config_is_remote(const char *bind);
+
+/* --- plugins (config_plugins.c); once the node runs, with the lock held
+ * ------------------------ */
+
+/* config_settings - the keys set for one plugin, to hand to plugin_instance_create(); good until
+ * the lock is released. */
+const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
+                                             const char *name, size_t *ret_n);
+int config_check_plugin(const struct config *config, const struct plugin *plugin,
+                        struct error *error);
+bool config_uses(const struct config *config, const struct plugin *plugin);
+/* config_load_plugin - registry_find(), with keys for its options.  config_adopt_plugins - the
+ * latter, for all that are loaded. */
+int config_load_plugin(struct config *config, enum plugin_kind kind, const char *name,
+                       const struct plugin **ret, struct error *error);
+int config_adopt_plugins(struct config *config, struct error *error);
+/* config_policy_plugin - the plugin that a value of eviction.policy means: lru for volatile-lru. */
+const char *config_policy_plugin(const char *policy);
+/* config_find_policy - what eviction.policy names now. */
+int config_find_policy(struct config *config, const struct plugin **ret, bool *ret_only_expiring,
+                       struct error *error);
+/* config_choose_node_wide - discovery and exporters as the keys name them now, if check()
+ * agrees. */
+int config_choose_node_wide(struct config *config, struct error *error);
+/* config_policy - the one in charge: "sieve", "volatile-lru".  config_redis_policy - by Redis'
+ * name, where it has one.  Without the lock. */
+const char *config_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES]);
+const char *config_redis_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES]);
 
 /* --- while running ---------------------------------------------------------------------------- */
 

@@ -1,8 +1,11 @@
 /* config_check.c - what a configuration says, without a node: --check-config and --describe. */
 #include <stdio.h>
 
+#include "core/command/door.h"
+#include "core/plugin/idle.h"
 #include "core/server/config_private.h"
 #include "core/server/facts.h"
+#include "core/server/run.h"
 
 #define EXIT_CONFIG 2
 
@@ -20,11 +23,35 @@ static struct config *config_load_aloud(const struct config_args *args, char *co
     return config;
 }
 
+/* check_commands - their rows must fit beside the node's own, and beside each other. */
+static int check_commands(const struct config *config, struct error *error)
+{
+    struct plugin_instance *instances[CONFIG_COMMANDS_MAX] = {NULL};
+    int rc = server_register_commands(error);
+
+    for (size_t i = 0, n; rc == 0 && i < config->n_commands; i++) {
+        const struct plugin *plugin = config->command_plugins[i];
+        const struct option_setting *settings =
+            config_settings(config, PLUGIN_COMMAND, plugin->name, &n);
+
+        rc = idle_open(plugin, settings, n, &instances[i], error);
+        if (rc == 0) rc = door_register_plugin(instances[i], error);
+    }
+    for (size_t i = 0; i < config->n_commands; i++) plugin_instance_destroy(instances[i]);
+    return rc;
+}
+
 int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err)
 {
+    struct error error = {0};
     struct config *config = config_load_aloud(args, environment, err);
 
     if (config == NULL) return EXIT_CONFIG;
+    if (config->n_commands > 0 && check_commands(config, &error) != 0) {
+        fprintf(err, "loomcache: %s\n", error.text);
+        config_free(config);
+        return EXIT_CONFIG;
+    }
     fprintf(out, "%s: good (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
             config->storage_plugin->name, config->discovery_plugin->name, config->n_exporters);

@@ -1,35 +1,17 @@
 /* config_core.c - the core's own settings: checks, setters, Redis' spelling, and the rows. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/server/config_private.h"
 #include "core/server/loop.h"
-#include "core/server/server.h"
-
-#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
-#define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
-#endif
+#include "core/server/plugins.h"
 
 /* --- defaults that depend on the machine ------------------------------------------------------ */
-
-static void default_plugins(char *ret, size_t bytes)
-{
-    char program[PATH_MAX - 64] = "", installed[PATH_MAX], real[PATH_MAX], *slash;
-    struct stat st;
-
-    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 &&
-        (slash = strrchr(program, '/')) != NULL)
-        *slash = '\0';
-    snprintf(ret, bytes, "%s/plugins", program);
-    if (stat(ret, &st) == 0 && S_ISDIR(st.st_mode)) return;
-    snprintf(installed, sizeof installed, "%s/" LOOM_PLUGINS_FROM_BIN, program);
-    if (realpath(installed, real) != NULL) snprintf(ret, bytes, "%s", real);
-}
 
 static void default_id(char *ret, size_t bytes)
 {
@@ -144,11 +126,6 @@ enum { REDIS, OURS };
 /* The first of several that mean the same is the one shown. */
 static const char *const levels[][2] = {
     {"notice", "info"}, {"verbose", "info"}, {"warning", "warn"}, {"nothing", "error"}, {NULL}};
-static const char *const policies[][2] = {{"noeviction", "none"},
-                                          {"allkeys-lru", "lru_sampled"},
-                                          {"allkeys-lfu", "lfu"},
-                                          {"allkeys-random", "random"},
-                                          {NULL}};
 
 /* The word of the other column, or the word itself. */
 static const char *translate_word(const char *const (*pairs)[2], int from, const char *word)
@@ -158,24 +135,20 @@ static const char *translate_word(const char *const (*pairs)[2], int from, const
     return word;
 }
 
-const char *config_redis_policy(const struct config *config)
-{
-    return translate_word(policies, OURS, config->eviction.policy);
-}
-
 static void get_policy(const struct config *config, const struct config_key *key, char *ret)
 {
+    char name[CONFIG_POLICY_BYTES];
+
     (void)key;
-    snprintf(ret, OPTION_TEXT_MAX, "%s", config_redis_policy(config));
+    snprintf(ret, OPTION_TEXT_MAX, "%s", config_redis_policy(config, name));
 }
 
 static int set_policy(const char *value, struct config_translation *ret, struct error *error)
 {
-    snprintf(ret->text, sizeof ret->text, "%s", translate_word(policies, REDIS, value));
-    if (strncasecmp(value, "volatile-", 9) != 0) return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "expected noeviction, allkeys-lru, allkeys-lfu, allkeys-random or the "
-                     "name of an eviction plugin: policies here see all keys");
+    (void)error;
+    snprintf(ret->text, sizeof ret->text, "%s", config_policy_of_redis(value));
+    for (char *c = ret->text; *c != '\0'; c++) *c = (char)tolower((unsigned char)*c);
+    return 0;
 }
 
 static void get_level(const struct config *config, const struct config_key *key, char *ret)
@@ -380,22 +353,31 @@ static const struct config_row rows[] = {
         "How often expired items that nobody asks for are looked for.",
         .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
 
-    CONFIG_ROW("eviction", "policy", STR, eviction.policy, "s3fifo", 0, OPTION_KEY_MAX - 1,
-        "Eviction plugin that decides what leaves at the limit; none: nothing does, writes fail.",
-        .redis = "maxmemory-policy", .get = get_policy, .set = set_policy),
+    CONFIG_ROW("eviction", "policy", STR, eviction.policy, "s3fifo", 0, CONFIG_POLICY_BYTES - 1,
+        "Eviction plugin that decides what leaves at the limit; none: nothing does, writes fail; "
+        "volatile-NAME: only keys with an expiry do. Redis' names are understood.",
+        .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,
+        .set = set_policy),
 
     CONFIG_ROW("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
-        "Discovery plugin that says who the peers are."),
+        "Discovery plugin that says who the peers are.",
+        .apply = plugins_apply_node_wide),
 
     CONFIG_ROW("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
-        "Exporter plugins that publish the metrics, separated by commas; empty: none."),
+        "Exporter plugins that publish the metrics, separated by commas; empty: none.",
+        .apply = plugins_apply_node_wide),
 
     CONFIG_ROW("plugins", "path", STR, plugins.path, "", 0, 2048,
         "Folders with plugins, separated by colons; empty: plugins/ beside the program, else "
         "where they were installed.",
-        .if_empty = default_plugins),
+        .if_empty = registry_default_path),
     CONFIG_ROW("plugins", "load", STR, plugins.load, "", 0, 2048,
         "More plugin files to load, separated by commas: a path, or a name to look for in path."),
+    CONFIG_ROW("plugins", "commands", STR, plugins.commands, "", 0, 1024,
+        "Plugins that bring commands and types, separated by commas; a cluster uses those that "
+        "all its nodes have."),
+    CONFIG_ROW("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
+        "End the node when one call of a plugin has computed for this long; 0: never."),
 
     CONFIG_ROW("log", "level", U32, log.level, "info", 0, 0,
         "Least important lines that are written: debug, info, warn or error.",

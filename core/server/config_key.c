@@ -97,8 +97,14 @@ void config_swap(struct config_change *change)
 
     key->value = change->value;
     key->text = change->text;
-    option_store(&key->row.option, key->values, &key->value);
+    if (key->values != NULL) option_store(&key->row.option, key->values, &key->value);
     *change = previous;
+}
+
+bool config_is_live(const struct config *config, const struct config_key *key)
+{
+    if (key->plugin == NULL) return key->row.apply != NULL;
+    return (key->row.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
 }
 
 int config_verify(struct config *config, struct config_change *changes, size_t n,
@@ -125,17 +131,22 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
                   enum config_origin origin, size_t *ret_at, struct error *error)
 {
     int rc = config_verify(config, changes, n, error);
+    enum config_origin were[CONFIG_ROWS_MAX];
     size_t n_told = 0;
 
     *ret_at = n - 1;
     if (rc != 0) return rc;
-    for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
-    while (n_told < n && rc == 0) rc = config_announce(config->state, &changes[n_told++], error);
-    if (rc == 0) {
-        for (size_t i = 0; i < n; i++) changes[i].key->origin = origin;
-        return 0;
+    for (size_t i = 0; i < n; i++) {
+        config_swap(&changes[i]);
+        were[i] = changes[i].key->origin;
+        changes[i].key->origin = origin;
     }
-    for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
+    while (n_told < n && rc == 0) rc = config_announce(config->state, &changes[n_told++], error);
+    if (rc == 0) return 0;
+    for (size_t i = 0; i < n; i++) {
+        config_swap(&changes[i]);
+        changes[i].key->origin = were[i];
+    }
     for (size_t i = 0; i < n_told; i++) config_announce(config->state, &changes[i], NULL);
     *ret_at = n_told - 1;
     return rc;

@@ -23,20 +23,26 @@ void config_warn(struct config *config, const char *format, ...)
 
 /* --- keys ------------------------------------------------------------------------------------- */
 
-/* A new key at that index; NULL: no memory.  Other keys move. */
-static struct config_key *config_insert_key(struct config_state *state, size_t at,
-                                            const struct config_row *row)
+struct config_key *config_insert_key(struct config_state *state, size_t at,
+                                     const struct config_row *row)
 {
-    struct config_key *keys =
-        mem_realloc(MEM_CONFIG, state->keys, (state->n_keys + 1) * sizeof *keys);
+    struct config_key *keys = state->keys;
 
-    if (keys == NULL) return NULL;
-    state->keys = keys;
+    if (state->n_keys == CONFIG_KEYS_MAX) return NULL;
     memmove(&keys[at + 1], &keys[at], (state->n_keys++ - at) * sizeof *keys);
     keys[at] = (struct config_key){.row = *row};
     if (row->section != NULL)
         snprintf(keys[at].name, sizeof keys[at].name, "%s.%s", row->section, row->option.key);
     return &keys[at];
+}
+
+void config_drop_key(struct config_state *state)
+{
+    struct config_key *key = &state->keys[--state->n_keys];
+
+    if (key->row.secret && key->text != NULL) explicit_bzero(key->text, strlen(key->text));
+    mem_free(MEM_CONFIG, key->text);
+    mem_free(MEM_CONFIG, key->loaded);
 }
 
 static int config_add_table(struct config *config, const struct config_table *table,
@@ -61,7 +67,7 @@ static int config_add_table(struct config *config, const struct config_table *ta
     return 0;
 }
 
-static int config_load_key(struct config_key *key, const struct ini *sources, struct error *error)
+int config_load_key(struct config_key *key, const struct ini *sources, struct error *error)
 {
     const char *text = config_source_text(sources, &key->row, &key->origin);
     bool derived = *text == '\0' && key->row.if_empty != NULL;
@@ -77,114 +83,25 @@ static int config_load_key(struct config_key *key, const struct ini *sources, st
     return key->loaded ? 0 : config_no_memory(error);
 }
 
-/* --- plugins ---------------------------------------------------------------------------------- */
-
-static int config_choose(struct config *config, const char *name, enum plugin_kind kind,
-                         const struct plugin **ret, struct error *error)
-{
-    int rc = registry_find(config->registry, kind, config_find(config, name)->text, ret, error);
-
-    return config_blame(config, name, rc, error);
-}
-
-static int config_add_exporter(struct config *config, const char *name, struct error *error)
-{
-    const struct plugin *plugin;
-    int rc;
-
-    if (config->n_exporters == CONFIG_EXPORTERS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "expected at most %d exporters",
-                         CONFIG_EXPORTERS_MAX);
-    rc = registry_find(config->registry, PLUGIN_EXPORTER, name, &plugin, error);
-    if (rc != 0) return rc;
-    for (size_t i = 0; i < config->n_exporters; i++)
-        if (config->exporter_plugins[i] == plugin)
-            return error_set(error, LOOM_E_CONFIG, "expected each exporter once");
-    config->exporter_plugins[config->n_exporters++] = plugin;
-    return 0;
-}
-
-static int config_load_plugins(struct config *c, struct error *error)
-{
-    const char *files = c->plugins.load, *exporters = c->exporter.plugins;
-    char file[PATH_MAX], name[OPTION_KEY_MAX + 16];
-    int rc = registry_create(c->plugins.path, &c->registry, error);
-
-    if (rc == LOOM_E_CONFIG) return config_blame(c, "plugins.path", rc, error);
-    while (rc == 0 && config_next_word(&files, file, sizeof file))
-        rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
-    if (rc == 0)
-        rc = config_choose(c, "storage.backend", PLUGIN_STORAGE, &c->storage_plugin, error);
-    if (rc == 0)
-        rc = config_choose(c, "eviction.policy", PLUGIN_EVICTION, &c->eviction_plugin, error);
-    if (rc == 0)
-        rc = config_choose(c, "discovery.plugin", PLUGIN_DISCOVERY, &c->discovery_plugin, error);
-    while (rc == 0 && config_next_word(&exporters, name, sizeof name))
-        rc = config_blame(c, "exporter.plugins", config_add_exporter(c, name, error), error);
-    return rc;
-}
-
-/* Fills settings and settings_of.  false: no memory. */
-static bool config_gather_settings(struct config *config)
-{
-    struct config_state *state = config->state;
-    char section[2 * OPTION_KEY_MAX];
-    uint16_t n = 0;
-
-    state->settings = mem_alloc(MEM_CONFIG, (state->sources.n + 1) * sizeof *state->settings);
-    if (state->settings == NULL) return false;
-    for (size_t i = 0; i < registry_count(config->registry); i++) {
-        const struct plugin *plugin = registry_at(config->registry, i);
-        config_plugin_section(plugin, section);
-        state->settings_of[i].first = n;
-        for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++) {
-            const struct ini_entry *entry = ini_find(&state->sources, section, o->key);
-            if (entry == NULL) continue;
-            state->settings[n++] = (struct option_setting){entry->key, entry->value, entry->place};
-            state->settings_of[i].n++;
-        }
-    }
-    return true;
-}
-
-const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
-                                             const char *name, size_t *ret_n)
-{
-    *ret_n = 0;
-    for (size_t i = 0; i < registry_count(config->registry); i++) {
-        const struct plugin *plugin = registry_at(config->registry, i);
-        if (plugin->kind != kind || strcmp(plugin->name, name) != 0) continue;
-        *ret_n = config->state->settings_of[i].n;
-        if (*ret_n > 0) return &config->state->settings[config->state->settings_of[i].first];
-    }
-    return NULL;
-}
-
 /* --- constants, which only CONFIG knows; false: no memory ------------------------------------- */
 
-static bool config_add_constant(struct config_state *state, const char *name, const char *redis,
-                                const char *text)
+static bool config_add_constant(struct config_state *state, const char *redis, const char *text)
 {
     const struct config_row row = {.redis = redis, .get = config_get_plain};
     struct config_key *key = config_insert_key(state, state->n_keys, &row);
 
     if (key == NULL) return false;
-    snprintf(key->name, sizeof key->name, "%s", name);
     key->text = mem_strdup(MEM_CONFIG, text);
     return key->text != NULL;
 }
 
-static bool config_add_plugin_keys(struct config_state *state, const struct plugin *plugin)
+static void get_samples(const struct config *config, const struct config_key *key, char *ret)
 {
-    char section[2 * OPTION_KEY_MAX], name[CONFIG_NAME_MAX];
+    char name[CONFIG_NAME_MAX];
 
-    config_plugin_section(plugin, section);
-    for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++) {
-        const struct ini_entry *entry = ini_find(&state->sources, section, o->key);
-        snprintf(name, sizeof name, "%s.%s", section, o->key);
-        if (!config_add_constant(state, name, NULL, entry ? entry->value : o->preset)) return false;
-    }
-    return true;
+    snprintf(name, sizeof name, "eviction.%s.samples", config->eviction_plugin->name);
+    key = config_find(config, name);
+    snprintf(ret, OPTION_TEXT_MAX, "%s", key != NULL ? key->text : "0");
 }
 
 static bool config_add_constants(struct config *config)
@@ -209,23 +126,16 @@ static bool config_add_constants(struct config *config)
         {"list-max-listpack-size", "128"},    {"list-max-ziplist-size", "128"},
         {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
     struct config_state *state = config->state;
-    const struct config_key *samples;
-    char name[CONFIG_NAME_MAX];
-    bool ok = config_add_plugin_keys(state, config->storage_plugin) &&
-              config_add_plugin_keys(state, config->eviction_plugin) &&
-              config_add_plugin_keys(state, config->discovery_plugin);
+    bool ok = config_add_constant(state, "maxmemory-samples", "");
 
-    for (size_t i = 0; i < config->n_exporters && ok; i++)
-        ok = config_add_plugin_keys(state, config->exporter_plugins[i]);
+    if (ok) state->keys[state->n_keys - 1].row.get = get_samples;
     for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
-        ok = config_add_constant(state, "", absent[i][0], absent[i][1]);
+        ok = config_add_constant(state, absent[i][0], absent[i][1]);
     for (size_t i = 0; i < sizeof advice / sizeof *advice && ok; i++) {
-        ok = config_add_constant(state, "", advice[i][0], advice[i][1]);
+        ok = config_add_constant(state, advice[i][0], advice[i][1]);
         if (ok) state->keys[state->n_keys - 1].row.advice = true;
     }
-    snprintf(name, sizeof name, "eviction.%s.samples", config->eviction_plugin->name);
-    samples = config_find(config, name);
-    return ok && config_add_constant(state, "", "maxmemory-samples", samples ? samples->text : "0");
+    return ok;
 }
 
 /* --- the whole -------------------------------------------------------------------------------- */
@@ -251,11 +161,13 @@ static int config_fill(struct config *config, const struct config_args *args,
     for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
         if (tables[i]->warn != NULL) tables[i]->warn(config);
 
-    if (rc == 0) rc = config_load_plugins(config, error);
+    if (rc == 0) rc = config_choose_plugins(config, error);
     if (rc == 0) rc = config_read_plugin_variables(config, environment, error);
     if (rc == 0) rc = config_check_plugins(config, &state->sources, error);
-    if (rc == 0 && !(config_gather_settings(config) && config_add_constants(config)))
-        rc = config_no_memory(error);
+    if (rc == 0 && !config_add_constants(config)) rc = config_no_memory(error);
+    if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0) rc = config_check_chosen(config, error);
+    state->is_loaded = true;
     return rc;
 }
 
@@ -283,13 +195,9 @@ void config_free(struct config *config)
 
     registry_destroy(config->registry);
     for (size_t i = 0; i < config->n_warnings; i++) mem_free(MEM_CONFIG, config->warnings[i]);
-    for (size_t i = 0; i < state->n_keys; i++) {
-        mem_free(MEM_CONFIG, state->keys[i].text);
-        mem_free(MEM_CONFIG, state->keys[i].loaded);
-    }
+    while (state->n_keys > 0) config_drop_key(state);
     for (size_t i = 1; i < state->n_tables; i++) mem_free(MEM_CONFIG, state->values[i]);
-    mem_free(MEM_CONFIG, state->keys);
-    mem_free(MEM_CONFIG, state->settings);
+    for (size_t i = 0; i < REGISTRY_PLUGINS_MAX; i++) mem_free(MEM_CONFIG, state->plugins[i]);
     ini_free(&state->sources);
     pthread_mutex_destroy(&state->lock);
     mem_free(MEM_CONFIG, config);

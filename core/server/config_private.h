@@ -9,6 +9,14 @@
 
 #define CONFIG_TABLES_MAX 32
 #define CONFIG_ROWS_MAX 256 /* of all tables */
+#define CONFIG_KEYS_MAX 768 /* with those of plugins, and constants */
+
+/* What the configuration keeps for a plugin that is loaded. */
+struct config_plugin {
+    char section[2 * OPTION_KEY_MAX];
+    size_t first_key, n_keys;
+    struct option_setting settings[]; /* config_settings() */
+};
 
 struct config_state {
     pthread_mutex_t lock;
@@ -16,20 +24,34 @@ struct config_state {
     const struct config_table *tables[CONFIG_TABLES_MAX];
     void *values[CONFIG_TABLES_MAX];
     size_t n_tables;
-    /* The first n_rows keys are the tables', section by section.  The others are constants without
-     * a field: the chosen plugins' keys, and Redis' names that stand for no key of ours. */
-    struct config_key *keys;
+    /* The first n_rows keys are the tables', section by section.  The others have no field: Redis'
+     * names that stand for no key of ours, then the keys of each plugin that is loaded. */
+    struct config_key keys[CONFIG_KEYS_MAX];
     size_t n_keys, n_rows;
-    struct option_setting *settings; /* for plugins; texts borrowed from sources */
-    struct {
-        uint16_t first, n;
-    } settings_of[REGISTRY_PLUGINS_MAX]; /* by the plugin's place in the registry */
+    struct config_plugin *plugins[REGISTRY_PLUGINS_MAX]; /* by the place in the registry */
+    bool is_loaded;
     char folder[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
     void *arg;
 };
 
 extern const struct config_table config_core_table;
+
+/* --- config_load.c ---------------------------------------------------------------------------- */
+
+/* config_insert_key - a new one at that index; those behind it move.  NULL: there is no room. */
+struct config_key *config_insert_key(struct config_state *state, size_t at,
+                                     const struct config_row *row);
+int config_load_key(struct config_key *key, const struct ini *sources, struct error *error);
+void config_drop_key(struct config_state *state); /* the last */
+
+/* --- config_plugins.c ------------------------------------------------------------------------- */
+
+/* At the start: load them; and once they have keys, ask each one's check(). */
+int config_choose_plugins(struct config *config, struct error *error);
+int config_check_chosen(const struct config *config, struct error *error);
+/* config_policy_of_redis - our name for one of Redis'; any other stays. */
+const char *config_policy_of_redis(const char *name);
 
 /* --- config_key.c ----------------------------------------------------------------------------- */
 
@@ -49,6 +71,8 @@ const char *config_row_accepts(const struct config_row *row, char *at, size_t by
 int config_stage(struct config_key *key, const char *text, struct config_change *ret,
                  struct error *error);
 void config_swap(struct config_change *change);
+/* config_is_live - may it change now?  A plugin's may while that is not in use. */
+bool config_is_live(const struct config *config, const struct config_key *key);
 /* config_verify - the tables' checks, as if the changes were in force. */
 int config_verify(struct config *config, struct config_change *changes, size_t n,
                   struct error *error);

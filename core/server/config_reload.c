@@ -7,8 +7,8 @@
 struct reload {
     struct config *config;
     struct ini sources; /* the file as it is now, the rest as it was at the start */
-    struct config_change changes[CONFIG_ROWS_MAX]; /* keys that the sources give another value */
-    enum config_origin origins[CONFIG_ROWS_MAX];
+    struct config_change changes[CONFIG_KEYS_MAX]; /* keys that the sources give another value */
+    enum config_origin origins[CONFIG_KEYS_MAX];
     size_t n;
     void (*said)(void *arg, enum loom_log_level level, const char *sentence);
     void *arg;
@@ -20,8 +20,12 @@ static int reload_stage(struct reload *r, struct error *error)
     struct config_change live[CONFIG_ROWS_MAX];
     size_t n_live = 0;
 
-    for (size_t i = 0; i < r->config->state->n_rows; i++) {
-        struct config_key *key = &r->config->state->keys[i];
+    const struct config_state *state = r->config->state;
+
+    /* From the plugins' keys on: a plugin that is chosen anew starts with its new settings. */
+    for (size_t i = 0; i < state->n_keys; i++) {
+        struct config_key *key = &r->config->state->keys[(state->n_rows + i) % state->n_keys];
+        if (key->row.section == NULL) continue;
         struct config_change *change = &r->changes[r->n];
         const char *text = config_source_text(&r->sources, &key->row, &r->origins[r->n]);
         int rc = config_stage(key, text, change, error);
@@ -47,7 +51,7 @@ static int reload_apply(struct reload *r, size_t i, struct error *error)
     size_t at;
 
     if (text == NULL) return config_no_memory(error);
-    if (key->row.apply != NULL) {
+    if (config_is_live(r->config, key)) {
         int rc = config_commit(r->config, &r->changes[i], 1, r->origins[i], &at, &why);
         level = rc == 0 ? LOOM_LOG_INFO : LOOM_LOG_ERROR;
         outcome = rc == 0 ? "is applied" : "is not applied: ";
@@ -58,23 +62,6 @@ static int reload_apply(struct reload *r, size_t i, struct error *error)
     mem_free(MEM_CONFIG, level == LOOM_LOG_INFO ? key->loaded : text);
     if (level == LOOM_LOG_INFO) key->loaded = text;
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
-}
-
-/* A plugin's keys are for its next start; both directions, so that a key taken out is seen too. */
-static void reload_compare_plugins(const struct reload *r, const struct ini *from,
-                                   const struct ini *to)
-{
-    char sentence[256];
-
-    for (size_t i = 0; i < to->n; i++) {
-        const struct ini_entry *now = &to->entries[i];
-        const struct ini_entry *before = ini_find(from, now->section, now->key);
-        if (!strchr(now->section, '.') || ini_find(to, now->section, now->key) != now) continue;
-        if (before && (to != &r->sources || strcmp(before->value, now->value) == 0)) continue;
-        snprintf(sentence, sizeof sentence, "[%s] %s has changed in the file and needs a restart",
-                 now->section, now->key);
-        r->said(r->arg, LOOM_LOG_WARN, sentence);
-    }
 }
 
 int config_reload(struct config *config,
@@ -92,12 +79,9 @@ int config_reload(struct config *config,
             rc = ini_add(&r.sources, &at_start->entries[i], error);
     if (rc == 0) rc = config_check_rows(config, &r.sources, error);
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
+    if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
     for (size_t i = 0; i < r.n && rc == 0; i++) rc = reload_apply(&r, i, error);
-    if (rc == 0) {
-        reload_compare_plugins(&r, at_start, &r.sources);
-        reload_compare_plugins(&r, &r.sources, at_start);
-    }
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);
     ini_free(&r.sources);

@@ -70,10 +70,10 @@ static int draft_read_back(const struct draft *draft, const struct config_state 
     struct ini ini = {0};
     int rc = ini_load_text(state->sources.file, draft->at, draft->bytes, &ini, error);
 
-    for (size_t i = 0; i < state->n_rows && rc == 0; i++) {
+    for (size_t i = 0; i < state->n_keys && rc == 0; i++) {
         const struct config_key *key = &state->keys[i];
-        const struct ini_entry *entry = ini_find(&ini, key->row.section, key->row.option.key);
         if (key->origin != CONFIG_FROM_CLIENT) continue;
+        const struct ini_entry *entry = ini_find(&ini, key->row.section, key->row.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
         rc = error_set(error, LOOM_E_CONFIG,
                        "the value of [%s] %s cannot be written into an INI file: a blank at either "
@@ -132,9 +132,9 @@ static int draft_install(const struct draft *draft, const char *path, struct err
  * a reload finds it unchanged. */
 static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
 {
+    if (key->origin != CONFIG_FROM_CLIENT) return 0;
     const struct ini_entry *entry = ini_find(sources, key->row.section, key->row.option.key);
 
-    if (key->origin != CONFIG_FROM_CLIENT) return 0;
     if (entry == NULL || entry->rank == CONFIG_FROM_FILE) {
         char *copy = mem_strdup(MEM_CONFIG, key->text);
         if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
@@ -157,15 +157,15 @@ int config_rewrite(struct config *config, struct error *error)
         return error_set(error, LOOM_E_UNSUPPORTED,
                          "the node was started without a configuration file");
     if (realpath(file, path) == NULL) return rewrite_failed(error, "find", file);
-    draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + state->n_rows * LINE_MAX_BYTES);
+    draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + CONFIG_KEYS_MAX * LINE_MAX_BYTES);
     if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     config_lock(config);
     rc = ini_read(path, draft.at, &draft.bytes, error);
-    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+    for (size_t i = 0; i < state->n_keys && rc == 0; i++)
         if (state->keys[i].origin == CONFIG_FROM_CLIENT) draft_set(&draft, &state->keys[i]);
     if (rc == 0) rc = draft_read_back(&draft, state, error);
     if (rc == 0) rc = draft_install(&draft, path, error);
-    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+    for (size_t i = 0; i < state->n_keys && rc == 0; i++)
         rc = rewrite_adopt(&state->keys[i], &state->sources, error);
     config_unlock(config);
     mem_free(MEM_CONFIG, draft.at);

@@ -216,7 +216,7 @@ static int section_unknown(const struct config_state *state, const struct ini_en
                          entry->place, shown, near);
     return error_set(error, LOOM_E_CONFIG,
                      "%.200s: unknown section [%s]; a plugin's is [eviction.<name>], "
-                     "[storage.<name>], [discovery.<name>] or [exporter.<name>]",
+                     "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
                      entry->place, shown);
 }
 

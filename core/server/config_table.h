@@ -52,7 +52,7 @@ struct config_row {
     {.section = section_,                                                                          \
      .option.key = key_,                                                                           \
      .option.type = LOOM_OPT_##T,                                                                  \
-     .option.offset = (uint32_t)offsetof(CONFIG_VALUES, field),                                    \
+     .option.offset = offsetof(CONFIG_VALUES, field),                                              \
      .option.preset = preset_,                                                                     \
      .option.min = min_,                                                                           \
      .option.max = max_,                                                                           \
@@ -86,8 +86,9 @@ enum config_origin {
 /* A row with its present value. */
 struct config_key {
     struct config_row row;
-    char name[CONFIG_NAME_MAX]; /* "server.port" */
-    void *values;               /* the struct that holds its field */
+    char name[CONFIG_NAME_MAX];  /* "server.port" */
+    void *values;                /* the struct that holds its field; NULL: it has none */
+    const struct plugin *plugin; /* not NULL: it is an option of this one */
     struct option_value value;
     char *text;   /* the value as the file would have it; a STR field points here */
     char *loaded; /* the text that file, environment and command line gave when last read */

@@ -1,4 +1,4 @@
-/* ext_loop.h - the host side of "loom.draft.loop/1": a plugin's timers, watches and posts.
+/* ext_loop.h - the host side of "loom.loop/1": a plugin's timers, watches and posts.
  *
  * One per plugin instance, so that what an instance may hold is bounded and goes with it.  Ids are
  * never used twice.  Nothing is called back once it has been cancelled, or after ext_loop_close().

@@ -1,6 +1,7 @@
 /* host_services.c - see host_services.h. */
 #include "core/server/host_services.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/server/module.h"
@@ -66,14 +67,17 @@ int host_services_open(struct host_services *services, struct server *server,
     const struct plugin_env env = {
         .partition = LOOM_NODE_WIDE, .now_ms = now_ms, .extension = extension, .arg = services};
     size_t n;
-    const struct option_setting *settings =
-        config_settings(server->config, plugin->kind, plugin->name, &n);
-    int rc;
 
     *services = (struct host_services){.server = server};
     *now_ms = clock_unix_ms();
-    rc = ext_loop_open(&server->uv, now_ms, &services->loop, error);
+    int rc = ext_loop_open(&server->uv, now_ms, &services->loop, error);
+
+    config_lock(server->config);
+    const struct option_setting *settings =
+        config_settings(server->config, plugin->kind, plugin->name, &n);
+
     if (rc == 0) rc = plugin_instance_create(plugin, settings, n, &env, &services->instance, error);
+    config_unlock(server->config);
     if (rc != 0) withdraw_services(services);
     return rc;
 }
@@ -81,6 +85,28 @@ int host_services_open(struct host_services *services, struct server *server,
 int host_services_failed(struct host_services *services, int code, struct error *error)
 {
     return plugin_instance_failed(withdraw_services(services), code, error);
+}
+
+void host_services_update(struct host_services *services)
+{
+    struct plugin_instance *instance = services->instance;
+    struct config *config = services->server->config;
+    char name[CONFIG_NAME_MAX], text[OPTION_TEXT_MAX];
+    struct option_value is, wanted;
+
+    for (size_t i = 0; i < options_count(instance->plugin->options); i++) {
+        const struct loom_option *option = &instance->plugin->options[i];
+
+        if (!(option->flags & LOOM_LIVE)) continue;
+        snprintf(name, sizeof name, "%s.%s", instance->from, option->key);
+        config_lock(config); /* not while changed() runs, which may ask for the metrics */
+        snprintf(text, sizeof text, "%s", config_find(config, name)->text);
+        config_unlock(config);
+        option_load(option, instance->self, &is);
+        if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&is, &wanted)) continue;
+        if (plugin_instance_change(instance, option, &wanted) != 0)
+            LOG_ERROR("plugin", "no memory to change %s: it keeps its value", name);
+    }
 }
 
 void host_services_close(struct host_services *services)

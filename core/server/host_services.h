@@ -1,5 +1,5 @@
 /* host_services.h - a node-wide plugin instance (an exporter, the discovery) and what the host
- * serves it: "loom.draft.loop/1" (ext_loop.h), and the extensions of the modules.  A function of an
+ * serves it: "loom.loop/1" (ext_loop.h), and the extensions of the modules.  A function of an
  * extension finds these services by plugin_host_arg().  Thread: [control], but for loop's post().
  */
 #ifndef CORE_SERVER_HOST_SERVICES_H
@@ -22,6 +22,8 @@ int host_services_open(struct host_services *services, struct server *server,
 /* host_services_failed - init() returned code: put the plugin's sentence into error, take
  * everything away, return a negative code. */
 int host_services_failed(struct host_services *services, int code, struct error *error);
+/* host_services_update - its live options get the configuration's values. */
+void host_services_update(struct host_services *services);
 /* host_services_close - after fini().  Empty is fine. */
 void host_services_close(struct host_services *services);
 

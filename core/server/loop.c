@@ -13,6 +13,7 @@
 #include "core/server/conn_requests.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
+#include "core/server/watchdog.h"
 #include "core/store/object.h"
 
 #define RECLAIM_STEP 256 /* allocations, each a cache miss or two: about 0.2 ms */
@@ -201,7 +202,7 @@ static void *loop_main(void *arg)
     snprintf(name, sizeof name, "io %u", loop->index);
     pthread_setname_np(pthread_self(), name);
     stall_attend_with(on_stall, loop);
-    uv_run(&loop->uv, UV_RUN_DEFAULT);
+    watchdog_run(&loop->uv);
     return NULL;
 }
 

@@ -9,6 +9,7 @@
 #include "core/server/healthcheck.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
+#include "core/server/watchdog.h"
 
 #define EXIT_CONFIG 2 /* the configuration is not acceptable */
 
@@ -34,7 +35,8 @@ static int run_node(const struct config_args *args)
         .level = config->log.level, .format = config->log.format, .file = config->log.file};
     int code = 0;
 
-    if (log_setup(&settings, &error) != 0) {
+    if (log_setup(&settings, &error) != 0 ||
+        watchdog_start(config->plugins.watchdog_ms, &error) != 0) {
         code = report_failure(&error);
         config_free(config);
         return code;
@@ -43,6 +45,7 @@ static int run_node(const struct config_args *args)
     if (server_open(&server, config, &error) == 0) code = server_run(&server);
     else code = report_failure(&error);
     server_close(&server);
+    watchdog_stop();
     config_free(config);
     return code;
 }

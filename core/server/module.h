@@ -76,6 +76,7 @@ struct module {
 
     /* For node-wide plugins (host_services.h): the extension of this id, or NULL; and their end. */
     const void *(*extension)(const char *id);
+    void (*plugins_changed)(struct server *server); /* the choice, or an option: plugins.h */
     void (*plugin_closed)(struct server *server, const void *services);
 };
 

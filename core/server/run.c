@@ -12,6 +12,7 @@
 #include "core/server/module.h"
 #include "core/server/notify.h"
 #include "core/server/shutdown.h"
+#include "core/server/watchdog.h"
 
 struct runner {
     struct server *server;
@@ -124,6 +125,7 @@ static void cannot_serve(struct server *server, const char *what, const struct e
 
 static void begin_serving(struct server *server)
 {
+    char policy[CONFIG_POLICY_BYTES];
     struct error error = {0};
 
     if (modules_start(server, MODULE_SERVE, &error) != 0) {
@@ -135,7 +137,7 @@ static void begin_serving(struct server *server)
     __atomic_store_n(&server->serving, true, __ATOMIC_RELEASE);
     LOG_INFO("server", "ready: %s on %s port %u, %u I/O threads, policy %s",
              server->config->node.id, server->config->server.bind, server->config->server.port,
-             server->n_loops, server->config->eviction.policy);
+             server->n_loops, config_policy(server->config, policy));
     tell_manager(NOTIFY_READY);
 }
 
@@ -157,7 +159,7 @@ int server_run(struct server *server)
     shutdown_init(&runner.shutdown, server);
     if (modules_start(server, MODULE_LOAD, &error) == 0) {
         if (server->n_loading == 0) begin_serving(server);
-        uv_run(&server->uv, UV_RUN_DEFAULT);
+        watchdog_run(&server->uv);
         if (runner.code == 0 && runner.shutdown.failed) runner.code = SHUTDOWN_EXIT_LATE;
     } else {
         fprintf(stderr, "loomcache: %s\n", error.text);

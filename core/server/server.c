@@ -17,6 +17,7 @@
 #include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
+#include "core/server/plugins.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/shutdown.h"
@@ -170,6 +171,7 @@ int server_log_reopen(struct server *server, struct error *error)
 
 static int server_apply(void *server, const struct config_key *key, struct error *error)
 {
+    if (key->plugin != NULL) return plugins_apply_option(server, key, error);
     return key->row.apply(server, error);
 }
 
@@ -187,12 +189,10 @@ static int open_store(struct server *server, struct error *error)
         .track_access = config->storage.track_access,
         .compress_min = config->storage.compress_min_bytes};
     struct store_plugins plugins = {.storage = config->storage_plugin,
-                                    .policy = config->eviction_plugin};
+                                    .policy = plugins_policy(config)};
 
     plugins.storage_settings = config_settings(config, PLUGIN_STORAGE, config->storage.backend,
                                                &plugins.n_storage_settings);
-    plugins.policy_settings = config_settings(config, PLUGIN_EVICTION, config->eviction.policy,
-                                              &plugins.n_policy_settings);
     server->store = store_open(&settings, &plugins, error);
     if (server->store == NULL) return error->code;
     proxies_set_grace(server->store, config->server.turn_grace_ms);
@@ -226,7 +226,7 @@ int server_register_commands(struct error *error)
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
     for (size_t i = 0; rc == 0 && modules_commands[i] != NULL; i++)
-        rc = door_register(modules_commands[i]);
+        rc = door_register(modules_commands[i], EPOCH_OWN_SET);
     MODULES_EACH (module)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);
@@ -257,6 +257,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
     rc = server_password_set(server, config->server.requirepass);
     if (rc == 0) rc = server_register_commands(error);
+    if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);
     /* The ports before the threads: a port that is taken should be known at once. */
@@ -281,6 +282,7 @@ void server_close(struct server *server)
     listeners_close(server->listeners);
     server->listeners = NULL;
     if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
+    plugins_stop(server);
     modules_stop(server, MODULE_DETACH);
     /* The log's thread wakes loops, and loops wake each other: none goes before all have ended. */
     for (uint32_t i = 0; i < server->n_loops; i++) loop_join(server->loops[i]);
@@ -292,6 +294,7 @@ void server_close(struct server *server)
     while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
     modules_free(server);
     store_close(server->store);
+    plugins_close(server);
     uv_loop_close(&server->uv);
     server_password_set(server, NULL);
     pthread_mutex_destroy(&server->password_lock);

@@ -65,8 +65,12 @@ struct server {
     uint32_t n_modules;
     uint32_t n_loading;     /* modules that will call server_loaded(); counted in MODULE_OPEN */
     uint64_t plugin_now_ms; /* what node-wide plugins see as the time */
-    uv_timer_t rss_guard;   /* process.h */
-    char *password;         /* NULL: none; swapped under password_lock */
+    struct plugin_instance *command_plugins[CONFIG_COMMANDS_MAX]; /* plugins.h, as the next four */
+    uint32_t n_command_plugins, next_to_swap;
+    bool plugins_changed; /* atomic */
+    uv_timer_t plugins_timer;
+    uv_timer_t rss_guard; /* process.h */
+    char *password;       /* NULL: none; swapped under password_lock */
     pthread_mutex_t password_lock;
     uint32_t expire_paused;   /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
     uint64_t paused_until_ms; /* atomic: CLIENT PAUSE, by clock_boot_ms(); no key expires */

@@ -72,6 +72,14 @@ static uint32_t span_bytes_of(uint32_t class)
     return class_bytes(class) <= SMALL_MAX ? UNIT_BYTES : SLOT_BYTES;
 }
 
+bool arena_readable(const struct arena *arena, const void *at, size_t bytes)
+{
+    uint64_t offset = (uintptr_t)at - (uintptr_t)arena->base;
+    uint64_t end = (uint64_t)arena->n_slots * SLOT_BYTES;
+
+    return offset % 8 == 0 && offset >= SLOT_BYTES && offset < end && bytes <= end - offset;
+}
+
 size_t arena_charge(size_t bytes) { return class_bytes(class_of(bytes)); }
 
 /* ---- address space ------------------------------------------------------------------------ */

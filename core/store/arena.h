@@ -54,6 +54,8 @@ void arena_free(struct arena *arena, void *at, size_t bytes);
 /* arena_word - four bytes beside a block that is handed out; a span gets them when it is first
  * asked.  What they hold at first is not defined.  NULL: no memory.  O(1).  [owner] */
 uint32_t *arena_word(struct arena *arena, const void *block);
+/* arena_readable - may so many bytes at this address be read, whatever they hold?  [owner] */
+bool arena_readable(const struct arena *arena, const void *at, size_t bytes);
 /* arena_charge - the size class that holds this many bytes.  [any-thread] */
 size_t arena_charge(size_t bytes);
 /* arena_verify - walk everything and check it; O(spans).  Tests. */

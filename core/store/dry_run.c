@@ -118,8 +118,7 @@ static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
         pthread_mutex_unlock(&p->lock);
     }
     if (used + dry->bytes <= max) return true;
-    return LOOM_HAS(store->partitions->policy_ops, evict) &&
-           used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
+    return store_evicts(store) && used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)

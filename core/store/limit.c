@@ -6,7 +6,6 @@
 
 #define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the largest */
 #define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
-#define DRAWS 64              /* for one that is not claimed */
 
 #define REBALANCE_CALL_VICTIMS 8192 /* of one store_rebalance(): a few milliseconds */
 
@@ -54,34 +53,21 @@ bool room_under_share(const struct store *store, int64_t used, int64_t max)
     return used < max / store->n_partitions / 2;
 }
 
-loom_entry *partition_draw(struct partition *p)
-{
-    for (int draws = p->logged || p->claimed_items > 0 ? DRAWS : 1; draws > 0; draws--) {
-        loom_entry *e;
-
-        if (p->storage_ops->sample(p->storage, random_next(&p->random), &e, 1) == 0) continue;
-        if (e->size_flags & LOOM_ENTRY_CLAIMED) continue;
-        METRIC_ADD(p->stats.evict_fallbacks, 1);
-        return e;
-    }
-    return NULL;
-}
-
-bool partition_evict_one(struct partition *p)
+static bool evict_one(struct partition *p, struct loom_room *room)
 {
     loom_entry *e;
+    uint64_t hash;
+    bool drawn;
 
     if (spared_any(p->store, p->now_ms)) {
-        e = partition_claim(p);
-        if (e != NULL && !(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
+        if ((e = partition_claim(p, room)) == NULL) return false;
+        if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
+        hash = hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
     } else {
-        e = p->policy_ops->evict(p->policy);
-        if (e != NULL) e->size_flags |= LOOM_ENTRY_CLAIMED;
-        else e = partition_draw(p); /* a policy can choose badly; it cannot stop the server */
+        if ((e = policy_victim(p, room, &hash, &drawn)) == NULL) return false;
+        if (!drawn) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
-    if (e == NULL) return false;
-    partition_evict(
-        p, e, hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed));
+    partition_evict(p, e, hash);
     return true;
 }
 
@@ -94,9 +80,15 @@ bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode)
 
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode)
 {
+    return room_make_for(p, bytes, items, mode,
+                         &(struct loom_room){.struct_size = sizeof(struct loom_room)});
+}
+
+int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
+                  struct loom_room *room)
+{
     struct store *store = p->store;
     int64_t max_bytes = pool_load(&store->max_memory), max_items = pool_load(&store->max_items);
-    bool may_evict = LOOM_HAS(p->policy_ops, evict);
 
     if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
     if (p->borrows) mode = ROOM_BORROW;
@@ -106,12 +98,14 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
         int64_t lack_items = grow(p, &p->items, &store->pool_items, max_items, items);
 
         if (lack_bytes == 0 && lack_items == 0) return 0;
-        if (mode == ROOM_EVICT && !may_evict) goto no_space;
+        if (mode == ROOM_EVICT && !store_evicts(store)) goto no_space;
         bool is_under_share =
             (lack_bytes > 0 && room_under_share(store, p->bytes.used, max_bytes)) ||
             (lack_items > 0 && room_under_share(store, p->items.used, max_items));
 
-        if (mode == ROOM_EVICT && !is_under_share && partition_evict_one(p)) continue;
+        room->bytes = (uint64_t)lack_bytes;
+        room->items = (uint64_t)lack_items;
+        if (mode == ROOM_EVICT && !is_under_share && evict_one(p, room)) continue;
         if (lack_bytes > 0) borrow(&p->bytes, &store->pool_bytes, lack_bytes);
         if (lack_items > 0) borrow(&p->items, &store->pool_items, lack_items);
         return 0;
@@ -220,7 +214,8 @@ static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t vic
         partition_lock(p, now_ms);
         room_return_all(p);
         for (; n > 0 && owes(store, wanted_bytes); n--, n_evicted++) {
-            if (!LOOM_HAS(p->policy_ops, evict) || !partition_evict_one(p)) {
+            if (!evict_one(
+                    p, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1})) {
                 partition_set_add(&empty, p->index);
                 break;
             }
@@ -230,15 +225,39 @@ static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t vic
     }
 }
 
+/* evict_refused - newcomers whose room was borrowed, since the policy preferred what it has. */
+static void evict_refused(struct store *store, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+
+        if (METRIC_READ(p->refused) == NULL) continue;
+        partition_lock(p, now_ms);
+        loom_entry *e = p->refused;
+
+        if (e != NULL)
+            partition_evict(
+                p, e,
+                hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), store->hash_seed));
+        room_return_all(p);
+        partition_unlock(p);
+    }
+}
+
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
     if (__builtin_expect(!owes(store, 0), 1) || store->logged) return;
+    evict_refused(store, now_ms);
     room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
 }
 
 bool store_evicts(const struct store *store)
 {
-    return LOOM_HAS(store->partitions[0].policy_ops, evict);
+    if (METRIC_READ(store->partitions[0].evicts) != EVICTS_EXPIRING)
+        return METRIC_READ(store->partitions[0].evicts) == EVICTS_ALL;
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        if (METRIC_READ(store->partitions[i].stats.n_expiring) > 0) return true;
+    return false;
 }
 
 bool store_is_full(const struct store *store)
@@ -278,9 +297,7 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
         pool_set(&p->items.allowance, p->items.used);
         bytes -= p->bytes.used;
         items -= p->items.used;
-        if (LOOM_HAS(p->policy_ops, set_capacity))
-            p->policy_ops->set_capacity(p->policy, max_memory / store->n_partitions,
-                                        max_items / store->n_partitions);
+        policy_resize(p);
     }
     METRIC_SET(store->spared.until_ms, 0); /* they fitted the old limit */
     pool_set(&store->pool_bytes, bytes);

@@ -69,15 +69,19 @@ static void count_claim(struct partition *p, const loom_entry *e, int sign)
 }
 
 /* Whom the policy did not give it must not know any more either, or it would give it later. */
-static loom_entry *claim_next(struct partition *p)
+static loom_entry *claim_next(struct partition *p, struct loom_room *room)
 {
-    if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
-    loom_entry *e = p->policy_ops->evict(p->policy);
+    uint64_t hash;
+    bool drawn;
 
-    if (e == NULL) {
-        e = partition_draw(p);
-        if (e == NULL) return NULL;
-        p->policy_ops->removed(p->policy, e, hash_of(p, e), LOOM_DELETED);
+    if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
+    loom_entry *e = policy_victim(p, room, &hash, &drawn);
+
+    if (e == NULL) return NULL;
+    if (drawn) {
+        const struct policy *policy = policy_of(p, e);
+
+        policy->ops.removed(policy->self, e, hash, LOOM_DELETED);
         e->size_flags |= ENTRY_DRAWN;
     }
     e->size_flags |= LOOM_ENTRY_CLAIMED;
@@ -86,13 +90,14 @@ static loom_entry *claim_next(struct partition *p)
 }
 
 /* Spared entries stay claimed until a victim is found, or the policy might give them again. */
-loom_entry *partition_claim(struct partition *p)
+loom_entry *partition_claim(struct partition *p, struct loom_room *room)
 {
-    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p);
+    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p, room);
     uint32_t n = 0;
 
     if (!spared_any(p->store, p->now_ms)) return e;
-    for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, hash_of(p, e)); e = claim_next(p))
+    for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, hash_of(p, e));
+         e = claim_next(p, room))
         passed[n++] = e;
     for (uint32_t i = 0; i < n; i++) partition_unclaim(p, passed[i]);
     return e;
@@ -102,17 +107,18 @@ void partition_claim_over(struct partition *p, const loom_entry *e) { count_clai
 
 void partition_unclaim(struct partition *p, loom_entry *e)
 {
+    const struct policy *policy = policy_of(p, e);
     bool drawn = (e->size_flags & ENTRY_DRAWN) != 0;
 
     count_claim(p, e, -1);
     e->size_flags &= ~(LOOM_ENTRY_CLAIMED | ENTRY_DRAWN);
     if (!drawn) {
-        p->policy_ops->restored(p->policy, e);
+        policy->ops.restored(policy->self, e);
         return;
     }
     e->word.all = 0;
     e->touch = 0;
-    p->policy_ops->inserted(p->policy, e, hash_of(p, e));
+    policy->ops.inserted(policy->self, e, hash_of(p, e));
 }
 
 static struct loom_key name_of(const struct partition *p, const loom_entry *e)
@@ -200,10 +206,12 @@ static int64_t owed(const struct side *side)
 }
 
 /* claim_named - one victim more, told and counted. */
-static bool claim_named(struct partition *p, struct logged_reservation *reservation,
+static bool claim_named(struct partition *p, struct loom_room room,
+                        struct logged_reservation *reservation,
                         void (*victim)(void *arg, const struct loom_key *key), void *arg)
 {
-    loom_entry *e = partition_claim(p);
+    room.struct_size = sizeof room;
+    loom_entry *e = partition_claim(p, &room);
 
     if (e == NULL) return false;
     int64_t bytes = (int64_t)p->storage_ops->charged(p->storage, e);
@@ -243,14 +251,17 @@ static int claim_for(struct partition *p, int64_t bytes, int64_t items,
             lack(&in_items, &p->items, items, reservation->claimed_items - before.claimed_items);
 
         if (lack_bytes <= 0 && lack_items <= 0) return 0;
-        if (!LOOM_HAS(p->policy_ops, evict)) return LOOM_E_NOSPACE;
+        if (!store_evicts(p->store)) return LOOM_E_NOSPACE;
         if (lack_bytes > 0 &&
             room_under_share(p->store, p->bytes.used - p->claimed_bytes, in_bytes.max))
             return 0;
         if (lack_items > 0 &&
             room_under_share(p->store, p->items.used - p->claimed_items, in_items.max))
             return 0;
-        if (!claim_named(p, reservation, victim, arg)) return 0;
+        const struct loom_room room = {.bytes = lack_bytes > 0 ? (uint64_t)lack_bytes : 0,
+                                       .items = lack_items > 0 ? (uint64_t)lack_items : 0};
+
+        if (!claim_named(p, room, reservation, victim, arg)) return 0;
     }
     return 0;
 }
@@ -336,13 +347,13 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
         uint32_t named = 0, n_victims;
         struct partition *p = room_payer(store, first, n, bytes, &asked, now_ms, &n_victims);
 
-        if (p == NULL || !LOOM_HAS(p->policy_ops, evict)) break;
+        if (p == NULL || !store_evicts(store)) break;
         partition_set_add(&asked, p->index);
         partition_lock(p, now_ms);
         room_return_all(p);
         while (named < n_victims &&
                (excess(store, &in_bytes, true) > 0 || excess(store, &in_items, false) > 0) &&
-               claim_named(p, reservation, victim, arg))
+               claim_named(p, (struct loom_room){.items = 1}, reservation, victim, arg))
             named++;
         partition_unlock(p);
         if (named > 0) return p;
@@ -374,9 +385,8 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
 
     if (due_bytes > bytes) due_bytes = bytes;
     reserve_room(store, reservation, bytes, items);
-    if (!LOOM_HAS(store->partitions->policy_ops, evict) &&
-        ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
-         (items > 0 && excess(store, &in_items, false) > 0))) {
+    if (!store_evicts(store) && ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
+                                 (items > 0 && excess(store, &in_items, false) > 0))) {
         reserve_room(store, reservation, -bytes, -items);
         return room_refuse(&store->partitions[first]);
     }

@@ -1,8 +1,10 @@
 /* object.c - see object.h. */
 #include "core/store/object.h"
 
+#include <inttypes.h>
 #include <string.h>
 
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/store/store_private.h"
 
@@ -57,6 +59,11 @@ static struct {
 static bool object_release(struct object *object, uint32_t budget)
 {
     if (!object->type->release(object->data, &object->heap, budget)) return false;
+    if (object->type->share == NULL &&
+        object->heap_bytes != mem_charge_of(sizeof *object + object->type->object_size))
+        LOG_WARN("plugin", "a value of the type %s has left %" PRIu64 " bytes behind",
+                 object->type->name,
+                 object->heap_bytes - mem_charge_of(sizeof *object + object->type->object_size));
     mem_free(MEM_BLOB, object);
     return true;
 }

@@ -10,29 +10,31 @@
 
 #define TOUCH_TRACKED 0x80u /* in touch_kind, so that an untracked hit has no more to ask */
 
-static void tell_policy(struct partition *p, loom_entry *e)
+static void tell_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
     uint8_t kind = p->touch_kind & ~TOUCH_TRACKED;
 
     if (p->touch_kind & TOUCH_TRACKED) access_note(p, e);
     if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
-    else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & LOOM_ENTRY_CLAIMED))
-        p->policy_ops->accessed(p->policy, e);
+    else if (kind == TOUCH_EACH) policy_touch(p, e, hash);
 }
 
-void partition_touch(struct partition *p, loom_entry *e)
+void partition_touch(struct partition *p, loom_entry *e, uint64_t hash)
 {
     p->clock++;
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < p->touch_max) e->touch++;
-    if (p->touch_kind > LOOM_TOUCH_COUNT) tell_policy(p, e);
+    if (p->touch_kind > LOOM_TOUCH_COUNT) tell_policy(p, e, hash);
 }
 
 void partition_quiet(struct partition *p, bool quiet)
 {
-    p->touch_kind = quiet ? LOOM_TOUCH_NONE : p->policy_ops->touch.kind;
+    const struct loom_eviction_ops *ops = &p->policy->ops;
+    bool by_entry = p->former != NULL || ops->touch.kind == LOOM_TOUCH_CALL;
+
+    p->touch_kind = quiet ? LOOM_TOUCH_NONE : by_entry ? TOUCH_EACH : ops->touch.kind;
     /* Hits are counted under every policy, for OBJECT FREQ. */
-    if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = p->policy_ops->touch.max;
-    else p->touch_max = quiet ? 0 : LOOM_TOUCH_COUNT_MASK;
+    if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = ops->touch.max;
+    else p->touch_max = quiet || by_entry ? 0 : LOOM_TOUCH_COUNT_MASK;
     if (p->tracks && !quiet) p->touch_kind |= TOUCH_TRACKED;
 }
 
@@ -43,7 +45,7 @@ static void missed(const struct store_key *key, enum store_look look)
     if (look != STORE_READ) return;
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
-    if (LOOM_HAS(p->policy_ops, missed)) p->policy_ops->missed(p->policy, key->key.hash);
+    if (p->policy->ops.missed != NULL) p->policy->ops.missed(p->policy->self, key->key.hash);
 }
 
 loom_entry *partition_find(const struct store_key *key, enum store_look look)
@@ -63,7 +65,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_look look)
     }
     if (look == STORE_PEEK) return e;
     if (look == STORE_READ) METRIC_ADD(p->stats.hits, 1);
-    partition_touch(p, e);
+    partition_touch(p, e, key->key.hash);
     return e;
 }
 
@@ -95,10 +97,11 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (p->checksum != NULL && why != LOOM_CLEARED && !entry_expired(e, p->now_ms))
         digest_add_change(p, e, slice_of("", 0), DIGEST_REMOVED);
     if (e == p->pinned) p->pinned = NULL;
+    if (e == p->refused) METRIC_SET(p->refused, NULL);
     LOOM_ASSERT(!p->frozen);
     p->storage_ops->remove(p->storage, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
-    p->policy_ops->removed(p->policy, e, hash, why);
+    policy_remove(p, e, hash, why);
     if (why == LOOM_CLEARED) watch_tell(p, e, hash, true); /* observer_changed_all() */
     else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
@@ -170,7 +173,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->clock++;
     if (__builtin_expect(p->tracks, 0)) access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
-    p->policy_ops->inserted(p->policy, e, key->key.hash);
+    policy_insert(p, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
     use_entry(p, charge, 1);
@@ -186,13 +189,17 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
 
     if (e == NULL) return LOOM_E_NOMEM;
     checkpoint_keep(p, old);
+    bool anew = policy_minds_expiry(p, old, v->expires_ms);
+
+    if (anew) policy_remove(p, old, key->key.hash, LOOM_DELETED);
+    if (old == p->refused) METRIC_SET(p->refused, e);
     e->word = old->word;
     e->touch = old->touch;
     if (__builtin_expect(p->tracks, 0)) access_set(p, e, access_get(p, old));
-    e->size_flags |= p->checkpoint_mark | p->digest_mark;
+    e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
     p->storage_ops->replace(p->storage, old, e, key->key.hash);
-    if (LOOM_HAS(p->policy_ops, moved))
-        p->policy_ops->moved(p->policy, loom_ref_of(&p->space, old), e);
+    if (anew) policy_insert(p, e, key->key.hash);
+    else policy_move(p, old, e);
     value_account(p, old, -1);
     count_items(p, old, -1);
     p->storage_ops->release(p->storage, old);
@@ -222,8 +229,15 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         if (rc != 0) return rc;
         if (still) return replace(key, old, v, grown, ret);
     } /* else the entry itself was the victim: it is an insert now */
-    rc = room_make(p, charge, 1, mode);
-    return rc != 0 ? rc : insert(key, v, charge, ret);
+    struct loom_room room = {.struct_size = sizeof room,
+                             .refusable = !p->policy->only_expiring || v->expires_ms != 0,
+                             .newcomer_hash = key->key.hash,
+                             .newcomer_bytes = (uint64_t)charge};
+
+    rc = room_make_for(p, charge, 1, mode, &room);
+    if (rc == 0) rc = insert(key, v, charge, ret);
+    if (rc == 0 && room.refuse) METRIC_SET(p->refused, *ret);
+    return rc;
 }
 
 /* overwrite - the new value into the old one's place, when it fits the same size class. */
@@ -233,6 +247,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
 
     if (v->blob != NULL || (e->size_flags & LOOM_ENTRY_OUTLINE)) return false;
     if (expires != ((e->size_flags & LOOM_ENTRY_EXPIRES) != 0)) return false;
+    if (expires && policy_minds_expiry(p, e, v->expires_ms)) return false;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes - loom_entry_value_bytes(e) + (uint32_t)v->bytes;
 
@@ -273,7 +288,8 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
         if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
-            if (put->kind == LOOM_TYPE_STRING) partition_touch(p, e); /* others have looked */
+            if (put->kind == LOOM_TYPE_STRING)
+                partition_touch(p, e, key->key.hash); /* others looked */
         } else {
             observer_event(key, EVENT_NEW, "new");
         }
@@ -298,8 +314,10 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
     return room_make(p, (int64_t)bytes, is_new, ROOM_EVICT);
 }
 
-static int expire_in_place(struct partition *p, loom_entry *e, uint64_t expires_ms)
+static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t expires_ms)
 {
+    struct partition *p = key->partition;
+    bool anew = policy_minds_expiry(p, e, expires_ms);
     bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, wants = expires_ms != 0;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes + (wants ? 8 : 0) - (has ? 8 : 0);
@@ -307,6 +325,7 @@ static int expire_in_place(struct partition *p, loom_entry *e, uint64_t expires_
     if (arena_charge(bytes) != arena_charge(bytes_now)) return LOOM_E_UNSUPPORTED;
     checkpoint_keep(p, e);
     count_items(p, e, -1);
+    if (anew) policy_remove(p, e, key->key.hash, LOOM_DELETED);
     if (has != wants) {
         const char *from = loom_entry_key(e);
         uint32_t rest = e->key_bytes + loom_entry_value_bytes(e);
@@ -315,6 +334,7 @@ static int expire_in_place(struct partition *p, loom_entry *e, uint64_t expires_
         e->size_flags ^= LOOM_ENTRY_EXPIRES;
     }
     if (wants) memcpy(e + 1, &expires_ms, sizeof expires_ms);
+    if (anew) policy_insert(p, e, key->key.hash);
     count_items(p, e, 1);
     if (LOOM_HAS(p->storage_ops, written)) p->storage_ops->written(p->storage, e);
     return 0;
@@ -327,7 +347,7 @@ int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms
 
     if (e->size_flags & LOOM_ENTRY_CLAIMED) partition_unclaim(p, e);
     LOOM_ASSERT(p->dry_run == NULL);
-    rc = expire_in_place(p, e, expires_ms);
+    rc = expire_in_place(key, e, expires_ms);
     if (rc != 0) {
         struct loom_value v = {.at = loom_entry_value(e), .bytes = loom_entry_value_bytes(e)};
 
@@ -406,14 +426,14 @@ static uint64_t clear_all(struct partition *p)
 {
     uint64_t n = p->stats.n_items, removed = 0, cursor = 0;
 
-    if (!LOOM_HAS(p->policy_ops, cleared)) {
+    if (!policy_clear(p)) {
         do cursor = remove_matching(p, cursor, -1, NULL, &removed);
         while (cursor != 0);
         return n;
     }
     LOOM_ASSERT(!p->frozen);
     watch_bump_present(p);
-    p->policy_ops->cleared(p->policy);
+    METRIC_SET(p->refused, NULL);
     p->storage_ops->clear(p->storage);
     p->digest.lost |= p->digest.walking;
     METRIC_SET(p->claimed_bytes, 0);

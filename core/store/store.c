@@ -12,8 +12,6 @@
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
                    "the largest entry fits a block");
 
-#define SAMPLE_DRAWS 8
-
 /* ---- what plugins call back ------------------------------------------------------------------ */
 
 static loom_entry *entry_alloc(const struct loom_host *host, size_t bytes)
@@ -41,22 +39,7 @@ static uint64_t entry_hash(const struct loom_host *host, const loom_entry *e)
     return hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
 }
 
-static size_t sample_residents(const struct loom_host *host, loom_entry **ret, size_t n)
-{
-    struct partition *p = plugin_host_arg(host);
-    size_t kept = 0;
-
-    /* Claims outlive a call in a logged store: again, when all that were drawn are claimed. */
-    for (int draws = p->logged ? SAMPLE_DRAWS : 1; kept == 0 && draws > 0; draws--) {
-        size_t found = p->storage_ops->sample(p->storage, random_next(&p->random), ret, n);
-
-        for (size_t i = 0; i < found; i++)
-            if (!(ret[i]->size_flags & LOOM_ENTRY_CLAIMED)) ret[kept++] = ret[i];
-    }
-    return kept;
-}
-
-/* Memory of the index and of a policy's side arrays counts against the limit like entries do. */
+/* Memory of the index counts against the limit like entries do. */
 static void charge(void *arg, int64_t bytes) { room_use(arg, bytes, 0); }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -84,34 +67,6 @@ static int open_storage(struct partition *p, const struct store_plugins *plugins
     return rc;
 }
 
-static int open_policy(struct partition *p, const struct store_plugins *plugins,
-                       const struct plugin_env *env, struct error *error)
-{
-    const struct store *store = p->store;
-
-    p->policy_env = (struct loom_eviction_env){
-        .struct_size = sizeof p->policy_env,
-        .space = p->space,
-        .clock = &p->clock,
-        .n_items = &p->stats.n_items,
-        .capacity_bytes = (uint64_t)store->max_memory / store->n_partitions,
-        .capacity_items = (uint64_t)store->max_items / store->n_partitions,
-        .sample = sample_residents,
-        .hash = entry_hash};
-    int rc = plugin_instance_create(plugins->policy, plugins->policy_settings,
-                                    plugins->n_policy_settings, env, &p->policy_plugin, error);
-
-    if (rc != 0) return rc;
-    p->policy_ops = plugins->policy->ops;
-    p->policy = p->policy_plugin->self;
-    partition_quiet(p, false);
-    rc = p->policy_ops->init(p->policy, &p->policy_plugin->host, &p->policy_env);
-    if (rc == 0) return 0;
-    rc = plugin_instance_failed(p->policy_plugin, rc, error);
-    p->policy_plugin = NULL;
-    return rc;
-}
-
 static int partition_open(struct partition *p, struct store *store, uint16_t index,
                           const struct store_plugins *plugins, struct error *error)
 {
@@ -129,14 +84,13 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     if (rc != 0) return rc;
     p->space.base = p->arena.base;
     rc = open_storage(p, plugins, &env, error);
-    return rc != 0 ? rc : open_policy(p, plugins, &env, error);
+    return rc != 0 ? rc : policy_open(p, &plugins->policy, error);
 }
 
 static void partition_close(struct partition *p)
 {
     proxies_sweep(p, UINT64_MAX);
-    if (p->policy_plugin != NULL) p->policy_ops->fini(p->policy);
-    plugin_instance_destroy(p->policy_plugin);
+    policy_close(p);
     if (p->storage_plugin != NULL) p->storage_ops->fini(p->storage);
     plugin_instance_destroy(p->storage_plugin);
     watch_close(p);
@@ -255,7 +209,7 @@ void store_prefetch(const struct store_key *key, int stage)
     const struct partition *p = key->partition;
 
     if (stage == 0) __builtin_prefetch(&p->lock, 1);
-    if (LOOM_HAS(p->storage_ops, prefetch))
+    if (p->storage_ops->prefetch != NULL)
         p->storage_ops->prefetch(p->storage, key->key.hash, stage);
 }
 

@@ -78,6 +78,7 @@ struct flight {
 };
 
 struct dry_run; /* dry_run.h */
+struct policy;  /* policy.h */
 struct watch;
 struct versions;
 struct catalog;
@@ -120,8 +121,7 @@ struct partition {
     /* read-mostly: what a hit needs */
     const struct loom_storage_ops *storage_ops;
     void *storage;
-    const struct loom_eviction_ops *policy_ops;
-    void *policy;
+    struct policy *policy, *former; /* policy.h; the latter is NULL but in a swap */
     struct loom_space space;
     uint8_t touch_kind, touch_max;
     uint16_t index;
@@ -157,9 +157,14 @@ struct partition {
     struct arena arena;
     struct partition_checkpoint checkpoint;
     struct partition_digest digest;
-    struct plugin_instance *storage_plugin, *policy_plugin;
-    struct loom_storage_env storage_env; /* lent to the plugins until fini() */
-    struct loom_eviction_env policy_env;
+    struct plugin_instance *storage_plugin;
+    struct loom_storage_env storage_env; /* lent to the plugin until fini() */
+    loom_entry *refused; /* relaxed: a newcomer that the policy does not want; store_rebalance() */
+    struct policy *next; /* waits for the swap that is under way */
+    uint64_t swap_cursor;
+    uint64_t n_unmoved, swap_step_max_ns; /* relaxed; the latter of the processor's time */
+    bool swapping;                        /* relaxed */
+    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts; /* relaxed */
 } __attribute__((aligned(64)));
 
 struct store; /* its members: store_private.h */
@@ -173,12 +178,19 @@ struct store_key {
 
 /* ---- the whole store ---------------------------------------------------------------- */
 
-/* store_open - partitions with their plugin instances.  NULL with a sentence.  [init] */
-struct store_plugins {
-    const struct plugin *storage, *policy;
-    const struct option_setting *storage_settings, *policy_settings; /* of their INI sections */
-    size_t n_storage_settings, n_policy_settings;
+struct store_policy {
+    const struct plugin *plugin;
+    const struct option_setting *settings; /* of its INI section */
+    size_t n_settings;
+    bool only_expiring; /* Redis' volatile-*: it is given, and gives, only keys with an expiry */
 };
+struct store_plugins {
+    const struct plugin *storage;
+    const struct option_setting *storage_settings;
+    size_t n_storage_settings;
+    struct store_policy policy;
+};
+/* store_open - partitions with their plugin instances.  NULL with a sentence.  [init] */
 struct store *store_open(const struct store_settings *settings, const struct store_plugins *plugins,
                          struct error *error);
 void store_close(struct store *store);
@@ -207,7 +219,7 @@ void store_prefetch(const struct store_key *key, int stage);
  * partitions evict.  One relaxed load when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
-bool store_evicts(const struct store *store); /* its policy gives victims */
+bool store_evicts(const struct store *store); /* its policy gives victims, and has some to give */
 /* store_is_full - it does not, and a limit is reached.  O(partitions) then. */
 bool store_is_full(const struct store *store);
 

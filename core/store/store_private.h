@@ -6,6 +6,7 @@
 #include "core/store/digest.h"
 #include "core/store/dry_run.h"
 #include "core/store/observer.h"
+#include "core/store/policy.h"
 #include "core/store/store.h"
 #include "core/store/versions.h"
 
@@ -59,6 +60,9 @@ enum room_mode {
 };
 /* room_make - let this partition grow by so much.  LOOM_E_NOSPACE: not even by eviction. */
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode);
+/* room_make_for - the same for a write that the policy is told of; room->refuse is its answer. */
+int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
+                  struct loom_room *room);
 /* room_fits - could an entry of so many bytes be kept at all? */
 bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode);
 /* room_use - the growth has happened (or, negative, the shrinking). */
@@ -78,9 +82,6 @@ void room_clear(struct store *store, int64_t bytes, uint64_t now_ms);
 struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
                              const struct partition_set *empty, uint64_t now_ms,
                              uint32_t *ret_n_victims);
-bool partition_evict_one(struct partition *p);
-/* partition_draw - a resident that is not claimed, when the policy gives none; NULL: not found. */
-loom_entry *partition_draw(struct partition *p);
 
 /* ---- dry_run.c ---------------------------------------------------------------------------- */
 
@@ -107,7 +108,7 @@ bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64
 /* expiry_sample_end - sets p->expire_behind. */
 void expiry_sample_end(const struct expiry_sample *sample, struct partition *p);
 
-void partition_touch(struct partition *p, loom_entry *e);
+void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it
  * is still claimed. */
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);
@@ -129,7 +130,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
 /* logged_read - this hold of a logged partition's lock is a reader's. */
 void logged_read(struct partition *p);
 /* partition_claim - the next victim that is not spared; it stays and is served.  NULL: none. */
-loom_entry *partition_claim(struct partition *p);
+loom_entry *partition_claim(struct partition *p, struct loom_room *room);
 /* partition_unclaim - it stays after all; the policy has it back. */
 void partition_unclaim(struct partition *p, loom_entry *e);
 /* partition_claim_over - it leaves the count of what is claimed. */

@@ -1,4 +1,4 @@
-/* random.c - an eviction policy of your own: of a few entries drawn at random, the largest leaves.
+/* random_c - an eviction policy of your own: of a few entries drawn at random, the largest leaves.
  *
  * There is no order to keep, so the host's drawing of residents is all it takes: a hit costs
  * nothing, and the eight bytes that each entry has for its policy stay unused. */
@@ -42,9 +42,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 }
 
 /* Claim the next victim.  What sample() gives is resident and not claimed. */
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct policy *policy = self;
+    (void)room;
     loom_entry *drawn[DRAWS_MAX], *victim = NULL;
     size_t n = policy->env->sample(policy->host, drawn, policy->draws);
 
@@ -70,6 +71,7 @@ static const struct loom_option options[] = {
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct policy),
+    .hints = LOOM_HINT_UNORDERED,
     .touch = {.kind = LOOM_TOUCH_NONE},
     .options = options,
     .init = init,

@@ -1,5 +1,5 @@
-/* loomcache/command.h - the door for commands, and the types they work on.  A draft: the project's
- * own data types stand on it, linked in; shared objects cannot offer this kind yet.
+/* loomcache/command.h - commands, and the types they work on.  The project's own data types stand
+ * on it, linked in; a plugin's are named in [plugins] commands.
  *
  * A command is a row: a name, which arguments are keys and what is done to them, and a function.
  * The core parses, locks the keys' partitions, runs the function and sends the reply.  COMMAND,
@@ -16,6 +16,8 @@
 #define LOOMCACHE_COMMAND_H
 
 #include <loomcache/type.h>
+
+#define LOOM_KIND_COMMAND "loom.command/1"
 
 /* ---- rows ----------------------------------------------------------------------------------- */
 
@@ -56,7 +58,7 @@ enum loom_command_flag {
  * overwrites the others is stopped when it builds more than the memory limit: its allocations fail.
  * To find that out before the log has it, run() may be called once more, without any effect. */
 struct loom_command {
-    const char *name; /* lower case, up to 24 bytes; a subcommand's is "xinfo|stream" */
+    const char *name; /* lower case, up to 31 bytes; a subcommand's is "xinfo|stream" */
     void (*run)(struct loom_call *call);
     int32_t arity;  /* name included; -n: at least n */
     uint32_t flags; /* enum loom_command_flag */
@@ -65,14 +67,29 @@ struct loom_command {
     const char *syntax;                  /* after the name: "key increment [MAX limit]" */
     const char *summary;                 /* one sentence */
     const struct loom_command *children; /* argument 1 chooses; then run is NULL */
+    /* --- 1.0 --- */
 };
 
+/* One instance per node.  Commands run on many threads at once: self is theirs to read only.
+ *
+ * Epochs, from 1 to 255; 0 means 1.  Raise `epoch` when you add a command (LOOM_CMD_SINCE), or when
+ * the same command on the same data may come out differently, and keep the old way for calls of an
+ * older epoch, down to epoch_least: nodes of a cluster are upgraded one by one, and a log is read
+ * again long after it was written.  One build knows at most eight. */
 struct loom_command_ops {
-    uint32_t struct_size;
-    const char *group;                          /* for COMMAND DOCS: "hash" */
+    LOOM_OPS_HEAD;
+    uint32_t epoch, epoch_least;
+    uint64_t row_size;                          /* these two: LOOM_COMMANDS() */
     const struct loom_command *const *commands; /* tables up to NULL, each up to a zeroed row */
-    const struct loom_type *type;               /* NULL: it brings none */
+    /* Optional from here on. */
+    const struct loom_type *type;
+    const char *group; /* for COMMAND DOCS: "hash"; NULL: "module" */
+    int (*init)(void *self, const struct loom_host *host);
+    void (*fini)(void *self);
+    /* --- 1.0 --- */
 };
+#define LOOM_COMMANDS(tables) .row_size = sizeof(struct loom_command), .commands = (tables)
+#define LOOM_OFFER_COMMANDS(name, about, ops) LOOM_OFFER(LOOM_KIND_COMMAND, name, about, ops)
 
 /* ---- a command being run -------------------------------------------------------------------- */
 
@@ -84,6 +101,9 @@ struct loom_call {
     uint32_t argc, n_keys;        /* keys are numbered from 0, in the order of the row's groups */
     const struct loom_span *argv; /* borrowed until run() returns */
     uint64_t now_ms;              /* unix; from the log: its entry's, the same everywhere */
+    const void *self;             /* the plugin's instance */
+    uint32_t epoch;               /* of the plugin, that this call is to follow */
+    /* --- 1.0 --- */
 };
 
 /* What a key holds; both NULL: it is absent.  Good until that key is changed, or run() returns: no
@@ -173,6 +193,7 @@ struct loom_call_host {
     int (*end_at)(struct loom_call *, uint32_t key, uint64_t ends_ms);
     bool (*remove)(struct loom_call *, uint32_t key); /* of any type; false: it was absent */
 
+    int (*to_int)(struct loom_call *, struct loom_span text, int64_t *ret); /* as Redis reads one */
     uint64_t (*random)(struct loom_call *); /* of a write: the same on every replica */
     /* 16-byte aligned, gone when run() returns.  NULL: the error has been written. */
     void *(*scratch)(struct loom_call *, size_t bytes);
@@ -186,6 +207,7 @@ struct loom_call_host {
      * Nothing is told once the reply is an error.  The core tells "new" by itself, and "del" for a
      * key that was removed: behind that key's next event, or when run() returns. */
     void (*notify)(struct loom_call *, uint32_t key, enum loom_event event_class, const char *name);
+    /* --- 1.0 --- */
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
@@ -217,5 +239,7 @@ struct loom_call_host {
 #define loom_block(c, wait) ((c)->host->block(c, wait))
 #define loom_clock_skew_ms(c) ((c)->host->clock_skew_ms(c))
 #define loom_notify(c, key, event_class, name) ((c)->host->notify(c, key, event_class, name))
+
+#define loom_to_int(c, text, ret) ((c)->host->to_int(c, text, ret))
 
 #endif

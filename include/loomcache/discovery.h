@@ -9,15 +9,20 @@
 
 #include <loomcache/loop.h>
 
-#define LOOM_KIND_DISCOVERY "loom.draft.discovery/1"
+#define LOOM_KIND_DISCOVERY "loom.discovery/1"
 
 /* Peers of one set may share a name: several addresses behind one DNS name.  Then the name says
  * where to ask and not who is there; who it is, a node says itself when it is connected to. */
 struct loom_peer {
-    const char *name; /* identity: node id or stable DNS name; never an address found by DNS */
-    const char *host; /* where to connect: a name, or an address */
-    uint16_t port;    /* client port; 0: the default, 7654 */
+    uint32_t struct_size;
+    uint16_t port;         /* for clients; 0: the default, 7654 */
+    uint16_t cluster_port; /* for nodes; 0: the client port + 10000 */
+    const char *name;      /* identity: node id or stable DNS name; never an address found by DNS */
+    const char *host;      /* where to connect: a name, or an address */
+    /* --- 1.0 --- */
 };
+
+#define LOOM_PEER(name_, host_, port_) {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_}
 
 /* How a plugin answers.  The host copies what it is given. */
 struct loom_discovery_sink {
@@ -27,17 +32,17 @@ struct loom_discovery_sink {
     /* [control] No answer this time; the last good set stays in force. */
     void (*failed)(void *to, int code, const char *sentence);
     void *to;
+    /* --- 1.0 --- */
 };
 
 struct loom_discovery_ops {
-    uint32_t struct_size;
-    uint32_t instance_size;
-    const struct loom_option *options;
+    LOOM_OPS_HEAD;
     /* May call the sink before it returns, or later. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink);
-    void (*refresh)(void *self); /* a peer was lost: look again soon; a hint */
     void (*fini)(void *self);
+    void (*refresh)(void *self); /* optional: a peer was lost, look again soon */
+    /* --- 1.0 --- */
 };
-#define LOOM_OFFER_DISCOVERY(name, about, ops) {LOOM_KIND_DISCOVERY, name, about, ops}
+#define LOOM_OFFER_DISCOVERY(name, about, ops) LOOM_OFFER(LOOM_KIND_DISCOVERY, name, about, ops)
 
 #endif

@@ -1,13 +1,13 @@
 /* loomcache/entry.h - the cached item as every plugin sees it.
  *
- *   +0        +8             +16             +16 or +24
- *   | header  | policy word  | expires_ms    | key | value |
- *   | 8 bytes | 8 bytes      | 8, if flagged |
+ *   +0        +8             +16
+ *   | header  | policy word  | 0 to 3 fields of 8 bytes | key | value part |
  *
- * The header says what follows.  The policy word (and the touch byte of the header) belong to
- * the eviction policy, one fixed size for every policy, so that any policy can take over any
- * entry where it lies.  Optional fields cost nothing when absent.  What a policy needs beyond
- * eight bytes lives in a side array of its own.
+ * The policy word and the touch byte belong to the eviction policy, one fixed size for every
+ * policy, so that any policy can take over any entry where it lies.  What it needs beyond that
+ * lives in memory of its own.  The first optional field is the expiry; more may come, and the
+ * header counts them, so that old plugins still find the key.  What the value part means is the
+ * core's affair, and its length is not what the entry costs: a large value lies elsewhere.
  *
  * Entries of one partition live in one address range, the partition's space, so that a 32-bit
  * reference (counted in 8-byte units from its base) names any of them: two references make a
@@ -21,9 +21,9 @@
 typedef uint32_t loom_ref;
 
 typedef struct loom_entry {
-    uint32_t size_flags; /* low 24 bits: bytes of the value part; high 8: LOOM_ENTRY_* */
+    uint32_t size_flags; /* low 24 bits: bytes of the value part; 2 more: fields; 6: the core's */
     uint16_t key_bytes;
-    uint8_t kind;  /* low 4 bits: type and form of the value; high 4: database */
+    uint8_t kind;  /* low 4 bits: the core's; high 4: database */
     uint8_t touch; /* low 4 bits: counted by the core (LOOM_TOUCH_COUNT); high 4: the policy's */
     union {
         uint64_t all;
@@ -39,33 +39,16 @@ typedef struct loom_entry {
 LOOM_STATIC_ASSERT(sizeof(loom_entry) == 16, "the entry's head is part of the plugin ABI");
 
 #define LOOM_ENTRY_VALUE_MASK 0x00ffffffu
-#define LOOM_ENTRY_EXPIRES 0x01000000u /* expires_ms follows the policy word */
-#define LOOM_ENTRY_OUTLINE 0x02000000u /* value part is the backend's locator: ask its value() */
-#define LOOM_ENTRY_CLAIMED 0x04000000u /* handed out by evict(), not yet gone */
-#define LOOM_ENTRY_MARK                                                                            \
-    0x08000000u /* the core's own: policies and storages leave it as it is,
-                                        * and a plugin that copies a head copies it too */
-
-/* Types and forms (loom_entry.kind, low 4 bits). */
-#define LOOM_TYPE_STRING 0u     /* the bytes themselves */
-#define LOOM_TYPE_STRING_LZ4 1u /* uint32_t raw length, then one LZ4 block */
-#define LOOM_TYPE_PACKED 2u     /* and up: the packed forms of other types (type.h) */
-#define LOOM_TYPE_OBJECT 15u    /* a blob of no bytes, which is charged what the object weighs */
-#define LOOM_TYPE_MASK 0x0fu
-
+#define LOOM_ENTRY_FIELDS 0x03000000u
 #define LOOM_TOUCH_COUNT_MASK 0x0fu
 
-static inline uint32_t loom_entry_flags(const loom_entry *e)
-{
-    return e->size_flags & ~LOOM_ENTRY_VALUE_MASK;
-}
 static inline uint32_t loom_entry_value_bytes(const loom_entry *e)
 {
     return e->size_flags & LOOM_ENTRY_VALUE_MASK;
 }
 static inline uint32_t loom_entry_head_bytes(const loom_entry *e)
 {
-    return (uint32_t)sizeof(loom_entry) + ((e->size_flags & LOOM_ENTRY_EXPIRES) ? 8u : 0u);
+    return (uint32_t)sizeof(loom_entry) + ((e->size_flags & LOOM_ENTRY_FIELDS) >> 21);
 }
 static inline const char *loom_entry_key(const loom_entry *e)
 {
@@ -80,11 +63,10 @@ static inline uint32_t loom_entry_bytes(const loom_entry *e)
     return loom_entry_head_bytes(e) + e->key_bytes + loom_entry_value_bytes(e);
 }
 static inline uint8_t loom_entry_db(const loom_entry *e) { return (uint8_t)(e->kind >> 4); }
-static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
 /* Unix milliseconds; 0: never.  The field is 8-byte aligned, as every entry is. */
 static inline uint64_t loom_entry_expires_ms(const loom_entry *e)
 {
-    return (e->size_flags & LOOM_ENTRY_EXPIRES) ? *(const uint64_t *)(const void *)(e + 1) : 0;
+    return (e->size_flags & LOOM_ENTRY_FIELDS) ? *(const uint64_t *)(const void *)(e + 1) : 0;
 }
 
 /* The address range that holds a partition's entries.  base never changes. */

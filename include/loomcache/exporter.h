@@ -10,7 +10,7 @@
 #include <loomcache/http.h>
 #include <loomcache/loop.h>
 
-#define LOOM_KIND_EXPORTER "loom.draft.exporter/1"
+#define LOOM_KIND_EXPORTER "loom.exporter/1"
 
 enum loom_metric_kind { LOOM_COUNTER = 1, LOOM_GAUGE, LOOM_HISTOGRAM };
 
@@ -26,6 +26,7 @@ struct loom_metric {
     const double *bounds;    /* histogram: n_buckets upper bounds, ascending */
     const uint64_t *buckets; /* histogram: observations up to each bound, cumulative */
     size_t n_buckets;
+    /* --- 1.0 --- */
 };
 
 /* The metrics as they are now.  Borrowed: good until sample() is called again or fini(). */
@@ -33,15 +34,15 @@ struct loom_metrics_source {
     uint32_t struct_size;
     const struct loom_metric *const *(*sample)(void *from, size_t *ret_n); /* [control] */
     void *from;
+    /* --- 1.0 --- */
 };
 
 struct loom_exporter_ops {
-    uint32_t struct_size;
-    uint32_t instance_size;
-    const struct loom_option *options;
+    LOOM_OPS_HEAD;
     int (*init)(void *self, const struct loom_host *host, const struct loom_metrics_source *source);
     void (*fini)(void *self);
+    /* --- 1.0 --- */
 };
-#define LOOM_OFFER_EXPORTER(name, about, ops) {LOOM_KIND_EXPORTER, name, about, ops}
+#define LOOM_OFFER_EXPORTER(name, about, ops) LOOM_OFFER(LOOM_KIND_EXPORTER, name, about, ops)
 
 #endif

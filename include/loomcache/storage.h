@@ -1,4 +1,5 @@
-/* loomcache/storage.h - find, hold and give back the entries of one partition.
+/* loomcache/storage.h - find, hold and give back the entries of one partition.  A draft: it
+ * will change.
  *
  * One instance per partition; called with that partition's lock held ([owner]) except for
  * prefetch().  A backend owns the index (which key is where) and the value's place; the memory
@@ -19,6 +20,25 @@
 #include <loomcache/entry.h>
 
 #define LOOM_KIND_STORAGE "loom.draft.storage/1"
+
+/* The core's bits of an entry's head, as far as a backend has to know them. */
+#define LOOM_ENTRY_EXPIRES 0x01000000u /* one optional field: the expiry */
+#define LOOM_ENTRY_CLAIMED 0x04000000u /* handed out by evict(), not yet gone */
+#define LOOM_ENTRY_MARK 0x08000000u    /* of a checkpoint */
+#define LOOM_ENTRY_OUTLINE 0x20000000u /* value part is the backend's locator: ask its value() */
+
+/* Types and forms (loom_entry.kind, low 4 bits). */
+#define LOOM_TYPE_STRING 0u     /* the bytes themselves */
+#define LOOM_TYPE_STRING_LZ4 1u /* uint32_t raw length, then one LZ4 block */
+#define LOOM_TYPE_PACKED 2u     /* and up: the packed forms of other types (type.h) */
+#define LOOM_TYPE_OBJECT 15u    /* a blob of no bytes, which is charged what the object weighs */
+#define LOOM_TYPE_MASK 0x0fu
+
+static inline uint32_t loom_entry_flags(const loom_entry *e)
+{
+    return e->size_flags & ~LOOM_ENTRY_VALUE_MASK;
+}
+static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
 
 /* A large value: bytes that many threads may read and none may write once stored. */
 struct loom_blob {
@@ -72,11 +92,7 @@ struct loom_storage_env {
 };
 
 struct loom_storage_ops {
-    uint32_t struct_size;
-    uint32_t flags; /* none yet */
-    uint32_t instance_size;
-    const struct loom_option *options;
-
+    LOOM_OPS_HEAD;
     int (*init)(void *self, const struct loom_host *host, const struct loom_storage_env *env);
     void (*fini)(void *self); /* releases what is still resident */
 
@@ -109,6 +125,6 @@ struct loom_storage_ops {
     void (*written)(void *self, loom_entry *e); /* the core changed e in place */
     bool (*verify)(void *self, size_t n_resident); /* conformance kit, debug builds: O(n) */
 };
-#define LOOM_OFFER_STORAGE(name, about, ops) {LOOM_KIND_STORAGE, name, about, ops}
+#define LOOM_OFFER_STORAGE(name, about, ops) LOOM_OFFER(LOOM_KIND_STORAGE, name, about, ops)
 
 #endif

@@ -34,12 +34,14 @@ struct loom_heap {
     void (*free)(struct loom_heap *heap, void *at, size_t bytes);
     /* This object lets go of an allocation that a copy still uses: it is not charged any more. */
     void (*disown)(struct loom_heap *heap, size_t bytes);
+    /* --- 1.0 --- */
 };
 
 /* Where encode() and dump() write.  It remembers a failure by itself. */
 struct loom_writer {
     uint32_t struct_size;
     void (*write)(struct loom_writer *to, const void *at, size_t bytes);
+    /* --- 1.0 --- */
 };
 
 #define LOOM_PIECE_BYTES 32768u /* encode() ends a piece with the element that passes this */
@@ -79,6 +81,7 @@ struct loom_type {
      * LOOM_E_UNSUPPORTED: the type byte is another type's; LOOM_E_CORRUPT.  The key is as it was
      * after any error.  Neither writes a reply, unless a function of the call has failed. */
     int (*restore)(struct loom_call *call, struct loom_span rdb);
+    /* --- 1.0 --- */
 };
 
 #endif

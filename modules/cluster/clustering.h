@@ -17,10 +17,16 @@
 #include "modules/cluster/mesh.h"
 #include "modules/cluster/peers.h"
 
-struct clustering {    /* the module's state */
-    struct mesh *mesh; /* NULL: a standalone node */
-    struct host_services discovery;
-    struct loom_discovery_sink sink; /* lent to the discovery until fini() */
+struct discovery {
+    struct host_services services;
+    struct loom_discovery_sink sink; /* lent to the plugin until fini() */
+    bool is_new;                     /* it has not answered yet */
+};
+
+struct clustering {                  /* the module's state */
+    struct mesh *mesh;               /* NULL: a standalone node */
+    struct discovery discoveries[2]; /* in a swap the old one and the new */
+    struct discovery *in_charge;     /* whose answers count; NULL: none has started */
     struct peers peers;
     uint64_t warnings_hash; /* of what was said about the last set of peers */
     struct copies copies;
@@ -40,6 +46,8 @@ static inline struct clustering *clustering_of(const struct server *server)
 
 /* discovery_open - start the plugin, if one is configured; what it finds goes to the mesh. */
 int discovery_open(struct server *server, struct error *error);
+/* discovery_swap - another one starts beside it, and takes over with its first answer. */
+void discovery_swap(struct server *server);
 void discovery_close(struct server *server);
 
 /* sentinel_tick - publishes +switch-master here when the first group has another leader. */

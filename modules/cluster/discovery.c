@@ -6,12 +6,14 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/replica/transport/vetted.h"
+#include "core/server/plugins.h"
 #include "modules/cluster/clustering.h"
 
 _Static_assert(PEERS_MAX <= VETTED_MAX, "all of them are looked at");
 
 struct vetting {
     struct vetted_peer peers[PEERS_MAX];
+    uint16_t cluster_ports[PEERS_MAX];
     struct vetted verdicts[PEERS_MAX];
     struct cluster_target targets[PEERS_MAX];
 };
@@ -25,6 +27,7 @@ static size_t choose_targets(struct clustering *c, struct vetting *v, const char
     for (size_t i = 0; i < c->peers.n; i++) {
         const struct loom_peer *peer = &c->peers.all[i];
 
+        v->cluster_ports[n] = peer->cluster_port;
         if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
             v->peers[n++] = (struct vetted_peer){peer->name, peer->host, peer->port};
     }
@@ -41,12 +44,13 @@ static size_t choose_targets(struct clustering *c, struct vetting *v, const char
 
         if (warn && *v->verdicts[i].text) LOG_WARN("cluster", "discovery: %s", v->verdicts[i].text);
         if (!vetted_is_used(v->verdicts[i].verdict)) continue;
-        if (peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
+        if (v->cluster_ports[i] != 0 || peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
             struct cluster_target *target = &v->targets[n_targets++];
 
             snprintf(target->name, sizeof target->name, "%s", peer->name);
             snprintf(target->host, sizeof target->host, "%s", peer->host);
-            target->port = (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
+            target->port = v->cluster_ports[i] != 0 ? v->cluster_ports[i]
+                                                    : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
         } else if (warn) {
             LOG_WARN("cluster",
                      "discovery: '%s' at port %u has no port for peers, %u more: it is left out "
@@ -71,8 +75,14 @@ static int tell_mesh(struct clustering *c, const char *self)
 
 static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 {
-    const struct server *server = to;
+    struct discovery *from = to;
+    struct server *server = from->services.server;
     struct clustering *c = clustering_of(server);
+
+    if (from != c->in_charge && !from->is_new) return;
+    if (from->is_new && c->in_charge != NULL) METRIC_SET(server->plugins_changed, true);
+    from->is_new = false; /* the other one ends at the next look, not from within this one */
+    c->in_charge = from;
     int rc = peers_set(&c->peers, all, n);
 
     if (rc == 0 && c->mesh != NULL) rc = tell_mesh(c, server->config->node.id);
@@ -86,29 +96,74 @@ static void on_discovery_failed(void *to, int code, const char *sentence)
              sentence && *sentence ? sentence : error_name(code));
 }
 
+static const struct plugin *plugin_of(const struct discovery *d)
+{
+    return d->services.instance != NULL ? d->services.instance->plugin : NULL;
+}
+
+static int start_discovery(struct server *server, struct discovery *d, const struct plugin *plugin,
+                           struct error *error)
+{
+    const struct loom_discovery_ops *ops = plugin->ops;
+    struct discovery *before = clustering_of(server)->in_charge;
+    int rc = host_services_open(&d->services, server, plugin, error);
+
+    if (rc != 0) return rc;
+    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d};
+    d->is_new = true;
+    rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink);
+    if (rc == 0) return 0;
+    clustering_of(server)->in_charge = before;
+    return host_services_failed(&d->services, rc, error);
+}
+
+static void stop_discovery(struct discovery *d)
+{
+    if (plugin_of(d) != NULL)
+        ((const struct loom_discovery_ops *)plugin_of(d)->ops)->fini(d->services.instance->self);
+    host_services_close(&d->services);
+}
+
 int discovery_open(struct server *server, struct error *error)
 {
     const struct plugin *plugin = server->config->discovery_plugin;
     struct clustering *c = clustering_of(server);
+    int rc = plugin != NULL ? start_discovery(server, &c->discoveries[0], plugin, error) : 0;
 
-    if (plugin == NULL) return 0;
-    const struct loom_discovery_ops *ops = plugin->ops;
-    int rc = host_services_open(&c->discovery, server, plugin, error);
+    if (plugin != NULL && rc == 0) c->in_charge = &c->discoveries[0];
+    return rc;
+}
 
-    if (rc != 0) return rc;
-    c->sink =
-        (struct loom_discovery_sink){sizeof c->sink, on_peers_found, on_discovery_failed, server};
-    rc = ops->init(c->discovery.instance->self, &c->discovery.instance->host, &c->sink);
-    return rc == 0 ? 0 : host_services_failed(&c->discovery, rc, error);
+void discovery_swap(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+    struct discovery *old = c->in_charge;
+    struct error error;
+
+    if (old == NULL) return;
+    struct discovery *other = &c->discoveries[old == &c->discoveries[0]];
+
+    config_lock(server->config);
+    const struct plugin *wanted = server->config->discovery_plugin;
+
+    config_unlock(server->config);
+    old->is_new = false;
+    host_services_update(&old->services);
+    if (plugin_of(other) == wanted && other->is_new) {
+        host_services_update(&other->services);
+        return;
+    }
+    stop_discovery(other);
+    if (plugin_of(old) != wanted && start_discovery(server, other, wanted, &error) != 0)
+        plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
 }
 
 void discovery_close(struct server *server)
 {
     struct clustering *c = clustering_of(server);
-    struct plugin_instance *instance = c->discovery.instance;
 
-    if (instance != NULL)
-        ((const struct loom_discovery_ops *)instance->plugin->ops)->fini(instance->self);
-    host_services_close(&c->discovery);
+    stop_discovery(&c->discoveries[1]);
+    stop_discovery(&c->discoveries[0]);
+    c->in_charge = NULL;
     peers_free(&c->peers);
 }

@@ -13,6 +13,7 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/server/timekeeping.h"
+#include "core/server/watchdog.h"
 #include "modules/cluster/mesh_private.h"
 
 #define TRANSFER_MS 50 /* between two tries */
@@ -270,7 +271,7 @@ static void *run(void *arg)
     mesh->now_ms = clock_boot_ms();
     mesh->calls->start(mesh->cluster, mesh->queue, mesh->now_ms);
     if (mesh->queue != NULL) stall_attend_with(on_stall, mesh);
-    uv_run(&mesh->uv, UV_RUN_DEFAULT);
+    watchdog_run(&mesh->uv);
     __atomic_store_n(&mesh->ended, 1, __ATOMIC_RELEASE);
     return NULL;
 }

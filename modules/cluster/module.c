@@ -196,6 +196,7 @@ const struct module cluster_module = {
     .start = {[MODULE_OPEN] = clustering_open,
               [MODULE_ATTACH] = clustering_join,
               [MODULE_SERVE] = clustering_start},
+    .plugins_changed = discovery_swap,
     .stop = {[MODULE_DETACH] = discovery_close,
              [MODULE_HALT] = clustering_halt,
              [MODULE_CLOSE] = clustering_close},

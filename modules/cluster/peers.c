@@ -25,9 +25,16 @@ static bool text_is_fine(const char *text)
     return n > 0 && n <= TEXT_MAX;
 }
 
+/* peer_at - the plugin's struct may be longer than ours. */
+static const struct loom_peer *peer_at(const struct loom_peer *all, size_t i)
+{
+    return (const struct loom_peer *)(const void *)((const char *)all + i * all->struct_size);
+}
+
 static bool is_peer(const struct loom_peer *peer)
 {
-    return text_is_fine(peer->name) && text_is_fine(peer->host);
+    return peer->struct_size >= sizeof *peer && text_is_fine(peer->name) &&
+           text_is_fine(peer->host);
 }
 
 static int by_name(const struct loom_peer *a, const struct loom_peer *b)
@@ -77,19 +84,22 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
     char *texts;
 
     for (size_t i = 0; i < n && n_good < PEERS_MAX; i++) {
-        if (!is_peer(&all[i])) continue;
-        bytes += sizeof set->all[0] + strlen(all[i].name) + strlen(all[i].host) + 2;
+        const struct loom_peer *from = peer_at(all, i);
+        if (!is_peer(from)) continue;
+        bytes += sizeof set->all[0] + strlen(from->name) + strlen(from->host) + 2;
         n_good++;
     }
     *set = (struct peers){.all = mem_alloc(MEM_OTHER, bytes)};
     if (set->all == NULL) return false;
     texts = (char *)&set->all[n_good];
     for (size_t i = 0; i < n && set->n < n_good; i++) {
-        if (!is_peer(&all[i])) continue;
+        const struct loom_peer *from = peer_at(all, i);
+        if (!is_peer(from)) continue;
         struct loom_peer *peer = &set->all[set->n++];
-        peer->name = copy_text(&texts, all[i].name);
-        peer->host = copy_text(&texts, all[i].host);
-        peer->port = all[i].port ? all[i].port : PORT_DEFAULT;
+        *peer = *from;
+        peer->name = copy_text(&texts, from->name);
+        peer->host = copy_text(&texts, from->host);
+        if (peer->port == 0) peer->port = PORT_DEFAULT;
     }
     sort_and_unite(set);
     return true;

@@ -152,5 +152,7 @@ const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS, .version = 1,
 static const struct loom_command *const tables[] = {hashes_read_rows, hashes_write_rows,
                                                     hashes_expire_rows, NULL};
 
-const struct loom_command_ops hashes_commands = {sizeof hashes_commands, "hash", tables,
-                                                 &hashes_type};
+const struct loom_command_ops hashes_commands = {.struct_size = sizeof hashes_commands,
+                                                 LOOM_COMMANDS(tables),
+                                                 .type = &hashes_type,
+                                                 .group = "hash"};

@@ -101,5 +101,5 @@ static const struct loom_command rows[] = {
 
 static const struct loom_command *const tables[] = {rows, NULL};
 
-const struct loom_command_ops hyperloglog_commands = {sizeof hyperloglog_commands, "hyperloglog",
-                                                      tables, NULL};
+const struct loom_command_ops hyperloglog_commands = {
+    .struct_size = sizeof hyperloglog_commands, LOOM_COMMANDS(tables), .group = "hyperloglog"};

@@ -75,4 +75,7 @@ const struct loom_type list_type = {COLLECTION_TYPE_FIELDS, .version = 1,
 
 static const struct loom_command *const tables[] = {list_end_rows, list_inside_rows, NULL};
 
-const struct loom_command_ops lists_commands = {sizeof lists_commands, "list", tables, &list_type};
+const struct loom_command_ops lists_commands = {.struct_size = sizeof lists_commands,
+                                                LOOM_COMMANDS(tables),
+                                                .type = &list_type,
+                                                .group = "list"};

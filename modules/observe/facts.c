@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/plugin/host.h"
+#include "core/store/policy.h"
 #include "core/store/waiter.h"
 #include "modules/observe/info.h"
 #include "modules/observe/observe.h"
@@ -41,12 +42,12 @@ static void server_facts(struct facts *f)
     uint64_t up_ms = server_uptime_ms(server);
     struct utsname os = {.sysname = "unknown"};
     struct rlimit files = {0};
-    char executable[1024] = "";
+    char executable[1024] = "", policy[CONFIG_POLICY_BYTES];
 
     getrlimit(RLIMIT_NOFILE, &files);
     FACT(f, NULL, 1, GAUGE("loomcache_info", "Always 1; what this node is, as labels."),
          LABELS("version,node,policy,storage", LOOM_VERSION, config->node.id,
-                config->eviction.policy, config->storage.backend));
+                config_policy(config, policy), config->storage.backend));
     FACT(f, NULL, up_ms, .unit = FACT_MS,
          GAUGE("loomcache_uptime_seconds", "Time since the node started."));
     FACT(f, NULL, server->started_ms, .unit = FACT_MS,
@@ -116,7 +117,8 @@ static void memory_facts(struct facts *f)
     FACT(f, "total_system_memory", pages * page, .unit = FACT_SIZE);
     FACT(f, "maxmemory", sample_store(f->server->store).max_bytes, .unit = FACT_SIZE,
          GAUGE("loomcache_max_bytes", "storage.max_memory; 0: no limit."));
-    facts_line(f, "maxmemory_policy:%s", config_redis_policy(f->server->config));
+    facts_line(f, "maxmemory_policy:%s",
+               config_redis_policy(f->server->config, (char[CONFIG_POLICY_BYTES]){0}));
     facts_line(f, "allocator_frag_ratio:%.2f", info_ratio(m.arena_spans, m.arena_used));
     FACT(f, "allocator_frag_bytes", m.active - m.used);
     facts_line(f, "mem_fragmentation_ratio:%.2f", info_ratio(m.rss, m.used));
@@ -183,7 +185,8 @@ static void stats_facts(struct facts *f)
     facts_zeros(f, "sync_full sync_partial_ok sync_partial_err");
     FACT(f, "expired_keys", s.expired,
          COUNTER("loomcache_expired_total", "Keys removed because their time was up."));
-    FACT(f, "evicted_keys", s.evictions, LABELS("policy", server->config->eviction.policy),
+    FACT(f, "evicted_keys", s.evictions,
+         LABELS("policy", config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0})),
          COUNTER("loomcache_evictions_total", "Keys evicted to make room."));
     facts_zeros(f, "evicted_clients");
     FACT(f, "keyspace_hits", s.hits,
@@ -283,7 +286,13 @@ static void loomcache_facts(struct facts *f)
     const struct info_totals t = info_totals(server);
 
     facts_line(f, "node_id:%s", server->config->node.id);
-    facts_line(f, "eviction_policy:%s", server->config->eviction.policy);
+    facts_line(f, "eviction_policy:%s",
+               config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0}));
+    FACT(f, "eviction_swap_left", server->store != NULL ? store_swap_left(server->store) : 0,
+         GAUGE("loomcache_eviction_swap_left",
+               "Entries that the former eviction policy still has."));
+    FACT(f, "eviction_swap_lock_max_us",
+         server->store != NULL ? store_swap_step_max_ns(server->store) / 1000 : 0);
     facts_line(f, "storage_backend:%s", server->config->storage.backend);
     FACT(f, "io_threads", server->n_loops);
     FACT(f, "partitions", store.n_partitions);
@@ -373,12 +382,19 @@ static void instance_facts(void *facts, const struct plugin_instance *instance)
     if (instance->env.quiet) return;
     FACT(facts, NULL, METRIC_READ(instance->used_bytes), LABELS("kind,plugin", kind, plugin),
          GAUGE("loomcache_plugin_memory_bytes", "Memory that a plugin's instances hold."));
+    FACT(facts, NULL, METRIC_READ(instance->n_faults), LABELS("kind,plugin", kind, plugin),
+         COUNTER("loomcache_plugin_faults_total",
+                 "Victims and replies of a plugin that were refused."));
     for (uint32_t i = 0; i < plugin_instance_counters(instance); i++) {
         const struct plugin_counter *counter = instance->counters[i];
 
-        snprintf(name, sizeof name, "loomcache_plugin_%.64s_%s_total", plugin, counter->name);
-        FACT(facts, NULL, METRIC_READ(counter->value), LABELS("kind", kind),
-             COUNTER(name, counter->help));
+        uint64_t value = METRIC_READ(counter->value);
+
+        snprintf(name, sizeof name, "loomcache_plugin_%.64s_%s%s", plugin, counter->name,
+                 counter->is_gauge ? "" : "_total");
+        if (counter->is_gauge)
+            FACT(facts, NULL, value, LABELS("kind", kind), GAUGE(name, counter->help));
+        else FACT(facts, NULL, value, LABELS("kind", kind), COUNTER(name, counter->help));
     }
 }
 

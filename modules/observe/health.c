@@ -1,5 +1,6 @@
 /* health.c - see health.h. */
 #include "modules/observe/health.h"
+#include "core/server/watchdog.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -44,6 +45,7 @@ struct health {
     struct facts reader; /* first: its callback finds the rest */
     struct json reasons; /* each with a comma before it */
     enum fact_problem worst;
+    bool is_stuck;
 };
 
 static void note_problem(struct facts *reader, enum fact_problem problem, const char *sentence)
@@ -61,7 +63,9 @@ static void add_state(struct json *body, const struct health *health, bool servi
     bool recovering = !stopping && !serving && health->reader.loaded_percent >= 0;
     const char *status = "ok", *reason = "";
 
-    if (stopping) {
+    if (health->is_stuck) {
+        status = "stuck";
+    } else if (stopping) {
         status = "stopping";
         reason = "\"the node is shutting down\"";
     } else if (recovering) {
@@ -95,10 +99,15 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     struct json body = {.n = 0};
     int status = 404, rc;
 
+    char where[BLAME_TEXT_BYTES];
+
+    health.is_stuck = watchdog_is_stuck(where);
+    if (health.is_stuck) /* the others may need a lock that it holds */
+        facts_problem(&health.reader, PROBLEM_REMOVED, "%s does not return", where);
     MODULES_EACH (module)
         for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)
-            if (s->health) s->state(&health.reader);
-    if (path_is(path, "/livez")) status = 200;
+            if (s->health && !health.is_stuck) s->state(&health.reader);
+    if (path_is(path, "/livez")) status = health.is_stuck ? 503 : 200;
     else if (path_is(path, "/health"))
         status = serves && health.worst < PROBLEM_REMOVED ? 200 : 503;
     else if (path_is(path, "/readyz"))

@@ -1,6 +1,6 @@
 /* httpd.h - answer GET on ports of our own: /health, /metrics, and what plugins serve.
  *
- * The host side of "loom.draft.http/1", on the control thread's loop.  A listener is an address and
+ * The host side of "loom.http/1", on the control thread's loop.  A listener is an address and
  * a port; the paths of any number of owners share it.  The parser is core/wire/http.h; here are the
  * sockets and every limit: clients, request bytes, half-open requests, slow readers, body bytes.
  * A connection carries one request.

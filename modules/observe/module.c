@@ -1,8 +1,10 @@
 /* module.c - what the module "observe" hands to the server. */
+#include <stdio.h>
 #include <string.h>
 
 #include "core/server/cmd_rows.h"
 #include "core/server/conn.h"
+#include "core/server/plugins.h"
 #include "modules/observe/health.h"
 #include "modules/observe/info.h"
 #include "modules/observe/observe.h"
@@ -74,7 +76,7 @@ static int host_serve(const struct loom_host *host, const char *bind, uint32_t p
     struct error error;
     int rc = httpd_serve(observe_of(services->server)->httpd, &route, &error);
 
-    return rc == 0 ? 0 : host->fail(host, rc, "%s", error.text);
+    return rc == 0 ? 0 : host->fail(host, rc, NULL, "%s", error.text);
 }
 
 static const void *http_extension(const char *id)
@@ -96,31 +98,76 @@ static const struct loom_metric *const *sample_for_exporter(void *server, size_t
     return metrics_sample(&observe_of(server)->metrics, server, ret_n);
 }
 
+#define EXPORTER_PLACES (2 * CONFIG_EXPORTERS_MAX)
+
+/* find_exporter - plugin NULL: an empty place. */
+static struct host_services *find_exporter(struct server *server, const struct plugin *plugin)
+{
+    struct host_services *all = observe_of(server)->exporters;
+
+    for (size_t i = 0; i < EXPORTER_PLACES; i++)
+        if ((all[i].instance != NULL ? all[i].instance->plugin : NULL) == plugin) return &all[i];
+    return NULL;
+}
+
 static int open_exporter(struct server *server, const struct plugin *plugin, struct error *error)
 {
-    struct observe *observe = observe_of(server);
-    struct host_services *exporter = &observe->exporters[observe->n_exporters];
+    struct host_services *exporter = find_exporter(server, NULL);
     const struct loom_exporter_ops *ops = plugin->ops;
     int rc = host_services_open(exporter, server, plugin, error);
 
     if (rc != 0) return rc;
-    rc = ops->init(exporter->instance->self, &exporter->instance->host, &observe->source);
-    if (rc != 0) return host_services_failed(exporter, rc, error);
-    observe->n_exporters++;
-    return 0;
+    rc =
+        ops->init(exporter->instance->self, &exporter->instance->host, &observe_of(server)->source);
+    return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
-static void close_exporters(struct server *server)
+/* keep_exporters - all but these end. */
+static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
 {
-    struct observe *observe = observe_of(server);
+    for (size_t i = EXPORTER_PLACES, k; i-- > 0;) {
+        struct host_services *exporter = &observe_of(server)->exporters[i];
 
-    while (observe->n_exporters > 0) {
-        struct host_services *exporter = &observe->exporters[--observe->n_exporters];
-        const struct loom_exporter_ops *ops = exporter->instance->plugin->ops;
-
-        ops->fini(exporter->instance->self);
+        if (exporter->instance == NULL) continue;
+        for (k = 0; k < n && kept[k] != exporter->instance->plugin;) k++;
+        if (k < n) {
+            host_services_update(exporter);
+            continue;
+        }
+        ((const struct loom_exporter_ops *)exporter->instance->plugin->ops)
+            ->fini(exporter->instance->self);
         host_services_close(exporter);
     }
+}
+
+static void close_exporters(struct server *server) { keep_exporters(server, NULL, 0); }
+
+/* swap_exporters - new ones start beside the old; where one does not, all stays as it was. */
+static void swap_exporters(struct server *server)
+{
+    const struct plugin *old[EXPORTER_PLACES], *wanted[CONFIG_EXPORTERS_MAX];
+    char names[EXPORTER_PLACES * OPTION_KEY_MAX] = "";
+    size_t n_old = 0, bytes = 0;
+    struct error error;
+    int rc = 0;
+
+    for (size_t i = 0; i < EXPORTER_PLACES; i++) {
+        const struct plugin_instance *instance = observe_of(server)->exporters[i].instance;
+
+        if (instance == NULL) continue;
+        old[n_old++] = instance->plugin;
+        bytes +=
+            (size_t)sprintf(names + bytes, "%s%s", bytes > 0 ? "," : "", instance->plugin->name);
+    }
+    config_lock(server->config);
+    size_t n = server->config->n_exporters;
+
+    memcpy(wanted, server->config->exporter_plugins, sizeof wanted);
+    config_unlock(server->config);
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        if (find_exporter(server, wanted[i]) == NULL) rc = open_exporter(server, wanted[i], &error);
+    keep_exporters(server, rc == 0 ? wanted : old, rc == 0 ? n : n_old);
+    if (rc != 0) plugins_take_back(server, "exporter.plugins", names, &error);
 }
 
 /* ---- the module ------------------------------------------------------------------------------ */
@@ -178,5 +225,6 @@ const struct module observe_module = {
     .reset_stats = info_reset,
     .http_page = health_render,
     .extension = http_extension,
+    .plugins_changed = swap_exporters,
     .plugin_closed = on_plugin_closed,
 };

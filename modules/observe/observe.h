@@ -23,8 +23,7 @@ struct observe {
     struct health_page pages[HEALTH_PATHS];
     struct metrics metrics;
     struct loom_metrics_source source; /* lent to the exporters until fini() */
-    struct host_services exporters[CONFIG_EXPORTERS_MAX];
-    size_t n_exporters;
+    struct host_services exporters[2 * CONFIG_EXPORTERS_MAX]; /* in a swap old and new; or empty */
 };
 
 extern const struct module observe_module;

@@ -112,7 +112,7 @@ static uint64_t value_length(struct engine *e, const struct call *call, const st
     counting.n_keys = 1;
     counting.reply = &e->text;
     reply_begin(&e->text, 2, 0);
-    door_call_begin(&door, &counting);
+    door_call_begin(&door, &counting, EPOCH_OWN_SET);
     door.look = STORE_PEEK;
     counting.command->door->run(&door.public);
     door_call_end(&door);

@@ -177,4 +177,5 @@ const struct loom_type set_type = {COLLECTION_TYPE_FIELDS, .version = 1,
 
 static const struct loom_command *const tables[] = {set_member_rows, set_algebra_rows, NULL};
 
-const struct loom_command_ops sets_commands = {sizeof sets_commands, "set", tables, &set_type};
+const struct loom_command_ops sets_commands = {
+    .struct_size = sizeof sets_commands, LOOM_COMMANDS(tables), .type = &set_type, .group = "set"};

@@ -24,7 +24,7 @@ static const struct loom_command *const tables[] = {
 const struct loom_command_ops sorted_sets_commands = {
     .struct_size = sizeof(struct loom_command_ops),
     .group = "sorted-set",
-    .commands = tables,
+    LOOM_COMMANDS(tables),
     .type = &sorted_sets_type,
 };
 
@@ -34,5 +34,5 @@ static const struct loom_command *const geo_tables[] = {geo_place_commands, geo_
 const struct loom_command_ops geo_commands = {
     .struct_size = sizeof(struct loom_command_ops),
     .group = "geo",
-    .commands = geo_tables,
+    LOOM_COMMANDS(geo_tables),
 };

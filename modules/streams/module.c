@@ -19,6 +19,6 @@ static const struct loom_command *const tables[] = {
 const struct loom_command_ops streams_commands = {
     .struct_size = sizeof(struct loom_command_ops),
     .group = "stream",
-    .commands = tables,
+    LOOM_COMMANDS(tables),
     .type = &streams_type,
 };

@@ -85,7 +85,7 @@ int peers_tell(const struct peers *peers, const struct loom_discovery_sink *sink
     if (peers->n != 0 && (all = host->alloc(host, bytes)) == NULL) return LOOM_E_NOMEM;
     for (size_t i = 0; i < peers->n; i++) {
         const struct peer_slot *slot = &peers->slots[i];
-        all[i] = (struct loom_peer){.name = slot->name, .host = slot->host, .port = slot->port};
+        all[i] = (struct loom_peer)LOOM_PEER(slot->name, slot->host, slot->port);
     }
     sink->found(sink->to, all, peers->n);
     if (all != NULL) host->free(host, all, bytes);

@@ -30,9 +30,13 @@ static const struct {
     int type;
 } steps[] = {{"SRV", ANSWER_SRV}, {"A", ANSWER_A}, {"AAAA", ANSWER_AAAA}};
 
+enum { FAMILY_ANY, FAMILY_IPV4, FAMILY_IPV6 };
+static const char *const families[] = {"any", "ipv4", "ipv6", NULL};
+
 struct dns {
     /* options */
-    const char *name, *service, *family, *server;
+    const char *name, *service, *server;
+    uint32_t family;
     uint32_t port, timeout_ms, tries, min_refresh_ms, max_refresh_ms;
 
     const struct loom_host *host;
@@ -264,14 +268,13 @@ static int read_servers(struct dns *dns)
     if (dns->server[0] == '\0') return 0;
     peers_init(&list, dns->host);
     rc = peers_parse(&list, dns->server, why);
-    if (rc != 0) rc = dns->host->fail(dns->host, rc, "server: %s", why);
+    if (rc != 0) rc = dns->host->fail(dns->host, rc, "server", "%s", why);
     for (size_t i = 0; rc == 0 && i < list.n; i++) {
         const struct peer_slot *slot = &list.slots[i];
         bool v6 = strchr(slot->host, ':') != NULL;
         if (i >= SERVERS_MAX || strchr(dns->server, '=') || !peer_is_address(slot->host))
-            rc = dns->host->fail(dns->host, LOOM_E_CONFIG,
-                                 "server = %s: give up to %d addresses, ip:port or [v6]:port",
-                                 dns->server, SERVERS_MAX);
+            rc = dns->host->fail(dns->host, LOOM_E_CONFIG, "server",
+                                 "give up to %d addresses, ip:port or [v6]:port", SERVERS_MAX);
         else
             n += (size_t)snprintf(dns->servers + n, sizeof dns->servers - n, "%s%s%s%s:%u",
                                   i ? "," : "", v6 ? "[" : "", slot->host, v6 ? "]" : "",
@@ -281,29 +284,32 @@ static int read_servers(struct dns *dns)
     return rc;
 }
 
-static int check(struct dns *dns)
+static int check(const void *self, const struct loom_host *host)
 {
-    const struct loom_host *host = dns->host;
+    struct dns trial = *(const struct dns *)self;
+
+    trial.host = host;
+    if (trial.name[0] == '\0')
+        return host->fail(host, LOOM_E_CONFIG, "name",
+                          "expected the DNS name to look up, such as "
+                          "loomcache-headless.default.svc.cluster.local");
+    if (!peer_is_host_name(trial.name))
+        return host->fail(host, LOOM_E_CONFIG, "name", "this is not a DNS name");
+    if (trial.service[0] != '\0' && !peer_is_host_name(trial.service))
+        return host->fail(
+            host, LOOM_E_CONFIG, "service",
+            "expected _service._protocol, such as _cache._tcp, or nothing for no SRV");
+    if (trial.min_refresh_ms > trial.max_refresh_ms)
+        return host->fail(host, LOOM_E_CONFIG, "min_refresh", "it is longer than max_refresh");
+    return read_servers(&trial);
+}
+
+static int read_options(struct dns *dns)
+{
     size_t bytes = strlen(dns->name);
 
-    if (bytes == 0)
-        return host->fail(host, LOOM_E_CONFIG,
-                          "name is not set: the DNS name to look up, such as "
-                          "loomcache-headless.default.svc.cluster.local");
-    if (!peer_is_host_name(dns->name))
-        return host->fail(host, LOOM_E_CONFIG, "name = %s is not a DNS name", dns->name);
-    if (dns->service[0] != '\0' && !peer_is_host_name(dns->service))
-        return host->fail(host, LOOM_E_CONFIG,
-                          "service = %s: expected _service._protocol, such "
-                          "as _cache._tcp, or nothing for no SRV",
-                          dns->service);
-    if (dns->min_refresh_ms > dns->max_refresh_ms)
-        return host->fail(host, LOOM_E_CONFIG, "min_refresh is longer than max_refresh");
-    dns->ipv4 = strcmp(dns->family, "ipv6") != 0;
-    dns->ipv6 = strcmp(dns->family, "ipv4") != 0;
-    if (dns->ipv4 && dns->ipv6 && strcmp(dns->family, "any") != 0)
-        return host->fail(host, LOOM_E_CONFIG, "family = %s: expected any, ipv4 or ipv6",
-                          dns->family);
+    dns->ipv4 = dns->family != FAMILY_IPV6;
+    dns->ipv6 = dns->family != FAMILY_IPV4;
     if (dns->name[bytes - 1] == '.') bytes--;
     memcpy(dns->domain, dns->name, bytes);
     dns->domain[bytes] = '\0';
@@ -325,8 +331,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     dns->n_failed = host->counter(host, "failed", "Look-ups that brought no set of peers.");
     dns->loop = host->extension(host, LOOM_EXT_LOOP);
     if (dns->loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, "this host does not offer " LOOM_EXT_LOOP);
-    if ((rc = check(dns)) != 0) return rc;
+        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
+                          "this host does not offer " LOOM_EXT_LOOP);
+    if ((rc = read_options(dns)) != 0) return rc;
     if (getrandom(&dns->random, sizeof dns->random, GRND_NONBLOCK) < 0)
         dns->random = (uint64_t)(uintptr_t)dns ^ *host->now_ms;
     dns->random |= 1;
@@ -336,7 +343,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     if (rc == 0 && !arm(dns, dns->max_refresh_ms)) rc = LOOM_E_NOMEM;
     if (rc != 0) {
         resolver_fini(&dns->resolver);
-        return host->fail(host, rc, "out of memory");
+        return host->fail(host, rc, NULL, "out of memory");
     }
     look(dns);
     return 0;
@@ -366,14 +373,15 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(STR, "name", struct dns, name, "", 0, 0,
-                "The DNS name to look up; end it with a dot to skip the system's search list."),
+    LOOM_OPTION_FLAGS(
+        LOOM_REQUIRED, STR, "name", struct dns, name, "cache.example.", 0, 0,
+        "The DNS name to look up; end it with a dot to skip the system's search list."),
     LOOM_OPTION(STR, "service", struct dns, service, "_cache._tcp", 0, 0,
                 "What is put before the name to ask for SRV; empty: do not ask for SRV."),
     LOOM_OPTION(U32, "port", struct dns, port, "7654", 1, 65535,
                 "Client port of peers found by A and AAAA, which do not say one."),
-    LOOM_OPTION(STR, "family", struct dns, family, "any", 0, 0,
-                "Without SRV, ask for: any (A and AAAA), ipv4 (A), ipv6 (AAAA)."),
+    LOOM_OPTION_CHOICE(0, "family", struct dns, family, "any", families,
+                       "Without SRV, ask for: any (A and AAAA), ipv4 (A), ipv6 (AAAA)."),
     LOOM_OPTION(MS, "timeout", struct dns, timeout_ms, "2s", 10, 60000,
                 "How long one look-up may take, whatever the resolvers do."),
     LOOM_OPTION(U32, "tries", struct dns, tries, "2", 1, 10,
@@ -389,6 +397,7 @@ static const struct loom_option options[] = {
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct dns),
                                               .options = options,
+                                              .check = check,
                                               .init = init,
                                               .refresh = refresh,
                                               .fini = fini};

@@ -16,36 +16,55 @@ struct env {
     char unused; /* an instance has a size */
 };
 
-static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
+static bool is_set(const char *variable)
 {
-    const char *variable = "LOOMCACHE_NODES", *nodes = getenv(variable);
-    const char *seeds = getenv("LOOMCACHE_SEEDS"), *list = nodes;
+    const char *value = getenv(variable);
+
+    return value != NULL && value[0] != '\0';
+}
+
+/* read_peers - peers_free() follows, whatever it returns. */
+static int read_peers(const struct loom_host *host, struct peers *peers)
+{
+    const char *variable = is_set("LOOMCACHE_NODES") ? "LOOMCACHE_NODES" : "LOOMCACHE_SEEDS";
     char why[PEERS_WHY_MAX];
+
+    peers_init(peers, host);
+    int rc = is_set(variable) ? peers_parse(peers, getenv(variable), why) : 0;
+
+    return rc == 0 ? 0 : host->fail(host, rc, NULL, "%s: %s", variable, why);
+}
+
+static int check(const void *self, const struct loom_host *host)
+{
     struct peers peers;
-    int rc = 0;
+    int rc = read_peers(host, &peers);
 
     (void)self;
-    peers_init(&peers, host);
-    if (nodes == NULL || nodes[0] == '\0') {
-        variable = "LOOMCACHE_SEEDS";
-        list = seeds;
-    } else if (seeds != NULL && seeds[0] != '\0') {
-        host->log(host, LOOM_LOG_INFO, "LOOMCACHE_NODES is set, so LOOMCACHE_SEEDS is not used");
-    }
-    if (list != NULL && list[0] != '\0') rc = peers_parse(&peers, list, why);
-    if (rc != 0) host->fail(host, rc, "%s: %s", variable, why);
-    else if ((rc = peers_tell(&peers, sink)) != 0) host->fail(host, rc, "out of memory");
     peers_free(&peers);
     return rc;
 }
 
-static void refresh(void *self) { (void)self; }
+static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
+{
+    struct peers peers;
+    int rc = read_peers(host, &peers);
+
+    (void)self;
+    if (is_set("LOOMCACHE_NODES") && is_set("LOOMCACHE_SEEDS"))
+        host->log(host, LOOM_LOG_INFO, "LOOMCACHE_NODES is set, so LOOMCACHE_SEEDS is not used");
+    if (rc == 0 && (rc = peers_tell(&peers, sink)) != 0)
+        host->fail(host, rc, NULL, "out of memory");
+    peers_free(&peers);
+    return rc;
+}
+
 static void fini(void *self) { (void)self; }
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct env),
+                                              .check = check,
                                               .init = init,
-                                              .refresh = refresh,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

@@ -14,6 +14,19 @@ struct fixed {
     const char *nodes;
 };
 
+static int check(const void *self, const struct loom_host *host)
+{
+    const struct fixed *fixed = self;
+    char why[PEERS_WHY_MAX];
+    struct peers peers;
+
+    peers_init(&peers, host);
+    int rc = fixed->nodes[0] != '\0' ? peers_parse(&peers, fixed->nodes, why) : 0;
+
+    peers_free(&peers);
+    return rc == 0 ? 0 : host->fail(host, rc, "nodes", "%s", why);
+}
+
 static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
 {
     const struct fixed *fixed = self;
@@ -23,13 +36,12 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 
     peers_init(&peers, host);
     if (fixed->nodes[0] != '\0') rc = peers_parse(&peers, fixed->nodes, why);
-    if (rc != 0) host->fail(host, rc, "nodes: %s", why);
-    else if ((rc = peers_tell(&peers, sink)) != 0) host->fail(host, rc, "out of memory");
+    if (rc != 0) host->fail(host, rc, "nodes", "%s", why);
+    else if ((rc = peers_tell(&peers, sink)) != 0) host->fail(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;
 }
 
-static void refresh(void *self) { (void)self; }
 static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
@@ -41,8 +53,8 @@ static const struct loom_option options[] = {
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct fixed),
                                               .options = options,
+                                              .check = check,
                                               .init = init,
-                                              .refresh = refresh,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

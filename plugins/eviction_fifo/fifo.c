@@ -33,9 +33,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (why != LOOM_EVICTED) loom_list_remove(&f->space, &f->list, e);
 }
 
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct fifo *f = self;
+    (void)room;
     if (f->list.n == 0) return NULL;
     loom_entry *e = loom_at(&f->space, f->list.oldest);
     loom_list_remove(&f->space, &f->list, e);

@@ -52,9 +52,10 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     e->word.mark.own = ONE;
 }
 
-static void accessed(void *self, loom_entry *e)
+static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     struct lfu *l = self;
+    (void)hash;
     uint32_t now = *l->env->clock, count = worth(l, e, now - e->word.mark.stamp);
     e->word.mark.own = (count < MOST ? count : MOST) + ONE;
     e->word.mark.stamp = now;
@@ -74,9 +75,10 @@ static uint32_t bits_of_half_life(const struct lfu *l)
     return bits;
 }
 
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct lfu *l = self;
+    (void)room;
     loom_entry *drawn[64], *least = NULL;
     uint32_t least_worth = 0, least_age = 0;
     l->half_life_bits = bits_of_half_life(l);
@@ -98,16 +100,17 @@ static void restored(void *self, loom_entry *e) { (void)self, (void)e; }
 static void cleared(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(U32, "samples", struct lfu, samples, "5", 1, 64,
-                "Entries drawn for an eviction; more is more exact, and costs more."),
-    LOOM_OPTION(FLOAT, "half_life", struct lfu, half_life, "2", 0.1, 1000,
-                "Accesses per resident entry after which a count is worth half."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "samples", struct lfu, samples, "5", 1, 64,
+                      "Entries drawn for an eviction; more is more exact, and costs more."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "half_life", struct lfu, half_life, "2", 0.1, 1000,
+                      "Accesses per resident entry after which a count is worth half."),
     LOOM_OPTION_END,
 };
 
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct lfu),
+    .hints = LOOM_HINT_UNORDERED,
     .touch = {.kind = LOOM_TOUCH_CALL},
     .options = options,
     .init = init,

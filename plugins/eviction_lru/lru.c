@@ -27,9 +27,10 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     loom_list_push(&l->space, &l->list, e);
 }
 
-static void accessed(void *self, loom_entry *e)
+static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     struct lru *l = self;
+    (void)hash;
     if (l->list.newest == loom_ref_of(&l->space, e)) return;
     loom_list_remove(&l->space, &l->list, e);
     loom_list_push(&l->space, &l->list, e);
@@ -42,9 +43,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (why != LOOM_EVICTED) loom_list_remove(&l->space, &l->list, e);
 }
 
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct lru *l = self;
+    (void)room;
     if (l->list.n == 0) return NULL;
     loom_entry *e = loom_at(&l->space, l->list.oldest);
     loom_list_remove(&l->space, &l->list, e);

@@ -41,7 +41,6 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct lru_sampled *l = self;
     (void)hash;
-    e->touch = 0;
     e->word.mark.stamp = *l->env->clock;
 }
 
@@ -84,9 +83,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 }
 
 /* Who was used since it was drawn goes back to where it belongs now, once at most. */
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct lru_sampled *l = self;
+    (void)room;
     loom_entry *drawn[64];
     size_t n = l->env->sample(l->host, drawn, l->samples);
     for (size_t i = 0; i < n; i++) consider(l, drawn[i]);
@@ -129,14 +129,16 @@ static bool verify(void *self, size_t n_resident)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(U32, "samples", struct lru_sampled, samples, "5", 1, 64,
-                "Entries drawn for an eviction; more come closer to exact LRU, and cost more."),
+    LOOM_OPTION_FLAGS(
+        LOOM_LIVE, U32, "samples", struct lru_sampled, samples, "5", 1, 64,
+        "Entries drawn for an eviction; more come closer to exact LRU, and cost more."),
     LOOM_OPTION_END,
 };
 
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct lru_sampled),
+    .hints = LOOM_HINT_UNORDERED,
     .touch = {.kind = LOOM_TOUCH_STAMP},
     .options = options,
     .init = init,

@@ -26,9 +26,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     (void)self, (void)e, (void)hash, (void)why;
 }
 
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct uniform *u = self;
+    (void)room;
     loom_entry *e = NULL;
     return u->env->sample(u->host, &e, 1) == 1 ? e : NULL;
 }
@@ -40,6 +41,7 @@ static void cleared(void *self) { (void)self; }
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct uniform),
+    .hints = LOOM_HINT_UNORDERED,
     .touch = {.kind = LOOM_TOUCH_NONE},
     .init = init,
     .fini = fini,

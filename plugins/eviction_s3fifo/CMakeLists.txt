@@ -1,1 +1,1 @@
-loomcache_add_plugin(eviction_s3fifo s3fifo.c ghost.c)
+loomcache_add_plugin(eviction_s3fifo s3fifo.c ../common/ghost.c)

@@ -15,7 +15,7 @@
  * Small may be larger than its share while main has not filled its own: a cold cache is a FIFO. */
 #include <loomcache/eviction.h>
 
-#include "ghost.h"
+#include "../common/ghost.h"
 
 #define IN_MAIN 0x10u    /* a bit of the touch byte's high half; clear: in small */
 #define PATIENCE 4096    /* entries examined for one victim, which bounds the lock's time */
@@ -57,7 +57,6 @@ static struct loom_list *queue_of(struct s3fifo *s, const loom_entry *e)
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct s3fifo *s = self;
-    e->touch = 0;
     if (ghost_take(&s->ghost, hash)) {
         e->touch = IN_MAIN;
         loom_count(s->n_ghost_hits, 1);
@@ -124,9 +123,10 @@ static uint64_t share(double ratio, uint64_t of)
 /* Each step of the walks was paid for by a hit, so they cost O(1) per request; PATIENCE bounds the
  * rare long one.  The paper has no such bound: on the traces it is met once in 90,000 evictions at
  * most, and no miss ratio changes by more than 0.0001. */
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct s3fifo *s = self;
+    (void)room;
     uint32_t patience = PATIENCE;
     uint64_t capacity = *s->env->n_items;
     uint64_t small_limit = share(s->small_ratio, capacity);
@@ -172,12 +172,12 @@ static bool verify(void *self, size_t n_resident)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(FLOAT, "small_ratio", struct s3fifo, small_ratio, "0.10", 0.01, 0.90,
-                "The small queue's share of the entries, once main is full."),
-    LOOM_OPTION(FLOAT, "ghost_ratio", struct s3fifo, ghost_ratio, "0.90", 0.01, 1.00,
-                "Entries remembered after they left, as a share of those present."),
-    LOOM_OPTION(U32, "move_threshold", struct s3fifo, move_threshold, "2", 1, 3,
-                "Hits that an entry needs in the small queue to move to main."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "small_ratio", struct s3fifo, small_ratio, "0.10", 0.01,
+                      0.90, "The small queue's share of the entries, once main is full."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "ghost_ratio", struct s3fifo, ghost_ratio, "0.90", 0.01,
+                      1.00, "Entries remembered after they left, as a share of those present."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "move_threshold", struct s3fifo, move_threshold, "2", 1, 3,
+                      "Hits that an entry needs in the small queue to move to main."),
     LOOM_OPTION_END,
 };
 

@@ -52,9 +52,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 /* Each bit that the hand clears was set by a hit, so the walk costs O(1) per request; but it may
  * come all at once, after very many hits.  PATIENCE bounds it.  The paper has no such bound: on the
  * traces it is met once in 100,000 evictions, and no miss ratio changes by more than 0.0001. */
-static loom_entry *evict(void *self)
+static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct sieve *s = self;
+    (void)room;
     if (s->list.n == 0) return NULL;
     for (int examined = 1;; examined++) {
         if (s->hand == 0) s->hand = s->list.oldest;

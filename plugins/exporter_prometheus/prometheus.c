@@ -186,6 +186,14 @@ static int body(void *arg, const struct loom_sink *out)
 
 /* --- the plugin ------------------------------------------------------------------------------ */
 
+static int check(const void *self, const struct loom_host *host)
+{
+    const struct prometheus *prometheus = self;
+
+    if (prometheus->path[0] == '/') return 0;
+    return host->fail(host, LOOM_E_CONFIG, "path", "a path starts with '/', such as /metrics");
+}
+
 static int init(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
 {
     struct prometheus *prometheus = self;
@@ -197,12 +205,10 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     prometheus->n_scrapes = host->counter(host, "scrapes", "Pages asked for.");
     prometheus->n_refused = host->counter(
         host, "refused", "Series left out of a page: a bad name or kind, or there already.");
-    if (prometheus->path[0] != '/')
-        return host->fail(host, LOOM_E_CONFIG,
-                          "path = %s: a path starts with '/', such as /metrics", prometheus->path);
     http = host->extension(host, LOOM_EXT_HTTP);
     if (http == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, "this host does not offer " LOOM_EXT_HTTP);
+        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
+                          "this host does not offer " LOOM_EXT_HTTP);
     return http->serve(host, prometheus->bind, prometheus->port, prometheus->path, CONTENT_TYPE,
                        body, prometheus);
 }
@@ -225,6 +231,7 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct prometheus),
                                              .options = options,
+                                             .check = check,
                                              .init = init,
                                              .fini = fini};
 

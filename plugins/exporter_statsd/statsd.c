@@ -22,9 +22,13 @@
 #define LOOKUP_TRIES 2
 #define ASK_AGAIN_MS 1000 /* after a look-up, however short the interval */
 
+enum { TAGS_NONE, TAGS_DOGSTATSD };
+static const char *const tags_choices[] = {"none", "dogstatsd", NULL};
+
 struct statsd {
     /* options */
-    const char *target, *prefix, *tags;
+    const char *target, *prefix;
+    uint32_t tags;
     uint32_t port, interval_ms, resolve_ms, mtu;
 
     const struct loom_host *host;
@@ -210,23 +214,27 @@ static void count_with(struct statsd *statsd, const struct loom_host *host)
         host->counter(host, "samples_skipped", "Samples left out for want of memory.");
 }
 
-static int check(struct statsd *statsd, const struct loom_host *host)
+static int check(const void *self, const struct loom_host *host)
 {
-    statsd->by_name = !read_address(statsd);
-    if (statsd->target[0] == '\0' || (statsd->by_name && strpbrk(statsd->target, ":[]/@ \t")))
-        return host->fail(host, LOOM_E_CONFIG,
-                          "host = %s: expected an address (IPv6 without brackets) or a DNS name",
-                          statsd->target);
-    if (strcmp(statsd->tags, "none") != 0 && strcmp(statsd->tags, "dogstatsd") != 0)
-        return host->fail(host, LOOM_E_CONFIG, "tags = %s: expected none or dogstatsd",
-                          statsd->tags);
-    if (strpbrk(statsd->prefix, ":|@# \t") != NULL)
-        return host->fail(host, LOOM_E_CONFIG,
-                          "prefix = %s: a prefix has no blanks and none of : | @ #",
-                          statsd->prefix);
-    if (statsd->loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, "this host does not offer " LOOM_EXT_LOOP);
+    struct statsd trial = *(const struct statsd *)self;
+
+    if (trial.target[0] == '\0' || (!read_address(&trial) && strpbrk(trial.target, ":[]/@ \t")))
+        return host->fail(host, LOOM_E_CONFIG, "host",
+                          "expected an address (IPv6 without brackets) or a DNS name");
+    if (strpbrk(trial.prefix, ":|@# \t") != NULL)
+        return host->fail(host, LOOM_E_CONFIG, "prefix",
+                          "a prefix has no blanks and none of : | @ #");
     return 0;
+}
+
+/* The prefix or the tags: from the next sample on. */
+static void changed(void *self, const struct loom_option *option)
+{
+    struct statsd *statsd = self;
+
+    (void)option;
+    statsd->lines.prefix = statsd->prefix;
+    statsd->lines.dogstatsd = statsd->tags == TAGS_DOGSTATSD;
 }
 
 static void fini(void *self)
@@ -245,7 +253,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     static const struct resolver_settings settings = {.timeout_ms = LOOKUP_MS,
                                                       .tries = LOOKUP_TRIES};
     struct statsd *statsd = self;
-    int rc;
+    int rc = 0;
 
     statsd->host = host;
     statsd->loop = host->extension(host, LOOM_EXT_LOOP);
@@ -253,10 +261,12 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     statsd->from = source->from;
     statsd->fd = -1;
     count_with(statsd, host);
-    rc = check(statsd, host);
-    if (rc != 0 || statsd->port == 0) return rc;
-    statsd->lines.prefix = statsd->prefix;
-    statsd->lines.dogstatsd = strcmp(statsd->tags, "dogstatsd") == 0;
+    statsd->by_name = !read_address(statsd);
+    if (statsd->loop == NULL)
+        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
+                          "this host does not offer " LOOM_EXT_LOOP);
+    if (statsd->port == 0) return 0;
+    changed(statsd, NULL);
     statsd->lines.emit = append;
     statsd->lines.arg = statsd;
     statsd->datagram = host->alloc(host, statsd->mtu);
@@ -265,7 +275,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     if (statsd->by_name) rc = resolver_init(&statsd->resolver, host, statsd->loop, &settings);
     if (rc != 0 || statsd->datagram == NULL || statsd->timer == 0) {
         fini(statsd);
-        return host->fail(host, LOOM_E_NOMEM, "out of memory");
+        return host->fail(host, LOOM_E_NOMEM, NULL, "out of memory");
     }
     resolve(statsd);
     return 0;
@@ -280,10 +290,10 @@ static const struct loom_option options[] = {
                 "How often the metrics are sent."),
     LOOM_OPTION(MS, "resolve", struct statsd, resolve_ms, "60s", 1000, 86400000,
                 "How often a host given by name is looked up again."),
-    LOOM_OPTION(STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
-                "What every name begins with, in place of loomcache_."),
-    LOOM_OPTION(STR, "tags", struct statsd, tags, "none", 0, 0,
-                "Labels as tags (dogstatsd), or their values as parts of the name (none)."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
+                      "What every name begins with, in place of loomcache_."),
+    LOOM_OPTION_CHOICE(LOOM_LIVE, "tags", struct statsd, tags, "none", tags_choices,
+                       "Labels as tags (dogstatsd), or their values as parts of the name (none)."),
     LOOM_OPTION(U32, "mtu", struct statsd, mtu, "1432", 128, 65507,
                 "Bytes of one datagram at most; 1432 fits an Ethernet frame."),
     LOOM_OPTION_END};
@@ -291,6 +301,8 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct statsd),
                                              .options = options,
+                                             .check = check,
+                                             .changed = changed,
                                              .init = init,
                                              .fini = fini};
 

@@ -23,7 +23,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     m->host = host;
     m->env = *env;
     if (table_open(&m->table, host, env) != 0)
-        return host->fail(host, LOOM_E_NOMEM, "no memory for an empty index of 4 KiB");
+        return host->fail(host, LOOM_E_NOMEM, NULL, "no memory for an empty index of 4 KiB");
     return 0;
 }
 

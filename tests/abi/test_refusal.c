@@ -58,13 +58,15 @@ Test(refusal, a_good_one_loads)
 static const struct {
     const char *file, *words;
 } odd[] = {
-    {"bad_other_major.so", "offers loom.draft.eviction/2, this host speaks /1"},
+    {"bad_other_major.so", "offers loom.eviction/2, this host speaks /1"},
     {"bad_other_kind.so", "offers the kind \"loom.weaver/1\", which this host does not know"},
     {"bad_no_symbol.so", "is a shared object without loom_plugin_entry()"},
     {"bad_null_entry.so", "loom_plugin_entry() gives NULL"},
     {"bad_old_entry.so", "describes itself in 8 bytes"},
     {"bad_no_offers.so", "offers nothing"},
-    {"bad_endless_offers.so", "at most 64 are believed"},
+    {"bad_endless_offers.so", "has an offer that LOOM_OFFER() did not make"},
+    {"bad_draft.so", "build it again, with this release's headers"},
+    {"bad_needs.so", "needs features that this host does not have (0x4)"},
     {"bad_empty_offer.so", "has an offer without kind, name or functions"},
     {"bad_name.so", "offers the name \"../Toy\""},
     {"bad_twice.so", "offers eviction policy two, which it offers already"},

@@ -43,7 +43,7 @@ static struct store *open_store(const char *path, const char *policy)
 
     if (registry_create(path, &registry, &error) != 0) die(error.text);
     if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0) die(error.text);
-    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, &error) != 0) die(error.text);
+    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy.plugin, &error) != 0) die(error.text);
     store = store_open(&settings, &plugins, &error);
     if (store == NULL) die(error.text);
     return store;

@@ -36,7 +36,7 @@ static void open_all(const char *path, const char *policy)
 
     if (registry_create(path, &registry, &error) != 0 ||
         registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, &error) != 0)
+        registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy.plugin, &error) != 0)
         die(error.text);
     struct store *store = store_open(&settings, &plugins, &error);
 

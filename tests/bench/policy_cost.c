@@ -27,7 +27,8 @@
 #define DEFAULT_POLICY "s3fifo"
 #define HIT_LIMIT_NS 20.0
 
-static const char *const names[] = {"none", "fifo", "random", "sieve", "lfu", "lru_sampled", "lru", "s3fifo"};
+static const char *const names[] = {"none",  "fifo", "random", "sieve", "lfu",  "lru_sampled", "lru",  "s3fifo",
+                                    "clock", "slru", "twoq",   "arc",   "lirs", "wtinylfu",    "gdsf", "ttl"};
 #define N_NAMES (sizeof names / sizeof names[0])
 
 struct bench {
@@ -67,7 +68,7 @@ static inline void record_hit(const struct bench *b, loom_entry *e)
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) < b->ops->touch.max) e->touch++;
         break;
     case LOOM_TOUCH_STAMP: e->word.mark.stamp = *b->clock; break;
-    case LOOM_TOUCH_CALL: b->ops->accessed(b->self, e); break;
+    case LOOM_TOUCH_CALL: b->ops->accessed(b->self, e, (uintptr_t)e * 0x9e3779b97f4a7c15u); break;
     default: break;
     }
 }
@@ -99,7 +100,8 @@ static void hits(struct bench *b)
 static void inserts(struct bench *b)
 {
     for (unsigned i = 0; i < BATCH; i++) {
-        loom_entry *e = b->ops->evict(b->self);
+        loom_entry *e =
+            b->ops->evict(b->self, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1});
         uint64_t hash = random_next(b);
         b->ops->removed(b->self, e, hash, LOOM_EVICTED);
         e->word.all = 0;

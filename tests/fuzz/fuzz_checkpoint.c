@@ -8,6 +8,7 @@
 
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
+#include "core/store/policy.h"
 
 #define INPUT_MAX (64u << 10)
 
@@ -27,7 +28,7 @@ static void find_plugins(struct store_plugins *ret)
     strcpy(strrchr(path, '/'), "/plugins");
     if (registry_create(path, &registry, &error) != 0 ||
         registry_find(registry, PLUGIN_STORAGE, "memory", &ret->storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &ret->policy, &error) != 0) {
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &ret->policy.plugin, &error) != 0) {
         fprintf(stderr, "fuzz_checkpoint: %s\n", error.text);
         exit(1);
     }
@@ -86,7 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     LOOM_ASSERT((rc != 0) == (error.text[0] != '\0'));
     if (rc == 0) LOOM_ASSERT(p->stats.n_items == data[0]);
     LOOM_ASSERT(p->storage_ops->verify(p->storage, p->stats.n_items));
-    LOOM_ASSERT(p->policy_ops->verify(p->policy, p->stats.n_items));
+    LOOM_ASSERT(p->policy->ops.verify(p->policy->self, p->stats.n_items));
     if (rc == 0) check_round(store, data[0], size - 1);
     store_close(store);
     return 0;

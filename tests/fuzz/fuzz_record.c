@@ -10,6 +10,7 @@
 #include "core/replica/state/apply.h"
 #include "core/replica/state/node.h"
 #include "core/store/logged.h"
+#include "core/store/policy.h"
 
 #define INPUT_MAX (16u << 10)
 #define STAMP_MS 1700000000000ull
@@ -37,7 +38,7 @@ static void prepare(void)
     strcpy(strrchr(path, '/'), "/plugins");
     if (registry_create(path, &registry, &error) != 0 ||
         registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy, &error) != 0) {
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy.plugin, &error) != 0) {
         fprintf(stderr, "fuzz_record: %s\n", error.text);
         exit(1);
     }
@@ -91,7 +92,7 @@ static uint64_t node_items(struct node *node)
         struct partition *p = store_partition(node->store, i);
 
         LOOM_ASSERT(p->storage_ops->verify(p->storage, p->stats.n_items));
-        LOOM_ASSERT(p->policy_ops->verify(p->policy, p->stats.n_items));
+        LOOM_ASSERT(p->policy->ops.verify(p->policy->self, p->stats.n_items));
         LOOM_ASSERT(arena_verify(&p->arena));
         n += p->stats.n_items;
     }

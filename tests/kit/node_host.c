@@ -39,13 +39,15 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     va_end(args);
 }
 
-static int host_fail(const struct loom_host *host, int code, const char *format, ...)
+static int host_fail(const struct loom_host *host, int code, const char *key, const char *format, ...)
 {
     struct node_host *h = node_host_of(host);
     va_list args;
 
     va_start(args, format);
-    vsnprintf(h->failure, sizeof h->failure, format, args);
+    int n = key != NULL ? snprintf(h->failure, sizeof h->failure, "%s: ", key) : 0;
+
+    vsnprintf(h->failure + n, sizeof h->failure - (size_t)n, format, args);
     va_end(args);
     h->failure_code = code;
     return code;
@@ -109,8 +111,8 @@ static int http_serve(const struct loom_host *host, const char *bind, uint32_t p
     struct node_host *h = node_host_of(host);
     struct node_served *served;
 
-    if (node_must_fail(h)) return host_fail(host, LOOM_E_NOMEM, "out of memory");
-    if (h->serve_rc != 0) return host_fail(host, h->serve_rc, "cannot listen on port %u", port);
+    if (node_must_fail(h)) return host_fail(host, LOOM_E_NOMEM, NULL, "out of memory");
+    if (h->serve_rc != 0) return host_fail(host, h->serve_rc, NULL, "cannot listen on port %u", port);
     if (port == 0) return 0;
     if (h->n_served == NODE_SERVED_MAX) node_die("too many paths");
     served = &h->served[h->n_served++];
@@ -186,6 +188,7 @@ void node_host_init(struct node_host *h)
                                  .free = host_free,
                                  .charge = host_charge,
                                  .counter = host_counter,
+                                 .gauge = host_counter,
                                  .now_ms = &h->now_ms,
                                  .extension = host_extension};
     node_loop_init(h);
@@ -228,6 +231,10 @@ static void set(struct node_host *h, void *self, const struct loom_option *o, co
     case LOOM_OPT_STR:
         if (h->n_strings == NODE_STRINGS_MAX) node_die("too many strings");
         *(const char **)field = h->strings[h->n_strings++] = strdup(value);
+        break;
+    case LOOM_OPT_CHOICE:
+        for (*(uint32_t *)field = 0; strcmp(o->choices[*(uint32_t *)field], value) != 0;)
+            if (o->choices[++*(uint32_t *)field] == NULL) node_die("%s = %s is not a choice", o->key, value);
         break;
     case LOOM_OPT_BOOL: *(bool *)field = strcmp(value, "true") == 0 || strcmp(value, "yes") == 0; break;
     case LOOM_OPT_SIZE: *(uint64_t *)field = (uint64_t)number(o, value); break;
@@ -275,7 +282,7 @@ static const void *load(struct node_host *h, const char *file, const char *kind)
     *(void **)&entry = dlsym(object, LOOM_PLUGIN_ENTRY);
     if (entry == NULL) node_die("%s", dlerror());
     h->plugin = entry();
-    for (size_t i = 0; i < h->plugin->n_offers; i++)
+    for (size_t i = 0; h->plugin->offers[i].struct_size != 0; i++)
         if (strcmp(h->plugin->offers[i].kind, kind) == 0) return h->plugin->offers[i].ops;
     node_die("%s offers no %s", file, kind);
 }
@@ -343,7 +350,9 @@ int node_discovery_start(struct node_host *h, const char *file, const char *sett
     begin(h, ops->instance_size, ops->options, settings);
     h->fini = ops->fini;
     h->discovery = ops;
-    return started(h, ops->init(h->self, &h->host, &sink));
+    int rc = ops->check != NULL ? ops->check(h->self, &h->host) : 0;
+
+    return started(h, rc != 0 ? rc : ops->init(h->self, &h->host, &sink));
 }
 
 static const struct loom_metric *const *sample(void *from, size_t *ret_n)
@@ -365,7 +374,9 @@ int node_exporter_start(struct node_host *h, const char *file, const char *setti
     source.from = h;
     begin(h, ops->instance_size, ops->options, settings);
     h->fini = ops->fini;
-    return started(h, ops->init(h->self, &h->host, &source));
+    int rc = ops->check != NULL ? ops->check(h->self, &h->host) : 0;
+
+    return started(h, rc != 0 ? rc : ops->init(h->self, &h->host, &source));
 }
 
 void node_stop(struct node_host *h)
@@ -375,7 +386,10 @@ void node_stop(struct node_host *h)
     forget(h);
 }
 
-void node_refresh(struct node_host *h) { h->discovery->refresh(h->self); }
+void node_refresh(struct node_host *h)
+{
+    if (h->discovery->refresh != NULL) h->discovery->refresh(h->self);
+}
 
 void node_host_fini(struct node_host *h)
 {

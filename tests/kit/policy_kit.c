@@ -79,6 +79,7 @@ static loom_entry *entry_create(struct policy_kit *kit, uint64_t key, uint32_t v
     loom_entry *e = entry_alloc(kit, entry_size(key, value_bytes));
     e->size_flags = value_bytes | (key % 3 == 0 ? LOOM_ENTRY_EXPIRES : 0) | mark_of(key);
     e->key_bytes = sizeof key;
+    if (key % 3 == 0) memcpy(e + 1, &(uint64_t){1 + policy_kit_mix(key) % 1000000}, sizeof(uint64_t));
     memcpy((char *)e + loom_entry_head_bytes(e), &key, sizeof key);
     return e;
 }
@@ -162,7 +163,7 @@ void policy_kit_hit(struct policy_kit *kit, loom_entry *e)
         break;
     case LOOM_TOUCH_STAMP: e->word.mark.stamp = kit->clock; break;
     case LOOM_TOUCH_CALL:
-        if (!is_claimed(e)) ops->accessed(kit->self, e);
+        if (!is_claimed(e)) ops->accessed(kit->self, e, policy_kit_hash(kit, policy_kit_key(e)));
         break;
     default: break;
     }
@@ -193,15 +194,20 @@ static bool acceptable(struct policy_kit *kit, const loom_entry *e)
     return false;
 }
 
-loom_entry *policy_kit_claim(struct policy_kit *kit)
+static loom_entry *claim_for(struct policy_kit *kit, struct loom_room *room)
 {
     if (!LOOM_HAS(kit->ops, evict)) return NULL;
-    loom_entry *e = kit->ops->evict(kit->self);
+    loom_entry *e = kit->ops->evict(kit->self, room);
     if (e == NULL && kit->n_items > kit->n_claimed) kit->none_given++;
     if (e == NULL || !acceptable(kit, e)) return NULL;
     e->size_flags |= LOOM_ENTRY_CLAIMED;
     kit->n_claimed++;
     return e;
+}
+
+loom_entry *policy_kit_claim(struct policy_kit *kit)
+{
+    return claim_for(kit, &(struct loom_room){.struct_size = sizeof(struct loom_room)});
 }
 
 void policy_kit_settle(struct policy_kit *kit, loom_entry *e, bool evicted)
@@ -220,12 +226,14 @@ static bool over_limit(const struct policy_kit *kit, uint64_t more_items, uint64
 }
 
 /* Evict before the insert, and only what is needed.  keep, if it is a victim, only steps aside. */
-static int make_room(struct policy_kit *kit, uint64_t items, uint64_t bytes, loom_entry *keep)
+static int make_room(struct policy_kit *kit, uint64_t items, uint64_t bytes, loom_entry *keep, uint64_t newcomer)
 {
+    struct loom_room room = {
+        .struct_size = sizeof room, .bytes = bytes, .items = items, .newcomer_hash = newcomer, .newcomer_bytes = bytes};
     bool aside = false;
     int rc = 0;
     while (over_limit(kit, items, bytes)) {
-        loom_entry *e = policy_kit_claim(kit);
+        loom_entry *e = claim_for(kit, &room);
         if (e == NULL) {
             rc = LOOM_E_NOSPACE;
             break;
@@ -272,7 +280,7 @@ static int overwrite(struct policy_kit *kit, loom_entry *e, uint32_t value_bytes
     size_t old = class_of(loom_entry_bytes(e));
     size_t new = class_of(entry_size(policy_kit_key(e), value_bytes));
     if (is_claimed(e)) policy_kit_settle(kit, e, false);
-    int rc = new > old ? make_room(kit, 0, (new - old) * 8, e) : 0;
+    int rc = new > old ? make_room(kit, 0, (new - old) * 8, e, 0) : 0;
     if (rc < 0) return rc;
     if (new != old) e = relocate(kit, e, value_bytes);
     else e->size_flags = loom_entry_flags(e) | value_bytes;
@@ -284,13 +292,25 @@ int policy_kit_set(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
 {
     loom_entry *e = policy_kit_find(kit, key);
     if (e != NULL) return overwrite(kit, e, value_bytes);
-    int rc = make_room(kit, 1, class_of(entry_size(key, value_bytes)) * 8, NULL);
+    int rc = make_room(kit, 1, class_of(entry_size(key, value_bytes)) * 8, NULL, policy_kit_hash(kit, key));
     if (rc < 0) return rc;
     kit->clock++;
     e = entry_create(kit, key, value_bytes);
     table_insert(kit, e);
     kit->ops->inserted(kit->self, e, policy_kit_hash(kit, key));
     return 0;
+}
+
+double policy_kit_replay(struct policy_kit *kit, const uint32_t *keys, size_t n)
+{
+    size_t n_misses = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (policy_kit_get(kit, keys[i])) continue;
+        n_misses++;
+        policy_kit_set(kit, keys[i], keys[i] % 3 == 0 ? 0 : 8);
+    }
+    policy_kit_verify(kit);
+    return (double)n_misses / (double)n;
 }
 
 bool policy_kit_remove(struct policy_kit *kit, uint64_t key, enum loom_removal why)
@@ -331,10 +351,10 @@ void policy_kit_move(struct policy_kit *kit, uint64_t key)
 
 void policy_kit_resize(struct policy_kit *kit, uint64_t bytes, uint64_t items)
 {
-    kit->capacity_bytes = bytes;
-    kit->capacity_items = items;
-    if (LOOM_HAS(kit->ops, set_capacity)) kit->ops->set_capacity(kit->self, bytes, items);
-    (void)make_room(kit, 0, 0, NULL);
+    kit->env.capacity_bytes = kit->capacity_bytes = bytes;
+    kit->env.capacity_items = kit->capacity_items = items;
+    if (LOOM_HAS(kit->ops, resized)) kit->ops->resized(kit->self);
+    (void)make_room(kit, 0, 0, NULL, 0);
 }
 
 void policy_kit_verify(struct policy_kit *kit)

@@ -1,6 +1,6 @@
 /* policy_kit.h - a small host and a small partition that drive any eviction policy as core does.
  *
- * For tests of policies, ours and strangers': plain C, nothing of core, no test framework.  It
+ * For tests of our policies' order: plain C, nothing of core, no test framework.  It
  * keeps entries of varying size in an address range of its own, finds them through a hash table,
  * and holds the policy to the promises of <loomcache/eviction.h>: victims are resident and not
  * claimed twice, a hit allocates nothing, memory goes back with the size it came with, all of it
@@ -15,6 +15,7 @@
 #define TESTS_KIT_POLICY_KIT_H
 
 #include <loomcache/eviction.h>
+#include <loomcache/storage.h>
 
 struct policy_kit;
 
@@ -48,6 +49,9 @@ bool policy_kit_get(struct policy_kit *kit, uint64_t key); /* true: a hit */
 int policy_kit_set(struct policy_kit *kit, uint64_t key, uint32_t value_bytes);
 bool policy_kit_remove(struct policy_kit *kit, uint64_t key, enum loom_removal why);
 void policy_kit_clear(struct policy_kit *kit);
+
+/* policy_kit_replay - GET, and SET on a miss, all entries of one size; the miss ratio. */
+double policy_kit_replay(struct policy_kit *kit, const uint32_t *keys, size_t n);
 
 /* What core does by itself. */
 /* A victim, claimed until policy_kit_settle(): evicted, or given back.  NULL: none was given. */

@@ -19,8 +19,9 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     (void)host, (void)level, (void)format;
 }
 
-static int host_fail(const struct loom_host *host, int code, const char *format, ...)
+static int host_fail(const struct loom_host *host, int code, const char *key, const char *format, ...)
 {
+    (void)key;
     va_list args;
     va_start(args, format);
     vsnprintf(kit_of(host)->refusal, sizeof kit_of(host)->refusal, format, args);
@@ -97,6 +98,12 @@ static uint64_t host_hash(const struct loom_host *host, const loom_entry *e)
     return policy_kit_hash(kit_of(host), policy_kit_key(e));
 }
 
+static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
+{
+    (void)host;
+    return (loom_entry_bytes(e) + 7) / 8 * 8;
+}
+
 /* --- loading ------------------------------------------------------------------------------- */
 
 const struct loom_eviction_ops *policy_kit_load(const char *path, const char **ret_name, const char **ret_why)
@@ -114,7 +121,7 @@ const struct loom_eviction_ops *policy_kit_load(const char *path, const char **r
         return NULL;
     }
     const struct loom_plugin *plugin = entry();
-    for (size_t i = 0; i < plugin->n_offers; i++) {
+    for (size_t i = 0; plugin->offers[i].struct_size != 0; i++) {
         if (strcmp(plugin->offers[i].kind, LOOM_KIND_EVICTION) != 0) continue;
         if (ret_name != NULL) *ret_name = plugin->offers[i].name;
         return plugin->offers[i].ops;
@@ -151,7 +158,7 @@ static int options_store(struct policy_kit *kit)
     for (o = all; o->key != NULL; o++) {
         if (o->offset >= kit->ops->instance_size || o->help == NULL ||
             option_store(o, (char *)kit->self + o->offset, o->preset) < 0)
-            return kit->host.fail(&kit->host, LOOM_E_CONFIG, "the preset of %s is not one", o->key);
+            return kit->host.fail(&kit->host, LOOM_E_CONFIG, NULL, "the preset of %s is not one", o->key);
     }
     char *rest = kit->texts;
     for (char *word; (word = strtok_r(rest, " ", &rest)) != NULL;) {
@@ -159,7 +166,7 @@ static int options_store(struct policy_kit *kit)
         if (value != NULL) *value++ = '\0';
         for (o = all; o->key != NULL && strcmp(o->key, word) != 0;) o++;
         if (value == NULL || o->key == NULL || option_store(o, (char *)kit->self + o->offset, value) < 0)
-            return kit->host.fail(&kit->host, LOOM_E_CONFIG, "no such option or value: %s", word);
+            return kit->host.fail(&kit->host, LOOM_E_CONFIG, NULL, "no such option or value: %s", word);
     }
     return 0;
 }
@@ -209,13 +216,28 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const st
     kit->capacity_bytes = setup->capacity_bytes;
     kit->random = setup->seed;
     kit->space_used = 64; /* reference 0 is nobody */
-    kit->host = (struct loom_host){sizeof kit->host, 0,           host_log,     host_fail,    host_alloc,
-                                   host_free,        host_charge, host_counter, &kit->now_ms, host_extension};
+    kit->host = (struct loom_host){.struct_size = sizeof kit->host,
+                                   .now_ms = &kit->now_ms,
+                                   .log = host_log,
+                                   .fail = host_fail,
+                                   .alloc = host_alloc,
+                                   .free = host_free,
+                                   .charge = host_charge,
+                                   .counter = host_counter,
+                                   .gauge = host_counter,
+                                   .extension = host_extension};
     void *base =
         mmap(NULL, kit->setup.space_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    kit->env = (struct loom_eviction_env){
-        sizeof kit->env,       {base},      &kit->clock, &kit->n_items, setup->capacity_bytes,
-        setup->capacity_items, host_sample, host_hash};
+    kit->env = (struct loom_eviction_env){.struct_size = sizeof kit->env,
+                                          .space = {base},
+                                          .clock = &kit->clock,
+                                          .n_items = &kit->n_items,
+                                          .used_bytes = &kit->bytes,
+                                          .capacity_bytes = setup->capacity_bytes,
+                                          .capacity_items = setup->capacity_items,
+                                          .sample = host_sample,
+                                          .hash = host_hash,
+                                          .charged = host_charged};
     if (base == MAP_FAILED) abort();
     if (instance_start(kit, ops, setup->options, ret_why) < 0) {
         dispose(kit);
@@ -235,6 +257,7 @@ int policy_kit_swap(struct policy_kit *kit, const struct loom_eviction_ops *ops,
         if (kit->table[i].ref == 0) continue;
         loom_entry *e = loom_at(&kit->env.space, kit->table[i].ref);
         e->word.all = 0;
+        e->touch = 0;
         ops->inserted(kit->self, e, policy_kit_hash(kit, policy_kit_key(e)));
     }
     return rc;

@@ -1,5 +1,6 @@
 /* store_kit.c - see store_kit.h. */
 #include "tests/kit/store_kit.h"
+#include "core/store/policy.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +20,7 @@ struct store *store_kit_open(const char *policy, const struct store_settings *se
     snprintf(path, sizeof path, "%s/plugins", getenv("LOOM_BUILD_DIR"));
     if (registry == NULL && registry_create(path, &registry, why) != 0) goto failed;
     if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, why) != 0) goto failed;
-    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy, why) != 0) goto failed;
+    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy.plugin, why) != 0) goto failed;
     struct store *store = store_open(settings, &plugins, why);
 
     if (store != NULL) return store;
@@ -73,7 +74,7 @@ bool store_kit_verify(struct store *store)
         size_t n_claimed = (size_t)p->claimed_items;
 
         if (!claims_agree(p)) good = false;
-        if (LOOM_HAS(p->policy_ops, verify) && !p->policy_ops->verify(p->policy, n - n_claimed)) {
+        if (p->policy->ops.verify != NULL && !p->policy->ops.verify(p->policy->self, n - n_claimed)) {
             fprintf(stderr, "partition %u: the policy does not order its %zu items, %zu claimed\n", i, n, n_claimed);
             good = false;
         }

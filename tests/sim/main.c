@@ -39,7 +39,7 @@ static void register_commands(void)
     command_register(command_rows_script);
     command_register(command_rows_function);
     command_register(command_rows_sort);
-    for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i]);
+    for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i], EPOCH_OWN_SET);
 }
 
 static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_result *r)

@@ -1,6 +1,6 @@
 /* agreement.c - which commands of plugins a cluster may use: core/command/epoch.h.
  *
- *   behind a hello:  u8 n | n x (name | u8 least | u8 newest | u8 in force | u32 digest of options |
+ *   behind a hello:  u8 n | n x (name | u8 least | u8 newest | u8 in force | u32 CRC of options |
  *                                for each epoch from least to newest: u32 digest of rows and types)
  *
  * A plugin's epoch comes into force once every member has been seen to know it, and stands in the

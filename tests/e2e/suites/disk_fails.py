@@ -39,7 +39,8 @@ def ends_and_comes_back(scene, name, **options):
     assert node.ended() == 3, node.process.returncode
     # Of the segment that is being written, or of the next one, which is being prepared.
     assert ": Input/output error; the node ends at once" in node.log(), node.log()
-    assert node.log().count("Input/output error") == 2, "once in the log, once for whoever started it"
+    said = [line for line in node.log().splitlines() if "Input/output error" in line and "snapshot" not in line]
+    assert len(said) == 2, "once in the log, once for whoever started it"
     trigger.unlink()
     with durable.start().wire() as wire:
         assert ask_all(wire, [("GET", key) for key in kept]) == [key[1:].encode() for key in kept]

@@ -69,7 +69,7 @@ def test_pipelines_beyond_the_limits(scene):
     """Far more than a connection may have under way: it is read as it goes, nothing is lost."""
     durable = Durable(scene)
     n = 50000
-    with durable.start().wire() as wire:
+    with durable.start().wire(limit_s=300) as wire:  # it is also the limit for all of the sending
         sent = b"".join(command("SET", f"k{i % 1000}", "v" * 1000) for i in range(n))
         writer = threading.Thread(target=wire.send, args=(sent,))
         writer.start()

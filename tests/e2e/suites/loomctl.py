@@ -16,7 +16,8 @@ def ctl(node, *args, code=0, env=None):
     port = node if isinstance(node, int) else node.port
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
     done = subprocess.run([str(where.build() / "loomctl"), "-p", str(port), *map(str, args)],
-                          env={**kept, **(env or {})}, stdin=subprocess.DEVNULL, timeout=30,
+                          env={**kept, **(env or {})}, stdin=subprocess.DEVNULL, timeout=240 if where.sanitized()
+                          else 30,
                           capture_output=True, check=False)
     out, err = done.stdout.decode(), done.stderr.decode()
     assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {out}{err}"

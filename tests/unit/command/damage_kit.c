@@ -115,11 +115,11 @@ void type_damage_elements(struct fixture *f, const struct loom_type *type, unsig
         {"damage", run_damage, 2, 0, {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, "1.0.0", "key", "Damage a collection.", NULL},
         {0}};
     static const struct loom_command *const tables[] = {rows, NULL};
-    static const struct loom_command_ops ops = {sizeof ops, "test", tables, NULL};
+    static const struct loom_command_ops ops = {.struct_size = sizeof ops, LOOM_COMMANDS(tables), .group = "test"};
 
     if (damaged_type == NULL) { /* an executor counts by row */
         executor_close(&f->executor);
-        cr_assert_eq(door_register(&ops), 0);
+        cr_assert_eq(door_register(&ops, EPOCH_OWN_SET), 0);
         cr_assert_eq(executor_open(&f->executor, f->store, &(struct error){0}), 0);
     }
     damaged_type = type;

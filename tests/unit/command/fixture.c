@@ -41,14 +41,15 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
     memset(f, 0, sizeof *f);
     fixture_register();
     if (setup.types && types_at(0) == NULL)
-        for (size_t i = 0; modules_commands[i] != NULL; i++) cr_assert_eq(door_register(modules_commands[i]), 0);
+        for (size_t i = 0; modules_commands[i] != NULL; i++)
+            cr_assert_eq(door_register(modules_commands[i], EPOCH_OWN_SET), 0);
     cr_assert_not_null(build, "LOOM_BUILD_DIR is not set: run the tests with ctest");
     snprintf(path, sizeof path, "%s/plugins", build);
     cr_assert_eq(registry_create(path, &f->registry, &error), 0, "%s", error.text);
     cr_assert_eq(registry_find(f->registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error), 0, "%s", error.text);
-    cr_assert_eq(
-        registry_find(f->registry, PLUGIN_EVICTION, setup.policy ? setup.policy : "lru", &plugins.policy, &error), 0,
-        "%s", error.text);
+    cr_assert_eq(registry_find(f->registry, PLUGIN_EVICTION, setup.policy ? setup.policy : "lru",
+                               &plugins.policy.plugin, &error),
+                 0, "%s", error.text);
     f->store = store_open(&settings, &plugins, &error);
     cr_assert_not_null(f->store, "%s", error.text);
     cr_assert_eq(executor_open(&f->executor, f->store, &error), 0, "%s", error.text);

@@ -157,10 +157,11 @@ static struct fixture f;
 static void open_with(const struct fixture_setup *setup)
 {
     static const struct loom_command *const tables[] = {rows, NULL};
-    static const struct loom_command_ops ops = {sizeof ops, "pile", tables, &pile_type};
+    static const struct loom_command_ops ops = {
+        .struct_size = sizeof ops, LOOM_COMMANDS(tables), .type = &pile_type, .group = "pile"};
 
     fixture_register();
-    cr_assert_eq(door_register(&ops), 0);
+    cr_assert_eq(door_register(&ops, EPOCH_OWN_SET), 0);
     fixture_open(&f, setup);
 }
 

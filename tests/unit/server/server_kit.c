@@ -47,7 +47,7 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     if (command_count() == 0) cr_assert_eq(command_register(command_rows_string), 0);
     const struct store_settings settings = {
         .n_partitions = config->storage.partitions, .max_memory = config->storage.max_memory_bytes, .inline_max = 4096};
-    const struct store_plugins plugins = {.storage = config->storage_plugin, .policy = config->eviction_plugin};
+    const struct store_plugins plugins = {.storage = config->storage_plugin, .policy.plugin = config->eviction_plugin};
     server->store = store_open(&settings, &plugins, &error);
     cr_assert_not_null(server->store, "%s", error.text);
     for (int i = 0; i < 2; i++) {

@@ -213,8 +213,8 @@ static const struct {
      "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all of them"},
     {"[serve]\nport = 1\n", "%s:2: unknown section [serve]; did you mean [server]?"},
     {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]; a plugin's is "
-                                "[eviction.<name>], [storage.<name>], [discovery.<name>] or "
-                                "[exporter.<name>]"},
+                                "[eviction.<name>], [storage.<name>], [discovery.<name>], "
+                                "[exporter.<name>] or [command.<name>]"},
     {"[storage]\nmax_memory = 64x\n", "%s:2: [storage] max_memory = 64x: expected a size from 0 to "
                                       "1024TiB, such as 1GiB"},
     {"[storage]\npartitions = 3\n", "%s:2: [storage] partitions = 3: expected a power of two: 1, "
@@ -537,7 +537,7 @@ Test(config, check_config)
 
 Test(config, describe_names_everything)
 {
-    static char said[65536];
+    static char said[1 << 18];
     struct config_args args = fixture_args(NULL);
     FILE *out = fmemopen(said, sizeof said, "w");
     char want[300];

@@ -188,8 +188,6 @@ static const struct {
     {"save", "900 1", LOOM_E_CONFIG, "it is \"\" on this server"},
     {"io-threads", "77", LOOM_E_CONFIG, "on this server and cannot be changed while it runs"},
     {"port", "1", LOOM_E_CONFIG, "[server] port cannot change while the node runs: set it in the file and restart"},
-    {"maxmemory-policy", "allkeys-lru", LOOM_E_CONFIG, "[eviction] policy cannot change"},
-    {"maxmemory-policy", "volatile-lru", LOOM_E_CONFIG, "policies here see all keys"},
     {"server.persistence_enabled", "yes", LOOM_E_CONFIG,
      "[server] persistence_enabled cannot change while the node runs"},
     {"appendfsync", "always", LOOM_E_CONFIG, "it is \"no\" on this server"},
@@ -200,7 +198,7 @@ static const struct {
     {"client-output-buffer-limit", "fast 0 0 0", LOOM_E_CONFIG, "expected the classes"},
     {"client-output-buffer-limit", "normal 0 0", LOOM_E_CONFIG, "expected \"normal <bytes> 0 0\""},
     {"client-output-buffer-limit", "normal 1 0 0", LOOM_E_CONFIG, "expected a size from 1MiB"},
-    {"eviction.toy.n", "4", LOOM_E_CONFIG, "a plugin's key cannot change while the node runs"},
+    {"eviction.toy.n", "4", LOOM_E_CONFIG, "[eviction.toy] n cannot change while the node runs"},
     {"maxmemry", "1", LOOM_E_UNSUPPORTED, "there is no key 'maxmemry'; did you mean maxmemory?"},
     {"server.prt", "1", LOOM_E_UNSUPPORTED, "there is no key 'server.prt'; did you mean server.port?"},
     {"", "1", LOOM_E_UNSUPPORTED, "there is no key ''"},
@@ -498,9 +496,9 @@ Test(config_live, reload_tells_of_plugins_keys)
 
     cr_expect(eq(str, (char *)reload(c, "[eviction.toy]\nwait = 1s\nn = 5\n"), ""));
     cr_expect(eq(str, (char *)reload(c, "[eviction.toy]\nn = 6\nname = z\n"),
-                 "2 [eviction.toy] n has changed in the file and needs a restart\n"
-                 "2 [eviction.toy] name has changed in the file and needs a restart\n"
-                 "2 [eviction.toy] wait has changed in the file and needs a restart\n"));
+                 "2 [eviction.toy] n = 6 needs a restart\n"
+                 "2 [eviction.toy] wait = 250ms needs a restart\n"
+                 "2 [eviction.toy] name = z needs a restart\n"));
     config_free(c);
 }
 

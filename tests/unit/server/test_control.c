@@ -93,7 +93,7 @@ static int init_b(void *self, const struct loom_host *host, const struct loom_me
     int rc = start_exporter(self, host, source, "b", "/b");
 
     if (rc != 0) return rc;
-    return world.refuse ? host->fail(host, world.refuse, "toy b does not like it here") : 0;
+    return world.refuse ? host->fail(host, world.refuse, NULL, "toy b does not like it here") : 0;
 }
 static void fini_a(void *self)
 {
@@ -117,7 +117,6 @@ static int init_d(void *self, const struct loom_host *host, const struct loom_di
     sink->found(sink->to, world.peers, world.n_peers);
     return 0;
 }
-static void refresh_d(void *self) { (void)self; }
 static void fini_d(void *self)
 {
     (void)self;
@@ -125,9 +124,12 @@ static void fini_d(void *self)
     tell("-d");
 }
 
-static const struct loom_exporter_ops ops_a = {sizeof ops_a, sizeof(struct toy), NULL, init_a, fini_a};
-static const struct loom_exporter_ops ops_b = {sizeof ops_b, sizeof(struct toy), NULL, init_b, fini_b};
-static const struct loom_discovery_ops ops_d = {sizeof ops_d, sizeof(struct toy), NULL, init_d, refresh_d, fini_d};
+static const struct loom_exporter_ops ops_a = {
+    .struct_size = sizeof ops_a, .instance_size = sizeof(struct toy), .init = init_a, .fini = fini_a};
+static const struct loom_exporter_ops ops_b = {
+    .struct_size = sizeof ops_b, .instance_size = sizeof(struct toy), .init = init_b, .fini = fini_b};
+static const struct loom_discovery_ops ops_d = {
+    .struct_size = sizeof ops_d, .instance_size = sizeof(struct toy), .init = init_d, .fini = fini_d};
 
 static struct plugin toy_plugin(enum plugin_kind kind, const char *name, const void *ops)
 {
@@ -301,7 +303,7 @@ Test(control, a_port_that_is_taken_is_told_with_the_plugin)
 
 Test(control, any_allocation_may_fail)
 {
-    static const struct loom_peer peers[] = {{"n1", "h1", 1}, {"n2", "h2", 2}};
+    static const struct loom_peer peers[] = {LOOM_PEER("n1", "h1", 1), LOOM_PEER("n2", "h2", 2)};
     uint64_t used = used_bytes(), k = 0, n;
     struct error error;
     int rc;
@@ -352,8 +354,9 @@ static void found(const struct loom_peer *all, size_t n)
 Test(control, peers_are_the_last_good_answer)
 {
     static char long_name[300];
-    const struct loom_peer first[] = {{"b", "hb", 0}, {"a", "ha", 7000}, {"b", "hb", 7654}};
-    const struct loom_peer bad[] = {{"", "h", 1}, {NULL, "h", 1}, {"x", NULL, 1}, {long_name, "h", 1}, {"c", "hc", 1}};
+    const struct loom_peer first[] = {LOOM_PEER("b", "hb", 0), LOOM_PEER("a", "ha", 7000), LOOM_PEER("b", "hb", 7654)};
+    const struct loom_peer bad[] = {LOOM_PEER("", "h", 1), LOOM_PEER(NULL, "h", 1), LOOM_PEER("x", NULL, 1),
+                                    LOOM_PEER(long_name, "h", 1), LOOM_PEER("c", "hc", 1)};
 
     world.peers = first;
     world.n_peers = 2;
@@ -377,10 +380,10 @@ Test(control, peers_are_the_last_good_answer)
 /* As with Docker's DNS: one name, an address for each node. */
 Test(control, peers_may_share_a_name)
 {
-    const struct loom_peer three[] = {
-        {"all", "10.0.0.3", 7654}, {"all", "10.0.0.1", 7654}, {"all", "10.0.0.2", 7654}, {"one", "h", 1}};
-    const struct loom_peer later[] = {
-        {"all", "10.0.0.2", 7654}, {"all", "10.0.0.9", 7654}, {"one", "other", 1}, {"all", "10.0.0.2", 7655}};
+    const struct loom_peer three[] = {LOOM_PEER("all", "10.0.0.3", 7654), LOOM_PEER("all", "10.0.0.1", 7654),
+                                      LOOM_PEER("all", "10.0.0.2", 7654), LOOM_PEER("one", "h", 1)};
+    const struct loom_peer later[] = {LOOM_PEER("all", "10.0.0.2", 7654), LOOM_PEER("all", "10.0.0.9", 7654),
+                                      LOOM_PEER("one", "other", 1), LOOM_PEER("all", "10.0.0.2", 7655)};
 
     must_start();
     found(three, 4);
@@ -396,7 +399,7 @@ Test(control, peers_are_bounded)
 
     for (size_t i = 0; i < PEERS_MAX + 100; i++) {
         snprintf(names[i], sizeof names[i], "n%zu", i);
-        many[i] = (struct loom_peer){names[i], "host", 1};
+        many[i] = (struct loom_peer)LOOM_PEER(names[i], "host", 1);
     }
     must_start();
     found(many, PEERS_MAX + 100);

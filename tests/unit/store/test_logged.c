@@ -597,9 +597,9 @@ ParameterizedTest(char name[16], logged, everything_can_be_claimed)
 
 /* A policy that gives none although it could: the core draws, and the policy has to forget.  It never
  * gave anything, so it must not be given anything back. */
-static loom_entry *gives_none(void *self)
+static loom_entry *gives_none(void *self, struct loom_room *room)
 {
-    (void)self;
+    (void)self, (void)room;
     return NULL;
 }
 
@@ -622,13 +622,12 @@ Test(logged, draws_when_the_policy_gives_none)
     static struct victims victims;
     struct store *store = open_logged("lru", 1, 0, 40);
     struct partition *p = &store->partitions[0];
-    struct loom_eviction_ops ops = *p->policy_ops;
+    const struct loom_eviction_ops ops = p->policy->ops;
 
-    policy_ops = p->policy_ops;
-    ops.evict = gives_none;
-    ops.removed = removed_by_others;
-    ops.restored = takes_none;
-    p->policy_ops = &ops;
+    policy_ops = &ops;
+    p->policy->ops.evict = gives_none;
+    p->policy->ops.removed = removed_by_others;
+    p->policy->ops.restored = takes_none;
     for (uint32_t i = 0; i < 40; i++) put(store, i, SIZE);
     cr_assert_eq(logged_reserve(p, SIZE, 20, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_eq(victims.n, 20);
@@ -644,7 +643,7 @@ Test(logged, draws_when_the_policy_gives_none)
     }
     logged_settled(store, &reservation);
     check_nothing_in_flight(store);
-    p->policy_ops = policy_ops; /* from now on it gives */
+    p->policy->ops = ops; /* from now on it gives */
     victims.n = 0;
     cr_assert_eq(logged_reserve(p, SIZE, 20, &reservation, victim, &victims, NOW_MS), 0);
     cr_expect_gt(victims.n, 0);

@@ -465,14 +465,13 @@ Test(discovery_dns, it_stops_in_the_middle_of_a_look_up)
 static const struct {
     const char *settings, *sentence;
 } refused[] = {
-    {"", "name is not set"},
-    {"name = 10.0.0.1", "name = 10.0.0.1 is not a DNS name"},
-    {"name = a..b", "name = a..b is not a DNS name"},
-    {"name = x.test\nservice = _a b", "service = _a b: expected _service._protocol"},
-    {"name = x.test\nfamily = v4", "family = v4: expected any, ipv4 or ipv6"},
-    {"name = x.test\nmin_refresh = 2s\nmax_refresh = 1s", "min_refresh is longer than max_refresh"},
-    {"name = x.test\nserver = ns.test", "server = ns.test: give up to 8 addresses"},
-    {"name = x.test\nserver = a=10.0.0.1", "server = a=10.0.0.1: give up to 8 addresses"},
+    {"name =", "name: expected the DNS name"},
+    {"name = 10.0.0.1", "name: this is not a DNS name"},
+    {"name = a..b", "name: this is not a DNS name"},
+    {"name = x.test\nservice = _a b", "service: expected _service._protocol"},
+    {"name = x.test\nmin_refresh = 2s\nmax_refresh = 1s", "min_refresh: it is longer than max_refresh"},
+    {"name = x.test\nserver = ns.test", "server: give up to 8 addresses"},
+    {"name = x.test\nserver = a=10.0.0.1", "server: give up to 8 addresses"},
     {"name = x.test\nserver = 10.0.0.1:0", "server: element 1 \"10.0.0.1:0\": a port is"},
     {"name = x.test\nserver = 1.0.0.1,1.0.0.2,1.0.0.3,1.0.0.4,1.0.0.5,1.0.0.6,1.0.0.7,1.0.0.8,"
      "1.0.0.9",
@@ -486,14 +485,14 @@ Test(discovery_dns, bad_settings_are_refused_with_a_sentence)
         cr_assert_eq(rc, LOOM_E_CONFIG, "%s", refused[i].settings);
         cr_assert(strstr(h.failure, refused[i].sentence), "%s", h.failure);
     }
-    cr_assert_geq(h.n_counters, 2, "--describe sees the counters although init() failed");
 }
 
 Test(discovery_dns, a_host_without_a_loop_is_refused)
 {
     h.no_loop = true;
     cr_assert_eq(start(""), LOOM_E_UNSUPPORTED);
-    cr_assert(strstr(h.failure, "loom.draft.loop/1"), "%s", h.failure);
+    cr_assert(strstr(h.failure, "loom.loop/1"), "%s", h.failure);
+    cr_assert_geq(h.n_counters, 2, "--describe sees the counters although init() failed");
 }
 
 Test(discovery_dns, every_server_in_the_list_is_tried)

@@ -15,8 +15,10 @@ struct policy_name {
     char text[16];
 };
 
-#define POLICY_NAMES {{"lru"}, {"lru_sampled"}, {"lfu"}, {"fifo"}, {"random"}, {"sieve"}, {"s3fifo"}, {"none"}}
-#define N_POLICIES 8
+#define POLICY_NAMES                                                                                                   \
+    {{"lru"},   {"lru_sampled"}, {"lfu"},  {"fifo"}, {"random"}, {"sieve"},    {"s3fifo"}, {"none"},                   \
+     {"clock"}, {"slru"},        {"twoq"}, {"arc"},  {"lirs"},   {"wtinylfu"}, {"gdsf"},   {"ttl"}}
+#define N_POLICIES 16
 
 static inline const struct loom_eviction_ops *policy_load(const char *name)
 {

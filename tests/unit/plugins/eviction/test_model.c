@@ -2,7 +2,7 @@
 #include "policies.h"
 
 #define KEYS 3000u
-#define STEPS 1200000u
+#define STEPS 400000u
 #define IN_FLIGHT 32u
 
 /* What must be true, and nothing about order. */

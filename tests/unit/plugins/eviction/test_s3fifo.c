@@ -1,7 +1,7 @@
 /* test_s3fifo.c - what the other tests do not reach: the ghost alone, memory, limits in bytes. */
 #include "policies.h"
 
-#include "plugins/eviction_s3fifo/ghost.c"
+#include "plugins/common/ghost.c"
 
 /* --- the ghost against an array ------------------------------------------------------------- */
 

@@ -100,15 +100,9 @@ static double replay(const struct loom_eviction_ops *ops, const struct trace *t,
 {
     struct policy_kit_setup setup = {.capacity_items = capacity, .seed = 1, .space_bytes = (size_t)64 << 20};
     struct policy_kit *kit = policy_open(ops, &setup);
-    size_t n_misses = 0;
-    for (size_t i = 0; i < t->n; i++) {
-        if (policy_kit_get(kit, t->key[i])) continue;
-        n_misses++;
-        policy_kit_set(kit, t->key[i], t->key[i] % 3 == 0 ? 0 : 8);
-    }
-    policy_kit_verify(kit);
+    double ratio = policy_kit_replay(kit, t->key, t->n);
     policy_close(kit);
-    return (double)n_misses / (double)t->n;
+    return ratio;
 }
 
 ParameterizedTestParameters(eviction_traces, miss_ratios)

@@ -242,7 +242,7 @@ Test(exporter_prometheus, what_cannot_be_served_is_a_sentence)
     cr_assert_str_eq(h.failure, "cannot listen on port 9090");
     h.no_http = true;
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), LOOM_E_UNSUPPORTED);
-    cr_assert(strstr(h.failure, "loom.draft.http/1"), "%s", h.failure);
+    cr_assert(strstr(h.failure, "loom.http/1"), "%s", h.failure);
 }
 
 Test(exporter_prometheus, a_host_without_a_sample_is_503)

@@ -381,11 +381,10 @@ Test(exporter_statsd, port_0_sends_nothing)
 static const struct {
     const char *settings, *sentence;
 } refused[] = {
-    {"host = ", "host = : expected an address"},
-    {"host = [::1]", "host = [::1]: expected an address (IPv6 without brackets) or a DNS name"},
-    {"host = stats:8125", "host = stats:8125: expected an address"},
-    {"tags = influx", "tags = influx: expected none or dogstatsd"},
-    {"prefix = a|b", "prefix = a|b: a prefix has no blanks and none of : | @ #"},
+    {"host = ", "host: expected an address"},
+    {"host = [::1]", "host: expected an address (IPv6 without brackets) or a DNS name"},
+    {"host = stats:8125", "host: expected an address"},
+    {"prefix = a|b", "prefix: a prefix has no blanks and none of : | @ #"},
 };
 
 Test(exporter_statsd, bad_settings_are_refused_with_a_sentence)

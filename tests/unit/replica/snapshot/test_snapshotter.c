@@ -592,7 +592,9 @@ Test(snapshotter, holds_writers_back_when_much_waits)
     bool congested = false;
 
     for (int i = 999; i >= 0 && !congested; i--) {
-        cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d small", i));
+        replica_kit_sendf(&kit, 0, "SET key:%d small", i);
+        if (i % 200 != 0) continue; /* one by one they may come no faster than they are written */
+        cr_assert_not_null(replica_kit_wait(&kit, 0));
         congested = submit_queue_congested(kit.queues[0].queue);
     }
     cr_assert(congested);

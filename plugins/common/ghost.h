@@ -14,8 +14,8 @@
  *
  * Memory: 8 bytes per node, and 3 to 6 for its share of the heads.  Thread: its owner's.
  */
-#ifndef EVICTION_S3FIFO_GHOST_H
-#define EVICTION_S3FIFO_GHOST_H
+#ifndef PLUGINS_COMMON_GHOST_H
+#define PLUGINS_COMMON_GHOST_H
 
 #include <loomcache/plugin.h>
 

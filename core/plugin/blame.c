@@ -1,0 +1,138 @@
+/* blame.c - see blame.h. */
+#include "core/plugin/blame.h"
+
+#include <execinfo.h>
+#include <link.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/plugin/offer.h"
+
+#define FRAMES_MAX 64
+#define LAST_WORDS_S 3 /* the crash may have come with a lock held that the log wants */
+
+struct code {
+    const struct plugin *plugin; /* atomic; NULL: a free place */
+    uintptr_t base, begin, end;
+};
+static struct code codes[REGISTRY_PLUGINS_MAX];
+static pthread_mutex_t codes_lock = PTHREAD_MUTEX_INITIALIZER; /* of those who write */
+
+/* find_object - code->base is the address to look for, and becomes that of its file. */
+static int find_object(struct dl_phdr_info *info, size_t size, void *arg)
+{
+    struct code *code = arg, found = {.base = info->dlpi_addr, .begin = UINTPTR_MAX};
+
+    (void)size;
+    for (size_t i = 0; i < info->dlpi_phnum; i++) {
+        uintptr_t at = info->dlpi_addr + info->dlpi_phdr[i].p_vaddr;
+
+        if (info->dlpi_phdr[i].p_type != PT_LOAD) continue;
+        if (at < found.begin) found.begin = at;
+        if (at + info->dlpi_phdr[i].p_memsz > found.end)
+            found.end = at + info->dlpi_phdr[i].p_memsz;
+    }
+    if (code->base < found.begin || code->base >= found.end) return 0;
+    *code = found;
+    return 1;
+}
+
+void blame_add(const struct plugin *plugin, const void *inside)
+{
+    struct code found = {.base = (uintptr_t)inside};
+    size_t i = 0;
+
+    if (dl_iterate_phdr(find_object, &found) == 0) return;
+    pthread_mutex_lock(&codes_lock);
+    while (i < REGISTRY_PLUGINS_MAX && codes[i].plugin != NULL) i++;
+    if (i < REGISTRY_PLUGINS_MAX) {
+        codes[i].base = found.base;
+        codes[i].begin = found.begin;
+        codes[i].end = found.end;
+        __atomic_store_n(&codes[i].plugin, plugin, __ATOMIC_RELEASE);
+    }
+    pthread_mutex_unlock(&codes_lock);
+}
+
+void blame_remove(const struct plugin *plugin)
+{
+    pthread_mutex_lock(&codes_lock);
+    for (size_t i = 0; i < REGISTRY_PLUGINS_MAX; i++)
+        if (codes[i].plugin == plugin) __atomic_store_n(&codes[i].plugin, NULL, __ATOMIC_RELEASE);
+    pthread_mutex_unlock(&codes_lock);
+}
+
+/* code_of - of a file's several offers, the one whose function is nearest.  NULL: no plugin's. */
+static const struct code *code_of(const void *frame, const char **ret_function)
+{
+    uintptr_t address = (uintptr_t)frame, nearest = 0, begin;
+    const struct code *best = NULL;
+
+    for (size_t i = 0; i < REGISTRY_PLUGINS_MAX; i++) {
+        const struct code *code = &codes[i];
+        const struct plugin *plugin = __atomic_load_n(&code->plugin, __ATOMIC_ACQUIRE);
+
+        if (plugin == NULL || address < code->begin || address >= code->end) continue;
+        const char *function = offer_function(plugin, code->begin, address, &begin);
+
+        if (best != NULL && begin <= nearest) continue;
+        best = code;
+        nearest = begin;
+        *ret_function = function;
+    }
+    return best;
+}
+
+const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES])
+{
+    void *frames[FRAMES_MAX];
+    int n = backtrace(frames, FRAMES_MAX), inner = 0;
+    const struct code *code = NULL, *outer;
+    const char *function = NULL, *outer_function;
+
+    while (inner < n && (code = code_of(frames[inner], &function)) == NULL) inner++;
+    if (code == NULL) return NULL;
+    for (int i = inner + 1; i < n && (outer = code_of(frames[i], &outer_function)) != NULL &&
+                            outer->base == code->base;
+         i++) {
+        code = outer;
+        function = outer_function;
+    }
+    const struct plugin *plugin = code->plugin;
+    const char *slash = strrchr(plugin->file, '/');
+
+    snprintf(ret, BLAME_TEXT_BYTES, "%s%s of %s %s (%.100s+%#zx)",
+             function != NULL ? function : "a function", function != NULL ? "()" : "",
+             plugin_kind_noun(plugin->kind), plugin->name, slash != NULL ? slash + 1 : plugin->file,
+             (size_t)((uintptr_t)frames[inner] - code->base));
+    return plugin;
+}
+
+static const int fatal[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};
+static struct sigaction before[sizeof fatal / sizeof *fatal]; /* a sanitizer's, or the default */
+
+static void on_fatal(int number, siginfo_t *info, void *context)
+{
+    char text[BLAME_TEXT_BYTES];
+
+    (void)context;
+    for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++) sigaction(fatal[i], &before[i], NULL);
+    alarm(LAST_WORDS_S);
+    if (blame_stack(text) != NULL)
+        LOG_ERROR("plugin", "killed by SIG%s; on the stack: %s", sigabbrev_np(number), text);
+    alarm(0);
+    if (info->si_code <= 0) raise(number); /* a fault comes again by itself */
+}
+
+void blame_crashes(void)
+{
+    struct sigaction action = {.sa_sigaction = on_fatal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
+    void *frame;
+
+    backtrace(&frame, 1); /* its first call loads a library, which a handler must not */
+    for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++)
+        sigaction(fatal[i], &action, &before[i]);
+}

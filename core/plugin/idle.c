@@ -1,0 +1,149 @@
+/* idle.c - see idle.h. */
+#include "core/plugin/idle.h"
+
+#include <string.h>
+
+#include <loomcache/command.h>
+#include <loomcache/discovery.h>
+#include <loomcache/eviction.h>
+#include <loomcache/exporter.h>
+#include <loomcache/http.h>
+#include <loomcache/loop.h>
+#include <loomcache/storage.h>
+
+static uint64_t idle_timer(const struct loom_host *host, uint32_t first_ms, uint32_t repeat_ms,
+                           void (*fire)(void *arg), void *arg)
+{
+    (void)host, (void)first_ms, (void)repeat_ms, (void)fire, (void)arg;
+    return 1;
+}
+static uint64_t idle_watch(const struct loom_host *host, int fd, bool readable, bool writable,
+                           void (*ready)(void *arg, int fd, bool readable, bool writable),
+                           void *arg)
+{
+    (void)host, (void)fd, (void)readable, (void)writable, (void)ready, (void)arg;
+    return 2;
+}
+static void idle_cancel(const struct loom_host *host, uint64_t id) { (void)host, (void)id; }
+static int idle_post(const struct loom_host *host, void (*run)(void *arg), void *arg)
+{
+    (void)host, (void)run, (void)arg;
+    return 0;
+}
+static int idle_serve(const struct loom_host *host, const char *bind, uint32_t port,
+                      const char *path, const char *content_type,
+                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+{
+    (void)host, (void)bind, (void)port, (void)path, (void)content_type, (void)body, (void)arg;
+    return 0;
+}
+static const void *idle_extension(void *arg, const char *id)
+{
+    static const struct loom_loop loop = {sizeof loop, idle_timer, idle_watch, idle_cancel,
+                                          idle_post};
+    static const struct loom_http http = {sizeof http, idle_serve};
+
+    (void)arg;
+    if (strcmp(id, LOOM_EXT_LOOP) == 0) return &loop;
+    return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
+}
+
+static size_t no_sample(const struct loom_host *host, loom_entry **ret, size_t n)
+{
+    (void)host, (void)ret, (void)n;
+    return 0;
+}
+static uint64_t no_hash(const struct loom_host *host, const loom_entry *e)
+{
+    (void)host, (void)e;
+    return 0;
+}
+static loom_entry *no_entry(const struct loom_host *host, size_t bytes)
+{
+    (void)host, (void)bytes;
+    return NULL;
+}
+static void no_entry_free(const struct loom_host *host, loom_entry *e, size_t bytes)
+{
+    (void)host, (void)e, (void)bytes;
+}
+static size_t no_charge(size_t bytes) { return bytes; }
+static void no_peers(void *to, const struct loom_peer *all, size_t n)
+{
+    (void)to, (void)all, (void)n;
+}
+static void no_answer(void *to, int code, const char *sentence)
+{
+    (void)to, (void)code, (void)sentence;
+}
+static const struct loom_metric *const *no_metrics(void *from, size_t *ret_n)
+{
+    (void)from;
+    *ret_n = 0;
+    return NULL;
+}
+
+static const uint32_t idle_clock;
+static const uint64_t idle_number; /* now_ms, n_items */
+
+int idle_start(const struct plugin_instance *instance)
+{
+    static const struct loom_eviction_env eviction = {.struct_size = sizeof eviction,
+                                                      .clock = &idle_clock,
+                                                      .n_items = &idle_number,
+                                                      .used_bytes = &idle_number,
+                                                      .charged = no_hash,
+                                                      .sample = no_sample,
+                                                      .hash = no_hash};
+    static const struct loom_storage_env storage = {.struct_size = sizeof storage,
+                                                    .entry_alloc = no_entry,
+                                                    .entry_free = no_entry_free,
+                                                    .entry_charge = no_charge,
+                                                    .hash = no_hash};
+    static const struct loom_discovery_sink sink = {
+        .struct_size = sizeof sink, .found = no_peers, .failed = no_answer};
+    static const struct loom_metrics_source source = {.struct_size = sizeof source,
+                                                      .sample = no_metrics};
+    const void *ops = instance->plugin->ops;
+    const struct loom_command_ops *commands = ops;
+    void *self = instance->self;
+
+    switch (instance->plugin->kind) {
+    case PLUGIN_EVICTION:
+        return ((const struct loom_eviction_ops *)ops)->init(self, &instance->host, &eviction);
+    case PLUGIN_STORAGE:
+        return ((const struct loom_storage_ops *)ops)->init(self, &instance->host, &storage);
+    case PLUGIN_DISCOVERY:
+        return ((const struct loom_discovery_ops *)ops)->init(self, &instance->host, &sink);
+    case PLUGIN_COMMAND: return commands->init != NULL ? commands->init(self, &instance->host) : 0;
+    default: return ((const struct loom_exporter_ops *)ops)->init(self, &instance->host, &source);
+    }
+}
+
+void idle_stop(const struct plugin_instance *instance)
+{
+    const void *ops = instance->plugin->ops;
+    const struct loom_command_ops *commands = ops;
+
+    switch (instance->plugin->kind) {
+    case PLUGIN_EVICTION: ((const struct loom_eviction_ops *)ops)->fini(instance->self); break;
+    case PLUGIN_STORAGE: ((const struct loom_storage_ops *)ops)->fini(instance->self); break;
+    case PLUGIN_DISCOVERY: ((const struct loom_discovery_ops *)ops)->fini(instance->self); break;
+    case PLUGIN_COMMAND:
+        if (commands->fini != NULL) commands->fini(instance->self);
+        break;
+    default: ((const struct loom_exporter_ops *)ops)->fini(instance->self);
+    }
+}
+
+int idle_open(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
+              struct plugin_instance **ret, struct error *error)
+{
+    bool per_partition = plugin->kind == PLUGIN_EVICTION || plugin->kind == PLUGIN_STORAGE;
+    const struct plugin_env env = {.partition = per_partition ? 0 : LOOM_NODE_WIDE,
+                                   .now_ms = &idle_number,
+                                   .extension = idle_extension,
+                                   .quiet = true};
+
+    return plugin_instance_create(plugin, settings, n_settings, &env, ret, error);
+}

@@ -1,0 +1,15 @@
+/* idle.h - a host where nothing happens: it listens on nothing, no timer fires, there are no
+ * entries.  A plugin of any kind starts on it, to name its counters or to be checked.
+ */
+#ifndef CORE_PLUGIN_IDLE_H
+#define CORE_PLUGIN_IDLE_H
+
+#include "core/plugin/host.h"
+
+/* idle_open - as plugin_instance_create().  idle_start, idle_stop - its init() and fini(). */
+int idle_open(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
+              struct plugin_instance **ret, struct error *error);
+int idle_start(const struct plugin_instance *instance);
+void idle_stop(const struct plugin_instance *instance);
+
+#endif

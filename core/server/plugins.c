@@ -1,0 +1,150 @@
+/* plugins.c - see plugins.h. */
+#include "core/server/plugins.h"
+
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/command/door.h"
+#include "core/server/module.h"
+#include "core/server/trial.h"
+#include "core/store/policy.h"
+
+#define LOOK_MS 100u
+#define STEPS_PER_TURN 4u /* of a swap; then a millisecond for the control thread's other work */
+
+/* ---- setters --------------------------------------------------------------------------------- */
+
+struct store_policy plugins_policy(const struct config *config)
+{
+    struct store_policy choice = {.plugin = config->eviction_plugin,
+                                  .only_expiring = config->only_expiring};
+
+    choice.settings =
+        config_settings(config, PLUGIN_EVICTION, choice.plugin->name, &choice.n_settings);
+    return choice;
+}
+
+int plugins_apply_policy(struct server *server, struct error *error)
+{
+    struct config *config = server->config;
+    struct store_policy choice = {0};
+    char name[CONFIG_POLICY_BYTES];
+    int rc = config_find_policy(config, &choice.plugin, &choice.only_expiring, error);
+
+    if (rc != 0) return rc;
+    if (choice.plugin == config->eviction_plugin && choice.only_expiring == config->only_expiring)
+        return 0;
+    choice.settings =
+        config_settings(config, PLUGIN_EVICTION, choice.plugin->name, &choice.n_settings);
+    rc = plugin_check(choice.plugin, choice.settings, choice.n_settings, error);
+    if (rc == 0) rc = trial_run(choice.plugin, choice.settings, choice.n_settings, error);
+    if (rc == 0) rc = store_swap_policy(server->store, &choice, error);
+    if (rc != 0) return rc;
+    __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
+    METRIC_SET(config->only_expiring, choice.only_expiring);
+    LOG_INFO("plugin", "the eviction policy is %s now", config_policy(config, name));
+    return 0;
+}
+
+int plugins_apply_node_wide(struct server *server, struct error *error)
+{
+    int rc = config_choose_node_wide(server->config, error);
+
+    if (rc == 0) METRIC_SET(server->plugins_changed, true);
+    return rc;
+}
+
+int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error)
+{
+    const struct plugin *plugin = key->plugin;
+    const struct loom_option *option = options_find(plugin->options, key->row.option.key);
+
+    /* One that is not in use is checked when it is chosen: then all its keys have been set. */
+    if (!(option->flags & LOOM_LIVE) || !config_uses(server->config, plugin)) return 0;
+    int rc = config_check_plugin(server->config, plugin, error);
+
+    if (rc != 0) return rc;
+    if (plugin->kind != PLUGIN_EVICTION && plugin->kind != PLUGIN_STORAGE)
+        METRIC_SET(server->plugins_changed, true);
+    else if (store_change_option(server->store, plugin, option, &key->value) != 0)
+        return error_set(error, LOOM_E_NOMEM, "no memory for the value");
+    return 0;
+}
+
+/* ---- the control thread's part --------------------------------------------------------------- */
+
+void plugins_take_back(struct server *server, const char *key, const char *running,
+                       const struct error *why)
+{
+    const struct config_pair pair = {slice_of(key, strlen(key)),
+                                     slice_of(running, strlen(running))};
+    struct error error;
+    size_t at;
+
+    LOG_ERROR("plugin", "%s; %s stays \"%s\"", why->text, key, running);
+    if (config_set(server->config, &pair, 1, &at, &error) != 0)
+        LOG_ERROR("plugin", "%s", error.text);
+}
+
+static void on_plugins_timer(uv_timer_t *timer)
+{
+    struct server *server = timer->data;
+    uint32_t n = store_n_partitions(server->store), n_steps = 0;
+
+    if (__atomic_exchange_n(&server->plugins_changed, false, __ATOMIC_RELAXED))
+        MODULES_TELL(plugins_changed, server);
+    for (uint32_t i = 0; i < n && n_steps < STEPS_PER_TURN; i++) {
+        server->next_to_swap = (server->next_to_swap + 1) % n;
+        n_steps += store_swap_step(server->store, server->next_to_swap, clock_unix_ms());
+    }
+    uv_update_time(timer->loop);
+    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : LOOK_MS, 0);
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static int open_commands(struct server *server, const struct plugin *plugin, struct error *error)
+{
+    const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = &server->plugin_now_ms};
+    const struct loom_command_ops *ops = plugin->ops;
+    struct plugin_instance *instance;
+    size_t n;
+    const struct option_setting *settings =
+        config_settings(server->config, PLUGIN_COMMAND, plugin->name, &n);
+    int rc = plugin_instance_create(plugin, settings, n, &env, &instance, error);
+
+    if (rc != 0) return rc;
+    if (ops->init != NULL && (rc = ops->init(instance->self, &instance->host)) != 0)
+        return plugin_instance_failed(instance, rc, error);
+    server->command_plugins[server->n_command_plugins++] = instance;
+    return door_register_plugin(instance, error);
+}
+
+int plugins_open(struct server *server, struct error *error)
+{
+    int rc = 0;
+
+    server->plugin_now_ms = clock_unix_ms();
+    for (size_t i = 0; rc == 0 && i < server->config->n_commands; i++)
+        rc = open_commands(server, server->config->command_plugins[i], error);
+    uv_timer_init(&server->uv, &server->plugins_timer);
+    server->plugins_timer.data = server;
+    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, LOOK_MS, 0);
+    return rc;
+}
+
+void plugins_stop(struct server *server)
+{
+    if (server->plugins_timer.data != NULL) uv_close((uv_handle_t *)&server->plugins_timer, NULL);
+}
+
+void plugins_close(struct server *server)
+{
+    while (server->n_command_plugins > 0) {
+        struct plugin_instance *instance = server->command_plugins[--server->n_command_plugins];
+        const struct loom_command_ops *ops = instance->plugin->ops;
+
+        if (ops->fini != NULL) ops->fini(instance->self);
+        plugin_instance_destroy(instance);
+    }
+}

@@ -1,0 +1,109 @@
+/* trial.c - see trial.h. */
+#include "core/server/trial.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+
+#define PROGRAM "loomcache-check"
+#define SAID_BYTES 4096
+#define VARIABLE_BYTES (OPTION_TEXT_MAX + 160)
+
+static bool find_program(char ret[PATH_MAX])
+{
+    ssize_t n = readlink("/proc/self/exe", ret, PATH_MAX - sizeof PROGRAM);
+    char *slash = n > 0 ? memrchr(ret, '/', (size_t)n) : NULL;
+
+    if (slash != NULL) memcpy(slash + 1, PROGRAM, sizeof PROGRAM);
+    return slash != NULL && access(ret, X_OK) == 0;
+}
+
+/* spawn_program - its output comes out of *ret_fd.  Returns an errno. */
+static int spawn_program(char *const *argv, char *const *environment, pid_t *ret_pid, int *ret_fd)
+{
+    posix_spawn_file_actions_t actions;
+    int ends[2], rc;
+
+    if (pipe2(ends, O_CLOEXEC) != 0) return errno;
+    posix_spawn_file_actions_init(&actions);
+    rc = posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
+    if (rc == 0) rc = posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO);
+    if (rc == 0) rc = posix_spawn(ret_pid, argv[0], &actions, NULL, argv, environment);
+    posix_spawn_file_actions_destroy(&actions);
+    close(ends[1]);
+    if (rc == 0) *ret_fd = ends[0];
+    else close(ends[0]);
+    return rc;
+}
+
+/* await_program - it limits its own time.  What it says beyond the room is dropped. */
+static int await_program(pid_t pid, int fd, char said[SAID_BYTES])
+{
+    char rest[512];
+    size_t bytes = 0;
+    int status = -1;
+
+    for (ssize_t n = 1; n > 0 || (n < 0 && errno == EINTR);) {
+        bool fits = bytes < SAID_BYTES - 1;
+
+        n = read(fd, fits ? said + bytes : rest, fits ? SAID_BYTES - 1 - bytes : sizeof rest);
+        if (fits && n > 0) bytes += (size_t)n;
+    }
+    said[bytes] = '\0';
+    close(fd);
+    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) continue;
+    return status;
+}
+
+static int say_verdict(const struct plugin *plugin, const char *said, struct error *error)
+{
+    const char *line = strstr(said, "not ok ");
+    char shown[400];
+
+    if (line == NULL) line = said;
+    else line += strspn(line, "not k0123456789-");
+    snprintf(shown, sizeof shown, "%.*s", (int)strcspn(line, "\n"), line);
+    return error_set(error, LOOM_E_CONFIG, "%s %s has failed its trial (" PROGRAM "): %s",
+                     plugin_kind_noun(plugin->kind), plugin->name, shown);
+}
+
+int trial_run(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
+              struct error *error)
+{
+    char program[PATH_MAX], section[2 * OPTION_KEY_MAX], said[SAID_BYTES];
+    char *environment[OPTIONS_MAX + 1] = {NULL}; /* not arguments: a setting may be a secret */
+    const char *argv[] = {program,      "--quick", "--only",
+                          section,      "--path",  registry_path(plugin->registry),
+                          plugin->file, NULL};
+    pid_t pid = 0;
+    int fd = -1;
+
+    if (!find_program(program)) {
+        LOG_WARN("plugin", "no " PROGRAM " beside this program: %s is not tried first",
+                 plugin->name);
+        return 0;
+    }
+    char(*variables)[VARIABLE_BYTES] = mem_alloc(MEM_CONFIG, (n_settings + 1) * VARIABLE_BYTES);
+
+    if (variables == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a trial");
+    snprintf(section, sizeof section, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
+    for (size_t i = 0; i < n_settings; i++) {
+        size_t n = strlen(option_env_name(section, settings[i].key, variables[i], VARIABLE_BYTES));
+
+        snprintf(variables[i] + n, VARIABLE_BYTES - n, "=%s", settings[i].value);
+        environment[i] = variables[i];
+    }
+    int rc = spawn_program((char *const *)(uintptr_t)argv, environment, &pid, &fd);
+
+    mem_free(MEM_CONFIG, variables);
+    if (rc != 0) return error_set(error, LOOM_E_IO, "cannot run %.200s: %s", program, strerror(rc));
+    return await_program(pid, fd, said) == 0 ? 0 : say_verdict(plugin, said, error);
+}

@@ -1,0 +1,468 @@
+/* policy.c - see policy.h. */
+#include "core/store/policy.h"
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/store/store_private.h"
+
+#define SAMPLE_DRAWS 64   /* where some entries are claimed, or are not the policy's */
+#define SEARCH_STEPS 1024 /* of the index, for one of few: some thousand entries */
+#define CLOCK_EVERY 32u   /* moves of a swap between two looks at the clock */
+
+static uint64_t entry_hash_of(const struct partition *p, const loom_entry *e)
+{
+    return hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
+}
+
+/* ---- what a policy may ask ------------------------------------------------------------------- */
+
+static bool is_candidate(const struct policy *policy, const loom_entry *e)
+{
+    return !(e->size_flags & LOOM_ENTRY_CLAIMED) && policy_of(policy->partition, e) == policy;
+}
+
+struct search {
+    const struct policy *policy;
+    loom_entry **found;
+    size_t n, room;
+};
+
+static void keep_candidate(void *arg, loom_entry *e)
+{
+    struct search *search = arg;
+
+    if (search->n < search->room && is_candidate(search->policy, e)) search->found[search->n++] = e;
+}
+
+/* search_on - draws miss entries that are few among many; a walk goes on where it stopped. */
+static size_t search_on(struct policy *policy, loom_entry **ret, size_t n)
+{
+    struct partition *p = policy->partition;
+    struct search search = {policy, ret, 0, n};
+
+    for (uint32_t i = 0; i < SEARCH_STEPS && search.n == 0; i++)
+        policy->cursor = p->storage_ops->scan(p->storage, policy->cursor, keep_candidate, &search);
+    return search.n;
+}
+
+static size_t policy_sample(struct policy *policy, loom_entry **ret, size_t n)
+{
+    struct partition *p = policy->partition;
+    bool has_all = policy->n_items == p->stats.n_items;
+    size_t kept = 0;
+
+    if (policy->n_items == 0) return 0;
+    for (int draws = SAMPLE_DRAWS; draws > 0 && (kept == 0 || (!has_all && kept < n)); draws--) {
+        loom_entry **drawn = ret + kept;
+        size_t found = p->storage_ops->sample(p->storage, random_next(&p->random), drawn, n - kept);
+
+        for (size_t i = 0; i < found; i++)
+            if (is_candidate(policy, drawn[i])) ret[kept++] = drawn[i];
+    }
+    return kept > 0 || has_all ? kept : search_on(policy, ret, n);
+}
+
+static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t n)
+{
+    return policy_sample(plugin_host_arg(host), ret, n);
+}
+
+static uint64_t host_hash(const struct loom_host *host, const loom_entry *e)
+{
+    return entry_hash_of(((struct policy *)plugin_host_arg(host))->partition, e);
+}
+
+static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
+{
+    const struct partition *p = ((struct policy *)plugin_host_arg(host))->partition;
+
+    return p->storage_ops->charged(p->storage, e);
+}
+
+/* A policy's side arrays count against the limit like entries do. */
+static void host_charge(void *arg, int64_t bytes)
+{
+    room_use(((struct policy *)arg)->partition, bytes, 0);
+}
+
+/* ---- instances ------------------------------------------------------------------------------- */
+
+static void share_limits(struct policy *policy)
+{
+    const struct store *store = policy->partition->store;
+
+    policy->env.capacity_bytes = store_max_memory(store) / store->n_partitions;
+    policy->env.capacity_items = store_max_items(store) / store->n_partitions;
+}
+
+static struct policy *policy_new(struct partition *p, const struct store_policy *choice,
+                                 struct error *error)
+{
+    struct policy *policy = mem_zalloc(MEM_PLUGIN, sizeof *policy);
+    const struct plugin_env env = {
+        .partition = p->index, .now_ms = &p->now_ms, .charge = host_charge, .arg = policy};
+    int rc;
+
+    if (policy == NULL) {
+        error_set(error, LOOM_E_NOMEM, "no memory for the eviction policy %s",
+                  choice->plugin->name);
+        return NULL;
+    }
+    *policy = (struct policy){.ops = *(const struct loom_eviction_ops *)choice->plugin->ops,
+                              .only_expiring = choice->only_expiring,
+                              .partition = p,
+                              .env = {.struct_size = sizeof policy->env,
+                                      .space = p->space,
+                                      .clock = &p->clock,
+                                      .n_items = &policy->n_items,
+                                      .used_bytes = &p->stats.used_bytes,
+                                      .sample = host_sample,
+                                      .hash = host_hash,
+                                      .charged = host_charged}};
+    share_limits(policy);
+    rc = plugin_instance_create(choice->plugin, choice->settings, choice->n_settings, &env,
+                                &policy->instance, error);
+    if (rc == 0) {
+        policy->self = policy->instance->self;
+        rc = policy->ops.init(policy->self, &policy->instance->host, &policy->env);
+        if (rc == 0) return policy;
+        plugin_instance_failed(policy->instance, rc, error);
+    }
+    mem_free(MEM_PLUGIN, policy);
+    return NULL;
+}
+
+static void policy_free(struct policy *policy)
+{
+    if (policy == NULL) return;
+    policy->ops.fini(policy->self);
+    plugin_instance_destroy(policy->instance);
+    mem_free(MEM_PLUGIN, policy);
+}
+
+/* policy_publish - what is asked without the lock: store_evicts(). */
+static void policy_publish(struct partition *p)
+{
+    const struct policy *policy = p->policy;
+
+    METRIC_SET(p->evicts, policy->ops.evict == NULL ? EVICTS_NOTHING
+                          : policy->only_expiring   ? EVICTS_EXPIRING
+                                                    : EVICTS_ALL);
+    partition_quiet(p, false);
+}
+
+int policy_open(struct partition *p, const struct store_policy *choice, struct error *error)
+{
+    struct error unheard;
+
+    if (error == NULL) error = &unheard;
+    p->policy = policy_new(p, choice, error);
+    if (p->policy == NULL) return error->code;
+    policy_publish(p);
+    return 0;
+}
+
+void policy_close(struct partition *p)
+{
+    policy_free(p->next);
+    policy_free(p->former);
+    policy_free(p->policy);
+}
+
+void policy_resize(struct partition *p)
+{
+    struct policy *const all[] = {p->policy, p->former, p->next};
+
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        if (all[i] == NULL) continue;
+        share_limits(all[i]);
+        if (all[i]->ops.resized != NULL) all[i]->ops.resized(all[i]->self);
+    }
+}
+
+int store_change_option(struct store *store, const struct plugin *plugin,
+                        const struct loom_option *option, const struct option_value *value)
+{
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+
+        partition_lock(p, clock_unix_ms());
+        const struct policy *newest = p->next != NULL ? p->next : p->policy;
+
+        if (p->storage_plugin->plugin == plugin)
+            rc = plugin_instance_change(p->storage_plugin, option, value);
+        else if (newest->instance->plugin == plugin && newest->n_faults < POLICY_FAULTS_MAX)
+            rc = plugin_instance_change(newest->instance, option, value);
+        partition_unlock(p);
+    }
+    return rc;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+bool policy_minds_expiry(const struct partition *p, const loom_entry *e, uint64_t expires_ms)
+{
+    const struct policy *policy =
+        (e->size_flags & ENTRY_SIDE) == p->policy->side ? p->policy : p->former;
+    uint64_t was_ms = loom_entry_expires_ms(e);
+
+    return (policy->only_expiring && (was_ms == 0) != (expires_ms == 0)) ||
+           ((policy->ops.hints & LOOM_HINT_BY_EXPIRY) && was_ms != expires_ms);
+}
+
+void policy_touch(struct partition *p, loom_entry *e, uint64_t hash)
+{
+    const struct policy *policy = policy_of(p, e);
+    uint8_t kind = policy != NULL ? policy->ops.touch.kind : LOOM_TOUCH_NONE;
+    uint8_t max = kind == LOOM_TOUCH_COUNT ? policy->ops.touch.max : LOOM_TOUCH_COUNT_MASK;
+
+    if ((e->touch & LOOM_TOUCH_COUNT_MASK) < max) e->touch++;
+    if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
+    else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & LOOM_ENTRY_CLAIMED))
+        policy->ops.accessed(policy->self, e, hash);
+}
+
+bool policy_clear(struct partition *p)
+{
+    if (p->policy->ops.cleared == NULL || (p->former != NULL && p->former->ops.cleared == NULL))
+        return false;
+    p->policy->n_items = 0;
+    p->policy->ops.cleared(p->policy->self);
+    if (p->former == NULL) return true;
+    p->former->n_items = 0;
+    p->former->ops.cleared(p->former->self);
+    METRIC_SET(p->n_unmoved, 0);
+    return true;
+}
+
+/* ---- victims --------------------------------------------------------------------------------- */
+
+static void ignore_insert(void *self, loom_entry *e, uint64_t hash)
+{
+    (void)self, (void)e, (void)hash;
+}
+static void ignore_remove(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+{
+    (void)self, (void)e, (void)hash, (void)why;
+}
+static void ignore_restore(void *self, loom_entry *e) { (void)self, (void)e; }
+static loom_entry *give_none(void *self, struct loom_room *room)
+{
+    (void)self, (void)room;
+    return NULL;
+}
+
+static __attribute__((cold)) void count_fault(struct policy *policy)
+{
+    const char *name = policy->instance->plugin->name;
+    struct partition *p = policy->partition;
+
+    METRIC_ADD(policy->instance->n_faults, 1);
+    if (++policy->n_faults == 1)
+        LOG_WARN("plugin", "eviction policy %s gave a victim that is not its own, in partition %u",
+                 name, p->index);
+    if (policy->n_faults < POLICY_FAULTS_MAX) return;
+    LOG_ERROR("plugin",
+              "eviction policy %s gave %u victims that are not its own, in partition %u: it is not "
+              "asked any more, and victims are drawn at random; swap it for another",
+              name, POLICY_FAULTS_MAX, p->index);
+    policy->ops = (struct loom_eviction_ops){.fini = policy->ops.fini,
+                                             .inserted = ignore_insert,
+                                             .removed = ignore_remove,
+                                             .evict = give_none,
+                                             .restored = ignore_restore};
+    partition_quiet(p, false);
+}
+
+/* is_resident - e may be any address: it is looked at only as far as the arena can be read. */
+static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_hash)
+{
+    if (!arena_readable(&p->arena, e, sizeof *e) ||
+        !arena_readable(&p->arena, e, loom_entry_head_bytes(e) + e->key_bytes))
+        return false;
+    const struct loom_key key = {loom_entry_key(e), *ret_hash = entry_hash_of(p, e), e->key_bytes,
+                                 loom_entry_db(e)};
+
+    return p->storage_ops->find(p->storage, &key) == e;
+}
+
+static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uint64_t *ret_hash)
+{
+    if (policy->n_items == 0 || policy->ops.evict == NULL) return NULL;
+    loom_entry *e = policy->ops.evict(policy->self, room);
+
+    room->refuse = room->refuse && room->refusable && e == NULL;
+    if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
+        return e;
+    count_fault(policy);
+    return NULL;
+}
+
+/* A policy can choose badly; it cannot stop the server. */
+static loom_entry *draw_victim(struct policy *policy)
+{
+    loom_entry *e;
+
+    return policy_sample(policy, &e, 1) == 1 ? e : NULL;
+}
+
+loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
+                          bool *ret_drawn)
+{
+    struct policy *policy = p->policy, *former = p->former;
+    loom_entry *e = ask_victim(policy, room, ret_hash);
+
+    *ret_drawn = false;
+    if (e != NULL || room->refuse || policy->ops.evict == NULL) return e;
+    /* What the new policy would never take, the former must not give. */
+    if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
+    if (former != NULL && ((e = ask_victim(former, room, ret_hash)) != NULL || room->refuse))
+        return e;
+    e = draw_victim(policy);
+    if (e == NULL && former != NULL) e = draw_victim(former);
+    if (e == NULL) return NULL;
+    METRIC_ADD(p->stats.evict_fallbacks, 1);
+    *ret_hash = entry_hash_of(p, e);
+    *ret_drawn = true;
+    return e;
+}
+
+/* ---- the swap -------------------------------------------------------------------------------- */
+
+static void swap_begin(struct partition *p)
+{
+    struct policy *former = p->policy;
+
+    p->policy = p->next;
+    p->next = NULL;
+    p->former = former;
+    p->policy->side = former->side ^ ENTRY_SIDE;
+    former->drained = (former->ops.hints & LOOM_HINT_UNORDERED) != 0;
+    p->swap_cursor = 0;
+    METRIC_SET(p->n_unmoved, p->stats.n_items);
+    METRIC_SET(p->swapping, true);
+    policy_publish(p);
+}
+
+static void swap_end(struct partition *p)
+{
+    policy_free(p->former);
+    p->former = NULL;
+    if (p->next != NULL) {
+        swap_begin(p);
+        return;
+    }
+    METRIC_SET(p->swapping, false);
+    partition_quiet(p, false);
+}
+
+/* move_unclaimed - one that is claimed leaves or comes back first: the next walk finds it then. */
+static void move_unclaimed(void *arg, loom_entry *e)
+{
+    struct partition *p = arg;
+
+    if ((e->size_flags & ENTRY_SIDE) == p->policy->side || (e->size_flags & LOOM_ENTRY_CLAIMED))
+        return;
+    uint64_t hash = entry_hash_of(p, e);
+
+    policy_remove(p, e, hash, LOOM_CLEARED);
+    policy_insert(p, e, hash);
+}
+
+static void move_some(struct partition *p)
+{
+    struct loom_room room = {.struct_size = sizeof room};
+    uint64_t hash;
+
+    if (p->former->drained) {
+        p->swap_cursor = p->storage_ops->scan(p->storage, p->swap_cursor, move_unclaimed, p);
+        return;
+    }
+    loom_entry *e = ask_victim(p->former, &room, &hash);
+
+    p->former->drained = e == NULL;
+    if (e == NULL) return;
+    policy_remove(p, e, hash, LOOM_EVICTED);
+    policy_insert(p, e, hash);
+}
+
+static void swap_work(struct partition *p)
+{
+    uint64_t start_ns = clock_monotonic_ns(), start_cpu_ns = clock_thread_ns();
+
+    for (uint32_t n = 1; p->former != NULL; n++) {
+        if (p->n_unmoved == 0) swap_end(p);
+        else move_some(p);
+        if (n % CLOCK_EVERY == 0 && clock_monotonic_ns() - start_ns > POLICY_STEP_NS) break;
+    }
+    uint64_t cpu_ns = clock_thread_ns() - start_cpu_ns;
+
+    if (cpu_ns > p->swap_step_max_ns) METRIC_SET(p->swap_step_max_ns, cpu_ns);
+}
+
+bool store_swap_step(struct store *store, uint32_t partition, uint64_t now_ms)
+{
+    struct partition *p = &store->partitions[partition];
+
+    if (!METRIC_READ(p->swapping)) return false;
+    partition_lock(p, now_ms);
+    swap_work(p);
+    partition_unlock(p);
+    return METRIC_READ(p->swapping);
+}
+
+uint64_t store_swap_left(const struct store *store)
+{
+    uint64_t n = 0;
+    bool any = false;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        any |= METRIC_READ(store->partitions[i].swapping);
+        n += METRIC_READ(store->partitions[i].n_unmoved);
+    }
+    return n > 0 ? n : any;
+}
+
+uint64_t store_swap_step_max_ns(const struct store *store)
+{
+    uint64_t most = 0;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        if (METRIC_READ(store->partitions[i].swap_step_max_ns) > most)
+            most = METRIC_READ(store->partitions[i].swap_step_max_ns);
+    return most;
+}
+
+int store_swap_policy(struct store *store, const struct store_policy *choice, struct error *error)
+{
+    struct policy *made[STORE_PARTITIONS_MAX];
+    uint64_t now_ms = clock_unix_ms();
+    struct error unheard;
+    uint32_t n = 0;
+
+    if (error == NULL) error = &unheard;
+    for (bool good = true; good && n < store->n_partitions; n += good) {
+        partition_lock(&store->partitions[n], now_ms);
+        good = (made[n] = policy_new(&store->partitions[n], choice, error)) != NULL;
+        partition_unlock(&store->partitions[n]);
+    }
+    for (uint32_t i = 0; i < n; i++) {
+        struct partition *p = &store->partitions[i];
+
+        partition_lock(p, now_ms);
+        if (n < store->n_partitions) {
+            policy_free(made[i]);
+        } else {
+            policy_free(p->next);
+            p->next = made[i];
+            share_limits(p->next);
+            if (p->former == NULL) swap_begin(p);
+            swap_work(p); /* which is all of it for a small one */
+        }
+        partition_unlock(p);
+    }
+    return n < store->n_partitions ? error->code : 0;
+}

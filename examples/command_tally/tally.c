@@ -1,0 +1,122 @@
+/* tally.c - commands of your own, with a type of their own: counters that stop at a ceiling, and
+ * for which a client can wait.
+ *
+ *   TALLY.ADD key n        adds, up to the ceiling; replies the sum
+ *   TALLY.GET key          replies it
+ *   TALLY.TAKE key n ms    takes n, or waits so long until they are there; replies the rest, or nil
+ *
+ * The log, replication, snapshots, MULTI, scripts and COMMAND DOCS follow from the rows. */
+#include <loomcache/command.h>
+
+#include <string.h>
+
+struct settings {
+    uint32_t ceiling; /* an option that decides results: the same on all nodes of a cluster */
+};
+
+/* A value is eight bytes.  Those out of a snapshot are checked before a command sees them. */
+static bool is_sound(struct loom_span packed) { return packed.bytes == sizeof(int64_t); }
+
+static const struct loom_type type = {
+    .struct_size = sizeof type, .version = 1, .name = "tally", .check = is_sound};
+
+/* Not 0: the error has been answered, as by every function of the call. */
+static int read_sum(struct loom_call *call, int64_t *ret)
+{
+    struct loom_held held;
+    int rc = loom_look(call, 0, &type, &held);
+
+    *ret = 0;
+    if (rc == 0 && held.packed.at != NULL) memcpy(ret, held.packed.at, sizeof *ret);
+    return rc;
+}
+
+static void write_sum(struct loom_call *call, int64_t sum, const char *event)
+{
+    const struct loom_span packed = {(const char *)&sum, sizeof sum};
+
+    if (loom_write(call, 0, &type, packed, LOOM_KEEP_TTL) != 0) return;
+    loom_notify(call, 0, LOOM_EVENT_MODULE, event);
+    loom_reply_int(call, sum);
+}
+
+static int read_count(struct loom_call *call, uint32_t argument, int64_t *ret)
+{
+    if (loom_to_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
+    return *ret >= 0 ? 0 : loom_reply_error(call, "ERR expected a number that is not negative");
+}
+
+static void run_add(struct loom_call *call)
+{
+    const struct settings *settings = call->self;
+    int64_t n, sum;
+
+    if (read_count(call, 2, &n) != 0 || read_sum(call, &sum) != 0) return;
+    write_sum(call, n < settings->ceiling - sum ? sum + n : settings->ceiling, "tally.add");
+}
+
+static void run_get(struct loom_call *call)
+{
+    int64_t sum;
+
+    if (read_sum(call, &sum) == 0) loom_reply_int(call, sum);
+}
+
+/* Waiting is running again: when the key changes, this is called from the beginning. */
+static void run_take(struct loom_call *call)
+{
+    int64_t n, timeout_ms, sum;
+
+    if (read_count(call, 2, &n) || read_count(call, 3, &timeout_ms) || read_sum(call, &sum)) return;
+    if (sum >= n) {
+        write_sum(call, sum - n, "tally.take");
+        return;
+    }
+    const struct loom_wait wait = {.timeout_ms = (uint64_t)timeout_ms};
+
+    loom_block(call, &wait);
+    loom_reply_null(call); /* for when the time is over */
+}
+
+static const struct loom_command rows[] = {
+    {.name = "tally.add",
+     .run = run_add,
+     .arity = 3,
+     .flags = LOOM_CMD_FAST | LOOM_CMD_GROWS,
+     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+     .syntax = "key increment",
+     .summary = "Adds to a tally, up to the ceiling."},
+    {.name = "tally.get",
+     .run = run_get,
+     .arity = 2,
+     .flags = LOOM_CMD_FAST,
+     .keys = {LOOM_KEY(LOOM_KEY_READ, 1)},
+     .syntax = "key",
+     .summary = "The sum of a tally."},
+    {.name = "tally.take",
+     .run = run_take,
+     .arity = 4,
+     .flags = LOOM_CMD_GROWS | LOOM_CMD_BLOCKS,
+     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+     .syntax = "key count milliseconds",
+     .summary = "Takes from a tally, and waits until there is enough."},
+    {0},
+};
+static const struct loom_command *const tables[] = {rows, NULL};
+
+static const struct loom_option options[] = {
+    LOOM_OPTION_FLAGS(LOOM_CLUSTER, U32, "ceiling", struct settings, ceiling, "1000000", 1, 4e9,
+                      "No tally grows beyond this."),
+    LOOM_OPTION_END,
+};
+
+static const struct loom_command_ops ops = {
+    .struct_size = sizeof ops,
+    .instance_size = sizeof(struct settings),
+    .options = options,
+    LOOM_COMMANDS(tables),
+    .type = &type,
+};
+
+LOOM_PLUGIN("You", "1.0", "Apache-2.0",
+            LOOM_OFFER_COMMANDS("tally", "counters with a ceiling, to wait for", &ops))

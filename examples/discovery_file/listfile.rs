@@ -1,0 +1,131 @@
+//! listfile.rs - listfile.c in Rust, without a crate: the structs of version 1 never change, so they
+//! are written down here as far as they are used.  A panic must not cross a call:
+//!
+//!     rustc --edition 2021 --crate-type cdylib -O -C panic=abort listfile.rs -o discovery_listfile_rs.so
+#![allow(dead_code)] // fields that only the host reads
+
+use std::ffi::{CStr, CString};
+use std::mem::size_of;
+use std::os::raw::{c_char, c_int, c_void};
+use std::ptr::null;
+
+type Text = *const c_char;
+type Unused = *const c_void;
+
+#[repr(C)]
+struct Host {
+    struct_size: u32,
+    partition: u32,
+    before: [Unused; 9], // version to gauge
+    extension: unsafe extern "C" fn(*const Host, Text) -> *const Loop,
+}
+#[repr(C)]
+struct Loop {
+    struct_size: u32,
+    timer: unsafe extern "C" fn(*const Host, u32, u32, unsafe extern "C" fn(*mut Discovery), *mut Discovery) -> u64,
+}
+#[repr(C)]
+struct Peer { struct_size: u32, port: u16, cluster_port: u16, name: Text, host: Text }
+#[repr(C)]
+struct Sink {
+    struct_size: u32,
+    found: unsafe extern "C" fn(*mut c_void, *const Peer, usize),
+    failed: unsafe extern "C" fn(*mut c_void, c_int, Text),
+    to: *mut c_void,
+}
+#[repr(C)]
+struct Setting { struct_size: u32, kind: u16, flags: u16, key: Text, preset: Text, help: Text, offset: u64, range: [f64; 2], choices: Unused }
+#[repr(C)]
+struct Ops {
+    struct_size: u32,
+    instance_size: u32,
+    needs_and_hints: [u32; 2],
+    options: *const Setting,
+    check_to_spare: [Unused; 4],
+    init: unsafe extern "C" fn(*mut Discovery, *const Host, *const Sink) -> c_int,
+    fini: extern "C" fn(*mut Discovery),
+}
+#[repr(C)]
+struct Offer { struct_size: u64, kind: Text, name: Text, about: Text, ops: *const Ops }
+#[repr(C)]
+pub struct Plugin { struct_size: u32, abi: u32, vendor: Text, version: Text, license: Text, offers: *const Offer }
+
+const E_NOMEM: c_int = -1;
+const E_UNSUPPORTED: c_int = -3;
+const E_IO: c_int = -5;
+const OPT_STR: u16 = 5;
+const REQUIRED: u16 = 1;
+
+macro_rules! text {
+    ($words:literal) => { concat!($words, "\0").as_ptr() as Text };
+}
+
+/// The instance: the host allocates it zeroed, and fills in the option.
+#[repr(C)]
+struct Discovery { path: Text, sink: *const Sink }
+
+fn read_peers(path: &CStr) -> Option<Vec<(CString, CString, u16)>> {
+    let lines = std::fs::read_to_string(path.to_str().ok()?).ok()?;
+    lines.lines().filter(|line| !line.trim().is_empty()).map(|line| {
+        let mut words = line.split_whitespace();
+        Some((CString::new(words.next()?).ok()?, CString::new(words.next()?).ok()?, words.next()?.parse().ok()?))
+    }).collect()
+}
+
+unsafe extern "C" fn look(this: *mut Discovery) {
+    let sink = &*(*this).sink;
+    match read_peers(CStr::from_ptr((*this).path)) {
+        Some(lines) => {
+            let peers: Vec<Peer> = lines.iter().map(|(name, host, port)| Peer {
+                struct_size: size_of::<Peer>() as u32, port: *port, cluster_port: 0,
+                name: name.as_ptr(), host: host.as_ptr(),
+            }).collect();
+            (sink.found)(sink.to, peers.as_ptr(), peers.len())
+        }
+        None => (sink.failed)(sink.to, E_IO, text!("the file of peers is not lines of: name host port")),
+    }
+}
+
+unsafe extern "C" fn init(this: *mut Discovery, host: *const Host, sink: *const Sink) -> c_int {
+    let timers = ((*host).extension)(host, text!("loom.loop/1"));
+    if timers.is_null() {
+        return E_UNSUPPORTED;
+    }
+    (*this).sink = sink;
+    if ((*timers).timer)(host, 1000, 1000, look, this) == 0 {
+        return E_NOMEM;
+    }
+    look(this);
+    0
+}
+
+extern "C" fn fini(_: *mut Discovery) {}
+
+/// The tables are constant, so any thread may read them.
+struct Shared<T>(T);
+unsafe impl<T> Sync for Shared<T> {}
+
+const END: Setting = Setting { struct_size: 0, kind: 0, flags: 0, key: null(), preset: null(), help: null(), offset: 0, range: [0.0; 2], choices: null() };
+static OPTIONS: Shared<[Setting; 2]> = Shared([
+    Setting { struct_size: size_of::<Setting>() as u32, kind: OPT_STR, flags: REQUIRED, key: text!("path"),
+              preset: text!("/etc/loomcache/peers"), help: text!("The file with a line for each node: name host port."), ..END },
+    END,
+]);
+static OPS: Shared<Ops> = Shared(Ops {
+    struct_size: size_of::<Ops>() as u32, instance_size: size_of::<Discovery>() as u32, needs_and_hints: [0; 2],
+    options: OPTIONS.0.as_ptr(), check_to_spare: [null(); 4], init, fini,
+});
+static OFFERS: Shared<[Offer; 2]> = Shared([
+    Offer { struct_size: size_of::<Offer>() as u64, kind: text!("loom.discovery/1"), name: text!("listfile_rs"),
+            about: text!("peers out of a file"), ops: &OPS.0 },
+    Offer { struct_size: 0, kind: null(), name: null(), about: null(), ops: null() },
+]);
+static PLUGIN: Shared<Plugin> = Shared(Plugin {
+    struct_size: size_of::<Plugin>() as u32, abi: 100, vendor: text!("You"), version: text!("1.0"),
+    license: text!("Apache-2.0"), offers: OFFERS.0.as_ptr(),
+});
+
+#[no_mangle]
+pub extern "C" fn loom_plugin_entry() -> *const Plugin {
+    &PLUGIN.0
+}

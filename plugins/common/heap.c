@@ -1,0 +1,148 @@
+/* heap.c - see heap.h. */
+#include "heap.h"
+
+#include <string.h>
+
+#define BLOCK_NODES 256u
+#define BLOCK_BYTES (BLOCK_NODES * sizeof(struct heap_node))
+
+struct heap_node {
+    double priority;
+    uint32_t sequence; /* wraps: only differences count */
+    loom_ref ref;
+};
+
+static struct heap_node *heap_node(const struct heap *heap, uint32_t place)
+{
+    return &heap->blocks[place / BLOCK_NODES][place % BLOCK_NODES];
+}
+
+static bool is_before(const struct heap_node *a, const struct heap_node *b)
+{
+    return a->priority != b->priority ? a->priority < b->priority
+                                      : (int32_t)(a->sequence - b->sequence) < 0;
+}
+
+static void put_node(struct heap *heap, uint32_t place, struct heap_node node)
+{
+    *heap_node(heap, place) = node;
+    loom_at(&heap->env->space, node.ref)->word.mark.own = place;
+}
+
+/* sift - the node goes where it belongs, up or down from this empty place. */
+static void sift(struct heap *heap, uint32_t place, struct heap_node node)
+{
+    for (; place > 1 && is_before(&node, heap_node(heap, place / 2)); place /= 2)
+        put_node(heap, place, *heap_node(heap, place / 2));
+    while (place <= heap->n / 2) {
+        uint32_t child = 2 * place;
+
+        if (child < heap->n && is_before(heap_node(heap, child + 1), heap_node(heap, child)))
+            child++;
+        if (!is_before(heap_node(heap, child), &node)) break;
+        put_node(heap, place, *heap_node(heap, child));
+        place = child;
+    }
+    put_node(heap, place, node);
+}
+
+static bool add_block(struct heap *heap)
+{
+    const struct loom_host *host = heap->host;
+
+    if (heap->n_blocks == heap->room_blocks) {
+        uint32_t room = heap->room_blocks > 0 ? 2 * heap->room_blocks : 8;
+        struct heap_node **blocks = host->alloc(host, room * sizeof *blocks);
+
+        if (blocks == NULL) return false;
+        if (heap->blocks != NULL) {
+            memcpy(blocks, heap->blocks, heap->n_blocks * sizeof *blocks);
+            host->free(host, heap->blocks, heap->room_blocks * sizeof *blocks);
+        }
+        heap->blocks = blocks;
+        heap->room_blocks = room;
+    }
+    heap->blocks[heap->n_blocks] = host->alloc(host, BLOCK_BYTES);
+    return heap->blocks[heap->n_blocks] != NULL && ++heap->n_blocks > 0;
+}
+
+void heap_add(struct heap *heap, loom_entry *e, double priority)
+{
+    e->word.mark.own = 0;
+    if ((heap->n + 1) / BLOCK_NODES == heap->n_blocks && !add_block(heap)) return;
+    heap->n++;
+    sift(heap, heap->n,
+         (struct heap_node){priority, heap->sequence++, loom_ref_of(&heap->env->space, e)});
+}
+
+void heap_update(struct heap *heap, loom_entry *e, double priority)
+{
+    if (e->word.mark.own == 0) return;
+    sift(heap, e->word.mark.own,
+         (struct heap_node){priority, heap->sequence++, loom_ref_of(&heap->env->space, e)});
+}
+
+static void take_out(struct heap *heap, loom_entry *e)
+{
+    uint32_t place = e->word.mark.own;
+
+    if (place == 0) return;
+    e->word.mark.own = 0;
+    if (place != heap->n--) sift(heap, place, *heap_node(heap, heap->n + 1));
+    if (heap->n / BLOCK_NODES + 2 < heap->n_blocks)
+        heap->host->free(heap->host, heap->blocks[--heap->n_blocks], BLOCK_BYTES);
+}
+
+loom_entry *heap_pop(struct heap *heap, double *ret_priority)
+{
+    loom_entry *e;
+
+    if (heap->n == 0) return heap->env->sample(heap->host, &e, 1) == 1 ? e : NULL;
+    *ret_priority = heap_node(heap, 1)->priority;
+    e = loom_at(&heap->env->space, heap_node(heap, 1)->ref);
+    take_out(heap, e);
+    return e;
+}
+
+int heap_init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
+{
+    *(struct heap *)self = (struct heap){.host = host, .env = env};
+    return 0;
+}
+
+void heap_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+{
+    (void)hash, (void)why;
+    take_out(self, e);
+}
+
+void heap_moved(void *self, loom_ref from, loom_entry *to)
+{
+    struct heap *heap = self;
+
+    (void)from;
+    if (to->word.mark.own != 0)
+        heap_node(heap, to->word.mark.own)->ref = loom_ref_of(&heap->env->space, to);
+}
+
+void heap_cleared(void *self)
+{
+    struct heap *heap = self;
+    const struct loom_host *host = heap->host;
+
+    while (heap->n_blocks > 0) host->free(host, heap->blocks[--heap->n_blocks], BLOCK_BYTES);
+    if (heap->blocks != NULL)
+        host->free(host, heap->blocks, heap->room_blocks * sizeof *heap->blocks);
+    heap_init(self, host, heap->env);
+}
+
+bool heap_verify(void *self, size_t n_resident)
+{
+    const struct heap *heap = self;
+
+    for (uint32_t place = 1; place <= heap->n; place++)
+        if (loom_at(&heap->env->space, heap_node(heap, place)->ref)->word.mark.own != place ||
+            (place > 1 && is_before(heap_node(heap, place), heap_node(heap, place / 2))))
+            return false;
+    return heap->n <= n_resident;
+}

@@ -1,0 +1,1 @@
+loomcache_add_plugin(eviction_arc arc.c ../common/ghost.c)

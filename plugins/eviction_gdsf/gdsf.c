@@ -1,0 +1,57 @@
+/* gdsf - greedy dual size frequency (Cherkasova, HP Labs 1998): uses per byte decide, so that one
+ * large entry leaves for many small ones.  Each victim's priority becomes the floor of all later
+ * ones, which is how old popularity fades.  word.mark.stamp counts an entry's uses. */
+#include "../common/heap.h"
+
+#define SCALE 1e6
+
+struct gdsf {
+    struct heap heap;
+    double floor;
+};
+
+static double priority_of(const struct gdsf *g, const loom_entry *e)
+{
+    return g->floor + e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
+}
+
+static void restored(void *self, loom_entry *e) { heap_add(self, e, priority_of(self, e)); }
+
+static void inserted(void *self, loom_entry *e, uint64_t hash)
+{
+    (void)hash;
+    e->word.mark.stamp = 1;
+    restored(self, e);
+}
+
+static void accessed(void *self, loom_entry *e, uint64_t hash)
+{
+    (void)hash;
+    if (e->word.mark.stamp < UINT32_MAX) e->word.mark.stamp++;
+    heap_update(self, e, priority_of(self, e));
+}
+
+static loom_entry *evict(void *self, struct loom_room *room)
+{
+    (void)room;
+    return heap_pop(self, &((struct gdsf *)self)->floor);
+}
+
+static const struct loom_eviction_ops ops = {
+    .struct_size = sizeof ops,
+    .instance_size = sizeof(struct gdsf),
+    .touch = {.kind = LOOM_TOUCH_CALL},
+    .init = heap_init,
+    .fini = heap_cleared,
+    .inserted = inserted,
+    .removed = heap_removed,
+    .evict = evict,
+    .restored = restored,
+    .accessed = accessed,
+    .moved = heap_moved,
+    .cleared = heap_cleared,
+    .verify = heap_verify,
+};
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER_EVICTION("gdsf", "the fewest uses per byte leave first", &ops))

@@ -1,0 +1,1 @@
+loomcache_add_plugin(eviction_twoq twoq.c ../common/ghost.c)

@@ -1,0 +1,41 @@
+"""strangers.py FOLDER - the end of examples/check: the installed loomcache serves with the plugins that were built
+in FOLDER, one of each kind."""
+import json
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "e2e"))
+from kit import where  # noqa: E402
+from kit.scene import Scene, free_port  # noqa: E402
+from kit.until import until  # noqa: E402
+
+
+def main(folder):
+    where.set_build(folder / "prefix" / "bin")
+    scene, port = Scene(), free_port()
+    files = [folder / "eviction_mine" / "build" / "eviction_mine.so", *folder.glob("*.so")]
+    peers = scene.file("peers", "one 127.0.0.1 7001\n")
+    try:
+        node = scene.node(plugins__load=",".join(map(str, files)), eviction__policy="mine", storage__max_items=100,
+                          plugins__commands="mine", discovery__plugin="mine", discovery_DOT_mine__path=peers)
+        with node.wire() as wire, node.wire() as waiting:
+            waiting.send(b"MINE.TAKE t 5 0\r\n")
+            assert wire.ask("MINE.ADD", "t", 7) == 7 and waiting.reply() == 2 and wire.ask("TYPE", "t") == "mine"
+            assert all(wire.ask("SET", i, "v") == "OK" for i in range(200)) and wire.ask("DBSIZE") <= 100
+            node.wait_log("1 peers")
+            others = scene.file("others", "one 127.0.0.1 7001\ntwo 127.0.0.1 7002\n")
+            assert wire.ask("PLUGIN", "SWAP", "discovery", "listfile_rs", "path", str(others)) == "OK"
+            node.wait_log("2 peers")
+            assert wire.ask("PLUGIN", "SWAP", "exporter", "mine", "port", port) == "OK"
+            until(lambda: wire.ask("PLUGIN", "INFO", "prometheus")[15] == 0, "the old exporter to end")
+            page = json.loads(node.http("/metrics.json", port)[1])
+            assert page["loomcache_plugin_mine_evicted_bytes_total kind='eviction'"]
+            assert wire.ask("CONFIG", "SET", "exporter.mine.prefix", "process_") == "OK"
+            until(lambda: "loomcache_" not in node.http("/metrics.json", port)[1], "the option to change")
+        scene.close()
+    finally:
+        scene.kill()
+
+
+if __name__ == "__main__":
+    main(pathlib.Path(sys.argv[1]))

@@ -1,0 +1,73 @@
+/* listfile.c - a discovery plugin of your own: peers out of a file, "name host port" on each line,
+ * which is read again every second.  listfile.rs is the same in Rust. */
+#include <loomcache/discovery.h>
+
+#include <stdio.h>
+
+#define PEERS_MAX 64
+
+/* One instance per node, on the control thread. */
+struct discovery {
+    const char *path; /* option */
+    const struct loom_discovery_sink *sink;
+    struct loom_peer peers[PEERS_MAX];
+    char names[PEERS_MAX][128], hosts[PEERS_MAX][128];
+};
+
+/* The whole set each time.  A small local file: what may block belongs on a thread of your own. */
+static void look(void *self)
+{
+    struct discovery *d = self;
+    FILE *file = fopen(d->path, "re");
+    unsigned short port;
+    size_t n = 0;
+
+    if (file == NULL) {
+        d->sink->failed(d->sink->to, LOOM_E_IO, "the file of peers cannot be opened");
+        return;
+    }
+    for (; n < PEERS_MAX && fscanf(file, "%127s %127s %hu", d->names[n], d->hosts[n], &port) == 3;
+         n++)
+        d->peers[n] = (struct loom_peer)LOOM_PEER(d->names[n], d->hosts[n], port);
+    if (feof(file) || n == PEERS_MAX) d->sink->found(d->sink->to, d->peers, n);
+    else d->sink->failed(d->sink->to, LOOM_E_INVALID, "a line of the file is not: name host port");
+    fclose(file);
+}
+
+static int check(const void *self, const struct loom_host *host)
+{
+    if (((const struct discovery *)self)->path[0] == '/') return 0;
+    return host->fail(host, LOOM_E_CONFIG, "path", "expected a path that begins with /");
+}
+
+static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
+{
+    const struct loom_loop *loop = host->extension(host, LOOM_EXT_LOOP);
+
+    if (loop == NULL) return host->fail(host, LOOM_E_UNSUPPORTED, NULL, "needs " LOOM_EXT_LOOP);
+    ((struct discovery *)self)->sink = sink;
+    if (loop->timer(host, 1000, 1000, look, self) == 0) return LOOM_E_NOMEM;
+    look(self);
+    return 0;
+}
+
+static void fini(void *self) { (void)self; } /* the host takes the timer away */
+
+static const struct loom_option options[] = {
+    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "path", struct discovery, path, "/etc/loomcache/peers", 0,
+                      0, "The file with a line for each node: name host port."),
+    LOOM_OPTION_END,
+};
+
+static const struct loom_discovery_ops ops = {
+    .struct_size = sizeof ops,
+    .instance_size = sizeof(struct discovery),
+    .options = options,
+    .check = check,
+    .init = init,
+    .fini = fini,
+    .refresh = look,
+};
+
+LOOM_PLUGIN("You", "1.0", "Apache-2.0",
+            LOOM_OFFER_DISCOVERY("listfile", "peers out of a file", &ops))

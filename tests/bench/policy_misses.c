@@ -1,0 +1,38 @@
+/* policy_misses PLUGIN.so CAPACITY... < KEYS - the miss ratio of a policy for each capacity in entries,
+ * one to a line.  KEYS: a number at the beginning of each line.  GET, and SET on a miss; cold start; all
+ * entries are of one size.  scripts/policy-table makes the table of docs/policies.md with it. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tests/kit/policy_kit.h"
+
+static _Noreturn void die(const char *why)
+{
+    fprintf(stderr, "policy_misses: %s\n", why);
+    exit(1);
+}
+
+int main(int argc, char **argv)
+{
+    const char *why = "usage: policy_misses PLUGIN.so CAPACITY... < KEYS";
+    const struct loom_eviction_ops *ops = argc > 2 ? policy_kit_load(argv[1], NULL, &why) : NULL;
+    uint32_t *keys = NULL;
+    size_t n = 0, room = 0;
+    char line[256];
+
+    if (ops == NULL) die(why);
+    while (fgets(line, sizeof line, stdin) != NULL) {
+        if (n == room && (keys = realloc(keys, (room = 2 * room + 65536) * sizeof *keys)) == NULL) die("no memory");
+        keys[n++] = (uint32_t)strtoul(line, NULL, 10);
+    }
+    for (int i = 2; i < argc; i++) {
+        const struct policy_kit_setup setup = {.capacity_items = strtoul(argv[i], NULL, 10), .seed = 1};
+        struct policy_kit *kit = policy_kit_open(ops, &setup, &why);
+
+        if (kit == NULL) die(why);
+        printf("%.4f\n", policy_kit_replay(kit, keys, n));
+        if ((why = policy_kit_close(kit)) != NULL) die(why);
+    }
+    free(keys);
+    return 0;
+}

@@ -1,0 +1,79 @@
+"""Commands and a type out of a shared object: on disk, in a cluster, and through an upgrade that adds to them."""
+from kit import where
+from kit.cluster import Cluster
+from kit.until import until
+from kit.wire import Refused
+
+
+def stack(build="stack"):
+    return {"plugins__load": where.build() / "tests" / "fixtures" / f"{build}.so", "plugins__commands": "stack"}
+
+
+def answer(node, *words):
+    """What it says once it does not ask to try again."""
+    with node.wire() as wire:
+        return until(lambda: not isinstance(said := wire.ask(*words), Refused) and [said], f"{words} to work")[0]
+
+
+def test_a_log_is_read_as_it_was_meant(scene):
+    durable = {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data"}
+    node = scene.node(**durable, **stack())
+    with node.wire() as wire:
+        assert wire.ask("STACK.PUSH", "s", 1) == 1 and wire.ask("SAVE") == "OK"
+        assert wire.ask("EVAL", "return redis.call('stack.push', 's', 2)", 0) == 2
+        assert wire.ask("COPY", "s", "t") == 1 and wire.ask("STACK.PUSH", "t", 3) == 3
+        assert wire.ask("TYPE", "s") == "stack" and "WRONGTYPE" in wire.ask("GET", "s")
+        assert b"Pushes a number." in wire.ask("COMMAND", "DOCS", "stack.push")[1]
+    node.kill()
+    for options in ({}, stack("stack_3")):
+        refused = scene.node(wait=False, **durable, **options)
+        assert refused.ended() != 0 and "stack" in refused.log(), refused.log()
+    with scene.node(**durable, **stack("stack_2")).wire() as wire:
+        assert wire.ask("STACK.PUSH", "t", 4) == 8
+        assert wire.ask("STACK.ALL", "s") == [2, 1] and wire.ask("STACK.ALL", "t") == [8, 3, 2, 1]
+
+
+def test_a_rolling_upgrade_adds_a_plugin_and_then_an_epoch(scene):
+    cluster = Cluster(scene).start_all()
+    script = "return redis.call('set', 'seen', type(redis.pcall('stack.depth', 's')))"
+
+    def restart(i, **options):
+        cluster.stop(i)
+        cluster.start(i, **options)
+        return cluster.ready().calm().nodes[i]
+
+    def is_too_new(node, *words):
+        with node.wire() as wire:
+            return until(lambda: "upgraded" in str(wire.ask(*words)), f"{words} to be refused")
+
+    for i in range(2):
+        assert is_too_new(restart(i, **stack()), "STACK.PUSH", "s", 1)
+    assert answer(restart(2, **stack()), "STACK.PUSH", "s", 1) == 1
+    for i in range(2):
+        node = restart(i, **stack("stack_2"))
+        assert is_too_new(node, "STACK.DEPTH", "s") and answer(node, "STACK.PUSH", "s", 2) == 2
+        assert answer(node, "EVAL", script, 0) == "OK" and answer(cluster.nodes[2], "GET", "seen") == b"table"
+    restart(2, **stack("stack_2"))
+    for node in cluster.nodes:
+        node.wait_log("epoch 2 of the command plugin stack: it is in force")
+    assert answer(node, "STACK.PUSH", "s", 3) == 6 and answer(node, "EVAL", script, 0) == "OK"
+    for node in cluster.nodes:
+        assert answer(node, "STACK.ALL", "s") == [6, 2, 2, 1] and answer(node, "GET", "seen") == b"number"
+        assert "quarantin" not in node.log()
+    cluster.stop_all()
+
+
+def test_a_node_without_a_common_epoch_is_refused(scene):
+    cluster = Cluster(scene, **stack("stack_2")).start_all()
+    for node in cluster.nodes:
+        assert answer(node, "STACK.DEPTH", "s") == 0
+    cluster.stop(2)
+    for options, why in ((stack(), "knows epochs 1 to 1 of the command plugin stack"),
+                         (stack("stack_3"), "knows epochs 3 to 3"), ({"plugins__commands": ""}, "lacks epoch 2"),
+                         ({"command_DOT_stack__shade": 1}, "other values in [command.stack]")):
+        cluster.start(2, **options)
+        until(lambda why=why: any(why in node.log() for node in cluster.nodes), f"the sentence '{why}'", limit_s=90)
+        cluster.kill(2)
+    cluster.start(2)
+    assert answer(cluster.ready().nodes[2], "STACK.PUSH", "s", 1) == 2
+    cluster.stop_all()

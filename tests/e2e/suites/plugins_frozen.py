@@ -1,0 +1,31 @@
+"""Plugins that were built against the frozen headers run, and so do those of a release whose structs have grown."""
+import json
+
+from kit import where
+from kit.scene import free_port
+
+
+def serve_with(scene, release):
+    files, port = sorted((where.build() / "tests" / "fixtures").glob(f"{release}_*.so")), free_port()
+    assert len(files) == 4
+    node = scene.node(plugins__load=",".join(map(str, files)), storage__max_items=100, eviction__policy="random_c",
+                      eviction_DOT_random_c__draws=3, plugins__commands="tally", command_DOT_tally__ceiling=10,
+                      exporter__plugins="jsonpage", exporter_DOT_jsonpage__port=port,
+                      exporter_DOT_jsonpage__prefix="loomcache_",
+                      discovery__plugin="listfile",
+                      discovery_DOT_listfile__path=scene.file("peers", "a 127.0.0.1 1\nb 127.0.0.1 2\nc 127.0.0.1 3\n"))
+    with node.wire() as wire:
+        assert wire.ask("TALLY.ADD", "t", 99) == 10 and wire.ask("TALLY.TAKE", "t", 3, 1) == 7
+        assert wire.ask("TALLY.TAKE", "t", 8, 1) is None and wire.ask("TALLY.GET", "t") == 7
+        assert all(wire.ask("SET", i, "v") == "OK" for i in range(300)) and wire.ask("DBSIZE") <= 100
+    page = json.loads(node.http("/metrics.json", port)[1])
+    assert page["loomcache_plugin_random_c_evicted_bytes_total kind='eviction'"] > 0
+    assert all(name.startswith("loomcache_") for name in page) and "3 peers: 3 new" in node.log()
+
+
+def test_as_they_were_frozen(scene):
+    serve_with(scene, "v1.0")
+
+
+def test_with_structs_that_have_grown(scene):
+    serve_with(scene, "grown")

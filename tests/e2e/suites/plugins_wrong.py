@@ -1,0 +1,123 @@
+"""Plugins that misbehave are named, by the node and by loomcache-check; tests/abi/fixtures/wrong.c has them."""
+import contextlib
+import signal
+import subprocess
+
+from kit import where
+from kit.runner import Skip
+from kit.until import until
+from kit.wire import Closed, command
+
+
+def fixture(name):
+    return where.build() / "tests" / "fixtures" / f"{name}.so"
+
+
+def wrong_node(scene, how, **options):
+    return scene.node(plugins__load=fixture("wrong"), eviction__policy="wrong", eviction_DOT_wrong__how=how,
+                      storage__max_items=10, storage__partitions=1, **options)
+
+
+def fill(wire, n):
+    wire.send(b"".join(command("SET", i, "v") for i in range(n)))
+    return [wire.reply() for _ in range(n)]
+
+
+def check(*words):
+    done = subprocess.run([where.build() / "loomcache-check", *words], capture_output=True, text=True, timeout=600,
+                          check=False)
+    return done.returncode, done.stdout
+
+
+def without_sanitizer():
+    if where.sanitized():
+        raise Skip("a sanitizer takes the signals for itself")
+
+
+def test_a_crash_names_plugin_and_function(scene):
+    without_sanitizer()
+    for how, number in (("crash", signal.SIGSEGV), ("abort", signal.SIGABRT)):
+        node = wrong_node(scene, how, prefix=("prlimit", "--core=0"))
+        with node.wire() as wire, contextlib.suppress(Closed, OSError):
+            fill(wire, 11)
+        assert node.ended() == -number
+        said = f"killed by {number.name}; on the stack: evict() of eviction policy wrong (wrong.so+0x"
+        assert said in node.log(), node.log()
+
+
+def test_an_endless_loop_fails_the_probes_and_ends_the_node(scene):
+    without_sanitizer()
+    node = wrong_node(scene, "loop", plugins__watchdog="2500ms")
+    with node.wire() as wire:
+        wire.send(b"".join(command("SET", i, "v") for i in range(11)))
+        until(lambda: node.http("/livez")[0] == 503, "/livez to fail", limit_s=60)
+        status, body = node.http("/readyz")
+        assert status == 503 and "evict() of eviction policy wrong" in body, body
+        assert node.ended(120) == 4 and "the node ends (plugins.watchdog)" in node.log()
+
+
+def test_nonsense_and_nothing_do_not_stop_the_node(scene):
+    for how in ("nonsense", "nothing"):
+        node = wrong_node(scene, how)
+        with node.wire() as wire:
+            assert set(fill(wire, 300)) == {"OK"} and wire.ask("DBSIZE") == 10
+            faults = node.metrics()['loomcache_plugin_faults_total{kind="eviction",plugin="wrong"}']
+            assert faults == (100 if how == "nonsense" else 0)
+            assert ("it is not asked any more" in node.log()) == (how == "nonsense")
+            assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK" and set(fill(wire, 30)) == {"OK"}
+
+
+def test_a_refused_newcomer_serves_its_transaction(scene):
+    with wrong_node(scene, "refuse").wire() as wire:
+        assert set(fill(wire, 50)) == {"OK"} and wire.ask("EXISTS", *range(10)) == wire.ask("DBSIZE") == 10
+        assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") is None
+        assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"  # a live option
+        assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") == b"1"
+
+
+def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
+    without_sanitizer()
+    node = scene.node(plugins__load=fixture("wrong"), storage__max_items=100)
+    with node.wire() as wire:
+        fill(wire, 100)
+        for how, why in (("crash", "SIGSEGV; on the stack: evict()"), ("loop", "does not end"),
+                         ("nonsense", "not its own"),
+                         ("leak", "bytes after fini()")):
+            assert why in (said := wire.ask("PLUGIN", "SWAP", "eviction", "wrong", "how", how)), said
+        assert "how is not set" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
+        assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"s3fifo" and set(fill(wire, 200)) == {"OK"}
+        assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # only its init() refuses
+        until(lambda: wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus", "the swap to be taken back")
+        assert "it does not like it here" in node.log() and node.metrics()
+
+
+def test_check_config_names_file_line_and_option_but_no_secret(scene):
+    start = f"[plugins]\nload = {fixture('wrong')}\n"
+    for text, why in (("[eviction]\npolicy = wrong\n[eviction.wrong]\nhow = nothing\nsecret = !hush\n",
+                       "node.ini:7: [eviction.wrong] secret = ***: it must not begin"),
+                      ("[eviction.wrong]\nhow = well\n",
+                       "node.ini:4: [eviction.wrong] how = well: expected crash, abort"),
+                      ("commands = taken\n", "the row of get has the name of a command that is there already"),
+                      ("[discovery.static]\nnodes = a=b=c\n", "node.ini:4: [discovery.static] nodes = a=b=c: ")):
+        node = scene.bare("--check-config", scene.file("node.ini", start + text))
+        assert node.ended() == 2 and why in node.log() and "hush" not in node.log(), node.log()
+    with wrong_node(scene, "nothing", eviction_DOT_wrong__secret="hush").wire() as wire:
+        assert "hush" not in str([wire.ask("PLUGIN", "INFO", "eviction.wrong"), wire.ask("CONFIG", "GET", "*")])
+
+
+def test_commands_that_break_the_rules_get_one_error(scene):
+    with scene.node(plugins__load=fixture("wrong"), plugins__commands="rude").wire() as wire:
+        assert wire.ask("SET", "k", "v") == "OK"
+        for name, why in (("twice", "more than one reply"), ("short", "unfinished"), ("sneak", "declares as read"),
+                          ("beyond", "does not declare"), ("after", "ERR first")):
+            assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
+
+
+def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
+    for only, why in (("command.rude", "broken a rule"), ("command.differ", "hold different values"),
+                      ("exporter.wrong", "accepted what init() refuses")):
+        code, said = check("--steps", "2000", "--only", only, fixture("wrong"))
+        assert code == 1 and why in said, said
+    for path in (fixture("stack_2"), *(where.build() / "plugins").glob("*.so")):
+        code, said = check("--steps", "20000", path)
+        assert code == 0 and "not ok" not in said, said

@@ -1,0 +1,108 @@
+"""Plugins are swapped on a running node, options change, and Redis' names of policies mean what they do there."""
+import subprocess
+
+from kit import where
+from kit.cluster import Cluster
+from kit.until import until
+from kit.wire import Refused, command
+
+
+def info(wire, name):
+    return wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0]
+
+
+def fill(wire, names, *more):
+    names = list(names)
+    wire.send(b"".join(command("SET", name, "v", *more) for name in names))
+    return [wire.reply() for _ in names]
+
+
+def swap(wire, *words):
+    assert wire.ask("PLUGIN", "SWAP", "eviction", *words) == "OK"
+    until(lambda: info(wire, "eviction_swap_left") == "0", "the entries to be moved")
+
+
+def test_the_new_policy_begins_with_the_old_ones_order(scene):
+    n = 20000
+    with scene.node(eviction__policy="lru", storage__partitions=1, storage__max_items=n).wire() as wire:
+        fill(wire, range(n))
+        assert wire.ask("TOUCH", *range(100)) == 100
+        swap(wire, "fifo")
+        assert wire.ask("DBSIZE") == n and info(wire, "eviction_policy") == "fifo"
+        fill(wire, range(n, n + 100))
+        assert wire.ask("EXISTS", *range(100)) == 100 and wire.ask("EXISTS", *range(100, 200)) == 0
+
+
+def test_through_every_policy_under_writes(scene):
+    names = [path.stem.removeprefix("eviction_") for path in (where.build() / "plugins").glob("eviction_*.so")]
+    assert len(names) >= 16
+    with scene.node(storage__partitions=4).wire() as wire:
+        fill(wire, range(5000))
+        for i, name in enumerate(names):  # without waiting: one follows the other
+            assert wire.ask("CONFIG", "SET", "eviction.policy", name) == "OK"
+            fill(wire, range(i * 100, i * 100 + 300), "EX", 1000)
+        swap(wire, "s3fifo", "small_ratio", "0.2")
+        assert wire.ask("DBSIZE") == 5000 and info(wire, "evicted_keys") == "0"
+        assert wire.ask("CONFIG", "GET", "eviction.s3fifo.small_ratio")[1] == b"0.2"
+
+
+def test_volatile_policies_take_only_what_expires(scene):
+    for name in ("volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"):
+        with scene.node(storage__partitions=4, storage__max_items=1000).wire() as wire:
+            fill(wire, (f"kept{i}" for i in range(900)))
+            assert wire.ask("CONFIG", "SET", "maxmemory-policy", name) == "OK"
+            assert wire.ask("CONFIG", "GET", "maxmemory-policy")[1] == name.encode()
+            assert info(wire, "maxmemory_policy") == name
+            assert wire.ask("SET", "saved", "v", "EX", 10) == "OK" and wire.ask("PERSIST", "saved") == 1
+            assert wire.ask("SET", "doomed", "v") == "OK" and wire.ask("EXPIRE", "doomed", 1000) == 1
+            assert set(fill(wire, range(1000), "EX", 5000)) == {"OK"}
+            said = fill(wire, (f"more{i}" for i in range(200)))
+            assert isinstance(said[-1], Refused) and said[-1].startswith("OOM") and 90 <= said.count("OK") <= 110, said
+            assert wire.ask("EXISTS", "saved", *(f"kept{i}" for i in range(900))) == 901
+            assert wire.ask("EXISTS", "doomed", *range(1000)) == 0
+
+
+def test_the_nearest_expiry_leaves_first(scene):
+    with scene.node(eviction__policy="volatile-ttl", storage__partitions=1, storage__max_items=3).wire() as wire:
+        for key, seconds in (("a", 3000), ("b", 1000), ("c", 2000)):
+            assert wire.ask("SET", key, "v", "EX", seconds) == "OK"
+        assert wire.ask("EXPIRE", "b", 4000) == 1 and wire.ask("SET", "d", "v") == "OK"
+        assert sorted(wire.ask("KEYS", "*")) == [b"a", b"b", b"d"]
+        assert wire.ask("SET", "b", "v", "EX", 10) == "OK" and wire.ask("SET", "e", "v") == "OK"
+        assert sorted(wire.ask("KEYS", "*")) == [b"a", b"d", b"e"]
+
+
+def test_refusals_change_nothing_and_the_file_follows(scene):
+    ini = scene.file("node.ini", "[eviction]\npolicy = allkeys-lru\n")
+    node = scene.node(ini)
+    with node.wire() as wire:
+        for words, why in ((("eviction", "siev"), "did you mean sieve"), (("eviction", "lfu", "samples", 0),
+                                                                          "expected"),
+                           (("eviction", "../x"), "no name"), (("storage", "memory"), "cannot be swapped"),
+                           (("discovery", "dns"), "name is not set")):
+            assert why in wire.ask("PLUGIN", "SWAP", *words), words
+        assert "no name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
+        assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"
+        assert "cannot change" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "/other")
+        assert info(wire, "maxmemory_policy") == "allkeys-lru"
+        swap(wire, "lfu", "samples", 9)
+        assert wire.ask("CONFIG", "SET", "eviction.lfu.samples", 11) == "OK" and wire.ask("CONFIG", "REWRITE") == "OK"
+    node.stop()
+    with scene.node(ini).wire() as wire:
+        assert info(wire, "eviction_policy") == "lfu" and wire.ask("CONFIG", "GET", "maxmemory-samples")[1] == b"11"
+
+
+def test_a_cluster_node_after_node(scene):
+    cluster = Cluster(scene, storage__max_items=500).start_all()
+    with cluster.calm().nodes[0].wire() as wire:
+        assert set(fill(wire, range(1000))) == {"OK"}
+        done = subprocess.run([where.build() / "loomctl", "-p", str(cluster.ports[0]), "plugin", "swap", "eviction",
+                               "arc"],
+                              capture_output=True, text=True, timeout=300, check=False)
+        assert done.returncode == 0 and done.stdout.count("eviction is arc") == 3, done
+        assert set(fill(wire, range(1000, 2000))) == {"OK"}
+        until(lambda: wire.ask("DBSIZE") <= 500, "the limit to hold")
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            assert info(wire, "eviction_policy") == "arc" and "quarantin" not in node.log()
+    cluster.stop_all()
