@@ -8,7 +8,8 @@ from kit.cluster import Clients, Cluster
 from kit.runner import Skip, lasting, long
 from kit.until import until
 
-PREVIOUS = "Say when a snapshot is due as it is"  # the last commit of peer protocol 1
+PREVIOUS = "Record how far the long test has come with the types"  # the last commit of peer protocol 2
+LIBRARY = "#!lua name=kept\nredis.register_function('size', function(keys) return redis.call('HLEN', keys[1]) end)"
 
 
 def previous_program():
@@ -35,8 +36,10 @@ def test_node_by_node(scene):
     for i in range(3):
         cluster.start(i, program=previous)
     with cluster.ready().nodes[0].wire() as wire:
-        assert wire.ask("SET", "kept", "1") == "OK"
-        assert "not allowed" in wire.ask("MOVE", "kept", 1)  # it is in the log, and must stay refused
+        assert wire.ask("HSET", "kept", "a", 1, "b", 2) == 2
+        assert wire.ask("EVAL", "return redis.call('RPUSH', KEYS[1], 'x', 'y')", 1, "list") == 2
+        assert wire.ask("ZADD", "ranks", 1, "a") == wire.ask("SADD", "set", "a") == 1
+        wire.ask("XADD", "stream", "1-1", "a", 1)
     with Clients(cluster) as clients:
         for i, program in ((0, None), (0, previous), (0, None), (1, None), (2, None)):  # once rolled back
             cluster.stop(i)
@@ -47,6 +50,8 @@ def test_node_by_node(scene):
     for node in cluster.nodes:
         until(lambda node=node: "it is in force" in node.log(), "the new protocol to be in force")
     with cluster.calm().nodes[0].wire() as wire:
-        assert wire.ask("MOVE", "kept", 1) == 1
+        assert wire.ask("FUNCTION", "LOAD", LIBRARY) in ("kept", b"kept")
+        assert wire.ask("FCALL", "size", 1, "kept") == wire.ask("LLEN", "list") == 2
+        assert wire.ask("ZCARD", "ranks") == wire.ask("SCARD", "set") == wire.ask("XLEN", "stream") == 1
     assert not any("quarantin" in node.log() for node in cluster.nodes)
     cluster.stop_all()

@@ -4,10 +4,10 @@
  * ../shared/traces beside the source is tried.  REFERENCE.csv there holds what libCacheSim found,
  * to four decimals, cold start, every object of size one.
  *
- * Criterion: lru, fifo, sieve and s3fifo must agree with every row for 1 % and 10 % of the unique
- * objects to within 0.00015: at most one in the last decimal that the reference prints, which is
- * tighter than equal to three decimals.  The policies that draw at random are printed beside the
- * nearest row, and must not be far off. */
+ * Criterion: those marked EXACT must agree with every row for 1 % and 10 % of the unique objects
+ * to within 0.00015: at most one in the last decimal that the reference prints.  The others draw
+ * at random or depart from the reference on purpose (each one's README says where): they are
+ * printed beside the nearest row, and must not be worse on the whole. */
 #include <unistd.h>
 
 #include "policies.h"
@@ -27,6 +27,13 @@ static const struct subject subjects[] = {
     {"fifo", "FIFO", EXACT, EXACT},
     {"sieve", "SIEVE", EXACT, EXACT},
     {"s3fifo", "S3-FIFO", EXACT, EXACT},
+    {"clock", "CLOCK", EXACT, EXACT},
+    {"twoq", "2Q", EXACT, EXACT},
+    {"gdsf", "GDSF", EXACT, EXACT},
+    {"arc", "ARC", 0.001, EXACT},
+    {"slru", "SLRU4", 0.005, 0.001},
+    {"lirs", "LIRS", 1, 0.002},
+    {"wtinylfu", "W-TinyLFU-caffeine-adaptive(own)", 1, 0.005},
     {"lru_sampled", "redis-LRU(5+pool16)", 0.03, 0.002},
     {"lfu", "redis-LFU(5+pool16;no-decay)", 1, 0.002},
     {"random", "Random", 1, 0.01},
