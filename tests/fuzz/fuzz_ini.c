@@ -11,14 +11,17 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct loom_option any[] = {{"u32", LOOM_OPT_U32, 0, "0", "", 0, 0},
-                                         {"size", LOOM_OPT_SIZE, 0, "0", "", 0, 0},
-                                         {"ms", LOOM_OPT_MS, 0, "0", "", 0, 0},
-                                         {"bool", LOOM_OPT_BOOL, 0, "0", "", 0, 0},
-                                         {"str", LOOM_OPT_STR, 0, "", "", 0, 0},
-                                         {"float", LOOM_OPT_FLOAT, 0, "0", "", 0, 0},
-                                         {"ranged", LOOM_OPT_SIZE, 0, "1", "", 1, 4096},
-                                         {"us", OPTION_US, 0, "off", "", 0, 0},
+#define ANY(key_, type_, preset_, min_, max_) \
+    {.struct_size = sizeof(struct loom_option), .type = type_, .key = key_, .preset = preset_, .min = min_, .max = max_}
+
+static const struct loom_option any[] = {ANY("u32", LOOM_OPT_U32, "0", 0, 0),
+                                         ANY("size", LOOM_OPT_SIZE, "0", 0, 0),
+                                         ANY("ms", LOOM_OPT_MS, "0", 0, 0),
+                                         ANY("bool", LOOM_OPT_BOOL, "0", 0, 0),
+                                         ANY("str", LOOM_OPT_STR, "", 0, 0),
+                                         ANY("float", LOOM_OPT_FLOAT, "0", 0, 0),
+                                         ANY("ranged", LOOM_OPT_SIZE, "1", 1, 4096),
+                                         ANY("us", OPTION_US, "off", 0, 0),
                                          LOOM_OPTION_END};
 
 static void check_values(const struct ini_entry *entry)

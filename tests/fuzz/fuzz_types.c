@@ -55,12 +55,13 @@ static void prepare(void)
     strcpy(strrchr(path, '/'), "/plugins");
     if (registry_create(path, &registry, &error) != 0 ||
         registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy, &error) != 0) {
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy.plugin, &error) != 0) {
         fprintf(stderr, "fuzz_types: %s\n", error.text);
         exit(1);
     }
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
-    for (size_t i = 0; modules_commands[i] != NULL; i++) LOOM_ASSERT(door_register(modules_commands[i]) == 0);
+    for (size_t i = 0; modules_commands[i] != NULL; i++)
+        LOOM_ASSERT(door_register(modules_commands[i], EPOCH_OWN_SET) == 0);
 }
 
 static struct store *open_store(void)

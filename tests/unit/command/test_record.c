@@ -235,7 +235,9 @@ Test(record, sentences)
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
         CASE("", "byte 0 of 0: too short for its head"),
         CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: too short for its head"),
-        CASE("\x03\0\0\0\0\0\0\0\0", "version 3, this program knows 2"),
+        CASE("\x04\0\0\0\0\0\0\0\0", "version 4, this program knows 3"),
+        CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: too short for its head"),
+        CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin reaches over the end"),
         CASE(HEAD "\x06", "byte 9 of 10: a kind of record this program does not know"),
         CASE(HEAD "\0", "byte 9 of 10: a kind of record"),
         CASE(HEAD "\x01", "a command without its database"),

@@ -126,7 +126,7 @@ Test(gather, what_is_no_answer_is_said_so)
     cr_assert_str_eq(MERGED(GATHER_LISTS, 2, ":1\r\n"), NO_ANSWER);
     cr_assert_str_eq(MERGED(GATHER_LISTS, 2, "*-1\r\n"), NO_ANSWER);
     cr_assert_str_eq(MERGED(GATHER_OK, 2, ""), NO_ANSWER);
-    cr_assert_str_eq(MERGED(GATHER_SAME, 2, ":1\r\n", ":1\r\n"), NO_ANSWER);
+    cr_assert_str_eq(MERGED(GATHER_SAME, 2, ":1\r\n", ":1\r\n"), ":1\r\n");
     cr_assert_str_eq(MERGED(GATHER_SAME, 2, "*2\r\n$1\r\n0\r\n*0\r\n"), "*2\r\n$1\r\n0\r\n*0\r\n");
 }
 
