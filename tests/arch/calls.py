@@ -27,7 +27,7 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("snapshot", "pins retry capture prune snapshotter install_frame install_send install_receive install_load "
                  "install"),
     ("stream", "gather forward route batch upload scatter forward_in submit_queue"),
-    ("membership", "roster folder view targets gossip cluster_time log_loss registry join bootstrap agreement hello "
+    ("membership", "roster agreement folder view targets gossip cluster_time log_loss registry join bootstrap hello "
                    "barrier membership_change force_new_cluster operate reconciler"),
     ("recovery", "remains identity history recover"),
     (".", "replica cluster"),
