@@ -119,6 +119,7 @@ enum broadcast_topic {
     BROADCAST_EVENTS, /* this and the next ones: from protocol 3 on */
     BROADCAST_TRACKING,
     BROADCAST_WAIT,
+    BROADCAST_CENSUS,
     BROADCAST_TOPICS
 };
 

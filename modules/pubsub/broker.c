@@ -30,14 +30,15 @@ struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct s
     return NULL;
 }
 
-/* topic_trim - free it, and then its prefix, if nothing needs it any more. */
-static void topic_trim(struct broker *b, struct topic *topic)
+void broker_trim(struct broker *b, struct topic *topic)
 {
-    while (topic != NULL && topic->n_subscriptions == 0 && LIST_EMPTY(&topic->patterns)) {
+    while (topic != NULL && topic->n_subscriptions + topic->n_elsewhere == 0 &&
+           LIST_EMPTY(&topic->patterns)) {
         struct topic *prefix = topic->prefix;
 
         if (prefix != NULL) LIST_REMOVE(topic, of_prefix);
         if (topic->kind == TOPIC_PREFIX) b->n_prefixes[topic->bytes]--;
+        if (b->cursor == topic) b->cursor = LIST_NEXT(topic, of_kind);
         LIST_REMOVE(topic, of_kind);
         index_remove(&b->topics, &topic->node);
         METRIC_SET(b->n_topics[topic->kind], b->n_topics[topic->kind] - 1);
@@ -85,6 +86,15 @@ static int pattern_file(struct broker *b, struct topic *pattern)
     return 0;
 }
 
+struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice name)
+{
+    struct topic *topic = topic_get(b, kind, name);
+
+    if (topic == NULL || kind != TOPIC_PATTERN || pattern_file(b, topic) == 0) return topic;
+    broker_trim(b, topic);
+    return NULL;
+}
+
 /* ---- subscriptions --------------------------------------------------------------------------- */
 
 static uint64_t subscription_hash(const struct topic *topic, const struct subscriber *s)
@@ -122,6 +132,7 @@ static void subscription_count(struct broker *b, struct subscriber *s, struct to
     s->bytes += (size_t)by * subscription_bytes(topic->kind, topic->bytes);
     METRIC_ADD(session->n_subscriptions[topic->kind], (uint32_t)by);
     if (was != session_is_subscribed(session)) METRIC_ADD(b->n_clients, (uint64_t)by);
+    if (b->counted != NULL) b->counted(b->counted_arg, topic, by);
 }
 
 int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
@@ -129,17 +140,16 @@ int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kin
 {
     if (subscription_find(b, broker_find(b, kind, name), s) != NULL) return 0;
     if (s->bytes + subscription_bytes(kind, name.bytes) > SUBSCRIBER_BYTES_MAX) return LOOM_E_LIMIT;
-    struct topic *topic = topic_get(b, kind, name);
+    struct topic *topic = broker_topic(b, kind, name);
     struct subscription *subscription = NULL;
 
-    if (topic != NULL && (kind != TOPIC_PATTERN || pattern_file(b, topic) == 0))
-        subscription = mem_alloc(MEM_CONN, sizeof *subscription);
+    if (topic != NULL) subscription = mem_alloc(MEM_CONN, sizeof *subscription);
     if (subscription != NULL)
         *subscription = (struct subscription){
             .node.hash = subscription_hash(topic, s), .topic = topic, .subscriber = s};
     if (subscription == NULL || index_add(&b->subscriptions, &subscription->node) != 0) {
         mem_free(MEM_CONN, subscription);
-        topic_trim(b, topic);
+        broker_trim(b, topic);
         return LOOM_E_NOMEM;
     }
     LIST_INSERT_HEAD(&topic->subscriptions, subscription, of_topic);
@@ -160,7 +170,7 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
     index_remove(&b->subscriptions, &subscription->node);
     mem_free(MEM_CONN, subscription);
     subscription_count(b, s, topic, -1);
-    topic_trim(b, topic);
+    broker_trim(b, topic);
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -168,7 +178,7 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 struct publication {
     struct slice channel, text;
     struct loom_blob *shared; /* of a large text, once it has a subscriber */
-    uint64_t n_receivers;
+    uint64_t n_receivers, n_elsewhere;
 };
 
 /* push_write - returns its bytes in the outbox, if others can copy them; else none. */
@@ -194,6 +204,8 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
     struct slice written[2] = {{0}}; /* in RESP2 and in RESP3 */
 
     if (topic == NULL) return;
+    p->n_elsewhere += topic->n_elsewhere;
+    if (topic->n_subscriptions == 0) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
         p->shared = blob_new(p->text.bytes); /* without memory for it, each gets a copy */
         if (p->shared != NULL) memcpy(loom_blob_at(p->shared), p->text.at, p->text.bytes);
@@ -234,5 +246,5 @@ uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind
     pthread_mutex_unlock(&b->lock);
     if (own != NULL && p.n_receivers > 0) loop_before_sleep(own);
     loom_blob_drop(p.shared);
-    return p.n_receivers;
+    return p.n_receivers + p.n_elsewhere;
 }

@@ -4,11 +4,11 @@
  *              channel --+--< subscription >-- subscriber -- connection
  *        shard channel --+                         outbox
  *
- * A topic (any of the four on the left) exists while it has a subscription or a pattern.  A
- * subscriber exists from its connection's first subscription until RESET or its end.
+ * A topic (any of the four on the left) exists while it has a subscription, at any node, or a
+ * pattern.  A subscriber exists from its connection's first subscription until RESET or its end.
  *
  * Thread: any, with broker->lock held, but for what is marked.  It may be taken while partitions
- * are locked; only a loop's post_lock is taken under it.  A zeroed broker is an empty one.
+ * are locked; only a loop's post_lock and a link's are taken under it.  A zeroed broker is empty.
  */
 #ifndef MODULES_PUBSUB_BROKER_H
 #define MODULES_PUBSUB_BROKER_H
@@ -36,6 +36,7 @@ struct topic {
     struct topic_list patterns; /* of a prefix */
     struct topic *prefix;       /* of a pattern */
     struct glob *glob;          /* likewise */
+    uint64_t n_elsewhere;       /* subscriptions at other nodes: census.h */
     uint32_t n_subscriptions, bytes;
     enum topic_kind kind;
     char name[];
@@ -77,6 +78,9 @@ struct broker {
     struct subscriber_list monitors;
     bool wakes_later; /* during a publication: its thread will call outbox_dispatch() */
     uint64_t seed;
+    struct topic *cursor; /* of a walk over one of all[]: it moves on when its topic goes */
+    void (*counted)(void *arg, const struct topic *topic, int by); /* n_subscriptions has changed */
+    void *counted_arg;
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
     /* METRIC_READ() without the lock */
     uint64_t buffer_max_bytes;
@@ -91,6 +95,9 @@ static inline struct slice topic_name(const struct topic *topic)
     return slice_of(topic->name, topic->bytes);
 }
 struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct slice name);
+/* broker_topic - found or made; NULL: no memory.  broker_trim - free it, if nothing needs it. */
+struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice name);
+void broker_trim(struct broker *b, struct topic *topic);
 
 /* broker_subscribe - once is as good as twice.  LOOM_E_NOMEM, LOOM_E_LIMIT: nothing has changed.
  * It and broker_unsubscribe() keep the counts of the session.  [the subscriber's thread] */
@@ -99,9 +106,9 @@ int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kin
 void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
                         struct slice name);
 
-/* broker_publish - into the outboxes of this node; how many.  kind: TOPIC_CHANNEL or TOPIC_SHARD.
- * own: the I/O thread that this runs on, if it may send them before it sleeps; else NULL.  Takes
- * the lock itself. */
+/* broker_publish - into the outboxes of this node; returns the receivers at all nodes.  kind:
+ * TOPIC_CHANNEL or TOPIC_SHARD.  own: the I/O thread that this runs on, if it may send them before
+ * it sleeps; else NULL.  Takes the lock itself. */
 uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
                         struct slice channel, struct slice text);
 

@@ -99,7 +99,8 @@ static void topics_count(struct call *call, enum topic_kind kind)
         const struct topic *topic = broker_find(b, kind, call->argv[i]);
 
         reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
-        reply_int(call->reply, topic != NULL ? topic->n_subscriptions : 0);
+        reply_int(call->reply,
+                  topic != NULL ? (int64_t)(topic->n_subscriptions + topic->n_elsewhere) : 0);
     }
     pthread_mutex_unlock(&b->lock);
 }
@@ -124,15 +125,15 @@ static void run_numpat(struct call *call)
 
 static const struct command pubsub_rows[] = {
     ROW("pubsub|channels", run_channels, -2, 0, "2.8.0", "[pattern]",
-        "Lists the channels that have a subscriber at this node."),
+        "Lists the channels that have a subscriber at any node."),
     ROW("pubsub|numpat", run_numpat, 2, 0, "2.8.0", "",
-        "Counts the patterns that have a subscriber at this node."),
+        "Counts the patterns that have a subscriber at any node."),
     ROW("pubsub|numsub", run_numsub, -2, 0, "2.8.0", "[channel [channel ...]]",
-        "Counts the subscribers of each channel at this node."),
+        "Counts the subscribers of each channel at all nodes."),
     ROW("pubsub|shardchannels", run_shardchannels, -2, 0, "7.0.0", "[pattern]",
-        "Lists the shard channels that have a subscriber at this node."),
+        "Lists the shard channels that have a subscriber at any node."),
     ROW("pubsub|shardnumsub", run_shardnumsub, -2, 0, "7.0.0", "[shardchannel [shardchannel ...]]",
-        "Counts the subscribers of each shard channel at this node."),
+        "Counts the subscribers of each shard channel at all nodes."),
     ROW("pubsub|help", cmd_help, 2, 0, "6.2.0", "", "Lists the subcommands."),
     CMD_END,
 };

@@ -1,7 +1,8 @@
 /* module.c - what the module "pubsub" hands to the server. */
 #include "core/server/module.h"
 
-#include "core/replica/cluster.h"
+#include "core/base/clock.h"
+#include "modules/pubsub/census.h"
 #include "modules/pubsub/keyspace.h"
 #include "modules/pubsub/outbox.h"
 #include "modules/pubsub/pubsub.h"
@@ -11,6 +12,7 @@ extern const struct module pubsub_module;
 struct pubsub {
     struct broker broker;
     struct keyspace keyspace;
+    struct census census;
 };
 
 struct broker *broker_of(const struct server *server)
@@ -21,6 +23,11 @@ struct broker *broker_of(const struct server *server)
 struct keyspace *keyspace_of(const struct server *server)
 {
     return &((struct pubsub *)module_state(server, &pubsub_module))->keyspace;
+}
+
+static struct census *census_of(const struct server *server)
+{
+    return &((struct pubsub *)module_state(server, &pubsub_module))->census;
 }
 
 struct pubsub_config {
@@ -70,6 +77,7 @@ static int pubsub_attach(struct server *server, struct error *error)
     random_entropy(&b->seed, sizeof b->seed);
     if (server->cluster != NULL)
         cluster_listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
+    census_attach(census_of(server), b, server->cluster);
     keyspace_attach(server, pubsub_config(server)->keyspace_events);
     return pubsub_apply_limit(server, error);
 }
@@ -78,7 +86,11 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
 {
     outbox_tick(server, every_ms);
     keyspace_tick(server);
+    census_tick(census_of(server), clock_boot_ms());
 }
+
+static void pubsub_detach(struct server *server) { census_detach(census_of(server)); }
+static void pubsub_close(struct server *server) { census_free(census_of(server)); }
 
 static void pubsub_announce(struct server *server, const char *channel, const char *text)
 {
@@ -97,11 +109,11 @@ static void pubsub_stats_facts(struct facts *f)
     const struct broker *b = broker_of(f->server);
 
     FACT(f, "pubsub_channels", METRIC_READ(b->n_topics[TOPIC_CHANNEL]),
-         GAUGE("loomcache_pubsub_channels", "Channels that have a subscriber."));
+         GAUGE("loomcache_pubsub_channels", "Channels with a subscriber at any node."));
     FACT(f, "pubsub_patterns", METRIC_READ(b->n_topics[TOPIC_PATTERN]),
-         GAUGE("loomcache_pubsub_patterns", "Patterns that have a subscriber."));
+         GAUGE("loomcache_pubsub_patterns", "Patterns with a subscriber at any node."));
     FACT(f, "pubsubshard_channels", METRIC_READ(b->n_topics[TOPIC_SHARD]),
-         GAUGE("loomcache_pubsub_shard_channels", "Shard channels that have a subscriber."));
+         GAUGE("loomcache_pubsub_shard_channels", "Shard channels with a subscriber at any node."));
     FACT(f, "pubsub_delivered_messages", METRIC_READ(b->n_delivered),
          COUNTER("loomcache_pubsub_delivered_total", "Messages handed to subscribers."));
     FACT(f, "pubsub_dropped_messages", METRIC_READ(b->n_dropped),
@@ -122,6 +134,7 @@ const struct module pubsub_module = {
                                           {.section = FACTS_STATS, .state = pubsub_stats_facts},
                                           {0}},
     .start = {[MODULE_ATTACH] = pubsub_attach, [MODULE_SERVE] = keyspace_serve},
+    .stop = {[MODULE_DETACH] = pubsub_detach, [MODULE_CLOSE] = pubsub_close},
     .tick = pubsub_tick,
     .subscriber_served = subscriber_flush,
     .subscriber_ended = subscriber_end,

@@ -135,6 +135,9 @@ async function socketio() {
         await once(browser.on('job', k => heard[i].add(k)), 'connect');
         return server;
     });
+    // It counts the servers by PUBSUB NUMSUB, and waits for that many answers.
+    while (await servers[0].of('/').adapter.serverCount() < servers.length) await pause(5);
+    assert.equal((await servers[0].fetchSockets()).length, servers.length);
     for (let first = 0; first < n; first += 50) {
         const batch = Array.from({ length: 50 }, (_, i) => first + i);
         const missing = () => batch.filter(k => !heard.every(set => set.has(k)));

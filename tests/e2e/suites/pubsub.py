@@ -192,6 +192,36 @@ def listening(cluster, among):
     return wires, [subscribed(node, "c") for node in nodes]
 
 
+def all_count(wires, **counts):
+    want = [each for name, n in counts.items() for each in (name.encode(), n)]
+    for wire in wires:
+        until(lambda wire=wire: wire.ask("PUBSUB", "NUMSUB", *counts) == want, f"the counts to be {counts}")
+
+
+def test_subscribers_are_counted_at_all_nodes(scene):
+    cluster = Cluster(scene, server__threads=1).start_all()
+    wires, listeners = listening(cluster, range(3))
+    assert listeners[0].ask("PSUBSCRIBE", "c*") and listeners[1].ask("PSUBSCRIBE", "c*")
+    assert listeners[1].ask("SSUBSCRIBE", "shard")
+    names = [f"many:{i}" for i in range(10_000)]  # more than is told again in one step
+    listeners[1].send(command("SUBSCRIBE", *names, "last"))
+    assert [listeners[1].reply() for _ in range(10_001)][-1][1] == b"last"
+    assert listeners[0].ask("SUBSCRIBE", "first")
+    all_count(wires, c=3, first=1, last=1)
+    assert wires[2].ask("PUBLISH", "c", "") == 5 and wires[2].ask("SPUBLISH", "shard", "") == 1
+    assert wires[2].ask("PUBSUB", "NUMPAT") == 1 and wires[2].ask("PUBSUB", "SHARDCHANNELS") == [b"shard"]
+    cluster.kill(2)
+    all_count(wires[:2], c=2)
+    cluster.start(2)  # it has missed every change, and asks
+    wires[2] = cluster.ready().nodes[2].wire()
+    all_count(wires, c=2, first=1, last=1)
+    until(lambda: len(wires[2].ask("PUBSUB", "CHANNELS", "many:*")) == len(names), "all channels to be known")
+    listeners[1].close()
+    all_count(wires, c=1, last=0)
+    until(lambda: sorted(wires[2].ask("PUBSUB", "CHANNELS")) == [b"c", b"first"], "the others to go")
+    cluster.stop_all()
+
+
 def test_a_cluster_with_a_killed_leader(scene):
     cluster = Cluster(scene, server__threads=1, cluster__wait="15s").start_all().calm()
     wires, listeners = listening(cluster, range(3))
@@ -224,7 +254,10 @@ def test_each_side_of_a_partition_hears_itself(scene):
     wires[0].ask("PUBLISH", "c", "majority")
     wires[2].ask("PUBLISH", "c", "minority")
     assert [listener.reply()[2] for listener in listeners] == [b"majority", b"majority", b"minority"]
+    all_count(wires[:2], c=2)
+    all_count(wires[2:], c=1)
     network.heal()
+    all_count(wires, c=3)
     listening(cluster, range(3))
     wires[0].ask("PUBLISH", "c", "end")
     assert heard_until(listeners[2], b"end") in ([], [b"majority"]), "late, if the link has lasted; never twice"
