@@ -43,7 +43,7 @@ void removed(void *self, loom_entry *e, uint64_t, loom_removal why) noexcept
     if (why == LOOM_EVICTED) loom_count(Policy::of(self).evicted_bytes, loom_entry_bytes(e));
 }
 
-loom_entry *evict(void *self) noexcept
+loom_entry *evict(void *self, loom_room *) noexcept
 {
     const Policy &policy = Policy::of(self);
     std::array<loom_entry *, draws_max> drawn;

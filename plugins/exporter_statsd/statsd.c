@@ -218,6 +218,7 @@ static int check(const void *self, const struct loom_host *host)
 {
     struct statsd trial = *(const struct statsd *)self;
 
+    trial.fd = -1; /* read_address() closes the socket of a former address */
     if (trial.target[0] == '\0' || (!read_address(&trial) && strpbrk(trial.target, ":[]/@ \t")))
         return host->fail(host, LOOM_E_CONFIG, "host",
                           "expected an address (IPv6 without brackets) or a DNS name");

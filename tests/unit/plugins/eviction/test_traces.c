@@ -13,30 +13,33 @@
 #include "policies.h"
 
 #define EXACT 0.00015
+#define SMALL 1e5 /* to save minutes; scripts/policy-table compares them on all traces */
+#define ALL 1e9
 
 struct subject {
     char policy[16];
     char row[40];     /* its name in REFERENCE.csv */
     double tolerance; /* per row */
     double mean;      /* how far the mean of all rows may lie above the reference's */
+    double objects;   /* in the largest trace that is replayed */
 };
 /* The reference's Random takes the head of a random hash chain, which is not uniform: the rows
  * differ both ways.  Redis' LFU counts to 255 and, in a replay, never forgets: ours does. */
 static const struct subject subjects[] = {
-    {"lru", "LRU", EXACT, EXACT},
-    {"fifo", "FIFO", EXACT, EXACT},
-    {"sieve", "SIEVE", EXACT, EXACT},
-    {"s3fifo", "S3-FIFO", EXACT, EXACT},
-    {"clock", "CLOCK", EXACT, EXACT},
-    {"twoq", "2Q", EXACT, EXACT},
-    {"gdsf", "GDSF", EXACT, EXACT},
-    {"arc", "ARC", 0.001, EXACT},
-    {"slru", "SLRU4", 0.005, 0.001},
-    {"lirs", "LIRS", 1, 0.002},
-    {"wtinylfu", "W-TinyLFU-caffeine-adaptive(own)", 1, 0.005},
-    {"lru_sampled", "redis-LRU(5+pool16)", 0.03, 0.002},
-    {"lfu", "redis-LFU(5+pool16;no-decay)", 1, 0.002},
-    {"random", "Random", 1, 0.01},
+    {"lru", "LRU", EXACT, EXACT, ALL},
+    {"fifo", "FIFO", EXACT, EXACT, ALL},
+    {"sieve", "SIEVE", EXACT, EXACT, ALL},
+    {"s3fifo", "S3-FIFO", EXACT, EXACT, ALL},
+    {"clock", "CLOCK", EXACT, EXACT, SMALL},
+    {"twoq", "2Q", EXACT, EXACT, SMALL},
+    {"gdsf", "GDSF", EXACT, EXACT, SMALL},
+    {"arc", "ARC", 0.001, EXACT, SMALL},
+    {"slru", "SLRU4", 0.005, 0.001, SMALL},
+    {"lirs", "LIRS", 1, 0.002, SMALL},
+    {"wtinylfu", "W-TinyLFU-caffeine-adaptive(own)", 1, 0.005, SMALL},
+    {"lru_sampled", "redis-LRU(5+pool16)", 0.03, 0.002, ALL},
+    {"lfu", "redis-LFU(5+pool16;no-decay)", 1, 0.002, ALL},
+    {"random", "Random", 1, 0.01, ALL},
 };
 #define N_SUBJECTS (sizeof subjects / sizeof subjects[0])
 
@@ -64,7 +67,7 @@ static bool next_row(FILE *csv, const struct subject *s, struct row *ret)
         if (sscanf(line, "%*[^,],%39[^,],%lu,%11[^,],%59[^,],%lf", ret->trace, &ret->capacity, ret->fraction,
                    ret->policy, &ret->miss_ratio) != 5)
             continue;
-        if (strcmp(ret->policy, s->row) == 0 &&
+        if (strcmp(ret->policy, s->row) == 0 && (double)ret->capacity <= s->objects * atof(ret->fraction) &&
             (strcmp(ret->fraction, "0.01") == 0 || strcmp(ret->fraction, "0.1") == 0))
             return true;
     }
@@ -149,7 +152,7 @@ ParameterizedTest(struct subject *s, eviction_traces, miss_ratios, .timeout = 28
     snprintf(table + at, sizeof table - at, "  mean of %zu rows        %.4f  %.4f\n", n_rows, sum / (double)n_rows,
              reference / (double)n_rows);
     fputs(table, stderr);
-    cr_assert_geq(n_rows, 30u, "REFERENCE.csv has %zu rows about %s", n_rows, s->row);
+    cr_assert_geq(n_rows, s->objects == ALL ? 30u : 10u, "REFERENCE.csv has %zu rows about %s", n_rows, s->row);
     cr_assert_eq(n_wrong, 0u, "%zu of %zu rows differ", n_wrong, n_rows);
     cr_assert_lt((sum - reference) / (double)n_rows, s->mean);
 }
