@@ -7,6 +7,7 @@
 #include "core/base/log.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
+#include "core/plugin/blame.h"
 #include "core/store/types.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -65,21 +66,28 @@ static const char *row_fault(const struct loom_command_ops *ops, const struct lo
     if (row->flags % LOOM_CMD_SINCE(1) & ~DOOR_FLAGS) return "a flag that this host does not know";
     if (row->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
         return "an epoch that the plugin does not have";
+    if ((row->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION)) &&
+        (parent != NULL || row->keys[0].first != 1 || row->keys[0].access == 0 ||
+         row->keys[0].after != NULL || (row->arity > -3 && row->arity < 3)))
+        return "a time, but no key as argument 1 with an argument behind it";
     return keys_fault(row);
 }
 
 /* digest_row - into the digest of each epoch that has it. */
-static void digest_row(const struct loom_command *row, struct epoch_set *set)
+static void digest_row(const struct loom_command *row, const struct loom_command *parent,
+                       struct epoch_set *set)
 {
     for (uint32_t epoch = set->least; epoch <= set->newest; epoch++) {
         uint32_t *crc = &set->digests[epoch - set->least];
         const int32_t shape[] = {row->arity, (int32_t)(row->flags & LOOM_CMD_BLOCKS)};
 
         if (epoch < row->flags / LOOM_CMD_SINCE(1)) continue;
+        if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
         *crc = crc32c(crc32c(*crc, row->name, strlen(row->name)), shape, sizeof shape);
         for (size_t i = 0; i < LOOM_KEY_GROUPS; i++) {
             const struct loom_keys *g = &row->keys[i];
-            const int32_t place[] = {g->access, g->first, g->last, g->count_at, g->half};
+            const int32_t place[] = {g->access,   g->first, g->last,
+                                     g->count_at, g->half,  g->search_from};
 
             *crc = crc32c(*crc, place, sizeof place);
             if (g->after != NULL) *crc = crc32c(*crc, g->after, strlen(g->after));
@@ -95,7 +103,7 @@ static int check_rows(const struct loom_command_ops *ops, const struct loom_comm
 
         if (fault != NULL)
             return error_set(error, LOOM_E_CONFIG, "the row of %.64s has %s", row->name, fault);
-        digest_row(row, set);
+        digest_row(row, parent, set);
         if (row->children != NULL && check_rows(ops, row->children, row, set, error) != 0)
             return LOOM_E_CONFIG;
     }
@@ -310,6 +318,7 @@ void door_plugin_run(struct door_call *door)
     }
     guard_open(&guard, door);
     command->door->run(&door->public);
+    blame_n_returns++;
     door->public.host = guard.real;
     if (door->failed && !reply->failed) { /* the error is one line: what came after it goes */
         const char *end =

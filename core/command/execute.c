@@ -347,7 +347,7 @@ static void run_blocking(struct executor *x, struct call *call, struct prepared 
 
 /* A script locks every partition.  Two threads that took turns script by script would wake each
  * other for each; behind this lock, which comes before all others, they do so batch by batch. */
-static pthread_mutex_t script_gate = PTHREAD_MUTEX_INITIALIZER;
+static pthread_mutex_t script_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static void run_checked(struct executor *x, struct call *call, struct prepared *prepared)
 {
@@ -377,9 +377,9 @@ static void run_checked(struct executor *x, struct call *call, struct prepared *
     } else if (command->flags & COMMAND_BLOCKS) {
         run_blocking(x, call, prepared);
     } else {
-        if ((command->flags & COMMAND_SCRIPT) && !x->has_gate && !store_logged(x->store)) {
-            stall_lock(&script_gate);
-            x->has_gate = true;
+        if ((command->flags & COMMAND_SCRIPT) && !x->has_script_lock && !store_logged(x->store)) {
+            stall_lock(&script_lock);
+            x->has_script_lock = true;
         }
         execute_call(x, call);
     }
@@ -557,9 +557,9 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         if (session->db != db) all[i].hashed = false; /* SELECT came before */
         run_item(x, &call, &all[i]);
     }
-    if (__builtin_expect(x->has_gate, 0)) {
-        x->has_gate = false;
-        pthread_mutex_unlock(&script_gate);
+    if (__builtin_expect(x->has_script_lock, 0)) {
+        x->has_script_lock = false;
+        pthread_mutex_unlock(&script_lock);
     }
     if (i > 0 && all[i - 1].command != NULL)
         METRIC_SET(session->last_command, (uint16_t)command_index(all[i - 1].command));

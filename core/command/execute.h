@@ -66,9 +66,9 @@ struct executor {
     uint64_t slow_ns;            /* METRIC_SET() by any thread; UINT64_MAX: never call slow() */
     uint64_t n_errors;           /* error replies */
     uint64_t apply_ns;           /* what a short command out of the log takes, as of lately */
-    uint64_t n_nomem;   /* calls that failed for want of memory: a replay must not go on then */
-    bool has_gate;      /* until the end of its batch: see execute.c */
-    bool propose_reads; /* reads go to hooks.propose, too: in a cluster */
+    uint64_t n_nomem;     /* calls that failed for want of memory: a replay must not go on then */
+    bool has_script_lock; /* until the end of its batch: see execute.c */
+    bool propose_reads;   /* reads go to hooks.propose, too: in a cluster */
     uint32_t
         loading; /* METRIC_SET() by any thread: data are being loaded, refuse what needs them */
     uint32_t attention; /* atomic: bits of the room above; see hooks.attend */

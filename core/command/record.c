@@ -132,6 +132,13 @@ void record_key(struct record_buffer *b, enum record_kind kind, uint8_t db, stru
     put_key(b, (int)kind, db, key);
 }
 
+void record_expiring_victim(struct record_buffer *b, uint8_t db, struct slice key)
+{
+    bool is_known = b->bytes > 0 && b->at[0] >= RECORD_VERSION_EPOCHS;
+
+    put_key(b, RECORD_EVICT, is_known ? db | RECORD_IF_EXPIRING : db, key);
+}
+
 static void put_count(struct record_buffer *b, int kind, uint32_t n)
 {
     char *at = room(b, 1 + VARINT_BYTES);
@@ -341,6 +348,10 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     switch (ret->kind) {
     case RECORD_COMMAND: rc = take_argv(r, ret, error); break;
     case RECORD_EVICT:
+        rc = take_key(r, &ret->db, &ret->key, error);
+        ret->if_expiring = r->version >= RECORD_VERSION_EPOCHS && (ret->db & RECORD_IF_EXPIRING);
+        if (ret->if_expiring) ret->db ^= RECORD_IF_EXPIRING;
+        break;
     case RECORD_EXPIRE: rc = take_key(r, &ret->db, &ret->key, error); break;
     case RECORD_EXEC: rc = take_count(r, &ret->n_watched, error); break;
     case RECORD_PART:

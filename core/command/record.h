@@ -4,7 +4,8 @@
  *   epochs:   from version 3 on: u8 n | n x (varint bytes | name of a plugin | u8 epoch)
  *   record:   u8 kind, then
  *     COMMAND  u8 db | argv
- *     EVICT    u8 db | key              a victim of the memory limit
+ *     EVICT    u8 db | key              a victim of the memory limit; from version 3 on with
+ *                                       RECORD_IF_EXPIRING in db: unless it has no expiry by then
  *     EXPIRE   u8 db | key              to be removed if it has expired by the stamp
  *     EXEC     varint n_watched | n_watched x (u8 db | key | u64 print)
  *                                       with RECORD_BY_VERSION in db: a version, not a print
@@ -35,6 +36,7 @@
 #define RECORD_VERSION_DBS 2
 #define RECORD_VERSION_EPOCHS 3
 #define RECORD_BY_VERSION 0x80u
+#define RECORD_IF_EXPIRING 0x80u
 #define RECORD_HEAD_BYTES 9
 #define RECORD_ARGS_MAX (1u << 24) /* the most that server.args_max may be */
 
@@ -62,6 +64,8 @@ void record_epochs(struct record_buffer *b, const struct epochs *epochs);
 void record_free(struct record_buffer *b);
 void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
 void record_key(struct record_buffer *b, enum record_kind kind, uint8_t db, struct slice key);
+/* record_expiring_victim - a plain EVICT where the entry's version has no other. */
+void record_expiring_victim(struct record_buffer *b, uint8_t db, struct slice key);
 void record_exec(struct record_buffer *b, uint32_t n_watched);
 void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t print);
 void record_commands(struct record_buffer *b, uint32_t n_commands);
@@ -76,6 +80,7 @@ void record_ticket(struct record_buffer *b, uint64_t ticket);
 struct record {
     enum record_kind kind;
     uint8_t db;
+    bool if_expiring;         /* EVICT */
     uint16_t group;           /* PART */
     struct slice key;         /* EVICT, EXPIRE */
     struct slice chunk;       /* CHUNK */

@@ -40,6 +40,8 @@ static int find_object(struct dl_phdr_info *info, size_t size, void *arg)
     return 1;
 }
 
+_Thread_local volatile uint32_t blame_n_returns;
+
 void blame_add(const struct plugin *plugin, const void *inside)
 {
     struct code found = {.base = (uintptr_t)inside};

@@ -1,6 +1,6 @@
 /* blame.h - which plugin a thread is in, read off its stack when something has gone wrong.
  *
- * Objects are never unloaded, so the addresses of each are known; nothing is noted on any call.
+ * Objects are never unloaded, so the addresses of each are known; no call notes where it goes.
  * The function is the one of the plugin's table that begins last before its outermost frame.
  */
 #ifndef CORE_PLUGIN_BLAME_H
@@ -9,6 +9,9 @@
 #include "core/plugin/registry.h"
 
 #define BLAME_TEXT_BYTES 256
+
+/* Of this thread from commands of plugins: many in one turn of its loop are no endless one. */
+extern _Thread_local volatile uint32_t blame_n_returns;
 
 /* blame_add, blame_remove - by the registry.  inside: any address in the plugin's file. */
 void blame_add(const struct plugin *plugin, const void *inside);

@@ -31,6 +31,9 @@ static int reload_stage(struct reload *r, struct error *error)
         int rc = config_stage(key, text, change, error);
         if (rc != 0) return rc;
         if (strcmp(change->text, key->loaded) == 0) {
+            /* A required option may be given the very value of its example. */
+            if (key->plugin != NULL && key->origin == CONFIG_FROM_DEFAULT)
+                key->origin = r->origins[r->n];
             mem_free(MEM_CONFIG, change->text);
             continue;
         }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/crc32c.h"
 #include "core/server/module.h"
 
 static struct ext_loop *loop_of(const struct loom_host *host)
@@ -78,8 +79,28 @@ int host_services_open(struct host_services *services, struct server *server,
 
     if (rc == 0) rc = plugin_instance_create(plugin, settings, n, &env, &services->instance, error);
     config_unlock(server->config);
-    if (rc != 0) withdraw_services(services);
+    if (rc == 0) services->digest = host_services_digest(services);
+    else withdraw_services(services);
     return rc;
+}
+
+uint32_t host_services_digest(const struct host_services *services)
+{
+    const struct loom_option *options = services->instance->plugin->options;
+    struct config *config = services->server->config;
+    char name[CONFIG_NAME_MAX];
+    uint32_t crc = 0;
+
+    config_lock(config);
+    for (size_t i = 0; i < options_count(options); i++) {
+        if (options[i].flags & LOOM_LIVE) continue;
+        snprintf(name, sizeof name, "%s.%s", services->instance->from, options[i].key);
+        const char *text = config_find(config, name)->text;
+
+        crc = crc32c(crc, text, strlen(text) + 1);
+    }
+    config_unlock(config);
+    return crc;
 }
 
 int host_services_failed(struct host_services *services, int code, struct error *error)

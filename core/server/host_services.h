@@ -13,6 +13,7 @@ struct host_services {
     struct plugin_instance *instance; /* NULL: empty */
     struct server *server;
     struct ext_loop *loop;
+    uint32_t digest; /* of the options that are not live, as configured when it was opened */
 };
 
 /* host_services_open - an instance with its configured options.  The caller knows its kind, and
@@ -22,6 +23,12 @@ int host_services_open(struct host_services *services, struct server *server,
 /* host_services_failed - init() returned code: put the plugin's sentence into error, take
  * everything away, return a negative code. */
 int host_services_failed(struct host_services *services, int code, struct error *error);
+/* host_services_digest - the same now.  They can change while it is not chosen, and still runs. */
+uint32_t host_services_digest(const struct host_services *services);
+static inline bool host_services_is_stale(const struct host_services *services)
+{
+    return services->digest != host_services_digest(services);
+}
 /* host_services_update - its live options get the configuration's values. */
 void host_services_update(struct host_services *services);
 /* host_services_close - after fini().  Empty is fine. */

@@ -47,7 +47,7 @@ static int spawn_program(char *const *argv, char *const *environment, pid_t *ret
 /* await_program - it limits its own time.  What it says beyond the room is dropped. */
 static int await_program(pid_t pid, int fd, char said[SAID_BYTES])
 {
-    char rest[512];
+    char rest[512] = "";
     size_t bytes = 0;
     int status = -1;
 

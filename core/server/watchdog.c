@@ -22,6 +22,7 @@ struct watched_thread {
     /* The thread's own; where is the watchdog's once answer says so. */
     uv_loop_t *uv;
     uint64_t turn_ms;
+    uint32_t n_returns;
     char where[BLAME_TEXT_BYTES];
     enum answer answer; /* atomic */
     /* Under the lock. */
@@ -49,12 +50,13 @@ static void on_asked(int number)
 
     (void)number;
     if (t == NULL || __atomic_load_n(&t->answer, __ATOMIC_ACQUIRE) != ANSWER_AWAITED) return;
-    if (uv_now(t->uv) == t->turn_ms) {
+    if (uv_now(t->uv) == t->turn_ms && blame_n_returns == t->n_returns) {
         const struct plugin *plugin = blame_stack(t->where);
 
         answer = plugin && plugin->kind != PLUGIN_STORAGE ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
     }
     t->turn_ms = uv_now(t->uv);
+    t->n_returns = blame_n_returns;
     __atomic_store_n(&t->answer, answer, __ATOMIC_RELEASE);
     errno = saved;
 }

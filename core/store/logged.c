@@ -139,6 +139,16 @@ bool logged_evict(const struct store_key *key)
     return e != NULL;
 }
 
+void logged_evict_expiring(const struct store_key *key)
+{
+    struct partition *p = key->partition;
+    loom_entry *e = p->storage_ops->find(p->storage, &key->key);
+
+    if (e == NULL) return;
+    if (e->size_flags & LOOM_ENTRY_EXPIRES) logged_evict(key);
+    else if (e->size_flags & LOOM_ENTRY_CLAIMED) partition_unclaim(p, e);
+}
+
 void logged_restore(const struct store_key *key, uint64_t now_ms)
 {
     struct partition *p = key->partition;

@@ -76,6 +76,8 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
                                    uint64_t now_ms);
 /* logged_evict - [apply] the log says: this key is a victim.  Absent: nothing.  true: removed. */
 bool logged_evict(const struct store_key *key);
+/* logged_evict_expiring - the same, but one without an expiry stays. */
+void logged_evict_expiring(const struct store_key *key);
 /* logged_restore - the proposal failed: the victim is none (if it still is claimed).  Locks. */
 void logged_restore(const struct store_key *key, uint64_t now_ms);
 /* logged_growth - what an entry of this size without expiry is charged, for reservations: its size

@@ -23,8 +23,9 @@
 
 enum loom_access { LOOM_KEY_READ = 1, LOOM_KEY_UPDATE, LOOM_KEY_OVERWRITE };
 
-/* Which arguments are keys.  Argument 0 is the command's name.  Keys that would lie beyond the
- * arguments, or that a malformed count names, are none: run() is called, and says what is wrong. */
+/* Which arguments are keys.  Argument 0 is the command's name.  A plain range must lie within the
+ * arguments that the arity demands.  Keys that a word or a count would put beyond the arguments, or
+ * that a malformed count names, are none: run() is called, and says what is wrong. */
 struct loom_keys {
     uint8_t access;     /* enum loom_access; 0: unused */
     int8_t first, last; /* last -1: the last argument, -2: the one before it */

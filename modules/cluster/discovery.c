@@ -149,13 +149,15 @@ void discovery_swap(struct server *server)
     config_unlock(server->config);
     old->is_new = false;
     host_services_update(&old->services);
-    if (plugin_of(other) == wanted && other->is_new) {
+    if (plugin_of(other) == wanted && other->is_new && !host_services_is_stale(&other->services)) {
         host_services_update(&other->services);
         return;
     }
     stop_discovery(other);
-    if (plugin_of(old) != wanted && start_discovery(server, other, wanted, &error) != 0)
-        plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
+    if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
+    if (start_discovery(server, other, wanted, &error) == 0) return;
+    old->services.digest = host_services_digest(&old->services); /* or it is tried for ever */
+    plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
 }
 
 void discovery_close(struct server *server)

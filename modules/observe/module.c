@@ -122,6 +122,14 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
+static void close_exporter(struct host_services *exporter)
+{
+    const struct loom_exporter_ops *ops = exporter->instance->plugin->ops;
+
+    ops->fini(exporter->instance->self);
+    host_services_close(exporter);
+}
+
 /* keep_exporters - all but these end. */
 static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
 {
@@ -130,13 +138,8 @@ static void keep_exporters(struct server *server, const struct plugin *const *ke
 
         if (exporter->instance == NULL) continue;
         for (k = 0; k < n && kept[k] != exporter->instance->plugin;) k++;
-        if (k < n) {
-            host_services_update(exporter);
-            continue;
-        }
-        ((const struct loom_exporter_ops *)exporter->instance->plugin->ops)
-            ->fini(exporter->instance->self);
-        host_services_close(exporter);
+        if (k < n) host_services_update(exporter);
+        else close_exporter(exporter);
     }
 }
 
@@ -152,7 +155,11 @@ static void swap_exporters(struct server *server)
     int rc = 0;
 
     for (size_t i = 0; i < EXPORTER_PLACES; i++) {
-        const struct plugin_instance *instance = observe_of(server)->exporters[i].instance;
+        struct host_services *exporter = &observe_of(server)->exporters[i];
+
+        if (exporter->instance != NULL && host_services_is_stale(exporter))
+            close_exporter(exporter);
+        const struct plugin_instance *instance = exporter->instance;
 
         if (instance == NULL) continue;
         old[n_old++] = instance->plugin;

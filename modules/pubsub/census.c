@@ -19,7 +19,7 @@ struct tally {
     uint32_t n, round;
 };
 
-/* topic_print - the same on every node.  A digest is the sum of these, one for each subscription. */
+/* topic_print - the same on every node.  A digest sums these, one for each subscription. */
 static uint64_t topic_print(const struct topic *topic)
 {
     return hash_key(topic->name, topic->bytes, (uint8_t)topic->kind, 0);

@@ -24,12 +24,14 @@ enum census_frame {
     CENSUS_ROUND   /* one begins */
 };
 
+TAILQ_HEAD(tally_list, tally);
+
 struct census_node {
     uint64_t id; /* 0: the place is free */
     uint64_t heard_ms, digest;
     uint32_t round;
-    bool sweeps;                 /* tallies of former rounds are being removed */
-    TAILQ_HEAD(, tally) tallies; /* as they were told, the oldest first */
+    bool sweeps;               /* tallies of former rounds are being removed */
+    struct tally_list tallies; /* as they were told, the oldest first */
 };
 
 struct census {

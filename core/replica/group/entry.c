@@ -25,8 +25,14 @@ void group_push(struct group *group, struct entry *entry)
 void group_name_key(void *arg, const struct loom_key *key)
 {
     struct leaving *leaving = arg;
+    struct group *group = leaving->group;
+    const struct partition *p = store_partition(group->replica->store, group->first_partition);
+    const struct slice name = slice_of(key->at, key->bytes);
 
-    record_key(&leaving->group->buffer, leaving->kind, key->db, slice_of(key->at, key->bytes));
+    /* An entry that is not applied yet may take the victim's expiry away. */
+    if (leaving->kind == RECORD_EVICT && METRIC_READ(p->evicts) == EVICTS_EXPIRING)
+        record_expiring_victim(&group->buffer, key->db, name);
+    else record_key(&group->buffer, leaving->kind, key->db, name);
     leaving->entry->n_keys++;
 }
 

@@ -157,7 +157,8 @@ static void apply_key(struct store *store, const struct record *record, uint64_t
 
     store_key_make(store, record->key, record->db, &key);
     partition_apply(key.partition, stamp_ms);
-    if (record->kind == RECORD_EVICT) logged_evict(&key);
+    if (record->if_expiring) logged_evict_expiring(&key);
+    else if (record->kind == RECORD_EVICT) logged_evict(&key);
     else logged_expire(&key);
     partition_unlock(key.partition);
 }
