@@ -216,7 +216,7 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
     struct partition_set set = {{0}};
     struct call copy = *call;
 
-    if (wide && !((call->command->flags & COMMAND_EXPANDS) && x->hooks.propose != NULL)) return;
+    if (wide && !((call->command->flags & COMMAND_EXPANDS) && store_logged(call->store))) return;
     reply_begin(&unheard, 2, 1); /* over its limit at once: nothing is copied into it */
     copy.reply = &unheard;
     copy.may_yield = false;

@@ -251,6 +251,28 @@ static uint64_t quote_reach(const struct call *call)
     return most <= STORE_VALUE_MAX ? most : 0; /* the command refuses it */
 }
 
+/* quote_target - COPY's may lie in another database; of SORT's, the last one counts. */
+static void quote_target(const struct call *call, struct bill *bill)
+{
+    bool is_copy = strcmp(call->command->name, "copy") == 0;
+    struct slice name = call->argv[2];
+    uint64_t db = call->session->db;
+
+    if (!is_copy && strcmp(call->command->name, "sort") != 0) return;
+    for (uint32_t i = is_copy ? 3 : 2; i + 1 < call->argc; i++) {
+        const struct slice word = call->argv[i];
+
+        if (is_copy && slice_is(word, "db")) bytes_to_u64(call->argv[++i], &db);
+        else if (!is_copy && slice_is(word, "store")) name = call->argv[++i];
+        else if (slice_is(word, "by") || slice_is(word, "get")) i++;
+    }
+    if (db >= STORE_DBS || name.bytes > STORE_KEY_MAX) return; /* the command refuses it */
+    store_key_make(call->store, name, (uint8_t)db, &bill->named);
+    uint32_t index = bill->named.partition->index;
+
+    if (index >= call_first(call) && index < call_end(call)) bill->target = &bill->named;
+}
+
 static void quote_growth(const struct call *call, struct bill *bill)
 {
     const struct command *row = call->command;
@@ -283,6 +305,7 @@ bool budget_quote(struct engine *e, const struct call *call, struct bill *ret)
         bool last = price->target == TARGET_LAST && call->n_keys > 1;
 
         if (first || last) ret->target = &call->keys[last ? call->n_keys - 1 : 0];
+        if (last) quote_target(call, ret);
         ret->n_steps = quote_steps(e, call, price, call->keys + first, call->n_keys - first - last);
     }
     if (row->flags & COMMAND_GROWS) quote_growth(call, ret);

@@ -23,6 +23,7 @@ struct bill {
     uint64_t n_steps, bytes;
     const struct store_key *target; /* not NULL: bytes is what this key grows by ... */
     uint64_t target_bytes;          /* ... from so many */
+    struct store_key named;         /* a target that is not among the call's keys */
 };
 
 /* budget_admits - false: the reply says that the group's account is overdrawn. */

@@ -18,6 +18,7 @@ bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, boo
         struct busy **at = &running;
 
         while (*at != NULL) at = &(*at)->next;
+        has_effects |= b->has_effects;
         *b = (struct busy){NULL, call, clock_boot_ms(), is_function, has_effects, false};
         *at = b;
     }

@@ -232,6 +232,8 @@ static void dispatch_run(struct engine *e, struct call *call)
     if (run->busy.call != NULL && !run->has_written &&
         (flags & (COMMAND_WRITE | COMMAND_PUBLISHES)) && !busy_writes(&run->busy))
         engine_abort(e, ENGINE_KILLED);
+    if (run->busy.call == NULL && (flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
+        run->busy.has_effects = true; /* it may become busy while it pays for this very command */
     dispatch_execute(e, call);
     if (call->reply->failed != REPLY_WELL || *call->reply->at == '-') return;
     if (flags & COMMAND_WRITE) run->has_written = true;

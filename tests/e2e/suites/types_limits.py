@@ -2,6 +2,7 @@
 import struct
 
 from kit import where
+from kit.cluster import Cluster
 from kit.durable import ask_all
 from kit.kinds import clustered, durable, on, volatile
 from kit.until import until
@@ -98,3 +99,13 @@ def without_eviction_the_limits_hold(scene, start):
         for i in range(10):
             ask_all(wire, [("SMOVE", "set", f"set{i}", i), ("LMOVE", "list", f"list{i}", "LEFT", "LEFT")])
         assert wire.ask("DBSIZE") == 6
+
+
+def test_what_is_forwarded_is_measured_too(scene):
+    cluster = Cluster(scene, storage__max_memory=LIMIT).start_all().calm()
+    with cluster.nodes[0].wire() as wire:
+        assert wire.ask("SET", "big", "x" * 100000) == "OK" and wire.ask("RPUSH", "names", *["g"] * 100) == 100
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            assert is_oom(wire.ask("SORT", "names", "BY", "nosort", "GET", "bi*", "STORE", "sorted"))
+    cluster.stop_all()

@@ -104,3 +104,12 @@ Test(engine, what_is_added_to_the_data_is_counted)
         {"return redis.call('llen', 'l')", ":67\r\n"}, {"for i = 1, 1e9 do redis.call('copy', 'l', i) end", BYTES},
         {"return redis.call('dbsize')", ":3\r\n"});
 }
+
+Test(engine, the_key_that_is_written_is_the_one_that_is_weighed)
+{
+    SCRIPT_STEPS(
+        {"redis.call('setrange', 'big', 1e7, 'x') return redis.call('rpush', 'l', 'g')", ":1\r\n"},
+        {"for i = 1, 10 do redis.call('copy', 'big', i, 'db', 1) end", BYTES},
+        {"for i = 1, 10 do redis.call('sort', 'l', 'by', 'nosort', 'get', 'bi*', 'store', 'x', 'store', i) end",
+         BYTES});
+}
