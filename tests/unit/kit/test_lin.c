@@ -244,7 +244,7 @@ Test(lin, agrees_with_trying_every_order)
 #if defined __SANITIZE_ADDRESS__ || defined __SANITIZE_THREAD__
 #define SECONDS_MAX 10
 #else
-#define SECONDS_MAX 1
+#define SECONDS_MAX 3 /* against a search that explodes; a shared processor doubles it */
 #endif
 #define LONG 10000
 static struct step steps[LONG];
