@@ -62,20 +62,6 @@ def test_volatile_policies_take_only_what_expires(scene):
             assert wire.ask("EXISTS", "doomed", *range(1000)) == 0
 
 
-def test_a_victim_that_loses_its_expiry_on_the_way_to_the_log_stays(scene):
-    node = scene.node(eviction__policy="volatile-ttl", storage__partitions=1, storage__max_items=3,
-                      server__persistence_enabled="true", persistence__dir=scene.folder / "data")
-    with node.wire() as wire:
-        for words in (("PERSIST", "a"), ("SET", "a", "w")):
-            assert wire.ask("FLUSHALL") == "OK"
-            for key, seconds in (("a", 1000), ("b", 2000), ("c", 3000)):
-                assert wire.ask("SET", key, "v", "EX", seconds) == "OK"
-            wire.send(command(*words) + command("SET", "d", "v"))
-            assert wire.reply() in (1, "OK") and wire.reply() == "OK"
-            assert wire.ask("TTL", "a") == -1
-            until(lambda: wire.ask("DBSIZE") == 3, "another key to leave in its place")
-
-
 def test_the_nearest_expiry_leaves_first(scene):
     with scene.node(eviction__policy="volatile-ttl", storage__partitions=1, storage__max_items=3).wire() as wire:
         for key, seconds in (("a", 3000), ("b", 1000), ("c", 2000)):

@@ -353,3 +353,21 @@ Test(record, a_large_buffer_is_let_go)
     cr_expect_lt(buffer.room, 1u << 20);
     free(big);
 }
+
+Test(record, a_victims_condition_is_said_from_version_3_on)
+{
+    for (uint8_t epoch = 1; epoch <= 2; epoch++) {
+        struct record_buffer b = {0};
+        struct record_reader reader = {0};
+        struct record record;
+
+        record_begin(&b, 1);
+        record_epochs(&b, &(struct epochs){{epoch}});
+        record_expiring_victim(&b, 5, s("victim"));
+        cr_assert_eq(record_read_begin(&reader, slice_of(b.at, b.bytes), NULL), 0);
+        cr_assert_eq(record_read(&reader, &record, NULL), 1);
+        cr_expect(record.kind == RECORD_EVICT && record.db == 5 && record.if_expiring == (epoch == 2));
+        record_reader_free(&reader);
+        record_free(&b);
+    }
+}
