@@ -729,3 +729,22 @@ Test(logged, expired_keys_are_named_in_bounded_steps_until_the_log_removes_them)
     cr_assert(store_kit_verify(store));
     store_close(store);
 }
+
+/* Under volatile-*, an entry before the one that names a victim may have taken its expiry away. */
+Test(logged, an_expiring_victim_that_no_longer_expires_stays)
+{
+    struct store *store = open_logged("lru", 1, 0, 10);
+
+    put_at(store, 1, 0, 10, NOW_MS + 1000, NOW_MS);
+    put(store, 2, 10);
+    for (uint32_t i = 1; i <= 3; i++) {
+        struct named_key named;
+        struct store_key *key = make(store, i, 0, &named);
+
+        partition_apply(key->partition, NOW_MS);
+        logged_evict_expiring(key);
+        partition_unlock(key->partition);
+    }
+    cr_expect(peek(store, 1, 0) == NULL && peek(store, 2, 0) != NULL);
+    store_close(store);
+}
