@@ -132,16 +132,8 @@ static const char *reload_object(const struct store_key *key, loom_entry *e)
 {
     const struct object *from = object_of(key->partition, e);
     struct object *to = object_new(from->type, 0);
-    struct object_buffer piece = OBJECT_BUFFER;
-    uint64_t cursor = 0;
-    int rc;
+    int rc = object_copy_by_pieces(from, to);
 
-    do {
-        piece.bytes = 0;
-        from->type->encode(from->data, &cursor, &piece.writer);
-        rc = from->type->decode(to->data, &to->heap, (struct loom_span){piece.at, piece.bytes});
-    } while (rc == 0 && cursor != 0);
-    mem_free(MEM_BUFFER, piece.at);
     to->charge = to->heap_bytes;
     to->generation = from->generation;
     to->ends_ms = from->ends_ms;

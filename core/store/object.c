@@ -189,7 +189,7 @@ uint64_t object_print(const struct object *object)
 
 /* ---- changing -------------------------------------------------------------------------------- */
 
-static int copy_by_pieces(const struct object *from, struct object *to)
+int object_copy_by_pieces(const struct object *from, struct object *to)
 {
     struct object_buffer piece = OBJECT_BUFFER;
     uint64_t cursor = 0;
@@ -218,7 +218,7 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
         from->type->share(from->data, copy->data);
         copy->heap_bytes = from->heap_bytes;
     } else {
-        rc = copy_by_pieces(from, copy);
+        rc = object_copy_by_pieces(from, copy);
     }
     copy->charge = copy->heap_bytes;
     copy->generation = from->generation;
