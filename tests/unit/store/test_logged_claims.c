@@ -1,4 +1,5 @@
 /* The victims of a logged store: claimed until the log names them, or given back. */
+#include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 
 #include "tests/unit/store/logged_kit.h"
