@@ -11,6 +11,7 @@
 #include "core/server/server.h"
 #include "core/server/shutdown.h"
 
+struct audit_event;
 struct conn;
 
 /* Each step is taken by all modules, in their order, before the next.  A failure ends the start. */
@@ -73,6 +74,9 @@ struct module {
     /* An HTTP request on the clients' port: write JSON.  Returns what the sink refused with. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out,
                      int *ret_status);
+
+    /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */
+    bool (*audited)(struct server *server, const struct audit_event *event);
 
     /* For node-wide plugins (host_services.h): the extension of this id, or NULL; and their end. */
     const void *(*extension)(const char *id);

@@ -1,0 +1,66 @@
+/* audit.c - see audit.h. */
+#include "core/server/audit.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/server/conn.h"
+#include "core/server/module.h"
+
+const char *audit_kind_name(enum audit_kind kind)
+{
+    static const char *const names[AUDIT_KINDS] = {"login", "access", "command", "config", "plugin",
+                                                   "user",  "member", "backup",  "tls",    "node"};
+
+    return names[kind];
+}
+
+const char *audit_outcome_name(enum audit_outcome outcome)
+{
+    static const char *const names[AUDIT_OUTCOMES] = {"done", "accepted", "failed", "denied"};
+
+    return names[outcome];
+}
+
+/* user_of - the name of the user as whom a session is logged in. */
+static struct slice user_of(const struct session *session)
+{
+    return session->authenticated ? slice_of("default", 7) : slice_of("", 0);
+}
+
+static void log_event(const struct audit_event *event)
+{
+    bool is_routine = event->kind == AUDIT_LOGIN && event->outcome != AUDIT_DENIED;
+    char name[64], user[64], what[AUDIT_WHAT_BYTES];
+
+    snprintf(name, sizeof name, "%.*s", (int)event->user.bytes,
+             event->user.bytes > 0 ? event->user.at : "");
+    LOG_AT(is_routine ? LOOM_LOG_DEBUG : LOOM_LOG_INFO, "audit", "%s %s: %s%s%s%s%s",
+           audit_kind_name(event->kind), audit_outcome_name(event->outcome),
+           option_printable(event->what, what, sizeof what), *name ? "; user " : "",
+           option_printable(name, user, sizeof user), *event->from ? " from " : "", event->from);
+}
+
+bool audit_report(struct server *server, const struct audit_event *event, const char *format, ...)
+{
+    struct audit_event whole = *event;
+    char what[AUDIT_WHAT_BYTES], peer[64] = "";
+    bool is_recorded = true;
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(what, sizeof what, format, args);
+    va_end(args);
+    whole.what = what;
+    if (whole.session != NULL && whole.user.at == NULL) whole.user = user_of(whole.session);
+    if (whole.session != NULL && whole.from == NULL)
+        conn_peer(conn_of(whole.session), peer, sizeof peer);
+    if (whole.from == NULL) whole.from = peer;
+    __atomic_fetch_add(&server->stats.audit_events, 1, __ATOMIC_RELAXED);
+    log_event(&whole);
+    MODULES_EACH (module)
+        if (module->audited != NULL && !module->audited(server, &whole)) is_recorded = false;
+    return is_recorded;
+}
