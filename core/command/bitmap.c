@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/blob.h"
+#include "core/command/allowance.h"
 #include "core/command/bitmap_bits.h"
 #include "core/command/call.h"
 
@@ -216,7 +217,8 @@ static void run_bitop(struct call *call)
         call_error(call, "BITOP NOT must be called with a single source key.");
         return;
     }
-    if (!longest_source(call, &bytes)) return;
+    if (!allowance_admits(call) || !longest_source(call, &bytes)) return;
+    allowance_spend(call, bytes);
     if (bytes == 0) {
         loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
         if (e != NULL) partition_remove(&call->keys[0], e);

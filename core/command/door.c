@@ -41,6 +41,15 @@ static const struct store_key *written_key(const struct call *call)
     return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
+/* spend_on_targets - of a command that has built: its first key, or all but the first. */
+static void spend_on_targets(const struct call *call)
+{
+    bool first = written_key(call) == call->keys;
+
+    for (uint32_t i = first ? 0 : 1; i < (first ? 1 : call->n_keys); i++)
+        allowance_spend_on(call, &call->keys[i]);
+}
+
 static void door_run(struct call *call)
 {
     struct door_call door;
@@ -49,6 +58,7 @@ static void door_run(struct call *call)
     /* With one key it has nothing to build from, or stores nothing. */
     bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
 
+    if (builds && !allowance_admits(call)) return;
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
         !(builds && is_built_dry(call)) && !make_room_for(call, written_key(call)))
         return;
@@ -57,6 +67,7 @@ static void door_run(struct call *call)
     if (call->command->set == EPOCH_OWN_SET) call->command->door->run(&door.public);
     else door_plugin_run(&door);
     door_call_end(&door);
+    if (builds) spend_on_targets(call);
     if (call->ticket != 0 && !door.blocked) blocking_served(call);
 }
 

@@ -6,6 +6,7 @@
 #ifndef CORE_COMMAND_EXECUTE_H
 #define CORE_COMMAND_EXECUTE_H
 
+#include "core/command/allowance.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
 
@@ -75,7 +76,8 @@ struct executor {
     /* scratch for keys of wide commands */
     struct store_key *keys;
     uint32_t keys_room;
-    uint32_t n_untimed; /* since apply_ns was measured */
+    uint32_t n_untimed;         /* since apply_ns was measured */
+    struct allowance allowance; /* of the log entry that it applies */
     struct error_stats errors;
     void *owner; /* of the room above, for the commands that it has registered */
 };

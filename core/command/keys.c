@@ -2,7 +2,8 @@
  *
  * Walking over all keys is scan.c; how long they live is expire.c.
  */
-#include "core/command/command.h"
+#include "core/command/allowance.h"
+#include "core/command/call.h"
 #include "core/command/keys_carry.h"
 #include "core/command/session.h"
 #include "core/store/types.h"
@@ -175,6 +176,9 @@ static void run_copy(struct call *call)
         reply_int(call->reply, 0);
         return;
     }
+    /* A string's copy becomes a whole one at its first change; an object's shares the rest. */
+    if (call_is_string(e) && !allowance_admits(call)) return;
+    if (call_is_string(e)) allowance_spend(call, value_bytes(call->keys[0].partition, e));
     rc = carry_take(call->keys[0].partition, e, &carried);
     if (rc == 0) {
         old = partition_find(&to, STORE_PEEK);

@@ -198,6 +198,11 @@ static void put_id(struct record_buffer *b, int kind, uint64_t id)
 void record_upload(struct record_buffer *b, uint64_t upload) { put_id(b, RECORD_UPLOAD, upload); }
 void record_ticket(struct record_buffer *b, uint64_t ticket) { put_id(b, RECORD_TICKET, ticket); }
 
+void record_allowance(struct record_buffer *b, uint64_t bytes)
+{
+    if (bytes != 0) put_id(b, RECORD_ALLOWANCE, bytes);
+}
+
 /* ---- reading --------------------------------------------------------------------------------- */
 
 static int corrupt(const struct record_reader *r, const char *what, struct error *error)
@@ -252,6 +257,7 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
                          "by a newer LoomCache?",
                          r->version, EPOCH_OWN + 1);
     r->stamp_ms = get_u64(payload.at + 1);
+    r->allowance_bytes = 0;
     r->at += RECORD_HEAD_BYTES;
     r->epochs = slice_of(r->at, 0);
     if (r->version < RECORD_VERSION_EPOCHS) return 0;
@@ -339,6 +345,11 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     int rc;
 
     if (r->at == r->end) return 0;
+    if (*r->at == RECORD_ALLOWANCE) {
+        r->at++;
+        if (!take_varint(r, &r->allowance_bytes) || r->at == r->end)
+            return corrupt(r, "an allowance without a command", error);
+    }
     if (*r->at == RECORD_TICKET) {
         r->at++;
         if (!take_varint(r, &ticket) || r->at == r->end || *r->at != RECORD_COMMAND)

@@ -15,6 +15,7 @@
  *     CHUNK    varint bytes | bytes     of large values that go ahead: core/replica/state/stage.h
  *     UPLOAD   varint id                the next record gets those values
  *     TICKET   varint ticket            of the next record, a command that may block: blocking.h
+ *     ALLOWANCE varint bytes            of the commands that follow, from version 4 on: allowance.h
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes
  *
@@ -49,7 +50,8 @@ enum record_kind {
     RECORD_CHUNK = 16,
     RECORD_UPLOAD = 17
 };
-#define RECORD_TICKET 24 /* not a kind that a reader meets: it is read with its command */
+#define RECORD_TICKET 24    /* not a kind that a reader meets: it is read with its command */
+#define RECORD_ALLOWANCE 25 /* nor this one: the reader keeps it */
 
 /* ---- writing: into a buffer that grows; failed once memory is short ----------------------- */
 
@@ -74,6 +76,7 @@ void record_part(struct record_buffer *b, uint16_t group);
 void record_chunk(struct record_buffer *b, struct slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
 void record_ticket(struct record_buffer *b, uint64_t ticket);
+void record_allowance(struct record_buffer *b, uint64_t bytes); /* nothing for 0 */
 
 /* ---- reading ------------------------------------------------------------------------------ */
 
@@ -93,6 +96,7 @@ struct record {
 struct record_reader {
     const char *at, *end, *begin;
     uint64_t stamp_ms;
+    uint64_t allowance_bytes; /* of the record that was read last; 0: none */
     struct slice *argv;
     uint32_t argv_room;
     uint8_t version;

@@ -121,31 +121,10 @@ static uint64_t value_length(struct engine *e, const struct call *call, const st
     return n;
 }
 
-struct scale {
-    struct loom_writer writer;
-    uint64_t bytes;
-};
-
-static void scale_write(struct loom_writer *to, const void *at, size_t bytes)
-{
-    (void)at;
-    ((struct scale *)(void *)to)->bytes += bytes;
-}
-
-/* value_weight - its bytes in a snapshot, counted no further than any run could pay. */
+/* value_weight - counted no further than any run could pay. */
 static uint64_t value_weight(const struct store_key *key)
 {
-    loom_entry *entry = partition_find(key, STORE_PEEK);
-    struct scale scale = {{sizeof scale.writer, scale_write}, 0};
-    uint64_t cursor = 0;
-
-    if (entry == NULL) return 0;
-    if (loom_entry_type(entry) != LOOM_TYPE_OBJECT) return value_bytes(key->partition, entry);
-    const struct object *object = object_of(key->partition, entry);
-
-    do object->type->encode(object->data, &cursor, &scale.writer);
-    while (cursor != 0 && scale.bytes < DEAREST * ENGINE_STEP_BYTES);
-    return scale.bytes;
+    return allowance_weigh(key, DEAREST * ENGINE_STEP_BYTES);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */

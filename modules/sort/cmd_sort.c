@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/command/allowance.h"
 #include "core/command/rdb.h"
 #include "core/store/dry_run.h"
 #include "core/store/object.h"
@@ -187,6 +188,7 @@ static void sort_store(struct sort *s, uint64_t n_values)
     if (!sort_has_room(s, &s->payload)) return;
     size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
 
+    allowance_spend(call, bytes);
     if (source_restore(&s->source, call->argv[s->store], slice_of(s->payload.at, bytes)))
         reply_int(call->reply, (int64_t)n_values);
 }
@@ -214,7 +216,7 @@ static void run_sort(struct call *call)
 {
     struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
 
-    if (!sort_parse(call, &s)) return;
+    if (!sort_parse(call, &s) || (s.store != 0 && !allowance_admits(call))) return;
     if (source_open(&s.source, call) && sort_arrange(&s)) sort_answer(&s);
     source_close(&s.source);
     mem_free(MEM_BUFFER, s.items);

@@ -16,8 +16,9 @@ enum protocol {
     PROTOCOL_1 = 1,
     PROTOCOL_2 = 2, /* what each adds: README.md, "Upgrades" */
     PROTOCOL_3 = 3,
+    PROTOCOL_4 = 4,
     PROTOCOL_OLDEST = PROTOCOL_1, /* a release speaks that of the one before as well */
-    PROTOCOL_NEWEST = PROTOCOL_3
+    PROTOCOL_NEWEST = PROTOCOL_4
 };
 
 #endif

@@ -110,6 +110,7 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     stage_expire(&group->stage, entry->stamp_ms);
     queue->session.one_db = r->cluster != NULL && entry->epochs.of[EPOCH_OWN_SET] == 0;
     queue->executor->epochs = &entry->epochs;
+    queue->executor->allowance = (struct allowance){entry->allowance_bytes, 0};
     if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
     for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
         if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch_keys(request);
@@ -118,6 +119,7 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
         request_deliver(queue, request);
     }
     queue->executor->epochs = &r->epochs;
+    queue->executor->allowance.max_bytes = 0;
     group_release(group, entry);
     if (n == 0) return;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
@@ -131,7 +133,9 @@ bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct g
         entry->arrived = true;
         if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
         if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
+            queue->executor->allowance = (struct allowance){multi->allowance_bytes, 0};
             apply_request(queue, multi->request, NULL, multi->stamp_ms);
+            queue->executor->allowance.max_bytes = 0;
             if (multi->request->swaps)
                 __atomic_fetch_sub(&queue->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
             logged_settled(queue->replica->store, &multi->reservation);

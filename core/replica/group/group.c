@@ -124,12 +124,22 @@ static void reserve_all(struct submit_queue *queue, struct group *group, struct 
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
+/* may_build - a command with one key has nothing to build from (allowance.h). */
+static bool may_build(const struct request *requests)
+{
+    while (requests != NULL && (!requests->logged || requests->hashed)) requests = requests->next;
+    return requests != NULL;
+}
+
 static bool encode_requests(struct group *group, struct entry *entry)
 {
     struct replica *r = group->replica;
     struct record_buffer *b = &group->buffer;
     bool any = false;
 
+    if (may_build(entry->requests))
+        entry->allowance_bytes = allowance_to_propose(r->store, &entry->epochs);
+    record_allowance(b, entry->allowance_bytes);
     for (const struct request *t = entry->requests; t != NULL; t = t->next) {
         if (!t->logged) continue;
         any = true;

@@ -11,7 +11,7 @@ struct multi_group {
     uint32_t n_groups;
     uint32_t n_arrived, n_left; /* atomic: groups that wait for it; groups that hold it */
     uint32_t done;              /* atomic */
-    uint64_t stamp_ms;
+    uint64_t stamp_ms, allowance_bytes;
     struct logged_reservation reservation;
 };
 
@@ -22,7 +22,7 @@ struct entry {
     uint64_t before;          /* a position of the log not after its begin */
     uint64_t term;            /* in a cluster: another leader's entry may take its index */
     uint64_t since_ms;        /* in a cluster: when it was proposed, boot time */
-    uint64_t stamp_ms;
+    uint64_t stamp_ms, allowance_bytes;
     struct request *requests;
     struct multi_group *multi_group;
     uint32_t n_swaps; /* its part of swaps_under_way */

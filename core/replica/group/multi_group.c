@@ -79,8 +79,14 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
 
         if (rc != 0) return rc;
         if (!group_keep_keys(group, entry)) return LOOM_E_NOMEM;
-        if (i + 1 < parts->n) record_part(&group->buffer, whole);
-        else request_encode(multi_group->request, false, &group->buffer);
+        if (i + 1 < parts->n) {
+            record_part(&group->buffer, whole);
+        } else {
+            multi_group->allowance_bytes =
+                allowance_to_propose(queue->replica->store, epochs_newest());
+            record_allowance(&group->buffer, multi_group->allowance_bytes);
+            request_encode(multi_group->request, false, &group->buffer);
+        }
         if (group->buffer.failed) return LOOM_E_NOMEM;
     }
     return 0;

@@ -283,6 +283,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
 
     reply_begin(&a->reply, 2, DISCARD_MAX);
     a->executor.n_nomem = 0;
+    a->executor.allowance.max_bytes = a->reader.allowance_bytes;
     a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
     if (record->kind == RECORD_CHUNK) {
         apply_chunk(a->stage, record->chunk, &call);
@@ -335,6 +336,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
     int rc = begin_entry(a, lent, error);
 
     a->upload = 0;
+    a->executor.allowance.spent_bytes = 0;
     store_writer.replays = true;
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
         rc = 0;

@@ -3,8 +3,8 @@ import struct
 
 from kit import where
 from kit.cluster import Cluster
-from kit.durable import ask_all
-from kit.kinds import clustered, durable, on, volatile
+from kit.durable import Durable, ask_all
+from kit.kinds import clustered, durable, durable_in_groups, on, volatile
 from kit.until import until
 from kit.wire import Refused
 
@@ -83,6 +83,35 @@ def nothing_is_built_beyond_the_limit(scene, start):
         assert is_oom(wire.ask("SORT", "names", "BY", "nosort", "GET", "by*", "STORE", "sorted"))
         assert wire.ask("SORT", "names", "BY", "nosort", "LIMIT", 0, 2, "GET", "by*", "STORE", "sorted") == 2
         assert wire.ask("EXISTS", "bystander") == 1 and info(wire, "evicted_keys") == 0
+
+
+@on(durable, durable_in_groups, clustered)
+def what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
+    """The leader cannot weigh these beforehand: their source is empty then."""
+    members = [f"{k:01000}" for k in range(300)]
+    node = start(storage__max_memory=LIMIT)
+    with node.wire(limit_s=60) as wire:
+        for fill, build in ((("SADD", "from", *members), lambda to: ("SUNIONSTORE", to, "from")),
+                            (("SADD", "from", *members), lambda to: ("ZUNIONSTORE", to, 1, "from")),
+                            (("RPUSH", "from", *members), lambda to: ("SORT", "from", "STORE", to)),
+                            (("SET", "from", "".join(members)), lambda to: ("BITOP", "NOT", to, "from")),
+                            (("SET", "from", "".join(members)), lambda to: ("COPY", "from", to))):
+            wire.ask("FLUSHALL")
+            targets = [f"to{i}" for i in range(100)]
+            said = ask_all(wire, [("MULTI",), fill, *map(build, targets), ("EXISTS", *targets), ("EXEC",)])[-1]
+            n = said[-1]
+            assert 3 <= n <= 7 and [is_oom(one) for one in said[1:-1]] == [False] * n + [True] * (100 - n), (build("to"), n)
+            assert not is_oom(wire.ask(*build("again")))
+
+
+def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
+    node = Durable(scene, storage__max_memory=LIMIT)
+    with node.start().wire(limit_s=60) as wire:
+        ask_all(wire, [("MULTI",), ("SADD", "from", *(f"{k:01000}" for k in range(300))),
+                       *(("SUNIONSTORE", f"to{i}", "from") for i in range(100)), ("EXEC",)])
+    node.kill()
+    with node.start(storage__max_memory=LIMIT * 100).wire() as wire:
+        assert wire.ask("DBSIZE") == 8
 
 
 @on(volatile, durable)

@@ -8,7 +8,7 @@ from kit.cluster import Clients, Cluster
 from kit.runner import Skip, lasting, long
 from kit.until import until
 
-PREVIOUS = "Record how far the long test has come with the types"  # the last commit of peer protocol 2
+PREVIOUS = "Include Criterion's main header before its parameterized one"  # the last commit of peer protocol 3
 LIBRARY = "#!lua name=kept\nredis.register_function('size', function(keys) return redis.call('HLEN', keys[1]) end)"
 
 

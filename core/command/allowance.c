@@ -1,0 +1,70 @@
+/* allowance.c - see allowance.h. */
+#include "core/command/allowance.h"
+
+#include "core/command/call.h"
+#include "core/command/execute.h"
+#include "core/store/object.h"
+
+#define ALLOWANCE_EPOCH 3u
+
+struct scale {
+    struct loom_writer writer;
+    uint64_t bytes;
+};
+
+static void scale_write(struct loom_writer *to, const void *at, size_t bytes)
+{
+    (void)at;
+    ((struct scale *)(void *)to)->bytes += bytes;
+}
+
+uint64_t allowance_weigh(const struct store_key *key, uint64_t most_bytes)
+{
+    loom_entry *entry = partition_find(key, STORE_PEEK);
+    struct scale scale = {{sizeof scale.writer, scale_write}, 0};
+    uint64_t cursor = 0;
+
+    if (entry == NULL) return 0;
+    if (loom_entry_type(entry) != LOOM_TYPE_OBJECT) return value_bytes(key->partition, entry);
+    const struct object *object = object_of(key->partition, entry);
+
+    do object->type->encode(object->data, &cursor, &scale.writer);
+    while (cursor != 0 && scale.bytes < most_bytes);
+    return scale.bytes;
+}
+
+uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs)
+{
+    return epochs->of[EPOCH_OWN_SET] >= ALLOWANCE_EPOCH ? store_max_memory(store) / 2 : 0;
+}
+
+/* allowance_of - NULL: none binds this call. */
+static struct allowance *allowance_of(const struct call *call)
+{
+    if (!call->applying || call->ordinal != 0 || call->executor == NULL) return NULL;
+    return call->executor->allowance.max_bytes != 0 ? &call->executor->allowance : NULL;
+}
+
+bool allowance_admits(struct call *call)
+{
+    const struct allowance *a = allowance_of(call);
+
+    if (a == NULL || a->spent_bytes < a->max_bytes) return true;
+    reply_error(call->reply, "OOM the commands before this one have stored half of the memory "
+                             "limit at once: send it again, outside of their transaction");
+    return false;
+}
+
+void allowance_spend(const struct call *call, uint64_t bytes)
+{
+    struct allowance *a = allowance_of(call);
+
+    if (a != NULL) a->spent_bytes += bytes;
+}
+
+void allowance_spend_on(const struct call *call, const struct store_key *key)
+{
+    struct allowance *a = allowance_of(call);
+
+    if (a != NULL) a->spent_bytes += allowance_weigh(key, a->max_bytes);
+}
