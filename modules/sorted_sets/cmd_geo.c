@@ -1,6 +1,7 @@
 /* cmd_geo.c - commands on single places. */
 #include "modules/sorted_sets/geo.h"
 
+#include <math.h>
 #include <stdio.h>
 
 int geo_argument_place(struct loom_call *call, uint32_t arg, struct place *ret)
@@ -41,8 +42,10 @@ void geo_reply_place(struct loom_call *call, struct place place)
 
 void geo_reply_distance(struct loom_call *call, double distance)
 {
-    char text[32]; /* half the equator has 8 digits in feet */
-    loom_reply_bulk(call, text, (size_t)snprintf(text, sizeof text, "%.4f", distance));
+    char text[32];                          /* half the equator has 8 digits in feet */
+    long long n = llrint(distance * 10000); /* "%.4f" rounds one in 100,000 unlike Valkey */
+    loom_reply_bulk(call, text,
+                    (size_t)snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000));
 }
 
 static void run_geoadd(struct loom_call *call)

@@ -100,7 +100,7 @@ def what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
             targets = [f"to{i}" for i in range(100)]
             said = ask_all(wire, [("MULTI",), fill, *map(build, targets), ("EXISTS", *targets), ("EXEC",)])[-1]
             n = said[-1]
-            assert 3 <= n <= 7 and [is_oom(one) for one in said[1:-1]] == [False] * n + [True] * (100 - n), (build("to"), n)
+            assert 3 <= n <= 7 and [is_oom(one) for one in said[1:-1]] == [False] * n + [True] * (100 - n), build("to")
             assert not is_oom(wire.ask(*build("again")))
 
 

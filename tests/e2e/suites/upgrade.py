@@ -16,16 +16,17 @@ def previous_program():
     """LOOMCACHE_PREVIOUS, or built from this repository's history."""
     if "LOOMCACHE_PREVIOUS" in os.environ:
         return pathlib.Path(os.environ["LOOMCACHE_PREVIOUS"])
-    source = where.work() / "previous"
-    source.mkdir(exist_ok=True)
     commit = subprocess.run(["git", "log", "-1", "--format=%H", f"--grep=^{PREVIOUS}"], cwd=where.SOURCE,
                             capture_output=True, text=True, check=False).stdout.strip()
     if not commit:
         raise Skip("no history here to build the release before from: name its program in LOOMCACHE_PREVIOUS")
+    source = where.work() / f"previous-{commit[:12]}"  # the build would find the files of another commit, too
+    source.mkdir(exist_ok=True)
     archive = subprocess.check_output(["git", "archive", commit], cwd=where.SOURCE)
     subprocess.run(["tar", "x"], input=archive, cwd=source, check=True)
     for words in (["--preset", "dev", "-DBUILD_TESTING=OFF"], ["--build", "build/dev"]):
-        subprocess.run(["cmake", *words], cwd=source, capture_output=True, check=True)
+        done = subprocess.run(["cmake", *words], cwd=source, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, (done.stdout + done.stderr)[-2000:]
     return source / "build" / "dev" / "loomcache"
 
 
