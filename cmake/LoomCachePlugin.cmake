@@ -22,6 +22,7 @@ function(loomcache_add_plugin name)
         target_link_options(${name} PRIVATE -Wl,-z,defs)
     endif()
     if(TARGET loom_core)
+        target_link_libraries(${name} PRIVATE loom_hardening)
         set_target_properties(${name} PROPERTIES
             C_STANDARD 11 C_EXTENSIONS ON
             LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/plugins)

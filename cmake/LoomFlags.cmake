@@ -24,6 +24,27 @@ if(CMAKE_C_LINK_PIE_SUPPORTED)
 endif()
 target_link_options(loom_flags INTERFACE -Wl,-z,relro,-z,now)
 
+# The compiler's protections, for all that is installed; scripts/check-hardening looks for them in
+# the files. Sanitizers have checks of their own in their place.
+add_library(loom_hardening INTERFACE)
+target_link_options(loom_hardening INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
+if(NOT LOOM_SANITIZE)
+    set(protections -fstack-protector-strong -fstack-clash-protection)
+    if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
+        list(APPEND protections -fcf-protection=full)
+    elseif(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
+        list(APPEND protections -mbranch-protection=standard)
+    endif()
+    target_link_options(loom_hardening INTERFACE ${protections}) # link-time optimisation compiles
+    # It needs the optimiser; a distribution's own level stays.
+    string(TOUPPER "${CMAKE_BUILD_TYPE}" type)
+    set(given "${CMAKE_C_FLAGS} ${CMAKE_C_FLAGS_${type}}")
+    if(given MATCHES "-O[1-3s]" AND NOT given MATCHES "_FORTIFY_SOURCE")
+        list(APPEND protections -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+    endif()
+    target_compile_options(loom_hardening INTERFACE ${protections})
+endif()
+
 if(LOOM_SANITIZE)
     add_compile_options(-fsanitize=${LOOM_SANITIZE} -fno-sanitize-recover=all)
     add_link_options(-fsanitize=${LOOM_SANITIZE})

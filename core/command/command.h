@@ -132,6 +132,7 @@ struct call {
     bool applying;    /* from the log: now_ms is the entry's stamp, locks are taken to apply */
     bool silent;      /* the client has switched this reply off */
     bool detached;    /* its session is not a connection's: run for the log */
+    bool admitted;    /* by hooks.admit of execute.h */
     bool unannounced; /* a step of another command, which tells the keyspace event itself */
 };
 

@@ -28,30 +28,6 @@ struct prepared {
     uint64_t ns; /* when timed by itself */
 };
 
-int executor_open(struct executor *x, struct store *store, struct error *error)
-{
-    size_t n = command_count();
-
-    x->store = store;
-    x->epochs = epochs_newest();
-    x->slow_ns = UINT64_MAX;
-    x->stats = mem_zalloc(MEM_METRIC, n * sizeof *x->stats);
-    if (x->stats == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the statistics of %zu commands", n);
-    return 0;
-}
-
-void executor_close(struct executor *x)
-{
-    for (size_t i = 0; x->stats != NULL && i < command_count(); i++)
-        mem_free(MEM_METRIC, x->stats[i].latency);
-    mem_free(MEM_METRIC, x->stats);
-    mem_free(MEM_BUFFER, x->keys);
-    x->stats = NULL;
-    x->keys = NULL;
-    x->keys_room = 0;
-}
-
 /* ---- statistics ------------------------------------------------------------------------------ */
 
 /* Short commands are timed together: what is left of the batch, shared equally. */
@@ -243,6 +219,7 @@ static void reject(struct executor *x, struct call *call, const struct command *
                    struct prepared *prepared)
 {
     prepared->not_run = true;
+    call->session->admitted = false;
     transaction_spoil(call->session);
     if (row != NULL) METRIC_ADD(x->stats[command_index(row)].rejected, 1);
 }
@@ -308,6 +285,7 @@ static void hold_call(struct executor *x, struct call *call)
 {
     /* CLIENT REPLY SKIP still is for this one, when it comes again. */
     call->session->reply_skip_next = call->silent && !call->session->reply_off;
+    call->session->admitted |= call->admitted;
     x->hooks.hold(x->hooks.arg, call);
 }
 
@@ -465,6 +443,34 @@ static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, str
     return true;
 }
 
+static inline void run_admitted(struct executor *x, struct call *call, struct prepared *prepared)
+{
+    if (__builtin_expect(waiters_expected(x->store), 0)) run_in_turn(x, call, prepared);
+    else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
+    else run_checked(x, call, prepared);
+}
+
+/* run_administrative - or what is about all keys, but for scripts, which name their own. */
+static __attribute__((noinline)) void run_administrative(struct executor *x, struct call *call,
+                                                         struct prepared *prepared)
+{
+    struct reply *reply = call->reply;
+    size_t before = reply->bytes;
+    bool again = call->session->admitted;
+
+    call->session->admitted = false;
+    call->admitted = x->hooks.admit != NULL &&
+                     ((call->command->flags & COMMAND_ADMIN) || call->command->first_key == 0);
+    if (call->admitted && !x->hooks.admit(x->hooks.arg, call, again)) {
+        reject(x, call, prepared->command, prepared);
+        return;
+    }
+    run_admitted(x, call, prepared);
+    if (call->admitted && reply->bytes > before && reply->at[before] == '-')
+        x->hooks.failed(x->hooks.arg, call,
+                        slice_of(reply->at + before + 1, reply->bytes - before - 1));
+}
+
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared)
 {
     struct session *session = call->session;
@@ -488,9 +494,9 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     if (!checked(call)) reject(x, call, row, prepared);
     else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call))
         prepared->not_run = true;
-    else if (__builtin_expect(waiters_expected(x->store), 0)) run_in_turn(x, call, prepared);
-    else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
-    else run_checked(x, call, prepared);
+    else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
+        run_administrative(x, call, prepared);
+    else run_admitted(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
         if (prepared->ns >= slow_ns && !prepared->not_run && x->hooks.slow != NULL)

@@ -54,6 +54,11 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A key of this command has a turn (turn.h), and its partition is locked.  true: hold() is to
      * keep the command until that goes on. */
     bool (*yield)(void *arg, struct call *call, struct partition *p, struct watch *watch);
+    /* A command that may be administrative, before it is queued, run or proposed.  false: refused,
+     * with a reply.  again: it has been admitted before, and was held.  failed: it was answered at
+     * once, with this error. */
+    bool (*admit)(void *arg, struct call *call, bool again);
+    void (*failed)(void *arg, const struct call *call, struct slice error);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;

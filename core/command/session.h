@@ -41,6 +41,7 @@ struct session {
     bool tracks;   /* CLIENT TRACKING: what it reads must not be older than its invalidations */
     bool monitors; /* MONITOR */
     bool attended; /* its next command has been shown to hooks.attend before */
+    bool admitted; /* likewise, to hooks.admit */
     bool cluster_client;   /* it has sent CLUSTER or READONLY: it knows what MOVED means */
     bool readonly;         /* READONLY: it takes what a follower has */
     bool in_steps;         /* its last request takes several steps, which nothing may overtake */

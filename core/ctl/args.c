@@ -23,6 +23,8 @@ enum what {
     WHAT_LIMIT,
     WHAT_UNSAFE,
     WHAT_PARTIAL,
+    WHAT_KEY_FILE,
+    WHAT_ANCHOR,
     WHAT_HELP,
     WHAT_VERSION,
     WHATS
@@ -30,9 +32,14 @@ enum what {
 static const struct flag {
     const char *name, *brief, *value, *help; /* value NULL: takes none */
     enum what what;
-    const char *commands[3]; /* that it is for; none: any */
+    const char *commands[4]; /* that it is for; none: any */
 } flags[] = {
-    {"--host", "-h", "HOST", "the node's name or address (127.0.0.1)", WHAT_HOST, {NULL}},
+    {"--host",
+     "-h",
+     "HOST",
+     "the node's name or address (127.0.0.1), or /path of its socket",
+     WHAT_HOST,
+     {NULL}},
     {"--port", "-p", "PORT", "its port for clients (7654)", WHAT_PORT, {NULL}},
     {"--password",
      "-a",
@@ -71,9 +78,17 @@ static const struct flag {
     {"--partial",
      NULL,
      NULL,
-     "backup, cluster recover: content with the groups the node has; import: with what it can hold",
+     "backup, cluster recover: content with the groups the node has; import: with what it can "
+     "hold; audit verify: older files were taken away",
      WHAT_PARTIAL,
-     {"backup", "cluster recover", "import"}},
+     {"backup", "cluster recover", "import", "audit verify"}},
+    {"--key-file", NULL, "FILE", "audit verify: holds audit.key", WHAT_KEY_FILE, {"audit verify"}},
+    {"--anchor",
+     NULL,
+     "LIST",
+     "audit verify: what INFO, or an earlier run, has said of the last lines",
+     WHAT_ANCHOR,
+     {"audit verify"}},
     {"--help", NULL, NULL, "print this", WHAT_HELP, {NULL}},
     {"--version", NULL, NULL, "print the version", WHAT_VERSION, {NULL}},
 };
@@ -178,6 +193,8 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
     case WHAT_LIMIT: return take_number(flag, value, 1, SHOW_MAX, &args->limit, error);
     case WHAT_UNSAFE: args->unsafe = true; break;
     case WHAT_PARTIAL: args->partial = true; break;
+    case WHAT_KEY_FILE: args->key_file = value; break;
+    case WHAT_ANCHOR: args->anchor = value; break;
     case WHAT_HELP: args->help = true; break;
     default: args->version = true; break;
     }

@@ -39,6 +39,7 @@ struct ctl_args {
     int32_t group;        /* wal show: -1: all */
     uint64_t from, limit; /* wal show: a position; how many frames, 0: as it likes */
     const char *source;   /* import: --from as given; NULL: not given */
+    const char *key_file, *anchor; /* audit verify; NULL: not given */
     const struct ctl_command *command;
     const char *words[CTL_WORDS_MAX]; /* what stands behind the command's name */
     int n_words;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "core/ctl/args.h"
+#include "core/ctl/audit.h"
 #include "core/ctl/backup.h"
 #include "core/ctl/cluster.h"
 #include "core/ctl/copy.h"
@@ -115,6 +116,8 @@ const struct ctl_command ctl_commands[] = {
             plugin_run_new),
     OFFLINE("restore", "FILE DIR", "a backup into an empty folder, for a node to start with", 2, 2,
             backup_restore),
+    OFFLINE("audit verify", "DIR", "whether the audit record in audit.dir has been edited", 1, 1,
+            audit_run_verify),
     OFFLINE("wal verify", "[DIR | FILE]", "read and check all of a node's folder, or of a backup",
             0, 1, files_verify),
     OFFLINE("wal show", "[DIR]", "the log's frames, one per line", 0, 1, files_show),

@@ -61,7 +61,9 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
 
     snprintf(link->where, sizeof link->where, "%.120s port %u", host, port);
     errno = 0;
-    link->redis = redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
+    if (*host == '/') snprintf(link->where, sizeof link->where, "%.120s", host);
+    link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))
+                               : redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
     if (link->redis == NULL || link->redis->err != 0) rc = broken(link, errno, error);
     if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);

@@ -1,4 +1,4 @@
-/* registry.c - see registry.h.  Files are checked by elf.c, offers by offer.c. */
+/* registry.c - see registry.h.  Files are checked by elf.c and trust.c, offers by offer.c. */
 #include "core/plugin/registry.h"
 
 #include <dirent.h>
@@ -17,6 +17,7 @@
 #include "core/plugin/elf.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
+#include "core/plugin/trust.h"
 
 #ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
 #define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
@@ -144,9 +145,11 @@ static int open_plugin(const char *path, const struct loom_plugin **ret, struct 
 {
     const struct loom_plugin *(*entry)(void) = NULL;
     const struct loom_plugin *about;
+    char real[PATH_MAX];
     int rc = elf_check(path, error);
 
-    if (rc == 0) rc = find_entry(path, &entry, error);
+    if (rc == 0) rc = trust_check(path, real, error);
+    if (rc == 0) rc = find_entry(real, &entry, error);
     if (rc != 0) return rc;
     about = entry();
     if (about == NULL) return error_set(error, LOOM_E_CONFIG, "%s() gives NULL", LOOM_PLUGIN_ENTRY);

@@ -301,6 +301,10 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     peer->down_ms = now_ms;
     peer->excused_until_ms = 0;
     link_out_shut(peer->out);
+    if (!was_linked && peer->dialled && bootstrap_state(c) != BOOTSTRAP_FORMED)
+        LOG_INFO("cluster",
+                 "'%s' has not answered our proof; if that repeats, it has another cluster.secret",
+                 peer->name);
     if (!was_linked) return;
     LOG_INFO("cluster", "the connection to '%s' (%016" PRIx64 ") is gone", peer->name, peer->id);
     forward_lost(c, peer);

@@ -48,6 +48,10 @@ struct cluster_settings {
      * Returns only if that cannot be done.  May be NULL. */
     void (*restart)(void);
     void *arg;
+    /* The members have changed: who they are now, in one or more sentences.  On the cluster's
+     * thread, which holds its lock.  May be NULL. */
+    void (*members_changed)(void *owner, const char *sentence);
+    void *owner;
 };
 
 /* cluster_open - after replica_open(), before replica_recover().  [init] */
@@ -72,6 +76,13 @@ enum cluster_meeting {
 size_t cluster_hello(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t room);
 enum cluster_meeting cluster_meet(struct cluster *cluster, struct slice hello, bool dialled,
                                   uint64_t now_ms, uint32_t *ret_peer, struct error *error);
+/* Who dials proves first that it knows the secret, and the mesh lets it meet the cluster only then:
+ * a stranger takes no member's link or place, and gets no proof that it could show elsewhere.
+ * cluster_vet - as cluster_meet() would judge the hello, changing nothing: LOOM_E_INVALID.
+ * cluster_vet_proof - is this, the frame after it, the answer to our nonce?  LOOM_E_INVALID. */
+int cluster_vet(struct cluster *cluster, struct slice hello, struct error *error);
+int cluster_vet_proof(struct cluster *cluster, struct slice hello, const uint8_t nonce[16],
+                      uint8_t kind, struct slice payload, struct error *error);
 /* cluster_link_up - what is put into the peer's link_out from now on goes over this connection.
  * cluster_link_down - it is gone: what was on it is lost, what waited for an answer is told. */
 void cluster_link_up(struct cluster *cluster, uint32_t peer, uint64_t now_ms);

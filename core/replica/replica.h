@@ -59,6 +59,7 @@ struct replica_status {
     uint64_t done_bytes, all_bytes, replayed_entries;
     uint64_t recovery_ms; /* how long the last recovery took */
     uint64_t torn_bytes, quarantined;
+    uint64_t restored_ms; /* first start on a restored backup: when that was taken; else 0 */
     uint32_t n_groups;
     uint64_t proposed, applied; /* requests */
     uint64_t in_flight_bytes;   /* appended, not yet durable */

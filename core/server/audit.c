@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/base/log.h"
-#include "core/server/conn.h"
+#include "core/server/login.h"
 #include "core/server/module.h"
 
 const char *audit_kind_name(enum audit_kind kind)
@@ -25,22 +25,28 @@ const char *audit_outcome_name(enum audit_outcome outcome)
 }
 
 /* user_of - the name of the user as whom a session is logged in. */
-static struct slice user_of(const struct session *session)
+static struct slice user_of(struct session *session)
 {
-    return session->authenticated ? slice_of("default", 7) : slice_of("", 0);
+    const char *name = session->authenticated ? login_name(conn_of(session)) : "";
+
+    return slice_of(name, strlen(name));
 }
 
 static void log_event(const struct audit_event *event)
 {
-    bool is_routine = event->kind == AUDIT_LOGIN && event->outcome != AUDIT_DENIED;
+    static struct log_place places[2]; /* a flood of refusals must not silence the rest */
+    bool is_denied = event->outcome == AUDIT_DENIED;
+    enum loom_log_level level =
+        event->kind == AUDIT_LOGIN && !is_denied ? LOOM_LOG_DEBUG : LOOM_LOG_INFO;
     char name[64], user[64], what[AUDIT_WHAT_BYTES];
 
+    if (!log_wanted(level)) return;
     snprintf(name, sizeof name, "%.*s", (int)event->user.bytes,
              event->user.bytes > 0 ? event->user.at : "");
-    LOG_AT(is_routine ? LOOM_LOG_DEBUG : LOOM_LOG_INFO, "audit", "%s %s: %s%s%s%s%s",
-           audit_kind_name(event->kind), audit_outcome_name(event->outcome),
-           option_printable(event->what, what, sizeof what), *name ? "; user " : "",
-           option_printable(name, user, sizeof user), *event->from ? " from " : "", event->from);
+    log_line(&places[is_denied], level, "audit", "%s %s: %s%s%s%s%s", audit_kind_name(event->kind),
+             audit_outcome_name(event->outcome), option_printable(event->what, what, sizeof what),
+             *name ? "; user " : "", option_printable(name, user, sizeof user),
+             *event->from ? " from " : "", event->from);
 }
 
 bool audit_report(struct server *server, const struct audit_event *event, const char *format, ...)

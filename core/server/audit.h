@@ -58,6 +58,10 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     LOOM_PRINTF(3, 4);
 #define AUDIT_REFUSAL "NOAUDIT the audit record cannot be written, and audit.required is set"
 
+/* The executor's hooks admit and failed (execute.h): audit_command.c lists what is recorded. */
+bool audit_admit(void *loop, struct call *call, bool again);
+void audit_failed(void *loop, const struct call *call, struct slice error);
+
 const char *audit_kind_name(enum audit_kind kind);
 const char *audit_outcome_name(enum audit_outcome outcome);
 

@@ -26,6 +26,7 @@
 #include "core/plugin/registry.h"
 
 enum config_compress { CONFIG_COMPRESS_NONE = 0, CONFIG_COMPRESS_LZ4 };
+enum config_access { CONFIG_ACCESS_OWNER = 0, CONFIG_ACCESS_GROUP };
 
 #define CONFIG_EXPORTERS_MAX 8
 #define CONFIG_COMMANDS_MAX 15
@@ -61,6 +62,10 @@ struct config {
         uint32_t idle_timeout_ms;         /* * 0: never */
         uint32_t tcp_keepalive_ms;        /* * 0: off; for connections accepted from now on */
         uint32_t backlog;
+        uint32_t login_timeout_ms;    /* * 0: never */
+        const char *admin_socket;     /* "": none */
+        uint32_t admin_socket_access; /* enum config_access */
+        bool admin_socket_only, confine;
     } server;
     struct {
         const char *backend;

@@ -64,6 +64,9 @@ static bool config_is_open(const struct config *config)
 
 static int check_open_port(const struct config *config, struct error *error)
 {
+    if (config->server.admin_socket_only && *config->server.admin_socket == '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "[server] admin_socket_only = true needs [server] admin_socket");
     if (config->server.allow_open || !config_is_open(config)) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "[server] bind = %.100s would let other machines in without a "
@@ -245,6 +248,7 @@ static void get_hz(const struct config *config, const struct config_key *key, ch
 /* --- the rows --------------------------------------------------------------------------------- */
 
 static const char *const compress_choices[] = {"none", "lz4", NULL};
+static const char *const access_choices[] = {"owner", "group", NULL};
 static const char *const level_choices[] = {"debug", "info", "warn", "error", NULL};
 static const char *const format_choices[] = {"text", "json", NULL};
 
@@ -273,7 +277,7 @@ static const struct config_row rows[] = {
         "Allow other machines to connect without a password.",
         .redis = "protected-mode", .get = get_protected),
     CONFIG_ROW("server", "requirepass", STR, server.requirepass, "", 0, 512,
-        "Password that clients send with AUTH; empty: none.",
+        "Password that clients send with AUTH; empty: none. requirepass_file names a file with it.",
         .secret = true, .apply = apply_password, .redis = "requirepass"),
     CONFIG_ROW("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
         "Keep the data on disk, in persistence.dir; false: in memory only.",
@@ -320,6 +324,18 @@ static const struct config_row rows[] = {
     CONFIG_ROW("server", "backlog", U32, server.backlog, "511", 1, 65535,
         "Connections the kernel keeps waiting to be accepted.",
         .redis = "tcp-backlog"),
+    CONFIG_ROW("server", "login_timeout", MS, server.login_timeout_ms, "30s", 0, DAY_MS,
+        "Close a connection that must log in and has not after this long; 0: never.",
+        .apply = server_apply_limits),
+    CONFIG_ROW("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
+        "Path of a Unix socket for commands and the health pages; empty: none."),
+    CONFIG_ROW("server", "admin_socket_access", U32, server.admin_socket_access, "owner", 0, 0,
+        "Who may connect to it: owner (mode 0600) or group (0660).",
+        .choices = access_choices),
+    CONFIG_ROW("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
+        "Refuse administrative commands (@admin) everywhere but on that socket."),
+    CONFIG_ROW("server", "confine", BOOL, server.confine, "true", 0, 0,
+        "Give up capabilities and system calls that a cache has no use for; plugins too."),
 
     CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
         "Storage plugin that holds the items."),

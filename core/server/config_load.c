@@ -154,6 +154,7 @@ static int config_fill(struct config *config, const struct config_args *args,
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
         if (tables[i]->prepare != NULL) rc = tables[i]->prepare(config, environment, error);
 
+    if (rc == 0) rc = config_read_secrets(config, &state->sources, error);
     if (rc == 0) rc = config_check_rows(config, &state->sources, error);
     for (size_t i = 0; i < state->n_rows && rc == 0; i++)
         rc = config_load_key(&state->keys[i], &state->sources, error);
@@ -163,6 +164,7 @@ static int config_fill(struct config *config, const struct config_args *args,
 
     if (rc == 0) rc = config_choose_plugins(config, error);
     if (rc == 0) rc = config_read_plugin_variables(config, environment, error);
+    if (rc == 0) rc = config_read_secrets(config, &state->sources, error); /* theirs */
     if (rc == 0) rc = config_check_plugins(config, &state->sources, error);
     if (rc == 0 && !config_add_constants(config)) rc = config_no_memory(error);
     if (rc == 0) rc = config_adopt_plugins(config, error);

@@ -86,6 +86,14 @@ void config_suggest(const char *name, const char *candidate, char best[CONFIG_NA
 /* config_next_word - of a comma list, blanks trimmed, empty ones passed over; false: no more. */
 bool config_next_word(const char **rest, char *ret, size_t bytes);
 
+/* --- config_secret.c -------------------------------------------------------------------------- */
+
+#define CONFIG_SECRET_LINE UINT32_MAX /* of an entry whose value is the text of a KEY_file */
+/* config_read_secrets - add those entries; for plugins once there is a registry.  LOOM_E_CONFIG. */
+int config_read_secrets(const struct config *config, struct ini *sources, struct error *error);
+bool config_is_secret_file(const struct config *config, const struct ini_entry *entry);
+bool config_names_secret_file(const struct plugin *plugin, const char *key);
+
 /* --- config_sources.c ------------------------------------------------------------------------- */
 
 /* config_read_sources - file, environment and command line, as text with a place. */
@@ -102,6 +110,8 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
 /* config_source_text - what the sources say of a row, or its default. */
 const char *config_source_text(const struct ini *sources, const struct config_row *row,
                                enum config_origin *ret_origin);
+/* config_section_plugin - of "eviction.s3fifo" the name and the kind.  NULL: not a plugin's. */
+const char *config_section_plugin(const char *section, enum plugin_kind *ret_kind);
 /* config_plugin_section - "eviction.s3fifo".  Returns ret. */
 char *config_plugin_section(const struct plugin *plugin, char ret[2 * OPTION_KEY_MAX]);
 

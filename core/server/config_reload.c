@@ -78,8 +78,10 @@ int config_reload(struct config *config,
     config_lock(config);
     rc = at_start->file ? ini_load(at_start->file, &r.sources, error) : 0;
     for (size_t i = 0; i < at_start->n && rc == 0; i++)
-        if (at_start->entries[i].rank != CONFIG_FROM_FILE)
+        if (at_start->entries[i].rank != CONFIG_FROM_FILE &&
+            at_start->entries[i].line != CONFIG_SECRET_LINE)
             rc = ini_add(&r.sources, &at_start->entries[i], error);
+    if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
     if (rc == 0) rc = config_check_rows(config, &r.sources, error);
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);

@@ -49,6 +49,7 @@ struct variable {
     const char *value;
     bool service_link;            /* "tcp://...", which Kubernetes sets for some Service */
     const struct config_row *row; /* NULL: it sets no row */
+    char key[OPTION_KEY_MAX + 8]; /* the row's, or that of its file: config_secret.c */
 };
 
 /* false: not a variable of the configuration. */
@@ -68,7 +69,12 @@ static bool variable_parse(const struct config_state *state, const char *text, s
     for (size_t i = 0; i < state->n_rows && !ret->service_link; i++) {
         const struct config_row *row = &state->keys[i].row;
         option_env_name(row->section, row->option.key, name, sizeof name);
-        if (strcmp(name, ret->name) == 0) ret->row = row;
+        if (strncmp(name, ret->name, strlen(name)) != 0) continue;
+        const char *rest = ret->name + strlen(name);
+
+        if (*rest != '\0' && !(row->secret && strcmp(rest, "_FILE") == 0)) continue;
+        ret->row = row;
+        snprintf(ret->key, sizeof ret->key, "%s%s", row->option.key, *rest != '\0' ? "_file" : "");
     }
     return true;
 }
@@ -125,7 +131,7 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
                 return rc;
             }
             config_plugin_section(plugin, section);
-            if (options_find(plugin->options, key) != NULL)
+            if (options_find(plugin->options, key) != NULL || config_names_secret_file(plugin, key))
                 return variable_add(config, var, section, key, error);
         }
         name[end] = '_';
@@ -184,7 +190,7 @@ int config_read_sources(struct config *config, const struct config_args *args,
 
     for (; *environment != NULL && rc == 0; environment++)
         if (variable_parse(config->state, *environment, &var) && var.row != NULL)
-            rc = variable_add(config, &var, var.row->section, var.row->option.key, error);
+            rc = variable_add(config, &var, var.row->section, var.key, error);
     for (size_t i = 0; i < args->n_sets && rc == 0; i++)
         rc = config_read_set(&config->state->sources, args->sets[i], error);
     return rc;
@@ -192,8 +198,7 @@ int config_read_sources(struct config *config, const struct config_args *args,
 
 /* --- checks ----------------------------------------------------------------------------------- */
 
-/* "eviction.s3fifo": the plugin's name and kind.  NULL: not a plugin's section. */
-static const char *section_plugin(const char *section, enum plugin_kind *ret_kind)
+const char *config_section_plugin(const char *section, enum plugin_kind *ret_kind)
 {
     const char *dot = strchr(section, '.');
     char kind[16];
@@ -252,7 +257,8 @@ int config_check_rows(const struct config *config, const struct ini *sources, st
     int rc = 0;
 
     for (size_t i = 0; i < sources->n && rc == 0; i++)
-        if (section_plugin(sources->entries[i].section, &kind) == NULL)
+        if (config_section_plugin(sources->entries[i].section, &kind) == NULL &&
+            !config_is_secret_file(config, &sources->entries[i]))
             rc = config_check_entry(config->state, &sources->entries[i], error);
     return rc;
 }
@@ -267,8 +273,8 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
     for (size_t i = 0; i < sources->n && rc == 0; i++) {
         const struct ini_entry *entry = &sources->entries[i];
         const struct option_setting setting = {entry->key, entry->value, entry->place};
-        const char *name = section_plugin(entry->section, &kind);
-        if (name == NULL) continue;
+        const char *name = config_section_plugin(entry->section, &kind);
+        if (name == NULL || config_is_secret_file(config, entry)) continue;
         rc = registry_find(config->registry, kind, name, &plugin, error);
         if (rc == 0) rc = options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
         else error_wrap(error, "%.200s: [%.100s]", entry->place, entry->section);

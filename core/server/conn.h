@@ -97,5 +97,7 @@ void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn)
 /* conn_peer, conn_local - "127.0.0.1:4711", "[::1]:4711". */
 void conn_peer(struct conn *conn, char *at, size_t room);
 void conn_local(struct conn *conn, char *at, size_t room);
+/* conn_is_local - it has come by a Unix socket; its address is "unix/uid=0/pid=4711:0". */
+bool conn_is_local(const struct conn *conn);
 
 #endif

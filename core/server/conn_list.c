@@ -24,6 +24,15 @@ static void address(const struct sockaddr_storage *from, char *at, size_t room)
     }
 }
 
+static void address_of_process(int fd, char *at, size_t room)
+{
+    struct ucred who = {0, (uid_t)-1, (gid_t)-1};
+    socklen_t bytes = sizeof who;
+
+    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &bytes);
+    snprintf(at, room, "unix/uid=%u/pid=%d:0", (unsigned)who.uid, (int)who.pid);
+}
+
 /* The socket is asked each time: an address kept per connection would cost every idle client. */
 void conn_peer(struct conn *conn, char *at, size_t room)
 {
@@ -31,7 +40,8 @@ void conn_peer(struct conn *conn, char *at, size_t room)
     socklen_t bytes = sizeof from;
 
     if (getpeername(conn->fd, (struct sockaddr *)&from, &bytes) != 0) from.ss_family = AF_INET;
-    address(&from, at, room);
+    if (from.ss_family == AF_UNIX) address_of_process(conn->fd, at, room);
+    else address(&from, at, room);
 }
 
 void conn_local(struct conn *conn, char *at, size_t room)
@@ -40,7 +50,16 @@ void conn_local(struct conn *conn, char *at, size_t room)
     socklen_t bytes = sizeof from;
 
     if (getsockname(conn->fd, (struct sockaddr *)&from, &bytes) != 0) from.ss_family = AF_INET;
-    address(&from, at, room);
+    if (from.ss_family == AF_UNIX) snprintf(at, room, "unix:0");
+    else address(&from, at, room);
+}
+
+bool conn_is_local(const struct conn *conn)
+{
+    int family = 0;
+    socklen_t bytes = sizeof family;
+
+    return getsockopt(conn->fd, SOL_SOCKET, SO_DOMAIN, &family, &bytes) == 0 && family == AF_UNIX;
 }
 
 const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES])

@@ -87,6 +87,7 @@ bool requests_postpone(struct call *call)
     if (t == NULL) return false;
     session->reply_skip_next = call->silent && !session->reply_off;
     session->attended = METRIC_READ(call->executor->attention) != 0;
+    session->admitted |= call->admitted;
     call->executor->hooks.hold(call->executor->hooks.arg, call);
     stall_command(t);
     return true;

@@ -64,6 +64,15 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
     }
 }
 
+void stranger_sweep(struct conn *conn)
+{
+    uint64_t timeout_ms = METRIC_READ(conn->loop->server->limits.login_timeout_ms);
+
+    if (!conn->session.authenticated && timeout_ms != 0 &&
+        conn->loop->now_ms > conn->created_ms + timeout_ms)
+        conn_close(conn, "it has not logged in within server.login_timeout");
+}
+
 static bool stranger_is_unheard(const struct conn *conn)
 {
     int n = 0;

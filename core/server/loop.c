@@ -8,9 +8,11 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/server/audit.h"
 #include "core/server/conn.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_requests.h"
+#include "core/server/conn_stranger.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
@@ -105,6 +107,7 @@ static void sweep_idle(struct loop *loop)
         uint64_t quiet_ms = loop->now_ms > conn->active_ms ? loop->now_ms - conn->active_ms : 0;
 
         conn_sweep(conn, quiet_ms);
+        if (conn->stranger.listed) stranger_sweep(conn);
         if (conn->closing != CONN_CLOSED && conn->blocked == NULL && idle_ms != 0 &&
             quiet_ms > idle_ms && !session_is_subscribed(&conn->session) &&
             !conn->session.monitors && !conn_has_requests(conn)) {
@@ -234,6 +237,8 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.owner = server;
     loop->executor.loading = server->n_loading > 0;
     loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
+    loop->executor.hooks.admit = audit_admit;
+    loop->executor.hooks.failed = audit_failed;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);
     if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, run_loop_posts);

@@ -6,6 +6,7 @@
 #include "core/base/log.h"
 #include "core/command/introspect.h"
 #include "core/server/config_table.h"
+#include "core/server/confine.h"
 #include "core/server/healthcheck.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
@@ -19,6 +20,15 @@ static int report_failure(const struct error *error)
 {
     fprintf(stderr, "loomcache: %s\n", error->text);
     return error->code == LOOM_E_CONFIG ? EXIT_CONFIG : EXIT_START;
+}
+
+/* The runtime may forbid a filter because it has its own: no reason not to start. */
+static void confine_node(struct config *config)
+{
+    struct error error = {0};
+
+    if (config->server.confine && confine_process(&error) != 0)
+        config_warn(config, "[server] confine: %s", error.text);
 }
 
 static int run_node(const struct config_args *args)
@@ -35,6 +45,7 @@ static int run_node(const struct config_args *args)
         .level = config->log.level, .format = config->log.format, .file = config->log.file};
     int code = 0;
 
+    confine_node(config);
     if (log_setup(&settings, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, &error) != 0) {
         code = report_failure(&error);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/server/audit.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/notify.h"
@@ -69,13 +70,18 @@ static void log_reload(void *arg, enum loom_log_level level, const char *sentenc
 static void on_hangup(uv_signal_t *handle, int number)
 {
     struct runner *runner = handle->data;
+    struct audit_event event = {AUDIT_CONFIG, .outcome = AUDIT_ACCEPTED};
     struct error error;
 
     (void)number;
     if (server_log_reopen(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
-    server_audit(runner->server, "SIGHUP: reading the configuration again");
-    if (config_reload(runner->server->config, log_reload, NULL, &error) != 0)
+    if (!audit_report(runner->server, &event, "SIGHUP: reading the configuration again")) {
+        LOG_ERROR("config", "%s; nothing was changed", AUDIT_REFUSAL);
+    } else if (config_reload(runner->server->config, log_reload, NULL, &error) != 0) {
         LOG_ERROR("config", "%s; nothing was changed", error.text);
+        event.outcome = AUDIT_FAILED; /* not the sentence: it may show a misplaced secret */
+        audit_report(runner->server, &event, "SIGHUP: the configuration is not acceptable");
+    }
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */

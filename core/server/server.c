@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -13,6 +12,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/door.h"
+#include "core/server/audit.h"
 #include "core/server/config_table.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
@@ -64,18 +64,6 @@ bool server_password_wanted(const struct server *server)
     return __atomic_load_n(&server->password, __ATOMIC_ACQUIRE) != NULL;
 }
 
-void server_audit(struct server *server, const char *format, ...)
-{
-    char text[512];
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    __atomic_fetch_add(&server->stats.audit_events, 1, __ATOMIC_RELAXED);
-    LOG_INFO("audit", "%s", text);
-}
-
 /* ---- live configuration ---------------------------------------------------------------------- */
 
 int server_apply_limits(struct server *server, struct error *error)
@@ -90,6 +78,7 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->output_buffer_max, config->server.output_buffer_max_bytes);
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
+    METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);
     METRIC_SET(limits->turn_max_ms, config->server.turn_max_ms);
     if (server->store != NULL) proxies_set_grace(server->store, config->server.turn_grace_ms);
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
@@ -171,8 +160,13 @@ int server_log_reopen(struct server *server, struct error *error)
 
 static int server_apply(void *server, const struct config_key *key, struct error *error)
 {
-    if (key->plugin != NULL) return plugins_apply_option(server, key, error);
-    return key->row.apply(server, error);
+    int rc = key->plugin != NULL ? plugins_apply_option(server, key, error)
+                                 : key->row.apply(server, error);
+
+    audit_report(
+        server, &(struct audit_event){AUDIT_CONFIG, .outcome = rc == 0 ? AUDIT_DONE : AUDIT_FAILED},
+        "%s = %s", key->name, key->row.secret && *key->text != '\0' ? "***" : key->text);
+    return rc;
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */

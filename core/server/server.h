@@ -33,12 +33,12 @@ struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
     uint32_t args_max;
-    uint32_t idle_timeout_ms, tcp_keepalive_ms, turn_max_ms;
+    uint32_t idle_timeout_ms, login_timeout_ms, tcp_keepalive_ms, turn_max_ms;
 };
 
 struct server_stats { /* control thread's, and the loops' summed: see loop_stats in loop.h */
     uint64_t connections_received, connections_rejected;
-    uint64_t audit_events; /* denied logins, configuration changes, administrative commands */
+    uint64_t audit_events; /* of audit.h */
 };
 
 struct server {
@@ -110,7 +110,5 @@ int server_log_reopen(struct server *server, struct error *error);
 int server_apply_limits(struct server *server, struct error *error);
 int server_apply_max_clients(struct server *server, struct error *error);
 int server_apply_log(struct server *server, struct error *error);
-/* server_audit - count and log one administrative event. */
-void server_audit(struct server *server, const char *format, ...) LOOM_PRINTF(2, 3);
 
 #endif

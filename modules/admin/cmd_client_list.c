@@ -272,8 +272,6 @@ static void kill_chosen(struct call *call, struct choice *choice)
         if (choice->found.at[i] == choice->me) call->session->close_after_reply = true;
         n += choice->found.at[i] == choice->me || conn_kill(server_of(call), choice->found.at[i]);
     }
-    server_audit(server_of(call), "CLIENT KILL by client %llu: %zu closed",
-                 (unsigned long long)choice->me, n);
     if (call->argc > 3) reply_int(call->reply, (int64_t)n);
     else if (n == 0) call_error(call, "No such client");
     else reply_ok(call->reply);

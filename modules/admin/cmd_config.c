@@ -71,20 +71,6 @@ static void reply_refused(struct call *call, struct slice name, int code, const 
                    error->text);
 }
 
-/* The first name only, and no value: that may be a password. */
-static void audit_set(const struct call *call, int code)
-{
-    struct slice first = call->argv[2];
-    char name[64], shown[64];
-    size_t n = first.bytes < sizeof name ? first.bytes : sizeof name - 1;
-
-    memcpy(name, first.at, n);
-    name[n] = '\0';
-    server_audit(server_of(call), "CONFIG SET of %s%s by client %llu: %s",
-                 option_printable(name, shown, sizeof shown), call->argc > 4 ? " and others" : "",
-                 (unsigned long long)call->session->id, code == 0 ? "done" : "refused");
-}
-
 static void run_set(struct call *call)
 {
     size_t n = (call->argc - 2) / 2, at = 0;
@@ -106,7 +92,6 @@ static void run_set(struct call *call)
     code = config_set(server_of(call)->config, pairs, n, &at, &error);
     if (code == 0) reply_ok(call->reply);
     else reply_refused(call, pairs[at < n ? at : n - 1].name, code, &error);
-    audit_set(call, code);
     mem_free(MEM_CONFIG, pairs);
 }
 
@@ -122,8 +107,6 @@ static void run_rewrite(struct call *call)
         return;
     }
     code = config_rewrite(server_of(call)->config, &error);
-    server_audit(server_of(call), "CONFIG REWRITE by client %llu: %s",
-                 (unsigned long long)call->session->id, code == 0 ? "done" : "failed");
     if (code == 0) reply_ok(call->reply);
     else call_error(call, "Rewriting config file: %s", error.text);
 }

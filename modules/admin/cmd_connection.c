@@ -3,6 +3,7 @@
 
 #include "core/command/transaction.h"
 #include "core/plugin/options.h"
+#include "core/server/audit.h"
 #include "core/server/cmd_rows.h"
 #include "modules/admin/admin.h"
 #include "modules/admin/cmd_client.h"
@@ -58,19 +59,19 @@ static void run_reset(struct call *call)
 /* The session becomes the user's, or the error is written.  There is one user. */
 static bool authenticate(struct call *call, struct slice user, struct slice password)
 {
-    char peer[64], name[32], shown[32];
-    size_t n = user.bytes < sizeof name ? user.bytes : sizeof name - 1;
+    struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, call->session, .user = user};
 
     if (slice_equal(user, slice_of("default", 7)) &&
         server_password_is(server_of(call), password)) {
+        event.outcome = AUDIT_ACCEPTED;
+        if (!audit_report(server_of(call), &event, "by password")) {
+            reply_error(call->reply, AUDIT_REFUSAL);
+            return false;
+        }
         call->session->authenticated = true;
         return true;
     }
-    memcpy(name, user.at, n);
-    name[n] = '\0';
-    conn_peer(conn_of(call->session), peer, sizeof peer);
-    server_audit(server_of(call), "login denied: user %s from %s",
-                 option_printable(name, shown, sizeof shown), peer);
+    audit_report(server_of(call), &event, "wrong password");
     reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
     return false;
 }

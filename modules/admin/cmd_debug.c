@@ -16,12 +16,6 @@
 #define SLEEP_SLICE_MS 50 /* how soon a shutdown ends it */
 #define STRINGMATCH_MAX (16u << 20)
 
-static void audit(const struct call *call)
-{
-    server_audit(server_of(call), "DEBUG %s by client %" PRIu64,
-                 call->command->name + strlen("debug|"), call->session->id);
-}
-
 static void run_sleep(struct call *call)
 {
     long double seconds;
@@ -31,7 +25,6 @@ static void run_sleep(struct call *call)
         call_error(call, "DEBUG SLEEP takes seconds, 0 to %d", SLEEP_MAX_S);
         return;
     }
-    audit(call);
     for (int64_t left_ms = (int64_t)(seconds * 1000); left_ms > 0; left_ms -= SLEEP_SLICE_MS) {
         if (__atomic_load_n(&server_of(call)->stopping, __ATOMIC_RELAXED)) break;
         if (left_ms < SLEEP_SLICE_MS) slice.tv_nsec = (long)left_ms * 1000000L;
@@ -45,7 +38,6 @@ static void run_active_expire(struct call *call)
     int64_t on;
 
     if (!call_i64(call, 2, &on)) return;
-    audit(call);
     METRIC_SET(server_of(call)->expire_paused, on == 0);
     reply_ok(call->reply);
 }

@@ -63,8 +63,6 @@ void client_pause(struct call *call)
         call_error(call, "CLIENT PAUSE mode must be WRITE or ALL");
     } else if (call_timeout(call, 2, &ms)) {
         pause_set(server_of(call), clock_boot_ms() + (uint64_t)ms, all, false);
-        server_audit(server_of(call), "CLIENT PAUSE for %lld ms by client %llu", (long long)ms,
-                     (unsigned long long)call->session->id);
         reply_ok(call->reply);
     }
 }

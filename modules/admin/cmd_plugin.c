@@ -175,7 +175,6 @@ static void run_plugin_load(struct call *call)
 
     if (rc == 0) rc = config_adopt_plugins(config, &error);
     config_unlock(config);
-    server_audit(server_of(call), "PLUGIN LOAD %s%s", file, rc == 0 ? "" : ": refused");
     if (rc == 0) reply_ok(call->reply);
     else call_error(call, "%s", error.text);
 }
@@ -232,8 +231,6 @@ static void run_plugin_swap(struct call *call)
     }
     int rc = swap_plugin(call, kind, name, &error);
 
-    server_audit(server_of(call), "PLUGIN SWAP %s %s%s", kind_name, name,
-                 rc == 0 ? "" : ": refused");
     if (rc == 0) reply_ok(call->reply);
     else call_error(call, "%s", error.text);
 }

@@ -50,7 +50,6 @@ static void run_shutdown(struct call *call)
         return;
     }
     METRIC_SET(server_of(call)->stop_save, save);
-    server_audit(server_of(call), "SHUTDOWN by client %" PRIu64, call->session->id);
     server_stop(server_of(call), "SHUTDOWN command");
     call->session->close_after_reply = true;
 }

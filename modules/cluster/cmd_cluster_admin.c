@@ -342,8 +342,6 @@ static void run_remove(struct call *call)
 
     if (!clustered(call)) return;
     text_of(call->argv[2], name);
-    server_audit(server_of(call), "LOOM.CLUSTER REMOVE %s by client %" PRIu64, name,
-                 call->session->id);
     reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
 }
 
@@ -386,8 +384,6 @@ static void run_transfer(struct call *call)
     if (!clustered(call) || !group_asked(call, &group)) return;
     text_of(call->argv[3], name);
     if (!may_lead(call, (uint32_t)group, name)) return;
-    server_audit(server_of(call), "LOOM.CLUSTER TRANSFER %" PRId64 " %s by client %" PRIu64, group,
-                 name, call->session->id);
     reply_outcome(call, cluster_transfer(server_of(call)->cluster, (uint32_t)group, name, &error),
                   &error);
 }
@@ -397,7 +393,6 @@ static void run_rebalance(struct call *call)
     struct error error = {0};
 
     if (!clustered(call)) return;
-    server_audit(server_of(call), "LOOM.CLUSTER REBALANCE by client %" PRIu64, call->session->id);
     reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
 }
 
@@ -413,15 +408,12 @@ static void run_drain(struct call *call)
         return;
     }
     text_of(call->argv[2], name);
-    server_audit(server_of(call), "LOOM.CLUSTER DRAIN %s %s by client %" PRIu64, name,
-                 on ? "on" : "off", call->session->id);
     reply_outcome(call, cluster_drain(server_of(call)->cluster, name, on, &error), &error);
 }
 
 static void run_scrub(struct call *call)
 {
     if (!clustered(call)) return;
-    server_audit(server_of(call), "LOOM.CLUSTER SCRUB by client %" PRIu64, call->session->id);
     check_ask_scrub(server_of(call)->cluster);
     reply_ok(call->reply);
 }
@@ -437,8 +429,6 @@ static void run_reinstall(struct call *call)
     if (t == NULL) return;
     const struct cluster_node *source = topology_named(t, text_of(call->argv[3], name));
 
-    server_audit(server_of(call), "LOOM.CLUSTER REINSTALL %" PRId64 " %s by client %" PRIu64, group,
-                 name, call->session->id);
     if (source == NULL) rc = error_set(&error, LOOM_E_INVALID, "no member is called '%s'", name);
     else rc = check_ask_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
     reply_outcome(call, rc, &error);
@@ -461,8 +451,6 @@ static void run_recover(struct call *call)
                          "say UNSAFE");
         return;
     }
-    server_audit(server_of(call), "LOOM.CLUSTER RECOVER UNSAFE%s by client %" PRIu64,
-                 partial ? " PARTIAL" : "", call->session->id);
     reply_outcome(call, cluster_recover_unsafe(server_of(call)->cluster, partial, &error), &error);
 }
 

@@ -47,6 +47,7 @@ struct mesh_settings {
     const char *bind; /* as config_addresses() takes it */
     uint16_t port;    /* 0: any (tests) */
     uint32_t silence_ms; /* 0: links may be silent (tests) */
+    bool has_secret;     /* the cluster has: cluster_vet() */
     const struct mesh_calls *calls;
 };
 

@@ -54,6 +54,7 @@ static void on_closed(uv_handle_t *handle)
     if (conn->next != NULL) conn->next->prev = conn->prev;
     mesh->n_open--;
     link_in_free(conn->in);
+    mesh_vet_forget(conn);
     mem_free(MEM_CONN, conn);
 }
 
@@ -92,7 +93,9 @@ void mesh_conn_close(struct mesh_conn *conn, const char *why)
     if (why != NULL && linked) /* two that dial each other give up one soon */
         mesh_say(mesh, mesh->now_ms - conn->since_ms < YOUNG_MS ? LOOM_LOG_INFO : LOOM_LOG_WARN,
                  "the link with %s is gone: %s", name, why);
-    else if (why != NULL) mesh_say(mesh, LOOM_LOG_WARN, "no link with %s: %s", name, why);
+    else if (why != NULL) /* with a good hello: likewise */
+        mesh_say(mesh, conn->hello != NULL ? LOOM_LOG_INFO : LOOM_LOG_WARN, "no link with %s: %s",
+                 name, why);
     if (conn->dial != NULL) mesh_dial_over(conn->dial, conn, linked ? conn->since_ms : 0);
     conn->dial = NULL;
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
@@ -139,11 +142,19 @@ static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, 
     struct mesh_conn *conn = arg;
     struct mesh *mesh = conn->mesh;
 
+    if (conn->hello != NULL) {
+        int rc = mesh_vet_proof(conn, kind, payload, error);
+
+        if (rc == 0) rc = meet(conn, slice_of(conn->hello, conn->hello_bytes), error);
+        mesh_vet_forget(conn);
+        if (rc != 0) return rc;
+    }
     if (conn->state == MESH_LINKED)
         return mesh->calls->frame(mesh->cluster, conn->peer, kind, stream, payload, mesh->now_ms,
                                   error);
     if (kind != LINK_HELLO)
         return error_set(error, LOOM_E_CORRUPT, "it does not begin with a hello");
+    if (conn->stranger && mesh->settings.has_secret) return mesh_vet_hello(conn, payload, error);
     return meet(conn, payload, error);
 }
 
@@ -307,7 +318,6 @@ void mesh_conn_greet(struct mesh_conn *conn)
     struct mesh *mesh = conn->mesh;
     struct mesh_write *write = write_get(mesh);
     char hello[MESH_HELLO_BYTES];
-    uint8_t nonce[16];
     struct slice part;
     int rc = uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
 
@@ -319,8 +329,8 @@ void mesh_conn_greet(struct mesh_conn *conn)
     set_options(conn);
     conn->state = MESH_GREETING;
     conn->until_ms = mesh->now_ms + MESH_HELLO_MS;
-    random_entropy(nonce, sizeof nonce);
-    part = slice_of(hello, mesh->calls->hello(mesh->cluster, nonce, hello, sizeof hello));
+    random_entropy(conn->nonce, sizeof conn->nonce);
+    part = slice_of(hello, mesh->calls->hello(mesh->cluster, conn->nonce, hello, sizeof hello));
     link_out_open(mesh->greeter);
     link_put(mesh->greeter, LINK_HELLO, LINK_STREAM_CONTROL, &part, 1);
     put(conn, write, link_take(mesh->greeter, write->at, MESH_WRITE_BYTES));

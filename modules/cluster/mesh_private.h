@@ -4,6 +4,7 @@
  *   mesh_listen.c  peers that come
  *   mesh_dial.c    peers that are sought
  *   mesh_conn.c    a connection: hello, frames in, frames out
+ *   mesh_vet.c     who has come proves that it knows the secret
  *
  * Thread: all of this is the mesh's own, but for what is marked atomic.
  */
@@ -45,6 +46,9 @@ struct mesh_conn {
     bool stranger;          /* counts in n_strangers */
     struct mesh_dial *dial; /* whose attempt it is; NULL: accepted, or that is over */
     struct link_in *in;
+    uint8_t nonce[16]; /* of our hello */
+    char *hello;       /* the other's, while its proof is awaited; else NULL */
+    size_t hello_bytes;
     uint32_t peer; /* once linked */
     uint64_t since_ms, until_ms, heard_ms;
     uint32_t n_writes;             /* under way */
@@ -146,6 +150,13 @@ void mesh_conn_send(struct mesh_conn *conn); /* what waits for its peer */
 /* mesh_conn_at - the address as text, without its port: that changes. */
 void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES]);
 void mesh_writes_free(struct mesh *mesh);
+
+/* ---- mesh_vet.c ------------------------------------------------------------------------------ */
+
+/* mesh_vet_hello - keep it.  mesh_vet_proof - judge the frame after it.  Not 0: close. */
+int mesh_vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error);
+int mesh_vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload, struct error *error);
+void mesh_vet_forget(struct mesh_conn *conn);
 
 /* ---- mesh_dial.c ----------------------------------------------------------------------------- */
 

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/server/audit.h"
 #include "core/server/process.h"
 #include "modules/cluster/clustering.h"
 #include "modules/cluster/options.h"
@@ -67,10 +68,17 @@ static int clustering_open(struct server *server, struct error *error)
     if (!cluster_config(config)->enabled) return 0;
     server->routes_reads = true;
     settings.bind = config_cluster_bind(config);
+    settings.has_secret = *cluster_config(config)->secret != '\0';
     settings.port = (uint16_t)config_cluster_port(config);
     settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
     if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
     return mesh_open(&settings, &clustering_of(server)->mesh, error);
+}
+
+static void report_members(void *server, const char *sentence)
+{
+    audit_report(server, &(struct audit_event){AUDIT_MEMBER, .outcome = AUDIT_DONE}, "%s",
+                 sentence);
 }
 
 static int clustering_join(struct server *server, struct error *error)
@@ -95,7 +103,9 @@ static int clustering_join(struct server *server, struct error *error)
                                         .restart = process_restart,
                                         .secret = *own->secret != '\0' ? own->secret : NULL,
                                         .wake = mesh_wake,
-                                        .arg = mesh};
+                                        .arg = mesh,
+                                        .members_changed = report_members,
+                                        .owner = server};
     int rc = discovery_open(server, error); /* first: it may know our host */
 
     if (rc != 0 || mesh == NULL) return rc;

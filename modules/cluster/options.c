@@ -167,7 +167,8 @@ static const struct config_row rows[] = {
     CONFIG_ROW("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
         "The master's name for clients that are configured for Sentinel; on a single node too."),
     CONFIG_ROW("cluster", "secret", STR, secret, "", 0, 512,
-        "What every node of the cluster must know to be let in; empty: anybody is.",
+        "What every node of the cluster must know to be let in; empty: anybody is. "
+        "secret_file names a file with it.",
         .secret = true),
     {0},
 };

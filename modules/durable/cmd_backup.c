@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/journal/disk.h"
 #include "core/replica/cluster.h"
+#include "core/server/audit.h"
 #include "core/server/cmd_rows.h"
 #include "modules/durable/durable.h"
 
@@ -60,7 +61,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
         if (backup == NULL) return NULL;
         *backup = (struct backup){server, .owner = owner};
         __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
-        server_audit(server, "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
+        LOG_INFO("persistence", "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
     backup->touched_ms = now_ms();
     return backup;
@@ -234,6 +235,22 @@ static int advance(struct backup *backup, bool partial, struct error *error)
                                 &backup->sequence, error);
 }
 
+/* is_recorded - a client asks until the snapshot is there: only the first time is an event. */
+static bool is_recorded(struct call *call, struct backups *backups, bool partial)
+{
+    const struct audit_event event = {AUDIT_BACKUP, AUDIT_ACCEPTED, .session = call->session};
+
+    pthread_mutex_lock(&backups->lock);
+    bool has_begun = find(backups, call->session->id) != NULL;
+
+    pthread_mutex_unlock(&backups->lock);
+    if (has_begun ||
+        audit_report(server_of(call), &event, "loom.backup|begin%s", partial ? " PARTIAL" : ""))
+        return true;
+    reply_error(call->reply, AUDIT_REFUSAL);
+    return false;
+}
+
 static void run_begin(struct call *call)
 {
     struct backups *backups = &durable_of(server_of(call))->backups;
@@ -248,6 +265,7 @@ static void run_begin(struct call *call)
         call_syntax_error(call);
         return;
     }
+    if (!is_recorded(call, backups, partial)) return;
     pthread_mutex_lock(&backups->lock);
     backup = find_or_take(server_of(call), call->session->id);
     if (backup == NULL)

@@ -1,9 +1,11 @@
 /* module.c - what the module "durable" hands to the server. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/replica/state/dedup.h"
+#include "core/server/audit.h"
 #include "modules/durable/cmd_backup.h"
 #include "modules/durable/durable.h"
 
@@ -29,6 +31,18 @@ static void on_fatal(void *arg, const struct error *error)
     _exit(DURABILITY_EXIT);
 }
 
+/* `loomctl restore` runs without a node: the first start on its folder tells of it. */
+static void report_restore(struct server *server)
+{
+    struct replica_status status;
+
+    replica_status(server->replica, &status);
+    if (status.restored_ms == 0) return;
+    audit_report(server, &(struct audit_event){AUDIT_BACKUP, .outcome = AUDIT_DONE},
+                 "restore: %s holds a backup that was taken at %" PRIu64 " (unix ms)",
+                 durable_dir(server), status.restored_ms);
+}
+
 static int durable_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
@@ -52,7 +66,10 @@ static int durable_open(struct server *server, struct error *error)
     durable_of(server)->sync = own->persistence.sync;
     if (!config->server.persistence_enabled) return 0;
     server->n_loading++;
-    return replica_open(&settings, server->store, &server->replica, error);
+    int rc = replica_open(&settings, server->store, &server->replica, error);
+
+    if (rc == 0) report_restore(server);
+    return rc;
 }
 
 void durable_reconfigure(struct server *server)

@@ -342,7 +342,7 @@ static void loomcache_facts(struct facts *f)
                "Longest time that housekeeping has held a partition's lock."));
     FACT(f, "audit_events", METRIC_READ(server->stats.audit_events),
          COUNTER("loomcache_audit_events_total",
-                 "Denied logins, changes of the configuration and administrative commands."));
+                 "Logins, refusals, changes of the configuration and administrative commands."));
 }
 
 /* Apart from the numbers, so that a probe adds nothing up and opens no file. */

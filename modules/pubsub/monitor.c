@@ -122,7 +122,6 @@ static void run_monitor(struct call *call)
     LIST_INSERT_HEAD(&b->monitors, s, of_monitors);
     monitor_count(b, s->conn, true);
     pthread_mutex_unlock(&b->lock);
-    server_audit(server_of(call), "MONITOR by client %" PRIu64, call->session->id);
     reply_ok(call->reply);
 }
 

@@ -14,8 +14,10 @@
  * Where there is a secret, both sides then prove that they know it (a challenge and an answer,
  * after ISO 9798-4): the answer to a hello's nonce is HMAC-SHA-256 of the secret over who proves,
  * to whom, and that nonce.  Each nonce is good for one answer, so an answer that was overheard is
- * worth nothing.  Until then nothing else is believed, and nothing else is said.  What follows is
- * neither encrypted nor authenticated: the secret keeps strangers out, not who sits on the wire.
+ * worth nothing.  Until then nothing else is believed, and nothing else is said.  Who has dialled
+ * answers first (cluster_vet()), or a stranger could have one node answer another's nonce.  What
+ * follows is neither encrypted nor authenticated: the secret keeps strangers out, not who sits on
+ * the wire.
  */
 #include "core/replica/membership/membership.h"
 
@@ -50,6 +52,11 @@ struct hello {
 
 /* ---- ours ------------------------------------------------------------------------------------ */
 
+static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
+{
+    memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
+}
+
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
 {
     const struct cluster_settings *s = &c->settings;
@@ -59,7 +66,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
                      (cluster_is_removed(c) ? FLAG_GONE : 0);
     struct pack p = pack_into(at, room);
 
-    memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
+    remember_nonce(c, nonce);
     pack_bytes(&p, MAGIC, 4);
     pack_u16(&p, PROTOCOL_NEWEST);
     pack_u16(&p, (uint16_t)METRIC_READ(c->protocol));
@@ -321,6 +328,37 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, 
         return 0;
     }
     return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
+}
+
+int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
+{
+    struct hello h;
+
+    if (hello_parse(c, payload, &h, error) != 0 || hello_check(c, &h, error) != 0)
+        return LOOM_E_INVALID;
+    return agreement_meet(c, h.name, h.plugins, &h.epochs, error);
+}
+
+int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16], uint8_t kind,
+                      struct slice payload, struct error *error)
+{
+    static const uint8_t none[PROOF_BYTES];
+    uint8_t right[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    struct hello h;
+
+    if (hello_parse(c, hello, &h, error) != 0) return LOOM_E_INVALID;
+    if (kind != LINK_BOOTSTRAP)
+        return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
+                         h.name);
+    compute_proof(c, h.id, c->replica->self, nonce, right + 1);
+    if (!bytes_equal_secret(payload, slice_of(right, sizeof right)) ||
+        memcmp(right + 1, none, sizeof none) == 0)
+        return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", h.name);
+    /* The hellos to a crowd of strangers may have pushed it out. */
+    for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
+        if (memcmp(c->nonces[i], nonce, 16) == 0) return 0;
+    remember_nonce(c, nonce);
+    return 0;
 }
 
 void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)

@@ -3,6 +3,7 @@
 #include "core/replica/membership/reconciler.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
@@ -41,6 +42,24 @@ void registry_read(struct cluster *c)
     mem_free(MEM_BUFFER, at);
 }
 
+/* registry_tell - c->lock is held. */
+static void registry_tell(const struct cluster *c)
+{
+    static const char *const states[] = {"unknown", "joining", "active", "leaving", "removed"};
+    const struct members *m = c->members;
+    char sentence[400];
+    int n = 0;
+
+    for (uint32_t i = 0; i < m->n; i++) {
+        if (n == 0) n = sprintf(sentence, "%u members in epoch %" PRIu64, m->n, m->epoch);
+        n += sprintf(sentence + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
+                     m->all[i].id, m->all[i].peer, states[m->all[i].state]);
+        if (n < (int)sizeof sentence / 2 - 8 && i + 1 < m->n) continue;
+        c->settings.members_changed(c->settings.owner, sentence);
+        n = 0;
+    }
+}
+
 /* registry_save - it may be lost: then others are asked, or the log. */
 void registry_save(struct cluster *c, uint64_t now_ms)
 {
@@ -59,6 +78,7 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
     n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
+    if (c->settings.members_changed != NULL) registry_tell(c);
     pthread_mutex_unlock(&c->lock);
     crc = crc32c(0, at + 8, n);
     memcpy(at, FILE_MAGIC, 4);

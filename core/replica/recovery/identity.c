@@ -150,6 +150,7 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     n_groups = data_groups(r, &found[0]);
     rc = check_group_count(r, &found[0], n_groups, error);
     if (rc == 0) r->n_groups = n_groups;
+    if (rc == 0) r->status.restored_ms = found[0].taken_ms;
     for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
     return rc;
 }

@@ -75,7 +75,7 @@ def test_counters(scene):
     assert moved('loomcache_command_failures_total{command="incr"}') == 1
     assert moved('loomcache_command_rejections_total{command="get"}') == 1
     assert after['loomcache_commands_total{command="set"}'] == 16
-    assert moved("loomcache_audit_events_total") == 1
+    assert moved("loomcache_audit_events_total") == 2, "CONFIG SET, and what it has changed"
     assert after["loomcache_connections"] == 1 and after["loomcache_rss_bytes"] > 1 << 20
     assert after["loomcache_used_bytes"] > 0 and after["loomcache_uptime_seconds"] >= 0
     buckets = [v for k, v in after.items()

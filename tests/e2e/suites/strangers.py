@@ -1,11 +1,17 @@
 """strangers.py - connections without the password, or without a whole request, cost little and keep nobody out."""
 import contextlib
+import multiprocessing
+import re
+import resource
 import socket
+import struct
 import time
 
-from kit.runner import long
+from kit import where
+from kit.cluster import Cluster
+from kit.runner import Skip, long
 from kit.until import until
-from kit.wire import Closed, command
+from kit.wire import Closed, Wire, command
 
 
 def crowd(scene, port, n, sent):
@@ -71,3 +77,121 @@ def test_a_probe_gets_past_slow_connections(scene):
 def test_a_probe_is_answered_within_100_ms(scene):
     slowest_s = slowest_probe_s(scene, 5)
     assert slowest_s < 0.1, slowest_s
+
+
+PASSWORD = "correct-horse-battery"
+TLS_HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + bytes(200)  # half of one
+MISDEEDS = (  # what it sends first, and what in every round; none of them ever reads
+    (b"", b""),
+    (b"*2\r\n$4\r\nAUTH\r\n$16000\r\n", b"x"),
+    (b"*2147483647\r\n$536870912\r\n", b"x" * 1000),
+    (b"\xff\xff\xff\x7f", b"\xff" * 1000),
+    (command(*["x" * 16000] * 3)[:-100], b""),
+    (b"", command("AUTH", "guess")),
+    (b"", b"HELLO 3\r\n" * 20),
+    (b"GET /health HTTP/1.1\r\n", b"X-Slow: 1\r\n"),
+    (b"GET /metrics HTTP/1.1\r\n\r\n", b""),
+    (TLS_HELLO, b"\0"),
+    (b"\x00\x08\x00\x00", b"\0"),  # a frame of the peers
+)
+
+
+class Mob:
+    """So many connections to each port, from many addresses; each that the node ends comes again."""
+
+    def __init__(self, scene, counts):
+        self.ports = [port for port, n in counts.items() for _ in range(n)]
+        self.socks, self.n_opened = [None] * len(self.ports), 0
+        scene.cleanups.append(self.close)
+
+    def close(self):
+        for sock in filter(None, self.socks):
+            sock.close()
+
+    def round(self):
+        for i, port in enumerate(self.ports):
+            first, always = MISDEEDS[i % len(MISDEEDS)]
+            try:
+                if self.socks[i] is None:
+                    self.socks[i] = socket.socket()
+                    self.socks[i].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+                    self.socks[i].setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    self.socks[i].settimeout(.2)  # where the backlog is full it waits for the next round
+                    self.socks[i].bind((f"127.0.2.{1 + i % 200}", 0))
+                    self.socks[i].connect(("127.0.0.1", port))
+                    self.socks[i].setblocking(False)
+                    self.n_opened += 1
+                    always = first + always
+                self.socks[i].send(always)
+            except BlockingIOError:
+                pass
+            except OSError:
+                self.socks[i].close()
+                self.socks[i] = None
+
+
+def keep_asking(port, began, over, results):
+    """In a process of its own, so that the mob's work is not in its times."""
+    took_s = {False: [], True: []}
+    with Wire(port) as wire:
+        assert wire.ask("AUTH", PASSWORD) == "OK" and wire.ask("SET", "k", "v") == "OK"
+        while not over.wait(.002):
+            start_s = time.monotonic()
+            assert wire.ask("GET", "k") == b"v"
+            took_s[began.is_set()].append(time.monotonic() - start_s)
+            if len(took_s[False]) == 100 and not took_s[True]:
+                results.send(None)
+    results.send([sorted(took_s[False]), sorted(took_s[True])])
+
+
+def peak_bytes(node):
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as file:
+        return int(re.search(r"VmHWM:\s*(\d+)", file.read())[1]) << 10
+
+
+def besiege(scene, n, n_rounds):
+    """n strangers at the clients' port and a tenth as many at each other; returns the known client's times."""
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    if hard < 1.3 * n + 1000:
+        raise Skip(f"the limit on open files is {hard}")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    node = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__secret=PASSWORD,
+                   server__requirepass=PASSWORD, server__max_clients=n, server__backlog=4096,
+                   audit__dir=scene.folder / "audit").start_all().nodes[0]
+    others = (node.port + 10000, node.health_port, node.metrics_port)
+    mob = Mob(scene, {node.port: n, **dict.fromkeys(others, max(n // 10, 3 * len(MISDEEDS)))})
+    began, over, (results, theirs) = multiprocessing.Event(), multiprocessing.Event(), multiprocessing.Pipe()
+    known = multiprocessing.Process(target=keep_asking, args=(node.port, began, over, theirs))
+    known.start()
+    scene.cleanups.append(known.kill)
+    theirs.close()
+    results.recv()
+    before, most = peak_bytes(node), 0
+    began.set()
+    for _ in range(n_rounds):
+        mob.round()
+        with node.wire() as newcomer:
+            assert newcomer.ask("AUTH", PASSWORD) == "OK" and newcomer.ask("SET", "new", 1) == "OK"
+            most = max(most, int(re.search(rb"connected_clients:(\d+)", newcomer.ask("INFO", "clients"))[1]))
+        assert node.http("/readyz")[0] == 200 and node.metrics()
+    over.set()
+    calm_s, besieged_s = results.recv()
+    grown = peak_bytes(node) - before
+    mob.close()
+    print(f"     {len(mob.ports)} strangers, {mob.n_opened} connections, {most} at once at the clients' port; memory "
+          f"+{grown >> 20} MiB; GET in ms (median, 99 %, most): "
+          + " -> ".join(" ".join(f"{all_[int(q * (len(all_) - 1))] * 1000:.2f}" for q in (.5, .99, 1))
+                        for all_ in (calm_s, besieged_s)))
+    assert where.sanitized() or grown < (48 << 20) + 4096 * n, grown
+    assert n // 2 < most <= n + 16, most
+    return besieged_s
+
+
+def test_a_mob_keeps_no_client_out(scene):
+    besiege(scene, 300, 4)
+
+
+@long
+def test_ten_thousand_keep_no_client_waiting(scene):
+    took_s = besiege(scene, 10_000, 20)
+    assert took_s[len(took_s) // 2] < .005 and took_s[len(took_s) * 99 // 100] < .1

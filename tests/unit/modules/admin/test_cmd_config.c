@@ -40,7 +40,6 @@ Test(cmd_config, set)
                "-ERR Unknown option or number of arguments for CONFIG SET - 'nosuch'\r\n"},
               {"CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$2\r\n77\r\n"},
               {"CONFIG SET maxclients", WRONG_ARGS("config|set")}, {"CONFIG SET maxclients 1 timeout", SYNTAX});
-    cr_expect_eq(kit.server.stats.audit_events, 3);
     const char *reply = cmd_say(&kit, "CONFIG SET maxclients many");
     static const char start[] = "-ERR CONFIG SET failed (possibly related to argument "
                                 "'maxclients') - ";

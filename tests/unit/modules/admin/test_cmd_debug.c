@@ -96,7 +96,6 @@ Test(cmd_debug, switches_and_patterns)
     cr_expect_eq(kit.server.expire_paused, 1);
     CMD_STEPS(&kit, {"DEBUG SET-ACTIVE-EXPIRE 1", OK});
     cr_expect_eq(kit.server.expire_paused, 0);
-    cr_expect_eq(kit.server.stats.audit_events, 2);
     CMD_STEPS(&kit, {"DEBUG STRINGMATCH-LEN 10 a*", ":1\r\n"},
               {"DEBUG STRINGMATCH-LEN 100000 a*a*a*a*a*a*a*a*a*a*a*b", ":0\r\n"},
               {"DEBUG STRINGMATCH-LEN 99999999 a", "-ERR DEBUG STRINGMATCH-LEN takes a length of at most 16777216\r\n"},

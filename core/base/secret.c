@@ -1,0 +1,31 @@
+/* secret.c - see secret.h. */
+#include "core/base/secret.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+int secret_read(const char *path, char *ret, size_t bytes, struct error *error)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO would be waited for */
+    struct stat st = {0};
+    ssize_t n = fd >= 0 && fstat(fd, &st) == 0 ? read(fd, ret, bytes) : -1;
+    const char *why = n < 0 ? strerror(errno) : NULL;
+
+    if (fd >= 0) close(fd);
+    if (why == NULL && !S_ISREG(st.st_mode)) why = "it is no regular file";
+    if (why == NULL && (size_t)n == bytes) why = "it is too long";
+    while (why == NULL && n > 0 && (ret[n - 1] == '\n' || ret[n - 1] == '\r')) n--;
+    /* Else a secret that was not delivered would mean: none is needed. */
+    if (why == NULL && n == 0) why = "it is empty";
+    for (ssize_t i = 0; why == NULL && i < n; i++)
+        if ((unsigned char)ret[i] < ' ') why = "expected one line of text";
+    if (why != NULL) {
+        explicit_bzero(ret, bytes);
+        return error_set(error, LOOM_E_CONFIG, "%.300s cannot be used: %s", path, why);
+    }
+    ret[n] = '\0';
+    return 0;
+}

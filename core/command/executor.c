@@ -1,0 +1,27 @@
+/* executor.c - an executor's beginning and end; see execute.h. */
+#include "core/base/mem.h"
+#include "core/command/execute.h"
+
+int executor_open(struct executor *x, struct store *store, struct error *error)
+{
+    size_t n = command_count();
+
+    x->store = store;
+    x->epochs = epochs_newest();
+    x->slow_ns = UINT64_MAX;
+    x->stats = mem_zalloc(MEM_METRIC, n * sizeof *x->stats);
+    if (x->stats == NULL)
+        return error_set(error, LOOM_E_NOMEM, "no memory for the statistics of %zu commands", n);
+    return 0;
+}
+
+void executor_close(struct executor *x)
+{
+    for (size_t i = 0; x->stats != NULL && i < command_count(); i++)
+        mem_free(MEM_METRIC, x->stats[i].latency);
+    mem_free(MEM_METRIC, x->stats);
+    mem_free(MEM_BUFFER, x->keys);
+    x->stats = NULL;
+    x->keys = NULL;
+    x->keys_room = 0;
+}

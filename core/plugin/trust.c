@@ -1,0 +1,51 @@
+/* trust.c - see trust.h. */
+#include "core/plugin/trust.h"
+
+#include <errno.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* A link is judged by its owner alone: its mode means nothing. */
+static int check_inode(const char *path, struct error *error)
+{
+    struct stat st;
+
+    if (lstat(path, &st) != 0)
+        return error_set(error, LOOM_E_CONFIG, "cannot be opened: %s", strerror(errno));
+    bool is_own_group = st.st_gid == 0 || st.st_gid == getegid();
+    bool is_exempt = S_ISLNK(st.st_mode) || (S_ISDIR(st.st_mode) && (st.st_mode & S_ISVTX));
+
+    if (st.st_uid != 0 && st.st_uid != geteuid())
+        return error_set(error, LOOM_E_CONFIG,
+                         "is not trusted: %.150s belongs to user %u; expected root or this "
+                         "process' user, %u (chown)",
+                         path, (unsigned)st.st_uid, (unsigned)geteuid());
+    if (!is_exempt && (st.st_mode & (is_own_group ? S_IWOTH : S_IWOTH | S_IWGRP)))
+        return error_set(error, LOOM_E_CONFIG,
+                         "is not trusted: others may write %.150s, its mode is %04o (chmod go-w)",
+                         path, (unsigned)(st.st_mode & 07777));
+    return 0;
+}
+
+static int check_with_folder(const char *path, struct error *error)
+{
+    char folder[PATH_MAX + 1];
+    int rc = check_inode(path, error);
+
+    /* With its slash: then a link to a folder is followed. */
+    snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(path, '/') + 1 - path), path);
+    return rc != 0 ? rc : check_inode(folder, error);
+}
+
+int trust_check(const char *path, char ret[PATH_MAX], struct error *error)
+{
+    if (realpath(path, ret) == NULL)
+        return error_set(error, LOOM_E_CONFIG, "cannot be opened: %s", strerror(errno));
+    int rc = check_with_folder(path, error);
+
+    return rc != 0 ? rc : check_with_folder(ret, error);
+}

@@ -1,0 +1,131 @@
+/* audit_command.c - administrative commands, before they run; see audit.h.
+ *
+ * What is shown of a command is listed here.  One that is not listed is recorded by its name alone
+ * if its row says that it is administrative: an argument may be a secret.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/server/audit.h"
+#include "core/server/conn.h"
+
+#define WORD_BYTES 100u
+#define ALL UINT8_MAX
+#define UNRECORDED AUDIT_KINDS /* it only reads, and monitoring asks it all the time */
+
+static const struct treatment {
+    const char *name; /* ends in '|': all its subcommands; the first that fits holds */
+    enum audit_kind kind;
+    uint8_t n_shown; /* of the arguments behind the name */
+} treatments[] = {
+    {"acl|getuser", UNRECORDED, 0},
+    {"acl|list", UNRECORDED, 0},
+    {"acl|users", UNRECORDED, 0},
+    {"acl|dryrun", UNRECORDED, 0},
+    {"acl|log", AUDIT_COMMAND, 1},
+    {"acl|setuser", AUDIT_USER, 1},
+    {"acl|deluser", AUDIT_USER, ALL},
+    {"acl|", AUDIT_USER, 0},
+    {"client|list", UNRECORDED, 0},
+    {"client|no-evict", UNRECORDED, 0},
+    {"client|", AUDIT_COMMAND, ALL},
+    {"config|get", UNRECORDED, 0},
+    {"config|", AUDIT_CONFIG, 0}, /* each change is an event of its own: server.c */
+    {"flushall", AUDIT_COMMAND, 0},
+    {"flushdb", AUDIT_COMMAND, 0},
+    {"swapdb", AUDIT_COMMAND, ALL},
+    {"function|delete", AUDIT_COMMAND, 1},
+    {"function|flush", AUDIT_COMMAND, 0},
+    {"function|load", AUDIT_COMMAND, 0},
+    {"function|restore", AUDIT_COMMAND, 0},
+    {"script|flush", AUDIT_COMMAND, 0},
+    {"latency|reset", AUDIT_COMMAND, 0},
+    {"latency|", UNRECORDED, 0},
+    {"slowlog|reset", AUDIT_COMMAND, 0},
+    {"slowlog|", UNRECORDED, 0},
+    {"module|list", UNRECORDED, 0},
+    {"plugin|load", AUDIT_PLUGIN, 1},
+    {"plugin|swap", AUDIT_PLUGIN, 2},
+    {"plugin|info", UNRECORDED, 0},
+    {"plugin|list", UNRECORDED, 0},
+    {"loom.backup|begin", UNRECORDED, 0}, /* it reports itself */
+    {"loom.backup|read", UNRECORDED, 0},
+    {"loom.backup|", AUDIT_BACKUP, ALL},
+    {"save", AUDIT_BACKUP, 0},
+    {"bgsave", AUDIT_BACKUP, 0},
+    {"bgrewriteaof", AUDIT_BACKUP, 0},
+    {"migrate", AUDIT_COMMAND, 2},
+    {"loom.cluster|status", UNRECORDED, 0},
+    {"loom.cluster|members", UNRECORDED, 0},
+    {"loom.cluster|doctor", UNRECORDED, 0},
+    {"loom.cluster|check", UNRECORDED, 0},
+    {"loom.cluster|", AUDIT_MEMBER, ALL},
+    {"shutdown", AUDIT_NODE, ALL},
+};
+
+static struct treatment treatment_of(const struct command *command)
+{
+    const char *child = strchr(command->name, '|');
+
+    if (child != NULL && strcmp(child, "|help") == 0) return (struct treatment){.kind = UNRECORDED};
+    for (size_t i = 0; i < sizeof treatments / sizeof *treatments; i++) {
+        size_t n = strlen(treatments[i].name);
+
+        if (strncmp(command->name, treatments[i].name, n) == 0 &&
+            (command->name[n] == '\0' || command->name[n - 1] == '|'))
+            return treatments[i];
+    }
+    return (struct treatment){.kind = command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
+}
+
+static void describe_call(const struct call *call, uint32_t n_shown, char ret[AUDIT_WHAT_BYTES])
+{
+    uint32_t first = strchr(call->command->name, '|') != NULL ? 2 : 1;
+    int n = snprintf(ret, AUDIT_WHAT_BYTES, "%s%s",
+                     session_in_multi(call->session) ? "in MULTI: " : "", call->command->name);
+
+    for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_WHAT_BYTES; i++) {
+        size_t bytes = call->argv[i].bytes < WORD_BYTES ? call->argv[i].bytes : WORD_BYTES;
+
+        n += snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " %.*s", (int)bytes, call->argv[i].at);
+    }
+    if (strcmp(call->command->name, "flushdb") == 0)
+        snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " of database %u", call->session->db);
+}
+
+bool audit_admit(void *loop, struct call *call, bool again)
+{
+    struct server *server = server_of(call);
+    struct treatment treatment = treatment_of(call->command);
+    struct audit_event event = {treatment.kind, AUDIT_ACCEPTED, .session = call->session};
+    char what[AUDIT_WHAT_BYTES];
+
+    (void)loop;
+    if ((call->command->flags & COMMAND_ADMIN) && server->config->server.admin_socket_only &&
+        !conn_is_local(conn_of(call->session))) {
+        audit_report(server,
+                     &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},
+                     "%s: not on server.admin_socket", call->command->name);
+        reply_error(call->reply, "NOPERM '%s' is taken on server.admin_socket only",
+                    call->command->name);
+        return false;
+    }
+    if (again || treatment.kind == UNRECORDED) return true;
+    describe_call(call, treatment.n_shown, what);
+    if (audit_report(server, &event, "%s", what)) return true;
+    reply_error(call->reply, AUDIT_REFUSAL);
+    return false;
+}
+
+/* The code alone: the rest of an error may repeat an argument. */
+void audit_failed(void *loop, const struct call *call, struct slice error)
+{
+    struct audit_event event = {treatment_of(call->command).kind, AUDIT_FAILED,
+                                .session = call->session};
+    int n = 0;
+
+    (void)loop;
+    while ((size_t)n < error.bytes && n < 24 && error.at[n] >= 'A' && error.at[n] <= 'Z') n++;
+    if (event.kind != UNRECORDED)
+        audit_report(server_of(call), &event, "%s: %.*s", call->command->name, n, error.at);
+}

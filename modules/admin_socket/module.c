@@ -1,0 +1,109 @@
+/* module.c - the module "admin_socket": clients that come by server.admin_socket. */
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "core/server/loop.h"
+#include "core/server/module.h"
+
+#define BACKLOG 64
+#define SPARE_PLACES 16u /* beyond server.max_clients: a full node can still be administered */
+#define PAUSE_US 1000    /* without a descriptor the listener stays readable, and would spin */
+
+extern const struct module admin_socket_module;
+
+struct admin_socket {
+    bool is_bound;
+    int fd;
+    uv_poll_t poll; /* .data is the server while it is watched */
+};
+
+static struct admin_socket *admin_socket_of(const struct server *server)
+{
+    return module_state(server, &admin_socket_module);
+}
+
+static void on_client(uv_poll_t *poll, int status, int events)
+{
+    static const char no_place[] = "-ERR max number of clients reached\r\n";
+    struct server *server = poll->data;
+    int fd = accept4(admin_socket_of(server)->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+
+    (void)status, (void)events;
+    if (fd < 0 && (errno == EMFILE || errno == ENFILE)) usleep(PAUSE_US);
+    if (fd < 0) return;
+    METRIC_ADD(server->stats.connections_received, 1);
+    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + SPARE_PLACES) {
+        loop_adopt(server->loops[0], fd);
+        return;
+    }
+    (void)send(fd, no_place, sizeof no_place - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+    close(fd);
+    __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
+}
+
+/* remove_stale - what a node that was killed has left; never a file, or a running node's socket. */
+static void remove_stale(const struct sockaddr_un *at)
+{
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    struct stat st;
+
+    if (fd < 0) return;
+    if (lstat(at->sun_path, &st) == 0 && S_ISSOCK(st.st_mode) &&
+        connect(fd, (const struct sockaddr *)at, sizeof *at) != 0 && errno == ECONNREFUSED)
+        unlink(at->sun_path);
+    close(fd);
+}
+
+static int admin_socket_open(struct server *server, struct error *error)
+{
+    struct admin_socket *own = admin_socket_of(server);
+    const char *path = server->config->server.admin_socket;
+    mode_t mode = server->config->server.admin_socket_access == CONFIG_ACCESS_GROUP ? 0660 : 0600;
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+
+    if (*path == '\0') return 0;
+    snprintf(at.sun_path, sizeof at.sun_path, "%s", path);
+    remove_stale(&at);
+    own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
+    /* No client can connect before listen(): the mode that bind() has left lets none in. */
+    if (own->is_bound && chmod(path, mode) == 0 && listen(own->fd, BACKLOG) == 0) return 0;
+    int rc = error_set(error, LOOM_E_IO, "cannot listen on server.admin_socket = %s: %s", path,
+                       strerror(errno));
+
+    if (!own->is_bound && own->fd >= 0) close(own->fd);
+    return rc;
+}
+
+static int admin_socket_start(struct server *server, struct error *error)
+{
+    struct admin_socket *own = admin_socket_of(server);
+
+    if (!own->is_bound) return 0;
+    int rc = uv_poll_init(&server->uv, &own->poll, own->fd);
+
+    if (rc == 0) own->poll.data = server;
+    if (rc == 0) rc = uv_poll_start(&own->poll, UV_READABLE, on_client);
+    return rc == 0 ? 0 : error_set(error, LOOM_E_IO, "cannot watch a socket: %s", uv_strerror(rc));
+}
+
+static void admin_socket_close(struct server *server)
+{
+    struct admin_socket *own = admin_socket_of(server);
+
+    if (!own->is_bound) return;
+    if (own->poll.data != NULL) uv_close((uv_handle_t *)&own->poll, NULL);
+    unlink(server->config->server.admin_socket);
+    close(own->fd);
+    own->is_bound = false;
+}
+
+const struct module admin_socket_module = {
+    .name = "admin_socket",
+    .state_bytes = sizeof(struct admin_socket),
+    .start = {[MODULE_OPEN] = admin_socket_open, [MODULE_LOAD] = admin_socket_start},
+    .stop = {[MODULE_CANCEL] = admin_socket_close, [MODULE_DETACH] = admin_socket_close},
+};

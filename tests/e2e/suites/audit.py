@@ -1,0 +1,263 @@
+"""audit.py - the audit record: what is in it, what is not, and that an edit is found."""
+import hashlib
+import json
+import re
+import shutil
+import signal
+import socket
+import subprocess
+
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.until import until
+from kit.wire import Refused, command
+from suites.loomctl import ctl
+from suites.plugins_wrong import fixture
+
+KEY = "a-key-of-the-audit-record"
+
+
+def files(folder, chain="*"):
+    return sorted(folder.glob(f"{chain}-*.jsonl"))
+
+
+def lines(folder, chain="*"):
+    texts = [path.read_text() for path in files(folder, chain)]
+    return [json.loads(line) for text in texts for line in text[:text.rfind("\n") + 1].splitlines()]
+
+
+def said(folder, chain="*"):
+    return [f"{line['kind']} {line['outcome']} {line['what']}" for line in lines(folder, chain)]
+
+
+def wait_for(folder, chain, start):
+    until(lambda: any(text.startswith(start) for text in said(folder, chain)), f"'{start}' in {chain}")
+
+
+def verify(folder, *more, code=0):
+    return ctl(1, "audit", "verify", folder, *more, code=code)[0]
+
+
+def info(wire, field):
+    return re.search(rf"^{field}:(.*)\r", wire.ask("INFO", "loomcache").decode(), re.M)[1]
+
+
+def pipeline(wire, n, *words):
+    wire.send(command(*words) * n)
+    return [wire.reply() for _ in range(n)]
+
+
+def test_events_are_there_and_secrets_are_not(scene):
+    folder = scene.folder / "audit"
+    ini = scene.file("node.ini", "[server]\nrequirepass = hush-1\n")
+    durable = Durable(scene, audit__dir=folder, audit__key="hush-" + KEY, log__level="debug",
+                      plugins__load=fixture("wrong"))
+    node = scene.node(ini, **durable.options)
+    with node.wire() as wire:
+        assert wire.ask("AUTH", "hush-wrong").startswith("WRONGPASS")
+        assert wire.ask("AUTH", b'"\n\xff', "hush-wrong").startswith("WRONGPASS")
+        assert not isinstance(wire.ask("HELLO", 2, "AUTH", "default", "hush-1"), Refused)
+        wire.send(command("SET", "k", "hush-value") + command("FLUSHDB") + command("SAVE"))
+        assert [wire.reply() for _ in range(3)] == ["OK"] * 3
+        assert wire.ask("CONFIG", "SET", "maxclients", 77, "requirepass", "hush-2") == "OK"
+        assert wire.ask("CONFIG", "SET", "eviction.wrong.secret", "hush-3") == "OK"
+        assert isinstance(wire.ask("CONFIG", "SET", "hush-misplaced", "hush-4"), Refused)
+        assert isinstance(wire.ask("PLUGIN", "SWAP", "eviction", "none-such", "secret", "hush-5"), Refused)
+        assert wire.ask("PLUGIN", "LOAD", "eviction_fifo.so") == "OK"
+        wire.ask("MIGRATE", "127.0.0.1", 1, "k", 0, 10, "AUTH", "hush-6")
+        wire.ask("ACL", "SETUSER", "ada", "on", ">hush-7")
+        wire.ask("ACL", "SETUSER", "ada", "<hush-8")
+        assert [wire.ask(*words) for words in (["MULTI"], ["CLIENT", "UNPAUSE"], ["EXEC"])][2] == ["OK"]
+        wire.ask("CONFIG", "GET", "*")
+        address = "%s:%d" % wire.socket.getsockname()
+    ini.write_text("[server]\nrequirepass = hush-9\nidle_timeout = 9s\n")
+    node.process.send_signal(signal.SIGHUP)
+    wait_for(folder, "changes", "config done server.idle_timeout = 9s")
+    ctl(node, "-a", "hush-9", "backup", scene.folder / "backup")
+    node.stop()
+    ctl(node, "restore", scene.folder / "backup", scene.folder / "restored")
+    Durable(scene, scene.folder / "restored", audit__dir=folder, audit__key="hush-" + KEY).start().stop()
+
+    changes = said(folder, "changes")
+    for once in ("command accepted flushdb of database 0", "backup accepted save", "config failed config|set: ERR",
+                 "config done server.max_clients = 77", "config done eviction.wrong.secret = ***",
+                 "plugin accepted plugin|swap eviction none-such", "plugin accepted plugin|load eviction_fifo.so",
+                 "command accepted migrate 127.0.0.1 1", "command accepted in MULTI: client|unpause",
+                 "config accepted SIGHUP", "backup accepted loom.backup|begin", "backup done restore: "):
+        assert sum(text.startswith(once) for text in changes) == 1, (once, changes)
+    assert changes.count("config done server.requirepass = ***") == 2 and "config|get" not in str(changes), changes
+    flush = next(line for line in lines(folder, "changes") if line["what"].startswith("flushdb"))
+    assert (flush["user"], flush["from"], flush["client"]) == ("default", address, 1), flush
+    assert [line["user"] for line in lines(folder, "strangers") if line["kind"] == "login"] == ["default", '"\n\xff']
+    assert [line["outcome"] for line in lines(folder, "clients") if line["kind"] == "login"] == ["accepted"] * 2
+    for text in [path.read_text() for path in files(folder)] + [node.log()]:
+        assert "hush" not in text, [line for line in text.splitlines() if "hush" in line]
+    assert all(path.stat().st_mode & 0o027 == 0 for path in [folder, *files(folder)])
+    verify(folder, "--key-file", scene.file("key", f"hush-{KEY}\n"))
+
+
+def test_members_and_refused_peers(scene):
+    cluster = Cluster(scene, cluster__secret="hush-1", cluster__expect=2, cluster__replicas=1)
+    for i, secret in enumerate(("hush-1", "hush-1", "hush-2")):
+        cluster.start(i, audit__dir=scene.folder / f"audit-{i}", cluster__secret=secret)
+    folder = scene.folder / "audit-0"
+    wait_for(folder, "strangers", "member denied 'node-3' does not know cluster.secret")
+    until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(folder))), "both")
+    with cluster.nodes[0].wire() as wire:
+        wire.ask("LOOM.CLUSTER", "DRAIN", "node-2", "on")
+    wait_for(folder, "changes", "member accepted loom.cluster|drain node-2 on")
+    assert "hush" not in str(lines(folder))
+
+
+def record(scene, **options):
+    """A record of several files and two lives, and its anchor."""
+    folder = scene.folder / "audit"
+    for _ in range(2):
+        node = scene.node(**{"audit__dir": folder, "audit__file_max": "4KiB", "audit__keep": 4, **options})
+        with node.wire() as wire:
+            pipeline(wire, 40, "CLIENT", "UNPAUSE")
+        node.stop()
+    return folder, re.search(r"ends at the anchor (\S+)", node.log())[1]
+
+
+def seal_anew(folder):
+    """What anybody can do who may write the files."""
+    prev = None
+    for path in files(folder, "changes"):
+        sealed = []
+        for line in path.read_text().splitlines():
+            body = line[:line.index(',"prev":')] + f',"prev":"{prev or json.loads(line)["prev"]}"'
+            prev = hashlib.sha256(body.encode()).hexdigest()
+            sealed.append(f'{body},"hash":"{prev}"}}\n')
+        path.write_text("".join(sealed))
+
+
+def edited(scene, folder, which, edit):
+    """A copy in which edit() has had the lines of one file of changes; None removes the file."""
+    copy = scene.folder / "copy"
+    shutil.rmtree(copy, ignore_errors=True)
+    path = files(shutil.copytree(folder, copy), "changes")[which]
+    if edit is None:
+        path.unlink()
+    else:
+        path.write_text("".join(edit(path.read_text().splitlines(keepends=True))))
+    return copy
+
+
+def forged(all_):
+    return [all_[0], all_[1].replace("default", "mallory"), *all_[2:]]
+
+
+def test_every_edit_is_found(scene):
+    folder, anchor = record(scene)
+    found = [json.loads(line) for line in verify(folder, "--json", "--anchor", anchor).splitlines()]
+    assert ",".join(chain["anchor"] for chain in found) == anchor
+    assert (found[0]["last"], found[0]["files"]) == (84, 4) and found[0]["first"] > 1, found
+    for which, edit, words in ((1, forged, ".jsonl:2: it was edited"),
+                               (1, lambda all_: all_[:3] + all_[4:], ":4: seq"),
+                               (1, lambda all_: all_[:3] + all_[2:], ":4: seq"),
+                               (1, lambda all_: [all_[1], all_[0], *all_[2:]], ":1: seq"),
+                               (1, lambda all_: all_[:-1], ":1: seq"),
+                               (1, lambda all_: all_ + ['{"what":"x"}'], "ends within a line"),
+                               (1, lambda all_: all_ + ["\n"], "no line of the chain"),
+                               (1, None, ":1: seq"), (0, None, "which the node has not removed")):
+        assert words in verify(edited(scene, folder, which, edit), code=1), words
+    verify(edited(scene, folder, 0, None), "--partial")
+    cut = edited(scene, folder, -1, lambda all_: all_[:-1])
+    assert "is not found" in verify(cut) and "cut off" in verify(cut, "--anchor", anchor, code=1)
+    seal_anew(rewritten := edited(scene, folder, 1, forged))
+    assert "is not found" in verify(rewritten) and "rewritten" in verify(rewritten, "--anchor", anchor, code=1)
+    files(folder, "clients")[0].unlink()
+    assert "clients has no line" in verify(folder, code=1)
+    verify(folder, "--anchor", "changes:1", code=2)
+
+
+def test_with_a_key_it_cannot_be_sealed_anew(scene):
+    key = scene.file("key", KEY + "\n")
+    folder, _ = record(scene, audit__key_file=key)
+    verify(folder, "--key-file", key)
+    assert "none is given" in verify(folder, code=1)
+    assert "another key" in verify(folder, "--key-file", scene.file("other", KEY + "!"), code=1)
+    seal_anew(rewritten := edited(scene, folder, 1, forged))
+    assert "without a key" in verify(rewritten, "--key-file", key, code=1)
+    scene.node(audit__dir=rewritten, audit__key_file=key, audit__keep=0).stop()
+    first = json.loads(files(rewritten, "changes")[-1].read_text().splitlines()[0])
+    assert "begins anew" in first["what"] and first["prev"] == "0" * 64, "the node vouches for no forgery"
+
+
+def test_a_torn_line_and_a_second_node(scene):
+    folder = scene.folder / "audit"
+    node = scene.node(audit__dir=folder)
+    second = scene.node(audit__dir=folder, wait=False)
+    assert second.ended() == 1 and "is another node's" in second.log()
+    node.kill()
+    with open(files(folder, "changes")[0], "a", encoding="ascii") as file:
+        file.write('{"time":"20')
+    assert "then an unfinished line" in verify(folder)
+    scene.node(audit__dir=folder).stop()
+    assert said(folder, "changes")[1] == "node failed an unfinished last line of 11 bytes was cut off"
+    assert "unfinished" not in verify(folder)
+
+
+def limit_files(node, limit):
+    """As a full disk: a write stops within a line, and the next one fails."""
+    subprocess.run(["prlimit", "--pid", str(node.process.pid), f"--fsize={limit}:"], check=True)
+
+
+def test_a_full_disk_holds_nobody_up(scene):
+    folder = scene.folder / "audit"
+    node = scene.node(audit__dir=folder, prefix=("env", "--ignore-signal=XFSZ"))
+    limit_files(node, files(folder, "changes")[0].stat().st_size + 50)
+    with node.wire() as wire:
+        assert pipeline(wire, 2100, "CLIENT", "UNPAUSE") == ["OK"] * 2100 and wire.ask("SET", "k", "v") == "OK"
+        until(lambda: node.metrics()["loomcache_audit_failing"] == 1, "the metric")
+        assert node.metrics()['loomcache_audit_dropped_total{reason="full"}'] == 2100 - 2048
+        status, page = node.http("/health")
+        assert status == 200 and "audit record cannot be written" in page
+        limit_files(node, "unlimited")
+        until(lambda: info(wire, "audit_written") == str(3 + 2048), "what has waited")
+        verify(folder, "--anchor", info(wire, "audit_anchor"))
+    assert said(folder, "changes").count("node failed 52 events were dropped") == 1
+    assert node.metrics()["loomcache_audit_events_total"] == 2100 and "audit" not in node.http("/health")[1]
+
+
+def test_required_refuses_what_it_cannot_record(scene):
+    folder = scene.folder / "audit"
+    node = scene.node(audit__dir=folder, audit__required="true", server__requirepass="secret",
+                      prefix=("env", "--ignore-signal=XFSZ"))
+    with node.wire() as known, node.wire() as late:
+        assert known.ask("AUTH", "secret") == "OK" and said(folder, "clients")[-1].startswith("login accepted")
+        assert known.ask("FLUSHALL") == "OK" and said(folder, "changes")[-1] == "command accepted flushall"
+        limit_files(node, 100)
+        assert known.ask("SET", "k", "v") == "OK"
+        for words in (["FLUSHALL"], ["CONFIG", "SET", "maxclients", 7], ["SHUTDOWN"]):
+            assert known.ask(*words).startswith("NOAUDIT"), words
+        replies = [known.ask(word) for word in ("MULTI", "FLUSHALL", "EXEC")]
+        assert replies[1].startswith("NOAUDIT") and replies[2].startswith("EXECABORT")
+        assert late.ask("AUTH", "secret").startswith("NOAUDIT") and late.ask("GET", "k").startswith("NOAUTH")
+        assert known.ask("GET", "k") == b"v" and info(known, "audit_refused") == "5"
+        assert isinstance(known.ask("CONFIG", "SET", "audit.required", "false"), Refused)
+        limit_files(node, "unlimited")
+        assert late.ask("AUTH", "secret") == "OK" and late.ask("FLUSHDB") == "OK"
+    assert "command denied flushall" in said(folder, "changes")
+    verify(folder)
+    assert scene.node(audit__required="true", wait=False).ended() == 2
+
+
+def test_strangers_push_nothing_out(scene):
+    folder = scene.folder / "audit"
+    node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")
+    with node.wire() as wire:
+        assert wire.ask("AUTH", "secret") == "OK" and wire.ask("FLUSHALL") == "OK"
+        n_before, n = node.metrics()["loomcache_audit_events_total"], 300
+        for i in range(n):
+            stranger = socket.create_connection(("127.0.0.1", node.port), 20, (f"127.0.1.{1 + i % 2}", 0))
+            scene.cleanups.append(stranger.close)
+            stranger.sendall(command("AUTH", "guess"))
+        until(lambda: int(info(wire, "audit_dropped_flood")) > 0, "the flood to be thinned out")
+        until(lambda: (found := files(folder, "strangers")) and not found[0].name.endswith("0000001.jsonl"), "rotation")
+        assert node.metrics()["loomcache_audit_events_total"] > n_before
+    node.stop()
+    assert "command accepted flushall" in said(folder, "changes") and len(said(folder, "clients")) == 3
+    assert len(files(folder, "strangers")) == 1
+    verify(folder)

@@ -1,0 +1,64 @@
+/* fuzz_audit.c - any bytes are an audit chain or a sentence.  And the same bytes as events make a
+ * chain that verifies, in which no edit of one byte passes. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/journal/chain.h"
+#include "modules/audit/entry.h"
+
+#define LINES 3
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* As two files, where cut is within the bytes. */
+static int verify(struct chain_reader *reader, char *at, size_t bytes, size_t cut)
+{
+    const size_t ends[] = {0, cut < bytes ? cut : bytes, bytes};
+    struct error error = {0};
+    int rc = 0;
+
+    for (size_t i = 0; i < 2 && rc == 0; i++) {
+        if (ends[i] == ends[i + 1]) continue;
+        FILE *file = fmemopen(at + ends[i], ends[i + 1] - ends[i], "r");
+
+        LOOM_ASSERT(file != NULL);
+        rc = chain_read(reader, "fuzz", file, &error);
+        fclose(file);
+    }
+    if (rc == 0) rc = chain_read_end(reader, &error);
+    LOOM_ASSERT(rc == 0 || (error.text[0] != '\0' && strchr(error.text, '\n') == NULL));
+    return rc;
+}
+
+static void check_own_chain(const uint8_t *data, size_t size, const char *key)
+{
+    char text[LINES * CHAIN_LINE_BYTES], body[CHAIN_BODY_BYTES], what[2 * AUDIT_WHAT_BYTES] = "";
+    const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, NULL, slice_of(data, size), what, what};
+    struct chain_head head = {0};
+    struct entry entry;
+    size_t n = 0, cut = 0;
+
+    memcpy(what, data, size < sizeof what ? size : sizeof what - 1);
+    entry_fill(&entry, &event);
+    for (int i = 0; i < LINES; i++) {
+        cut = n;
+        n += chain_append(CHAIN_CHANGES, key, &head, size, slice_of(body, entry_format(&entry, "n", body)), text + n);
+    }
+    LOOM_ASSERT(verify(&(struct chain_reader){.key = key, .anchor = head}, text, n, cut) == 0);
+    text[((size_t)data[0] << 8 | data[1]) % n] ^= (char)(data[2] != 0 ? data[2] : 1);
+    LOOM_ASSERT(verify(&(struct chain_reader){.key = key, .anchor = head}, text, n, cut) != 0);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size < 4) return 0;
+    char *copy = malloc(size);
+
+    LOOM_ASSERT(copy != NULL);
+    memcpy(copy, data, size);
+    verify(&(struct chain_reader){.key = ""}, copy, size, size);
+    verify(&(struct chain_reader){.key = "key", .is_part = true}, copy, size, size / 2);
+    free(copy);
+    check_own_chain(data, size, data[3] & 1 ? "key" : "");
+    return 0;
+}
