@@ -17,7 +17,7 @@
 #include "core/replica/stream/forward.h"
 
 #define CLUSTER_FORWARDS_MAX 1024u /* batches under way to one peer */
-#define ANSWER_MS 10000u           /* a batch without an answer for so long is given up */
+#define ANSWER_MS 10000u           /* without an answer a batch waits so long, or cluster.wait */
 #define LOOK_MS 20u                /* between two looks at what is not answered */
 
 /* What was sent and waits for its answer. */
@@ -323,8 +323,9 @@ static bool is_over(const struct forward_scan *scan, const struct forward_batch 
 {
     uint64_t wait_ms = scan->c->settings.wait_ms;
 
-    if (scan->all || scan->now_ms > batch->sent_ms + ANSWER_MS) return true;
-    return scan->now_ms > batch->sent_ms + wait_ms && is_moved(scan, batch);
+    if (scan->all) return true;
+    return scan->now_ms > batch->sent_ms + wait_ms &&
+           (scan->now_ms > batch->sent_ms + ANSWER_MS || is_moved(scan, batch));
 }
 
 /* give_up_overdue - batches that will not be answered. */

@@ -8,7 +8,7 @@ import redis
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import long
+from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -135,7 +135,7 @@ def test_a_full_node_makes_room_or_refuses(scene):
 
 
 def takes_scripts(node):
-    wire = node.wire()
+    wire = node.wire(limit_s=90)
     until(lambda: "not found" in wire.ask("FCALL", "none", 0), "the node to take scripts and functions")
     return wire
 
@@ -256,9 +256,10 @@ def test_a_pipeline_of_scripts_cannot_outrun_the_memory_limit(scene):
 
 
 @long
+@lasting(300)
 def test_a_cluster_keeps_its_leader_through_scripts_that_do_not_end(scene):
     """Each stops every member for longer than an election timeout."""
-    cluster = Cluster(scene, server__threads=1, cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1, cluster__wait="60s").start_all().calm()
     wires = [takes_scripts(node) for node in cluster.nodes]
     for i in range(100):
         wires[0].ask("SADD", "set", *range(i * 2000, i * 2000 + 2000))
@@ -268,7 +269,8 @@ def test_a_cluster_keeps_its_leader_through_scripts_that_do_not_end(scene):
         wire.send(command("EVAL", f"redis.call('incr', 'n') while true do {loops[i]} end", 0) * 2)
         said = [wire.reply() for _ in range(2)]
         assert all("was ended after" in each for each in said), said
-        assert [other.ask("GET", "n") for other in wires] == [b"%d" % (2 * i + 2)] * 3
+        said = [other.ask("GET", "n") for other in wires]
+        assert said == [b"%d" % (2 * i + 2)] * 3, said
     news = [node.log()[len(old):] for node, old in zip(cluster.nodes, before)]
     assert not any(word in each for each in news for word in ("term", "leader", "quarantine")), news
     cluster.stop_all()
