@@ -10,7 +10,7 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        bench-policies cluster debug format help package setup-build setup-test
+        run-tls bench-policies cluster debug format help package setup-build setup-test
 .DEFAULT_GOAL := build
 
 ## build      the release build, in build/release/ (the default)
@@ -20,6 +20,10 @@ build: build/release/build.ninja
 ## run        build, then serve with CONFIG (config/minimal.ini); further arguments in ARGS
 run: build
 	@exec build/release/loomcache $(CONFIG) $(ARGS)
+
+## run-tls    the same with TLS, by a development authority that it makes in build/tls/
+run-tls: build
+	@exec scripts/run-tls build/release/loomcache build/tls $(CONFIG) $(ARGS)
 
 ## test       build the dev preset and run the tests; T=NAME: only that one; T=all: the sweeps too
 test: build/dev/build.ninja

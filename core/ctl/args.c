@@ -14,6 +14,11 @@ enum what {
     WHAT_HOST,
     WHAT_PORT,
     WHAT_PASSWORD,
+    WHAT_TLS,
+    WHAT_CACERT,
+    WHAT_CERT,
+    WHAT_KEY,
+    WHAT_SNI,
     WHAT_JSON,
     WHAT_COUNT,
     WHAT_TRUNCATE_AT,
@@ -47,6 +52,16 @@ static const struct flag {
      "instead of LOOMCTL_PASSWORD in the environment",
      WHAT_PASSWORD,
      {NULL}},
+    {"--tls", NULL, NULL, "use TLS; the next four say so too", WHAT_TLS, {NULL}},
+    {"--cacert",
+     NULL,
+     "FILE",
+     "who signs the node's certificate (the system's list)",
+     WHAT_CACERT,
+     {NULL}},
+    {"--cert", NULL, "FILE", "a certificate to show to the node", WHAT_CERT, {NULL}},
+    {"--key", NULL, "FILE", "its private key, if that is not in the same file", WHAT_KEY, {NULL}},
+    {"--sni", NULL, "NAME", "what the node's certificate is for, if not HOST", WHAT_SNI, {NULL}},
     {"--json", NULL, NULL, "print JSON: one value per line", WHAT_JSON, {NULL}},
     {"--count", NULL, "N", "watch: stop after N times", WHAT_COUNT, {"watch"}},
     {"--truncate-at",
@@ -171,6 +186,7 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
     uint64_t n = 0;
     int rc = 0;
 
+    if (flag->what >= WHAT_TLS && flag->what <= WHAT_SNI) args->tls.on = true;
     switch (flag->what) {
     case WHAT_HOST: args->host = value; break;
     case WHAT_PORT:
@@ -178,6 +194,11 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
         args->port = (uint16_t)n;
         break;
     case WHAT_PASSWORD: return take_password(args, value, error);
+    case WHAT_TLS: break;
+    case WHAT_CACERT: args->tls.cacert = value; break;
+    case WHAT_CERT: args->tls.cert = value; break;
+    case WHAT_KEY: args->tls.key = value; break;
+    case WHAT_SNI: args->tls.sni = value; break;
     case WHAT_JSON: args->json = true; break;
     case WHAT_COUNT:
         rc = take_number(flag, value, 1, UINT32_MAX, &n, error);
@@ -267,6 +288,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
     bool options = true;
     int rc = 0;
 
+    link_tls_from_environment(&args.tls, "LOOMCTL");
     for (int i = 1; i < argc && rc == 0; i++) {
         const char *value = NULL;
         const struct flag *flag;

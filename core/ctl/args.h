@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "core/base/error.h"
+#include "core/ctl/link_tls.h"
 
 #define CTL_OK 0
 #define CTL_FAILED 1 /* the node cannot be reached, or refused; files are damaged */
@@ -30,6 +31,7 @@ extern const struct ctl_command ctl_commands[]; /* ends with a NULL name */
 struct ctl_args {
     const char *host, *password; /* password NULL: none given */
     uint16_t port;
+    struct link_tls tls;
     bool json, help, version;
     uint32_t count;          /* watch: 0: for ever */
     const char *truncate_at; /* wal repair: SEGMENT:OFFSET as given; NULL: not given */

@@ -63,6 +63,9 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
         return error_set(error, LOOM_E_CONFIG, "expected a port from 1 to 65535, not %.40s",
                          args->words[1]);
     if (password == NULL) password = args->password;
+    c.to.tls = args->tls;
+    c.to.tls.sni = NULL;
+    link_tls_from_environment(&c.to.tls, "LOOMCTL_TARGET");
     if (link_open(&c.to, args->words[0], (uint16_t)port, password, error) != 0)
         return error->code = LOOM_E_IO; /* a refused password is no wrong usage */
     rc = copy_all(&c);

@@ -397,6 +397,8 @@ static int open_source(struct follow *f, const char *address)
     int brackets = address[0] == '[' && colon[-1] == ']';
 
     snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * brackets, address + brackets);
+    link_tls_from_environment(&f->source.tls, "LOOMCTL_SOURCE");
+    f->aside.tls = f->source.tls;
     if (link_open(&f->source, host, (uint16_t)port, password, f->error) == 0 &&
         link_open(&f->aside, host, (uint16_t)port, password, f->error) == 0 && ask_newest(f) == 0)
         return 0;

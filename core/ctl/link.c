@@ -6,6 +6,8 @@
 #include <string.h>
 #include <sys/time.h>
 
+#include "core/tls/relay.h"
+
 static struct timeval timeval_of(int ms)
 {
     return (struct timeval){.tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000};
@@ -17,6 +19,9 @@ static int broken(const struct link *link, int code, struct error *error)
     const redisContext *redis = link->redis;
 
     if (redis == NULL) return error_set(error, LOOM_E_NOMEM, "%s: out of memory", link->where);
+    if (tls_relay_failure(link->relay) != NULL)
+        return error_set(error, LOOM_E_IO, "%s: TLS: %s", link->where,
+                         tls_relay_failure(link->relay));
     if (redis->err == REDIS_ERR_IO && code == ECONNREFUSED)
         return error_set(error, LOOM_E_IO,
                          "%s: connection refused: nobody listens there; is loomcache running, and "
@@ -27,8 +32,9 @@ static int broken(const struct link *link, int code, struct error *error)
                          "%s: no answer in time: is the address right, does a firewall drop "
                          "packets, or is the node overloaded?",
                          link->where);
-    if (redis->err == REDIS_ERR_EOF)
-        return error_set(error, LOOM_E_IO, "%s: the node closed the connection", link->where);
+    if (redis->err == REDIS_ERR_EOF || (redis->err == REDIS_ERR_IO && code == ECONNRESET))
+        return error_set(error, LOOM_E_IO, "%s: the node closed the connection%s", link->where,
+                         link->tls.on ? "" : "; if it has TLS, say --tls or --cacert");
     if (redis->err == REDIS_ERR_PROTOCOL)
         return error_set(error, LOOM_E_IO,
                          "%s: what answers does not speak the Redis protocol; is this the port for "
@@ -65,6 +71,8 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
     link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))
                                : redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
     if (link->redis == NULL || link->redis->err != 0) rc = broken(link, errno, error);
+    if (*host == '/') link->tls.on = false; /* a Unix socket has none */
+    if (rc == 0 && link->tls.on) rc = link_tls_begin(link, host, error);
     if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
     if (rc == 0 && password != NULL && *password != '\0') rc = authenticate(link, password, error);
@@ -76,6 +84,8 @@ void link_close(struct link *link)
 {
     if (link->redis != NULL) redisFree(link->redis);
     link->redis = NULL;
+    tls_relay_close(link->relay);
+    link->relay = NULL;
 }
 
 /* The node's words, without a terminal's control characters. */
@@ -187,6 +197,7 @@ int link_shutdown(struct link *link, struct error *error)
     int rc = 0;
 
     if (reply == NULL) {
+        if (tls_relay_failure(link->relay) != NULL) return broken(link, errno, error);
         /* Closed, or reset while closing: gone, as asked. */
         if (link->redis->err == REDIS_ERR_EOF) return 0;
         if (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET) return 0;

@@ -12,6 +12,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "core/ctl/link_tls.h"
 
 #define LINK_CONNECT_MS 3000
 #define LINK_REPLY_MS 10000
@@ -19,6 +20,8 @@
 #define LINK_WORDS_MAX 8
 
 struct link {
+    struct link_tls tls; /* set before link_open(); zeroed: none */
+    struct tls_relay *relay;
     redisContext *redis;
     char where[160]; /* "HOST port PORT", for sentences */
 };

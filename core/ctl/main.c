@@ -15,7 +15,7 @@ static int print_failure(const struct error *error)
 static int run(const struct ctl_args *args)
 {
     struct error error = {0};
-    struct link link = {0};
+    struct link link = {.tls = args->tls};
     int code = CTL_OK;
 
     if (args->command->offline) {

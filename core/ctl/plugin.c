@@ -145,7 +145,7 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
 {
     const redisReply *host = link_field(member, "host", REDIS_REPLY_STRING);
     const redisReply *port = link_field(member, "port", REDIS_REPLY_INTEGER);
-    struct link link = {0};
+    struct link link = {.tls = args->tls};
 
     if (host == NULL || port == NULL)
         return error_set(error, LOOM_E_INVALID, "a member has no address");

@@ -74,6 +74,10 @@ enum cluster_meeting {
     CLUSTER_MEET_REFUSED /* wrong cluster, wrong secret, a retired disk, ourselves: error says */
 };
 size_t cluster_hello(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t room);
+/* cluster_hello_name - who the other side says it is, and whether that is this node's own name;
+ * nothing is judged or noted.  LOOM_E_INVALID: it is no hello. */
+int cluster_hello_name(const struct cluster *cluster, struct slice hello,
+                       char ret[CLUSTER_NAME_BYTES], bool *ret_is_own, struct error *error);
 enum cluster_meeting cluster_meet(struct cluster *cluster, struct slice hello, bool dialled,
                                   uint64_t now_ms, uint32_t *ret_peer, struct error *error);
 /* Who dials proves first that it knows the secret, and the mesh lets it meet the cluster only then:

@@ -119,7 +119,7 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
                             const struct config_pair *pair, size_t at, struct error *error)
 {
     char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
-    struct config_translation ours = {0};
+    struct config_translation ours = {.config = config};
     struct config_change change = {0};
     struct config_key *key;
     int rc = 0;
@@ -143,13 +143,14 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
             rc = error_set(error, LOOM_E_CONFIG, "the same key is given twice");
-    if (rc != 0 || !is_live) {
+    if (rc == 0 && is_live) {
+        batch->pair_of[batch->n] = at;
+        batch->changes[batch->n++] = change;
+    } else {
         mem_free(MEM_CONFIG, change.text);
-        return rc;
     }
-    batch->pair_of[batch->n] = at;
-    batch->changes[batch->n++] = change;
-    return ours.also.name.bytes > 0 ? config_batch_add(config, batch, &ours.also, at, error) : 0;
+    if (rc != 0 || ours.also.name.bytes == 0) return rc;
+    return config_batch_add(config, batch, &ours.also, at, error);
 }
 
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,

@@ -3,6 +3,7 @@
 
 #include "core/command/door.h"
 #include "core/plugin/idle.h"
+#include "core/server/certificates.h"
 #include "core/server/config_private.h"
 #include "core/server/facts.h"
 #include "core/server/run.h"
@@ -47,7 +48,8 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
     struct config *config = config_load_aloud(args, environment, err);
 
     if (config == NULL) return EXIT_CONFIG;
-    if (config->n_commands > 0 && check_commands(config, &error) != 0) {
+    if (certificates_check(config, &error) != 0 ||
+        (config->n_commands > 0 && check_commands(config, &error) != 0)) {
         fprintf(err, "loomcache: %s\n", error.text);
         config_free(config);
         return EXIT_CONFIG;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "core/server/config_private.h"
+#include "core/server/config_tls.h"
 #include "core/server/loop.h"
 #include "core/server/plugins.h"
 
@@ -58,7 +59,7 @@ int config_verify_power_of_two(const struct option_value *value, struct error *e
 /* Clients on other machines would get in without a password. */
 static bool config_is_open(const struct config *config)
 {
-    return config->server.enabled && config->server.port != 0 &&
+    return config->server.enabled && config_client_port(config) != 0 &&
            *config->server.requirepass == '\0' && config_is_remote(config->server.bind);
 }
 
@@ -81,7 +82,7 @@ static void warn_open_port(struct config *config)
     config_warn(config,
                 "[server] bind = %.100s and no password: whoever reaches port %u may read and "
                 "write; set requirepass unless that network is trusted",
-                config->server.bind, config->server.port);
+                config->server.bind, config_client_port(config));
 }
 
 /* --- setters ---------------------------------------------------------------------------------- */
@@ -269,7 +270,7 @@ static const struct config_row rows[] = {
         .get = get_bind),
     CONFIG_ROW("server", "port", U32, server.port, "7654", 0, 65535,
         "TCP port for clients; 0: no listener.",
-        .redis = "port"),
+        .redis = "port", .get = config_get_port, .set = config_set_port),
     CONFIG_ROW("server", "threads", U32, server.threads, "0", 0, 64,
         "I/O threads; 0: one per processor, at most 64.",
         .redis = "io-threads", .get = get_threads),

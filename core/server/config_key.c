@@ -123,7 +123,9 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
 static int config_announce(const struct config_state *state, const struct config_change *change,
                            struct error *error)
 {
-    if (state->on_change == NULL || option_equal(&change->value, &change->key->value)) return 0;
+    if (state->on_change == NULL) return 0;
+    if (option_equal(&change->value, &change->key->value) && !change->key->row.always_applied)
+        return 0;
     return state->on_change(state->arg, change->key, error);
 }
 

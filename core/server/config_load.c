@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/server/config_private.h"
+#include "core/server/config_tls.h"
 #include "core/server/module.h"
 
 /* Lost when memory is short: a warning is not worth refusing to start. */
@@ -147,6 +148,7 @@ static int config_fill(struct config *config, const struct config_args *args,
     const struct config_table *const *tables = state->tables;
     int rc = config_add_table(config, &config_core_table, error);
 
+    if (rc == 0) rc = config_add_table(config, &config_tls_table, error);
     MODULES_EACH (module)
         if (rc == 0 && module->options != NULL)
             rc = config_add_table(config, module->options, error);

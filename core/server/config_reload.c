@@ -43,27 +43,44 @@ static int reload_stage(struct reload *r, struct error *error)
     return config_verify(r->config, live, n_live, error);
 }
 
-/* LOOM_E_NOMEM only: a refusal is reported, and the next reload tries again. */
-static int reload_apply(struct reload *r, size_t i, struct error *error)
+/* How many changes, from this one on, make sense only together: a certificate and its key. */
+static size_t reload_span(const struct reload *r, size_t first)
 {
-    struct config_key *key = r->changes[i].key;
-    char *text = mem_strdup(MEM_CONFIG, r->changes[i].text), sentence[768];
+    size_t end = first;
+
+    while (end < r->n && r->changes[end].key->row.with_section) end++;
+    return end > first ? end - first : 1;
+}
+
+/* LOOM_E_NOMEM only: a refusal is reported, and the next reload tries again. */
+static int reload_apply(struct reload *r, size_t first, size_t n, struct error *error)
+{
+    struct config_change *changes = &r->changes[first];
     enum loom_log_level level = LOOM_LOG_WARN;
     const char *outcome = "needs a restart";
     struct error why = {0};
+    char sentence[768];
     size_t at;
 
-    if (text == NULL) return config_no_memory(error);
-    if (config_is_live(r->config, key)) {
-        int rc = config_commit(r->config, &r->changes[i], 1, r->origins[i], &at, &why);
+    if (config_is_live(r->config, changes->key)) {
+        int rc = config_commit(r->config, changes, n, r->origins[first], &at, &why);
         level = rc == 0 ? LOOM_LOG_INFO : LOOM_LOG_ERROR;
         outcome = rc == 0 ? "is applied" : "is not applied: ";
     }
-    snprintf(sentence, sizeof sentence, "[%s] %s = %.200s %s%.300s", key->row.section,
-             key->row.option.key, key->row.secret ? "***" : text, outcome, why.text);
-    r->said(r->arg, level, sentence);
-    mem_free(MEM_CONFIG, level == LOOM_LOG_INFO ? key->loaded : text);
-    if (level == LOOM_LOG_INFO) key->loaded = text;
+    for (size_t i = 0; i < n; i++) {
+        struct config_key *key = changes[i].key;
+        const char *text = level == LOOM_LOG_INFO ? key->text : changes[i].text;
+
+        snprintf(sentence, sizeof sentence, "[%s] %s = %.200s %s%.300s", key->row.section,
+                 key->row.option.key, key->row.secret ? "***" : text, outcome, why.text);
+        r->said(r->arg, level, sentence);
+        if (level != LOOM_LOG_INFO) continue;
+        char *loaded = mem_strdup(MEM_CONFIG, text);
+
+        if (loaded == NULL) return config_no_memory(error);
+        mem_free(MEM_CONFIG, key->loaded);
+        key->loaded = loaded;
+    }
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
 
@@ -86,7 +103,8 @@ int config_reload(struct config *config,
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
-    for (size_t i = 0; i < r.n && rc == 0; i++) rc = reload_apply(&r, i, error);
+    for (size_t i = 0; i < r.n && rc == 0; i += reload_span(&r, i))
+        rc = reload_apply(&r, i, reload_span(&r, i), error);
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);
     ini_free(&r.sources);

@@ -19,8 +19,9 @@ struct server;
 
 /* What a value in Redis' spelling means here. */
 struct config_translation {
-    char text[OPTION_TEXT_MAX]; /* the value as the file would have it */
-    struct config_pair also;    /* a second key that it sets; zeroed: none */
+    const struct config *config; /* given: as it is before the change */
+    char text[OPTION_TEXT_MAX];  /* the value as the file would have it */
+    struct config_pair also;     /* a second key that it sets; zeroed: none */
 };
 
 /* One setting.  All below .option may be left out. */
@@ -37,6 +38,8 @@ struct config_row {
     /* The setter; it makes the key live: CONFIG SET and SIGHUP may change it.  [any-thread], lock
      * held, the field has its new value.  Not 0: refused; it is called again with the old value. */
     int (*apply)(struct server *server, struct error *error);
+    bool always_applied; /* also when it is set to the value that it has: a file is read again */
+    bool with_section;   /* SIGHUP changes it together with its neighbours that say so too */
 
     /* Redis' name of the key.  get() spells the value as Redis does, into OPTION_TEXT_MAX bytes;
      * set() reads that spelling.  A name with get() and no set() is read-only, and so is one whose

@@ -3,8 +3,7 @@
  * A turn: the loop reads from every connection that has something, then serves them one after the
  * other, their keys prefetched together.  What one has sent is parsed into a batch of commands, the
  * batch is executed into the thread's reply, and the reply leaves in one write.  What the socket
- * does not take moves into an output of the connection's own: one reply that the kernel is working
- * on, and one that gathers what comes meanwhile.
+ * does not take moves into an output of the connection's own (conn_output.h).
  */
 #include "core/server/conn.h"
 
@@ -23,20 +22,14 @@
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
+#include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
+#include "core/server/conn_tls.h"
 #include "core/server/listen.h"
 #include "core/server/module.h"
 
-#define WRITE_PIECES 64
 #define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */
-
-struct conn_output {
-    struct conn *conn;
-    uv_write_t request;
-    struct reply sending, waiting;
-    size_t n_asked; /* bytes of the write under way; 0: none */
-};
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -72,21 +65,13 @@ static void unlink_conn(struct conn *conn)
     if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn); /* no thread gives it one now */
 }
 
-static void output_free(struct conn *conn)
-{
-    if (conn->output == NULL) return;
-    reply_free(&conn->output->sending);
-    reply_free(&conn->output->waiting);
-    mem_free(MEM_BUFFER, conn->output);
-    conn->output = NULL;
-}
-
 static void on_closed(uv_handle_t *handle)
 {
     struct conn *conn = handle->data;
     struct loop *loop = conn->loop;
 
     output_free(conn);
+    if (conn->tls != NULL) conn_tls_free(conn);
     mem_free(MEM_CONN, conn);
     __atomic_fetch_sub(&loop->n_conns, 1, __ATOMIC_RELAXED);
     __atomic_fetch_sub(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
@@ -99,6 +84,7 @@ void conn_close(struct conn *conn, const char *why)
     if (conn->closing == CONN_CLOSED) return;
     LOG_DEBUG("server", "client %" PRIu64 " closed: %s", conn->session.id, why);
     conn->closing = CONN_CLOSED;
+    if (conn->tls != NULL) conn_tls_close(conn);
     stranger_remove(conn);
     unlink_conn(conn);
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, 0 - (uint64_t)conn->pending_bytes);
@@ -115,12 +101,18 @@ static bool is_delivered(const struct conn *conn)
     return ioctl(conn->fd, SIOCOUTQ, &n) != 0 || n == 0;
 }
 
+static void end_sending(struct conn *conn)
+{
+    if (conn->tls != NULL) conn_tls_end(conn);
+    shutdown(conn->fd, SHUT_WR);
+}
+
 /* linger - the peer learns that nothing follows, and what it still sends is read and dropped. */
 static void linger(struct conn *conn)
 {
     conn->closing = CONN_LINGERING;
     METRIC_SET(conn->active_ms, conn->loop->now_ms);
-    shutdown(conn->fd, SHUT_WR);
+    end_sending(conn);
     start_reading(conn);
 }
 
@@ -133,7 +125,7 @@ void conn_finish(struct conn *conn)
     else {
         /* What the peer still sends would make a reset of the close, and that may come in the place
          * of the end: so the end goes first. */
-        shutdown(conn->fd, SHUT_WR);
+        end_sending(conn);
         conn_close(conn, "finished");
     }
 }
@@ -158,91 +150,10 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms)
     if (conn->closing == CONN_LINGERING && is_delivered(conn)) conn_close(conn, "finished");
     else if ((conn->http || conn->closing == CONN_LINGERING) && quiet_ms > CONN_LINGER_MS)
         conn_close(conn, "it lingers");
+    else if (conn->tls != NULL) conn_tls_sweep(conn, quiet_ms);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
-
-static void send_output(struct conn *conn);
-
-static void on_written(uv_write_t *request, int status)
-{
-    struct conn_output *output = request->data;
-    struct conn *conn = output->conn;
-    size_t n = output->n_asked;
-
-    output->n_asked = 0;
-    if (conn->closing == CONN_CLOSED) return; /* on_closed() frees the output */
-    if (status < 0) {
-        conn_close(conn, uv_strerror(status));
-        return;
-    }
-    METRIC_ADD(conn->loop->stats.bytes_out, n);
-    reply_cut(&output->sending, n);
-    if (reply_waiting(&output->sending) == 0) {
-        struct reply empty = output->sending;
-
-        output->sending = output->waiting;
-        output->waiting = empty;
-        reply_begin(&output->waiting, conn->session.proto, 0);
-    }
-    if (reply_waiting(&output->sending) > 0) {
-        send_output(conn);
-        return;
-    }
-    output_free(conn);
-    METRIC_SET(conn->output_bytes, 0);
-    if (conn->closing == CONN_FINISHING) conn_finish(conn);
-}
-
-static void send_output(struct conn *conn)
-{
-    struct conn_output *output = conn->output;
-    struct iovec pieces[WRITE_PIECES];
-    size_t n = reply_iovecs(&output->sending, 0, pieces, WRITE_PIECES);
-
-    for (size_t i = 0; i < n; i++) output->n_asked += pieces[i].iov_len;
-    output->request.data = output;
-    int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces,
-                      (unsigned)n, on_written);
-
-    if (rc < 0) {
-        output->n_asked = 0;
-        conn_close(conn, uv_strerror(rc));
-    }
-}
-
-/* keep_rest - the socket is full: what is left of the turn's reply becomes the connection's. */
-static void keep_rest(struct conn *conn, size_t written)
-{
-    struct loop *loop = conn->loop;
-    struct conn_output *output = conn->output;
-
-    if (output == NULL) {
-        output = mem_zalloc(MEM_BUFFER, sizeof *output);
-        if (output == NULL) {
-            conn_close(conn, "no memory for its output");
-            return;
-        }
-        output->conn = conn;
-        conn->output = output;
-    }
-    reply_move_rest(output->n_asked ? &output->waiting : &output->sending, &loop->reply, written);
-    size_t bytes = reply_waiting(&output->sending) + reply_waiting(&output->waiting);
-
-    METRIC_SET(conn->output_bytes, bytes);
-    if (output->sending.failed || output->waiting.failed) {
-        conn_close(conn, "no memory for its output");
-    } else if (bytes > METRIC_READ(loop->server->limits.output_buffer_max)) {
-        METRIC_ADD(loop->stats.output_overruns, 1);
-        LOG_WARN("server",
-                 "client %" PRIu64 " reads too slowly: %zu bytes of replies wait, the limit "
-                 "is %" PRIu64 " (server.output_buffer_max): closed",
-                 conn->session.id, bytes, METRIC_READ(loop->server->limits.output_buffer_max));
-        conn_close(conn, "output buffer over its limit");
-    } else if (output->n_asked == 0) {
-        send_output(conn);
-    }
-}
 
 static void flush(struct conn *conn)
 {
@@ -259,9 +170,13 @@ static void flush(struct conn *conn)
         return;
     }
     if (total == 0) return;
+    if (__builtin_expect(conn->tls != NULL, 0)) {
+        conn_tls_write(conn, reply);
+        return;
+    }
     for (int i = 0; conn->output == NULL && written < total && i < WRITE_ROUNDS; i++) {
-        struct iovec pieces[WRITE_PIECES];
-        size_t n = reply_iovecs(reply, written, pieces, WRITE_PIECES);
+        struct iovec pieces[OUTPUT_PIECES];
+        size_t n = reply_iovecs(reply, written, pieces, OUTPUT_PIECES);
         int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces, (unsigned)n);
 
         if (rc == UV_EAGAIN) break;
@@ -272,7 +187,7 @@ static void flush(struct conn *conn)
         written += (size_t)rc;
     }
     METRIC_ADD(conn->loop->stats.bytes_out, written);
-    if (written < total) keep_rest(conn, written);
+    if (written < total) output_keep(conn, reply, written);
 }
 
 bool conn_begin_reply(struct conn *conn)
@@ -316,11 +231,7 @@ static void answer_http(struct conn *conn, struct slice line)
     conn_write_page(conn, line);
     conn->http = true;
     flush(conn);
-    if (conn->closing == CONN_OPEN && conn->output == NULL) {
-        uv_os_fd_t fd;
-
-        if (uv_fileno((uv_handle_t *)&conn->tcp, &fd) == 0) shutdown(fd, SHUT_WR);
-    }
+    if (conn->closing == CONN_OPEN && conn->output == NULL) end_sending(conn);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -527,12 +438,20 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         conn_serve_turn(loop);
 }
 
+void conn_room(struct conn *conn, uv_buf_t *ret) { on_room((uv_handle_t *)&conn->tcp, 0, ret); }
+
+void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room)
+{
+    on_read((uv_stream_t *)&conn->tcp, n, room);
+}
+
 void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->tcp); }
 
 /* start_reading - or go on with it. */
 static void start_reading(struct conn *conn)
 {
-    int rc = uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+    int rc = conn->tls != NULL ? conn_tls_start_reading(conn)
+                               : uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
 
     if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot be read");
 }
@@ -574,5 +493,6 @@ void conn_open(struct loop *loop, int fd)
         close(fd);
         return;
     }
-    start_reading(conn);
+    if (conn_tls_open(conn)) start_reading(conn);
+    else conn_close(conn, "its port is closed, or there is no memory for TLS");
 }

@@ -14,7 +14,8 @@
 
 #define CONN_LINGER_MS 5000 /* for a peer that does not close: after HTTP, or its last reply */
 
-struct conn_output; /* what could not be written at once */
+struct conn_output; /* conn_output.h */
+struct conn_tls;    /* conn_tls.h */
 
 /* Lingering: everything is written, the kernel has not delivered all of it; what comes is dropped.
  */
@@ -34,7 +35,8 @@ struct conn {
     struct conn_stranger stranger;
     uv_tcp_t tcp;
     struct resp_pending *pending;
-    struct conn_output *output;     /* NULL: everything has been written */
+    struct conn_output *output; /* NULL: everything has been written */
+    struct conn_tls *tls;       /* NULL: plaintext; it does not change once a command has come */
     struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
     struct blocked *blocked;        /* conn_blocked.h; set under the loop's conns_lock */
     struct tracker *tracker;  /* a module's, for client-side caching; atomic, set under that lock */
@@ -81,6 +83,10 @@ bool conn_begin_reply(struct conn *conn);
 void conn_send_reply(struct conn *conn, bool close);
 /* conn_write_page - the answer to this request line of HTTP, into the loop's reply. */
 void conn_write_page(struct conn *conn, struct slice line);
+/* conn_room - where its next plaintext goes.  conn_received - so many bytes are there now; or an
+ * error of libuv, or its end. */
+void conn_room(struct conn *conn, uv_buf_t *ret);
+void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room);
 void conn_pause_reading(struct conn *conn);
 void conn_resume_reading(struct conn *conn);
 /* conn_describe - the line that CLIENT LIST shows, without a newline; returns its length.  From any

@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 
 #include "core/server/conn_requests.h"
+#include "core/server/conn_tls.h"
 
 #define INPUT_BYTES 16384u
 #define OUTPUT_BYTES 2048u /* and one reply more: what an empty socket takes at once */
@@ -54,22 +55,47 @@ static size_t stalled_answer(struct conn *conn, struct slice input, struct reply
     return reply->failed == REPLY_WELL ? bytes : 0;
 }
 
+static bool stalled_can_send(const struct conn *conn)
+{
+    int n_unsent = 0;
+
+    return ioctl(conn->fd, SIOCOUTQNSD, &n_unsent) == 0 && n_unsent == 0;
+}
+
+/* This and the next return false when the connection is broken. */
+static bool stalled_serve_plain(struct conn *conn, struct reply *reply,
+                                bool (*answer)(struct call *call))
+{
+    const int now = MSG_DONTWAIT | MSG_NOSIGNAL;
+    char input[INPUT_BYTES];
+    ssize_t n = recv(conn->fd, input, sizeof input, now | MSG_PEEK);
+
+    if (n <= 0 || !stalled_can_send(conn)) return true;
+    size_t bytes = stalled_answer(conn, slice_of(input, (size_t)n), reply, answer);
+
+    return bytes == 0 || (recv(conn->fd, input, bytes, now) == (ssize_t)bytes &&
+                          send(conn->fd, reply->at, reply->bytes, now) == (ssize_t)reply->bytes);
+}
+
+static bool stalled_serve_tls(struct conn *conn, struct reply *reply,
+                              bool (*answer)(struct call *call))
+{
+    struct slice input = conn_tls_peek(conn);
+    size_t bytes =
+        input.bytes > 0 && stalled_can_send(conn) ? stalled_answer(conn, input, reply, answer) : 0;
+
+    return conn_tls_consume(conn, bytes) &&
+           (bytes == 0 || conn_tls_say(conn, slice_of(reply->at, reply->bytes)));
+}
+
 void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
 {
-    char input[INPUT_BYTES];
     struct reply reply = {0};
 
     for (struct conn *conn = loop->conns; conn != NULL; conn = conn->next) {
-        const int now = MSG_DONTWAIT | MSG_NOSIGNAL;
-        ssize_t n = stalled_is_idle(conn) ? recv(conn->fd, input, sizeof input, now | MSG_PEEK) : 0;
-        int n_unsent = 0;
-
-        if (n <= 0 || ioctl(conn->fd, SIOCOUTQNSD, &n_unsent) != 0 || n_unsent > 0) continue;
+        if (!stalled_is_idle(conn)) continue;
         reply_begin(&reply, conn->session.proto, 0);
-        size_t bytes = stalled_answer(conn, slice_of(input, (size_t)n), &reply, answer);
-
-        if (bytes > 0 && (recv(conn->fd, input, bytes, now) != (ssize_t)bytes ||
-                          send(conn->fd, reply.at, reply.bytes, now) != (ssize_t)reply.bytes))
+        if (!(conn->tls != NULL ? stalled_serve_tls : stalled_serve_plain)(conn, &reply, answer))
             shutdown(conn->fd, SHUT_RDWR); /* the loop closes it when it sees that */
     }
     reply_free(&reply);

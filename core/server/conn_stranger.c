@@ -5,6 +5,8 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "core/server/conn_tls.h"
+
 #define BYTES_PER_COMMAND 4096u /* empty lines are no commands, but work all the same */
 
 void stranger_add(struct conn *conn)
@@ -86,7 +88,8 @@ bool stranger_displace(struct loop *loop, const char *last_words)
 
     while (conn != NULL && stranger_is_unheard(conn)) conn = conn->stranger.newer;
     if (conn == NULL) return false;
-    if (conn->output == NULL)
+    if (conn->tls != NULL) conn_tls_say(conn, slice_of(last_words, strlen(last_words)));
+    else if (conn->output == NULL)
         (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
     conn_close(conn, "it has run no command, and its place is needed");
     return true;

@@ -11,6 +11,7 @@
 
 #include "core/base/clock.h"
 #include "core/server/config.h"
+#include "core/tls/relay.h"
 
 #define REQUEST "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 #define STATUS_BYTES 12 /* "HTTP/1.1 200" */
@@ -107,7 +108,25 @@ static int ask(const struct probe *probe, struct error *error)
                      probe->where, said);
 }
 
-int healthcheck_ask(const char *bind, uint32_t port, struct error *error)
+/* The certificate is not looked at: the question is whether the node lives, it is asked on this
+ * machine, and a restart would not renew a certificate. */
+static int ask_by_tls(struct probe *probe, struct error *error)
+{
+    struct tls_context *context = NULL;
+    struct tls_relay *relay = NULL;
+    int fd = probe->fd, rc = tls_context_open(&(struct tls_settings){0}, &context, error);
+
+    if (rc != 0) return rc;
+    probe->fd = -1;
+    rc = tls_relay_open(context, fd, NULL, HEALTHCHECK_MS, &relay, &probe->fd, error);
+    if (rc == 0) rc = ask(probe, error);
+    else if (error != NULL) error_wrap(error, "health check: %s", probe->where);
+    tls_relay_close(relay);
+    tls_context_release(context);
+    return rc;
+}
+
+int healthcheck_ask(const char *bind, uint32_t port, bool tls, struct error *error)
 {
     struct config_address all[CONFIG_ADDRESSES_MAX];
     const uint64_t end_ns = clock_monotonic_ns() + HEALTHCHECK_MS * UINT64_C(1000000);
@@ -123,7 +142,7 @@ int healthcheck_ask(const char *bind, uint32_t port, struct error *error)
         struct error *said = i == 0 ? error : NULL;
         snprintf(probe.where, sizeof probe.where, "%.45s port %u /livez", all[i].text, port);
         rc = reach(&probe, &all[i], port, said);
-        if (rc == 0) rc = ask(&probe, said);
+        if (rc == 0) rc = tls ? ask_by_tls(&probe, said) : ask(&probe, said);
         if (probe.fd >= 0) close(probe.fd);
     }
     return rc;

@@ -4,6 +4,7 @@
 #ifndef CORE_SERVER_HEALTHCHECK_H
 #define CORE_SERVER_HEALTHCHECK_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/base/error.h"
@@ -13,6 +14,6 @@
 /* healthcheck_ask - GET /livez on the addresses of a bind list (see config_addresses(); any address
  * is asked on loopback), until one answers 200.  0: one did.  Otherwise LOOM_E_IO with a sentence,
  * or LOOM_E_CONFIG: the port is 0.  Blocks, at most HEALTHCHECK_MS. */
-int healthcheck_ask(const char *bind, uint32_t port, struct error *error);
+int healthcheck_ask(const char *bind, uint32_t port, bool tls, struct error *error);
 
 #endif

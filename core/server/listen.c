@@ -16,7 +16,9 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/server/config_tls.h"
 #include "core/server/conn_stranger.h"
+#include "core/server/conn_tls.h"
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_TURN 128
@@ -34,7 +36,7 @@ struct listener {
 
 struct listeners {
     struct server *server;
-    struct listener at[SERVER_LISTENERS_MAX];
+    struct listener at[2 * SERVER_LISTENERS_MAX]; /* of server.port, and of tls.port */
     uint32_t n, n_closing;
     int reserve_fd;
 };
@@ -56,9 +58,8 @@ void listen_set_options(const struct server *server, int fd)
 
 static void refuse_client(struct server *server, int fd, const char *sentence)
 {
-    ssize_t ignored = send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
-
-    (void)ignored;
+    if (!conn_tls_may_come(server, fd))
+        (void)send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
     __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
 }
@@ -127,6 +128,8 @@ static void newcomer_arrives(struct loop *loop, void *arg)
     } else if (++newcomer->n_turns < NEWCOMER_TURNS && !METRIC_READ(loop->server->stopping) &&
                loop_post(loop, newcomer_arrives, newcomer) == 0) {
         return;
+    } else if (conn_tls_refuse(loop, newcomer->fd, no_place)) {
+        __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     } else {
         refuse_client(loop->server, newcomer->fd, no_place);
     }
@@ -264,19 +267,20 @@ int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
     return -1;
 }
 
-static int open_one(struct listeners *all, struct config_address *address, struct error *error)
+static int open_one(struct listeners *all, struct config_address *address, uint32_t port,
+                    const char *key, struct error *error)
 {
     const struct config *config = all->server->config;
     bool optional = strcmp(config->server.bind, "localhost") == 0;
-    int fd = listen_on(address, config->server.port, config->server.backlog);
+    int fd = listen_on(address, port, config->server.backlog);
 
     if (fd < 0 && absent(errno) && optional) return 0;
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", address->text,
-                         config->server.port, strerror(errno),
-                         errno == EADDRINUSE
-                             ? "; stop the other program, or choose another server.port"
-                             : "; check server.bind and server.port");
+        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s; %s %s", address->text,
+                         port, strerror(errno),
+                         errno == EADDRINUSE ? "stop the other program, or choose another"
+                                             : "check server.bind and",
+                         key);
     all->at[all->n].fd = fd;
     all->at[all->n].all = all;
     all->n++;
@@ -298,8 +302,11 @@ static int open_all(struct listeners *all, struct error *error)
                 "server.bind = %s is open to the network (%s) and no password is set: set "
                 "server.requirepass, or server.allow_open = true if the network is trusted",
                 config->server.bind, addresses[i].text);
-        int rc = open_one(all, &addresses[i], error);
+        uint32_t port = config->server.port, tls_port = tls_config(config)->port;
+        int rc = port != 0 ? open_one(all, &addresses[i], port, "server.port", error) : 0;
 
+        if (rc == 0 && tls_port != 0)
+            rc = open_one(all, &addresses[i], tls_port, "tls.port", error);
         if (rc != 0) return rc;
     }
     return all->n > 0 ? 0
@@ -314,7 +321,7 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
     if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for listeners");
     all->server = server;
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    if (server->config->server.enabled && server->config->server.port != 0) {
+    if (server->config->server.enabled && config_client_port(server->config) != 0) {
         int rc = open_all(all, error);
 
         if (rc != 0) {

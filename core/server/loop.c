@@ -13,6 +13,7 @@
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
+#include "core/server/conn_tls.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
@@ -306,6 +307,7 @@ static void stop_here(struct loop *loop, void *arg)
         next = conn->next;
         conn_close(conn, "the server stops");
     }
+    conn_tls_stop(loop);
     requests_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);
     uv_close((uv_handle_t *)&loop->catch_up, NULL);

@@ -68,6 +68,7 @@ struct loop {
     uint32_t n_conns;           /* atomic for others: how the control thread balances */
     struct conn *idle_cursor;   /* where the next sweep for idle clients goes on */
     struct loop_strangers strangers;
+    struct loop_tls *tls; /* conn_tls.h; NULL: no connection has had any */
     struct loop_stats stats;
     struct submit_queue *queue; /* NULL: a node without a log; the rest is conn_requests.c's */
     struct waker queue_waker;

@@ -5,7 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/command/introspect.h"
-#include "core/server/config_table.h"
+#include "core/server/config_tls.h"
 #include "core/server/confine.h"
 #include "core/server/healthcheck.h"
 #include "core/server/process.h"
@@ -72,7 +72,8 @@ static int healthcheck(const struct config_args *args)
         const struct config_key *bind = config_find(config, "health.bind");
         const struct config_key *port = config_find(config, "health.port");
         rc = healthcheck_ask(bind ? bind->text : "localhost",
-                             port ? (uint32_t)port->value.as.whole : 0, &error);
+                             port ? (uint32_t)port->value.as.whole : 0,
+                             tls_config(config)->modes[TLS_FOR_HTTP] != TLS_OFF, &error);
         config_free(config);
     }
     if (rc != 0) fprintf(stderr, "loomcache: %s\n", error.text);

@@ -9,6 +9,7 @@
 
 #include "core/base/log.h"
 #include "core/server/audit.h"
+#include "core/server/certificates.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/notify.h"
@@ -82,6 +83,7 @@ static void on_hangup(uv_signal_t *handle, int number)
         event.outcome = AUDIT_FAILED; /* not the sentence: it may show a misplaced secret */
         audit_report(runner->server, &event, "SIGHUP: the configuration is not acceptable");
     }
+    certificates_reload(runner->server);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */
@@ -142,8 +144,9 @@ static void begin_serving(struct server *server)
         METRIC_SET(server->loops[i]->executor.loading, false);
     __atomic_store_n(&server->serving, true, __ATOMIC_RELEASE);
     LOG_INFO("server", "ready: %s on %s port %u, %u I/O threads, policy %s",
-             server->config->node.id, server->config->server.bind, server->config->server.port,
-             server->n_loops, config_policy(server->config, policy));
+             server->config->node.id, server->config->server.bind,
+             config_client_port(server->config), server->n_loops,
+             config_policy(server->config, policy));
     tell_manager(NOTIFY_READY);
 }
 

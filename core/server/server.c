@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/command/door.h"
 #include "core/server/audit.h"
+#include "core/server/certificates.h"
 #include "core/server/config_table.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
@@ -250,6 +251,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     rc = uv_loop_init(&server->uv);
     if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
     rc = server_password_set(server, config->server.requirepass);
+    if (rc == 0) rc = certificates_open(server, error);
     if (rc == 0) rc = server_register_commands(error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
@@ -284,6 +286,7 @@ void server_close(struct server *server)
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
     modules_stop(server, MODULE_CLOSE);
+    certificates_close(server);
     shutdown_safe();
     while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
     modules_free(server);

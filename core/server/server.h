@@ -57,10 +57,11 @@ struct server {
     uint64_t next_client_id;       /* atomic */
     uint32_t n_clients;            /* atomic: connections alive */
     char run_id[41];
-    struct listeners *listeners; /* listen.h; NULL once the node stops */
-    struct replica *replica;     /* NULL: volatile, nothing is kept on disk */
-    struct cluster *cluster;     /* NULL: a standalone node */
-    bool routes_reads;           /* they go to the submit queue too; set in MODULE_OPEN */
+    struct listeners *listeners;       /* listen.h; NULL once the node stops */
+    struct certificates *certificates; /* certificates.h */
+    struct replica *replica;           /* NULL: volatile, nothing is kept on disk */
+    struct cluster *cluster;           /* NULL: a standalone node */
+    bool routes_reads;                 /* they go to the submit queue too; set in MODULE_OPEN */
     void *module_states[SERVER_MODULES_MAX]; /* module.h */
     uint32_t n_modules;
     uint32_t n_loading;     /* modules that will call server_loaded(); counted in MODULE_OPEN */

@@ -109,7 +109,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'loomcache_snapshot_failures_total{job="loomcache", instance="a"}', values: '0x10 1x60'}
-      - {series: 'loomcache_snapshot_failures_total{job="loomcache", instance="b"}', values: '3x70'}
+      - {series: 'loomcache_snapshot_failures_total{job="loomcache", instance="b"}', values: '3x12'}
     promql_expr_test:
       - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
@@ -191,3 +191,48 @@ tests:
         exp_samples:
           - {labels: '{alertname="LoomcacheReplicaDiffered", instance="a"}', value: 1}
           - {labels: '{alertname="LoomcacheReplicasDiffer", instance="b"}', value: 1}
+
+  - name: certificates that end in 31, 29 and 6 days, lists in 2 days and in 10 hours
+    interval: 1m
+    input_series:
+      - series: 'loomcache_tls_expiry_timestamp_seconds{job="loomcache", instance="a", file="cert_file"}'
+        values: '2678400x12'
+      - series: 'loomcache_tls_expiry_timestamp_seconds{job="loomcache", instance="b", file="cert_file"}'
+        values: '2505600x12'
+      - series: 'loomcache_tls_expiry_timestamp_seconds{job="loomcache", instance="c", file="ca_file"}'
+        values: '518400x12'
+      - series: 'loomcache_tls_expiry_timestamp_seconds{job="loomcache", instance="a", file="crl_file"}'
+        values: '172800x12'
+      - series: 'loomcache_tls_expiry_timestamp_seconds{job="loomcache", instance="b", file="crl_file"}'
+        values: '36000x12'
+      - {series: 'loomcache_tls_files_refused{job="loomcache", instance="a"}', values: '0x12'}
+      - {series: 'loomcache_tls_files_refused{job="loomcache", instance="b"}', values: '1x12'}
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: LoomcacheCertificateExpiresInAMonth
+        exp_alerts:
+          - exp_labels: {severity: warning, job: loomcache, instance: b, file: cert_file}
+            exp_annotations:
+              summary: tls.cert_file of b expires within 30 days
+              description: Replace the file; the node reads it by itself.
+      - eval_time: 1m
+        alertname: LoomcacheCertificateExpiresInAWeek
+        exp_alerts:
+          - exp_labels: {severity: critical, job: loomcache, instance: c, file: ca_file}
+            exp_annotations:
+              summary: tls.ca_file of c expires within 7 days
+              description: After that no client and no node can connect. Replace the file; the node reads it by itself.
+      - eval_time: 1m
+        alertname: LoomcacheRevocationListExpires
+        exp_alerts:
+          - exp_labels: {severity: critical, job: loomcache, instance: b, file: crl_file}
+            exp_annotations:
+              summary: tls.crl_file of b expires within a day
+              description: After that every certificate of that authority is refused. Have it issue a new list.
+      - eval_time: 10m
+        alertname: LoomcacheCertificateNotLoaded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: loomcache, instance: b}
+            exp_annotations:
+              summary: b cannot use its new TLS files
+              description: The former ones stay in charge, but a restart would fail. Its log says what is wrong.

@@ -199,3 +199,36 @@ groups:
           description: >-
             More than ten for each group: heartbeats come late. A loaded machine, a slow disk, or a
             cluster.election_timeout that is too short for the network.
+
+  - name: loomcache-tls
+    rules:
+      - alert: LoomcacheCertificateExpiresInAMonth
+        expr: 7 * 86400 < loomcache_tls_expiry_timestamp_seconds{file!="crl_file"} - time() <= 30 * 86400
+        # cert-manager renews a certificate of 90 days when 30 are left: that takes a moment.
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "tls.{{ $labels.file }} of {{ $labels.instance }} expires within 30 days"
+          description: Replace the file; the node reads it by itself.
+
+      - alert: LoomcacheCertificateExpiresInAWeek
+        expr: loomcache_tls_expiry_timestamp_seconds{file!="crl_file"} - time() <= 7 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "tls.{{ $labels.file }} of {{ $labels.instance }} expires within 7 days"
+          description: After that no client and no node can connect. Replace the file; the node reads it by itself.
+
+      - alert: LoomcacheRevocationListExpires
+        expr: loomcache_tls_expiry_timestamp_seconds{file="crl_file"} - time() <= 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "tls.crl_file of {{ $labels.instance }} expires within a day"
+          description: After that every certificate of that authority is refused. Have it issue a new list.
+
+      - alert: LoomcacheCertificateNotLoaded
+        expr: loomcache_tls_files_refused == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its new TLS files"
+          description: The former ones stay in charge, but a restart would fail. Its log says what is wrong.

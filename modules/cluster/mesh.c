@@ -220,6 +220,7 @@ static uint64_t look_around(struct mesh *mesh)
     turn_transfer(mesh);
     close_late(mesh);
     close_silent(mesh);
+    mesh_tls_review(mesh);
     if (!__atomic_load_n(&mesh->stopping, __ATOMIC_ACQUIRE)) return mesh_dial_turn(mesh);
     if (turn_stop(mesh)) uv_stop(&mesh->uv);
     return mesh->now_ms + 10;

@@ -9,6 +9,9 @@
  * When a link is lost the side whose connections stay has half a second to dial first: a link that
  * is replaced takes with it the commands that wait for answers on it.
  *
+ * With TLS (mesh_tls.c) a handshake comes first, and the cluster sees no hello but one whose name
+ * the certificate bears and that is an enrolled node's.
+ *
  * Names are resolved for every attempt, as addresses change; a name's addresses are tried one after
  * the other, a quarter of a second apart, until one answers (RFC 8305, in short).  Attempts follow
  * each other after 50 ms, doubling up to 2 s (a member's: 500 ms), with jitter.
@@ -46,8 +49,9 @@ struct mesh_settings {
         *server;      /* its replica and store: for the submit queue.  NULL: without one (tests) */
     const char *bind; /* as config_addresses() takes it */
     uint16_t port;    /* 0: any (tests) */
-    uint32_t silence_ms; /* 0: links may be silent (tests) */
-    bool has_secret;     /* the cluster has: cluster_vet() */
+    uint32_t silence_ms;               /* 0: links may be silent (tests) */
+    bool has_secret;                   /* the cluster has: cluster_vet() */
+    struct certificates *certificates; /* NULL: no TLS (tests) */
     const struct mesh_calls *calls;
 };
 

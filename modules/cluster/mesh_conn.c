@@ -55,6 +55,7 @@ static void on_closed(uv_handle_t *handle)
     mesh->n_open--;
     link_in_free(conn->in);
     mesh_vet_forget(conn);
+    tls_session_close(conn->tls);
     mem_free(MEM_CONN, conn);
 }
 
@@ -154,6 +155,7 @@ static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, 
                                   error);
     if (kind != LINK_HELLO)
         return error_set(error, LOOM_E_CORRUPT, "it does not begin with a hello");
+    if (conn->tls != NULL && mesh_tls_admit(conn, payload, error) != 0) return error->code;
     if (conn->stranger && mesh->settings.has_secret) return mesh_vet_hello(conn, payload, error);
     return meet(conn, payload, error);
 }
@@ -181,6 +183,36 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *ret)
     *ret = uv_buf_init(conn->mesh->read_buffer, MESH_READ_BYTES);
 }
 
+static void say_hello(struct mesh_conn *conn);
+static void send_sealed(struct mesh_conn *conn);
+
+static int feed_sealed(struct mesh_conn *conn, struct slice bytes, struct error *error)
+{
+    char text[TLS_RECORD_BYTES];
+    ssize_t n = TLS_MORE;
+
+    tls_feed(conn->tls, bytes);
+    int rc = mesh_tls_shake(conn, error);
+
+    send_sealed(conn); /* also the alert of a failure */
+    if (rc != 0 || !tls_is_established(conn->tls)) return rc;
+    say_hello(conn);
+    while (rc == 0 && conn->state != MESH_CLOSING &&
+           (n = tls_read(conn->tls, text, sizeof text)) > 0)
+        rc = feed(conn, slice_of(text, (size_t)n), error);
+    return n < 0 ? error_set(error, LOOM_E_IO, "TLS: %s", tls_failure(conn->tls)) : rc;
+}
+
+static int take_bytes(struct mesh_conn *conn, struct slice bytes, struct error *error)
+{
+    if (conn->tls == NULL && !conn->has_greeted) {
+        if (mesh_tls_open(conn, bytes, error) != 0) return error->code;
+        if (conn->tls == NULL) say_hello(conn);
+    }
+    if (conn->state == MESH_CLOSING) return 0;
+    return conn->tls != NULL ? feed_sealed(conn, bytes, error) : feed(conn, bytes, error);
+}
+
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct mesh_conn *conn = stream->data;
@@ -194,7 +226,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
     }
     conn->heard_ms = conn->mesh->now_ms;
     METRIC_ADD(conn->mesh->stats.bytes_in, (uint64_t)n);
-    if (feed(conn, slice_of(buffer->base, (size_t)n), &error) != 0)
+    if (take_bytes(conn, slice_of(buffer->base, (size_t)n), &error) != 0)
         mesh_conn_close(conn, error.text[0] != '\0' ? error.text : NULL);
 }
 
@@ -265,6 +297,34 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
     return false;
 }
 
+/* The same for n bytes of frames, which TLS replaces by its output. */
+static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t n)
+{
+    if (conn->tls == NULL) return put(conn, write, n);
+    bool well = n == 0 || tls_write(conn->tls, write->at, n);
+    struct slice sealed = tls_output(conn->tls);
+
+    if (well && sealed.bytes <= sizeof write->at) {
+        memcpy(write->at, sealed.at, sealed.bytes);
+        tls_sent(conn->tls, sealed.bytes);
+        return put(conn, write, sealed.bytes);
+    }
+    write_put(conn->mesh, write);
+    if (conn->mesh->is_stalled) conn->write_error = UV_EPROTO;
+    else mesh_conn_close(conn, uv_strerror(UV_EPROTO));
+    return false;
+}
+
+/* What TLS has to say of its own accord. */
+static void send_sealed(struct mesh_conn *conn)
+{
+    if (tls_output(conn->tls).bytes == 0 || conn->n_writes >= MESH_WRITES_MAX) return;
+    struct mesh_write *write = write_get(conn->mesh);
+
+    if (write != NULL) put_frames(conn, write, 0);
+    else mesh_conn_close(conn, "no memory");
+}
+
 void mesh_conn_send(struct mesh_conn *conn)
 {
     struct mesh *mesh = conn->mesh;
@@ -287,7 +347,7 @@ void mesh_conn_send(struct mesh_conn *conn)
             write_put(mesh, write);
             return;
         }
-        if (!put(conn, write, n)) return;
+        if (!put_frames(conn, write, n)) return;
     }
 }
 
@@ -313,26 +373,45 @@ static void set_options(struct mesh_conn *conn)
         setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof(int));
 }
 
-void mesh_conn_greet(struct mesh_conn *conn)
+static void say_hello(struct mesh_conn *conn)
 {
     struct mesh *mesh = conn->mesh;
-    struct mesh_write *write = write_get(mesh);
     char hello[MESH_HELLO_BYTES];
-    struct slice part;
+
+    if (conn->has_greeted || conn->state == MESH_CLOSING) return;
+    conn->has_greeted = true;
+    struct mesh_write *write = write_get(mesh);
+
+    if (write == NULL) {
+        mesh_conn_close(conn, "no memory");
+        return;
+    }
+    random_entropy(conn->nonce, sizeof conn->nonce);
+    struct slice part =
+        slice_of(hello, mesh->calls->hello(mesh->cluster, conn->nonce, hello, sizeof hello));
+
+    link_out_open(mesh->greeter);
+    link_put(mesh->greeter, LINK_HELLO, LINK_STREAM_CONTROL, &part, 1);
+    put_frames(conn, write, link_take(mesh->greeter, write->at, MESH_WRITE_BYTES));
+    link_out_shut(mesh->greeter);
+}
+
+void mesh_conn_greet(struct mesh_conn *conn)
+{
+    struct error error = {0};
     int rc = uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
 
-    if (rc != 0 || write == NULL) {
-        if (write != NULL) write_put(mesh, write);
-        mesh_conn_close(conn, rc != 0 ? uv_strerror(rc) : "no memory");
+    if (rc != 0) {
+        mesh_conn_close(conn, uv_strerror(rc));
         return;
     }
     set_options(conn);
     conn->state = MESH_GREETING;
-    conn->until_ms = mesh->now_ms + MESH_HELLO_MS;
-    random_entropy(conn->nonce, sizeof conn->nonce);
-    part = slice_of(hello, mesh->calls->hello(mesh->cluster, conn->nonce, hello, sizeof hello));
-    link_out_open(mesh->greeter);
-    link_put(mesh->greeter, LINK_HELLO, LINK_STREAM_CONTROL, &part, 1);
-    put(conn, write, link_take(mesh->greeter, write->at, MESH_WRITE_BYTES));
-    link_out_shut(mesh->greeter);
+    conn->until_ms = conn->mesh->now_ms + MESH_HELLO_MS;
+    /* The side that dials speaks first, so its bytes can say whether this is TLS. */
+    if (conn->dial == NULL && mesh_tls_mode(conn->mesh) != TLS_OFF) return;
+    if (conn->dial != NULL) rc = mesh_tls_open(conn, (struct slice){0}, &error);
+    if (rc == 0 && conn->tls != NULL) rc = feed_sealed(conn, (struct slice){0}, &error);
+    if (rc != 0) mesh_conn_close(conn, error.text);
+    else if (conn->tls == NULL) say_hello(conn);
 }

@@ -158,6 +158,7 @@ void mesh_dial_over(struct mesh_dial *dial, struct mesh_conn *conn, uint64_t lin
 {
     if (dial->conn != conn) return;
     dial->conn = NULL;
+    dial->without_tls = conn->tls != NULL && linked_ms == 0;
     if (linked_ms > 0 && dial->mesh->now_ms - linked_ms >= LIVED_MS)
         dial->backoff_ms = BACKOFF_MIN_MS;
     again_later(dial);

@@ -5,6 +5,7 @@
  *   mesh_dial.c    peers that are sought
  *   mesh_conn.c    a connection: hello, frames in, frames out
  *   mesh_vet.c     who has come proves that it knows the secret
+ *   mesh_tls.c     whether it has TLS, and whom a certificate lets in
  *
  * Thread: all of this is the mesh's own, but for what is marked atomic.
  */
@@ -15,6 +16,7 @@
 
 #include "core/base/log.h"
 #include "core/base/random.h"
+#include "core/server/certificates.h"
 #include "core/server/pace.h"
 #include "core/server/waker.h"
 #include "modules/cluster/mesh.h"
@@ -24,6 +26,7 @@
 #define MESH_HELLO_BYTES 4096
 #define MESH_READ_BYTES (256u << 10)
 #define MESH_WRITE_BYTES (256u << 10) /* of one write */
+#define MESH_SEALS_BYTES 8192u        /* what TLS adds to that, at most */
 #define MESH_WRITES_MAX 4u            /* of one peer, handed over and not taken yet */
 #define MESH_WRITES_KEPT 8u
 #define MESH_ADDRESSES_MAX 8u /* of one name */
@@ -49,7 +52,10 @@ struct mesh_conn {
     uint8_t nonce[16]; /* of our hello */
     char *hello;       /* the other's, while its proof is awaited; else NULL */
     size_t hello_bytes;
-    uint32_t peer; /* once linked */
+    struct tls_session *tls; /* NULL: plaintext, or accepted and not heard yet */
+    uint32_t seen;           /* certificates_revoke() */
+    bool has_greeted;        /* our hello is on its way */
+    uint32_t peer;           /* once linked */
     uint64_t since_ms, until_ms, heard_ms;
     uint32_t n_writes;             /* under way */
     int write_error;               /* not 0: one has failed during a stall */
@@ -62,7 +68,7 @@ struct mesh_write {
     uv_write_t req;
     struct mesh_write *next;
     struct mesh_conn *conn;
-    char at[MESH_WRITE_BYTES];
+    char at[MESH_WRITE_BYTES + MESH_SEALS_BYTES];
 };
 
 struct mesh_dial {
@@ -70,6 +76,7 @@ struct mesh_dial {
     struct mesh_dial *next;
     struct cluster_target target;
     bool listed, resolving;
+    bool without_tls; /* the next attempt, where TLS is optional */
     uint64_t next_ms; /* of the next attempt */
     uint32_t backoff_ms;
     uv_getaddrinfo_t resolve;
@@ -114,7 +121,8 @@ struct mesh {
     struct cluster_target targets[MESH_DIALS_MAX];
     struct link_out *greeter; /* frames hellos */
     char *read_buffer;
-    struct mesh_write *writes; /* kept */
+    uint64_t handshakes_since_ms, handshakes_ns; /* what strangers have cost since then */
+    struct mesh_write *writes;                   /* kept */
     uint32_t n_writes;
 
     pthread_mutex_t lock;              /* of what follows */
@@ -157,6 +165,19 @@ void mesh_writes_free(struct mesh *mesh);
 int mesh_vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error);
 int mesh_vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload, struct error *error);
 void mesh_vet_forget(struct mesh_conn *conn);
+
+/* ---- mesh_tls.c ------------------------------------------------------------------------------ */
+
+enum tls_mode mesh_tls_mode(const struct mesh *mesh);
+/* mesh_tls_open - gives it its session, if it is to have one.  first: the first bytes of an
+ * accepted one.  Not 0, here and below: close it. */
+int mesh_tls_open(struct mesh_conn *conn, struct slice first, struct error *error);
+/* mesh_tls_shake - as far as what was fed goes. */
+int mesh_tls_shake(struct mesh_conn *conn, struct error *error);
+/* mesh_tls_admit - is the hello one of an enrolled node, and the certificate that node's? */
+int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *error);
+/* mesh_tls_review - closes what the settings or a revocation list allow no more. */
+void mesh_tls_review(struct mesh *mesh);
 
 /* ---- mesh_dial.c ----------------------------------------------------------------------------- */
 

@@ -5,6 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/server/audit.h"
+#include "core/server/config_tls.h"
 #include "core/server/process.h"
 #include "modules/cluster/clustering.h"
 #include "modules/cluster/options.h"
@@ -67,6 +68,7 @@ static int clustering_open(struct server *server, struct error *error)
 
     if (!cluster_config(config)->enabled) return 0;
     server->routes_reads = true;
+    settings.certificates = server->certificates;
     settings.bind = config_cluster_bind(config);
     settings.has_secret = *cluster_config(config)->secret != '\0';
     settings.port = (uint16_t)config_cluster_port(config);
@@ -88,7 +90,7 @@ static int clustering_join(struct server *server, struct error *error)
     struct mesh *mesh = clustering_of(server)->mesh;
     char host[CLUSTER_NAME_BYTES];
     struct cluster_settings settings = {.host = host,
-                                        .client_port = (uint16_t)config->server.port,
+                                        .client_port = (uint16_t)config_client_port(config),
                                         .expect = own->expect,
                                         .replicas = own->replicas,
                                         .election_ms = own->election_timeout_ms,

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/server/config_tls.h"
 #include "modules/durable/options.h"
 
 #define PORT_OFFSET 10000u /* CLUSTER_PORT_OFFSET */
@@ -10,10 +11,10 @@
 
 uint32_t config_cluster_port(const struct config *config)
 {
-    uint32_t port = config->server.port + PORT_OFFSET;
+    uint32_t port = config_client_port(config) + PORT_OFFSET;
 
     if (cluster_config(config)->port != 0) return cluster_config(config)->port;
-    return config->server.port != 0 && port <= 65535 ? port : 0;
+    return config_client_port(config) != 0 && port <= 65535 ? port : 0;
 }
 
 const char *config_cluster_bind(const struct config *config)
@@ -76,6 +77,9 @@ static int check_cluster(const struct config *config, struct error *error)
                          "[cluster] port = 0 would be [server] port = %u and 10000, which is no "
                          "port: set [cluster] port",
                          config->server.port);
+    if (port == tls_config(config)->port)
+        return error_set(error, LOOM_E_CONFIG,
+                         "[cluster] port and [tls] port are both %u: change one", port);
     if (port == config->server.port || (health != NULL && port == health->value.as.whole))
         return error_set(error, LOOM_E_CONFIG,
                          "[cluster] port and [%s] port are both %u: change one",
@@ -103,7 +107,8 @@ static void warn_cluster(struct config *config)
                     "[cluster] expect = %u: a cluster that begins with an even number of nodes "
                     "survives no more failures than with %u",
                     own->expect, own->expect - 1);
-    if (*own->secret == '\0' && config_is_remote(config_cluster_bind(config)))
+    if (*own->secret == '\0' && tls_config(config)->modes[TLS_FOR_PEERS] != TLS_ON &&
+        config_is_remote(config_cluster_bind(config)))
         config_warn(config,
                     "[cluster] secret is empty and bind = %.100s: whoever reaches port %u can join "
                     "the cluster; set one unless that network is trusted",

@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/plugin/host.h"
+#include "core/server/certificates.h"
 #include "core/store/policy.h"
 #include "core/store/waiter.h"
 #include "modules/observe/info.h"
@@ -67,7 +68,7 @@ static void server_facts(struct facts *f)
     facts_line(f, "gcc_version:%d.%d.%d", __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__);
     FACT(f, "process_id", getpid());
     facts_line(f, "run_id:%s", server->run_id);
-    FACT(f, "tcp_port", config->server.enabled ? config->server.port : 0);
+    FACT(f, "tcp_port", config->server.enabled ? config_client_port(config) : 0);
     FACT(f, "server_time_usec", clock_unix_us());
     FACT(f, "uptime_in_seconds", up_ms / 1000);
     FACT(f, "uptime_in_days", up_ms / 1000 / 86400);
@@ -410,6 +411,7 @@ const struct fact_source observe_facts[] = {
     {FACTS_SERVER, .state = server_facts},
     {FACTS_LOOMCACHE, .state = loomcache_facts},
     {FACTS_LOOMCACHE, .state = limit_problems, .health = true},
+    {FACTS_LOOMCACHE, .state = certificates_facts, .health = true},
     {FACTS_LOOMCACHE, .state = purpose_facts},
     {FACTS_LOOMCACHE, .state = plugin_facts},
     {FACTS_CLIENTS, .state = client_facts},

@@ -17,12 +17,14 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/server/certificates.h"
 #include "core/server/listen.h"
 #include "core/wire/http.h"
 #include "core/wire/reply.h"
 
 #define BACKLOG 4096                 /* a connection that finds the queue full loses a second */
 #define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
+#define SEAL_BYTES 65536u
 #define SWEEP_MS 50
 #define CROWD_CLIENTS 8
 #define SHARED_NS UINT64_C(100000000)
@@ -37,6 +39,8 @@ struct httpd_client {
     enum client_state state;
     uint64_t since_ns; /* in this state */
     size_t in_bytes, sent_bytes;
+    struct tls_session *tls; /* NULL: plaintext, or not heard yet */
+    bool is_sealed;          /* the next piece of out is in its output */
     struct reply out;
     char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
 };
@@ -131,6 +135,7 @@ static void client_close(struct httpd_client *client)
     listener->clients[client->slot]->slot = client->slot;
     listener->httpd->stats.n_clients--;
     reply_free(&client->out);
+    tls_session_close(client->tls);
     uv_close((uv_handle_t *)&client->poll, httpd_free_handle);
     close(client->fd);
 }
@@ -145,11 +150,26 @@ static void client_enter(struct httpd_client *client, enum client_state state)
                   client_on_ready);
 }
 
-/* This and the next two return false when the client is to be closed. */
+/* As send(), of what is left of the answer.  With TLS a piece counts when all of it has left. */
+static ssize_t client_send(struct httpd_client *client)
+{
+    const char *at = client->out.at + client->sent_bytes;
+    size_t left = client->out.bytes - client->sent_bytes, n = left < SEAL_BYTES ? left : SEAL_BYTES;
+
+    if (client->tls == NULL) return send(client->fd, at, left, MSG_NOSIGNAL);
+    if (!client->is_sealed && tls_write(client->tls, at, n)) {
+        if (n == left) tls_end(client->tls);
+        client->is_sealed = true;
+    }
+    errno = client->is_sealed ? tls_send(client->tls, client->fd) : EPROTO;
+    client->is_sealed = tls_output(client->tls).bytes > 0;
+    return errno != 0 ? -1 : client->is_sealed ? 0 : (ssize_t)n;
+}
+
+/* This and the next ones return false when the client is to be closed. */
 static bool client_write(struct httpd_client *client)
 {
-    ssize_t n = send(client->fd, client->out.at + client->sent_bytes,
-                     client->out.bytes - client->sent_bytes, MSG_NOSIGNAL);
+    ssize_t n = client_send(client);
 
     if (n < 0) return errno == EAGAIN || errno == EINTR;
     client->sent_bytes += (size_t)n;
@@ -186,7 +206,43 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
     return !client->out.failed && client_write(client);
 }
 
-static bool client_read(struct httpd_client *client)
+static bool client_refuse(const struct httpd_client *client, const char *why)
+{
+    struct sockaddr_storage from = {0};
+    socklen_t bytes = sizeof from;
+    char text[64] = "";
+
+    if (getpeername(client->fd, (struct sockaddr *)&from, &bytes) == 0)
+        uv_ip_name((struct sockaddr *)&from, text, sizeof text);
+    certificates_refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text, why);
+    return false;
+}
+
+static bool client_read_sealed(struct httpd_client *client)
+{
+    struct http_request request = {0};
+    char input[TLS_RECORD_BYTES];
+    ssize_t n = recv(client->fd, input, sizeof input, 0);
+    bool was_established = tls_is_established(client->tls);
+
+    if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+    tls_feed(client->tls, slice_of(input, (size_t)n));
+    n = tls_read(client->tls, client->in + client->in_bytes, sizeof client->in - client->in_bytes);
+    tls_feed(client->tls, (struct slice){0}); /* what is left is beyond the largest request */
+    if (tls_send(client->tls, client->fd) != 0) return false;
+    if (!tls_is_established(client->tls) && n != TLS_MORE)
+        return client_refuse(client, tls_failure(client->tls));
+    if (!was_established && tls_is_established(client->tls))
+        certificates_accepted(client->listener->httpd->settings.certificates, TLS_FOR_HTTP);
+    /* A handshake fits into a fresh socket's buffer. */
+    if (n <= 0) return n == TLS_MORE && tls_output(client->tls).bytes == 0;
+    client->in_bytes += (size_t)n;
+    int status = http_parse(slice_of(client->in, client->in_bytes), &request);
+
+    return status == HTTP_MORE || client_answer(client, status, request);
+}
+
+static bool client_read_plain(struct httpd_client *client)
 {
     size_t kept = client->state == CLIENT_READING ? client->in_bytes : 0;
     ssize_t n = recv(client->fd, client->in + kept, sizeof client->in - kept, 0);
@@ -198,6 +254,26 @@ static bool client_read(struct httpd_client *client)
     int status = http_parse(slice_of(client->in, client->in_bytes), &request);
 
     return status == HTTP_MORE || client_answer(client, status, request);
+}
+
+static bool client_read(struct httpd_client *client)
+{
+    struct certificates *certificates = client->listener->httpd->settings.certificates;
+    enum tls_mode mode = certificates_mode(certificates, TLS_FOR_HTTP);
+    char first[3];
+
+    if (client->state != CLIENT_READING) return client_read_plain(client); /* it is dropped */
+    if (client->tls != NULL) return client_read_sealed(client);
+    if (mode == TLS_OFF || client->in_bytes > 0) return client_read_plain(client);
+    ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
+
+    if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+    if (tls_is_opening(slice_of(first, (size_t)n))) {
+        client->tls = certificates_session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
+        return client->tls != NULL && client_read_sealed(client);
+    }
+    if (mode == TLS_EITHER) return client_read_plain(client);
+    return client_refuse(client, "the client speaks no TLS, and this port nothing else");
 }
 
 static void client_on_ready(uv_poll_t *poll, int status, int events)

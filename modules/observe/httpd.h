@@ -3,9 +3,9 @@
  * The host side of "loom.http/1", on the control thread's loop.  A listener is an address and
  * a port; the paths of any number of owners share it.  The parser is core/wire/http.h; here are the
  * sockets and every limit: clients, request bytes, half-open requests, slow readers, body bytes.
- * A connection carries one request.
+ * A connection carries one request, through TLS if tls.http says so.
  *
- * Not here: what a body says, TLS, anything but GET and HEAD.
+ * Not here: what a body says, anything but GET and HEAD.
  *
  * Thread: [control], all of it.
  */
@@ -26,8 +26,9 @@ struct httpd;
 
 struct httpd_settings {
     uv_loop_t *uv;
-    bool allow_open;         /* an address that is not loopback may be bound */
-    uint32_t clients_max;    /* of one listener; the slowest makes way for one more */
+    struct certificates *certificates; /* NULL: no TLS */
+    bool allow_open;                   /* an address that is not loopback may be bound */
+    uint32_t clients_max;              /* of one listener; the slowest makes way for one more */
     uint32_t request_ms;     /* a request must be complete after this; else 408 and close */
     uint32_t write_ms;       /* an answer must have left after this */
     uint32_t linger_ms;      /* after the answer: until the client has closed its side too */

@@ -188,6 +188,7 @@ static int observe_open(struct server *server, struct error *error)
     observe->source =
         (struct loom_metrics_source){sizeof observe->source, sample_for_exporter, server};
     settings.uv = &server->uv;
+    settings.certificates = server->certificates;
     settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
     return httpd_open(&settings, &observe->httpd, error);
 }

@@ -149,7 +149,7 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
 }
 
 /* may_borrow - the sockets of all subscribers that are ready, if they are few.  Invalidations must
- * not be overtaken. */
+ * not be overtaken, and a session of TLS is its thread's alone. */
 static bool may_borrow(const struct mailbox *mailbox)
 {
     const struct subscriber *s = NULL;
@@ -158,7 +158,7 @@ static bool may_borrow(const struct mailbox *mailbox)
     LIST_FOREACH (s, &mailbox->ready, ready)
         if (++n > BORROWED_MAX || __atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
             s->unsent != NULL || s->outbox.failed != REPLY_WELL ||
-            METRIC_READ(s->conn->tracker) != NULL)
+            METRIC_READ(s->conn->tracker) != NULL || s->conn->tls != NULL)
             return false;
     return n > 0 && !mailbox->posted;
 }

@@ -11,7 +11,7 @@ import sys
 
 FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes them
     "base": 0,
-    "wire": 1, "journal": 1, "plugin": 1,
+    "wire": 1, "tls": 1, "journal": 1, "plugin": 1,
     "store": 2,
     "command": 3,
     "replica": 4,
@@ -22,6 +22,7 @@ LIBRARY = "collection"  # of the data types: no module, and known to any
 ONLY_IN = [  # (library header, where it may appear)
     (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
     (re.compile(r"raft(/.*)?\.h"), "core/replica/raft/"),
+    (re.compile(r"openssl/(ssl|x509.*)\.h"), "core/tls/"),
 ]
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"]+)[>"]', re.MULTILINE)
 COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)

@@ -15,9 +15,9 @@
  * after ISO 9798-4): the answer to a hello's nonce is HMAC-SHA-256 of the secret over who proves,
  * to whom, and that nonce.  Each nonce is good for one answer, so an answer that was overheard is
  * worth nothing.  Until then nothing else is believed, and nothing else is said.  Who has dialled
- * answers first (cluster_vet()), or a stranger could have one node answer another's nonce.  What
- * follows is neither encrypted nor authenticated: the secret keeps strangers out, not who sits on
- * the wire.
+ * answers first (cluster_vet()), or a stranger could have one node answer another's nonce.  Without
+ * TLS, what follows is neither encrypted nor authenticated: the secret keeps strangers out, not
+ * who sits on the wire.
  */
 #include "core/replica/membership/membership.h"
 
@@ -138,6 +138,18 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* what a later version adds comes behind */
     return error_set(error, LOOM_E_INVALID, "its hello of %zu bytes is damaged", payload.bytes);
+}
+
+int cluster_hello_name(const struct cluster *c, struct slice payload, char ret[CLUSTER_NAME_BYTES],
+                       bool *ret_is_own, struct error *error)
+{
+    struct hello h;
+    int rc = hello_parse(c, payload, &h, error);
+
+    if (rc != 0) return rc;
+    memcpy(ret, h.name, CLUSTER_NAME_BYTES);
+    *ret_is_own = strcmp(h.name, c->replica->node_id) == 0;
+    return 0;
 }
 
 static int check_settings(const struct cluster *c, const struct hello *h, struct error *error)

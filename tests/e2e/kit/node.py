@@ -45,6 +45,7 @@ class Node:
         self.out_path = scene.folder / f"out.{Node.n_started}"
         self.err_path = scene.folder / f"err.{Node.n_started}"
         self.code = None
+        self.tls = self.https = None  # the ssl contexts of wire() and of http()
         self.place = contextlib.nullcontext()  # its network namespace, if it has one of its own
         with open(self.out_path, "wb") as out, open(self.err_path, "wb") as err:
             self.process = subprocess.Popen(
@@ -94,13 +95,13 @@ class Node:
 
     def wire(self, **how):
         with self.place:
-            return Wire(self.port, **how)
+            return Wire(self.port, **{"tls": self.tls, **how})
 
     def http(self, path, port=None):
         """(status, body) of a GET."""
-        url = f"http://127.0.0.1:{port or self.health_port}{path}"
+        url = f"http{'s' if self.https else ''}://127.0.0.1:{port or self.health_port}{path}"
         try:
-            with self.place, urllib.request.urlopen(url, timeout=10) as answer:
+            with self.place, urllib.request.urlopen(url, timeout=10, context=self.https) as answer:
                 return answer.status, answer.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()

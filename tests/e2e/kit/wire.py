@@ -24,7 +24,7 @@ def command(*words):
 
 
 class Wire:
-    def __init__(self, port, host="127.0.0.1", limit_s=20, receive_bytes=None):
+    def __init__(self, port, host="127.0.0.1", limit_s=20, receive_bytes=None, tls=None, name="localhost"):
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.socket = socket.socket(family, socket.SOCK_STREAM)
         if receive_bytes:
@@ -32,6 +32,8 @@ class Wire:
         self.socket.settimeout(limit_s)
         self.socket.connect((host, port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=name)
         self.file = self.socket.makefile("rb", 1 << 16)
 
     def __enter__(self):

@@ -38,6 +38,7 @@ NEEDS_A_CLUSTER = {
     "loomcache_snapshot_transfers_total",
     "loomcache_uncertain_total",
 }
+NEEDS_TLS = {"loomcache_tls_expiry_timestamp_seconds", "loomcache_tls_files_refused"}  # suites/tls.py shows them
 
 
 def program(name):
@@ -102,12 +103,12 @@ def test_dashboard_is_whole(_scene):
 
 
 class Prometheus:
-    def __init__(self, scene, *targets):
+    def __init__(self, scene, *targets, **job):
         self.port = free_port()
         self.errors = scene.folder / "prometheus.log"
         config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
                   "rule_files": [str(RULES)],
-                  "scrape_configs": [{"job_name": "loomcache",
+                  "scrape_configs": [{"job_name": "loomcache", **job,
                                       "static_configs": [{"targets": list(targets)}]}]}
         scene.file("prometheus.yml", yaml.safe_dump(config))
         with open(self.errors, "wb") as log:
@@ -177,7 +178,7 @@ def test_every_question_has_an_answer(scene):
     assert not there, f"a single node shows these too, take them out of the list: {sorted(there)}"
     stale = NEEDS_A_CLUSTER - asked
     assert not stale, f"nobody asks for these, take them out of the list: {sorted(stale)}"
-    unknown = asked - known - NEEDS_A_CLUSTER
+    unknown = asked - known - NEEDS_A_CLUSTER - NEEDS_TLS
     assert not unknown, f"no node shows {sorted(unknown)}"
 
     for title, queries in questions.items():

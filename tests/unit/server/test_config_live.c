@@ -386,7 +386,7 @@ static void *set_and_get(void *arg)
         snprintf(value, sizeof value, "%d", i);
         struct config_pair one = pair("requirepass", value);
         cr_assert(config_set(c, &one, 1, &at, NULL) == 0);
-        config_get(c, slice_of("*pass*", 6), count, &n);
+        config_get(c, slice_of("*repass*", 8), count, &n);
         cr_assert(n == 2);
     }
     return NULL;

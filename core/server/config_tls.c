@@ -1,0 +1,232 @@
+/* config_tls.c - [tls]: what must fit together, Redis' spelling, and the rows. */
+#include "core/server/config_tls.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "core/server/certificates.h"
+
+#define VERSION_UNKNOWN 4u
+
+static const char *const client_modes[] = {"off", "optional", "on", "closed", NULL};
+static const char *const modes[] = {"off", "optional", "on", NULL};
+static const char *const auth_choices[] = {"no", "optional", "yes", NULL};
+static const char *const user_choices[] = {"off", "CN", NULL};
+
+uint32_t config_client_port(const struct config *config)
+{
+    return config->server.port != 0 ? config->server.port : tls_config(config)->port;
+}
+
+unsigned config_tls_versions(const char *protocols)
+{
+    unsigned versions = 0;
+
+    for (const char *at = protocols; *(at += strspn(at, ", ")) != '\0'; at += strcspn(at, ", ")) {
+        struct slice word = slice_of(at, strcspn(at, ", "));
+
+        if (word.bytes == 7 && strncasecmp(at, "TLSv1.2", 7) == 0) versions |= TLS_1_2;
+        else if (word.bytes == 7 && strncasecmp(at, "TLSv1.3", 7) == 0) versions |= TLS_1_3;
+        else versions |= VERSION_UNKNOWN;
+    }
+    return versions;
+}
+
+/* --- checks ----------------------------------------------------------------------------------- */
+
+static int verify_protocols(const struct option_value *value, struct error *error)
+{
+    if (!(config_tls_versions(value->as.text) & VERSION_UNKNOWN)) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected TLSv1.2, TLSv1.3 or both: older versions are not safe");
+}
+
+static int check_tls(const struct config *config, struct error *error)
+{
+    const struct tls_config *own = tls_config(config);
+    const uint32_t clients = own->modes[TLS_FOR_CLIENTS], peers = own->modes[TLS_FOR_PEERS];
+    const bool has_cert = *own->cert_file != '\0', has_ca = *own->ca_file != '\0';
+    const bool has_peer_cert = *own->peer_cert_file != '\0';
+    const bool has_any_ca = has_ca || *own->peer_ca_file != '\0';
+    const struct {
+        bool broken;
+        const char *sentence;
+    } rules[] = {
+        {has_cert != (*own->key_file != '\0'), "cert_file and key_file go together: set both"},
+        {has_peer_cert != (*own->peer_key_file != '\0'),
+         "peer_cert_file and peer_key_file go together: set both"},
+        {!has_cert && own->port != 0, "port needs cert_file and key_file"},
+        {!has_cert && (clients == TLS_EITHER || clients == TLS_ON),
+         "clients needs cert_file and key_file"},
+        {!has_cert && own->modes[TLS_FOR_HTTP] != TLS_OFF, "http needs cert_file and key_file"},
+        {!has_cert && !has_peer_cert && peers != TLS_OFF, "peers needs cert_file and key_file"},
+        {!has_any_ca && peers != TLS_OFF, "peers needs ca_file: who signs the nodes' certificates"},
+        {!has_any_ca && *own->crl_file != '\0', "crl_file needs ca_file"},
+        {!has_ca && own->auth_clients == TLS_REQUIRE,
+         "auth_clients = yes needs ca_file: who signs the clients' certificates"},
+        {own->auth_clients_user != 0 && (!has_ca || own->auth_clients == TLS_IGNORE),
+         "auth_clients_user needs ca_file, and auth_clients = optional or yes"},
+        {own->port != 0 && own->port == config->server.port,
+         "port is [server] port: for TLS there leave it 0, and set clients = on or optional"},
+    };
+
+    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
+        if (rules[i].broken) return error_set(error, LOOM_E_CONFIG, "[tls] %s", rules[i].sentence);
+    return 0;
+}
+
+static void warn_tls(struct config *config)
+{
+    const struct tls_config *own = tls_config(config);
+    const struct config_key *cluster = config_find(config, "cluster.enabled");
+    bool for_clients = own->port != 0 || own->modes[TLS_FOR_CLIENTS] != TLS_OFF;
+
+    if (*own->cert_file != '\0' && !for_clients && own->modes[TLS_FOR_PEERS] == TLS_OFF &&
+        own->modes[TLS_FOR_HTTP] == TLS_OFF)
+        config_warn(config, "[tls] cert_file is set, but no port uses it: set clients = on");
+    if (own->auth_clients == TLS_REQUIRE && config->server.port != 0 &&
+        own->modes[TLS_FOR_CLIENTS] < TLS_ON)
+        config_warn(config,
+                    "[tls] auth_clients = yes, but port %u takes clients without TLS, and so "
+                    "without a certificate: set clients = on",
+                    config->server.port);
+    if (for_clients && cluster != NULL && cluster->value.as.truth &&
+        own->modes[TLS_FOR_PEERS] != TLS_ON)
+        config_warn(config, "[tls] clients have TLS, but their data go to the other nodes without "
+                            "it: set peers = on");
+}
+
+/* --- Redis' two ports ------------------------------------------------------------------------- */
+
+static bool takes_plaintext(uint32_t mode) { return mode == TLS_OFF || mode == TLS_EITHER; }
+static bool takes_tls(uint32_t mode) { return mode == TLS_ON || mode == TLS_EITHER; }
+
+void config_get_port(const struct config *config, const struct config_key *key, char *ret)
+{
+    bool is_open = takes_plaintext(tls_config(config)->modes[TLS_FOR_CLIENTS]);
+
+    snprintf(ret, OPTION_TEXT_MAX, "%s", is_open ? key->text : "0");
+}
+
+static void get_tls_port(const struct config *config, const struct config_key *key, char *ret)
+{
+    const struct tls_config *own = tls_config(config);
+    bool is_shared = own->port == 0 && takes_tls(own->modes[TLS_FOR_CLIENTS]);
+
+    (void)key;
+    snprintf(ret, OPTION_TEXT_MAX, "%u", is_shared ? config->server.port : own->port);
+}
+
+/* 0, or the number of server.port: that takes the one kind no more, or again.  Any other value is
+ * left as it is, to be refused. */
+static void switch_kind(const char *value, bool of_tls, struct config_translation *ret)
+{
+    const struct config *config = ret->config;
+    uint32_t mode = tls_config(config)->modes[TLS_FOR_CLIENTS];
+    uint64_t port;
+
+    if (*tls_config(config)->cert_file == '\0' || config->server.port == 0 ||
+        !bytes_to_u64(slice_of(value, strlen(value)), &port) ||
+        (port != 0 && port != config->server.port))
+        return;
+    bool tls = of_tls ? port != 0 : takes_tls(mode);
+    bool plaintext = of_tls ? takes_plaintext(mode) : port != 0;
+    const char *word =
+        client_modes[tls ? (plaintext ? TLS_EITHER : TLS_ON) : (plaintext ? TLS_OFF : TLS_CLOSED)];
+
+    snprintf(ret->text, sizeof ret->text, "%u", of_tls ? 0 : config->server.port);
+    ret->also = (struct config_pair){slice_of("tls.clients", 11), slice_of(word, strlen(word))};
+}
+
+int config_set_port(const char *value, struct config_translation *ret, struct error *error)
+{
+    (void)error;
+    switch_kind(value, false, ret);
+    return 0;
+}
+
+static int set_tls_port(const char *value, struct config_translation *ret, struct error *error)
+{
+    (void)error;
+    if (tls_config(ret->config)->port == 0) switch_kind(value, true, ret);
+    return 0;
+}
+
+/* --- the rows --------------------------------------------------------------------------------- */
+
+#define LOADED .apply = certificates_apply_files, .with_section = true
+#define CHOSEN .apply = certificates_apply_modes, .with_section = true
+#define CONFIG_VALUES struct tls_config
+/* clang-format off */
+static const struct config_row rows[] = {
+    CONFIG_ROW("tls", "port", U32, port, "0", 0, 65535,
+        "A second port for clients, with TLS only; 0: none.",
+        .redis = "tls-port", .get = get_tls_port, .set = set_tls_port),
+    CONFIG_ROW("tls", "clients", U32, modes[TLS_FOR_CLIENTS], "off", 0, 0,
+        "TLS on [server] port: off, on, or optional (told by the first byte); closed takes no new "
+        "connection there.",
+        .choices = client_modes, CHOSEN),
+    CONFIG_ROW("tls", "peers", U32, modes[TLS_FOR_PEERS], "off", 0, 0,
+        "Mutual TLS between nodes: off, on, or optional (with those that have it, while a cluster "
+        "changes over).",
+        .choices = modes, CHOSEN),
+    CONFIG_ROW("tls", "http", U32, modes[TLS_FOR_HTTP], "off", 0, 0,
+        "HTTPS for health and metrics: off, on, or optional (told by the first byte).",
+        .choices = modes, CHOSEN),
+    CONFIG_ROW("tls", "cert_file", STR, cert_file, "", 0, 1024,
+        "This node's certificate, then its intermediates, in PEM; like all these files it is read "
+        "again when it changes.",
+        .redis = "tls-cert-file", .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "key_file", STR, key_file, "", 0, 1024,
+        "The private key of that certificate.",
+        .redis = "tls-key-file", .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "key_password", STR, key_password, "", 0, 512,
+        "Password of the key files, if they are encrypted.",
+        .secret = true, .redis = "tls-key-file-pass", LOADED),
+    CONFIG_ROW("tls", "ca_file", STR, ca_file, "", 0, 1024,
+        "The authorities whose certificates of clients and of nodes are believed.",
+        .redis = "tls-ca-cert-file", .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "crl_file", STR, crl_file, "", 0, 1024,
+        "Revocation lists, a current one of each authority that signs for clients or nodes; empty: "
+        "none is asked.",
+        .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "auth_clients", U32, auth_clients, "optional", 0, 0,
+        "Whether a client must show a certificate of ca_file: yes, no, or optional (one that is "
+        "shown must be good).",
+        .choices = auth_choices, .redis = "tls-auth-clients", CHOSEN),
+    CONFIG_ROW("tls", "auth_clients_user", U32, auth_clients_user, "off", 0, 0,
+        "CN: a client is logged in as the user whom its certificate's common name names.",
+        .choices = user_choices, .redis = "tls-auth-clients-user", CHOSEN),
+    CONFIG_ROW("tls", "peer_cert_file", STR, peer_cert_file, "", 0, 1024,
+        "Another certificate to show to the other nodes; empty: cert_file.",
+        .redis = "tls-client-cert-file", .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "peer_key_file", STR, peer_key_file, "", 0, 1024,
+        "The private key of that one.",
+        .redis = "tls-client-key-file", .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "peer_ca_file", STR, peer_ca_file, "", 0, 1024,
+        "Other authorities for the nodes' certificates; empty: ca_file.",
+        .always_applied = true, LOADED),
+    CONFIG_ROW("tls", "peer_names", STR, peer_names, "", 0, 1024,
+        "Nodes that may join though discovery does not name them, separated by commas: cache-*, or "
+        "cache-*.example.org if their certificates have that domain.",
+        CHOSEN),
+    CONFIG_ROW("tls", "protocols", STR, protocols, "", 0, 64,
+        "TLSv1.2 or TLSv1.3; empty: both.",
+        .verify = verify_protocols, .accepts = "TLSv1.2, TLSv1.3, both or nothing",
+        .redis = "tls-protocols", LOADED),
+    CONFIG_ROW("tls", "ciphers", STR, ciphers, "", 0, 1024,
+        "Ciphers of TLS 1.2, as OpenSSL lists them; empty: " TLS_CIPHERS ".",
+        .redis = "tls-ciphers", LOADED),
+    CONFIG_ROW("tls", "ciphersuites", STR, ciphersuites, "", 0, 1024,
+        "Cipher suites of TLS 1.3; empty: OpenSSL's.",
+        .redis = "tls-ciphersuites", LOADED),
+    CONFIG_ROW("tls", "prefer_server_ciphers", BOOL, prefer_server_ciphers, "false", 0, 0,
+        "Choose the cipher by this node's order instead of the client's.",
+        .redis = "tls-prefer-server-ciphers", LOADED),
+    {0},
+};
+/* clang-format on */
+
+const struct config_table config_tls_table = {
+    .rows = rows, .values_bytes = sizeof(struct tls_config), .check = check_tls, .warn = warn_tls};

@@ -1,0 +1,116 @@
+/* conn_output.c - see conn_output.h. */
+#include "core/server/conn_output.h"
+
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/server/conn_tls.h"
+
+struct conn_output {
+    struct conn *conn;
+    uv_write_t request;
+    struct reply sending, waiting;
+    struct reply sealed; /* with TLS the kernel works on this, which was the front of sending */
+    size_t n_asked;      /* bytes of the write under way; 0: none */
+};
+
+void output_free(struct conn *conn)
+{
+    if (conn->output == NULL) return;
+    reply_free(&conn->output->sending);
+    reply_free(&conn->output->waiting);
+    reply_free(&conn->output->sealed);
+    mem_free(MEM_BUFFER, conn->output);
+    conn->output = NULL;
+}
+
+static void send_output(struct conn *conn);
+
+static void on_written(uv_write_t *request, int status)
+{
+    struct conn_output *output = request->data;
+    struct conn *conn = output->conn;
+    size_t n = output->n_asked;
+
+    output->n_asked = 0;
+    if (conn->closing == CONN_CLOSED) return; /* on_closed() frees the output */
+    if (status < 0) {
+        conn_close(conn, uv_strerror(status));
+        return;
+    }
+    if (conn->tls == NULL) {
+        METRIC_ADD(conn->loop->stats.bytes_out, n);
+        reply_cut(&output->sending, n);
+    }
+    if (reply_waiting(&output->sending) == 0) {
+        struct reply empty = output->sending;
+
+        output->sending = output->waiting;
+        output->waiting = empty;
+        reply_begin(&output->waiting, conn->session.proto, 0);
+    }
+    if (reply_waiting(&output->sending) > 0 || (conn->tls != NULL && conn_tls_is_behind(conn))) {
+        send_output(conn);
+        return;
+    }
+    output_free(conn);
+    METRIC_SET(conn->output_bytes, 0);
+    if (conn->closing == CONN_FINISHING) conn_finish(conn);
+}
+
+static void send_output(struct conn *conn)
+{
+    struct conn_output *output = conn->output;
+    struct iovec pieces[OUTPUT_PIECES];
+
+    if (conn->tls != NULL && !conn_tls_seal(conn, &output->sending, &output->sealed)) {
+        conn_close(conn, "its output cannot be encrypted");
+        return;
+    }
+    size_t n = reply_iovecs(conn->tls != NULL ? &output->sealed : &output->sending, 0, pieces,
+                            OUTPUT_PIECES);
+
+    for (size_t i = 0; i < n; i++) output->n_asked += pieces[i].iov_len;
+    output->request.data = output;
+    int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces,
+                      (unsigned)n, on_written);
+
+    if (rc < 0) {
+        output->n_asked = 0;
+        conn_close(conn, uv_strerror(rc));
+    }
+}
+
+void output_keep(struct conn *conn, struct reply *reply, size_t written)
+{
+    struct loop *loop = conn->loop;
+    struct conn_output *output = conn->output;
+
+    if (output == NULL) {
+        output = mem_zalloc(MEM_BUFFER, sizeof *output);
+        if (output == NULL) {
+            conn_close(conn, "no memory for its output");
+            return;
+        }
+        output->conn = conn;
+        conn->output = output;
+    }
+    if (reply != NULL)
+        reply_move_rest(output->n_asked ? &output->waiting : &output->sending, reply, written);
+    size_t bytes = reply_waiting(&output->sending) + reply_waiting(&output->waiting);
+
+    METRIC_SET(conn->output_bytes, bytes);
+    if (output->sending.failed || output->waiting.failed) {
+        conn_close(conn, "no memory for its output");
+    } else if (bytes > METRIC_READ(loop->server->limits.output_buffer_max)) {
+        METRIC_ADD(loop->stats.output_overruns, 1);
+        LOG_WARN("server",
+                 "client %" PRIu64 " reads too slowly: %zu bytes of replies wait, the limit "
+                 "is %" PRIu64 " (server.output_buffer_max): closed",
+                 conn->session.id, bytes, METRIC_READ(loop->server->limits.output_buffer_max));
+        conn_close(conn, "output buffer over its limit");
+    } else if (output->n_asked == 0) {
+        send_output(conn);
+    }
+}

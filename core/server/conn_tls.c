@@ -1,0 +1,559 @@
+/* conn_tls.c - see conn_tls.h. */
+#include "core/server/conn_tls.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <string.h>
+#include <sys/queue.h>
+
+#include "core/base/mem.h"
+#include "core/server/certificates.h"
+#include "core/server/conn_output.h"
+#include "core/server/conn_stranger.h"
+#include "core/server/login.h"
+
+/* With the record that an earlier read has begun, the plaintext of one read fits one room. */
+#define READ_BYTES (LOOP_READ_BYTES - TLS_RECORD_BYTES - 1024)
+#define PEEK_BYTES 16384u
+#define SEAL_PIECES 16
+#define SEAL_ROUNDS 16 /* direct writes of one turn */
+#define SLICE_NS 1000000u
+#define REST_MAX_MS 8u /* a step that seems longer has waited for a processor, or served commands */
+#define GRACE_MS 1000u
+#define STRANGERS_MIN 128u /* of one thread */
+#define REFUSED_MAX 8u     /* likewise */
+
+struct conn_tls {
+    struct conn *conn;
+    struct tls_session *session; /* NULL: its first byte has not been looked at */
+    TAILQ_ENTRY(conn_tls) in_queue, in_strangers;
+    uint64_t began_ms;
+    const char *last_words; /* not NULL: it has no place, and is to be told so */
+    struct reply *peeked;   /* plaintext of the socket's first peeked_bytes, not served yet */
+    uint32_t peeked_bytes;  /* the session has had them; left there, they make the loop read */
+    uint32_t seen;          /* certificates_revoke() */
+    bool is_queued, is_stranger, may_be_plain, is_established;
+};
+
+struct loop_tls {
+    uv_timer_t timer;                 /* first: it is freed with it */
+    TAILQ_HEAD(, conn_tls) queues[2]; /* those that are to begin; those that have */
+    TAILQ_HEAD(, conn_tls) strangers;
+    bool begun_next; /* the queues take turns */
+    uint32_t n_strangers, n_refused;
+    uint64_t spent_ns, rest_until_ms;
+    char input[READ_BYTES];
+};
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+/* Sockets of the machine itself (AF_UNIX) never have TLS. */
+static enum tls_mode mode_of_socket(const struct server *server, int fd)
+{
+    if (server->certificates == NULL) return TLS_OFF;
+    enum tls_mode mode = certificates_mode(server->certificates, TLS_FOR_CLIENTS);
+    uint32_t own_port = tls_config(server->config)->port;
+    struct sockaddr_in6 at = {0}; /* family and port are where IPv4 has them */
+    socklen_t bytes = sizeof at;
+
+    if (mode == TLS_OFF && own_port == 0) return TLS_OFF;
+    if (getsockname(fd, (struct sockaddr *)&at, &bytes) != 0) return TLS_CLOSED;
+    if (at.sin6_family == AF_UNIX) return TLS_OFF;
+    return ntohs(at.sin6_port) == own_port ? TLS_ON : mode;
+}
+
+static struct loop_tls *loop_tls_of(struct loop *loop)
+{
+    struct loop_tls *all = loop->tls;
+
+    if (all != NULL || (all = mem_zalloc(MEM_BUFFER, sizeof *all)) == NULL) return all;
+    uv_timer_init(&loop->uv, &all->timer);
+    all->timer.data = loop;
+    TAILQ_INIT(&all->queues[false]);
+    TAILQ_INIT(&all->queues[true]);
+    TAILQ_INIT(&all->strangers);
+    return loop->tls = all;
+}
+
+bool conn_tls_open(struct conn *conn)
+{
+    enum tls_mode mode = mode_of_socket(conn->loop->server, conn->fd);
+
+    if (mode == TLS_OFF) return true;
+    if (mode == TLS_CLOSED || loop_tls_of(conn->loop) == NULL) return false;
+    conn->tls = mem_zalloc(MEM_CONN, sizeof *conn->tls);
+    if (conn->tls == NULL) return false;
+    conn->tls->conn = conn;
+    conn->tls->may_be_plain = mode == TLS_EITHER;
+    return true;
+}
+
+bool conn_tls_may_come(const struct server *server, int fd)
+{
+    return mode_of_socket(server, fd) >= TLS_ON;
+}
+
+bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
+{
+    const struct conn *newest = loop->conns;
+    enum tls_mode mode = mode_of_socket(loop->server, fd);
+
+    if ((mode != TLS_ON && mode != TLS_EITHER) || loop_tls_of(loop) == NULL ||
+        loop->tls->n_refused >= REFUSED_MAX)
+        return false;
+    __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
+    conn_open(loop, fd);
+    struct conn *conn = loop->conns;
+
+    if (conn == newest) return true; /* failed, and closed */
+    if (conn->tls == NULL) {         /* the mode has changed */
+        conn_close(conn, "it has no place");
+        return true;
+    }
+    stranger_remove(conn); /* it has no place to make way with */
+    conn->tls->last_words = last_words;
+    loop->tls->n_refused++;
+    return true;
+}
+
+static void leave_queue(struct conn_tls *t)
+{
+    if (t->is_queued) TAILQ_REMOVE(&t->conn->loop->tls->queues[t->session != NULL], t, in_queue);
+    t->is_queued = false;
+}
+
+static void leave_strangers(struct conn_tls *t)
+{
+    struct loop_tls *all = t->conn->loop->tls;
+
+    if (!t->is_stranger) return;
+    TAILQ_REMOVE(&all->strangers, t, in_strangers);
+    all->n_strangers--;
+    t->is_stranger = false;
+}
+
+void conn_tls_close(struct conn *conn)
+{
+    conn_tls_end(conn);
+    leave_queue(conn->tls);
+    leave_strangers(conn->tls);
+    conn->loop->tls->n_refused -= conn->tls->last_words != NULL;
+}
+
+static void forget_peeked(struct conn_tls *t)
+{
+    if (t->peeked != NULL) reply_free(t->peeked);
+    mem_free(MEM_BUFFER, t->peeked);
+    t->peeked = NULL;
+}
+
+void conn_tls_free(struct conn *conn)
+{
+    forget_peeked(conn->tls);
+    tls_session_close(conn->tls->session);
+    mem_free(MEM_CONN, conn->tls);
+    conn->tls = NULL;
+}
+
+static void on_loop_tls_closed(uv_handle_t *timer) { mem_free(MEM_BUFFER, timer); }
+
+void conn_tls_stop(struct loop *loop)
+{
+    if (loop->tls != NULL) uv_close((uv_handle_t *)&loop->tls->timer, on_loop_tls_closed);
+    loop->tls = NULL;
+}
+
+static void refuse_session(struct conn *conn, const char *why)
+{
+    char peer[64];
+
+    conn_peer(conn, peer, sizeof peer);
+    certificates_refused(conn->loop->server->certificates, TLS_FOR_CLIENTS, peer, why);
+    conn_close(conn, why);
+}
+
+void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
+{
+    struct conn_tls *t = conn->tls;
+    bool may_be_silent = t->may_be_plain && t->last_words == NULL;
+
+    if (t->is_established) {
+        if (certificates_revoke(conn->loop->server->certificates, TLS_FOR_CLIENTS, t->session,
+                                &t->seen))
+            refuse_session(conn, "certificate revoked");
+    } else if (!may_be_silent && quiet_ms > CONN_TLS_HANDSHAKE_MS) {
+        refuse_session(conn, "the handshake takes too long");
+    }
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+/* Returns how much of the reply, from the offset on, is encrypted; 0: the session has failed. */
+static size_t seal_piece(struct conn_tls *t, const struct reply *reply, size_t offset)
+{
+    struct iovec pieces[SEAL_PIECES];
+    size_t n = reply_iovecs(reply, offset, pieces, SEAL_PIECES), bytes = 0;
+
+    if (!t->is_established) return 0;
+    for (size_t i = 0; i < n && bytes < CONN_TLS_SEAL_BYTES; i++) {
+        size_t room = CONN_TLS_SEAL_BYTES - bytes;
+        size_t part = pieces[i].iov_len < room ? pieces[i].iov_len : room;
+
+        if (!tls_write(t->session, pieces[i].iov_base, part)) return 0;
+        bytes += part;
+    }
+    return bytes;
+}
+
+bool conn_tls_is_behind(const struct conn *conn)
+{
+    return conn->tls->session != NULL && tls_output(conn->tls->session).bytes > 0;
+}
+
+void conn_tls_write(struct conn *conn, struct reply *reply)
+{
+    size_t spent = 0, total = reply_waiting(reply);
+
+    for (int i = 0; conn->output == NULL && spent < total && i < SEAL_ROUNDS; i++) {
+        size_t n = seal_piece(conn->tls, reply, spent);
+        int code = n > 0 ? tls_send(conn->tls->session, conn->fd) : EPROTO;
+
+        spent += n;
+        if (code != 0) {
+            conn_close(conn, strerror(code));
+            return;
+        }
+        if (conn_tls_is_behind(conn)) break;
+    }
+    METRIC_ADD(conn->loop->stats.bytes_out, spent);
+    if (spent < total || conn_tls_is_behind(conn)) output_keep(conn, reply, spent);
+}
+
+bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *sealed)
+{
+    struct conn_tls *t = conn->tls;
+
+    if (!conn_tls_is_behind(conn)) {
+        size_t n = seal_piece(t, plain, 0);
+
+        if (n == 0) return false;
+        METRIC_ADD(conn->loop->stats.bytes_out, n);
+        reply_cut(plain, n);
+    }
+    struct slice output = tls_output(t->session);
+
+    /* A copy: while libuv writes, reading may add to the session's output and move it. */
+    reply_begin(sealed, 2, 0);
+    reply_raw(sealed, output.at, output.bytes);
+    tls_sent(t->session, output.bytes);
+    return !sealed->failed;
+}
+
+bool conn_tls_say(struct conn *conn, struct slice bytes)
+{
+    struct conn_tls *t = conn->tls;
+
+    return t->is_established && conn->output == NULL &&
+           tls_write(t->session, bytes.at, bytes.bytes) && tls_send(t->session, conn->fd) == 0 &&
+           !conn_tls_is_behind(conn);
+}
+
+void conn_tls_end(struct conn *conn)
+{
+    struct conn_tls *t = conn->tls;
+
+    if (t->session == NULL || conn->output != NULL) return;
+    tls_end(t->session);
+    tls_send(t->session, conn->fd); /* or the alert of a failure */
+}
+
+/* What the session has to say of its own accord: its side of the handshake, an alert. */
+static void send_own_output(struct conn *conn)
+{
+    if (conn->closing == CONN_CLOSED || conn->output != NULL || !conn_tls_is_behind(conn)) return;
+    int code = tls_send(conn->tls->session, conn->fd);
+
+    if (code != 0) conn_close(conn, strerror(code));
+    else if (conn_tls_is_behind(conn)) output_keep(conn, NULL, 0);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static ssize_t read_plaintext(struct conn_tls *t, char *at, size_t room)
+{
+    if (t->peeked == NULL) return tls_read(t->session, at, room);
+    size_t n = reply_waiting(t->peeked) < room ? reply_waiting(t->peeked) : room;
+
+    memcpy(at, t->peeked->at + t->peeked->start, n);
+    reply_cut(t->peeked, n);
+    if (reply_waiting(t->peeked) == 0) forget_peeked(t);
+    ssize_t more = tls_read(t->session, at + n, room - n);
+
+    return (ssize_t)n + (more > 0 ? more : 0);
+}
+
+/* All that was fed goes to the connection, even if that pauses meanwhile: the input is borrowed. */
+static void deliver_plaintext(struct conn *conn)
+{
+    struct conn_tls *t = conn->tls;
+    ssize_t n = TLS_MORE;
+    uv_buf_t room;
+
+    if (conn->session.authenticated) leave_strangers(t);
+    while (conn->closing == CONN_OPEN && !conn->http) {
+        conn_room(conn, &room);
+        n = read_plaintext(t, room.base, room.len);
+        if (n <= 0) break;
+        conn_received(conn, n, &room);
+        if (!conn->queued) continue;
+        n = tls_read(t->session, room.base, 0); /* that was all: is it the end? */
+        break;
+    }
+    tls_feed(t->session, (struct slice){0});
+    send_own_output(conn);
+    if (conn->closing != CONN_OPEN) return;
+    if (n == TLS_ENDED) conn_received(conn, UV_EOF, &room);
+    else if (n == TLS_FAILED) conn_close(conn, tls_failure(t->session));
+}
+
+static void on_cipher_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+{
+    const struct conn *conn = handle->data;
+
+    (void)suggested;
+    *ret = uv_buf_init(conn->loop->tls->input, READ_BYTES);
+}
+
+static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
+{
+    struct conn *conn = stream->data;
+    struct conn_tls *t = conn->tls;
+
+    if (n <= 0) {
+        conn_received(conn, n, buffer);
+        return;
+    }
+    size_t known = t->peeked_bytes < (size_t)n ? t->peeked_bytes : (size_t)n;
+
+    t->peeked_bytes -= (uint32_t)known;
+    tls_feed(t->session, slice_of(buffer->base + known, (size_t)n - known));
+    deliver_plaintext(conn);
+    if (n == READ_BYTES && conn->queued) conn_serve_turn(conn->loop); /* libuv reads on at once */
+}
+
+struct slice conn_tls_peek(struct conn *conn)
+{
+    struct conn_tls *t = conn->tls;
+    char input[PEEK_BYTES], text[4096];
+    ssize_t n =
+        t->is_established ? recv(conn->fd, input, sizeof input, MSG_DONTWAIT | MSG_PEEK) : 0;
+
+    if (n > (ssize_t)t->peeked_bytes) {
+        if (t->peeked == NULL && (t->peeked = mem_zalloc(MEM_BUFFER, sizeof *t->peeked)) == NULL)
+            return (struct slice){0};
+        tls_feed(t->session, slice_of(input + t->peeked_bytes, (size_t)n - t->peeked_bytes));
+        t->peeked_bytes = (uint32_t)n;
+        while ((n = tls_read(t->session, text, sizeof text)) > 0)
+            reply_raw(t->peeked, text, (size_t)n);
+        tls_feed(t->session, (struct slice){0});
+    }
+    if (t->peeked == NULL || t->peeked->at == NULL) return (struct slice){0};
+    return slice_of(t->peeked->at + t->peeked->start, reply_waiting(t->peeked));
+}
+
+bool conn_tls_consume(struct conn *conn, size_t bytes)
+{
+    struct conn_tls *t = conn->tls;
+    char dropped[PEEK_BYTES];
+
+    if (t->peeked == NULL) return true;
+    if (t->peeked->failed) {
+        forget_peeked(t);
+        conn->closing = CONN_FINISHING; /* what follows the gap is not read as commands */
+        return false;
+    }
+    if (bytes > 0) reply_cut(t->peeked, bytes);
+    if (reply_waiting(t->peeked) > 0) return true;
+    forget_peeked(t);
+    if (tls_read(t->session, dropped, 0) != TLS_MORE) return true; /* the loop is to see the end */
+    ssize_t n = recv(conn->fd, dropped, t->peeked_bytes, MSG_DONTWAIT);
+
+    if (n > 0) t->peeked_bytes -= (uint32_t)n;
+    return true;
+}
+
+/* ---- the handshake --------------------------------------------------------------------------- */
+
+/* A name that is no user's leaves the connection as it is: it may still send AUTH. */
+static void log_in_by_certificate(struct conn *conn)
+{
+    char name[TLS_NAME_BYTES];
+
+    if (certificates_log_in(conn->loop->server->certificates) &&
+        tls_common_name(conn->tls->session, name))
+        login_as(conn, slice_of(name, strlen(name)));
+}
+
+static void begin_serving_session(struct conn *conn)
+{
+    struct conn_tls *t = conn->tls;
+
+    t->is_established = true;
+    certificates_accepted(conn->loop->server->certificates, TLS_FOR_CLIENTS);
+    if (t->last_words != NULL) {
+        conn_tls_say(conn, slice_of(t->last_words, strlen(t->last_words)));
+        conn_close(conn, "it has no place");
+        return;
+    }
+    METRIC_SET(conn->active_ms, conn->loop->now_ms);
+    log_in_by_certificate(conn);
+    conn_resume_reading(conn);
+    deliver_plaintext(conn);
+    if (conn->queued) conn_serve_turn(conn->loop); /* the loop would sleep before its turn ends */
+}
+
+static bool open_session(struct conn_tls *t)
+{
+    struct loop *loop = t->conn->loop;
+
+    t->session = certificates_session(loop->server->certificates, TLS_FOR_CLIENTS, TLS_ACCEPTS);
+    if (t->session == NULL) return false;
+    t->began_ms = uv_now(&loop->uv);
+    t->is_stranger = true;
+    TAILQ_INSERT_TAIL(&loop->tls->strangers, t, in_strangers);
+    loop->tls->n_strangers++;
+    return true;
+}
+
+static void step_handshake(struct conn_tls *t)
+{
+    struct conn *conn = t->conn;
+    char *input = conn->loop->tls->input;
+    ssize_t n = recv(conn->fd, input, READ_BYTES, MSG_DONTWAIT);
+
+    leave_queue(t);
+    if (conn->closing != CONN_OPEN || (n == 0 && t->session == NULL)) {
+        conn_close(conn, "before its handshake");
+    } else if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
+        conn_resume_reading(conn);
+    } else if (n <= 0) {
+        refuse_session(conn, "the client has left in the handshake");
+    } else if (t->session == NULL && !tls_is_opening(slice_of(input, (size_t)n))) {
+        refuse_session(conn, "the client speaks no TLS, and this port nothing else");
+    } else if (t->session == NULL && !open_session(t)) {
+        conn_close(conn, "no memory for TLS");
+    } else {
+        tls_feed(t->session, slice_of(input, (size_t)n));
+        enum tls_result result = tls_handshake(t->session);
+
+        if (result == TLS_FAILED) refuse_session(conn, tls_failure(t->session));
+        send_own_output(conn);
+        if (result == TLS_DONE && conn->closing == CONN_OPEN) begin_serving_session(conn);
+        else conn_resume_reading(conn);
+    }
+}
+
+/* make_room_for_session - false: all strangers are too young to be closed. */
+static bool make_room_for_session(struct loop *loop)
+{
+    struct loop_tls *all = loop->tls;
+    uint32_t n_loops = METRIC_READ(loop->server->n_loops);
+    uint32_t share = CONN_TLS_STRANGERS_MAX / (n_loops > 0 ? n_loops : 1);
+    struct conn_tls *oldest = TAILQ_FIRST(&all->strangers);
+
+    if (all->n_strangers < share || all->n_strangers < STRANGERS_MIN) return true;
+    if (oldest->is_established && oldest->conn->session.authenticated) leave_strangers(oldest);
+    else if (uv_now(&loop->uv) - oldest->began_ms < GRACE_MS) return false;
+    else refuse_session(oldest->conn, "too many have not logged in, and it is the oldest");
+    return true;
+}
+
+static void on_handshakes_due(uv_timer_t *timer);
+
+static void wait_for_handshakes(struct loop *loop, uint64_t least_ms)
+{
+    uint64_t now_ms = uv_now(&loop->uv), until_ms = loop->tls->rest_until_ms;
+
+    uv_timer_start(&loop->tls->timer, on_handshakes_due,
+                   until_ms > now_ms + least_ms ? until_ms - now_ms : least_ms, 0);
+}
+
+static void on_handshakes_due(uv_timer_t *timer)
+{
+    struct loop *loop = timer->data;
+    struct loop_tls *all = loop->tls;
+
+    loop_time(loop);
+    while (all->spent_ns < SLICE_NS) {
+        uint64_t began_ns = clock_monotonic_ns();
+        bool may_begin = !TAILQ_EMPTY(&all->queues[false]) && make_room_for_session(loop);
+
+        if (!may_begin && TAILQ_EMPTY(&all->queues[true])) break;
+        all->begun_next = !may_begin || (!all->begun_next && !TAILQ_EMPTY(&all->queues[true]));
+        step_handshake(TAILQ_FIRST(&all->queues[all->begun_next]));
+        all->spent_ns += clock_monotonic_ns() - began_ns;
+    }
+    if (all->spent_ns >= SLICE_NS) {
+        uint64_t rest_ms = all->spent_ns / SLICE_NS;
+
+        uv_update_time(&loop->uv);
+        all->rest_until_ms = uv_now(&loop->uv) + (rest_ms < REST_MAX_MS ? rest_ms : REST_MAX_MS);
+        all->spent_ns = 0;
+    }
+    if (!TAILQ_EMPTY(&all->queues[false]) || !TAILQ_EMPTY(&all->queues[true]))
+        wait_for_handshakes(loop, 1);
+}
+
+/* On a port that takes both.  true: the connection goes on without TLS, or is closed. */
+static bool turn_plain(struct conn *conn)
+{
+    const char *last_words = conn->tls->last_words;
+    char first[3];
+    ssize_t n = recv(conn->fd, first, sizeof first, MSG_DONTWAIT | MSG_PEEK);
+
+    conn->tls->may_be_plain = false;
+    METRIC_SET(conn->active_ms, conn->loop->now_ms);
+    if (n <= 0 || tls_is_opening(slice_of(first, (size_t)n)) ||
+        conn_tls_may_come(conn->loop->server, conn->fd))
+        return false;
+    if (last_words != NULL) {
+        (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
+        conn_close(conn, "it has no place");
+        return true;
+    }
+    conn_tls_free(conn);
+    conn_resume_reading(conn);
+    return true;
+}
+
+/* No room: libuv says that the socket is readable, and leaves the bytes there. */
+static void on_no_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+{
+    (void)handle, (void)suggested;
+    *ret = uv_buf_init(NULL, 0);
+}
+
+static void on_handshake_readable(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
+{
+    struct conn *conn = stream->data;
+    struct conn_tls *t = conn->tls;
+
+    (void)n, (void)buffer;
+    uv_read_stop(stream);
+    if (conn->closing != CONN_OPEN) {
+        conn_close(conn, "before its handshake");
+    } else if (!t->is_queued && !(t->may_be_plain && turn_plain(conn))) {
+        t->is_queued = true;
+        TAILQ_INSERT_TAIL(&conn->loop->tls->queues[t->session != NULL], t, in_queue);
+        wait_for_handshakes(conn->loop, 0);
+    }
+}
+
+int conn_tls_start_reading(struct conn *conn)
+{
+    uv_stream_t *stream = (uv_stream_t *)&conn->tcp;
+
+    if (conn->tls->is_established) return uv_read_start(stream, on_cipher_room, on_cipher_read);
+    return uv_read_start(stream, on_no_room, on_handshake_readable);
+}

@@ -1,0 +1,171 @@
+/* relay.c - see relay.h.  Each direction holds one read, and reads again when that has left. */
+#include "core/tls/relay.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+
+#define READ_BYTES 65536u
+#define NOW (MSG_DONTWAIT | MSG_NOSIGNAL)
+
+struct tls_relay {
+    struct tls_session *session;
+    int far_fd, near_fd;
+    pthread_t thread;
+    bool runs;
+    const char *failure; /* atomic */
+    size_t start, bytes; /* of plain */
+    char input[READ_BYTES], plain[READ_BYTES + TLS_RECORD_BYTES];
+};
+
+static bool is_passing(ssize_t n) { return n < 0 && (errno == EAGAIN || errno == EINTR); }
+
+/* This and the next two return false when the connection is over. */
+static bool decrypt_fed(struct tls_relay *r)
+{
+    ssize_t n = tls_read(r->session, r->plain, sizeof r->plain);
+
+    r->start = 0;
+    r->bytes = n > 0 ? (size_t)n : 0;
+    if (n == TLS_FAILED) __atomic_store_n(&r->failure, tls_failure(r->session), __ATOMIC_RELEASE);
+    return n >= 0;
+}
+
+static bool carry_inward(struct tls_relay *r)
+{
+    ssize_t n;
+
+    if (r->bytes > 0) {
+        n = send(r->near_fd, r->plain + r->start, r->bytes - r->start, NOW);
+        if (n <= 0) return is_passing(n);
+        r->start += (size_t)n;
+        return r->start < r->bytes || decrypt_fed(r);
+    }
+    n = recv(r->far_fd, r->input, sizeof r->input, NOW);
+    if (n <= 0) return is_passing(n);
+    tls_feed(r->session, slice_of(r->input, (size_t)n));
+    return decrypt_fed(r);
+}
+
+static bool carry_outward(struct tls_relay *r)
+{
+    char text[TLS_RECORD_BYTES];
+
+    if (tls_output(r->session).bytes == 0) {
+        ssize_t n = recv(r->near_fd, text, sizeof text, NOW);
+
+        if (n <= 0) return is_passing(n);
+        if (!tls_write(r->session, text, (size_t)n)) return r->bytes > 0 || decrypt_fed(r);
+    }
+    /* A far side that takes nothing more may still have something to say: its alert. */
+    if (tls_send(r->session, r->far_fd) != 0) tls_sent(r->session, tls_output(r->session).bytes);
+    return true;
+}
+
+static void *relay_main(void *arg)
+{
+    struct tls_relay *r = arg;
+
+    for (bool open = decrypt_fed(r); open;) {
+        bool sends = tls_output(r->session).bytes > 0, delivers = r->bytes > 0;
+        struct pollfd ends[] = {
+            {r->far_fd, (short)((delivers ? 0 : POLLIN) | (sends ? POLLOUT : 0)), 0},
+            {r->near_fd, (short)((sends ? 0 : POLLIN) | (delivers ? POLLOUT : 0)), 0}};
+
+        if (ends[0].events == 0) ends[0].fd = -1; /* its end would be told again and again */
+        if (poll(ends, 2, -1) < 0 && errno != EINTR) break;
+        open = !(ends[1].revents & POLLHUP) && carry_inward(r) && carry_outward(r);
+    }
+    tls_end(r->session);
+    tls_send(r->session, r->far_fd);
+    shutdown(r->near_fd, SHUT_RDWR);
+    return NULL;
+}
+
+/* NULL: done; else why not. */
+static const char *shake_hands(struct tls_relay *r, int limit_ms)
+{
+    const uint64_t end_ms = clock_monotonic_ns() / 1000000 + (uint64_t)limit_ms;
+
+    for (;;) {
+        enum tls_result result = tls_handshake(r->session);
+        int code = tls_send(r->session, r->far_fd);
+        uint64_t now_ms = clock_monotonic_ns() / 1000000;
+        struct pollfd far = {r->far_fd, tls_output(r->session).bytes > 0 ? POLLOUT : POLLIN, 0};
+
+        if (result != TLS_MORE) return result == TLS_DONE ? NULL : tls_failure(r->session);
+        if (code != 0) return strerror(code);
+        if (now_ms >= end_ms || poll(&far, 1, (int)(end_ms - now_ms)) == 0)
+            return "no answer in time; does this port speak TLS?";
+        ssize_t n = recv(r->far_fd, r->input, sizeof r->input, NOW);
+
+        if (n > 0) tls_feed(r->session, slice_of(r->input, (size_t)n));
+        else if (!is_passing(n)) return "the connection was closed; does this port speak TLS?";
+    }
+}
+
+/* Signals are for the caller's thread, whose waiting they are to end. */
+static bool start_thread(struct tls_relay *r)
+{
+    sigset_t all, former;
+
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &former);
+    r->runs = pthread_create(&r->thread, NULL, relay_main, r) == 0;
+    pthread_sigmask(SIG_SETMASK, &former, NULL);
+    return r->runs;
+}
+
+int tls_relay_open(struct tls_context *context, int fd, const char *host, int limit_ms,
+                   struct tls_relay **ret, int *ret_fd, struct error *error)
+{
+    struct tls_relay *r = mem_zalloc(MEM_CONN, sizeof *r);
+    int pair[2] = {-1, -1};
+    const char *why = NULL;
+
+    if (r == NULL) {
+        close(fd);
+        return error_set(error, LOOM_E_NOMEM, "no memory for TLS");
+    }
+    r->far_fd = fd;
+    r->session = tls_session_open(context, TLS_DIALS, host != NULL ? TLS_REQUIRE : TLS_IGNORE);
+    if (r->session == NULL) why = "no memory";
+    else if (host != NULL && !tls_expect_host(r->session, host)) why = "that is no host's name";
+    else why = shake_hands(r, limit_ms);
+    if (why == NULL && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0)
+        why = strerror(errno);
+    r->near_fd = pair[0];
+    if (why == NULL && start_thread(r)) {
+        *ret = r;
+        *ret_fd = pair[1];
+        return 0;
+    }
+    if (pair[1] >= 0) close(pair[1]);
+    tls_relay_close(r);
+    return error_set(error, LOOM_E_IO, "TLS: %s", why != NULL ? why : "no thread can be started");
+}
+
+const char *tls_relay_failure(const struct tls_relay *r)
+{
+    return r != NULL ? __atomic_load_n(&r->failure, __ATOMIC_ACQUIRE) : NULL;
+}
+
+void tls_relay_close(struct tls_relay *r)
+{
+    if (r == NULL) return;
+    if (r->runs) {
+        shutdown(r->near_fd, SHUT_RDWR);
+        pthread_join(r->thread, NULL);
+    }
+    if (r->near_fd >= 0) close(r->near_fd);
+    close(r->far_fd);
+    tls_session_close(r->session);
+    mem_free(MEM_CONN, r);
+}
