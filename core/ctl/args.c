@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/bytes.h"
+#include "core/base/secret.h"
 
 #define PASSWORD_MAX 512 /* as server.requirepass */
 #define PORT_PRESET 7654
@@ -180,6 +181,17 @@ static int take_password(struct ctl_args *args, char *value, struct error *error
     return 0;
 }
 
+static int take_password_file(struct ctl_args *args, struct error *error)
+{
+    static char text[PASSWORD_MAX + 1];
+    const char *file = getenv("LOOMCTL_PASSWORD_FILE");
+
+    if (args->password != NULL || args->command->offline || file == NULL || *file == '\0') return 0;
+    args->password = text;
+    if (secret_read(file, text, sizeof text, error) == 0) return 0;
+    return error_wrap(error, "LOOMCTL_PASSWORD_FILE");
+}
+
 static int take_flag(struct ctl_args *args, const struct flag *flag, char *value,
                      struct error *error)
 {
@@ -315,6 +327,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
     if (!args.help && !args.version) {
         rc = take_command(&args, words, n_words, error);
         if (rc == 0) rc = check_flags(&args, given, error);
+        if (rc == 0) rc = take_password_file(&args, error);
         if (rc == 0 && args.source != NULL && args.command->offline)
             rc = take_number(find_flag("--from", &(const char *){NULL}), args.source, 0, UINT64_MAX,
                              &args.from, error);

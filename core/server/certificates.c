@@ -160,7 +160,18 @@ static void report_reload(struct certificates *all, const struct error *error)
                  "the former certificates stay: %s", error->text);
 }
 
-/* Without an error to fill in, a refused change is being taken back: of that nothing is said. */
+/* note_failure - the files that the settings name are not those in use.  false: it was known. */
+static bool note_failure(struct certificates *all, const struct error *error)
+{
+    if (strcmp(error->text, all->failure.text) == 0) return false;
+    LOG_ERROR("tls", "%s; the former certificates stay in charge", error->text);
+    pthread_mutex_lock(&all->lock);
+    all->failure = *error;
+    pthread_mutex_unlock(&all->lock);
+    return true;
+}
+
+/* Without an error to fill in, a refused change is being taken back. */
 int certificates_apply_files(struct server *server, struct error *error)
 {
     struct error why = {0};
@@ -168,6 +179,7 @@ int certificates_apply_files(struct server *server, struct error *error)
 
     if (rc == 0 || error == NULL) publish_modes(server->certificates);
     if (error != NULL) report_reload(server->certificates, &why);
+    else if (rc != 0) note_failure(server->certificates, &why);
     return rc == 0 ? 0 : error_set(error, rc, "Unable to update TLS configuration: %s", why.text);
 }
 
@@ -234,14 +246,7 @@ static void reload_files(struct certificates *all)
 {
     struct error error = {0};
 
-    if (load_contexts(all, &error) != 0) {
-        if (strcmp(error.text, all->failure.text) == 0) return;
-        LOG_ERROR("tls", "%s; the former certificates stay in charge", error.text);
-        pthread_mutex_lock(&all->lock);
-        all->failure = error;
-        pthread_mutex_unlock(&all->lock);
-    }
-    report_reload(all, &error);
+    if (load_contexts(all, &error) == 0 || note_failure(all, &error)) report_reload(all, &error);
 }
 
 void certificates_reload(struct server *server)

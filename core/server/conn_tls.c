@@ -35,10 +35,12 @@ struct conn_tls {
     bool is_queued, is_stranger, may_be_plain, is_established;
 };
 
+TAILQ_HEAD(conn_tls_list, conn_tls);
+
 struct loop_tls {
-    uv_timer_t timer;                 /* first: it is freed with it */
-    TAILQ_HEAD(, conn_tls) queues[2]; /* those that are to begin; those that have */
-    TAILQ_HEAD(, conn_tls) strangers;
+    uv_timer_t timer;               /* first: it is freed with it */
+    struct conn_tls_list queues[2]; /* those that are to begin; those that have */
+    struct conn_tls_list strangers;
     bool begun_next; /* the queues take turns */
     uint32_t n_strangers, n_refused;
     uint64_t spent_ns, rest_until_ms;

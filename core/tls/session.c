@@ -11,7 +11,8 @@
 #include "core/base/mem.h"
 #include "core/tls/context_private.h"
 
-#define SMALL_BYTES 1024     /* of output that needs no allocation: most replies */
+#define SMALL_BYTES 1024 /* of output that needs no allocation: most replies */
+#define HELLO_BYTES_MAX 16384u
 #define PROVOKED_BYTES 4096u /* of output that reading has caused, and that is not sent */
 
 struct tls_session {
@@ -22,6 +23,8 @@ struct tls_session {
     char *output;        /* small, or of the heap */
     size_t start, bytes, room;
     size_t handshake_bytes, provoked_bytes;
+    uint8_t head[SSL3_RT_HEADER_LENGTH + SSL3_HM_HEADER_LENGTH]; /* of a record of the handshake */
+    uint32_t n_of_record;                                        /* of its bytes have come */
     bool established, verifies;
     bool starved;       /* OpenSSL has asked for more than was fed */
     bool has_plaintext; /* OpenSSL may have some that did not fit */
@@ -30,6 +33,31 @@ struct tls_session {
 };
 
 /* ---- the BIO --------------------------------------------------------------------------------- */
+
+/* OpenSSL takes as much memory as a ClientHello announces, up to 170 KiB for nine bytes, and has no
+ * setting for that.  So the record that begins one (the second, after a HelloRetryRequest) must
+ * hold its whole header, and a modest length. */
+static bool is_modest(struct tls_session *s, const char *at, size_t n)
+{
+    OSSL_HANDSHAKE_STATE state = SSL_get_state(s->ssl);
+    bool awaits_hello =
+        SSL_is_server(s->ssl) && (state == TLS_ST_BEFORE || state == TLS_ST_EARLY_DATA);
+    const uint8_t *head = s->head;
+
+    for (size_t i = 0; i < n; i++) {
+        if (s->n_of_record < sizeof s->head) s->head[s->n_of_record] = (uint8_t)at[i];
+        if (++s->n_of_record < SSL3_RT_HEADER_LENGTH) continue;
+        uint32_t end = SSL3_RT_HEADER_LENGTH + ((uint32_t)head[3] << 8 | head[4]);
+
+        if (awaits_hello && head[0] == SSL3_RT_HANDSHAKE &&
+            (end < sizeof s->head ||
+             (s->n_of_record == sizeof s->head &&
+              ((uint32_t)head[6] << 16 | (uint32_t)head[7] << 8 | head[8]) > HELLO_BYTES_MAX)))
+            return false;
+        if (s->n_of_record == end) s->n_of_record = 0;
+    }
+    return (s->handshake_bytes += n) <= TLS_HANDSHAKE_BYTES_MAX;
+}
 
 static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
 {
@@ -43,7 +71,7 @@ static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
         BIO_set_retry_read(bio);
         return 0;
     }
-    if (!s->established && (s->handshake_bytes += n) > TLS_HANDSHAKE_BYTES_MAX) {
+    if (!s->established && !is_modest(s, s->input.at, n)) {
         s->failure = "the handshake is too long";
         return 0;
     }

@@ -27,6 +27,7 @@
 #define SEAL_BYTES 65536u
 #define SWEEP_MS 50
 #define CROWD_CLIENTS 8
+#define TRIP_NS UINT64_C(1000000000)
 #define SHARED_NS UINT64_C(100000000)
 
 enum client_state { CLIENT_READING, CLIENT_WRITING, CLIENT_LINGERING };
@@ -40,6 +41,7 @@ struct httpd_client {
     uint64_t since_ns; /* in this state */
     size_t in_bytes, sent_bytes;
     struct tls_session *tls; /* NULL: plaintext, or not heard yet */
+    bool is_answered;        /* its ClientHello */
     bool is_sealed;          /* the next piece of out is in its output */
     struct reply out;
     char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
@@ -229,6 +231,7 @@ static bool client_read_sealed(struct httpd_client *client)
     tls_feed(client->tls, slice_of(input, (size_t)n));
     n = tls_read(client->tls, client->in + client->in_bytes, sizeof client->in - client->in_bytes);
     tls_feed(client->tls, (struct slice){0}); /* what is left is beyond the largest request */
+    client->is_answered |= tls_output(client->tls).bytes > 0;
     if (tls_send(client->tls, client->fd) != 0) return false;
     if (!tls_is_established(client->tls) && n != TLS_MORE)
         return client_refuse(client, tls_failure(client->tls));
@@ -298,6 +301,13 @@ static void client_check_deadline(struct httpd_client *client, struct httpd *htt
     if (!half_open || !client_answer(client, 408, (struct http_request){0})) client_close(client);
 }
 
+/* A probe by TLS needs a second round trip, and must outlast a crowd that only connects. */
+static uint64_t client_rank_ns(const struct httpd_client *client)
+{
+    return client->since_ns +
+           (client->state == CLIENT_READING && client->is_answered ? TRIP_NS : 0);
+}
+
 /* Where places have run out, in that of the client that has been in its state for longest. */
 static void client_open(struct httpd_listener *listener, int fd)
 {
@@ -308,7 +318,8 @@ static void client_open(struct httpd_listener *listener, int fd)
     if (listener->n_clients == httpd->settings.clients_max) {
         struct httpd_client *slowest = listener->clients[0];
         for (uint32_t i = 1; i < listener->n_clients; i++)
-            if (listener->clients[i]->since_ns < slowest->since_ns) slowest = listener->clients[i];
+            if (client_rank_ns(listener->clients[i]) < client_rank_ns(slowest))
+                slowest = listener->clients[i];
         httpd->stats.displaced++;
         client_close(slowest);
     }

@@ -393,7 +393,7 @@ def flood(scene, n, every):
     node = ca.node(server__threads=1, server__requirepass="secret", server__backlog=4096)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     hello, dice, strangers, worst_s = client_hello(ca.client()), random.Random(4), [], 0
-    endless = b"\x16\x03\x01\x40\x00\x01\x01\x00\x00" + bytes(16380) + (b"\x16\x03\x01\x40\x00" + bytes(16384)) * 4
+    endless = b"\x16\x03\x01\x00\x04\x01\x02\x00\x00"  # announces a ClientHello of 128 KiB
     with node.wire() as known:
         assert known.ask("AUTH", "secret") == "OK"
         for i in range(n):
@@ -413,6 +413,21 @@ def flood(scene, n, every):
     node.wait_log("handshake is too long")
     print(f"       {n} strangers: a known client waited {worst_s * 1000:.0f} ms at most")
     return node, strangers
+
+
+def test_a_second_client_hello_is_bounded_too(scene):
+    """A first one without a key share is answered by a HelloRetryRequest."""
+    def sized(n, data):
+        return len(data).to_bytes(n, "big") + data
+    extensions = (43, b"\x02\x03\x04"), (10, b"\x00\x02\x00\x17"), (13, b"\x00\x02\x04\x03"), (51, b"\x00\x00")
+    hello = b"\x03\x03" + bytes(33) + b"\x00\x02\x13\x01\x01\x00" + sized(
+        2, b"".join(number.to_bytes(2, "big") + sized(2, data) for number, data in extensions))
+    node = Authority(scene).node()
+    with node.wire(tls=None) as wire:
+        wire.send(b"\x16\x03\x01" + sized(2, b"\x01" + sized(3, hello)))
+        assert wire.socket.recv(1000)[0] == 0x16
+        wire.send(b"\x16\x03\x03\x00\x04\x01\x02\x00\x00")
+        node.wait_log("handshake is too long")
 
 
 def test_strangers_are_bounded(scene):
