@@ -1,0 +1,11 @@
+# components/servicemonitor for nodes that have components/tls; in its place.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+components: [../servicemonitor]
+patches:
+  - target: {kind: ServiceMonitor, name: loomcache}
+    patch: |-
+      - {op: add, path: /spec/endpoints/0/scheme, value: https}
+      - op: add
+        path: /spec/endpoints/0/tlsConfig
+        value: {serverName: loomcache, ca: {secret: {name: loomcache-tls, key: ca.crt}}}
