@@ -9,6 +9,7 @@ COPY scripts/setup scripts/apt.sh scripts/
 RUN scripts/setup build
 COPY . .
 RUN cmake --preset release && cmake --build build/release
+RUN scripts/check-hardening build/release/loomcache build/release/loomctl build/release/plugins/*.so
 RUN deploy/docker/stage build/release /stage
 
 FROM ${DEBIAN}
@@ -33,6 +34,8 @@ ENV LOOMCACHE_SERVER_BIND=* \
     LOOMCACHE_EXPORTER_PROMETHEUS_BIND=* \
     LOOMCACHE_PERSISTENCE_DIR=/var/lib/loomcache/wal
 
+# That user has no capabilities; and the node forbids itself new privileges and installs a seccomp
+# filter, whatever the runtime is told (server.confine).
 USER 7654:7654
 WORKDIR /var/lib/loomcache
 # The one place that is written, and only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or

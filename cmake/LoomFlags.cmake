@@ -41,6 +41,10 @@ if(NOT LOOM_SANITIZE)
     set(given "${CMAKE_C_FLAGS} ${CMAKE_C_FLAGS_${type}}")
     if(given MATCHES "-O[1-3s]" AND NOT given MATCHES "_FORTIFY_SOURCE")
         list(APPEND protections -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+        # Else at -O1 each word that xxHash reads becomes a call of memcpy.
+        set_source_files_properties(core/base/hash.c core/store/digest.c core/store/object.c
+            modules/collection/collection.c
+            PROPERTIES COMPILE_DEFINITIONS XXH_FORCE_MEMORY_ACCESS=1)
     endif()
     target_compile_options(loom_hardening INTERFACE ${protections})
 endif()

@@ -90,8 +90,10 @@ void call_reply_view(struct call *call, const struct value_view *view, uint64_t 
     else reply_bulk(call->reply, view->at + from, bytes);
 }
 
-/* A blob is lent to the reply, a compressed value is unpacked on the way. */
-static bool reply_other_value(struct call *call, struct partition *p, loom_entry *e)
+/* A blob is lent to the reply, a compressed value is unpacked on the way.  noinline: else
+ * every GET pays for this frame's stack protector. */
+__attribute__((noinline)) static bool reply_other_value(struct call *call, struct partition *p,
+                                                        loom_entry *e)
 {
     struct value_view view;
     int rc = value_read(p, e, &view);

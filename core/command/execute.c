@@ -247,7 +247,10 @@ static bool checked(struct call *call)
         return false;
     }
     if (!call->session->authenticated && !(command->flags & COMMAND_NO_AUTH)) {
+        const struct execute_hooks *hooks = &call->executor->hooks;
+
         reply_error(call->reply, "NOAUTH Authentication required.");
+        if (hooks->failed != NULL) hooks->failed(hooks->arg, call, slice_of("NOAUTH", 6));
         return false;
     }
     if (__builtin_expect(session_only_listens(call->session), 0) &&
@@ -327,7 +330,9 @@ static void run_blocking(struct executor *x, struct call *call, struct prepared 
  * other for each; behind this lock, which comes before all others, they do so batch by batch. */
 static pthread_mutex_t script_lock = PTHREAD_MUTEX_INITIALIZER;
 
-static void run_checked(struct executor *x, struct call *call, struct prepared *prepared)
+/* No canary, which every command would pay for: no client's bytes are copied into this frame. */
+__attribute__((no_stack_protector)) static void run_checked(struct executor *x, struct call *call,
+                                                            struct prepared *prepared)
 {
     const struct command *command = call->command;
 

@@ -8,7 +8,8 @@
 #include "core/command/call.h"
 #include "core/command/string.h"
 
-void string_get(struct call *call)
+/* Its frame has one pointer and no buffer: a canary would cost every GET, and guard nothing. */
+__attribute__((no_stack_protector)) void string_get(struct call *call)
 {
     loom_entry *e;
 

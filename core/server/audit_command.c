@@ -126,6 +126,8 @@ void audit_failed(void *loop, const struct call *call, struct slice error)
 
     (void)loop;
     while ((size_t)n < error.bytes && n < 24 && error.at[n] >= 'A' && error.at[n] <= 'Z') n++;
+    if (!call->session->authenticated)
+        event = (struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session};
     if (event.kind != UNRECORDED)
         audit_report(server_of(call), &event, "%s: %.*s", call->command->name, n, error.at);
 }

@@ -1,4 +1,5 @@
 /* module.c - what the module "cluster" hands to the server. */
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -9,6 +10,7 @@
 #include "core/server/process.h"
 #include "modules/cluster/clustering.h"
 #include "modules/cluster/options.h"
+#include "modules/durable/options.h"
 
 #define TRANSFER_MS 2000
 #define CLOSE_PEERS_MS 3000
@@ -61,12 +63,28 @@ static void own_host(struct server *server, char *ret, size_t room)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
+/* A member goes on, with a warning: its cluster must be able to upgrade node by node. */
+static int check_open_peers(const struct config *config, struct error *error)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/cluster", durable_config(config)->persistence.dir);
+    if (!config_cluster_is_open(config) || config->server.allow_open || access(path, F_OK) == 0)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "other machines could join this cluster at port %u, and so read and write "
+                     "without a password: set [cluster] secret or [tls] peers = on, or [server] "
+                     "allow_open = true if that network is trusted",
+                     config_cluster_port(config));
+}
+
 static int clustering_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     struct mesh_settings settings = {.server = server, .calls = &mesh_calls_cluster};
 
     if (!cluster_config(config)->enabled) return 0;
+    if (check_open_peers(config, error) != 0) return error->code;
     server->routes_reads = true;
     settings.certificates = server->certificates;
     settings.bind = config_cluster_bind(config);

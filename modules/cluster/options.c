@@ -87,6 +87,13 @@ static int check_cluster(const struct config *config, struct error *error)
     return 0;
 }
 
+bool config_cluster_is_open(const struct config *config)
+{
+    return *cluster_config(config)->secret == '\0' &&
+           tls_config(config)->modes[TLS_FOR_PEERS] != TLS_ON &&
+           config_is_remote(config_cluster_bind(config));
+}
+
 /* What is odd, though it can be meant. */
 static void warn_cluster(struct config *config)
 {
@@ -107,11 +114,11 @@ static void warn_cluster(struct config *config)
                     "[cluster] expect = %u: a cluster that begins with an even number of nodes "
                     "survives no more failures than with %u",
                     own->expect, own->expect - 1);
-    if (*own->secret == '\0' && tls_config(config)->modes[TLS_FOR_PEERS] != TLS_ON &&
-        config_is_remote(config_cluster_bind(config)))
+    if (config_cluster_is_open(config))
         config_warn(config,
                     "[cluster] secret is empty and bind = %.100s: whoever reaches port %u can join "
-                    "the cluster; set one unless that network is trusted",
+                    "the cluster, and read and write without a password; set one unless that "
+                    "network is trusted",
                     config_cluster_bind(config), config_cluster_port(config));
 }
 

@@ -37,5 +37,7 @@ static inline const struct cluster_config *cluster_config(const struct config *c
  * is no such port.  config_cluster_bind - where it listens. */
 uint32_t config_cluster_port(const struct config *config);
 const char *config_cluster_bind(const struct config *config);
+/* config_cluster_is_open - other machines reach the peers' port, and need prove nothing there. */
+bool config_cluster_is_open(const struct config *config);
 
 #endif

@@ -54,6 +54,7 @@ def test_events_are_there_and_secrets_are_not(scene):
                       plugins__load=fixture("wrong"))
     node = scene.node(ini, **durable.options)
     with node.wire() as wire:
+        assert wire.ask("GET", "hush-key").startswith("NOAUTH")
         assert wire.ask("AUTH", "hush-wrong").startswith("WRONGPASS")
         assert wire.ask("AUTH", b'"\n\xff', "hush-wrong").startswith("WRONGPASS")
         assert not isinstance(wire.ask("HELLO", 2, "AUTH", "default", "hush-1"), Refused)
@@ -86,6 +87,7 @@ def test_events_are_there_and_secrets_are_not(scene):
                  "config accepted SIGHUP", "backup accepted loom.backup|begin", "backup done restore: "):
         assert sum(text.startswith(once) for text in changes) == 1, (once, changes)
     assert changes.count("config done server.requirepass = ***") == 2 and "config|get" not in str(changes), changes
+    assert "access denied get: NOAUTH" in said(folder, "strangers")
     flush = next(line for line in lines(folder, "changes") if line["what"].startswith("flushdb"))
     assert (flush["user"], flush["from"], flush["client"]) == ("default", address, 1), flush
     assert [line["user"] for line in lines(folder, "strangers") if line["kind"] == "login"] == ["default", '"\n\xff']

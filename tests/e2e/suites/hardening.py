@@ -168,3 +168,13 @@ def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
             other[sock].sendall(data)
             assert len(heard[sock]) <= 8 + int.from_bytes(heard[sock][:4], "little"), "more than a hello"
     assert len(heard) == 2 and not any("is there" in node.log() for node in nodes)
+
+
+def test_an_open_address_is_refused(scene):
+    assert "without a password" in refusal(scene, server__bind="*")
+    cluster = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__bind="*", server__requirepass="secret")
+    node = cluster.start(0)
+    assert node.ended() == 2 and "could join this cluster" in node.log()
+    cluster.start(0, server__allow_open="true")
+    cluster.ready().stop(0)
+    assert "secret is empty" in cluster.start(0).wait_ready().log(), "a member goes on: it may be an upgrade"

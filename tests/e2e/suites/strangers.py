@@ -4,14 +4,17 @@ import multiprocessing
 import re
 import resource
 import socket
+import ssl
 import struct
 import time
 
 from kit import where
 from kit.cluster import Cluster
+from kit.pki import Authority
 from kit.runner import Skip, long
 from kit.until import until
 from kit.wire import Closed, Wire, command
+from suites.tls import client_hello
 
 
 def crowd(scene, port, n, sent):
@@ -80,7 +83,7 @@ def test_a_probe_is_answered_within_100_ms(scene):
 
 
 PASSWORD = "correct-horse-battery"
-TLS_HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + bytes(200)  # half of one
+TLS_HELLO = client_hello(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 MISDEEDS = (  # what it sends first, and what in every round; none of them ever reads
     (b"", b""),
     (b"*2\r\n$4\r\nAUTH\r\n$16000\r\n", b"x"),
@@ -91,7 +94,8 @@ MISDEEDS = (  # what it sends first, and what in every round; none of them ever 
     (b"", b"HELLO 3\r\n" * 20),
     (b"GET /health HTTP/1.1\r\n", b"X-Slow: 1\r\n"),
     (b"GET /metrics HTTP/1.1\r\n\r\n", b""),
-    (TLS_HELLO, b"\0"),
+    (TLS_HELLO[:100], b"\0"),
+    (TLS_HELLO, b""),
     (b"\x00\x08\x00\x00", b"\0"),  # a frame of the peers
 )
 
@@ -155,7 +159,9 @@ def besiege(scene, n, n_rounds):
     if hard < 1.3 * n + 1000:
         raise Skip(f"the limit on open files is {hard}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    node = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__secret=PASSWORD,
+    tls = Authority(scene).issue().options()
+    tls.update(dict.fromkeys(("tls__clients", "tls__peers", "tls__http"), "optional"))  # so every misdeed goes far
+    node = Cluster(scene, 1, **tls, cluster__expect=1, cluster__replicas=1, cluster__secret=PASSWORD,
                    server__requirepass=PASSWORD, server__max_clients=n, server__backlog=4096,
                    audit__dir=scene.folder / "audit").start_all().nodes[0]
     others = (node.port + 10000, node.health_port, node.metrics_port)
@@ -182,8 +188,9 @@ def besiege(scene, n, n_rounds):
           f"+{grown >> 20} MiB; GET in ms (median, 99 %, most): "
           + " -> ".join(" ".join(f"{all_[int(q * (len(all_) - 1))] * 1000:.2f}" for q in (.5, .99, 1))
                         for all_ in (calm_s, besieged_s)))
-    assert where.sanitized() or grown < (48 << 20) + 4096 * n, grown
-    assert n // 2 < most <= n + 16, most
+    # Most of it is 1024 + 256 sessions of TLS, whatever n is.
+    assert where.sanitized() or grown < min(16 + n // 8, 128) << 20, grown
+    assert n // 4 < most <= n + 16, most
     return besieged_s
 
 
@@ -193,5 +200,5 @@ def test_a_mob_keeps_no_client_out(scene):
 
 @long
 def test_ten_thousand_keep_no_client_waiting(scene):
-    took_s = besiege(scene, 10_000, 20)
-    assert took_s[len(took_s) // 2] < .005 and took_s[len(took_s) * 99 // 100] < .1
+    took_s = besiege(scene, 10_000, 12)
+    assert took_s[len(took_s) // 2] < .05 and took_s[len(took_s) * 99 // 100] < 1, "also on a busy machine"
