@@ -69,6 +69,15 @@ def test_go_redis(scene):
     says_done(program("go"), "run", FOLDER / "types.go", scene.node().port, env=os.environ | debian)
 
 
+@long
+@lasting(300)
+def test_jedis(scene):
+    jars = where.SOURCE / "build" / "tools" / "jedis"
+    if not jars.exists():
+        raise Skip("no Jedis: scripts/get-jedis, which needs micromamba")
+    says_done(program("java"), "-cp", f"{jars}/*", FOLDER / "Types.java", scene.node().port)
+
+
 # ---- through the death of a leader ----
 
 def three_nodes(scene):
