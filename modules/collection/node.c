@@ -129,8 +129,11 @@ struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t bran
     uint32_t room = 7;
 
     while (room < branches) room = 2 * room + 1;
-    return (struct inner *)node_new(owner, height,
-                                    sizeof(struct inner) + room * sizeof(struct branch));
+    struct inner *inner =
+        (struct inner *)node_new(owner, height, sizeof *inner + room * sizeof(struct branch));
+
+    if (inner != NULL) inner->leaves_bytes = 0;
+    return inner;
 }
 
 void node_free(const struct owner *owner, struct node *node)
@@ -209,23 +212,31 @@ static void move_charge(const struct owner *from, const struct owner *to, size_t
     to->forest->bytes += bytes;
 }
 
-bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner)
+uint64_t inner_weigh_leaves(struct inner *inner)
 {
-    struct inner *chain = room_in_chain(to);
     struct far *fars[BLOCK_ELEMENTS];
     struct block b;
+    uint64_t bytes = 0;
 
-    if (chain == NULL) return false;
+    if (inner->leaves_bytes != 0) return inner->leaves_bytes;
     for (uint32_t i = 0; i < inner->node.count; i++) __builtin_prefetch(inner->branches[i].child);
     for (uint32_t i = 0; i < inner->node.count; i++) {
         const struct node *leaf = inner->branches[i].child;
 
         block_open(&b, leaf_head(leaf));
-        for (uint32_t k = fars_of(&b, 0, 0, b.count, fars); k-- > 0;)
-            move_charge(from, to, far_bytes(fars[k]));
-        move_charge(from, to, leaf->bytes);
+        for (uint32_t k = fars_of(&b, 0, 0, b.count, fars); k-- > 0;) bytes += far_bytes(fars[k]);
+        bytes += leaf->bytes;
     }
-    move_charge(from, to, inner->node.bytes);
+    if (bytes <= UINT32_MAX) inner->leaves_bytes = (uint32_t)bytes;
+    return bytes;
+}
+
+bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner)
+{
+    struct inner *chain = room_in_chain(to);
+
+    if (chain == NULL) return false;
+    move_charge(from, to, inner_weigh_leaves(inner) + inner->node.bytes);
     chain->branches[chain->node.count++].child = &inner->node;
     return true;
 }

@@ -33,6 +33,9 @@ struct __attribute__((packed, aligned(4))) branch {
 struct inner {
     struct node node;
     uint32_t end; /* the rank behind the last branch */
+    /* What its leaves are charged, or 0: unknown.  Known of the full parents that a list leaves
+     * behind as it grows, until something below changes: so trimming need not look at leaves. */
+    uint32_t leaves_bytes;
     struct branch branches[];
 };
 
@@ -75,6 +78,8 @@ struct node *node_unshare(const struct owner *owner, struct node *node);
 /* leaf_release - give up a leaf, shared or not, with its elements.  Returns how many frees. */
 uint32_t leaf_release(const struct owner *owner, struct node *leaf);
 
+/* inner_weigh_leaves - of a parent of leaves: sets its leaves_bytes, and returns them. */
+uint64_t inner_weigh_leaves(struct inner *inner);
 /* inner_hand_over - a private parent of leaves, about to leave its tree, goes with its charge to
  * a forest that is only to be released.  false: no memory; it stays. */
 bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner);

@@ -51,6 +51,7 @@ BLOCK_INLINE int own_path(const struct owner *owner, struct cursor *cursor)
 BLOCK_INLINE int own_leaf(const struct owner *owner, struct cursor *cursor)
 {
     if (own_path(owner, cursor) != 0) return LOOM_E_NOMEM;
+    if (cursor->depth > 0) cursor->path[cursor->depth - 1]->leaves_bytes = 0;
     if (cursor->leaf == NULL || !node_is_shared(cursor->leaf)) return 0;
     struct node *leaf = node_unshare(owner, cursor->leaf);
     if (leaf == NULL) return LOOM_E_NOMEM;
@@ -65,6 +66,7 @@ BLOCK_INLINE void count_more(struct cursor *cursor, int32_t more)
         struct inner *inner = cursor->path[level];
         uint32_t turn = cursor->turns[level], count = inner->node.count;
 
+        inner->leaves_bytes = 0;
         if (2 * turn < count) {
             for (uint32_t i = 0; i <= turn; i++) inner->branches[i].rank -= (uint32_t)more;
         } else {
@@ -153,6 +155,8 @@ static int split_inner(const struct owner *owner, struct cursor *cursor, unsigne
     left->node.count = (uint8_t)keep;
     uint32_t rank = parent->branches[turn].rank + left->end - left->branches[0].rank;
     add_branch(parent, turn + 1, (struct branch){right->branches[0].order, &right->node, rank});
+    if (left->node.height == 1 && keep != INNER_BRANCHES / 2)
+        inner_weigh_leaves(keep == 1 ? right : left);
     return 0;
 }
 

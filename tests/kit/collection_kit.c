@@ -97,6 +97,8 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
         return b.count;
     }
     LOOM_ASSERT(node->count > 0 && node->count <= inner_room(inner));
+    int64_t before = *bytes;
+
     for (uint32_t i = 0; i < node->count; i++) {
         struct branch branch = inner->branches[i];
 
@@ -106,6 +108,7 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
         LOOM_ASSERT(branch.order == *ret_order);
     }
     LOOM_ASSERT(inner->end - inner->branches[0].rank == count);
+    LOOM_ASSERT(inner->leaves_bytes == 0 || inner->leaves_bytes == *bytes - before);
     *ret_order = inner->branches[0].order;
     return count;
 }

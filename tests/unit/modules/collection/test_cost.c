@@ -109,6 +109,22 @@ Test(cost, long_ranges_leave_the_right_elements)
     }
 }
 
+Test(cost, a_list_knows_what_its_leaves_weigh_until_they_change)
+{
+    static char value[100];
+    struct cursor at;
+
+    for (uint64_t i = 0; i < N; i++) collection_append(&c, 0, &(struct element){.value = {value, 14}});
+    collection_seek(&c, 0, N / 2, &at);
+    cr_assert_neq(at.path[at.depth - 1]->leaves_bytes, 0);
+    for (uint64_t i = 1; i < 30; i++) {
+        collection_seek(&c, 0, i * N / 30, &at);
+        cr_assert_eq(i % 2 ? cursor_set_value(&at, span_of(value, sizeof value)) : cursor_remove(&at, 400), 0);
+    }
+    cr_assert_eq(collection_commit(&c), 0);
+    fake_object_audit(fake.object);
+}
+
 Test(cost, reading_changes_nothing)
 {
     struct cursor at;
