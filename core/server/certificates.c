@@ -30,7 +30,7 @@ struct certificates {
     struct error failure; /* of the last reload that the files' change has caused */
 
     /* Atomic: */
-    uint32_t modes[TLS_USES], auth_clients, logs_in;
+    uint32_t modes[TLS_USES], auth_clients, logs_in, migrates;
     uint32_t generation;                   /* of the contexts */
     int64_t expiry_s[CONTEXTS][TLS_FILES]; /* 0: no such file, or it is another one's too */
     uint64_t n_reloads, n_failed_reloads, n_accepted[TLS_USES], n_refused[TLS_USES];
@@ -79,6 +79,7 @@ static int open_contexts(const struct tls_config *own, struct tls_context *ret[C
                                     .versions = config_tls_versions(own->protocols),
                                     .ciphers = own->ciphers,
                                     .ciphersuites = own->ciphersuites,
+                                    .groups = own->groups,
                                     .prefer_own_ciphers = own->prefer_server_ciphers};
     int rc = *own->cert_file != '\0' ? tls_context_open(&settings, &ret[OF_NODE], error) : 0;
 
@@ -143,6 +144,7 @@ static void publish_modes(struct certificates *all)
     snprintf(all->peer_names, sizeof all->peer_names, "%s", own->peer_names);
     METRIC_SET(all->auth_clients, *own->ca_file != '\0' ? own->auth_clients : TLS_IGNORE);
     pthread_mutex_unlock(&all->lock);
+    METRIC_SET(all->migrates, own->migrate);
     METRIC_SET(all->logs_in, own->auth_clients_user);
     for (int use = 0; use < TLS_USES; use++) METRIC_SET(all->modes[use], own->modes[use]);
 }
@@ -331,6 +333,11 @@ struct tls_session *certificates_session(struct certificates *all, enum tls_use 
 
     tls_context_release(context);
     return session;
+}
+
+struct tls_context *certificates_for_migrate(struct certificates *all)
+{
+    return all != NULL && METRIC_READ(all->migrates) ? hold_context(all, TLS_FOR_PEERS) : NULL;
 }
 
 bool certificates_log_in(const struct certificates *all) { return METRIC_READ(all->logs_in) != 0; }

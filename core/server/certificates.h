@@ -34,6 +34,8 @@ enum tls_mode certificates_mode(const struct certificates *all, enum tls_use use
 /* certificates_session - for one connection of that use.  NULL: no memory, or no certificate. */
 struct tls_session *certificates_session(struct certificates *all, enum tls_use use,
                                          enum tls_role role);
+/* certificates_for_migrate - the caller releases it.  NULL: tls.migrate is not set. */
+struct tls_context *certificates_for_migrate(struct certificates *all);
 /* certificates_log_in - is tls.auth_clients_user set?  certificates_peer_names - a copy. */
 bool certificates_log_in(const struct certificates *all);
 void certificates_peer_names(struct certificates *all, char ret[CERTIFICATES_NAMES_BYTES]);

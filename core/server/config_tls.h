@@ -15,8 +15,8 @@ struct tls_config {
     const char *peer_cert_file, *peer_key_file, *peer_ca_file, *peer_names;
     uint32_t auth_clients;      /* enum tls_verify */
     uint32_t auth_clients_user; /* not 0: a certificate's common name logs in */
-    const char *protocols, *ciphers, *ciphersuites;
-    bool prefer_server_ciphers;
+    const char *protocols, *ciphers, *ciphersuites, *groups;
+    bool prefer_server_ciphers, migrate;
 };
 
 extern const struct config_table config_tls_table;

@@ -20,6 +20,7 @@
 #define SLICE_NS 1000000u
 #define REST_MAX_MS 8u /* a step that seems longer has waited for a processor, or served commands */
 #define GRACE_MS 1000u
+#define BACKLOG_MS 1000u
 #define STRANGERS_MIN 128u /* of one thread */
 #define REFUSED_MAX 8u     /* likewise */
 
@@ -27,11 +28,11 @@ struct conn_tls {
     struct conn *conn;
     struct tls_session *session; /* NULL: its first byte has not been looked at */
     TAILQ_ENTRY(conn_tls) in_queue, in_strangers;
-    uint64_t began_ms;
-    const char *last_words; /* not NULL: it has no place, and is to be told so */
-    struct reply *peeked;   /* plaintext of the socket's first peeked_bytes, not served yet */
-    uint32_t peeked_bytes;  /* the session has had them; left there, they make the loop read */
-    uint32_t seen;          /* certificates_revoke() */
+    uint64_t queued_ms, answered_ms; /* the latter: its ClientHello; 0: not yet */
+    const char *last_words;          /* not NULL: it has no place, and is to be told so */
+    struct reply *peeked;  /* plaintext of the socket's first peeked_bytes, not served yet */
+    uint32_t peeked_bytes; /* the session has had them; left there, they make the loop read */
+    uint32_t seen;         /* certificates_revoke() */
     bool is_queued, is_stranger, may_be_plain, is_established;
 };
 
@@ -421,11 +422,21 @@ static bool open_session(struct conn_tls *t)
 
     t->session = certificates_session(loop->server->certificates, TLS_FOR_CLIENTS, TLS_ACCEPTS);
     if (t->session == NULL) return false;
-    t->began_ms = uv_now(&loop->uv);
     t->is_stranger = true;
-    TAILQ_INSERT_TAIL(&loop->tls->strangers, t, in_strangers);
+    TAILQ_INSERT_HEAD(&loop->tls->strangers, t, in_strangers);
     loop->tls->n_strangers++;
     return true;
+}
+
+/* Only a whole ClientHello earns a session its time: half of one costs a stranger nothing. */
+static void note_answer(struct conn_tls *t)
+{
+    struct loop *loop = t->conn->loop;
+
+    if (t->answered_ms != 0 || !conn_tls_is_behind(t->conn)) return;
+    t->answered_ms = uv_now(&loop->uv);
+    TAILQ_REMOVE(&loop->tls->strangers, t, in_strangers);
+    TAILQ_INSERT_TAIL(&loop->tls->strangers, t, in_strangers);
 }
 
 static void step_handshake(struct conn_tls *t)
@@ -450,6 +461,7 @@ static void step_handshake(struct conn_tls *t)
         enum tls_result result = tls_handshake(t->session);
 
         if (result == TLS_FAILED) refuse_session(conn, tls_failure(t->session));
+        else note_answer(t);
         send_own_output(conn);
         if (result == TLS_DONE && conn->closing == CONN_OPEN) begin_serving_session(conn);
         else conn_resume_reading(conn);
@@ -466,9 +478,18 @@ static bool make_room_for_session(struct loop *loop)
 
     if (all->n_strangers < share || all->n_strangers < STRANGERS_MIN) return true;
     if (oldest->is_established && oldest->conn->session.authenticated) leave_strangers(oldest);
-    else if (uv_now(&loop->uv) - oldest->began_ms < GRACE_MS) return false;
+    else if (uv_now(&loop->uv) - oldest->answered_ms < GRACE_MS) return false;
     else refuse_session(oldest->conn, "too many have not logged in, and it is the oldest");
     return true;
+}
+
+/* In a queue that is too long for all to be served in time the newest has the best chance. */
+static struct conn_tls *choose_handshake(struct loop *loop, struct conn_tls_list *queue)
+{
+    struct conn_tls *oldest = TAILQ_FIRST(queue);
+
+    return uv_now(&loop->uv) - oldest->queued_ms < BACKLOG_MS ? oldest
+                                                              : TAILQ_LAST(queue, conn_tls_list);
 }
 
 static void on_handshakes_due(uv_timer_t *timer);
@@ -493,7 +514,7 @@ static void on_handshakes_due(uv_timer_t *timer)
 
         if (!may_begin && TAILQ_EMPTY(&all->queues[true])) break;
         all->begun_next = !may_begin || (!all->begun_next && !TAILQ_EMPTY(&all->queues[true]));
-        step_handshake(TAILQ_FIRST(&all->queues[all->begun_next]));
+        step_handshake(choose_handshake(loop, &all->queues[all->begun_next]));
         all->spent_ns += clock_monotonic_ns() - began_ns;
     }
     if (all->spent_ns >= SLICE_NS) {
@@ -547,6 +568,7 @@ static void on_handshake_readable(uv_stream_t *stream, ssize_t n, const uv_buf_t
         conn_close(conn, "before its handshake");
     } else if (!t->is_queued && !(t->may_be_plain && turn_plain(conn))) {
         t->is_queued = true;
+        t->queued_ms = uv_now(&conn->loop->uv);
         TAILQ_INSERT_TAIL(&conn->loop->tls->queues[t->session != NULL], t, in_queue);
         wait_for_handshakes(conn->loop, 0);
     }

@@ -6,10 +6,10 @@
  *
  * Handshakes are dear and any host can ask for one, so a thread
  *   - lets them wait in a queue, their bytes in the kernel; those that have begun have one of
- *     their own;
+ *     their own.  When one has waited for a second the newest go first;
  *   - rests from them for as long as they took, after each millisecond of them;
  *   - holds its share of CONN_TLS_STRANGERS_MAX sessions that have not logged in: for one more the
- *     oldest is closed, once it has had a second;
+ *     oldest is closed, once it has had a second; before it, any with half a ClientHello;
  *   - closes a connection whose handshake takes longer than CONN_TLS_HANDSHAKE_MS.
  *
  * Thread: the connection's loop.

@@ -172,6 +172,12 @@ static int set_protocol(SSL_CTX *ssl, const struct tls_settings *s, struct error
         return refuse_file(ciphers, "ciphers of TLS 1.2, as `openssl ciphers` takes them", error);
     if (is_given(s->ciphersuites) && SSL_CTX_set_ciphersuites(ssl, s->ciphersuites) != 1)
         return refuse_file(s->ciphersuites, "cipher suites of TLS 1.3, with colons between", error);
+    if (is_given(s->groups) && SSL_CTX_set1_groups_list(ssl, s->groups) != 1)
+        return refuse_file(s->groups, "groups like X25519, with colons between", error);
+    /* With neither, as under FIPS, OpenSSL's own stay. */
+    if (!is_given(s->groups) && SSL_CTX_set1_groups_list(ssl, "X25519MLKEM768:" TLS_GROUPS) != 1)
+        SSL_CTX_set1_groups_list(ssl, TLS_GROUPS);
+    ERR_clear_error();
     return 0;
 }
 

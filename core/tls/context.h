@@ -16,6 +16,8 @@
 
 /* Of TLS 1.2: forward secrecy and authenticated encryption, as all of TLS 1.3 have. */
 #define TLS_CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
+/* A stranger chooses among them, and ffdhe8192 would keep a thread a hundred times as long. */
+#define TLS_GROUPS "X25519:P-256:P-384"
 
 enum tls_version { TLS_1_2 = 1, TLS_1_3 = 2 };
 enum tls_file { TLS_CERT, TLS_CA, TLS_CRL, TLS_FILES };
@@ -28,6 +30,7 @@ struct tls_settings {      /* borrowed; NULL and "" are alike.  Files are PEM */
     bool system_ca;
     unsigned versions;                  /* of enum tls_version; 0: both */
     const char *ciphers, *ciphersuites; /* of 1.2 and of 1.3, as OpenSSL spells them */
+    const char *groups; /* of the key exchange; none: TLS_GROUPS, and ML-KEM where OpenSSL has it */
     bool prefer_own_ciphers;
 };
 

@@ -1,7 +1,7 @@
 /* relay.h - TLS for code that knows only a socket: it gets one end of a pair, and a thread carries
  * plaintext from the other end through a session to the real socket, and back.
  *
- * For tools (hiredis before 1.0 has no TLS), not for a node's data path: a thread and two copies.
+ * For tools (hiredis before 1.0 has no TLS) and MIGRATE: it costs a thread and two copies.
  * The pair ends when the connection does, and the connection when the pair does.
  */
 #ifndef CORE_TLS_RELAY_H

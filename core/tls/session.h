@@ -8,8 +8,8 @@
  * Every call may leave output, also one that fails (the alert).
  *
  * Bounds: a handshake takes TLS_HANDSHAKE_BYTES_MAX; afterwards the other side can cause 4 KiB of
- * output that it does not read.  An idle session is about 15 KiB, one in its handshake 100 KiB at
- * most.  A handshake costs a server 0.3 ms (P-256) to 2 ms (RSA).
+ * output that it does not read.  An idle session is about 20 KiB, one in its handshake 100 KiB at
+ * most.  A handshake costs a server about a millisecond, several with RSA or P-384.
  *
  * Thread: [owner].
  */

@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
+#include "core/server/certificates.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "modules/migrate/migration.h"
@@ -73,6 +74,7 @@ static void migrator_free(struct migrator *g)
 {
     arguments_drop(g->argc, g->blobs);
     mem_free(MEM_CONN, g->migration.sent);
+    tls_context_release(g->migration.target.tls);
     mem_free(MEM_CONN, g->migration.words);
     mem_free(MEM_CONN, g);
 }
@@ -91,6 +93,7 @@ static struct migrator *migrator_new(const struct call *call)
         slice_of(g->own_db, (size_t)snprintf(g->own_db, sizeof g->own_db, "%u", call->session->db));
     m->own.fd = m->target.fd = -1;
     m->own.cancel = m->target.cancel = &g->loop->server->stopping;
+    m->target.tls = certificates_for_migrate(g->loop->server->certificates);
     m->own.bulk_max_bytes = SIZE_MAX / 2;
     m->sent = mem_zalloc(MEM_CONN, call->argc * sizeof *m->sent);
     m->words = mem_alloc(MEM_CONN, call->argc * sizeof *m->words);

@@ -2,6 +2,7 @@
 #include "modules/migrate/dialogue.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -15,7 +16,8 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
-#define LOOK_MS 20 /* between two looks at the clock and at cancel */
+#define HANDSHAKE_MS 3000 /* it cannot be cancelled */
+#define LOOK_MS 20        /* between two looks at the clock and at cancel */
 
 static bool await_socket(const struct dialogue *d, short events)
 {
@@ -45,7 +47,16 @@ static bool connect_to(struct dialogue *d, const struct addrinfo *address)
     return false;
 }
 
-bool dialogue_connect(struct dialogue *d, const char *host, const char *port)
+static void begin_tls(struct dialogue *d, const char *host, struct error *error)
+{
+    int fd = d->fd;
+
+    d->fd = -1;
+    if (tls_relay_open(d->tls, fd, host, HANDSHAKE_MS, &d->relay, &d->fd, error) == 0)
+        fcntl(d->fd, F_SETFL, O_NONBLOCK);
+}
+
+bool dialogue_connect(struct dialogue *d, const char *host, const char *port, struct error *error)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
     struct addrinfo *all;
@@ -55,6 +66,7 @@ bool dialogue_connect(struct dialogue *d, const char *host, const char *port)
             continue;
         freeaddrinfo(all);
     }
+    if (d->fd >= 0 && d->tls != NULL) begin_tls(d, host, error);
     if (d->fd < 0) d->failed = "connecting";
     return d->fd >= 0;
 }
@@ -63,6 +75,8 @@ void dialogue_close(struct dialogue *d)
 {
     if (d->fd >= 0) close(d->fd);
     mem_free(MEM_BUFFER, d->bulk);
+    tls_relay_close(d->relay);
+    d->relay = NULL;
     d->fd = -1;
     d->bulk = NULL;
 }

@@ -6,6 +6,7 @@
 #define MODULES_MIGRATE_DIALOGUE_H
 
 #include "core/base/bytes.h"
+#include "core/tls/relay.h"
 
 #define DIALOGUE_LINE_BYTES 1024
 
@@ -15,8 +16,10 @@ struct dialogue {
     const uint32_t *cancel; /* relaxed: once it is set, every wait fails */
     const char *failed;     /* NULL, or at what: "connecting", "writing", "reading" */
     size_t bulk_max_bytes;
+    struct tls_context *tls; /* borrowed; NULL: plaintext */
 
     /* the rest is private */
+    struct tls_relay *relay;
     char *bulk;
     size_t n_buffered;
     char buffer[DIALOGUE_LINE_BYTES];
@@ -30,7 +33,8 @@ struct heard {
     char line[DIALOGUE_LINE_BYTES]; /* without its kind */
 };
 
-bool dialogue_connect(struct dialogue *d, const char *host, const char *port);
+/* dialogue_connect - false: error has the reason if that is TLS. */
+bool dialogue_connect(struct dialogue *d, const char *host, const char *port, struct error *error);
 void dialogue_say(struct dialogue *d, uint32_t argc, const struct slice *argv);
 /* dialogue_hear - returns ret->kind. */
 char dialogue_hear(struct dialogue *d, struct heard *ret);

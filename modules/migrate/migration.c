@@ -39,9 +39,12 @@ static bool ask_target(struct migration *m, uint32_t argc, const struct slice *a
 /* reach_target - not before there is a key to send. */
 static bool reach_target(struct migration *m)
 {
+    struct error why = {0};
+
     if (m->target.fd >= 0) return m->target.failed == NULL;
-    if (!dialogue_connect(&m->target, m->host, m->port))
-        return note_failure(m, "IOERR error or timeout connecting to the client", "", "");
+    if (!dialogue_connect(&m->target, m->host, m->port, &why))
+        return note_failure(m, "IOERR error or timeout connecting to the client",
+                            why.code != 0 ? ": " : "", why.text);
     if ((m->n_auth == 0 || ask_target(m, m->n_auth, m->auth)) &&
         ask_target(m, WORDS(WORD("SELECT"), m->target_db)))
         return true;

@@ -1,7 +1,7 @@
 """With TLS: the server's own CPU clock per operation, beside Redis and Valkey with the same certificate.
 
-The client is valkey-benchmark (or redis-benchmark), with 50 connections whose handshakes are counted too;
-TLS 1.3, P-256.  Rounds are interleaved and rotated.  --scale 0.1 is a short run.
+The client is valkey-benchmark (or redis-benchmark), with 50 connections whose handshakes are measured apart and
+taken off; TLS 1.3.  Rounds are interleaved and rotated.  --scale 0.1 is a short run.
 """
 import os
 import shutil
@@ -35,14 +35,20 @@ def start(bench, name, folder):
     return server
 
 
-def one_round(server, folder, op, value_bytes, depth, n):
+def cpu_of(server, folder, op, value_bytes, depth, n):
     words = [client(), "--tls", "--cacert", os.path.join(folder, "ca.crt"), "-p", server.tls_port, "-q", "-c", 50,
              "-t", op, "-d", value_bytes, "-P", depth, "-n", n, "-r", 100]
     before = server.cpu_seconds()
     done = subprocess.run(list(map(str, words)), capture_output=True, text=True, timeout=600, check=False)
     if done.returncode != 0 or "requests per second" not in done.stdout:
         raise SystemExit(f"bench: {server.name} by TLS: {done.stderr[-300:]}")
-    return {"cpu": (server.cpu_seconds() - before) * 1e6 / n}
+    return server.cpu_seconds() - before
+
+
+def one_round(server, folder, op, value_bytes, depth, n):
+    few = 50 * depth
+    cpu = cpu_of(server, folder, op, value_bytes, depth, n + few) - cpu_of(server, folder, op, value_bytes, depth, few)
+    return {"cpu": cpu * 1e6 / n}
 
 
 def tls(bench):

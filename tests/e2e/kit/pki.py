@@ -79,6 +79,7 @@ class Authority(Certificate):
     def client(self, showing=None, version=None):
         """What a client that believes this authority connects with."""
         context = ssl.create_default_context(cafile=self.ca)
+        context.set_ecdh_curve("prime256v1")  # whatever this machine prefers: P-384 is ten times as slow
         if showing:
             context.load_cert_chain(showing.crt, showing.key)
         if version:

@@ -257,6 +257,21 @@ def test_loomctl_believes_only_a_good_node(scene):
         assert code == 1 and why in said, said
 
 
+def test_migrate(scene):
+    ca = Authority(scene)
+    node, target, value = ca.node(), ca.node(ca.issue(hosts=["other"])), random.Random(5).randbytes(1_000_000)
+    with node.wire() as wire:
+        def migrate(to):
+            return wire.ask("MIGRATE", "localhost", to.port, "k", 0, 20000)
+        assert wire.ask("SET", "k", value) == wire.ask("CONFIG", "SET", "tls.migrate", "true") == "OK"
+        assert "hostname mismatch" in migrate(target)
+        own = ca.issue()
+        target = ca.node(own, tls__auth_clients="yes")
+        assert migrate(target) == "OK" and wire.ask("GET", "k") is None
+    with target.wire(tls=ca.client(own)) as wire:
+        assert wire.ask("GET", "k") == value
+
+
 def test_a_certificate_is_the_login(scene):
     ca = Authority(scene)
     node = ca.node(server__requirepass="secret")
@@ -276,6 +291,7 @@ def test_no_downgrade(scene):
     for words, why in ((("-tls1", "-cipher", weak), "protocol version"),
                        (("-tls1_1", "-cipher", weak), "protocol version"),
                        (("-tls1_2", "-cipher", "kRSA:CBC:SHA1:eNULL:aNULL:@SECLEVEL=0"), "handshake failure"),
+                       (("-tls1_3", "-groups", "ffdhe8192:P-521"), "handshake failure"),
                        (("-tls1_2", "-fallback_scsv"), "inappropriate fallback")):
         code, said = run(*s_client, *words)
         assert code != 0 and why in said, (words, said)
@@ -407,9 +423,6 @@ def flood(scene, n, every):
                 worst_s = max(worst_s, time.monotonic() - began_s)
         with node.wire(limit_s=50) as newcomer:
             assert newcomer.ask("AUTH", "secret") == "OK"
-        n_waiting = int(dict(line.split(":", 1) for line in known.ask("INFO", "clients").decode().split()[2:])
-                        ["connected_clients"])
-        assert n_waiting <= 1024 + 2, n_waiting
     node.wait_log("handshake is too long")
     print(f"       {n} strangers: a known client waited {worst_s * 1000:.0f} ms at most")
     return node, strangers
@@ -431,9 +444,11 @@ def test_a_second_client_hello_is_bounded_too(scene):
 
 
 def test_strangers_are_bounded(scene):
-    with contextlib.ExitStack() as stack:
-        for stranger in flood(scene, 1200, 16)[1]:
-            stack.enter_context(stranger)
+    node, strangers = flood(scene, 1200, 16)
+    n_refused = until(lambda: [n for n in [node.metrics()[CLIENTS_REFUSED]] if n >= 1200 - 1024], "room to be made")
+    assert n_refused[0] < 1000 or "too many have not logged in" in node.log(), "only their time has ended them"
+    for stranger in strangers:
+        stranger.close()
 
 
 @long
