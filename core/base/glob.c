@@ -184,3 +184,40 @@ bool glob_match(struct glob *glob, struct slice text)
     }
     return at != NULL;
 }
+
+/* glob_step - over the token at `at`, if it takes this byte; NULL: it does not. */
+static const char *glob_step(const char *at, const char *end, char byte)
+{
+    if (*at == '[') {
+        struct byte_set set = {{0}};
+        unsigned c = (unsigned char)byte;
+
+        at = glob_read_class(at + 1, end, false, &set);
+        return set.words[c / 64] >> c % 64 & 1 ? at : NULL;
+    }
+    if (*at == '?') return at + 1;
+    if (*at == '\\' && end - at >= 2) at++;
+    return *at == byte ? at + 1 : NULL;
+}
+
+bool glob_match_once(struct slice pattern, struct slice text)
+{
+    const char *at = pattern.at, *end = at + pattern.bytes, *after_star = NULL;
+
+    for (size_t i = 0, from = 0; i < text.bytes;) {
+        if (at < end && *at == '*') {
+            after_star = ++at;
+            from = i;
+            if (at == end) return true;
+        } else if (at < end && (at = glob_step(at, end, text.at[i])) != NULL) {
+            i++;
+        } else if (after_star != NULL) {
+            at = after_star;
+            i = ++from;
+        } else {
+            return false;
+        }
+    }
+    while (at < end && *at == '*') at++;
+    return at == end;
+}

@@ -16,6 +16,9 @@ struct glob;
 struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase);
 /* glob_match - of the whole text.  One thread at a time: the glob holds the search's state. */
 bool glob_match(struct glob *glob, struct slice text);
+/* glob_match_once - without compiling or any state, for a pattern that is short and not a client's:
+ * at worst the product of both lengths. */
+bool glob_match_once(struct slice pattern, struct slice text);
 void glob_free(struct glob *glob); /* NULL is fine */
 
 #endif

@@ -138,6 +138,8 @@ struct call {
 
 /* ---- the table -------------------------------------------------------------------------- */
 
+#define COMMANDS_MAX 384u
+
 /* command_register - add copies of rows (ends with name == NULL; what they point to is static).
  * A row called "client|tracking" joins the subcommands of one that is there already.
  * [init]  LOOM_E_LIMIT: too many, or an empty name; LOOM_E_INVALID: there is one already. */

@@ -14,11 +14,6 @@
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
 
-/* Who wants to see commands that took less than this wants each timed, short ones too. */
-#define TIME_ALL_NS 1000000u
-#define TIMED_EVERY 32u /* short commands out of the log */
-#define SHORT_NS 20000u /* one that took longer says nothing of the next */
-
 /* One command of the batch, looked up and, when it has one key, hashed. */
 struct prepared {
     const struct command *command; /* NULL: unknown, or an unknown subcommand */
@@ -411,23 +406,6 @@ void execute_apply(struct executor *x, struct call *call, struct store_key *key)
     else execute_call(x, call);
 }
 
-uint64_t execute_timer_start(struct executor *x, const struct command *command)
-{
-    bool timed = !(command->flags & COMMAND_FAST) || METRIC_READ(x->slow_ns) < TIME_ALL_NS ||
-                 x->apply_ns == 0 || ++x->n_untimed % TIMED_EVERY == 0;
-
-    return timed ? clock_monotonic_ns() : 0;
-}
-
-uint64_t execute_timer_ns(struct executor *x, const struct command *command, uint64_t start_ns)
-{
-    if (start_ns == 0) return x->apply_ns;
-    uint64_t ns = clock_monotonic_ns() - start_ns;
-
-    if ((command->flags & COMMAND_FAST) && ns < SHORT_NS) x->apply_ns = ns;
-    return ns;
-}
-
 void execute_locked(struct executor *x, struct call *call)
 {
     size_t before = call->reply->bytes;
@@ -476,7 +454,18 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
                         slice_of(reply->at + before + 1, reply->bytes - before - 1));
 }
 
-static void run_item(struct executor *x, struct call *call, struct prepared *prepared)
+/* is_stopped - its user may not run it, or that cannot be said yet. */
+static __attribute__((noinline)) bool is_stopped(struct executor *x, struct call *call,
+                                                 struct prepared *prepared)
+{
+    enum execute_way way = x->hooks.judge ? x->hooks.judge(x->hooks.arg, call) : EXECUTE_NOW;
+
+    if (way == EXECUTE_TAKEN) reject(x, call, call->command, prepared);
+    return way != EXECUTE_NOW;
+}
+
+static void run_item(struct executor *x, struct call *call, struct prepared *prepared,
+                     uint64_t batch_ns)
 {
     struct session *session = call->session;
     struct reply *reply = call->reply;
@@ -490,13 +479,16 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     }
     bool skip = session->reply_skip_next;
     uint64_t slow_ns = METRIC_READ(x->slow_ns);
-    bool timed = row != NULL && (!(row->flags & COMMAND_FAST) || slow_ns < TIME_ALL_NS);
+    bool timed = row != NULL && (!(row->flags & COMMAND_FAST) || slow_ns < EXECUTE_TIME_ALL_NS);
     uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
 
     call->silent = skip || session->reply_off;
     session->reply_skip_next = false;
     reply->proto = session->proto;
     if (!checked(call)) reject(x, call, row, prepared);
+    else if (__builtin_expect(batch_ns >= session->unjudged_until_ns, 0) &&
+             is_stopped(x, call, prepared))
+        prepared->not_run = true;
     else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call))
         prepared->not_run = true;
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
@@ -566,7 +558,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
                             .now_ms = now_ms};
 
         if (session->db != db) all[i].hashed = false; /* SELECT came before */
-        run_item(x, &call, &all[i]);
+        run_item(x, &call, &all[i], start_ns);
     }
     if (__builtin_expect(x->has_script_lock, 0)) {
         x->has_script_lock = false;

@@ -11,6 +11,8 @@
 #include "core/command/session.h"
 
 #define EXECUTE_BATCH 64
+/* Who wants to see commands that took less than this wants each timed, short ones too. */
+#define EXECUTE_TIME_ALL_NS 1000000u
 
 /* What a command costs and how often it ran; one block per thread, summed for INFO and metrics. */
 struct command_stats {
@@ -47,6 +49,9 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A command that ran here has left a notice at this offset of its reply (blocking.h): let its
      * client wait.  false: no memory. */
     bool (*block)(void *arg, struct call *call, size_t offset);
+    /* A command that has been checked, after its session's unjudged_until_ns: may its user run it?
+     * EXECUTE_TAKEN: no, and the reply says so; EXECUTE_HOLD: hold() has been given it. */
+    enum execute_way (*judge)(void *arg, struct call *call);
     /* While executor.attention is not 0: a command that has been checked, before it is queued, run
      * or proposed.  false: it is held.  nested: one that EXEC or a script runs, before it does. */
     bool (*attend)(void *arg, struct call *call);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/glob.h"
+#include "core/command/category.h"
 
 static void run_command(struct call *call)
 {
@@ -65,7 +66,8 @@ static uint64_t list_row(struct call *call, struct glob *glob, const struct comm
 
     if (glob != NULL) n = glob_match(glob, slice_of(row->name, strlen(row->name)));
     else if (call->argc > 2) /* no command is of a MODULE in Redis' sense */
-        n = slice_is(call->argv[3], "aclcat") && introspect_in_category(row, call->argv[4]);
+        n = slice_is(call->argv[3], "aclcat") &&
+            (category_bits(row) >> category_find(call->argv[4]) & 1);
     if (n > 0) reply_text(call->reply, row->name);
     for (size_t i = 0; i < introspect_n_children(row); i++)
         n += list_row(call, glob, &row->children[i]);

@@ -9,12 +9,6 @@
 /* command_document - docs/commands.md: every registered command as markdown, by group. */
 void command_document(FILE *to);
 
-/* Derived from a row, in Redis' words and order; how many were put in ret. */
-#define INTROSPECT_WORDS_MAX 16
-size_t introspect_categories(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX]);
-/* introspect_in_category - category: without its @. */
-bool introspect_in_category(const struct command *row, struct slice category);
-
 size_t introspect_n_children(const struct command *row);
 
 /* introspect_reply_row - one element of COMMAND's reply, children included. */

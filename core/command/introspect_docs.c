@@ -138,9 +138,6 @@ static const struct {
 } missing[] = {
     {"SCRIPT DEBUG",
      "There is no debugger: a script that stands still would stop its whole group."},
-    {"ACL DELUSER, ACL DRYRUN, ACL GENPASS, ACL GETUSER, ACL LIST, ACL LOAD, "
-     "ACL LOG, ACL SAVE, ACL SETUSER",
-     "There is one user, with one password."},
     {"RESTORE-ASKING", "Slots never move key by key. MIGRATE sends RESTORE."},
     {"SYNC, PSYNC, REPLCONF, FAILOVER, CLIENT IMPORT-SOURCE",
      "Nodes replicate by Raft, not by Valkey's protocol. LOOM.CLUSTER TRANSFER moves a leader."},

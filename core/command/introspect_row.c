@@ -4,7 +4,10 @@
  * command only reads.  Everything is derived from the row; nothing is kept twice. */
 #include <string.h>
 
+#include "core/command/category.h"
 #include "core/command/introspect.h"
+
+#define INTROSPECT_WORDS_MAX 16
 
 static size_t introspect_flags(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
 {
@@ -34,49 +37,15 @@ static size_t introspect_flags(const struct command *row, const char *ret[INTROS
     return n;
 }
 
-size_t introspect_categories(const struct command *row, const char *ret[INTROSPECT_WORDS_MAX])
+static size_t introspect_categories(const struct command *row,
+                                    const char *ret[INTROSPECT_WORDS_MAX])
 {
-    static const char *const of_groups[][2] = {{"string", "@string"},
-                                               {"bitmap", "@bitmap"},
-                                               {"hash", "@hash"},
-                                               {"list", "@list"},
-                                               {"set", "@set"},
-                                               {"sorted-set", "@sortedset"},
-                                               {"sorted_set", "@sortedset"},
-                                               {"stream", "@stream"},
-                                               {"geo", "@geo"},
-                                               {"hyperloglog", "@hyperloglog"},
-                                               {"pubsub", "@pubsub"},
-                                               {"scripting", "@scripting"}};
-    struct slice group = slice_of(row->group, strlen(row->group));
-    bool connection = slice_is(group, "connection"), transaction = slice_is(group, "transactions");
-    bool touches = slice_is(group, "generic") || (row->flags & (COMMAND_READ | COMMAND_WRITE));
-    const char *own = NULL;
+    uint32_t bits = category_bits(row);
     size_t n = 0;
 
-    for (size_t i = 0; i < sizeof of_groups / sizeof *of_groups; i++)
-        if (slice_is(group, of_groups[i][0])) own = of_groups[i][1];
-    if (touches && !(own != NULL || connection || transaction)) ret[n++] = "@keyspace";
-    if (row->flags & COMMAND_READ) ret[n++] = "@read";
-    if (row->flags & COMMAND_WRITE) ret[n++] = "@write";
-    if (own != NULL) ret[n++] = own;
-    if (row->flags & COMMAND_ADMIN) ret[n++] = "@admin";
-    ret[n++] = row->flags & COMMAND_FAST ? "@fast" : "@slow";
-    if (row->flags & COMMAND_ADMIN) ret[n++] = "@dangerous";
-    if (row->flags & COMMAND_BLOCKS) ret[n++] = "@blocking";
-    if (connection) ret[n++] = "@connection";
-    if (transaction) ret[n++] = "@transaction";
+    for (enum category category = 0; category < CATEGORIES; category++)
+        if (bits >> category & 1) ret[n++] = category_name(category);
     return n;
-}
-
-bool introspect_in_category(const struct command *row, struct slice category)
-{
-    const char *words[INTROSPECT_WORDS_MAX];
-    size_t n = introspect_categories(row, words);
-
-    while (n-- > 0)
-        if (slice_is(category, words[n] + 1)) return true;
-    return false;
 }
 
 size_t introspect_n_children(const struct command *row)

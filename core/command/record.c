@@ -175,15 +175,24 @@ void record_part(struct record_buffer *b, uint16_t group)
     b->bytes += 3;
 }
 
-void record_chunk(struct record_buffer *b, struct slice chunk)
+static void put_bytes(struct record_buffer *b, int kind, struct slice chunk)
 {
     char *at = room(b, 1 + VARINT_BYTES + chunk.bytes);
 
     if (at == NULL) return;
-    *at++ = RECORD_CHUNK;
+    *at++ = (char)kind;
     at = put_varint(at, chunk.bytes);
     memcpy(at, chunk.at, chunk.bytes);
     b->bytes = (size_t)(at + chunk.bytes - b->at);
+}
+
+void record_chunk(struct record_buffer *b, struct slice chunk)
+{
+    put_bytes(b, RECORD_CHUNK, chunk);
+}
+void record_rights(struct record_buffer *b, struct slice text)
+{
+    put_bytes(b, RECORD_RIGHTS, text);
 }
 
 static void put_id(struct record_buffer *b, int kind, uint64_t id)
@@ -341,6 +350,7 @@ static int take_count(struct record_reader *r, uint32_t *ret, struct error *erro
 
 int record_read(struct record_reader *r, struct record *ret, struct error *error)
 {
+    struct slice rights = {0};
     uint64_t ticket = 0;
     int rc;
 
@@ -350,12 +360,18 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
         if (!take_varint(r, &r->allowance_bytes) || r->at == r->end)
             return corrupt(r, "an allowance without a command", error);
     }
-    if (*r->at == RECORD_TICKET) {
+    if (*r->at == RECORD_RIGHTS) {
+        r->at++;
+        if (!take_slice(r, &rights) || rights.bytes == 0 || r->at == r->end ||
+            (*r->at != RECORD_COMMAND && *r->at != RECORD_EXEC))
+            return corrupt(r, "rights without a command", error);
+    } else if (*r->at == RECORD_TICKET) {
         r->at++;
         if (!take_varint(r, &ticket) || r->at == r->end || *r->at != RECORD_COMMAND)
             return corrupt(r, "a ticket without a command", error);
     }
-    *ret = (struct record){.kind = (enum record_kind)(uint8_t)*r->at++, .ticket = ticket};
+    *ret = (struct record){
+        .kind = (enum record_kind)(uint8_t)*r->at++, .ticket = ticket, .rights = rights};
     switch (ret->kind) {
     case RECORD_COMMAND: rc = take_argv(r, ret, error); break;
     case RECORD_EVICT:

@@ -16,6 +16,7 @@
  *     UPLOAD   varint id                the next record gets those values
  *     TICKET   varint ticket            of the next record, a command that may block: blocking.h
  *     ALLOWANCE varint bytes            of the commands that follow, from version 4 on: allowance.h
+ *     RIGHTS   varint bytes | text      of the user whose scripts the next record runs: rights.h
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes
  *
@@ -51,6 +52,7 @@ enum record_kind {
     RECORD_UPLOAD = 17
 };
 #define RECORD_TICKET 24    /* not a kind that a reader meets: it is read with its command */
+#define RECORD_RIGHTS 26    /* likewise */
 #define RECORD_ALLOWANCE 25 /* nor this one: the reader keeps it */
 
 /* ---- writing: into a buffer that grows; failed once memory is short ----------------------- */
@@ -76,6 +78,7 @@ void record_part(struct record_buffer *b, uint16_t group);
 void record_chunk(struct record_buffer *b, struct slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
 void record_ticket(struct record_buffer *b, uint64_t ticket);
+void record_rights(struct record_buffer *b, struct slice text);
 void record_allowance(struct record_buffer *b, uint64_t bytes); /* nothing for 0 */
 
 /* ---- reading ------------------------------------------------------------------------------ */
@@ -89,6 +92,7 @@ struct record {
     struct slice chunk;       /* CHUNK */
     uint64_t upload;          /* UPLOAD */
     uint64_t ticket;          /* COMMAND: of the TICKET that was read with it, or 0 */
+    struct slice rights;      /* COMMAND, EXEC: likewise of RIGHTS, or empty */
     uint32_t argc;            /* COMMAND */
     const struct slice *argv; /* in the reader; good until the next record is read */
     uint32_t n_watched;       /* EXEC: read on with record_read_watched(), _count(), _inner() */

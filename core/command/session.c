@@ -6,7 +6,8 @@
 
 void session_init(struct session *session, uint64_t id)
 {
-    *session = (struct session){.id = id, .proto = 2, .last_command = UINT16_MAX};
+    *session = (struct session){
+        .id = id, .unjudged_until_ns = UINT64_MAX, .proto = 2, .last_command = UINT16_MAX};
 }
 
 void session_close(struct session *session)

@@ -6,6 +6,7 @@
 #include "core/command/command.h"
 
 struct transaction; /* MULTI's queue and WATCH's list; allocated when first needed */
+struct rights;      /* rights.h */
 struct subscriber;  /* its subscriptions, and the messages that wait for it: a module's */
 
 enum session_subscription {
@@ -30,6 +31,9 @@ struct session {
     struct transaction *transaction;     /* NULL outside MULTI and WATCH */
     char *name, *lib_name, *lib_version; /* CLIENT SETNAME, SETINFO, from MEM_CONN; NULL: unset */
     struct subscriber *subscriber;       /* NULL: it has had no subscription */
+    struct rights *rights;               /* borrowed; NULL: it may do everything */
+    /* By clock_monotonic_ns(): from then on its commands are shown to hooks.judge. */
+    uint64_t unjudged_until_ns;
     uint64_t redirect; /* while it tracks: the client that gets its invalidations; 0: itself */
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
     uint8_t db;

@@ -14,7 +14,6 @@
 
 #include "core/base/error.h"
 
-#define COMMANDS_MAX 384u
 #define SLOTS 1024u        /* about a quarter full: nearly every name is found at its first slot */
 #define NAME_MAX_BYTES 16u /* the few longer ones have no slot, and are searched for */
 #define EXTENDED_MAX 2u    /* commands that get subcommands from other tables */

@@ -7,6 +7,7 @@
  */
 #include "core/command/transaction.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -263,6 +264,20 @@ int transaction_run_side(struct call *exec, struct transaction *t, struct queued
     q->argv[0] = slice_of(said, bytes);
     reply_free(&side);
     return rc;
+}
+
+int transaction_answer(struct transaction *t, struct queued *q, const char *error)
+{
+    char *said = scratch_take(&t->scratch, strlen(error) + 4);
+
+    if (said == NULL) return LOOM_E_NOMEM;
+    arguments_drop(q->argc, q->blobs);
+    q->blobs = NULL;
+    q->argc = 1;
+    q->command = command_find(slice_of("multi", 5)); /* any row that touches nothing */
+    q->said = true;
+    q->argv[0] = slice_of(said, (size_t)sprintf(said, "-%s\r\n", error));
+    return 0;
 }
 
 /* run_unlocked - CONFIG, unless a watched key has changed by now. */

@@ -62,10 +62,11 @@ struct watched_print {
 
 struct transaction {
     bool in_multi;
-    bool spoiled;   /* an error while queueing: EXEC refuses */
-    bool wide;      /* some command wants every partition */
-    bool wide_data; /* and is one that reads or writes them: FLUSHALL, not UNWATCH */
-    uint32_t flags; /* of all its commands together */
+    bool spoiled;     /* an error while queueing: EXEC refuses */
+    bool wide;        /* some command wants every partition */
+    bool wide_data;   /* and is one that reads or writes them: FLUSHALL, not UNWATCH */
+    uint8_t selected; /* for the judge: the database that a queued SELECT has chosen, and one */
+    uint32_t flags;   /* of all its commands together */
     uint32_t n_commands;
     struct queued *first, *last;
     struct scratch scratch; /* where they lie */
@@ -97,6 +98,9 @@ void transaction_run(struct call *exec, struct transaction *t);
 /* transaction_run_side - one of them now, with no lock held; its reply is kept for its place.
  * LOOM_E_NOMEM. */
 int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q);
+/* transaction_answer - one of them is not run: this error, with its code, is its reply.
+ * LOOM_E_NOMEM. */
+int transaction_answer(struct transaction *t, struct queued *q, const char *error);
 /* transaction_forget - queue, prints and memory; the watches have been let go. */
 void transaction_forget(struct transaction *t);
 /* transaction_free - forget queue and watches.  No partition may be locked by this thread. */

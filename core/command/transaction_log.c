@@ -94,7 +94,7 @@ static int run_sides(struct call *exec, struct transaction *t)
 
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
         q->db = exec->session->db;
-        if (!(q->command->flags & RUN_AT_APPLY)) rc = transaction_run_side(exec, t, q);
+        if (!q->said && !(q->command->flags & RUN_AT_APPLY)) rc = transaction_run_side(exec, t, q);
     }
     return rc;
 }

@@ -14,6 +14,7 @@
 enum what {
     WHAT_HOST,
     WHAT_PORT,
+    WHAT_USER,
     WHAT_PASSWORD,
     WHAT_TLS,
     WHAT_CACERT,
@@ -47,6 +48,12 @@ static const struct flag {
      WHAT_HOST,
      {NULL}},
     {"--port", "-p", "PORT", "its port for clients (7654)", WHAT_PORT, {NULL}},
+    {"--user",
+     NULL,
+     "NAME",
+     "log in as this user, or as LOOMCTL_USER (default)",
+     WHAT_USER,
+     {NULL}},
     {"--password",
      "-a",
      "PASSWORD",
@@ -201,6 +208,7 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
     if (flag->what >= WHAT_TLS && flag->what <= WHAT_SNI) args->tls.on = true;
     switch (flag->what) {
     case WHAT_HOST: args->host = value; break;
+    case WHAT_USER: args->user = value; break;
     case WHAT_PORT:
         rc = take_number(flag, value, 1, UINT16_MAX, &n, error);
         args->port = (uint16_t)n;
@@ -293,6 +301,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
     const char *words[CTL_WORDS_MAX + 2]; /* the name's two, and the operands */
     struct ctl_args args = {.host = "127.0.0.1",
                             .port = PORT_PRESET,
+                            .user = getenv("LOOMCTL_USER"),
                             .password = getenv("LOOMCTL_PASSWORD"),
                             .group = -1};
     bool given[WHATS] = {false};

@@ -29,7 +29,7 @@ struct ctl_command {
 extern const struct ctl_command ctl_commands[]; /* ends with a NULL name */
 
 struct ctl_args {
-    const char *host, *password; /* password NULL: none given */
+    const char *host, *user, *password; /* the latter two: NULL if not given */
     uint16_t port;
     struct link_tls tls;
     bool json, help, version;

@@ -62,6 +62,8 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     if (!bytes_to_u64(word_of(args->words[1]), &port) || port == 0 || port > UINT16_MAX)
         return error_set(error, LOOM_E_CONFIG, "expected a port from 1 to 65535, not %.40s",
                          args->words[1]);
+    c.to.user = getenv("LOOMCTL_TARGET_USER");
+    if (c.to.user == NULL && password == NULL) c.to.user = args->user;
     if (password == NULL) password = args->password;
     c.to.tls = args->tls;
     c.to.tls.sni = NULL;

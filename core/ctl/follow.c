@@ -396,6 +396,7 @@ static int open_source(struct follow *f, const char *address)
         return error_set(f->error, LOOM_E_CONFIG, "--from: expected HOST:PORT, not %.60s", address);
     int brackets = address[0] == '[' && colon[-1] == ']';
 
+    f->source.user = f->aside.user = getenv("LOOMCTL_SOURCE_USER");
     snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * brackets, address + brackets);
     link_tls_from_environment(&f->source.tls, "LOOMCTL_SOURCE");
     f->aside.tls = f->source.tls;

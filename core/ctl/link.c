@@ -43,10 +43,20 @@ static int broken(const struct link *link, int code, struct error *error)
     return error_set(error, LOOM_E_IO, "%s: %s", link->where, redis->errstr);
 }
 
+static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
+
+/* is_not_now - such an error has nothing to do with the password, and does not repeat it. */
+static bool is_not_now(const char *error)
+{
+    return strncmp(error, "LOADING ", 8) == 0 || strncmp(error, "CLUSTERDOWN ", 12) == 0 ||
+           strncmp(error, "TRYAGAIN ", 9) == 0;
+}
+
 static int authenticate(struct link *link, const char *password, struct error *error)
 {
-    const char *words[] = {"AUTH", password};
-    redisReply *reply = redisCommandArgv(link->redis, 2, (const char **)words, NULL);
+    const char *words[] = {"AUTH", has_user(link) ? link->user : password, password};
+    redisReply *reply =
+        redisCommandArgv(link->redis, 2 + has_user(link), (const char **)words, NULL);
     int rc = 0;
 
     if (reply == NULL) return broken(link, errno, error);
@@ -54,6 +64,8 @@ static int authenticate(struct link *link, const char *password, struct error *e
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
         rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
                        link->where);
+    else if (reply->type == REDIS_REPLY_ERROR && is_not_now(reply->str))
+        rc = link_refused(link, reply, error);
     else if (reply->type == REDIS_REPLY_ERROR)
         rc = error_set(error, LOOM_E_CONFIG, "%s: the node refused the password", link->where);
     freeReplyObject(reply);
@@ -75,7 +87,8 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
     if (rc == 0 && link->tls.on) rc = link_tls_begin(link, host, error);
     if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
-    if (rc == 0 && password != NULL && *password != '\0') rc = authenticate(link, password, error);
+    if (rc == 0 && (has_user(link) || (password != NULL && *password != '\0')))
+        rc = authenticate(link, password != NULL ? password : "", error);
     if (rc != 0) link_close(link);
     return rc;
 }

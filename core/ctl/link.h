@@ -23,7 +23,8 @@ struct link {
     struct link_tls tls; /* set before link_open(); zeroed: none */
     struct tls_relay *relay;
     redisContext *redis;
-    char where[160]; /* "HOST port PORT", for sentences */
+    const char *user; /* set before link_open(); NULL: the default user */
+    char where[160];  /* "HOST port PORT", for sentences */
 };
 
 static inline struct slice word_of(const char *text) { return slice_of(text, strlen(text)); }

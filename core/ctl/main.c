@@ -22,6 +22,7 @@ static int run(const struct ctl_args *args)
         if (args->command->run(NULL, args, &error) != 0) code = print_failure(&error);
         return code;
     }
+    link.user = args->user;
     if (link_open(&link, args->host, args->port, args->password, &error) != 0) {
         print_failure(&error);
         return CTL_FAILED;

@@ -149,6 +149,7 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
 
     if (host == NULL || port == NULL)
         return error_set(error, LOOM_E_INVALID, "a member has no address");
+    link.user = args->user;
     int rc = link_open(&link, host->str, (uint16_t)port->integer, args->password, error);
 
     if (rc != 0) return rc;

@@ -233,6 +233,7 @@ void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_
 
 bool cluster_carries(const struct cluster *c, enum broadcast_topic topic)
 {
+    if (topic == BROADCAST_USERS) return protocol_in_force(c, PROTOCOL_4);
     return protocol_in_force(c, topic < BROADCAST_EVENTS ? PROTOCOL_2 : PROTOCOL_3);
 }
 

@@ -135,6 +135,7 @@ enum broadcast_topic {
     BROADCAST_TRACKING,
     BROADCAST_WAIT,
     BROADCAST_CENSUS,
+    BROADCAST_USERS, /* from protocol 4 on */
     BROADCAST_TOPICS
 };
 

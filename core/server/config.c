@@ -115,6 +115,24 @@ static int config_translate(const struct config *config, const char *name, const
                      near, *near ? "?" : "");
 }
 
+/* config_spell - a client's bytes for the key of this name, ours or Redis', as text. */
+static int config_spell(const struct config *config, const char *name, struct slice bytes,
+                        char ret[OPTION_TEXT_MAX], struct error *error)
+{
+    for (size_t i = 0; i < config->state->n_rows; i++) {
+        const struct config_key *key = &config->state->keys[i];
+        bool is_named = strcasecmp(key->name, name) == 0 ||
+                        (key->row.redis != NULL && strcasecmp(key->row.redis, name) == 0);
+
+        if (is_named && key->row.spell != NULL && key->row.spell(bytes, ret)) return 0;
+    }
+    if (bytes.bytes >= OPTION_TEXT_MAX || memchr(bytes.at, '\0', bytes.bytes))
+        return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
+                         OPTION_TEXT_MAX - 1);
+    snprintf(ret, OPTION_TEXT_MAX, "%.*s", (int)bytes.bytes, bytes.at);
+    return 0;
+}
+
 static int config_batch_add(const struct config *config, struct config_batch *batch,
                             const struct config_pair *pair, size_t at, struct error *error)
 {
@@ -122,14 +140,12 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     struct config_translation ours = {.config = config};
     struct config_change change = {0};
     struct config_key *key;
-    int rc = 0;
+    int rc;
 
-    if (pair->value.bytes >= sizeof value || memchr(pair->value.at, '\0', pair->value.bytes))
-        return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
-                         OPTION_TEXT_MAX - 1);
     if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
-    snprintf(value, sizeof value, "%.*s", (int)pair->value.bytes, pair->value.at);
-    memcpy(ours.text, value, pair->value.bytes);
+    rc = config_spell(config, name, pair->value, value, error);
+    if (rc != 0) return rc;
+    memcpy(ours.text, value, strlen(value));
     key = config_find(config, name);
     if (key == NULL) rc = config_translate(config, name, value, &key, &ours, error);
     if (rc != 0 || key == NULL) return rc;

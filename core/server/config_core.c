@@ -9,6 +9,7 @@
 
 #include "core/server/config_private.h"
 #include "core/server/config_tls.h"
+#include "core/server/login.h"
 #include "core/server/loop.h"
 #include "core/server/plugins.h"
 
@@ -56,11 +57,23 @@ int config_verify_power_of_two(const struct option_value *value, struct error *e
                      "expected a power of two: 1, 2, 4, 8, 16, 32, 64, 128 or 256");
 }
 
+/* Whether those let a client in without a password is known once they are read: listen.c asks. */
+static bool config_names_users(const struct config *config)
+{
+    const struct config_key *file = config_find(config, "acl.file");
+    const struct ini *sources = config_sources(config);
+
+    for (size_t i = 0; i < sources->n; i++)
+        if (strcmp(sources->entries[i].section, "users") == 0) return true;
+    return file != NULL && *file->text != '\0';
+}
+
 /* Clients on other machines would get in without a password. */
 static bool config_is_open(const struct config *config)
 {
     return config->server.enabled && config_client_port(config) != 0 &&
-           *config->server.requirepass == '\0' && config_is_remote(config->server.bind);
+           *config->server.requirepass == '\0' && !config_names_users(config) &&
+           config_is_remote(config->server.bind);
 }
 
 static int check_open_port(const struct config *config, struct error *error)
@@ -93,10 +106,21 @@ int config_read_on_use(struct server *server, struct error *error)
     return 0;
 }
 
+static bool spell_password(struct slice password, char ret[OPTION_TEXT_MAX])
+{
+    size_t n = 0;
+
+    while (n < password.bytes && !iscntrl((unsigned char)password.at[n])) n++;
+    if (n == password.bytes) return false;
+    char *hash = stpcpy(ret, LOGIN_HASH_PREFIX);
+
+    hash[LOGIN_HASH_BYTES] = '\0';
+    return login_hash(password, hash);
+}
+
 static int apply_password(struct server *server, struct error *error)
 {
-    if (server_password_set(server, server->config->server.requirepass) == 0) return 0;
-    return error_set(error, LOOM_E_NOMEM, "no memory for a password");
+    return server->logins->set_password(server, error);
 }
 
 static int apply_store_limits(struct server *server, struct error *error)
@@ -278,8 +302,9 @@ static const struct config_row rows[] = {
         "Allow other machines to connect without a password.",
         .redis = "protected-mode", .get = get_protected),
     CONFIG_ROW("server", "requirepass", STR, server.requirepass, "", 0, 512,
-        "Password that clients send with AUTH; empty: none. requirepass_file names a file with it.",
-        .secret = true, .apply = apply_password, .redis = "requirepass"),
+        "Password of the default user, or sha256: and its hash; empty: none. requirepass_file "
+        "names a file with it.",
+        .secret = true, .spell = spell_password, .apply = apply_password, .redis = "requirepass"),
     CONFIG_ROW("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
         "Keep the data on disk, in persistence.dir; false: in memory only.",
         .redis = "appendonly", .get = config_get_plain),

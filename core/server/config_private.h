@@ -33,6 +33,7 @@ struct config_state {
     char folder[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
     void *arg;
+    struct server *server; /* config_on_reload() */
 };
 
 extern const struct config_table config_core_table;

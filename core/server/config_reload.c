@@ -84,6 +84,11 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
 
+void config_on_reload(struct config *config, struct server *server)
+{
+    config->state->server = server;
+}
+
 int config_reload(struct config *config,
                   void (*said)(void *arg, enum loom_log_level level, const char *sentence),
                   void *arg, struct error *error)
@@ -105,6 +110,14 @@ int config_reload(struct config *config,
     if (rc == 0) rc = reload_stage(&r, error);
     for (size_t i = 0; i < r.n && rc == 0; i += reload_span(&r, i))
         rc = reload_apply(&r, i, reload_span(&r, i), error);
+    for (size_t i = 0; i < config->state->n_tables && rc == 0; i++) {
+        const struct config_table *table = config->state->tables[i];
+        struct error why;
+
+        if (table->reloaded != NULL && config->state->server != NULL &&
+            table->reloaded(config->state->server, &r.sources, &why) != 0)
+            said(arg, LOOM_LOG_ERROR, why.text);
+    }
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);
     ini_free(&r.sources);

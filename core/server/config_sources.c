@@ -23,6 +23,8 @@ const char *config_source_text(const struct ini *sources, const struct config_ro
     return entry ? entry->value : row->option.preset;
 }
 
+const struct ini *config_sources(const struct config *config) { return &config->state->sources; }
+
 int config_imply(struct config *config, const char *name, const char *value, const char *place,
                  struct error *error)
 {
@@ -233,6 +235,15 @@ static int config_check_entry(const struct config_state *state, const struct ini
     struct option_value value;
     bool has_section = false;
 
+    for (size_t i = 0; i < state->n_tables; i++) {
+        const struct config_table *table = state->tables[i];
+
+        if (table->open_section == NULL || strcmp(table->open_section, entry->section) != 0)
+            continue;
+        if (table->check_entry(entry, error) == 0) return 0;
+        option_wrap(error, entry->place, entry->section, entry->key, "***");
+        return LOOM_E_CONFIG;
+    }
     for (size_t i = 0; i < state->n_rows; i++) {
         const struct config_row *row = &state->keys[i].row;
         if (strcmp(row->section, entry->section) != 0) continue;

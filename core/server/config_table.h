@@ -33,7 +33,9 @@ struct config_row {
     int (*verify)(const struct option_value *value, struct error *error);
     const char *accepts;
     void (*if_empty)(char *ret, size_t bytes); /* STR: a default that depends on the machine */
-    bool secret;                               /* never in a log or an error */
+    /* CONFIG SET: may write a text for bytes that no file could hold, and says whether it has. */
+    bool (*spell)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
+    bool secret; /* never in a log or an error */
 
     /* The setter; it makes the key live: CONFIG SET and SIGHUP may change it.  [any-thread], lock
      * held, the field has its new value.  Not 0: refused; it is called again with the old value. */
@@ -76,6 +78,11 @@ struct config_table {
     int (*prepare)(struct config *config, char *const *environment, struct error *error);
     int (*check)(const struct config *config, struct error *error);
     void (*warn)(struct config *config);
+    /* Not NULL: a section whose keys the operator names; its values are secrets.  check_entry() is
+     * for each of them; reloaded() gets all sources anew after a SIGHUP, as a setter does. */
+    const char *open_section;
+    int (*check_entry)(const struct ini_entry *entry, struct error *error);
+    int (*reloaded)(struct server *server, const struct ini *sources, struct error *error);
 };
 
 enum config_origin {
@@ -100,6 +107,10 @@ struct config_key {
 
 /* config_values - the struct of values of a module's table. */
 void *config_values(const struct config *config, const struct config_table *table);
+/* config_on_reload - for which node the tables' reloaded() is called; NULL: it is not. */
+void config_on_reload(struct config *config, struct server *server);
+/* config_sources - file, environment and command line, as they were at the start. */
+const struct ini *config_sources(const struct config *config);
 /* config_find - by our name, in any case; NULL: none, as when its module is left out. */
 struct config_key *config_find(const struct config *config, const char *name);
 /* config_imply - another default for a key, with the place that gave the reason. */

@@ -27,6 +27,7 @@
 #include "core/server/conn_stranger.h"
 #include "core/server/conn_tls.h"
 #include "core/server/listen.h"
+#include "core/server/login.h"
 #include "core/server/module.h"
 
 #define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */
@@ -55,6 +56,7 @@ static void unlink_conn(struct conn *conn)
     requests_drop(conn);
     if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_ended, conn);
     MODULES_TELL(client_closed, loop->server, conn->session.id);
+    login_end(conn);
     pthread_mutex_lock(&loop->conns_lock);
     if (loop->idle_cursor == conn) loop->idle_cursor = conn->next;
     if (conn->prev != NULL) conn->prev->next = conn->next;
@@ -483,7 +485,7 @@ void conn_open(struct loop *loop, int fd)
     conn->tcp.data = conn;
     conn->fd = fd;
     session_init(&conn->session, __atomic_add_fetch(&server->next_client_id, 1, __ATOMIC_RELAXED));
-    conn->session.authenticated = !server_password_wanted(server);
+    login_begin(conn);
     conn->created_ms = conn->active_ms = loop->now_ms;
     conn->leaving = METRIC_READ(server->stopping);
     link_conn(conn);

@@ -28,11 +28,22 @@ struct conn_stranger { /* conn_stranger.h */
     bool listed, served;
 };
 
+struct conn_login {      /* login.h; user and name are set under the loop's conns_lock */
+    struct user *user;   /* the module's; NULL: none has been needed yet */
+    const char *name;    /* the user's */
+    uint64_t print;      /* of what let it in then; 0: it has not logged in */
+    uint32_t generation; /* of the users, when that one was looked up */
+    bool is_proved;      /* else it was let in by users that may have been out of date */
+    bool is_own;         /* it is one of this node's configuration */
+    bool is_trusted;     /* conn_open_trusted() */
+};
+
 struct conn {
     struct session session; /* first: conn_of() */
     struct loop *loop;
     struct conn *next, *prev;
     struct conn_stranger stranger;
+    struct conn_login login;
     uv_tcp_t tcp;
     struct resp_pending *pending;
     struct conn_output *output; /* NULL: everything has been written */

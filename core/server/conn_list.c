@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 
 #include "core/server/conn.h"
+#include "core/server/login.h"
 
 static void address(const struct sockaddr_storage *from, char *at, size_t room)
 {
@@ -97,7 +98,7 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
         "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
         " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu qbuf-free=0"
         " argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r"
-        " cmd=%s user=default redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s io-thread=%u",
+        " cmd=%s user=%s redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s io-thread=%u",
         s->id, peer, local, conn->fd, text_of(s->name),
         now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
         now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0, conn_flags(conn, flags),
@@ -107,7 +108,7 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
         METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
         METRIC_READ(conn->output_bytes),
         sizeof *conn + METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes),
-        command ? command->name : "NULL",
+        command ? command->name : "NULL", login_name(conn),
         METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1, METRIC_READ(s->proto),
         text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
 

@@ -11,6 +11,7 @@
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_stall.h"
 #include "core/server/conn_turn.h"
+#include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/store/waiter.h"
 
@@ -206,6 +207,11 @@ static void on_done(void *arg, struct request *request)
 {
     struct loop *loop = arg;
 
+    if (request->then != NULL) {
+        request->then(request->owner, request);
+        request_free(request);
+        return;
+    }
     if (request->command != NULL && !is_notice(request)) count_request(loop, request);
     else if (request->owner == NULL && request->line_ticket != 0 &&
              !(request->line_ticket & BLOCKING_AGAIN))
@@ -480,6 +486,32 @@ void requests_answer(struct request *request, struct loop *loop, struct reply *r
     requests_turn(loop);
 }
 
+int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
+                    void (*then)(void *arg, struct request *request), void *arg)
+{
+    struct session session = {.proto = 2, .authenticated = true};
+    struct request *request = NULL;
+    struct reply unheard = {0};
+    struct call call = {.command = command_resolve(argc, argv),
+                        .executor = &loop->executor,
+                        .store = loop->server->store,
+                        .session = &session,
+                        .reply = &unheard,
+                        .argc = argc,
+                        .argv = argv,
+                        .now_ms = loop->now_ms};
+
+    reply_begin(&unheard, 2, 0);
+    submit_queue_propose(loop->queue, &call, NULL, &request);
+    reply_free(&unheard);
+    if (request == NULL) return LOOM_E_NOMEM;
+    request->then = then;
+    request->owner = arg;
+    if (request->done) on_done(loop, request);
+    requests_turn(loop);
+    return 0;
+}
+
 /* ---- coming and going ------------------------------------------------------------------------ */
 
 static void leave_lists(struct conn_requests *t)
@@ -527,6 +559,7 @@ int requests_open(struct loop *loop, struct error *error)
         .wake = wake_for_queue, .done = on_done, .idle_thread = is_idle_thread, .arg = loop};
 
     loop->executor.hooks.hold = on_hold;
+    loop->executor.hooks.judge = login_judge;
     loop->executor.hooks.block = on_block;
     loop->executor.hooks.attend = stall_attend;
     loop->executor.hooks.nested = stall_nested;

@@ -22,6 +22,7 @@ static inline bool conn_has_requests(const struct conn *conn)
 {
     return conn->session.waiting != SESSION_CLEAR;
 }
+size_t requests_bytes(const struct conn *conn); /* that are under way, or held */
 /* requests_after_serve - what was answered at once goes before the requests that came after it. */
 void requests_after_serve(struct conn *conn, bool had_requests);
 /* requests_served - after commands of the connection have run.  On a node without a log, the loop's
@@ -59,6 +60,11 @@ bool requests_tick(struct loop *loop, uint32_t budget_us);
  * connection may be gone, then the reply is dropped. */
 struct request *requests_defer(const struct call *call);
 void requests_answer(struct request *request, struct loop *loop, struct reply *reply);
+/* requests_submit - a command of the node's own, with COMMAND_SCRIPT, for the log or for a leader.
+ * then() borrows it when it is done, on this thread; never, if the node stops before.
+ * LOOM_E_NOMEM. */
+int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
+                    void (*then)(void *arg, struct request *request), void *arg);
 /* requests_drop - the connection closes: no client waits for these any more. */
 void requests_drop(struct conn *conn);
 

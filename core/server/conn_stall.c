@@ -55,6 +55,11 @@ void requests_retry(struct loop *loop)
 
 /* ---- commands that wait ---------------------------------------------------------------------- */
 
+size_t requests_bytes(const struct conn *conn)
+{
+    return conn->requests != NULL ? conn->requests->bytes : 0;
+}
+
 bool stall_attend(void *arg, struct call *call)
 {
     struct conn *conn = conn_of(call->session);

@@ -7,6 +7,7 @@
 
 #include "core/server/conn_requests.h"
 #include "core/server/conn_tls.h"
+#include "core/server/login.h"
 
 #define INPUT_BYTES 16384u
 #define OUTPUT_BYTES 2048u /* and one reply more: what an empty socket takes at once */
@@ -47,7 +48,7 @@ static size_t stalled_answer(struct conn *conn, struct slice input, struct reply
                             .argc = command.argc,
                             .argv = command.argv};
 
-        if (call.command == NULL || !answer(&call)) break;
+        if (call.command == NULL || !login_permits(&call) || !answer(&call)) break;
         bytes = input.bytes - rest.bytes;
     }
     resp_forget(&pending);

@@ -5,6 +5,7 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "core/server/conn_requests.h"
 #include "core/server/conn_tls.h"
 
 #define BYTES_PER_COMMAND 4096u /* empty lines are no commands, but work all the same */
@@ -55,7 +56,8 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
         return;
     }
     all->held_bytes -= conn->stranger.held_bytes;
-    conn->stranger.held_bytes = (uint32_t)(conn->pending_bytes + conn->output_bytes);
+    conn->stranger.held_bytes =
+        (uint32_t)(conn->pending_bytes + conn->output_bytes + requests_bytes(conn));
     all->held_bytes += conn->stranger.held_bytes;
     if (all->held_bytes <= share_bytes) return;
     /* Down to a half, so that the walk is rare. */
@@ -103,6 +105,6 @@ void conn_open_trusted(struct loop *loop, int fd)
     __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
     conn_open(loop, fd);
     if (loop->conns == newest || loop->conns == NULL || loop->conns->fd != fd) return; /* failed */
-    loop->conns->session.authenticated = true;
+    loop->conns->session.authenticated = loop->conns->login.is_trusted = true;
     stranger_remove(loop->conns);
 }

@@ -5,8 +5,8 @@
  *   - one without the password is closed after STRANGER_COMMANDS_MAX commands, which bounds the
  *     work that it causes and the replies that it may leave unread (4 KiB of input count as one);
  *   - one without the password is closed after server.login_timeout, whatever it sends;
- *   - all those without the password together hold at most STRANGER_BYTES_MAX of unfinished
- *     commands and unsent replies; beyond that the oldest that hold any are closed.
+ *   - all those without the password together hold at most STRANGER_BYTES_MAX of unfinished or
+ *     held commands and unsent replies; beyond that the oldest that hold any are closed.
  *
  * Thread: the connection's loop.
  */

@@ -1,15 +1,61 @@
 /* login.c - see login.h. */
 #include "core/server/login.h"
 
+#include <openssl/sha.h>
+
+bool login_hash(struct slice password, char ret[LOGIN_HASH_BYTES])
+{
+    static const char digits[] = "0123456789abcdef";
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+
+    if (SHA256((const unsigned char *)password.at, password.bytes, digest) == NULL) return false;
+    for (size_t i = 0; i < sizeof digest; i++) {
+        ret[2 * i] = digits[digest[i] >> 4];
+        ret[2 * i + 1] = digits[digest[i] & 15];
+    }
+    return true;
+}
+
+void login_begin(struct conn *conn)
+{
+    conn->session.authenticated = !server_password_wanted(conn->loop->server);
+    conn->session.unjudged_until_ns = 0;
+}
+
+void login_end(struct conn *conn)
+{
+    if (conn->login.user != NULL) conn->loop->server->logins->end(conn);
+}
+
 bool login_as(struct conn *conn, struct slice name)
 {
-    if (!slice_equal(name, slice_of("default", 7))) return false;
-    conn->session.authenticated = true;
-    return true;
+    return conn->loop->server->logins->as(conn, name);
+}
+
+bool login_by_password(struct call *call, struct slice name, struct slice password)
+{
+    return server_of(call)->logins->by_password(call, name, password);
 }
 
 const char *login_name(const struct conn *conn)
 {
-    (void)conn;
-    return "default";
+    return conn->login.name != NULL ? conn->login.name : "default";
+}
+
+bool login_exists(struct server *server, struct slice name)
+{
+    return server->logins->exists(server, name);
+}
+
+enum execute_way login_judge(void *loop, struct call *call)
+{
+    (void)loop;
+    return server_of(call)->logins->judge(call);
+}
+
+bool login_permits(const struct call *call) { return server_of(call)->logins->permits(call); }
+
+void login_script_refused(const struct call *script, const struct refusal *refusal)
+{
+    if (server_of(script) != NULL) server_of(script)->logins->script_refused(script, refusal);
 }

@@ -16,10 +16,11 @@ struct conn;
 
 /* Each step is taken by all modules, in their order, before the next.  A failure ends the start. */
 enum module_start {
-    MODULE_OPEN,   /* the store is there, threads are not: take ports, folders, memory */
-    MODULE_ATTACH, /* the I/O threads run, clients are not accepted yet: start plugins */
-    MODULE_LOAD,   /* signals are heard: begin what takes long (server->n_loading) */
-    MODULE_SERVE,  /* the data are there, commands get them next */
+    MODULE_PREPARE, /* all commands are known, no port is open: read who may come in */
+    MODULE_OPEN,    /* the store is there, threads are not: take ports, folders, memory */
+    MODULE_ATTACH,  /* the I/O threads run, clients are not accepted yet: start plugins */
+    MODULE_LOAD,    /* signals are heard: begin what takes long (server->n_loading) */
+    MODULE_SERVE,   /* the data are there, commands get them next */
     MODULE_STARTS
 };
 
@@ -55,7 +56,9 @@ struct module {
     void (*subscriber_served)(struct conn *conn);
     void (*subscriber_ended)(struct conn *conn);
     void (*subscriber_addressed)(struct conn *conn); /* as tracker_addressed, and before it */
-    void (*before_sleep)(struct loop *loop);         /* loop_before_sleep() */
+    /* Its user's rights have changed; false: it listens to something that they do not allow. */
+    bool (*subscriber_is_allowed)(struct conn *conn);
+    void (*before_sleep)(struct loop *loop); /* loop_before_sleep() */
     /* Of a connection that has a tracker: something is about to be sent to it, and what is written
      * to the loop's reply goes first; it is reset, or closed. */
     void (*tracker_addressed)(struct conn *conn);

@@ -31,38 +31,9 @@ uint64_t server_uptime_ms(const struct server *server)
     return now_ms > server->started_ms ? now_ms - server->started_ms : 0;
 }
 
-/* ---- the password ---------------------------------------------------------------------------- */
-
-int server_password_set(struct server *server, const char *password)
-{
-    char *copy = NULL, *was;
-
-    if (password != NULL && password[0] != '\0') {
-        copy = mem_strdup(MEM_CONFIG, password);
-        if (copy == NULL) return LOOM_E_NOMEM;
-    }
-    pthread_mutex_lock(&server->password_lock);
-    was = server->password;
-    __atomic_store_n(&server->password, copy, __ATOMIC_RELEASE);
-    pthread_mutex_unlock(&server->password_lock);
-    mem_free(MEM_CONFIG, was);
-    return 0;
-}
-
-bool server_password_is(struct server *server, struct slice attempt)
-{
-    bool same;
-
-    pthread_mutex_lock(&server->password_lock);
-    same = server->password == NULL ||
-           bytes_equal_secret(slice_of(server->password, strlen(server->password)), attempt);
-    pthread_mutex_unlock(&server->password_lock);
-    return same;
-}
-
 bool server_password_wanted(const struct server *server)
 {
-    return __atomic_load_n(&server->password, __ATOMIC_ACQUIRE) != NULL;
+    return __atomic_load_n(&server->password_wanted, __ATOMIC_ACQUIRE);
 }
 
 /* ---- live configuration ---------------------------------------------------------------------- */
@@ -244,18 +215,18 @@ int server_open(struct server *server, struct config *config, struct error *erro
     server->config = config;
     server->started_ms = clock_unix_ms();
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
-    pthread_mutex_init(&server->password_lock, NULL);
     name_run(server);
     server_apply_limits(server, NULL);
     open_clients_max(server);
     rc = uv_loop_init(&server->uv);
     if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
-    rc = server_password_set(server, config->server.requirepass);
-    if (rc == 0) rc = certificates_open(server, error);
+    rc = certificates_open(server, error);
     if (rc == 0) rc = server_register_commands(error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);
+    if (rc == 0) rc = modules_start(server, MODULE_PREPARE, error);
+    LOOM_ASSERT(rc != 0 || server->logins != NULL); /* no program is without its users */
     /* The ports before the threads: a port that is taken should be known at once. */
     if (rc == 0) rc = listeners_open(server, &server->listeners, error);
     if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
@@ -264,6 +235,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) process_guard_rss(server);
     if (rc == 0) rc = listeners_start(server->listeners, error);
     if (rc == 0) config_on_change(config, server_apply, server);
+    if (rc == 0) config_on_reload(config, server);
     return rc;
 }
 
@@ -275,6 +247,7 @@ void server_close(struct server *server)
     uint64_t began_ns = stopping ? shutdown_last() : 0;
 
     config_on_change(server->config, NULL, NULL);
+    config_on_reload(server->config, NULL);
     listeners_close(server->listeners);
     server->listeners = NULL;
     if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
@@ -293,7 +266,5 @@ void server_close(struct server *server)
     store_close(server->store);
     plugins_close(server);
     uv_loop_close(&server->uv);
-    server_password_set(server, NULL);
-    pthread_mutex_destroy(&server->password_lock);
     if (stopping) shutdown_over(began_ns);
 }

@@ -70,14 +70,14 @@ struct server {
     uint32_t n_command_plugins, next_to_swap;
     bool plugins_changed; /* atomic */
     uv_timer_t plugins_timer;
-    uv_timer_t rss_guard; /* process.h */
-    char *password;       /* NULL: none; swapped under password_lock */
-    pthread_mutex_t password_lock;
-    uint32_t expire_paused;   /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
-    uint64_t paused_until_ms; /* atomic: CLIENT PAUSE, by clock_boot_ms(); no key expires */
-    uint32_t stopping;        /* atomic: a shutdown is under way */
-    uint32_t stop_save;       /* atomic: it was asked to take a snapshot */
-    uint32_t serving;         /* atomic: clients may come; what /readyz says */
+    uv_timer_t rss_guard;           /* process.h */
+    const struct login_ops *logins; /* login.h; set in MODULE_PREPARE */
+    bool password_wanted;           /* atomic; likewise */
+    uint32_t expire_paused;         /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
+    uint64_t paused_until_ms;       /* atomic: CLIENT PAUSE, by clock_boot_ms(); no key expires */
+    uint32_t stopping;              /* atomic: a shutdown is under way */
+    uint32_t stop_save;             /* atomic: it was asked to take a snapshot */
+    uint32_t serving;               /* atomic: clients may come; what /readyz says */
 };
 
 /* server_of - the node that runs a call.  Not for commands that a log may hold: what they do
@@ -101,9 +101,7 @@ enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4 };
 void server_attend(struct server *server, enum attention reason, bool on);
 /* server_stop - ask for an orderly shutdown; [any-thread], returns at once. */
 void server_stop(struct server *server, const char *why);
-/* server_password_set - NULL or "": none.  server_password_is - in constant time. */
-int server_password_set(struct server *server, const char *password);
-bool server_password_is(struct server *server, struct slice attempt);
+/* server_password_wanted - must a new connection log in?  [any-thread] */
 bool server_password_wanted(const struct server *server);
 /* server_log_reopen - after a log file was moved away (SIGHUP).  LOOM_E_IO: the old one stays. */
 int server_log_reopen(struct server *server, struct error *error);

@@ -26,7 +26,7 @@ static void item_drop(struct catalog_item *item)
     if (__atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_OTHER, item);
 }
 
-static struct catalog_item *item_new(enum catalog_kind kind, struct slice name, struct slice body)
+static struct catalog_item *item_new(unsigned kind, struct slice name, struct slice body)
 {
     struct catalog_item *item =
         mem_alloc(MEM_OTHER, sizeof *item + HEAD_BYTES + name.bytes + body.bytes);
@@ -170,6 +170,25 @@ int catalog_add(struct catalog *c, enum catalog_kind kind, struct slice name, st
     return 0;
 }
 
+static void catalog_clear_users(struct catalog *c)
+{
+    if (c->users == NULL) return;
+    c->sum -= item_print(c->users);
+    item_drop(c->users);
+    c->users = NULL;
+}
+
+int catalog_set_users(struct catalog *c, struct slice version, struct slice text)
+{
+    struct catalog_item *item = item_new(CATALOG_USERS, version, text);
+
+    if (item == NULL) return LOOM_E_NOMEM;
+    catalog_clear_users(c);
+    c->users = item;
+    c->sum += item_print(item);
+    return 0;
+}
+
 static void catalog_clear_queue(struct catalog *c, enum catalog_kind kind)
 {
     while (c->queues[kind].oldest != NULL) catalog_remove(c, c->queues[kind].oldest);
@@ -187,6 +206,7 @@ void catalog_clear(struct catalog *c)
 {
     catalog_clear_scripts(c);
     catalog_clear_libraries(c);
+    catalog_clear_users(c);
     c->settled_us = 0;
 }
 
@@ -213,7 +233,7 @@ uint64_t catalog_digest(const struct catalog *c) { return c->sum + c->settled_us
 
 int catalog_copy(const struct catalog *c, struct catalog_copy *ret)
 {
-    size_t n = 0;
+    size_t n = c->users != NULL;
 
     *ret = (struct catalog_copy){.settled = {CATALOG_TAG, CATALOG_KINDS}};
     for (unsigned kind = 0; kind < CATALOG_KINDS; kind++) n += c->n[kind];
@@ -224,6 +244,10 @@ int catalog_copy(const struct catalog *c, struct catalog_copy *ret)
             __atomic_fetch_add(&at->refs, 1, __ATOMIC_RELAXED);
             ret->items[ret->n_items++] = at;
         }
+    if (c->users != NULL) {
+        __atomic_fetch_add(&c->users->refs, 1, __ATOMIC_RELAXED);
+        ret->items[ret->n_items++] = c->users;
+    }
     memcpy(ret->settled + 2, &c->settled_us, sizeof c->settled_us);
     ret->n_sections = n + (c->settled_us != 0);
     return 0;
@@ -254,12 +278,13 @@ int catalog_load(struct catalog *c, struct slice section, struct error *error)
         memcpy(&c->settled_us, head + 2, sizeof c->settled_us);
         return 0;
     }
-    if (name_bytes > 0 && HEAD_BYTES + name_bytes <= section.bytes && head[1] < CATALOG_KINDS) {
+    if (name_bytes > 0 && HEAD_BYTES + name_bytes <= section.bytes) {
         struct slice name = slice_of(head + HEAD_BYTES, name_bytes);
         struct slice body = slice_of(name.at + name_bytes, section.bytes - HEAD_BYTES - name_bytes);
 
-        if (catalog_find(c, head[1], name) == NULL &&
-            (head[1] != CATALOG_FUNCTION || c->n[CATALOG_LIBRARY] > 0))
+        if (head[1] == CATALOG_USERS && c->users == NULL) rc = catalog_set_users(c, name, body);
+        else if (head[1] < CATALOG_KINDS && catalog_find(c, head[1], name) == NULL &&
+                 (head[1] != CATALOG_FUNCTION || c->n[CATALOG_LIBRARY] > 0))
             rc = catalog_add(c, head[1], name, body);
     }
     if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for scripts and functions");

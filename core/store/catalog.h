@@ -3,6 +3,7 @@
  *   EVAL      [oldest use] ... [newest]          at most CATALOG_EVALS_MAX; they make room first
  *   LOAD      [oldest use] ... [newest]          with those, at most CATALOG_BYTES_MAX
  *   LIBRARY   library, its functions, library    CATALOG_BYTES_MAX of their own; never evicted
+ *   USERS     one text, which modules/acl writes and reads; in the first Raft group only
  *
  * A store has one; with a log each Raft group has, and then what it holds, and in which order,
  * depends on the log alone.  Snapshots carry it, and replicas compare it (digest.h).  No command on
@@ -27,6 +28,7 @@
 
 /* EVAL and LOAD share their names. */
 enum catalog_kind { CATALOG_EVAL, CATALOG_LOAD, CATALOG_LIBRARY, CATALOG_FUNCTION, CATALOG_KINDS };
+#define CATALOG_USERS (CATALOG_KINDS + 1) /* of an item that is in no queue and no chain */
 
 struct catalog_item {
     struct catalog_item *chain, *older, *newer;
@@ -47,7 +49,8 @@ struct catalog {
     /* The stamp, in microseconds, by which what scripts have added to the data counts as seen by
      * the memory limit. */
     uint64_t settled_us;
-    uint64_t n_evicted; /* this node's count: no part of the state */
+    struct catalog_item *users; /* NULL: none; its name is its version */
+    uint64_t n_evicted;         /* this node's count: no part of the state */
     struct catalog_item *chains[CATALOG_CHAINS];
 };
 
@@ -61,6 +64,8 @@ int catalog_add(struct catalog *c, enum catalog_kind kind, struct slice name, st
 void catalog_touch(struct catalog *c, struct catalog_item *script); /* it is the newest */
 /* catalog_remove - a script, or a library with its functions. */
 void catalog_remove(struct catalog *c, struct catalog_item *item);
+/* catalog_set_users - copies.  LOOM_E_NOMEM: nothing has changed. */
+int catalog_set_users(struct catalog *c, struct slice version, struct slice text);
 void catalog_clear_scripts(struct catalog *c);
 void catalog_clear_libraries(struct catalog *c);
 void catalog_clear(struct catalog *c); /* as if nothing had been applied */

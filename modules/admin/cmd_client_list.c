@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/cmd_text.h"
+#include "core/server/login.h"
 #include "modules/admin/cmd_client.h"
 
 /* ---- numbers of connections ------------------------------------------------------------------ */
@@ -115,7 +116,7 @@ static bool parse_value(struct call *call, enum filter_kind kind, struct filter 
 
     if (kind == FILTER_TYPE && !is_type(text))
         call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
-    else if (kind == FILTER_USER && !slice_equal(text, slice_of("default", 7)))
+    else if (kind == FILTER_USER && !login_exists(server_of(call), text))
         call_error(call, "No such user '%.*s'", CMD_SHOWN(text, 128));
     else if (kind == FILTER_DB && (!is_number || filter->number >= STORE_DBS))
         call_error(call, "DB number should be between 0 and %u", STORE_DBS - 1);
@@ -195,7 +196,7 @@ static bool filter_fits(const struct choice *choice, enum filter_kind kind,
     switch (kind) {
     case FILTER_ID: return ids_have(&filter->ids, s->id);
     case FILTER_TYPE: return slice_is(filter->text, session_is_subscribed(s) ? "pubsub" : "normal");
-    case FILTER_USER: return true;
+    case FILTER_USER: return text_is(filter->text, login_name(conn));
     case FILTER_NAME: return text_is(filter->text, s->name);
     case FILTER_LIB_NAME: return text_is(filter->text, s->lib_name);
     case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);

@@ -2,9 +2,8 @@
 #include <string.h>
 
 #include "core/command/transaction.h"
-#include "core/plugin/options.h"
-#include "core/server/audit.h"
 #include "core/server/cmd_rows.h"
+#include "core/server/login.h"
 #include "modules/admin/admin.h"
 #include "modules/admin/cmd_client.h"
 
@@ -46,35 +45,16 @@ static void run_reset(struct call *call)
     if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
     if (METRIC_READ(conn_of(session)->tracker) != NULL)
         MODULES_TELL(tracker_ended, conn_of(session));
+    login_end(conn_of(session));
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);
     pthread_mutex_unlock(&loop->conns_lock);
-    session->authenticated = !server_password_wanted(server_of(call));
+    login_begin(conn_of(session));
     call->reply->proto = session->proto;
     reply_simple(call->reply, "RESET");
 }
 
 /* ---- who are you ----------------------------------------------------------------------------- */
-
-/* The session becomes the user's, or the error is written.  There is one user. */
-static bool authenticate(struct call *call, struct slice user, struct slice password)
-{
-    struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, call->session, .user = user};
-
-    if (slice_equal(user, slice_of("default", 7)) &&
-        server_password_is(server_of(call), password)) {
-        event.outcome = AUDIT_ACCEPTED;
-        if (!audit_report(server_of(call), &event, "by password")) {
-            reply_error(call->reply, AUDIT_REFUSAL);
-            return false;
-        }
-        call->session->authenticated = true;
-        return true;
-    }
-    audit_report(server_of(call), &event, "wrong password");
-    reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
-    return false;
-}
 
 static void run_auth(struct call *call)
 {
@@ -89,7 +69,7 @@ static void run_auth(struct call *call)
     }
     struct slice user = call->argc == 3 ? call->argv[1] : slice_of("default", 7);
 
-    if (authenticate(call, user, call->argv[call->argc - 1])) reply_ok(call->reply);
+    if (login_by_password(call, user, call->argv[call->argc - 1])) reply_ok(call->reply);
 }
 
 /* ---- HELLO ----------------------------------------------------------------------------------- */
@@ -167,7 +147,7 @@ static void run_hello(struct call *call)
     struct hello hello;
 
     if (!parse_hello(call, &hello)) return;
-    if (hello.auth != NULL && !authenticate(call, hello.auth[0], hello.auth[1])) return;
+    if (hello.auth != NULL && !login_by_password(call, hello.auth[0], hello.auth[1])) return;
     if (!session->authenticated) {
         reply_error(call->reply,
                     "NOAUTH HELLO must be called with the client already authenticated, otherwise "

@@ -54,6 +54,18 @@ static void run_shutdown(struct call *call)
     call->session->close_after_reply = true;
 }
 
+/* ---- MODULE ---------------------------------------------------------------------------------- */
+
+static void run_modules(struct call *call) { reply_array(call->reply, 0); }
+
+static const struct command cmd_rows_module[] = {
+    CMD_ROW("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",
+            "Lists the subcommands."),
+    CMD_ROW("module|list", run_modules, 2, COMMAND_ADMIN, "server", "4.0.0", "",
+            "Replies an empty list: see PLUGIN LIST."),
+    CMD_END,
+};
+
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define ROW(name, run, arity, flags, since, syntax, summary)                                       \
@@ -70,7 +82,6 @@ const struct command command_rows_server[] = {
     ROW("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
         "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         "Stops the node in order; SAVE takes a snapshot before."),
-    CMD_CONTAINER("acl", cmd_rows_acl, "server", "6.0.0", "Who may do what: one user, everything."),
     CMD_CONTAINER("config", cmd_rows_config, "server", "2.0.0", "Reads and changes settings."),
     CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0", "For test suites."),
     CMD_CONTAINER("module", cmd_rows_module, "server", "4.0.0", "There are none: see PLUGIN."),

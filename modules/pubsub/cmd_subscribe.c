@@ -1,6 +1,7 @@
 /* cmd_subscribe.c - SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and their opposites: a confirmation for each
  * name, in place of a reply. */
 #include "core/base/mem.h"
+#include "core/command/rights.h"
 #include "core/server/cmd_rows.h"
 #include "modules/pubsub/outbox.h"
 #include "modules/pubsub/pubsub.h"
@@ -32,6 +33,22 @@ void subscriber_end(struct conn *conn)
     pthread_mutex_unlock(&b->lock);
     mem_free(MEM_CONN, s);
     conn->session.subscriber = NULL;
+}
+
+/* Only its own thread changes its lists, and a topic's name never changes: no lock is needed. */
+bool subscriber_keeps_rights(struct conn *conn)
+{
+    static const struct slice monitor = {"monitor", 7};
+    const struct session *session = &conn->session;
+    const struct subscription *each;
+
+    for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
+        LIST_FOREACH (each, &session->subscriber->subscriptions[kind], of_subscriber)
+            if (!rights_allow_channel(session->rights, topic_name(each->topic),
+                                      kind == TOPIC_PATTERN))
+                return false;
+    return !session->monitors || rights_allow(session->rights, command_find(monitor), 1, &monitor,
+                                              session->db, &(struct refusal){0});
 }
 
 struct subscriber *subscriber_get(struct call *call)

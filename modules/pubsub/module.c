@@ -139,6 +139,7 @@ const struct module pubsub_module = {
     .subscriber_served = subscriber_flush,
     .subscriber_ended = subscriber_end,
     .subscriber_addressed = outbox_reclaim,
+    .subscriber_is_allowed = subscriber_keeps_rights,
     .before_sleep = outbox_dispatch,
     .command_arrived = monitor_arrived,
     .command_nested = monitor_nested,

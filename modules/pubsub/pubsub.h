@@ -9,6 +9,7 @@ extern const struct command command_rows_subscribe[], command_rows_publish[],
 
 /* subscriber_flush, subscriber_end - the module's events (module.h).  [the connection's thread] */
 void subscriber_flush(struct conn *conn);
+bool subscriber_keeps_rights(struct conn *conn);
 void subscriber_end(struct conn *conn);
 
 /* subscriber_get - the session's, made when there is none.  NULL: the reply says why. */

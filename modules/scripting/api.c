@@ -126,14 +126,13 @@ static int api_set_repl(lua_State *lua)
                           "REPL_NONE.");
 }
 
-/* api_acl_check_cmd - the one user may do everything. */
 static int api_acl_check_cmd(lua_State *lua)
 {
     if (lua_gettop(lua) == 0)
         return api_raise(lua, "Please specify at least one argument for this call");
     if (command_find_in(library_string(lua, 1), engine_of(lua)->run.call->executor->epochs) == NULL)
         return api_raise(lua, "Invalid command passed to server.acl_check_cmd()");
-    lua_pushboolean(lua, true);
+    lua_pushboolean(lua, dispatch_would_allow(lua));
     return 1;
 }
 

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "core/command/call.h"
+#include "core/server/login.h"
 #include "core/store/logged.h"
 #include "modules/scripting/budget.h"
 #include "modules/scripting/convert.h"
@@ -9,7 +10,8 @@
 
 #define COMMAND_STEPS 100
 #define ARGUMENT_STEPS 5
-#define DEAR_STEPS 2000000 /* of one command: others are told before it runs */
+#define RIGHTS_STEP_BYTES 16 /* of a user's rules, for each argument that they are held against */
+#define DEAR_STEPS 2000000   /* of one command: others are told before it runs */
 #define ALL_KEYS_STEPS 100000
 /* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
 #define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * ENGINE_STEP_BYTES + 4096)
@@ -111,6 +113,28 @@ static const char *dispatch_parse(lua_State *lua, struct engine *e, struct call 
     if (!command_takes(call->command, call->argc))
         return "Wrong number of args calling command from script";
     return dispatch_refusal(&e->run, call->command);
+}
+
+static bool dispatch_is_allowed(struct engine *e, const struct call *call, struct refusal *ret)
+{
+    const struct rights *rights = e->run.session.rights;
+
+    if (rights == NULL) return true;
+    engine_charge(e, call->argc * (rights->text.bytes / RIGHTS_STEP_BYTES));
+    return rights_allow(rights, call->command, call->argc, call->argv, e->run.session.db, ret);
+}
+
+/* dispatch_judge - by the rights of the script's caller.  Returns an error's text, or NULL. */
+static const char *dispatch_judge(lua_State *lua, struct engine *e, const struct call *call)
+{
+    char text[REFUSAL_TEXT_BYTES];
+    struct refusal refusal;
+
+    if (dispatch_is_allowed(e, call, &refusal)) return NULL;
+    login_script_refused(e->run.call, &refusal);
+    return lua_pushfstring(lua, "%s%s",
+                           refusal.kind == REFUSED_PATTERN ? "" : "ACL failure in script: ",
+                           refusal_text(&refusal, e->run.session.rights, false, text));
 }
 
 /* dispatch_make_keys - declared or not, they must lie in the partitions that are locked. */
@@ -243,6 +267,19 @@ static void dispatch_run(struct engine *e, struct call *call)
     }
 }
 
+bool dispatch_would_allow(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+    struct call call = {.executor = e->run.call->executor, .argv = e->argv};
+
+    if (e->run.session.rights == NULL) return true;
+    dispatch_parse(lua, e, &call);
+    /* No script may call LOOM.ONCE, and what that carries may be known to one replica alone. */
+    return call.command != NULL && command_takes(call.command, call.argc) &&
+           category_shape(call.command) != SHAPE_ONCE &&
+           dispatch_is_allowed(e, &call, &(struct refusal){0});
+}
+
 bool dispatch_command(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
@@ -263,6 +300,7 @@ bool dispatch_command(lua_State *lua)
     const char *error = dispatch_parse(lua, e, &call);
 
     engine_charge(e, COMMAND_STEPS);
+    if (error == NULL) error = dispatch_judge(lua, e, &call);
     if (error == NULL) error = dispatch_make_keys(e, &call);
     if (error != NULL) {
         lua_pushfstring(lua, "ERR %s", error);

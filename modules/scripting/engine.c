@@ -408,6 +408,7 @@ bool engine_run(struct call *call, const struct script *script, uint32_t n_keys)
                             .script = script,
                             .is_replayed = call->applying && !script->read_only,
                             .session = {.db = call->session->db,
+                                        .rights = call->session->rights,
                                         .proto = 2,
                                         .authenticated = true,
                                         .no_touch = call->session->no_touch,

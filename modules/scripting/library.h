@@ -31,6 +31,8 @@ int api_raise(lua_State *lua, const char *text);
 /* dispatch_command - run the command whose words are the stack, and push its reply.  false: that is
  * an error, as a table. */
 bool dispatch_command(lua_State *lua);
+/* dispatch_would_allow - are those words within the rights of the script's caller? */
+bool dispatch_would_allow(lua_State *lua);
 
 static inline struct slice library_string(lua_State *lua, int arg)
 {

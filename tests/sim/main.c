@@ -9,6 +9,7 @@
 #include "core/command/command.h"
 #include "core/command/door.h"
 #include "core/replica/state/dedup.h"
+#include "modules/acl/acl.h"
 #include "modules/scripting/scripting.h"
 #include "modules/sort/sort.h"
 #include "tests/sim/sim.h"
@@ -39,6 +40,7 @@ static void register_commands(void)
     command_register(command_rows_script);
     command_register(command_rows_function);
     command_register(command_rows_sort);
+    command_register(command_rows_ledger);
     for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i], EPOCH_OWN_SET);
 }
 

@@ -9,12 +9,14 @@
 
 #include "core/replica/stream/submit_queue.h"
 #include "core/wire/inline.h"
+#include "modules/acl/acl.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 60000
 
 /* @ a key, $ a value, _ one of which three make a collection a tree, # a small number, % a database, ~ a time soon in
- * ms, ! in seconds, & what DUMP said last, ^ the counter as it was seen, plus 1, ? a key of this plan alone.
+ * ms, ! in seconds, & what DUMP said last, ^ the counter as it was seen, plus 1, ? a key of this plan alone,
+ * a lone = the print of the users as this node has them.
  * The letter behind a key keeps the types apart. */
 /* clang-format off */
 static const char *const strings[] = {
@@ -87,6 +89,7 @@ static const char *const scripts[] = {
     "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(redis.call([[dump]],ARGV[1])or[[]])) 1 @ @h",
     "EVAL redis.call([[rpush]],KEYS[1],0,unpack(redis.call([[srandmember]],ARGV[1],2))) 1 @l @s",
     "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA_RO $ 0",
+    "LOOM.USERS SET = 0 0 $", "LOOM.USERS SET = 1 1 #", "LOOM.USERS GET #",
     "LOOM.EVAL_FULL redis.pcall([[incr]],KEYS[1])redis.call([[del]],ARGV[1]) 1 @ @", NULL};
 /* clang-format on */
 static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams, scripts};
@@ -254,11 +257,28 @@ static bool mixer_block(void *arg, struct call *call, size_t offset)
     return true;
 }
 
+static uint64_t users_print(const struct sim_node *node)
+{
+    const struct catalog_item *users = node->replica->groups[0].catalog.users;
+    uint64_t version = 0;
+
+    return users != NULL && bytes_to_u64(users->name, &version) ? ledger_print(version, users->body) : 0;
+}
+
+static struct rights *few_rights(void)
+{
+    static const char text[] = "few ~*[01]* %R~* +@all -append";
+    static struct rights *rights;
+
+    if (rights == NULL) LOOM_ASSERT(rights_parse(slice_of(text, sizeof text - 1), &rights) == 0);
+    return rights;
+}
+
 void mixer_event(struct sim_node *node)
 {
     struct sim_mixer *m = &node->mixer;
     struct slice argv[32];
-    char line[400 + 2 * LONG_VALUE_BYTES];
+    char line[400 + 2 * LONG_VALUE_BYTES], print[24];
 
     if (node->paused) {
         mixer_later(node, THINK_US);
@@ -270,6 +290,9 @@ void mixer_event(struct sim_node *node)
 
     for (uint32_t i = 0; i < item.argc; i++)
         if (slice_is(argv[i], "&")) argv[i] = slice_of(m->dump, m->dump_bytes);
+        else if (slice_is(argv[i], "=")) argv[i] = slice_of(print, bytes_from_u64(print, users_print(node)));
+    /* Every other node's scripts are refused some keys and commands: its replicas must refuse the same. */
+    m->session.rights = node->index % 2 == 1 ? few_rights() : NULL;
     reply_begin(&node->reply, 2, 0);
     node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .block = mixer_block, .arg = node};
     execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);

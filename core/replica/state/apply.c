@@ -5,6 +5,7 @@
 
 #include "core/base/loan.h"
 #include "core/base/mem.h"
+#include "core/command/rights.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/state/apply.h"
 
@@ -140,11 +141,13 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
+    session->rights = request->rights;
     reply_begin(&queue->reply, request->proto, queue->hooks.reply_max);
     if (request->chunk_bytes != 0) apply_chunk(stage, request_chunk(request), &call);
     else if (has_values(stage, request->upload, &call, request->transaction))
         apply_command(request, dedup, &call);
     if (request->upload != 0) stage_release(stage);
+    session->rights = NULL;
     request_keep_reply(request, &queue->reply);
     store_writer = outer;
 }
@@ -307,6 +310,24 @@ static int run_record(struct applier *a, const struct record *record, struct err
     return check_memory(a, error);
 }
 
+static int parse_rights(const struct record *record, struct rights **ret, struct error *error)
+{
+    int rc = record->rights.bytes != 0 ? rights_parse(record->rights, ret) : 0;
+
+    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for the rights of a script");
+    return rc == 0 ? 0 : error_set(error, LOOM_E_CORRUPT, "log entry: impossible rights");
+}
+
+static int run_within_rights(struct applier *a, const struct record *record, struct error *error)
+{
+    int rc = parse_rights(record, &a->session.rights, error);
+
+    if (rc == 0) rc = run_record(a, record, error);
+    rights_drop(a->session.rights);
+    a->session.rights = NULL;
+    return rc;
+}
+
 static int check_leaving(const struct record *record, struct error *error)
 {
     if (record->db < STORE_DBS && record->key.bytes <= STORE_KEY_MAX) return 0;
@@ -349,7 +370,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
             rc = check_leaving(&record, error);
             if (rc == 0) apply_key(a->store, &record, a->reader.stamp_ms);
         } else if (record.kind != RECORD_PART) {
-            rc = run_record(a, &record, error);
+            rc = run_within_rights(a, &record, error);
         }
         if (a->upload != 0) stage_release(a->stage);
         a->upload = 0;
@@ -368,9 +389,12 @@ static int check_record(struct applier *a, const struct record *record, struct e
 {
     struct call call = call_of(a, record), inner;
     struct transaction *t;
+    struct rights *rights = NULL;
     char why[200];
-    int rc;
+    int rc = parse_rights(record, &rights, error);
 
+    rights_drop(rights);
+    if (rc != 0) return rc;
     switch (record->kind) {
     case RECORD_EVICT:
     case RECORD_EXPIRE: return check_leaving(record, error);

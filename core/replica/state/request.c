@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/record.h"
+#include "core/command/rights.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/stream/forward.h"
 #include "core/replica/stream/scatter.h"
@@ -33,6 +34,8 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->silent = call->silent;
     request->argv = (struct slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);
+    if (call->session->rights != NULL && rights_travel(call->command))
+        request->rights = rights_hold(call->session->rights);
     if (key != NULL) {
         request->key = *key;
         request->key.key.at = request->argv[call->command->first_key].at;
@@ -66,7 +69,8 @@ void request_set_transaction(struct request *request, struct transaction *transa
 void request_encode(const struct request *request, bool whole, struct record_buffer *to)
 {
     if (request->upload != 0) record_upload(to, request->upload);
-    if (request->line_ticket != 0) record_ticket(to, request->line_ticket);
+    if (request->rights != NULL) record_rights(to, request->rights->text);
+    else if (request->line_ticket != 0) record_ticket(to, request->line_ticket);
     if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
     else if (request->transaction == NULL)
         record_command(to, request->db, request->argc, request->argv);
@@ -164,6 +168,7 @@ void request_free(struct request *request)
     if (request->origin == REQUEST_OF_SCATTER) scatter_forget(request);
     if (request->origin == REQUEST_OF_UPLOAD) upload_forget(request);
     if (request->origin == REQUEST_OF_PEER) forward_forget(request);
+    if (request->rights != NULL) rights_drop(request->rights);
     drop_long_reply(request);
     arguments_drop(request->argc, request->blobs);
     if (request->transaction != NULL) transaction_forget(request->transaction);

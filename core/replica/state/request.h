@@ -4,7 +4,7 @@
  *   -> applied, perhaps by another submit queue's thread -> back to its submit queue, done
  *
  * Thread: its submit queue's while it is gathered and once it is done; between the two, the one
- * that holds its group's lock.  owner and after are the owner's and never looked at here.
+ * that holds its group's lock.  owner, after and then are the owner's and never looked at here.
  */
 #ifndef CORE_REPLICA_STATE_REQUEST_H
 #define CORE_REPLICA_STATE_REQUEST_H
@@ -31,9 +31,11 @@ struct request {
     struct request *next;
     struct request *after;
     void *owner;
+    void (*then)(void *owner, struct request *request); /* not NULL: its owner is no client */
     struct submit_queue *queue;
     const struct command *command;
     struct transaction *transaction; /* of an EXEC */
+    struct rights *rights;           /* held; NULL: its scripts may do everything */
     uint32_t argc;
     struct slice *argv;       /* copies, behind the request */
     struct loom_blob **blobs; /* NULL: none; else held */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/command/rights.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/stream/forward.h"
 #include "core/replica/stream/route.h"
@@ -376,6 +377,10 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
         return error->code != 0
                    ? error->code
                    : error_set(error, LOOM_E_NOMEM, "no memory for a forwarded command");
+    if (record.rights.bytes != 0 && (rc = rights_parse(record.rights, &request->rights)) != 0) {
+        request_free(request);
+        return error_set(error, rc, "the rights of a forwarded script: %s", error_name(rc));
+    }
     if (request->logged && request->chunk_bytes == 0) request->upload = upload;
     request->origin = REQUEST_OF_PEER;
     request->owner = slot;

@@ -1,5 +1,6 @@
 /* submit_queue.c - see submit_queue.h. */
 #include "core/replica/stream/submit_queue.h"
+#include "core/command/rights.h"
 #include "core/command/transaction.h"
 
 #include <string.h>
@@ -125,6 +126,16 @@ static void submit_request(struct submit_queue *queue, struct request *request,
     multi_group_propose(queue, request, groups, now_ms);
 }
 
+/* rights_to_carry - those that the scripts of this command, or of this EXEC, must keep within. */
+static struct rights *rights_to_carry(const struct call *call, bool exec)
+{
+    if (call->session->rights == NULL) return NULL;
+    if (!exec) return rights_travel(call->command) ? call->session->rights : NULL;
+    for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
+        if (rights_travel(q->command)) return call->session->rights;
+    return NULL;
+}
+
 static enum execute_way propose_exec(struct submit_queue *queue, struct call *call,
                                      struct request **ret)
 {
@@ -132,19 +143,25 @@ static enum execute_way propose_exec(struct submit_queue *queue, struct call *ca
     struct group_set groups;
     uint8_t db = call->session->db;
     bool was_off = call->session->reply_off;
+    struct rights *rights = rights_hold(rights_to_carry(call, true)); /* before an AUTH in it */
     struct transaction *t = transaction_take(call, &partitions);
 
-    if (t == NULL) return EXECUTE_TAKEN;
+    if (t == NULL) {
+        rights_drop(rights);
+        return EXECUTE_TAKEN;
+    }
     /* As it is now, the same as in the executor: CLIENT REPLY may have been one of its commands. */
     call->silent = (call->silent && !was_off) || call->session->reply_off;
     struct request *request = request_new(queue, call, NULL);
 
     if (request == NULL) {
+        rights_drop(rights);
         transaction_forget(t);
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
     request_set_transaction(request, t);
+    request->rights = rights;
     groups = groups_of_partitions(queue->replica, &partitions);
     if (group_set_next(&groups, 0) == REPLICA_GROUPS_MAX) group_set_add(&groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
@@ -210,6 +227,9 @@ static bool is_in_force(struct cluster *c, const struct command *command)
 
 static bool is_too_new(struct cluster *c, const struct call *call, bool exec)
 {
+    if (rights_to_carry(call, exec) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
+        !protocol_in_force(c, PROTOCOL_4))
+        return true;
     if (dedup_is_command(call->command)) return !is_in_force(c, command_find(call->argv[2]));
     if (!exec) return !is_in_force(c, call->command);
     for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)

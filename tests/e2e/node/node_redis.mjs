@@ -119,6 +119,20 @@ for (const RESP of [2, 3]) {
         const off = { ...at.socket, reconnectStrategy: false };
         await assert.rejects(connected({ RESP, socket: off, password: 'wrong' }), /WRONGPASS/);
     });
+
+    check(about('a user'), async () => {
+        const at = { RESP, socket: { port: lockedPort, host: '127.0.0.1' } };
+        const admin = await connected({ ...at, password });
+        await admin.aclSetUser('app', ['reset', 'on', '>its own', '~app:*', '+@all', '-@admin']);
+        assert.equal((await admin.aclGetUser('app')).keys, '~app:*');
+        const c = await connected({ ...at, username: 'app', password: 'its own' });
+        assert.equal(await c.aclWhoAmI(), 'app');
+        assert.equal(await c.set('app:1', 'v'), 'OK');
+        await assert.rejects(c.get('k'), /NOPERM/);
+        assert.equal((await admin.aclLog(1))[0].object, 'k');
+        c.destroy();
+        admin.destroy();
+    });
 }
 
 check('reconnects after being killed', async () => {

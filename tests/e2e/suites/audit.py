@@ -248,7 +248,8 @@ def test_required_refuses_what_it_cannot_record(scene):
 
 def test_strangers_push_nothing_out(scene):
     folder = scene.folder / "audit"
-    node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")
+    node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret",
+                      acl__login_delay=0)
     with node.wire() as wire:
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("FLUSHALL") == "OK"
         n_before, n = node.metrics()["loomcache_audit_events_total"], 300

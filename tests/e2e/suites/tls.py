@@ -281,6 +281,11 @@ def test_a_certificate_is_the_login(scene):
     for name, answer in ("default", "PONG"), ("unknown", "NOAUTH"), ("default\0x", "NOAUTH"), (None, "NOAUTH"):
         with node.wire(tls=ca.client(name and ca.issue(name))) as wire:
             assert wire.ask("PING").startswith(answer), name
+    with node.wire(tls=ca.client(ca.issue("default"))) as admin:
+        for switch, answer in ("on", "NOPERM User app"), ("off", "NOAUTH"):
+            assert admin.ask("ACL", "SETUSER", "app", switch) == "OK"
+            with node.wire(tls=ca.client(ca.issue("app"))) as wire:
+                assert wire.ask("PING").startswith(answer), switch
 
 
 def test_no_downgrade(scene):

@@ -47,6 +47,8 @@ def test_node_by_node(scene):
             cluster.start(i, program=program or where.program(), cluster__scrub_interval=None if program else "1s")
             cluster.ready()
             clients.wait(500)
+            if i == 1:  # the last member could neither apply a change of users nor be told of it
+                assert cluster.nodes[i].wire().ask("ACL", "SETUSER", "app").startswith("TRYAGAIN")
     clients.check()
     for node in cluster.nodes:
         until(lambda node=node: "it is in force" in node.log(), "the new protocol to be in force")
@@ -54,5 +56,8 @@ def test_node_by_node(scene):
         assert wire.ask("FUNCTION", "LOAD", LIBRARY) in ("kept", b"kept")
         assert wire.ask("FCALL", "size", 1, "kept") == wire.ask("LLEN", "list") == 2
         assert wire.ask("ZCARD", "ranks") == wire.ask("SCARD", "set") == wire.ask("XLEN", "stream") == 1
+        assert wire.ask("ACL", "SETUSER", "app", "on", "nopass", "~kept", "+@all") == "OK"
+    with cluster.nodes[2].wire() as wire:
+        assert wire.ask("AUTH", "app", "x") == "OK" and wire.ask("FCALL", "size", 1, "kept") == 2
     assert not any("quarantin" in node.log() for node in cluster.nodes)
     cluster.stop_all()

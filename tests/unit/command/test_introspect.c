@@ -41,7 +41,8 @@ Test(introspect, info)
                                      ARRAY("1") RANGE_SPEC(READS, "1", "1", "1") ARRAY("0")},
         {"COMMAND INFO command|count command|nosuch nosuch|x \"\"",
          ARRAY("4") ARRAY("10") BULK("13", "command|count") INT("2") ARRAY("2") TEXT("loading") TEXT("stale") INT("0")
-             INT("0") INT("0") ARRAY("1") TEXT("@slow") ARRAY("0") ARRAY("0") ARRAY("0") NIL NIL NIL});
+             INT("0") INT("0") ARRAY("2") TEXT("@slow") TEXT("@connection") ARRAY("0") ARRAY("0") ARRAY("0")
+                 NIL NIL NIL});
 }
 
 Test(introspect, info_in_resp3)

@@ -235,7 +235,7 @@ Test(record, sentences)
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
         CASE("", "byte 0 of 0: too short for its head"),
         CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: too short for its head"),
-        CASE("\x04\0\0\0\0\0\0\0\0", "version 4, this program knows 3"),
+        CASE("\x05\0\0\0\0\0\0\0\0", "version 5, this program knows 4"),
         CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: too short for its head"),
         CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin reaches over the end"),
         CASE(HEAD "\x06", "byte 9 of 10: a kind of record this program does not know"),
@@ -254,6 +254,8 @@ Test(record, sentences)
         CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key without its print"),
         CASE(HEAD "\x18\x07", "a ticket without a command"),
         CASE(HEAD "\x18\x07\x02\0\x01k", "a ticket without a command"),
+        CASE(HEAD "\x1a\x01u", "rights without a command"),
+        CASE(HEAD "\x1a\0\x01\0\x01\x01x", "rights without a command"),
         CASE(HEAD "\x05\0", "a part without its group"),
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

@@ -7,11 +7,14 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
 #include "core/wire/inline.h"
 #include "modules/observe/observe.h"
 #include "tests/kit/scratch.h"
+
+extern const struct module acl_module;
 
 #define NOW_MS 1700000000000ull
 #define FAILURES_MAX 10000
@@ -60,7 +63,8 @@ static void open_loop(struct cmd_kit *kit)
     kit->conn.loop = loop;
     kit->conn.created_ms = kit->conn.active_ms = NOW_MS;
     session_init(&kit->conn.session, 1);
-    kit->conn.session.authenticated = !server_password_wanted(&kit->server);
+    loop->executor.hooks.judge = login_judge;
+    login_begin(&kit->conn);
     loop->conns = &kit->conn;
     loop->n_conns = 1;
     kit->server.loops[0] = loop;
@@ -76,11 +80,10 @@ void cmd_kit_open(struct cmd_kit *kit, const char *set)
     kit->now_ms = server->started_ms = NOW_MS;
     open_config(kit, set);
     memset(server->run_id, 'a', sizeof server->run_id - 1);
-    pthread_mutex_init(&server->password_lock, NULL);
-    cr_assert_eq(server_password_set(server, server->config->server.requirepass), 0);
     open_store(kit);
-    open_loop(kit);
     cr_assert_eq(modules_create(server, NULL), 0);
+    cr_assert_eq(modules_start(server, MODULE_PREPARE, &(struct error){0}), 0);
+    open_loop(kit);
     observe_of(server)->events = (struct events)EVENTS_OFF;
 }
 
@@ -88,6 +91,7 @@ void cmd_kit_close(struct cmd_kit *kit)
 {
     struct server *server = &kit->server;
 
+    login_end(&kit->conn);
     session_close(&kit->conn.session);
     uv_close((uv_handle_t *)&kit->conn.tcp, NULL);
     uv_run(&kit->loop.uv, UV_RUN_DEFAULT);
@@ -97,8 +101,7 @@ void cmd_kit_close(struct cmd_kit *kit)
     reply_free(&kit->reply);
     free(kit->text);
     store_close(server->store);
-    server_password_set(server, NULL);
-    pthread_mutex_destroy(&server->password_lock);
+    acl_module.stop[MODULE_CLOSE](server);
     config_free(server->config);
     events_free(&observe_of(server)->events);
     modules_free(server);

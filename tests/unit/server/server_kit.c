@@ -42,7 +42,6 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     open_config(server, sets);
     config = server->config;
     server->started_ms = clock_unix_ms();
-    pthread_mutex_init(&server->password_lock, NULL);
     cr_assert_eq(uv_loop_init(&server->uv), 0);
     if (command_count() == 0) cr_assert_eq(command_register(command_rows_string), 0);
     const struct store_settings settings = {
@@ -65,7 +64,5 @@ void server_kit_close(struct server_kit *kit)
     for (int i = 0; i < 2; i++) executor_close(&kit->loops[i].executor);
     modules_free(server);
     store_close(server->store);
-    server_password_set(server, NULL);
-    pthread_mutex_destroy(&server->password_lock);
     config_free(server->config);
 }

@@ -202,7 +202,7 @@ static const struct {
     {"maxmemry", "1", LOOM_E_UNSUPPORTED, "there is no key 'maxmemry'; did you mean maxmemory?"},
     {"server.prt", "1", LOOM_E_UNSUPPORTED, "there is no key 'server.prt'; did you mean server.port?"},
     {"", "1", LOOM_E_UNSUPPORTED, "there is no key ''"},
-    {"requirepass", "a\nb", LOOM_E_CONFIG, "without control characters"},
+    {"log.file", "a\nb", LOOM_E_CONFIG, "without control characters"},
 };
 
 static struct config_pair pair(const char *name, const char *value)

@@ -8,6 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/server/conn.h"
+#include "core/server/module.h"
 #include "tests/unit/server/server_kit.h"
 
 #define VALUE_BYTES 4000
@@ -41,6 +42,8 @@ static void read_to_end(int fd)
     while (n > 0);
 }
 
+extern const struct module acl_module;
+
 static struct server_kit kit;
 static struct loop *loop;
 static int fds[2]; /* the node's, the client's */
@@ -50,6 +53,7 @@ static void open_loop(void)
     struct error error = {0};
 
     server_kit_open(&kit, NULL);
+    cr_assert_eq(modules_start(&kit.server, MODULE_PREPARE, &error), 0, "%s", error.text);
     if (command_find(slice_of("MGET", 4)) == NULL) cr_assert_eq(command_register(command_rows_string), 0);
     kit.server.limits.args_max = kit.server.limits.max_clients = 100000;
     kit.server.limits.bulk_max = kit.server.limits.query_buffer_max = 1 << 20;
@@ -63,6 +67,7 @@ static void close_loop(void)
 {
     loop_join(loop);
     loop_release(loop);
+    acl_module.stop[MODULE_CLOSE](&kit.server);
     server_kit_close(&kit);
 }
 

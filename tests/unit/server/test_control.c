@@ -521,7 +521,7 @@ Test(health_open, is_refused_without_a_password)
 
 Test(health_open, is_fine_with_one)
 {
-    cr_assert_eq(server_password_set(&kit.server, "secret"), 0);
+    kit.server.password_wanted = true;
     must_start();
     cr_assert_eq(get(health_port, GET("/livez")), 200);
 }

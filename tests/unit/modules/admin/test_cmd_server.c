@@ -63,7 +63,7 @@ Test(cmd_server, help)
         cr_expect_not_null(strstr(reply, "\r\n+HELP\r\n+    Lists the subcommands.\r\n"), "%s", line);
         n_containers++;
     }
-    cr_expect_eq(n_containers, 18);
+    cr_expect_eq(n_containers, 19);
     cr_expect_eq(strncmp(cmd_say(&kit, "CONFIG help"), config, strlen(config)), 0);
     cmd_kit_close(&kit);
 }
@@ -105,7 +105,6 @@ Test(cmd_server, no_replicas_no_disk_no_cluster)
               {"CLUSTER MYID", NO_CLUSTER}, {"READONLY", NO_CLUSTER}, {"READWRITE", NO_CLUSTER},
               {"MODULE LIST", "*0\r\n"}, {"ACL WHOAMI", "$7\r\ndefault\r\n"}, {"ACL USERS", "*1\r\n$7\r\ndefault\r\n"},
               {"ACL CAT nosuch", "-ERR Unknown category 'nosuch'\r\n"},
-              {"ACL SETUSER bob", "-ERR unknown subcommand 'SETUSER'. Try ACL HELP.\r\n"},
               {"PSYNC x", "-ERR unknown command 'PSYNC', with args beginning with: 'x' \r\n"});
     cr_expect_not_null(strstr(cmd_say(&kit, "ACL CAT"), "$6\r\nstring\r\n"));
     cr_expect_not_null(strstr(cmd_say(&kit, "ACL CAT connection"), "$14\r\nclient|setname\r\n"));

@@ -76,8 +76,8 @@ static const struct module bell_module = {
 };
 
 /* The linker takes this list, and not the library's. */
-extern const struct module admin_module, observe_module;
-const struct module *const modules[] = {&admin_module, &bell_module, &observe_module, NULL};
+extern const struct module acl_module, admin_module, observe_module;
+const struct module *const modules[] = {&admin_module, &acl_module, &bell_module, &observe_module, NULL};
 
 /* ---- a node with it -------------------------------------------------------------------------- */
 

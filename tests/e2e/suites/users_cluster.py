@@ -1,0 +1,136 @@
+"""Users in a cluster: a change is in force at every node that serves when it is answered."""
+import contextlib
+
+from kit.cluster import Cluster
+from kit.network import Network
+from kit.runner import lasting
+from kit.until import until
+from kit.wire import Closed, command
+from suites.users import NO_KEY, WRONG, info, login
+
+ROOT = {"users__root": "on >x ~* &* +@all"}
+NOT_NOW = ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "LOADING")
+UNSURE = "CLUSTERDOWN this node cannot confirm its users"
+
+
+def answered(wire, *words):
+    """What it says once no election is in the way."""
+    return until(lambda: not str(said := wire.ask(*words)).startswith(NOT_NOW) and [said], f"{words} to work")[0]
+
+
+def setuser(wire, name, rules):
+    assert (said := answered(wire, "ACL", "SETUSER", name, *rules.split())) == "OK", said
+
+
+def enter(node, name):
+    wire = node.wire()
+    assert (said := answered(wire, "AUTH", name, "x")) == "OK", said
+    return wire
+
+
+@lasting(120)
+def test_in_force_everywhere_and_kept(scene):
+    """Four nodes and three replicas: one has none of the first group, which keeps the users."""
+    cluster = Cluster(scene, 4, cluster__groups=2, **ROOT)
+    for i in range(3):
+        cluster.start(i)
+    roots = [login(node, "root") for node in cluster.ready().nodes[:3]]
+    setuser(roots[0], "app", "on >x ~* &* +@all")
+    apps = [enter(node, "app") for node in cluster.nodes[:3]]
+    for i in range(6):
+        setuser(roots[i % 3], "app", f"resetkeys ~k{i}")
+        for app in apps:
+            assert answered(app, "GET", f"k{i - 1}") == NO_KEY and answered(app, "GET", f"k{i}") is None
+    for i, root in enumerate(roots):  # at the same time: none is lost
+        root.send(command("ACL", "SETUSER", "app", f"~of{i}"))
+    said = [root.reply() for root in roots]
+    for i, app in enumerate(apps):
+        assert said[i] != "OK" or answered(app, "GET", f"of{i}") is None
+        script = "return redis.call('set', KEYS[1], type(redis.pcall('get', '{k5}other')))"
+        assert answered(app, "EVAL", script, 1, "k5") == "OK" and answered(app, "GET", "k5") == b"table"
+    assert apps[1].ask("SUBSCRIBE", "c")[2] == 1
+    setuser(roots[2], "app", "resetchannels")
+    assert b"user=app" not in roots[1].ask("CLIENT", "LIST", "TYPE", "pubsub") and apps[1].is_closed()
+    setuser(roots[0], "default", "off")
+    for root in roots:
+        assert root.ask("SAVE") == "OK"
+    setuser(roots[1], "late", "on >x +ping")
+    users = answered(roots[0], "ACL", "LIST")
+
+    cluster.start(3)  # a new member is never open to the default user once it serves
+    until(cluster.nodes[3].listens, "the port to open")
+    early = cluster.nodes[3].wire()
+    assert answered(early, "GET", "k5").startswith("NOAUTH")
+    assert answered(enter(cluster.nodes[3], "app"), "GET", "k5") == b"table"
+    for i in range(4):
+        cluster.kill(i)
+    alone = cluster.start(1).wait_ready().wire()  # it does not go by its files while it cannot ask
+    assert alone.ask("CONFIG", "GET", "port").startswith(("NOAUTH", UNSURE))
+    for i in (0, 2, 3):
+        cluster.start(i)
+    for node in cluster.ready().nodes:
+        assert answered(enter(node, "late"), "PING") == "PONG" and login(node, "root").ask("ACL", "LIST") == users
+        assert "quarantine" not in node.log()
+
+
+@lasting(120)
+def test_a_node_that_is_cut_off_or_stands_still(scene):
+    network = Network(scene, 3)
+    cluster = Cluster(scene, network=network, cluster__wait="500ms", cluster__max_staleness="60s", **ROOT).start_all()
+    roots = [login(node, "root") for node in cluster.nodes]
+    assert answered(roots[0], "SET", "k", 1) == "OK"
+    network.cut(2)  # it would never ask, so there can be no first change without it
+    assert roots[0].ask("ACL", "SETUSER", "default", "off").startswith(("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN"))
+    network.heal()
+    for name in ("cut", "still"):
+        setuser(roots[0], name, "on >x ~* &* +@all")
+    cut, still = enter(cluster.nodes[2], "cut"), enter(cluster.nodes[1], "still")
+    assert answered(cut, "READONLY") == "OK" and answered(cut, "GET", "k") == b"1" == answered(still, "GET", "k")
+
+    network.cut(2)
+    setuser(roots[0], "cut", "resetpass -@all")
+    assert cut.ask("GET", "k").startswith(UNSURE) and cut.ask("PING").startswith(UNSURE)
+    assert cluster.nodes[2].wire().ask("AUTH", "cut", "x").startswith(UNSURE)
+    assert info(login(cluster.nodes[2], "root"), "acl_users_confirmed") == 0
+    network.heal()
+    assert answered(cut, "GET", "k").startswith("NOPERM")
+    assert answered(cluster.nodes[2].wire(), "AUTH", "cut", "x") == WRONG
+
+    assert answered(still, "PING") == "PONG"
+    cluster.pause(1)  # the name is another user's when it goes on
+    assert answered(roots[0], "ACL", "DELUSER", "still") in (0, 1)
+    setuser(roots[0], "still", "on >other ~* &* +@all")
+    still.send(command("PING"))
+    cluster.go_on(1)
+    with contextlib.suppress(Closed):
+        assert still.reply().startswith((UNSURE, "NOAUTH"))
+    assert still.is_closed()
+
+
+@lasting(120)
+def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
+    network = Network(scene, 3)
+    cluster = Cluster(scene, network=network, cluster__wait="20s", **ROOT).start_all()
+    roots = [login(node, "root") for node in cluster.nodes]
+    setuser(roots[0], "app", "on >x ~* &* +@all")
+    old = int(until(lambda: cluster.status(0)["leaders"][0], "a leader")[-1]) - 1
+    a, b = (i for i in range(3) if i != old)
+    app, listener = enter(cluster.nodes[a], "app"), enter(cluster.nodes[a], "app")
+    assert listener.ask("SUBSCRIBE", "c")[2] == 1
+    cluster.pause(old)
+
+    def has_failed_over():
+        assert app.ask("PING") == "PONG"
+        return cluster.status(a)["leaders"][0] not in ("", cluster.name(old))
+    until(has_failed_over, "another leader")
+    assert answered(app, "PUBLISH", "c", 1) == 1 and listener.reply()[2] == b"1"
+    cluster.go_on(old)
+
+    # This one hears the messages of b, but not the leader, who alone could tell it the users.
+    with cluster.nodes[b].wire() as wire:
+        until(lambda: wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(a), "ON") ==
+              wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(b), "ON") == "OK", "the others to lead nothing")
+    until(lambda: all(cluster.status(i)["leaders"] == [cluster.name(old)] for i in range(3)), "the old leader to lead")
+    network.cut(a, [old])
+    setuser(roots[b], "app", "resetchannels")
+    assert listener.is_closed()

@@ -1,0 +1,123 @@
+"""Every command, for a user of every category and for users of keys, channels and selectors: a real Valkey must say
+the same, by ACL CAT and ACL DRYRUN.  And what DRYRUN refuses, the command itself is refused."""
+import random
+
+from kit import valkey
+from kit.wire import Refused, Wire, command
+
+# Stricter here, on purpose: docs/users.md.
+OTHER_KEYS = {"hgetex", "debug|object", "debug|digest-value"}
+OTHER_DATABASES = OTHER_KEYS | {"move", "copy"}
+# Valkey finds no key at all in these without a source, or without a number of them: SHAPES has them.
+NEED_SHAPES = {"pfmerge", "zdiffstore", "zinterstore", "zunionstore"}
+# Categories that Valkey itself has changed since 8.0.
+CHANGED_SINCE_8 = {"wait", "waitaof"}
+# Where the keys are depends on words or numbers.
+SHAPES = [
+    "SET r v GET", "SET w v GET", "SET w v", "BITFIELD r GET u8 0", "BITFIELD r SET u8 0 1",
+    "BITFIELD w INCRBY u8 0 1", "BITOP OR w r r", "BITOP OR r w", "SORT r STORE w", "SORT r STORE r",
+    "SORT r LIMIT 0 1 STORE rw STORE r", "SORT w", "EVAL s 1 r", "EVAL s 1 rw", "EVAL_RO s 2 r w", "FCALL f 1 w",
+    "ZUNIONSTORE w 2 r rw", "ZUNIONSTORE r 1 r", "ZINTERSTORE w 2 r w", "ZDIFFSTORE r 1 r", "ZINTERCARD 1 w",
+    "SINTERCARD 2 r r", "LMPOP 2 rw r LEFT", "BLMPOP 1 1 rw LEFT", "ZMPOP 1 w MIN", "BZMPOP 1 1 r MIN",
+    "XREAD STREAMS r w 0 0", "XREAD STREAMS r w", "XREADGROUP GROUP g c STREAMS w 0", "GEORADIUS r 1 1 1 m STORE w",
+    "GEORADIUS r 1 1 1 m STOREDIST r", "PFMERGE rw r", "PFMERGE w r", "GEORADIUSBYMEMBER r m 1 m STORE r",
+    "MSET w r w r", "MSET w w r w", "MIGRATE h 1 w 0 1", "MIGRATE h 1 rw 0 1", "BLPOP rw r 1", "SELECT 0", "SELECT 1",
+    "SWAPDB 0 1", "SUBSCRIBE r w", "PSUBSCRIBE r* r", "PSUBSCRIBE r?"]
+USERS = ["+@all %R~r %W~w ~rw &r*", "+@all -@write +set +client|id -config ~*", "-@all +select|0 +@read -@slow ~r*",
+         "(+@read ~r) (+@write ~w &*) (+@all -@keyspace %W~*)", "+@all ~[^w]* -@fast +@hash -hget"]
+DATABASE_USERS = ["+@all ~* &* db=1", "+@read ~* db=0,2 (+@write ~w db=1)", "+@all ~* resetdbs"]
+
+
+def rows(wire):
+    """{name: (arity, categories)} of all commands and subcommands."""
+    found, rest = {}, wire.ask("COMMAND")
+    while rest:
+        row = rest.pop()
+        found[row[0].decode()] = row[1], set(row[6])
+        rest += row[9]
+    return found
+
+
+def calls_of(name, arity):
+    words = name.split("|")
+    n = abs(arity) - len(words)
+    fillers = {tuple([first] + [rest] * (n - 1))[:n] for first, rest in
+               (("r", "r"), ("w", "w"), ("rw", "w"), ("rw", "r"), ("r", "w"), ("w", "r"), ("x", "x"))}
+    return [words + list(filler) for filler in sorted(fillers)]
+
+
+def ask_all(wire, calls):
+    said = []
+    for i in range(0, len(calls), 500):
+        wire.send(b"".join(command(*words) for words in calls[i:i + 500]))
+        said += [wire.reply() for _ in calls[i:i + 500]]
+    return said
+
+
+def both(scene):
+    theirs = Wire(valkey.start(scene))
+    return scene.node().wire(), theirs, theirs.ask("ACL", "SETUSER", "probe", "alldbs") == "OK"
+
+
+def test_every_command_category_and_user(scene):
+    ours, theirs, has_databases = both(scene)
+    own, other = rows(ours), rows(theirs)
+    names = sorted(own.keys() & other.keys() - (set() if has_databases else CHANGED_SINCE_8))
+    assert len(names) > 330 and {name: own[name][1] for name in names if own[name][1] != other[name][1]} == {}
+    categories = [each.decode() for each in ours.ask("ACL", "CAT")]
+    assert categories == [each.decode() for each in theirs.ask("ACL", "CAT")]
+    for category in categories:
+        listed = {each.decode() for each in ours.ask("ACL", "CAT", category)}
+        assert listed == {name for name in own if f"@{category}" in own[name][1]}, category
+    shaped = [each.split() for each in SHAPES]
+    usable = [name for name in names if own[name][0] == other[name][0] and name != "debug"
+              and not any(each.startswith(name + "|") for each in own)]
+    calls = [words for name in usable if name not in NEED_SHAPES for words in calls_of(name, own[name][0])]
+    calls += shaped
+    users = [(f"{rule} ~* &*", [calls_of(name, own[name][0])[0] for name in usable])
+             for category in categories for rule in (f"+@{category}", f"+@all -@{category}")]
+    users += [(rules, [each for each in calls if each[0] not in OTHER_KEYS]) for rules in USERS]
+    users += [(rules, [each for each in calls if each[0] not in OTHER_DATABASES]) for rules in DATABASE_USERS
+              if has_databases]
+    wrong, n = [], 0
+    for rules, each in users:
+        asked = [["ACL", "SETUSER", "u", "reset", *rules.split()], *(["ACL", "DRYRUN", "u", *words] for words in each)]
+        wrong += [(rules, words[3:], a, b) for words, a, b in zip(asked, ask_all(ours, asked), ask_all(theirs, asked))
+                  if a != b]
+        n += len(each)
+    assert not wrong and n > 15000, f"{len(wrong)} of {n} differ: " + "\n".join(map(str, wrong[:40]))
+
+
+def test_what_a_dry_run_refuses_is_refused(scene):
+    """Of all commands, the project's own too, for a user of each category."""
+    node = scene.node()
+    admin, wire = node.wire(), node.wire()
+    own = rows(admin)
+    assert admin.ask("ACL", "SETUSER", "u", "on", "nopass") == wire.ask("AUTH", "u", "x") == "OK"
+    calls = [words for name, (arity, _) in own.items() for words in calls_of(name, arity)[-1:]
+             if "|" in name or not any(each.startswith(name + "|") for each in own)]
+    for rules in [f"+@{each.decode()} ~*" for each in admin.ask("ACL", "CAT")] + USERS:
+        assert admin.ask("ACL", "SETUSER", "u", "reset", "on", "nopass", *rules.split()) == "OK"
+        dry = ask_all(admin, [["ACL", "DRYRUN", "u", *words] for words in calls])
+        refused = [words for words, said in zip(calls, dry) if said != "OK"]
+        for words, said in zip(refused, ask_all(wire, refused)):
+            assert isinstance(said, Refused) and said.startswith("NOPERM"), (rules, words, said)
+        assert refused
+
+
+def test_rules_are_written_back_as_valkey_does(scene):
+    ours, theirs, has_databases = both(scene)
+    words = """on off nopass resetpass >a >b reset ~* ~a %R~a %W~a %RW~b %x~ allkeys resetkeys &* &c resetchannels
+        +@all -@all nocommands +@hash -@hash +@Slow +get -GET +config -config +config|get
+        -config|set +config|x +select|0 -select|0 +select +nosuch (+get ~k) () ) clearselectors
+        skip-sanitize-payload""".split()
+    words += ["db=1", "db=2,0", "db=", "alldbs", "resetdbs"] * has_databases
+    dice = random.Random(1)
+    asked = [each for _ in range(400) for each in (["ACL", "SETUSER", "u", *dice.choices(words, k=dice.randint(1, 4))],
+                                                   ["ACL", "GETUSER", "u"])]
+    assert ours.ask("HELLO", 3) and theirs.ask("HELLO", 3)
+    for each, a, b in zip(asked, ask_all(ours, asked), ask_all(theirs, asked)):
+        for part in [a, *a[b"selectors"]] if isinstance(a, dict) and not has_databases else []:
+            del part[b"databases"]
+        # Which of several faults is told differs, and here a password is hidden.
+        assert a == b or (isinstance(a, Refused) and isinstance(b, Refused) and "(+get" in each), f"{each}\n{a}\n{b}"

@@ -1,0 +1,98 @@
+/* fuzz_acl.c - the first line is rules, the second a command.  Any rules make a user or a sentence; the user's line
+ * makes the same user again, be it read as rules or from the log; and all three, and the rules as they were given,
+ * judge the command alike.  Both ways of matching a pattern agree. */
+#include <string.h>
+
+#include "core/base/glob.h"
+#include "core/plugin/ini.h"
+#include "core/server/run.h"
+#include "modules/acl/users.h"
+
+#define INPUT_MAX 4096u
+#define ARGS_MAX 32u
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* as_given - NULL: a word is about the user, not its rights. */
+static struct rights *as_given(struct slice rules)
+{
+    struct rights *rights = rights_new(0);
+    struct slice word;
+    const char *why;
+
+    while (rights_next_word(&rules, &word))
+        if (rights_change(rights, word, 0, &why) != 0) {
+            rights_drop(rights);
+            return NULL;
+        }
+    return rights;
+}
+
+static void check_command(const struct user *user, struct slice rules, struct slice line)
+{
+    struct slice argv[ARGS_MAX];
+    char text[REFUSAL_TEXT_BYTES];
+    struct refusal refusal;
+    uint32_t argc = 0;
+
+    while (argc < ARGS_MAX && rights_next_word(&line, &argv[argc])) argc++;
+    if (argc > 1) {
+        struct glob *glob = glob_compile(argv[argc - 2], INPUT_MAX, false);
+
+        LOOM_ASSERT(glob_match(glob, argv[argc - 1]) == glob_match_once(argv[argc - 2], argv[argc - 1]));
+        glob_free(glob);
+    }
+    const struct command *row = argc > 0 ? command_resolve(argc, argv) : NULL;
+    struct rights *given = as_given(rules);
+
+    for (uint8_t db = 0; row != NULL && db < 2; db++) {
+        bool allowed = rights_allow(user->rights, row, argc, argv, db, &refusal);
+
+        if (!allowed) LOOM_ASSERT(user->limits != NULL && *refusal_text(&refusal, user->rights, true, text) != '\0');
+        if (given != NULL) LOOM_ASSERT(rights_allow(given, row, argc, argv, db, &refusal) == allowed);
+    }
+    rights_drop(given);
+}
+
+static void check_again(struct user *user)
+{
+    struct users one = {0}, read = {0};
+    struct user *again = NULL;
+    struct text text = {0};
+    struct error error;
+
+    LOOM_ASSERT(user_declare(&(struct user_rules){.name = user_name(user)},
+                             slice_of(user->line.at + 1, user->line.bytes - 1), &again, &error) == 0);
+    LOOM_ASSERT(slice_equal(again->line, user->line) && users_put(&one, user) == 0);
+    users_write(&one, &text);
+    LOOM_ASSERT(users_read(slice_of(text.at, text.used), &(struct users){0}, &read) == 0);
+    LOOM_ASSERT(read.n == 1 && slice_equal(read.all[0]->line, user->line));
+    user_drop(again);
+    users_free(&one);
+    users_free(&read);
+    text_free(&text);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    const struct slice all = slice_of(size > 0 ? data : (const uint8_t *)"", size < INPUT_MAX ? size : INPUT_MAX);
+    struct slice rest = all, rules = ini_take_line(&rest);
+    struct rights *rights = NULL;
+    struct error error = {0};
+    struct user *user = NULL;
+    struct users users = {0};
+
+    LOOM_ASSERT(server_register_commands(&error) == 0);
+    rights_parse(all, &rights); /* as a damaged log might have them */
+    rights_drop(rights);
+    users_read(all, &(struct users){0}, &users);
+    users_free(&users);
+    if (user_declare(&(struct user_rules){.name = {"u", 1}}, rules, &user, &error) != 0) {
+        LOOM_ASSERT(error.text[0] != '\0');
+        return 0;
+    }
+    check_again(user);
+    check_command(user, rules, rest);
+    user_drop(user);
+    return 0;
+}
