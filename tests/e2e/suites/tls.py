@@ -281,6 +281,16 @@ def test_a_certificate_is_the_login(scene):
     for name, answer in ("default", "PONG"), ("unknown", "NOAUTH"), ("default\0x", "NOAUTH"), (None, "NOAUTH"):
         with node.wire(tls=ca.client(name and ca.issue(name))) as wire:
             assert wire.ask("PING").startswith(answer), name
+    with node.wire(tls=ca.client(ca.issue("default"))) as operator:
+        assert operator.ask("ACL", "SETUSER", "app", "on", "~app:*", "+get", "+acl|whoami") == "OK"
+        app = ca.client(ca.issue("app", uses=["client"]))
+        with node.wire(tls=app) as wire:
+            assert wire.ask("ACL", "WHOAMI") == b"app" and wire.ask("GET", "app:1") is None
+            assert wire.ask("GET", "other").startswith("NOPERM")
+        assert operator.ask("ACL", "SETUSER", "app", "off") == "OK"
+        with node.wire(tls=app) as wire:
+            assert wire.ask("GET", "app:1").startswith("NOAUTH")
+    assert not is_served(node, ca.client(Certificate(scene, "default")))
     with node.wire(tls=ca.client(ca.issue("default"))) as admin:
         for switch, answer in ("on", "NOPERM User app"), ("off", "NOAUTH"):
             assert admin.ask("ACL", "SETUSER", "app", switch) == "OK"
