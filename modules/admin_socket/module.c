@@ -29,6 +29,7 @@ static void on_client(uv_poll_t *poll, int status, int events)
 {
     static const char no_place[] = "-ERR max number of clients reached\r\n";
     struct server *server = poll->data;
+    /* cppcheck-suppress nullPointer ; the address is not wanted */
     int fd = accept4(admin_socket_of(server)->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
     (void)status, (void)events;
