@@ -6,8 +6,8 @@ from kit import where
 
 
 def preloaded(**settings):
-    """The environment of a node, for Durable or Scene.node: sync_fails=path, open_fails=path,
-    unix_ms=number, clock_link=path."""
+    """The environment of a node, for Durable or Scene.node: sync_fails=path, sync_hangs=path,
+    open_fails=path, unix_ms=number, clock_link=path."""
     library = where.work() / "preload.so"
     new = library.with_suffix(f".{os.getpid()}")  # nodes of other suites load the library meanwhile
     built = subprocess.run(

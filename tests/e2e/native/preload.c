@@ -1,6 +1,7 @@
 /* preload.c - LD_PRELOADed into a node under test: the machine goes wrong when it is told to.
  *
  *   PRELOAD_SYNC_FAILS   a path: while that file exists, fdatasync() is an input/output error
+ *   PRELOAD_SYNC_HANGS   a path: while that file exists, fdatasync() does not return
  *   PRELOAD_OPEN_FAILS   a path: while that file exists, nobody can create a file
  *   PRELOAD_UNIX_MS      what the wall clock says at the start; it goes on from there
  *   PRELOAD_CLOCK_LINK   a path: a symbolic link there names milliseconds by which it is set besides
@@ -24,6 +25,7 @@ static bool is_there(const char *variable)
 
 int fdatasync(int fd)
 {
+    while (is_there("PRELOAD_SYNC_HANGS")) usleep(10000);
     if (is_there("PRELOAD_SYNC_FAILS")) {
         errno = EIO;
         return -1;

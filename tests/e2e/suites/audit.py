@@ -4,11 +4,12 @@ import json
 import re
 import shutil
 import signal
-import socket
 import subprocess
 
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.preload import preloaded
+from kit.runner import long
 from kit.until import until
 from kit.wire import Refused, command
 from suites.loomctl import ctl
@@ -223,6 +224,27 @@ def test_a_full_disk_holds_nobody_up(scene):
     assert node.metrics()["loomcache_audit_events_total"] == 2100 and "audit" not in node.http("/health")[1]
 
 
+def ask_with_a_hanging_disk(scene, **options):
+    folder, switch = scene.folder / "audit", scene.folder / "hang"
+    with scene.node(audit__dir=folder, env=preloaded(sync_hangs=switch), **options).wire() as wire:
+        assert wire.ask("SET", "k", "v") == "OK"
+        switch.touch()
+        replies = [wire.ask("FLUSHALL"), wire.ask("GET", "k"), wire.ask("SWAPDB", 0, 1), info(wire, "audit_written")]
+        switch.unlink()
+        wait_for(folder, "changes", "command accepted swapdb 0 1")
+    return replies
+
+
+def test_a_disk_that_hangs_holds_nobody_up(scene):
+    assert ask_with_a_hanging_disk(scene) == ["OK", None, "OK", "3"]
+
+
+@long
+def test_required_gives_up_on_a_disk_that_hangs(scene):
+    replies = ask_with_a_hanging_disk(scene, audit__required="true")
+    assert replies[0].startswith("NOAUDIT") and replies[1] == b"v"
+
+
 def test_required_refuses_what_it_cannot_record(scene):
     folder = scene.folder / "audit"
     node = scene.node(audit__dir=folder, audit__required="true", server__requirepass="secret",
@@ -238,8 +260,10 @@ def test_required_refuses_what_it_cannot_record(scene):
         assert replies[1].startswith("NOAUDIT") and replies[2].startswith("EXECABORT")
         assert late.ask("AUTH", "secret").startswith("NOAUDIT") and late.ask("GET", "k").startswith("NOAUTH")
         assert known.ask("GET", "k") == b"v" and info(known, "audit_refused") == "5"
-        assert isinstance(known.ask("CONFIG", "SET", "audit.required", "false"), Refused)
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda: info(known, "audit_refused") == "6", "SIGHUP to be refused")
         limit_files(node, "unlimited")
+        assert "cannot change while the node runs" in known.ask("CONFIG", "SET", "audit.required", "false")
         assert late.ask("AUTH", "secret") == "OK" and late.ask("FLUSHDB") == "OK"
     assert "command denied flushall" in said(folder, "changes")
     verify(folder)
@@ -252,15 +276,12 @@ def test_strangers_push_nothing_out(scene):
                       acl__login_delay=0)
     with node.wire() as wire:
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("FLUSHALL") == "OK"
-        n_before, n = node.metrics()["loomcache_audit_events_total"], 300
-        for i in range(n):
-            stranger = socket.create_connection(("127.0.0.1", node.port), 20, (f"127.0.1.{1 + i % 2}", 0))
-            scene.cleanups.append(stranger.close)
-            stranger.sendall(command("AUTH", "guess"))
-        until(lambda: int(info(wire, "audit_dropped_flood")) > 0, "the flood to be thinned out")
-        until(lambda: (found := files(folder, "strangers")) and not found[0].name.endswith("0000001.jsonl"), "rotation")
-        assert node.metrics()["loomcache_audit_events_total"] > n_before
+        for _ in range(4):
+            with node.wire() as stranger:
+                assert all(reply.startswith("NOAUTH") for reply in pipeline(stranger, 250, "FLUSHALL"))
+        assert node.metrics()["loomcache_audit_events_total"] == 1002 and int(info(wire, "audit_dropped_flood")) > 0
     node.stop()
+    assert lines(folder, "strangers")[0]["seq"] > 1, "their own lines have gone"
     assert "command accepted flushall" in said(folder, "changes") and len(said(folder, "clients")) == 3
     assert len(files(folder, "strangers")) == 1
     verify(folder)

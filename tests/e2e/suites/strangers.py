@@ -155,10 +155,11 @@ def peak_bytes(node):
 
 def besiege(scene, n, n_rounds):
     """n strangers at the clients' port and a tenth as many at each other; returns the known client's times."""
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 1.3 * n + 1000:
         raise Skip(f"the limit on open files is {hard}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    scene.cleanups.append(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard)))
     tls = Authority(scene).issue().options()
     tls.update(dict.fromkeys(("tls__clients", "tls__peers", "tls__http"), "optional"))  # so every misdeed goes far
     node = Cluster(scene, 1, **tls, cluster__expect=1, cluster__replicas=1, cluster__secret=PASSWORD,
