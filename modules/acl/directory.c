@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "core/server/audit.h"
+
 static struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
 
 /* directory_look - one of its locks is held. */
@@ -192,6 +194,41 @@ static int read_own(const struct directory *d, const struct ini *sources, struct
     return rc;
 }
 
+static bool is_the_same(struct user *a, struct user *b)
+{
+    struct text texts[2] = {{0}};
+
+    users_write(&(struct users){&a, 1, 1}, &texts[0]);
+    users_write(&(struct users){&b, 1, 1}, &texts[1]);
+    bool is = texts[0].used > 0 && slice_equal(slice_of(texts[0].at, texts[0].used),
+                                               slice_of(texts[1].at, texts[1].used));
+
+    text_free(&texts[0]);
+    text_free(&texts[1]);
+    return is;
+}
+
+/* report_own - what a SIGHUP has made of [users]. */
+static void report_own(const struct directory *d, const struct users *were)
+{
+    const struct audit_event event = {AUDIT_USER, .outcome = AUDIT_DONE};
+
+    for (uint32_t i = 0; i < d->own.n; i++) {
+        struct slice name = user_name(d->own.all[i]);
+        struct user *was = users_find(were, name);
+
+        if (was == NULL || !is_the_same(was, d->own.all[i]))
+            audit_report(d->server, &event, "[users] %.*s is %s", (int)name.bytes, name.at,
+                         was == NULL ? "new" : "changed");
+    }
+    for (uint32_t i = 0; i < were->n; i++) {
+        struct slice name = user_name(were->all[i]);
+
+        if (users_find(&d->own, name) == NULL)
+            audit_report(d->server, &event, "[users] %.*s is gone", (int)name.bytes, name.at);
+    }
+}
+
 int directory_set_own(struct directory *d, const struct ini *sources, struct error *error)
 {
     struct users own = {0};
@@ -207,6 +244,7 @@ int directory_set_own(struct directory *d, const struct ini *sources, struct err
         pthread_mutex_lock(&d->lock);
         users_swap(&d->own, &own);
         directory_publish(d);
+        if (sources != config_sources(d->server->config)) report_own(d, &own); /* not the start */
     }
     pthread_mutex_unlock(&d->edit_lock);
     users_free(&own);

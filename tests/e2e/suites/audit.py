@@ -112,6 +112,28 @@ def test_members_and_refused_peers(scene):
     assert "hush" not in str(lines(folder))
 
 
+def test_users_their_changes_and_refusals(scene):
+    folder = scene.folder / "audit"
+    ini = scene.file("node.ini", "[users]\nadmin = on >hush-1 +@all\nb = on\nc = on\n")
+    node = scene.node(ini, **Durable(scene, audit__dir=folder).options)
+    with node.wire() as admin, node.wire() as ada:
+        assert admin.ask("AUTH", "admin", "hush-1") == "OK"
+        assert admin.ask("ACL", "SETUSER", "ada", "on", ">hush-2", "~own:*", "+set") == "OK"
+        assert ada.ask("AUTH", "ada", "hush-2") == "OK"
+        assert ada.ask("SET", "other", "hush-3").startswith("NOPERM") and ada.ask("FLUSHALL").startswith("NOPERM")
+        assert admin.ask("ACL", "DELUSER", "ada") == 1
+    ini.write_text("[users]\nadmin = on >hush-4 +@all\nb = on\nd = on\n")
+    node.process.send_signal(signal.SIGHUP)
+    wait_for(folder, "changes", "user done [users] c is gone")
+    assert said(folder, "changes")[-3:-1] == ["user done [users] admin is changed", "user done [users] d is new"]
+    node.stop()
+    for chain, wanted in (("changes", [("admin", "accepted"), ("admin", "done")] * 2 + [(None, "done")] * 3),
+                          ("clients", [("admin", "accepted"), ("ada", "accepted")] + [("ada", "denied")] * 2)):
+        assert [(line.get("user"), line["outcome"]) for line in lines(folder, chain)
+                if line["kind"] not in ("node", "config")] == wanted, said(folder, chain)
+    assert "hush" not in str(lines(folder)) + node.log()
+
+
 def record(scene, **options):
     """A record of several files and two lives, and its anchor."""
     folder = scene.folder / "audit"
@@ -272,8 +294,7 @@ def test_required_refuses_what_it_cannot_record(scene):
 
 def test_strangers_push_nothing_out(scene):
     folder = scene.folder / "audit"
-    node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret",
-                      acl__login_delay=0)
+    node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")
     with node.wire() as wire:
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("FLUSHALL") == "OK"
         for _ in range(4):
