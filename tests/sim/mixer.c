@@ -217,7 +217,7 @@ static void mixer_hears(struct sim_node *node)
         else m->next = m->n;
     } else if (m->own_key != 0) {
         if (said[0] == '-' && !session_in_multi(&m->session)) m->next = m->n; /* the SET may still be on its way */
-        if (strncmp(said, "*-1", 3) == 0)
+        if (strncmp(said, "*-1", 3) == 0 && m->has_versions)
             sim_wrong(sim, "%s: EXEC was refused, though own%u had not changed", node->name, m->own_key);
     } else if (m->counts && strncmp(said, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
         LOOM_ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
@@ -284,7 +284,11 @@ void mixer_event(struct sim_node *node)
         mixer_later(node, THINK_US);
         return;
     }
-    if (m->next == m->n) mixer_plan(node->sim, m);
+    if (m->next == m->n) {
+        /* A cluster whose founder is lost as it forms speaks the oldest protocol until that is back. */
+        m->has_versions = epochs_load(&node->replica->epochs).of[EPOCH_OWN_SET] > 0;
+        mixer_plan(node->sim, m);
+    }
     mixer_fill(node->sim, m, m->plan[m->next], line);
     const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};
 

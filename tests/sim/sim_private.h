@@ -58,10 +58,11 @@ struct sim_mixer { /* mixer.c */
     struct request *request; /* on its way */
     const char *plan[8];
     uint32_t next, n;
-    char tag;         /* of the plan's keys */
-    bool counts;      /* the plan is to count up */
-    int seen;         /* the counter */
-    uint32_t own_key; /* not 0: the plan is to watch this key */
+    char tag;          /* of the plan's keys */
+    bool counts;       /* the plan is to count up */
+    int seen;          /* the counter */
+    uint32_t own_key;  /* not 0: the plan is to watch this key */
+    bool has_versions; /* when the plan was made, the protocol in force had those of watched keys */
     char dump[320];
     size_t dump_bytes;
 };
