@@ -77,7 +77,7 @@ struct ledger {              /* [control], but for what is marked */
     uint64_t doubted_ns;        /* not 0: a read that is sent after this is needed */
     uint64_t lease_ns, wait_ns; /* cluster.election_timeout, cluster.wait */
     uint64_t sure_until_ns;     /* atomic: no newer version has been answered for before */
-    uint64_t patient_until_ns;  /* atomic: after that, commands wait until this */
+    uint64_t unsure_ns;         /* atomic: since a read was last answered; see ledger_tick() */
     bool is_provisional;        /* atomic: the node has never been told, and goes by its files */
 };
 
@@ -87,6 +87,9 @@ int ledger_load(struct acl *acl, struct error *error);
 void ledger_close(struct ledger *ledger);
 /* ledger_step - take the answer to a read, and send the next.  true: one has renewed the lease. */
 bool ledger_step(struct acl *acl, uint64_t now_ns);
+/* ledger_tick - counts only time in which the node could have asked: what has stood still, or run
+ * scripts, is not cut off for that.  [the first I/O thread] */
+void ledger_tick(struct server *server, uint64_t every_ms);
 /* ledger_propose - the next version; text is moved.  With edit_lock held. */
 void ledger_propose(struct acl *acl, struct text *text, uint64_t now_ns);
 /* ledger_outcome - of that, once.  0: it is *ret_version; LOOM_E_BUSY: not known yet;

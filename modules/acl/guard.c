@@ -186,7 +186,7 @@ static enum execute_way guard_wait(struct acl *acl, struct call *call)
 {
     if (!METRIC_READ(acl->server->serving))
         return guard_refuse(call, "LOADING LoomCache is loading the dataset in memory");
-    if (clock_monotonic_ns() < METRIC_READ(acl->ledger.patient_until_ns) && guard_postpones(call))
+    if (METRIC_READ(acl->ledger.unsure_ns) < acl->ledger.wait_ns && guard_postpones(call))
         return EXECUTE_HOLD;
     return guard_refuse(call, USERS_UNCONFIRMED);
 }

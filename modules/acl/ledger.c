@@ -139,7 +139,7 @@ static void ledger_trust(struct acl *acl, uint64_t since_ns)
 
     ledger_mark(ledger, ledger->version != 0); /* until it is, other nodes are told nothing */
     if (was_ns != FOR_EVER && was_ns > until_ns) return;
-    if (is_leased) METRIC_SET(ledger->patient_until_ns, until_ns + ledger->wait_ns);
+    METRIC_SET(ledger->unsure_ns, 0);
     __atomic_store_n(&ledger->sure_until_ns, until_ns, __ATOMIC_RELEASE);
     __atomic_store_n(&ledger->is_provisional, false, __ATOMIC_RELEASE);
     if (was_ns <= clock_monotonic_ns()) requests_wake(acl->server);
@@ -209,12 +209,21 @@ bool ledger_step(struct acl *acl, uint64_t now_ns)
     if (is_renewed) ledger_trust(acl, read->sent_ns);
     if (is_renewed && read->sent_ns >= ledger->doubted_ns) ledger->doubted_ns = 0;
     if (METRIC_READ(read->state) == ERRAND_IDLE && ledger_is_due(ledger, now_ns)) {
-        if (ledger->patient_until_ns == FOR_EVER)
-            METRIC_SET(ledger->patient_until_ns, now_ns + ledger->wait_ns);
         errand_begin(acl, read, "get", now_ns);
         errand_send(read);
     }
     return is_renewed;
+}
+
+void ledger_tick(struct server *server, uint64_t every_ms)
+{
+    struct ledger *ledger = &acl_of(server)->ledger;
+
+    if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || server->cluster == NULL ||
+        ledger_is_sure(ledger, clock_monotonic_ns()))
+        return;
+    if (!METRIC_READ(ledger->is_provisional) || cluster_carries(server->cluster, BROADCAST_USERS))
+        __atomic_fetch_add(&ledger->unsure_ns, every_ms * MS, __ATOMIC_RELAXED);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -328,12 +337,9 @@ int ledger_load(struct acl *acl, struct error *error)
     bool has_users = ledger->is_marked || ledger->version != 0;
 
     /* A member without the mark: the log can have no users, for it would have had to agree. */
-    if (cluster == NULL || (!has_users && cluster_carries(cluster, BROADCAST_USERS))) {
+    if (cluster == NULL || (!has_users && cluster_carries(cluster, BROADCAST_USERS)))
         ledger_trust(acl, 0);
-    } else if (has_users) {
-        METRIC_SET(ledger->patient_until_ns, clock_monotonic_ns() + ledger->wait_ns);
-        METRIC_SET(ledger->is_provisional, false);
-    }
+    else if (has_users) METRIC_SET(ledger->is_provisional, false);
     return 0;
 }
 

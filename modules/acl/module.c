@@ -70,7 +70,7 @@ static int acl_prepare(struct server *server, struct error *error)
 
     acl->server = server;
     acl->directory.path = acl_config(server->config)->file;
-    acl->ledger.sure_until_ns = acl->ledger.patient_until_ns = FOR_EVER;
+    acl->ledger.sure_until_ns = FOR_EVER;
     random_entropy(&acl->throttle.seed, sizeof acl->throttle.seed);
     server->logins = &guard_ops;
     acl_apply(server, error);
@@ -158,5 +158,6 @@ const struct module acl_module = {
     .commands = (const struct command *const[]){command_rows_acl, command_rows_ledger, NULL},
     .facts = (const struct fact_source[]){{.section = FACTS_STATS, .state = acl_facts}, {0}},
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
+    .tick = ledger_tick,
     .stop = {[MODULE_DETACH] = acl_detach, [MODULE_CLOSE] = acl_close},
 };

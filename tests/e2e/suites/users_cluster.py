@@ -1,11 +1,13 @@
 """Users in a cluster: a change is in force at every node that serves when it is answered."""
 import contextlib
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, status
+from kit.durable import Durable
 from kit.network import Network
 from kit.runner import lasting
 from kit.until import until
 from kit.wire import Closed, command
+from suites.membership import run, tool
 from suites.users import NO_KEY, WRONG, info, login
 
 ROOT = {"users__root": "on >x ~* &* +@all"}
@@ -134,3 +136,30 @@ def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
     network.cut(a, [old])
     setuser(roots[b], "app", "resetchannels")
     assert listener.is_closed()
+
+
+@lasting(120)
+def test_through_a_backup_and_the_loss_of_a_majority(scene):
+    single = Durable(scene, **ROOT).start()
+    setuser(login(single, "root"), "app", "on >x +ping")
+    setuser(login(single, "root"), "default", "off")
+    tool("--user", "root", "-a", "x", "backup", scene.folder / "backup", port=single.port)
+    cluster = Cluster(scene, **ROOT)
+    tool("restore", scene.folder / "backup", cluster.folder_of(0))
+    cluster.start(0, cluster__expect=1)
+    cluster.ready()
+    for i in (1, 2):
+        cluster.start(i)
+    for node in cluster.ready().nodes:
+        assert answered(enter(node, "app"), "PING") == "PONG" and answered(node.wire(), "GET", "k").startswith("NOAUTH")
+    last = cluster.nodes[0]
+    root = login(last, "root")
+    until(lambda: not (said := status(root))["progress"] and len(said["groups"][0]["voters"]) == 3, "three voters", 60)
+    cluster.kill(1)
+    cluster.kill(2)
+    recover = "--user", "root", "-a", "x", "cluster", "recover", "--unsafe", "--yes"
+    until(lambda: run(*recover, port=last.port).returncode == 0, "the survivor to go on alone")
+    last.ended()
+    cluster.start(0)
+    assert answered(enter(cluster.ready().nodes[0], "app"), "PING") == "PONG"
+    setuser(login(cluster.nodes[0], "root"), "app", "off")
