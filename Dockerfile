@@ -20,7 +20,8 @@ LABEL org.opencontainers.image.title="LoomCache" \
 RUN groupadd --gid 7654 loomcache && \
     useradd --uid 7654 --gid 7654 --no-create-home --home-dir /var/lib/loomcache \
         --shell /usr/sbin/nologin loomcache && \
-    install -d -o 7654 -g 7654 -m 0750 /var/lib/loomcache /var/lib/loomcache/wal
+    install -d -o 7654 -g 7654 -m 0750 /var/lib/loomcache /var/lib/loomcache/wal \
+        /var/lib/loomcache/audit
 COPY --from=build /stage/ /
 
 # Inside a container, localhost reaches nobody: clients, health and metrics are on every address,

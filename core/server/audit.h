@@ -49,6 +49,7 @@ struct audit_event {
     struct slice user;       /* who, if not the session's user: the name that a login asks for */
     const char *from;        /* "address:port", where there is no session */
     const char *what;        /* filled in from the format */
+    bool is_ordinary; /* a command that applications are allowed: it must not push out the others */
 };
 
 /* audit_report - false: audit.required is set and an AUDIT_ACCEPTED event cannot be recorded; the

@@ -78,6 +78,11 @@ static struct treatment treatment_of(const struct command *command)
     return (struct treatment){.kind = command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
 }
 
+static bool is_ordinary(const struct command *command)
+{
+    return !(command->flags & COMMAND_ADMIN) && strcmp(command->group, "scripting") == 0;
+}
+
 static void describe_call(const struct call *call, uint32_t n_shown, char ret[AUDIT_WHAT_BYTES])
 {
     uint32_t first = strchr(call->command->name, '|') != NULL ? 2 : 1;
@@ -97,7 +102,8 @@ bool audit_admit(void *loop, struct call *call, bool again)
 {
     struct server *server = server_of(call);
     struct treatment treatment = treatment_of(call->command);
-    struct audit_event event = {treatment.kind, AUDIT_ACCEPTED, .session = call->session};
+    struct audit_event event = {treatment.kind, AUDIT_ACCEPTED, .session = call->session,
+                                .is_ordinary = is_ordinary(call->command)};
     char what[AUDIT_WHAT_BYTES];
 
     (void)loop;
@@ -121,7 +127,8 @@ bool audit_admit(void *loop, struct call *call, bool again)
 void audit_failed(void *loop, const struct call *call, struct slice error)
 {
     struct audit_event event = {treatment_of(call->command).kind, AUDIT_FAILED,
-                                .session = call->session};
+                                .session = call->session,
+                                .is_ordinary = is_ordinary(call->command)};
     int n = 0;
 
     (void)loop;

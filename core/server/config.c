@@ -44,6 +44,14 @@ static bool config_name_matches(struct glob *glob, const char *name)
     return name != NULL && *name != '\0' && glob_match(glob, slice_of(name, strlen(name)));
 }
 
+#define HIDDEN "******"
+
+/* Redis shows the clients' password, so we do; no other secret. */
+static bool is_hidden(const struct config_key *key)
+{
+    return key->row.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
+}
+
 int config_get(struct config *config, struct slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg)
 {
@@ -55,10 +63,8 @@ int config_get(struct config *config, struct slice glob,
     config_lock(config);
     end = first + config->state->n_keys;
     for (const struct config_key *key = first; key < end; key++) {
-        /* Redis shows the password, so we do; a secret that clients cannot set is not shown. */
-        bool hidden = key->row.secret && key->row.apply == NULL && *key->text != '\0';
         if (config_name_matches(wanted, key->name))
-            each(arg, key->name, hidden ? "******" : key->text);
+            each(arg, key->name, is_hidden(key) ? HIDDEN : key->text);
     }
     for (const struct config_key *key = first; key < end; key++) {
         const char *const names[] = {key->row.redis, key->row.redis_before};
@@ -66,7 +72,7 @@ int config_get(struct config *config, struct slice glob,
         for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
             if (!config_name_matches(wanted, names[i])) continue;
             (key->row.get ? key->row.get : config_get_plain)(config, key, value);
-            each(arg, names[i], value);
+            each(arg, names[i], is_hidden(key) ? HIDDEN : value);
         }
     }
     config_unlock(config);

@@ -319,15 +319,23 @@ bool tls_common_name(const struct tls_session *s, char ret[TLS_NAME_BYTES])
     return fits;
 }
 
-bool tls_has_name(const struct tls_session *s, const char *name)
+static bool bears_name(const struct tls_session *s, const char *name, unsigned flags)
 {
-    const unsigned flags =
-        X509_CHECK_FLAG_ALWAYS_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
     X509 *x = verified_certificate(s);
 
     /* To OpenSSL a name that begins with a dot means all that end so. */
     return x != NULL && *name != '\0' && *name != '.' &&
-           X509_check_host(x, name, 0, flags, NULL) == 1;
+           X509_check_host(x, name, 0, flags | X509_CHECK_FLAG_ALWAYS_CHECK_SUBJECT, NULL) == 1;
+}
+
+bool tls_has_name(const struct tls_session *s, const char *name)
+{
+    return bears_name(s, name, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+}
+
+bool tls_has_own_name(const struct tls_session *s, const char *name)
+{
+    return bears_name(s, name, X509_CHECK_FLAG_NO_WILDCARDS);
 }
 
 bool tls_may_serve(const struct tls_session *s)

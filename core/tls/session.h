@@ -71,8 +71,10 @@ const char *tls_failure(const struct tls_session *session);
 
 /* tls_common_name - its only one, if that is text that fits. */
 bool tls_common_name(const struct tls_session *session, char ret[TLS_NAME_BYTES]);
-/* tls_has_name - as a DNS name or its common name; a wildcard stands for one whole label. */
+/* tls_has_name - as a DNS name or its common name; a wildcard stands for one whole label.
+ * tls_has_own_name - not by a wildcard. */
 bool tls_has_name(const struct tls_session *session, const char *name);
+bool tls_has_own_name(const struct tls_session *session, const char *name);
 /* tls_may_serve - it is good for a server, too. */
 bool tls_may_serve(const struct tls_session *session);
 /* tls_is_revoked - it, or an authority above it, is in a list of this (newer) context. */

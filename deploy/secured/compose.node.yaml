@@ -17,6 +17,7 @@ services:
       LOOMCACHE_SERVER_ALLOW_OPEN: "false"
       LOOMCACHE_SERVER_REQUIREPASS_FILE: /run/secrets/password
       LOOMCACHE_SERVER_PERSISTENCE_ENABLED: "true"
+      LOOMCACHE_AUDIT_DIR: /var/lib/loomcache/audit
       LOOMCACHE_TLS_CLIENTS: "on"
       LOOMCACHE_TLS_HTTP: "on"
       LOOMCACHE_TLS_CERT_FILE: /etc/loomcache-tls/tls.crt
@@ -28,6 +29,7 @@ services:
     ports: ["7654:7654", "127.0.0.1:9090:9090", "127.0.0.1:8080:8080"]
     volumes:
       - wal:/var/lib/loomcache/wal
+      - audit:/var/lib/loomcache/audit
       # A folder and not three secrets: a file that is replaced in it is seen, and read again.
       - ./secrets/loomcache:/etc/loomcache-tls:ro
 
@@ -36,3 +38,4 @@ secrets:
 
 volumes:
   wal:
+  audit:

@@ -68,6 +68,7 @@ static enum chain chain_of(const struct audit_event *event)
     bool is_known = event->session != NULL && event->session->authenticated;
 
     if (event->outcome == AUDIT_DENIED) return is_known ? CHAIN_CLIENTS : CHAIN_STRANGERS;
+    if (event->is_ordinary) return CHAIN_CLIENTS;
     return event->kind == AUDIT_LOGIN || event->kind == AUDIT_ACCESS ? CHAIN_CLIENTS
                                                                      : CHAIN_CHANGES;
 }

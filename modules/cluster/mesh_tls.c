@@ -86,8 +86,9 @@ static bool is_a_target(struct mesh_conn *conn, const char *name)
     for (const struct cluster_target *t = mesh->targets; t < mesh->targets + n; t++) {
         bool by_host = is_host_of(t->host, name) && strspn(name, "0123456789.") < strlen(name);
 
-        if (by_host && tls_has_name(conn->tls, t->host)) return true;
-        if ((by_host || strcmp(t->name, name) == 0) && tls_has_name(conn->tls, name)) return true;
+        if (by_host && tls_has_own_name(conn->tls, t->host)) return true;
+        if ((by_host || strcmp(t->name, name) == 0) && tls_has_own_name(conn->tls, name))
+            return true;
     }
     return false;
 }

@@ -26,6 +26,7 @@
 #define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
 #define SEAL_BYTES 65536u
 #define SWEEP_MS 50
+#define HANDSHAKES_NS UINT64_C(20000000) /* from sweep to sweep: this thread accepts clients, too */
 #define CROWD_CLIENTS 8
 #define TRIP_NS UINT64_C(1000000000)
 #define SHARED_NS UINT64_C(100000000)
@@ -42,6 +43,7 @@ struct httpd_client {
     size_t in_bytes, sent_bytes;
     struct tls_session *tls; /* NULL: plaintext, or not heard yet */
     bool is_answered;        /* its ClientHello */
+    bool is_paused;          /* its ClientHello waits for the next sweep */
     bool is_sealed;          /* the next piece of out is in its output */
     struct reply out;
     char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
@@ -75,6 +77,7 @@ struct httpd {
     struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* NULL: free */
     struct httpd_page *pages;
     struct httpd_stats stats;
+    uint64_t handshakes_ns; /* since the last sweep */
 };
 
 static void httpd_free_handle(uv_handle_t *handle) { mem_free(MEM_OTHER, handle); }
@@ -224,19 +227,25 @@ static bool client_read_sealed(struct httpd_client *client)
 {
     struct http_request request = {0};
     char input[TLS_RECORD_BYTES];
-    ssize_t n = recv(client->fd, input, sizeof input, 0);
+    struct httpd *httpd = client->listener->httpd;
     bool was_established = tls_is_established(client->tls);
+    uint64_t began_ns = uv_hrtime();
+
+    client->is_paused = !client->is_answered && httpd->handshakes_ns >= HANDSHAKES_NS;
+    if (client->is_paused) return uv_poll_stop(&client->poll) == 0;
+    ssize_t n = recv(client->fd, input, sizeof input, 0);
 
     if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
     tls_feed(client->tls, slice_of(input, (size_t)n));
     n = tls_read(client->tls, client->in + client->in_bytes, sizeof client->in - client->in_bytes);
     tls_feed(client->tls, (struct slice){0}); /* what is left is beyond the largest request */
+    if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
     client->is_answered |= tls_output(client->tls).bytes > 0;
     if (tls_send(client->tls, client->fd) != 0) return false;
     if (!tls_is_established(client->tls) && n != TLS_MORE)
         return client_refuse(client, tls_failure(client->tls));
     if (!was_established && tls_is_established(client->tls))
-        certificates_accepted(client->listener->httpd->settings.certificates, TLS_FOR_HTTP);
+        certificates_accepted(httpd->settings.certificates, TLS_FOR_HTTP);
     /* A handshake fits into a fresh socket's buffer. */
     if (n <= 0) return n == TLS_MORE && tls_output(client->tls).bytes == 0;
     client->in_bytes += (size_t)n;
@@ -296,6 +305,7 @@ static void client_check_deadline(struct httpd_client *client, struct httpd *htt
                                   [CLIENT_LINGERING] = httpd->settings.linger_ms};
     bool half_open = client->state == CLIENT_READING && client->in_bytes > 0;
 
+    if (client->is_paused) uv_poll_start(&client->poll, UV_READABLE, client_on_ready);
     if ((uv_hrtime() - client->since_ns) / 1000000 < limits_ms[client->state]) return;
     if (half_open || client->state == CLIENT_WRITING) httpd->stats.timeouts++;
     if (!half_open || !client_answer(client, 408, (struct http_request){0})) client_close(client);
@@ -359,6 +369,7 @@ static void httpd_sweep(uv_timer_t *timer)
 {
     struct httpd *httpd = (struct httpd *)timer;
 
+    httpd->handshakes_ns = 0;
     for (size_t i = 0; i < HTTPD_LISTENERS_MAX; i++) {
         struct httpd_listener *listener = httpd->listeners[i];
         if (listener == NULL) continue;

@@ -292,6 +292,16 @@ def test_required_refuses_what_it_cannot_record(scene):
     assert scene.node(audit__required="true", wait=False).ended() == 2
 
 
+def test_an_application_pushes_no_change_out(scene):
+    folder = scene.folder / "audit"
+    with scene.node(audit__dir=folder).wire() as wire:
+        assert wire.ask("FUNCTION", "DELETE", "none").startswith("ERR") and wire.ask("SCRIPT", "FLUSH") == "OK"
+        assert wire.ask("FLUSHALL") == "OK"
+    wait_for(folder, "clients", "command accepted script|flush")
+    wait_for(folder, "changes", "command accepted flushall")
+    assert not any("function" in text or "script" in text for text in said(folder, "changes"))
+
+
 def test_strangers_push_nothing_out(scene):
     folder = scene.folder / "audit"
     node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")

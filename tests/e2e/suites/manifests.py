@@ -194,9 +194,11 @@ def test_components_fit(scene):
         if name == "password":
             wanted = {"LOOMCACHE_SERVER_REQUIREPASS": "password", "LOOMCTL_PASSWORD": "password",
                       "LOOMCACHE_CLUSTER_SECRET": "cluster"}
+            mount = container(all_)["volumeMounts"][-1]
+            volume = one(all_, "StatefulSet")["spec"]["template"]["spec"]["volumes"][-1]
+            assert volume["name"] == mount["name"] and volume["secret"]["secretName"] == "loomcache-password"
             for variable, key in wanted.items():
-                source = environment(all_)[variable]["valueFrom"]["secretKeyRef"]
-                assert source == {"name": "loomcache-password", "key": key}
+                assert environment(all_)[f"{variable}_FILE"]["value"] == f"{mount['mountPath']}/{key}"
         else:
             monitor = one(all_, "ServiceMonitor")["spec"]
             wanted = monitor["selector"]["matchLabels"].items()

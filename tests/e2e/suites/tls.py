@@ -181,11 +181,17 @@ def test_ports_take_what_they_are_told(scene):
                 ("closed", False, False):
             assert operator.ask("CONFIG", "SET", "tls.clients", mode) == "OK"
             assert is_served(node, None) == plain, mode
-            with contextlib.suppress(TimeoutError):  # a plain port may wait for the end of the line
+            with contextlib.suppress(*[TimeoutError] * (not tls)):  # a plain port may wait for the end of the line
                 assert is_served(node, ca.client(), limit_s=20 if tls else .2) == tls, mode
     with Wire(own_port) as plain:
         plain.send(command("PING"))
         assert plain.socket.recv(100) == b""
+
+
+def test_the_keys_passphrase_is_not_told(scene):
+    ca = Authority(scene)
+    with ca.node(tls__key_password="hush-hush").wire() as wire:
+        assert "hush" not in str(wire.ask("CONFIG", "GET", "*"))
 
 
 def test_redis_names(scene):

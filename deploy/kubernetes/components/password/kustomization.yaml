@@ -8,18 +8,22 @@ patches:
   - target: {kind: StatefulSet, name: loomcache}
     patch: |-
       - op: add
+        path: /spec/template/spec/volumes/-
+        # 0440: for the pod's fsGroup.
+        value: {name: password, secret: {secretName: loomcache-password, defaultMode: 288}}
+      - op: add
+        path: /spec/template/spec/containers/0/volumeMounts/-
+        value: {name: password, mountPath: /etc/loomcache-password, readOnly: true}
+      - op: add
         path: /spec/template/spec/containers/0/env/-
-        value:
-          name: LOOMCACHE_SERVER_REQUIREPASS
-          valueFrom: {secretKeyRef: {name: loomcache-password, key: password}}
+        value: {name: LOOMCACHE_SERVER_ALLOW_OPEN, value: "false"}
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value: {name: LOOMCACHE_SERVER_REQUIREPASS_FILE, value: /etc/loomcache-password/password}
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value: {name: LOOMCACHE_CLUSTER_SECRET_FILE, value: /etc/loomcache-password/cluster}
       # For loomctl in the container.
       - op: add
         path: /spec/template/spec/containers/0/env/-
-        value:
-          name: LOOMCTL_PASSWORD
-          valueFrom: {secretKeyRef: {name: loomcache-password, key: password}}
-      - op: add
-        path: /spec/template/spec/containers/0/env/-
-        value:
-          name: LOOMCACHE_CLUSTER_SECRET
-          valueFrom: {secretKeyRef: {name: loomcache-password, key: cluster}}
+        value: {name: LOOMCTL_PASSWORD_FILE, value: /etc/loomcache-password/password}
