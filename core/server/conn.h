@@ -35,6 +35,7 @@ struct conn_login {      /* login.h; user and name are set under the loop's conn
     uint32_t generation; /* of the users, when that one was looked up */
     bool is_proved;      /* else it was let in by users that may have been out of date */
     bool is_own;         /* it is one of this node's configuration */
+    bool is_unnamed;     /* login_as() found no user, but the node was not sure of its users */
     bool is_trusted;     /* conn_open_trusted() */
 };
 

@@ -388,8 +388,7 @@ bool conn_tls_consume(struct conn *conn, size_t bytes)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-/* A name that is no user's leaves the connection as it is: it may still send AUTH. */
-static void log_in_by_certificate(struct conn *conn)
+void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
 
@@ -410,7 +409,7 @@ static void begin_serving_session(struct conn *conn)
         return;
     }
     METRIC_SET(conn->active_ms, conn->loop->now_ms);
-    log_in_by_certificate(conn);
+    conn_tls_log_in(conn);
     conn_resume_reading(conn);
     deliver_plaintext(conn);
     if (conn->queued) conn_serve_turn(conn->loop); /* the loop would sleep before its turn ends */

@@ -58,5 +58,8 @@ void conn_tls_end(struct conn *conn);
  * loop will read the rest.  false: the connection is broken. */
 struct slice conn_tls_peek(struct conn *conn);
 bool conn_tls_consume(struct conn *conn, size_t bytes);
+/* conn_tls_log_in - as its certificate's name, if the node takes that for a login.  A name that is
+ * no user's leaves the connection as it is: it may still send AUTH. */
+void conn_tls_log_in(struct conn *conn);
 
 #endif

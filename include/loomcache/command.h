@@ -76,7 +76,8 @@ struct loom_command {
  * Epochs, from 1 to 255; 0 means 1.  Raise `epoch` when you add a command (LOOM_CMD_SINCE), or when
  * the same command on the same data may come out differently, and keep the old way for calls of an
  * older epoch, down to epoch_least: nodes of a cluster are upgraded one by one, and a log is read
- * again long after it was written.  One build knows at most eight. */
+ * again long after it was written.  One build knows at most eight.  `group` and a row's
+ * LOOM_CMD_FAST must stay as they are: they decide what a user's script may call. */
 struct loom_command_ops {
     LOOM_OPS_HEAD;
     uint32_t epoch, epoch_least;

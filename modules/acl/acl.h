@@ -74,6 +74,7 @@ struct ledger {              /* [control], but for what is marked */
     struct errand read, write;
     const char *folder;         /* NULL: the node has no log */
     bool is_marked;             /* the folder says that the log has users */
+    bool has_asked;             /* and that this node has once read that it had none */
     uint64_t doubted_ns;        /* not 0: a read that is sent after this is needed */
     uint64_t lease_ns, wait_ns; /* cluster.election_timeout, cluster.wait */
     uint64_t sure_until_ns;     /* atomic: no newer version has been answered for before */

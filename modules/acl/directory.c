@@ -14,7 +14,9 @@ static struct user *directory_look(struct directory *d, struct slice name, bool 
 
     if (ret_is_own != NULL) *ret_is_own = user != NULL;
     if (user == NULL) user = users_find(directory_common(d), name);
-    return user == NULL && slice_equal(name, USER_DEFAULT) ? d->builtin : user;
+    if (!slice_equal(name, USER_DEFAULT)) return user;
+    /* The log's may have been opened at a node, or at a time, where that was harmless. */
+    return user == NULL || (d->is_exposed && user_is_open(user)) ? d->builtin : user;
 }
 
 /* directory_publish - lets go of the lock, under which something was replaced. */

@@ -11,6 +11,7 @@
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
+#include "core/server/conn_tls.h"
 #include "core/server/module.h"
 #include "modules/acl/acl.h"
 
@@ -57,7 +58,7 @@ static bool conn_follow(struct acl *acl, struct conn *conn)
 static void guard_end(struct conn *conn)
 {
     conn_become(conn, NULL);
-    conn->login.is_proved = false;
+    conn->login.is_proved = conn->login.is_unnamed = false;
     conn->login.print = 0;
 }
 
@@ -91,6 +92,7 @@ void guard_sweep(struct acl *acl, struct loop *loop)
         const struct session *session = &conn->session;
 
         next = conn->next;
+        if (conn->login.is_unnamed) conn_tls_log_in(conn);
         if (conn->login.user == NULL) continue; /* it is judged in any case, or it is the node's */
         conn->session.unjudged_until_ns = 0;
         if (conn_follow(acl, conn) &&
@@ -336,6 +338,7 @@ static bool conn_admit(struct conn *conn, struct user *user, bool is_sure, const
     conn_become(conn, user);
     conn->login.generation = 0; /* that of no directory: its next command looks again */
     conn->login.is_proved = is_sure;
+    conn->login.is_unnamed = false;
     conn->login.print = user_login_print(user);
     conn->session.authenticated = true;
     stranger_remove(conn);
@@ -350,6 +353,7 @@ static bool guard_as(struct conn *conn, struct slice name)
 
     if (user != NULL && user->is_on) return conn_admit(conn, user, is_sure, "certificate");
     user_drop(user);
+    conn->login.is_unnamed = !is_sure;
     return false;
 }
 

@@ -16,6 +16,7 @@
 #include "modules/acl/acl.h"
 
 #define MARK_FILE "users"
+#define ASKED_FILE "users-asked"
 #define READS_PER_LEASE 3u
 #define MS 1000000u
 
@@ -104,6 +105,17 @@ static int ledger_mark(struct ledger *ledger, bool has_users)
     else rc = unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
     if (rc == 0) ledger->is_marked = has_users;
     return rc;
+}
+
+/* ledger_note_asked - this member has read that the log has no users: a first change needs its
+ * mark now.  One that has joined later and not read yet has no mark either, and knows nothing. */
+static void ledger_note_asked(struct ledger *ledger)
+{
+    static const char text[] = "This node has asked its cluster for users.\n";
+
+    if (ledger->has_asked || ledger->version != 0) return;
+    ledger->has_asked =
+        disk_replace(disk_real(), ledger->folder, ASKED_FILE, text, sizeof text - 1, NULL) == 0;
 }
 
 /* ledger_adopt - with edit_lock held. */
@@ -207,6 +219,7 @@ bool ledger_step(struct acl *acl, uint64_t now_ns)
     bool is_renewed = errand_take(read) && ledger_hear(acl, read);
 
     if (is_renewed) ledger_trust(acl, read->sent_ns);
+    if (is_renewed) ledger_note_asked(ledger);
     if (is_renewed && read->sent_ns >= ledger->doubted_ns) ledger->doubted_ns = 0;
     if (METRIC_READ(read->state) == ERRAND_IDLE && ledger_is_due(ledger, now_ns)) {
         errand_begin(acl, read, "get", now_ns);
@@ -304,6 +317,8 @@ int ledger_open(struct acl *acl, struct error *error)
     ledger->is_marked = access(path, F_OK) == 0;
     if (!ledger->is_marked && errno != ENOENT)
         return error_set(error, LOOM_E_IO, "cannot look for %.300s: %s", path, strerror(errno));
+    snprintf(path, sizeof path, "%s/" ASKED_FILE, ledger->folder);
+    ledger->has_asked = access(path, F_OK) == 0;
     METRIC_SET(ledger->is_provisional, !ledger->is_marked);
     METRIC_SET(ledger->sure_until_ns, 0);
     return 0;
@@ -337,7 +352,8 @@ int ledger_load(struct acl *acl, struct error *error)
     bool has_users = ledger->is_marked || ledger->version != 0;
 
     /* A member without the mark: the log can have no users, for it would have had to agree. */
-    if (cluster == NULL || (!has_users && cluster_carries(cluster, BROADCAST_USERS)))
+    if (cluster == NULL ||
+        (!has_users && ledger->has_asked && cluster_carries(cluster, BROADCAST_USERS)))
         ledger_trust(acl, 0);
     else if (has_users) METRIC_SET(ledger->is_provisional, false);
     return 0;

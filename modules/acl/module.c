@@ -88,12 +88,13 @@ static int acl_load(struct server *server, struct error *error)
 static void warn_of_default(struct directory *d, const struct config *config)
 {
     struct user *user = directory_find(d, USER_DEFAULT, NULL);
-    struct error error;
 
     pthread_mutex_lock(&d->edit_lock);
     if (user != d->builtin && *config->server.requirepass != '\0')
         LOG_WARN("acl", "server.requirepass has no effect: the default user is defined elsewhere");
-    if (directory_check_open(d, user, &error) != 0) LOG_WARN("acl", "%s", error.text);
+    if (user == d->builtin && users_find(directory_common(d), USER_DEFAULT) != NULL)
+        LOG_WARN("acl", "the log's default user needs no password, and this node's address is "
+                        "open: it goes by server.requirepass instead");
     pthread_mutex_unlock(&d->edit_lock);
     user_drop(user);
 }

@@ -62,7 +62,9 @@ static void run_auth(struct call *call)
         call_syntax_error(call);
         return;
     }
-    if (call->argc == 2 && !server_password_wanted(server_of(call))) {
+    /* While it loads, the log may yet give the default user a password. */
+    if (call->argc == 2 && !server_password_wanted(server_of(call)) &&
+        !METRIC_READ(call->executor->loading)) {
         call_error(call, "AUTH <password> called without any password configured for the default "
                          "user. Are you sure your configuration is correct?");
         return;

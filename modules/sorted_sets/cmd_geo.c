@@ -42,10 +42,13 @@ void geo_reply_place(struct loom_call *call, struct place place)
 
 void geo_reply_distance(struct loom_call *call, double distance)
 {
-    char text[32];                          /* half the equator has 8 digits in feet */
-    long long n = llrint(distance * 10000); /* "%.4f" rounds one in 100,000 unlike Valkey */
-    loom_reply_bulk(call, text,
-                    (size_t)snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000));
+    char text[32]; /* half the equator has 8 digits in feet */
+    long long n = llrint(distance * 10000);
+    /* Before epoch 3, one in 100,000 was rounded unlike Valkey; a script may have stored it. */
+    int bytes = call->epoch < 3 ? snprintf(text, sizeof text, "%.4f", distance)
+                                : snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000);
+
+    loom_reply_bulk(call, text, (size_t)bytes);
 }
 
 static void run_geoadd(struct loom_call *call)

@@ -34,8 +34,10 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->silent = call->silent;
     request->argv = (struct slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);
-    if (call->session->rights != NULL && rights_travel(call->command))
+    if (call->session->rights != NULL && rights_travel(call->command)) {
         request->rights = rights_hold(call->session->rights);
+        request->bytes += request->rights->text.bytes;
+    }
     if (key != NULL) {
         request->key = *key;
         request->key.key.at = request->argv[call->command->first_key].at;

@@ -162,6 +162,7 @@ static enum execute_way propose_exec(struct submit_queue *queue, struct call *ca
     }
     request_set_transaction(request, t);
     request->rights = rights;
+    if (rights != NULL) request->bytes += rights->text.bytes;
     groups = groups_of_partitions(queue->replica, &partitions);
     if (group_set_next(&groups, 0) == REPLICA_GROUPS_MAX) group_set_add(&groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;

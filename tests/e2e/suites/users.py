@@ -162,6 +162,14 @@ def test_users_and_what_their_scripts_did_survive(scene):
     assert "says otherwise" in node.log()
 
 
+def test_an_open_default_of_the_log_opens_no_address(scene):
+    durable = Durable(scene)
+    setuser(durable.start().wire(), "default", "-flushall")
+    node = durable.restart(wait=False, server__bind="*", server__requirepass="secret").wait_ready()
+    assert node.wire().ask("GET", "k").startswith("NOAUTH") and "server.requirepass instead" in node.log()
+    assert login(node, "default", "secret").ask("GET", "k") is None
+
+
 def test_no_password_is_shown_or_kept(scene):
     durable = Durable(scene, log__level="debug")
     node = durable.start()

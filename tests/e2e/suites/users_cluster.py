@@ -4,6 +4,7 @@ import contextlib
 from kit.cluster import Cluster, status
 from kit.durable import Durable
 from kit.network import Network
+from kit.pki import Authority
 from kit.runner import lasting
 from kit.until import until
 from kit.wire import Closed, command
@@ -163,3 +164,20 @@ def test_through_a_backup_and_the_loss_of_a_majority(scene):
     cluster.start(0)
     assert answered(enter(cluster.ready().nodes[0], "app"), "PING") == "PONG"
     setuser(login(cluster.nodes[0], "root"), "app", "off")
+
+
+@lasting(120)
+def test_a_certificate_logs_in_once_a_new_member_knows_its_user(scene):
+    ca = Authority(scene)
+    cluster = Cluster(scene, 4, server__requirepass="x", **ROOT)
+    for i in range(3):
+        cluster.start(i)
+    setuser(login(cluster.ready().nodes[0], "root"), "app", "on +acl|whoami")
+    for i in range(3):
+        cluster.stop(i)
+    late = cluster.start(3, **ca.issue().options(), tls__clients="optional", tls__auth_clients_user="CN").wait_ready()
+    with late.wire(tls=ca.client(ca.issue("app"))) as wire:
+        assert wire.ask("ACL", "WHOAMI").startswith("NOAUTH")
+        for i in range(3):
+            cluster.start(i)
+        until(lambda: wire.ask("ACL", "WHOAMI") == b"app", "the certificate to count", 25)
