@@ -115,7 +115,6 @@ static void auditing_facts(struct facts *f)
     char anchor[CHAINS * CHAIN_ANCHOR_BYTES];
     struct recorder_status status = {0};
 
-    if (!facts_if(f, own->recorder != NULL)) return;
     if (own->recorder != NULL) recorder_status(own->recorder, &status);
     FACT(f, "audit_written", status.n_written,
          COUNTER("loomcache_audit_written_total", "Events that were written to the audit record."));
@@ -130,7 +129,7 @@ static void auditing_facts(struct facts *f)
                  "Logins and commands that audit.required has refused."));
     FACT(f, "audit_failing", status.failure.code != 0,
          GAUGE("loomcache_audit_failing", "1 while the audit record cannot be written."));
-    facts_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
+    if (own->recorder != NULL) facts_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
     if (status.failure.code != 0)
         facts_problem(f, PROBLEM_WARNING, "the audit record cannot be written");
 }
