@@ -4,6 +4,7 @@ import json
 import os
 import random
 import resource
+import select
 import signal
 import socket
 import ssl
@@ -155,12 +156,19 @@ def test_a_script_that_keeps_the_thread_can_be_killed(scene):
     node = Authority(scene).node(server__threads=1)
     with node.wire() as runner, node.wire() as killer:
         assert killer.ask("CONFIG", "SET", "busy-reply-threshold", 10) == "OK"
-        runner.send(command("EVAL", "while true do end", 0))
-        until(lambda: str(killer.ask("PING")).startswith("BUSY"), "the script to run")
-        killer.send(command("SCRIPT", "KILL") + b"*2\r\n$4\r\nECHO\r\n$4\r\nha")  # the rest is the loop's to read
-        assert killer.reply() == "OK" and isinstance(runner.reply(), Refused)
-        killer.send(b"lf\r\n")
-        assert killer.reply() == b"half" and killer.ask("PING") == "PONG"
+
+        def is_killed():
+            """The script may reach its limit of steps first, with the PING waiting behind it."""
+            runner.send(command("EVAL", "while true do end", 0))
+            while not select.select([runner.socket], [], [], 0.002)[0] and not killer.ask("PING").startswith("BUSY"):
+                pass
+            killer.send(command("SCRIPT", "KILL") + b"*2\r\n$4\r\nECHO\r\n$4\r\nha")  # the rest is the loop's to read
+            said = killer.reply()
+            assert isinstance(runner.reply(), Refused)
+            killer.send(b"lf\r\n")
+            assert killer.reply() == b"half" and killer.ask("PING") == "PONG"
+            return said == "OK"
+        until(is_killed, "a script to be killed")
 
 
 def test_the_refusal_of_one_too_many_is_encrypted(scene):

@@ -88,7 +88,8 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     for name in ("cut", "still"):
         setuser(roots[0], name, "on >x ~* &* +@all")
     cut, still = enter(cluster.nodes[2], "cut"), enter(cluster.nodes[1], "still")
-    assert answered(cut, "READONLY") == "OK" and answered(cut, "GET", "k") == b"1" == answered(still, "GET", "k")
+    assert answered(cut, "READONLY") == "OK" and answered(still, "GET", "k") == b"1"
+    until(lambda: answered(cut, "GET", "k") == b"1", "the node that was cut off to catch up")
 
     network.cut(2)
     setuser(roots[0], "cut", "resetpass -@all")
