@@ -11,7 +11,7 @@ mkdir -p build/steps
 asan_scenarios='kubernetes|scaling|membership|cluster_clients|cluster_operators|monitoring|service'
 asan_scenarios="$asan_scenarios|eviction|cli_tools|node_clients|scan_growth|copied_folder|full_node"
 asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|durable_limits|cluster_one_group"
-asan_scenarios="$asan_scenarios|types_limits|plugins_frozen|plugins_wrong"
+asan_scenarios="$asan_scenarios|types_limits|plugins_frozen|plugins_wrong|durable_data|partitions"
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|adapter_sim)/*'
 
 # failures_of LOG - the lines "FAILED: case: reason" that stand right before its last count. A step
