@@ -7,11 +7,12 @@ step_log=build/steps/$$.log step_failures=build/steps/$$-failures.log # several 
 mkdir -p build/steps
 : >$step_failures
 
-# Under ASan these suites and models take too long for .ci/run: scripts/test-long runs them.
+# Under ASan these suites, programs and models take too long for .ci/run: scripts/test-long runs them.
 asan_scenarios='kubernetes|scaling|membership|cluster_clients|cluster_operators|monitoring|service'
 asan_scenarios="$asan_scenarios|eviction|cli_tools|node_clients|scan_growth|copied_folder|full_node"
 asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|durable_limits|cluster_one_group"
 asan_scenarios="$asan_scenarios|types_limits|plugins_frozen|plugins_wrong|durable_data|partitions"
+asan_programs='unit_(replica|store|journal|kit)'
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|adapter_sim)/*'
 
 # failures_of LOG - the lines "FAILED: case: reason" that stand right before its last count. A step

@@ -33,7 +33,7 @@ static int verify(struct chain_reader *reader, char *at, size_t bytes, size_t cu
 static void check_own_chain(const uint8_t *data, size_t size, const char *key)
 {
     char text[LINES * CHAIN_LINE_BYTES], body[CHAIN_BODY_BYTES], what[2 * AUDIT_WHAT_BYTES] = "";
-    const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, NULL, slice_of(data, size), what, what};
+    const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, NULL, slice_of(data, size), what, what, false};
     struct chain_head head = {0};
     struct entry entry;
     size_t n = 0, cut = 0;

@@ -121,7 +121,7 @@ static bool labels_fit(const char *labels, const char *names)
 Test(metrics, every_name_is_documented_and_every_row_is_sampled)
 {
     static const char plugin[] = "loomcache_plugin_";
-    bool seen[100] = {false};
+    bool seen[256] = {false};
     size_t n, n_rows;
     const struct describe_metric *rows = facts_describe(kit.server.config, &n_rows);
     const struct loom_metric *const *all;
