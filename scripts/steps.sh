@@ -7,7 +7,7 @@ step_log=build/steps/$$.log step_failures=build/steps/$$-failures.log # several 
 mkdir -p build/steps
 : >$step_failures
 
-# Under ASan these suites, programs and models take too long for .ci/run: scripts/test-long runs them.
+# Under ASan these take too long for .ci/run: scripts/test-long runs them.
 asan_scenarios='kubernetes|scaling|membership|cluster_clients|cluster_operators|monitoring|service'
 asan_scenarios="$asan_scenarios|eviction|cli_tools|node_clients|scan_growth|copied_folder|full_node"
 asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|durable_limits|cluster_one_group"

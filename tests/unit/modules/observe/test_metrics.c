@@ -149,9 +149,10 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
         bool of_disk = fnmatch("loomcache_@(wal|snapshot|recovery|raft)*", rows[i].name, FNM_EXTMATCH) == 0;
         bool of_cluster =
             fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain)_*", rows[i].name, FNM_EXTMATCH) == 0;
+        bool of_tls = fnmatch("loomcache_tls_*", rows[i].name, 0) == 0;
 
-        cr_assert_eq(seen[i], !of_disk && !of_cluster, "%s is %s", rows[i].name,
-                     seen[i] ? "sampled, without a disk or a cluster" : "not sampled");
+        cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_tls, "%s is %s", rows[i].name,
+                     seen[i] ? "sampled, without a disk, a cluster or TLS" : "not sampled");
     }
 }
 
