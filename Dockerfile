@@ -39,9 +39,9 @@ ENV LOOMCACHE_SERVER_BIND=* \
 # filter, whatever the runtime is told (server.confine).
 USER 7654:7654
 WORKDIR /var/lib/loomcache
-# The one place that is written, and only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or
-# LOOMCACHE_NODES: the rest may be read-only (docker run --read-only). A volume that is empty takes
-# this folder's owner.
+# Written only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or LOOMCACHE_NODES. An audit record
+# needs a volume of its own; the rest may be read-only (docker run --read-only). A volume that is
+# empty takes this folder's owner.
 VOLUME /var/lib/loomcache/wal
 EXPOSE 7654 8080 9090
 # An orderly stop in eight phases; docker stop waits 10 s by default: give it 30.
