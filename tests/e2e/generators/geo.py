@@ -2,10 +2,15 @@
 from generators import Words
 
 TOWNS = [(13.4, 38.1), (179.9, -16.5), (-0.01, 0.01), (20, 84.5), (-70, -70)]
+LATITUDE_MAX = 85.05112878
 
 
 class Generator(Words):
     KEYS = ["few", "many", "found"]
+
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        self.owners = {}
 
     def contents(self, key):
         return ["ZRANGE", key, 0, -1, "WITHSCORES"]
@@ -24,10 +29,17 @@ class Generator(Words):
     def place(self):
         r = self.random
         if r.random() < 0.01:
-            return self.one([181, 0], [0, 86], ["x", 0], [0, "nan"], [180, 85.05112878], [-180, -85.05112878])
+            return self.one([181, 0], [0, 86], ["x", 0], [0, "nan"], [180, LATITUDE_MAX], [-180, -LATITUDE_MAX])
         (x, y), spread = self.one(*TOWNS), self.one(0.01, 0.5, 0.5, 30)
         x, y = x + r.uniform(-spread, spread), y + r.uniform(-spread, spread)
         return [repr((x + 180) % 360 - 180), repr(max(-85, min(85, y)))]
+
+    def placed(self):
+        """A cell has one member for ever: in which order those at one distance come, Redis leaves to its qsort."""
+        x, y = self.place()
+        cell = (x, y) if "x" in (x, y) or y == "nan" else (
+            (float(x) + 180) / 360 * 2**26 // 1, (float(y) + LATITUDE_MAX) / (2 * LATITUDE_MAX) * 2**26 // 1)
+        return [x, y, self.owners.setdefault(cell, self.member())]
 
     def length(self):
         return self.one(0, 1, 20, 60, 500, 4000, 30000) if self.random.random() < 0.97 else self.one(-1, "x", "inf")
@@ -49,7 +61,7 @@ class Generator(Words):
 
     def adding(self):
         key = self.key()
-        places = self.some(lambda: [*self.place(), self.member()], 40 if key == "many" else 1)
+        places = self.some(self.placed, 40 if key == "many" else 1)
         return ["GEOADD", key, *self.options("NX", "XX", "CH", chance=0.15), *sum(places, [])]
 
     def single(self):
