@@ -4,7 +4,7 @@
 #   unit/plugins/<name>/*.c     one per plugin                             unit_plugin_<name>
 #   abi/*.c                     one Criterion program                      abi
 #   abi/fixtures/<name>.c[c]    <build>/tests/fixtures/<name>.so: odd plugins for those tests
-#   abi/v1.0/<name>.c           <build>/tests/fixtures/{v1.0,grown}_<name>.so
+#   abi/v1.x/<name>.c           <build>/tests/fixtures/v1.x{,_grown}_<name>.so
 #   sim/*.c                     the simulated cluster, by seed: sim FROM TO     sim
 #   kit/*.c                     linked into all of the above
 #   tools/<name>.c              <build>/tests/<name>: a program that tests run, the kit linked in
@@ -134,22 +134,29 @@ foreach(source IN LISTS fixtures)
 endforeach()
 
 # A plugin of each kind against the headers as they were frozen, and as a later release may have them.
-file(GLOB frozen_headers abi/v1.0/loomcache/*.h)
-foreach(header IN LISTS frozen_headers)
-    cmake_path(GET header FILENAME name)
-    file(READ ${header} text)
-    string(REPLACE "/* --- 1.0 --- */" "uint64_t later[3];" text "${text}")
-    file(CONFIGURE OUTPUT grown/loomcache/${name} CONTENT "${text}" @ONLY)
-endforeach()
-file(GLOB frozen_plugins abi/v1.0/*.c)
-foreach(headers ${CMAKE_CURRENT_SOURCE_DIR}/abi/v1.0 ${CMAKE_CURRENT_BINARY_DIR}/grown)
-    cmake_path(GET headers FILENAME release)
+# A minor release holds the headers that it changed, and stands before the earlier ones.
+set(frozen_folders)
+set(grown_folders)
+foreach(minor 1.0 1.1)
+    file(GLOB frozen_headers abi/v${minor}/loomcache/*.h)
+    foreach(header IN LISTS frozen_headers)
+        cmake_path(GET header FILENAME name)
+        file(READ ${header} text)
+        string(REPLACE "/* --- ${minor} --- */" "uint64_t later[3];" text "${text}")
+        file(CONFIGURE OUTPUT grown/${minor}/loomcache/${name} CONTENT "${text}" @ONLY)
+    endforeach()
+    list(PREPEND frozen_folders ${CMAKE_CURRENT_SOURCE_DIR}/abi/v${minor})
+    list(PREPEND grown_folders ${CMAKE_CURRENT_BINARY_DIR}/grown/${minor})
+    file(GLOB frozen_plugins abi/v${minor}/*.c)
     foreach(source IN LISTS frozen_plugins)
         cmake_path(GET source STEM name)
-        add_library(${release}_${name} MODULE ${source})
-        set_target_properties(${release}_${name} PROPERTIES
-            PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
-        target_include_directories(${release}_${name} PRIVATE ${headers})
+        foreach(how frozen grown)
+            string(REPLACE _frozen "" target v${minor}_${how}_${name})
+            add_library(${target} MODULE ${source})
+            set_target_properties(${target} PROPERTIES
+                PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
+            target_include_directories(${target} PRIVATE ${${how}_folders})
+        endforeach()
     endforeach()
 endforeach()
 

@@ -53,14 +53,29 @@ struct pair {
 
 static struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
 
+/* register_callees - what a row with LOOM_CMD_CALLS may call. */
+static void register_callees(void)
+{
+    static const struct command *const tables[] = {command_rows_string, command_rows_counter,
+                                                   command_rows_bitmap, command_rows_keys,
+                                                   command_rows_expire};
+
+    for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
+    for (size_t i = 0; modules_commands[i] != NULL; i++)
+        door_register(modules_commands[i], EPOCH_OWN_SET);
+}
+
 static int open_pair(struct pair *pair, const struct subject *s, struct error *said)
 {
     int rc = idle_open(s->plugin, s->settings, s->n_settings, &pair->instance, said);
 
     if (rc == 0 && (rc = idle_start(pair->instance)) != 0)
         return plugin_instance_failed(pair->instance, rc, said);
+    register_callees();
+    const size_t n_callees = command_count();
+
     if (rc == 0) rc = door_register_plugin(pair->instance, said);
-    for (size_t i = 0; rc == 0 && i < command_count(); i++) {
+    for (size_t i = n_callees; rc == 0 && i < command_count(); i++) {
         const struct command *row = command_at(i);
 
         if (row->children == NULL) pair->rows[pair->n_rows++] = row;
@@ -76,7 +91,10 @@ static int open_pair(struct pair *pair, const struct subject *s, struct error *s
         rc = executor_open(&r->executor, r->store, said);
     }
     random_seed(&pair->random, 1);
-    return rc == 0 && pair->n_rows == 0 ? error_set(said, LOOM_E_STATE, "it has no rows") : rc;
+    if (rc != 0 || pair->n_rows > 0) return rc;
+    return LOOM_HAS((const struct loom_command_ops *)s->plugin->ops, language)
+               ? 0
+               : error_set(said, LOOM_E_STATE, "it has no rows");
 }
 
 /* draw_word - now and then one in capitals out of the row's syntax. */
@@ -92,6 +110,7 @@ static struct slice draw_word(struct pair *pair, const struct command *row)
 
 static const struct command *draw_call(struct pair *pair)
 {
+    if (pair->n_rows == 0) return NULL; /* a language alone: the trials cannot speak it */
     const struct command *row = pair->rows[random_below(&pair->random, pair->n_rows)];
     const char *bar = strchr(row->name, '|');
     uint32_t places[ARGUMENTS_MAX];

@@ -95,6 +95,7 @@ static uint32_t bits_of_row(const struct command *row)
     if (row->flags & COMMAND_WRITE) bits |= BIT(WRITE);
     if (row->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
     if (row->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
+    if (row->door != NULL && (row->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
     if (row->children != NULL) bits = BIT(SLOW); /* each subcommand has its own */
     for (size_t i = 0; i < COUNT(exceptions); i++)
         if (row_is_among(row, exceptions[i].rows))

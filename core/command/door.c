@@ -5,6 +5,7 @@
 
 #include "core/command/admit.h"
 #include "core/command/blocking.h"
+#include "core/command/language.h"
 #include "core/command/turn.h"
 #include "core/store/types.h"
 
@@ -50,6 +51,14 @@ static void spend_on_targets(const struct call *call)
         allowance_spend_on(call, &call->keys[i]);
 }
 
+static inline void door_enter(struct door_call *door)
+{
+    const struct command *row = door->call->command;
+
+    if (row->set == EPOCH_OWN_SET) row->door->run(&door->public);
+    else door_plugin_run(door);
+}
+
 static void door_run(struct call *call)
 {
     struct door_call door;
@@ -64,11 +73,21 @@ static void door_run(struct call *call)
         return;
     door_call_begin(&door, call, call->command->set);
     if (builds) door_call_bound(&door);
-    if (call->command->set == EPOCH_OWN_SET) call->command->door->run(&door.public);
-    else door_plugin_run(&door);
+    door_enter(&door);
     door_call_end(&door);
     if (builds) spend_on_targets(call);
     if (call->ticket != 0 && !door.blocked) blocking_served(call);
+}
+
+static void door_run_script(struct call *call)
+{
+    const struct script_terms terms = {.read_only = !(call->command->flags & COMMAND_WRITE),
+                                       .is_full = script_is_full(call)};
+    struct script_run run;
+
+    if (!script_begin(&run, call, call->command->set, terms)) return;
+    door_enter(&run.door);
+    script_end(&run);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -102,6 +121,18 @@ static bool builds_a_value(const struct loom_keys *groups)
     return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
 }
 
+/* make_script - the row locks, is routed and is admitted as EVAL's is. */
+static void make_script(struct command *row)
+{
+    row->run = door_run_script;
+    row->flags &= ~(uint32_t)(COMMAND_EXPANDS | COMMAND_FAST);
+    row->flags |= COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT;
+    if (row->flags & COMMAND_WRITE) row->flags |= COMMAND_GROWS;
+    row->key_groups = row->door->keys;
+    row->first_key = 1;
+    row->last_key = -1;
+}
+
 static struct command translate_row(const struct loom_command *from,
                                     const struct loom_command_ops *ops, uint8_t set)
 {
@@ -127,6 +158,7 @@ static struct command translate_row(const struct loom_command *from,
         row.flags |= COMMAND_NORMALIZED;
     if (from->children != NULL) row.flags |= COMMAND_SUBCOMMANDS;
     describe_keys(from->keys, &row);
+    if (from->flags & LOOM_CMD_CALLS) make_script(&row);
     return row;
 }
 
@@ -154,7 +186,8 @@ int door_register(const struct loom_command_ops *ops, uint8_t set)
 {
     int rc = ops->type != NULL ? types_register(ops->type) : 0;
 
-    for (const struct loom_command *const *table = ops->commands; *table != NULL; table++)
+    if (rc == 0 && LOOM_HAS(ops, language)) rc = language_register(ops->language, set);
+    for (const struct loom_command *const *table = ops->commands; table && *table; table++)
         for (const struct loom_command *row = *table; rc == 0 && row->name != NULL;
              row = door_next_row(ops, row))
             rc = register_row(row, ops, set);

@@ -3,6 +3,7 @@
  *   door.c       their rows are translated and registered; types answer DUMP, RESTORE and OBJECT
  *   door_call.c  what a running command may ask
  *   door_plugin.c  those of shared objects are checked, as tables and while they run
+ *   script.h     those that call other commands
  *
  * A change in place cannot be run dry: its growth is estimated from its arguments, and room is made
  * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
@@ -14,7 +15,7 @@
 #ifndef CORE_COMMAND_DOOR_H
 #define CORE_COMMAND_DOOR_H
 
-#include <loomcache/command.h>
+#include <loomcache/script.h>
 
 #include "core/command/execute.h"
 #include "core/store/object.h"
@@ -23,8 +24,8 @@
 /* The modules of this program that stand on the door, up to NULL: modules/modules_commands.c. */
 extern const struct loom_command_ops *const modules_commands[];
 
-/* door_register - the commands and the type; *ops is static.  Errors as command_register() and
- * types_register().  [init] */
+/* door_register - the commands, the type and the language; *ops is static.  Errors as
+ * command_register(), types_register() and language_register().  [init] */
 int door_register(const struct loom_command_ops *ops, uint8_t set);
 /* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance
  * outlives all commands and values.  LOOM_E_CONFIG with a sentence.  [init] */
@@ -57,9 +58,10 @@ struct door_call {
     bool blocked; /* its reply is a notice */
 };
 
-#define DOOR_FLAGS (2u * LOOM_CMD_AT_OPTION - 1)
+#define DOOR_FLAGS (2u * LOOM_CMD_CALLS - 1)
 #define DOOR_ROW_BYTES_1_0 sizeof(struct loom_command)
 #define DOOR_TYPE_BYTES_1_0 sizeof(struct loom_type)
+#define DOOR_LANGUAGE_BYTES_1_1 sizeof(struct loom_language)
 
 static inline const struct loom_command *door_next_row(const struct loom_command_ops *ops,
                                                        const struct loom_command *row)
@@ -74,6 +76,10 @@ static inline const struct epochs *door_epochs(const struct call *call)
 void *door_plugin_self(uint8_t set);
 uint8_t door_set_of_type(const struct loom_type *type);
 void door_plugin_run(struct door_call *door);
+/* door_plugin_guard - enter() is code of that plugin: what it asks is checked, and a fault is its
+ * reply. */
+void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
+                       void (*enter)(struct loom_call *call, void *arg), void *arg);
 bool door_holds_object(struct door_call *door, uint32_t key);
 
 void door_call_begin(struct door_call *door, struct call *call, uint8_t set);

@@ -7,6 +7,7 @@
 #include "core/command/call.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
+#include "core/command/script.h"
 #include "core/store/dry_run.h"
 #include "core/store/types.h"
 
@@ -15,6 +16,7 @@ LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
                    "arguments cross the door as they are");
 
 #define NO_KEY UINT32_MAX
+#define VERBATIM_BYTES 4u /* "txt:" */
 
 static struct door_call *door_of(struct loom_call *c) { return (struct door_call *)(void *)c; }
 
@@ -31,15 +33,23 @@ static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const vo
                              size_t bytes)
 {
     struct reply *reply = reply_of(c);
+    bool is_number = kind == LOOM_DIGITS || kind == LOOM_BIG_NUMBER;
 
-    if (kind == LOOM_BULK || (kind == LOOM_DIGITS && reply->proto != 3)) {
+    if (kind == LOOM_BULK || (is_number && reply->proto != 3)) {
         reply_bulk(reply, at, bytes);
-        return;
+    } else if (kind == LOOM_VERBATIM && bytes >= VERBATIM_BYTES) {
+        if (reply->proto == 3) reply_sized(reply, '=', at, bytes);
+        else reply_bulk(reply, (const char *)at + VERBATIM_BYTES, bytes - VERBATIM_BYTES);
+    } else {
+        const char mark = is_number || kind == LOOM_SIMPLE_ERROR ? (char)kind : '+';
+
+        reply_raw(reply, &mark, 1);
+        reply_raw(reply, at, bytes);
+        reply_raw(reply, "\r\n", 2);
     }
-    reply_raw(reply, kind == LOOM_DIGITS ? "," : "+", 1);
-    reply_raw(reply, at, bytes);
-    reply_raw(reply, "\r\n", 2);
 }
+
+static void host_reply_bool(struct loom_call *c, bool value) { reply_bool(reply_of(c), value); }
 
 static void host_reply_int(struct loom_call *c, int64_t value) { reply_int(reply_of(c), value); }
 
@@ -334,8 +344,9 @@ static uint64_t host_random(struct loom_call *c)
     if (!door->seeded) {
         bool own = !door->call->applying && c->n_keys > 0;
 
-        random_seed(&door->random,
-                    own ? random_next(&door->call->keys[0].partition->random) : seed_of_log(door));
+        random_seed(&door->random, c->script != NULL ? script_seed(script_run_of(c->script))
+                                   : own ? random_next(&door->call->keys[0].partition->random)
+                                         : seed_of_log(door));
         door->seeded = true;
     }
     return random_next(&door->random);
@@ -388,7 +399,8 @@ static const struct loom_call_host host = {.struct_size = sizeof host,
                                            .scratch = host_scratch,
                                            .block = host_block,
                                            .clock_skew_ms = host_clock_skew_ms,
-                                           .notify = host_notify};
+                                           .notify = host_notify,
+                                           .reply_bool = host_reply_bool};
 
 void door_call_begin(struct door_call *door, struct call *call, uint8_t set)
 {

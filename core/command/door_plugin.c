@@ -70,6 +70,9 @@ static const char *row_fault(const struct loom_command_ops *ops, const struct lo
         (parent != NULL || row->keys[0].first != 1 || row->keys[0].access == 0 ||
          row->keys[0].after != NULL || (row->arity > -3 && row->arity < 3)))
         return "a time, but no key as argument 1 with an argument behind it";
+    if ((row->flags & LOOM_CMD_CALLS) && (parent != NULL || row->children != NULL ||
+                                          (row->flags & LOOM_CMD_BLOCKS) || !row->keys[0].access))
+        return "LOOM_CMD_CALLS, but no keys, or subcommands, or LOOM_CMD_BLOCKS";
     return keys_fault(row);
 }
 
@@ -79,7 +82,8 @@ static void digest_row(const struct loom_command *row, const struct loom_command
 {
     for (uint32_t epoch = set->least; epoch <= set->newest; epoch++) {
         uint32_t *crc = &set->digests[epoch - set->least];
-        const int32_t shape[] = {row->arity, (int32_t)(row->flags & LOOM_CMD_BLOCKS)};
+        const int32_t shape[] = {row->arity,
+                                 (int32_t)(row->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS))};
 
         if (epoch < row->flags / LOOM_CMD_SINCE(1)) continue;
         if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
@@ -114,6 +118,7 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
                        struct error *error)
 {
     const struct loom_type *type = ops->type;
+    const char *language = LOOM_HAS(ops, language) ? ops->language->name : NULL;
     uint32_t newest = ops->epoch != 0 ? ops->epoch : 1;
     uint32_t least = ops->epoch_least != 0 ? ops->epoch_least : 1;
 
@@ -121,7 +126,8 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
         return error_set(error, LOOM_E_CONFIG,
                          "it knows epochs %u to %u: expected at most %u of them, up to 255", least,
                          newest, EPOCH_SPAN_MAX);
-    if (ops->commands == NULL || ops->row_size < DOOR_ROW_BYTES_1_0 || ops->row_size % 8 != 0)
+    if (ops->commands == NULL ? language == NULL
+                              : ops->row_size < DOOR_ROW_BYTES_1_0 || ops->row_size % 8 != 0)
         return error_set(error, LOOM_E_CONFIG, "it has no commands: use LOOM_COMMANDS()");
     if (type != NULL && (type->struct_size < DOOR_TYPE_BYTES_1_0 || type->name == NULL))
         return error_set(error, LOOM_E_CONFIG, "its type has no struct_size or no name");
@@ -129,7 +135,9 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
     set->newest = (uint8_t)newest;
     for (size_t i = 0; type != NULL && i < EPOCH_SPAN_MAX; i++)
         set->digests[i] = crc32c(0, type->name, strlen(type->name));
-    for (const struct loom_command *const *table = ops->commands; *table != NULL; table++)
+    for (size_t i = 0; language != NULL && i < EPOCH_SPAN_MAX; i++)
+        set->digests[i] = crc32c(set->digests[i], language, strlen(language) + 1);
+    for (const struct loom_command *const *table = ops->commands; table && *table; table++)
         if (check_rows(ops, *table, NULL, set, error) != 0) return LOOM_E_CONFIG;
     return 0;
 }
@@ -161,8 +169,8 @@ int door_register_plugin(struct plugin_instance *instance, struct error *error)
     if (rc == 0 && number > 0) instances[number] = instance;
     if (rc == 0 && (number < 0 || door_register(plugin->ops, (uint8_t)number) != 0))
         rc = error_set(error, LOOM_E_CONFIG,
-                       "a name is there twice, its type is not sound, or the node has no room for "
-                       "more commands and types");
+                       "a name is there twice, its type or language is not sound, or the node has "
+                       "no room for more commands and types");
     if (rc != 0) error_wrap(error, "command plugin %s (%.200s)", plugin->name, plugin->file);
     return rc;
 }
@@ -194,11 +202,14 @@ static int refuse_call(struct loom_call *c, const char *fault)
 
 static void guard_bytes(struct loom_call *c, enum loom_reply kind, const void *at, size_t bytes)
 {
-    if (kind != LOOM_BULK && bytes > 0 && (memchr(at, '\r', bytes) || memchr(at, '\n', bytes)))
+    bool is_line = kind != LOOM_BULK && !(kind == LOOM_VERBATIM && bytes >= strlen("txt:"));
+
+    if (is_line && bytes > 0 && (memchr(at, '\r', bytes) || memchr(at, '\n', bytes)))
         refuse_call(c, "answered a status of several lines");
     count_reply(c, 0)->reply_bytes(c, kind, at, bytes);
 }
 static void guard_int(struct loom_call *c, int64_t n) { count_reply(c, 0)->reply_int(c, n); }
+static void guard_bool(struct loom_call *c, bool is) { count_reply(c, 0)->reply_bool(c, is); }
 static void guard_double(struct loom_call *c, double x) { count_reply(c, 0)->reply_double(c, x); }
 static void guard_null(struct loom_call *c, enum loom_reply kind)
 {
@@ -281,13 +292,14 @@ static bool guard_block(struct loom_call *c, const struct loom_wait *wait)
     return guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
 }
 
-static void guard_open(struct guard *guard, struct door_call *door)
+static void guard_open(struct guard *guard, struct door_call *door, bool owes_reply)
 {
     struct loom_call_host *host = &guard->host;
 
-    *guard = (struct guard){*door->public.host, door->public.host, door, 1, NULL};
+    *guard = (struct guard){*door->public.host, door->public.host, door, owes_reply, NULL};
     host->reply_bytes = guard_bytes;
     host->reply_int = guard_int;
+    host->reply_bool = guard_bool;
     host->reply_double = guard_double;
     host->reply_null = guard_null;
     host->reply_begin = guard_begin;
@@ -305,19 +317,16 @@ static void guard_open(struct guard *guard, struct door_call *door)
     door->public.host = host;
 }
 
-void door_plugin_run(struct door_call *door)
+void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
+                       void (*enter)(struct loom_call *call, void *arg), void *arg)
 {
     const struct command *command = door->call->command;
-    struct plugin_instance *instance = instances[command->set];
+    struct plugin_instance *instance = instances[set];
     const struct reply *reply = door->call->reply;
     struct guard guard;
 
-    if (!command_in_force(command, door_epochs(door->call))) {
-        loom_reply_error(&door->public, COMMAND_TOO_NEW);
-        return;
-    }
-    guard_open(&guard, door);
-    command->door->run(&door->public);
+    guard_open(&guard, door, owes_reply);
+    enter(&door->public, arg);
     blame_n_returns++;
     door->public.host = guard.real;
     if (door->failed && !reply->failed) { /* the error is one line: what came after it goes */
@@ -325,7 +334,8 @@ void door_plugin_run(struct door_call *door)
             memchr(reply->at + door->reply_start, '\n', reply->bytes - door->reply_start);
 
         reply_rewind(door->call->reply, (size_t)(end + 1 - reply->at));
-    } else if (guard.n_owed != 0 && !reply->failed && guard.fault == NULL) {
+    } else if (guard.n_owed != 0 && (owes_reply ? !reply->failed : !door->failed) &&
+               guard.fault == NULL) {
         guard.fault = guard.n_owed > 0 ? "left its reply unfinished" : "wrote more than one reply";
     }
     if (guard.fault == NULL) return;
@@ -334,4 +344,18 @@ void door_plugin_run(struct door_call *door)
               guard.fault);
     loom_reply_error(&door->public, "ERR command plugin %s: %s %s", instance->plugin->name,
                      command->name, guard.fault);
+}
+
+static void enter_row(struct loom_call *call, void *door)
+{
+    ((struct door_call *)door)->call->command->door->run(call);
+}
+
+void door_plugin_run(struct door_call *door)
+{
+    const struct command *command = door->call->command;
+
+    if (command_in_force(command, door_epochs(door->call)))
+        door_plugin_guard(door, command->set, true, enter_row, door);
+    else loom_reply_error(&door->public, COMMAND_TOO_NEW);
 }

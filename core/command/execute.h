@@ -37,6 +37,9 @@ enum execute_way {
     EXECUTE_HOLD   /* it must wait for what this session has under way */
 };
 
+struct refusal;        /* rights.h */
+struct script_buffers; /* script.h */
+
 struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A command took this long (only for those at or over slow_ns). */
     void (*slow)(void *arg, const struct call *call, uint64_t ns);
@@ -64,6 +67,8 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
      * once, with this error. */
     bool (*admit)(void *arg, struct call *call, bool again);
     void (*failed)(void *arg, const struct call *call, struct slice error);
+    /* A command of this script was beyond its user's rights. */
+    void (*refused)(const struct call *script, const struct refusal *refusal);
     /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;
@@ -88,6 +93,7 @@ struct executor {
     uint32_t keys_room;
     uint32_t n_untimed;         /* since apply_ns was measured */
     struct allowance allowance; /* of the log entry that it applies */
+    struct script_buffers *script;
     struct error_stats errors;
     void *owner; /* of the room above, for the commands that it has registered */
 };

@@ -57,5 +57,5 @@ bool login_permits(const struct call *call) { return server_of(call)->logins->pe
 
 void login_script_refused(const struct call *script, const struct refusal *refusal)
 {
-    if (server_of(script) != NULL) server_of(script)->logins->script_refused(script, refusal);
+    server_of(script)->logins->script_refused(script, refusal);
 }

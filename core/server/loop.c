@@ -14,6 +14,7 @@
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
 #include "core/server/conn_tls.h"
+#include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
@@ -240,6 +241,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
     loop->executor.hooks.admit = audit_admit;
     loop->executor.hooks.failed = audit_failed;
+    loop->executor.hooks.refused = login_script_refused;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);
     if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, run_loop_posts);

@@ -48,9 +48,10 @@ enum loom_command_flag {
     LOOM_CMD_BLOCKS = 4, /* may call loom_block() */
     /* A client's unix time is by the system's clock, which may have been set; where the command
      * arrives it is made one by the clock of now_ms.  The key must be argument 1. */
-    LOOM_CMD_AT_S = 8,      /* argument 2 is one, in seconds */
-    LOOM_CMD_AT_MS = 16,    /* in milliseconds */
-    LOOM_CMD_AT_OPTION = 32 /* one may follow EXAT or PXAT, before the word FIELDS */
+    LOOM_CMD_AT_S = 8,       /* argument 2 is one, in seconds */
+    LOOM_CMD_AT_MS = 16,     /* in milliseconds */
+    LOOM_CMD_AT_OPTION = 32, /* one may follow EXAT or PXAT, before the word FIELDS */
+    LOOM_CMD_CALLS = 64 /* 1.1: it calls other commands (script.h); no subcommand, never BLOCKS */
 };
 /* Among the flags: the command exists since this epoch (see struct loom_command_ops). */
 #define LOOM_CMD_SINCE(epoch) ((uint32_t)(epoch) << 24)
@@ -89,6 +90,8 @@ struct loom_command_ops {
     int (*init)(void *self, const struct loom_host *host);
     void (*fini)(void *self);
     /* --- 1.0 --- */
+    const struct loom_language *language; /* script.h; a plugin that has one needs no commands */
+    /* --- 1.1 --- */
 };
 #define LOOM_COMMANDS(tables) .row_size = sizeof(struct loom_command), .commands = (tables)
 #define LOOM_OFFER_COMMANDS(name, about, ops) LOOM_OFFER(LOOM_KIND_COMMAND, name, about, ops)
@@ -106,6 +109,8 @@ struct loom_call {
     const void *self;             /* the plugin's instance */
     uint32_t epoch;               /* of the plugin, that this call is to follow */
     /* --- 1.0 --- */
+    struct loom_script *script; /* with LOOM_CMD_CALLS, and for a language: script.h */
+    /* --- 1.1 --- */
 };
 
 /* What a key holds; both NULL: it is absent.  Good until that key is changed, or run() returns: no
@@ -139,7 +144,15 @@ enum loom_reply {
     LOOM_DIGITS = ',', /* a double that is text already: "1.5", "inf" */
     LOOM_ARRAY = '*',
     LOOM_MAP = '%', /* n pairs.  In RESP2 the core makes arrays of maps and sets */
-    LOOM_SET = '~'
+    LOOM_SET = '~',
+    /* 1.1, for reply_bytes(): */
+    LOOM_SIMPLE_ERROR = '-', /* a line, as one value among others: it takes no other's place */
+    LOOM_BIG_NUMBER = '(',   /* digits */
+    LOOM_VERBATIM = '=',     /* "txt:" or another three letters, then the text */
+    /* 1.1, only as what a command has answered (script.h): */
+    LOOM_INT = ':',
+    LOOM_BOOL = '#',
+    LOOM_NULL = '_'
 };
 #define LOOM_KEEP_TTL UINT64_MAX
 
@@ -210,6 +223,8 @@ struct loom_call_host {
      * key that was removed: behind that key's next event, or when run() returns. */
     void (*notify)(struct loom_call *, uint32_t key, enum loom_event event_class, const char *name);
     /* --- 1.0 --- */
+    void (*reply_bool)(struct loom_call *, bool value);
+    /* --- 1.1 --- */
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
@@ -217,6 +232,7 @@ struct loom_call_host {
 #define loom_reply_digits(c, at, n) ((c)->host->reply_bytes(c, LOOM_DIGITS, at, n))
 #define loom_reply_ok(c) loom_reply_status(c, "OK", 2)
 #define loom_reply_int(c, n) ((c)->host->reply_int(c, n))
+#define loom_reply_bool(c, is) ((c)->host->reply_bool(c, is))
 #define loom_reply_double(c, x) ((c)->host->reply_double(c, x))
 #define loom_reply_null(c) ((c)->host->reply_null(c, LOOM_BULK))
 #define loom_reply_null_array(c) ((c)->host->reply_null(c, LOOM_ARRAY))

@@ -28,7 +28,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LOOM_ABI 100u /* major * 100 + minor: for messages.  Decisions go by LOOM_HAS() */
+#define LOOM_ABI 101u /* major * 100 + minor: for messages.  Decisions go by LOOM_HAS() */
 
 #ifdef __cplusplus
 #define LOOM_STATIC_ASSERT static_assert
@@ -61,7 +61,8 @@ LOOM_STATIC_ASSERT(sizeof(void *) == 8 && sizeof(size_t) == 8, "64-bit machines 
     X(LIMIT, -9, "a limit was reached")                                                            \
     X(TIMEOUT, -10, "took longer than it was given")                                               \
     X(CANCELLED, -11, "given up before it was done")                                               \
-    X(STATE, -12, "not possible in the present state")
+    X(STATE, -12, "not possible in the present state")                                             \
+    X(DENIED, -13, "beyond the user's rights")
 enum loom_error {
 #define X(name, code, text) LOOM_E_##name = code,
     LOOM_ERROR_MAP(X)

@@ -12,6 +12,7 @@
 #include "core/base/clock.h"
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "core/server/login.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
 #include "modules/cluster/mesh_private.h"
@@ -326,6 +327,7 @@ int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error)
     rc = executor_open(&mesh->executor, server->store, error);
     if (rc != 0) return rc;
     mesh->executor.owner = server;
+    mesh->executor.hooks.refused = login_script_refused;
     mesh->executor.hooks.clock_skew_s = timekeeping_skew_s;
     mesh->queue = submit_queue_open(server->replica, &mesh->executor, &hooks, error);
     if (mesh->queue != NULL) return 0;

@@ -7,7 +7,6 @@
 #include "core/server/cmd_rows.h"
 #include "core/store/digest.h"
 #include "core/store/logged.h"
-#include "modules/scripting/budget.h"
 #include "modules/scripting/functions.h"
 #include "modules/scripting/scripting.h"
 
@@ -80,18 +79,23 @@ static bool eval_may_learn(const struct call *call)
 /* eval_start - false: it was refused, or did not compile. */
 static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
 {
-    bool has_flags = script->code.at != script->body.at;
-    bool declares_writes = has_flags && !script->read_only;
+    struct loom_source *source = &script->source;
+    struct script_terms *terms = &script->terms;
+    bool has_flags = source->code.at != source->text.at;
+    bool declares_writes = has_flags && !terms->read_only;
 
-    script->read_only |= !eval_is_write(call);
+    source->keys = (const struct loom_span *)(const void *)(call->argv + FIRST_KEY);
+    source->n_keys = n_keys;
+    source->args = source->keys + n_keys;
+    source->n_args = call->argc - FIRST_KEY - n_keys;
+    terms->read_only |= !eval_is_write(call);
     /* The leader has renamed the command, not its row: the longer names are LOOM.*_FULL. */
-    script->is_full = call->argv[0].bytes > strlen("evalsha_ro") ||
-                      (!call->applying && store_is_full(call->store));
+    terms->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
     if (declares_writes && !eval_is_write(call))
         call_error(call, "Can not execute a script with write flag using *_ro command.");
-    else if (declares_writes && script->is_full && !script->allows_oom)
+    else if (declares_writes && terms->is_full && !terms->allows_oom)
         call_failed(call, LOOM_E_NOSPACE);
-    else if (budget_admits(call, script)) return engine_run(call, script, n_keys);
+    else return language_run(script->language, call, source, *terms);
     return false;
 }
 
@@ -122,9 +126,7 @@ static void run_evalsha(struct call *call)
         return;
     }
     if (eval_may_learn(call)) catalog_touch(catalog_of(call), item);
-    if (!script_parse(call, item->body, &script)) return;
-    script.hash = item->hash;
-    eval_start(call, &script, n_keys);
+    if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
 }
 
 static void run_eval(struct call *call)
@@ -133,8 +135,8 @@ static void run_eval(struct call *call)
     struct script script;
     uint32_t n_keys;
 
-    if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], &script)) return;
-    script.is_old = eval_is_old(call);
+    if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
+    script.terms.is_old = eval_is_old(call);
     if (eval_start(call, &script, n_keys) && eval_may_learn(call)) eval_learn(call, reply_start);
 }
 
@@ -163,14 +165,14 @@ static void run_fcall(struct call *call)
         return;
     }
     if (!eval_count_keys(call, &n_keys) ||
-        !script_parse_library(call, function->library->body, &script, &library))
+        !script_parse_library(call, function->library->body, function->library->hash, &script,
+                              &library))
         return;
     const struct registered about = functions_read(function);
 
-    script.hash = function->library->hash;
-    script.function = function;
-    script.read_only = about.flags & FUNCTIONS_NO_WRITES;
-    script.allows_oom = about.flags & FUNCTIONS_ALLOW_OOM;
+    script.source.function = (struct loom_span){function->name.at, function->name.bytes};
+    script.terms.read_only = about.flags & LOOM_FUNCTION_NO_WRITES;
+    script.terms.allows_oom = about.flags & LOOM_FUNCTION_ALLOW_OOM;
     eval_start(call, &script, n_keys);
 }
 

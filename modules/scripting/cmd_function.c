@@ -3,6 +3,8 @@
  * New libraries are first loaded into a catalog of their own.  They move over when nothing stands
  * in their way, so a command that fails has changed nothing.
  */
+#include <ctype.h>
+
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/command/rdb.h"
@@ -44,14 +46,14 @@ static bool arrival_add(struct arrival *a, struct slice body, const struct catal
     struct script script;
     struct slice name;
 
-    if (!script_parse_library(a->call, body, &script, &name)) return false;
+    if (!script_parse_library(a->call, body, 0, &script, &name)) return false;
     if (catalog_find(&a->libraries, CATALOG_LIBRARY, name) != NULL ||
         (taken != NULL && catalog_find(taken, CATALOG_LIBRARY, name) != NULL)) {
         call_error(a->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
         return false;
     }
     return arrival_failed(a->call, catalog_add(&a->libraries, CATALOG_LIBRARY, name, body)) == 0 &&
-           engine_compiles(a->call, &script, &a->libraries);
+           functions_compile(a->call, &script, &a->libraries);
 }
 
 static int arrival_check(const struct arrival *a, const struct catalog *c)
@@ -234,11 +236,16 @@ static void function_describe(struct reply *reply, const struct catalog_item *fu
 static void library_describe(struct reply *reply, const struct catalog_item *library,
                              bool with_code)
 {
+    const struct slice language = script_language_of(library->body);
+    char engine[32];
+    size_t bytes = 0;
     uint64_t n = 0;
 
+    for (; bytes < language.bytes && bytes < sizeof engine; bytes++)
+        engine[bytes] = (char)toupper((unsigned char)language.at[bytes]);
     reply_map(reply, 3u + with_code);
     reply_field(reply, "library_name", library->name);
-    reply_field(reply, "engine", slice_of("LUA", 3));
+    reply_field(reply, "engine", slice_of(engine, bytes));
     reply_text(reply, "functions");
     for (const struct catalog_item *at = library; (at = catalog_next_function(at)) != NULL;) n++;
     reply_array(reply, n);
@@ -266,8 +273,8 @@ static void run_function_list(struct call *call)
             pattern = call->argv[i];
         }
     }
-    struct glob *glob =
-        glob_compile(pattern.at != NULL ? pattern : slice_of("*", 1), FUNCTIONS_NAME_MAX, true);
+    struct glob *glob = glob_compile(pattern.at != NULL ? pattern : slice_of("*", 1),
+                                     LOOM_FUNCTION_NAME_BYTES, true);
 
     if (glob == NULL) {
         call_failed(call, LOOM_E_NOMEM);

@@ -22,7 +22,9 @@ static bool script_compiles(struct call *call)
 {
     struct script script;
 
-    return script_parse(call, call->argv[2], &script) && engine_compiles(call, &script, NULL);
+    return script_parse(call, call->argv[2], 0, &script) &&
+           language_run(script.language, call, &script.source,
+                        (struct script_terms){.only_compiles = true});
 }
 
 static void script_reply_loaded(struct call *call, int rc, const char *sha)

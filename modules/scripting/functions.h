@@ -1,26 +1,18 @@
-/* functions.h - the functions that a library registers while it is loaded.
+/* functions.h - the functions of libraries, as items of a catalog.  An item's name is in lower
+ * case, and its body is
  *
- * In Lua they are one table, which stays in the library's image: callbacks by their names in lower
- * case, and in its array part each such name and the body of its item in a catalog:
- *
- *   u8 flags (and FUNCTIONS_DESCRIBED) | name as it was given | description
+ *   u8 enum loom_function_flag, and FUNCTIONS_DESCRIBED | name as it was given | description
  */
 #ifndef MODULES_SCRIPTING_FUNCTIONS_H
 #define MODULES_SCRIPTING_FUNCTIONS_H
 
-#include "modules/scripting/engine.h"
+#include "modules/scripting/scripting.h"
 
-#define FUNCTIONS_NAME_MAX 1024u
 #define FUNCTIONS_BAD_NAME                                                                         \
     "Library names can only contain letters, numbers, or underscores(_) and must be at least one " \
     "character long"
 
-enum {
-    FUNCTIONS_NO_WRITES = 1,
-    FUNCTIONS_ALLOW_OOM = 2,
-    FUNCTIONS_FLAGS = 5,
-    FUNCTIONS_DESCRIBED = 128
-};
+enum { FUNCTIONS_FLAGS = 5, FUNCTIONS_DESCRIBED = 128 };
 extern const char *const functions_flags[FUNCTIONS_FLAGS]; /* by their bits */
 
 struct registered {
@@ -33,12 +25,9 @@ bool functions_is_name(struct slice name);
 const struct catalog_item *functions_find(const struct catalog *c, struct slice name);
 struct registered functions_read(const struct catalog_item *function);
 
-/* Under an engine.  functions_load - run the library on top of the stack, which gives way to the
- * table; false: to its error. */
-bool functions_load(lua_State *lua);
-/* functions_list - that table's functions, to the newest library of a catalog.  false: the reply
+/* functions_compile - the newest library of a catalog, which gets its functions.  false: the reply
  * says why not. */
-bool functions_list(lua_State *lua, struct call *call, struct catalog *to);
+bool functions_compile(struct call *call, const struct script *library, struct catalog *to);
 void functions_failed(struct call *call, int rc); /* the reply for what catalog_add() says */
 
 #endif

@@ -22,7 +22,7 @@ static int scripting_attach(struct server *server, struct error *error)
 static void scripting_close(struct server *server)
 {
     known_clear(known_of(server));
-    engines_close();
+    languages_drop_caches();
 }
 
 static void scripting_memory_facts(struct facts *f)
@@ -30,7 +30,7 @@ static void scripting_memory_facts(struct facts *f)
     const struct catalog *own = &known_of(f->server)->catalog;
     const struct catalogs_count count = catalogs_count(f->server->store);
 
-    FACT(f, "used_memory_lua", engines_bytes(),
+    FACT(f, "used_memory_lua", languages_cached_bytes(),
          GAUGE("loomcache_script_image_bytes",
                "Compiled scripts that are kept for their next run."));
     FACT(f, "used_memory_scripts", count.bytes + METRIC_READ(own->script_bytes),
@@ -59,7 +59,7 @@ const struct module scripting_module = {
                                      {.section = FACTS_STATS, .state = scripting_stats_facts},
                                      {0}},
     .options = &scripting_options,
-    .stalled = busy_attend,
+    .stalled = scripting_stalled,
     .start = {[MODULE_ATTACH] = scripting_attach},
     .stop = {[MODULE_CLOSE] = scripting_close},
 };

@@ -1,8 +1,8 @@
 /* options.c - see options.h. */
 #include "modules/scripting/options.h"
 
+#include "core/command/busy.h"
 #include "core/server/server.h"
-#include "modules/scripting/busy.h"
 
 struct scripting_config {
     uint32_t busy_after_ms;

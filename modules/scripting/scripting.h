@@ -2,8 +2,8 @@
 #ifndef MODULES_SCRIPTING_SCRIPTING_H
 #define MODULES_SCRIPTING_SCRIPTING_H
 
+#include "core/command/language.h"
 #include "core/server/server.h"
-#include "modules/scripting/engine.h"
 #include "modules/scripting/known.h"
 
 #define SCRIPT_UNKNOWN "NOSCRIPT No matching script. Please use EVAL."
@@ -15,11 +15,9 @@ extern const struct command command_rows_eval[], command_rows_script[], command_
 
 struct known *known_of(const struct server *server); /* [any-thread] */
 
-/* catalog_of - the one that a locked call reads. */
-static inline struct catalog *catalog_of(const struct call *call)
-{
-    return store_partition(call->store, call_first(call))->catalog;
-}
+/* scripting_stalled - an I/O thread is: beyond the threshold its idle clients are answered. */
+void scripting_stalled(struct loop *loop);
+
 /* catalogs_are_in_force - no member runs a release without them, or did when the entry was made. */
 bool catalogs_are_in_force(const struct call *call);
 /* catalogs_change - each that the call has locked, until change() fails; returns its result.  There
@@ -32,10 +30,17 @@ struct catalogs_count {
     uint64_t n[CATALOG_KINDS], bytes, n_evicted;
 } catalogs_count(const struct store *store);
 
-/* script_parse - a body and its shebang; *ret borrows it.  false: the reply says what is wrong. */
-bool script_parse(struct call *call, struct slice body, struct script *ret);
-/* script_parse_library - the same of a library; *ret_name borrows it too. */
-bool script_parse_library(struct call *call, struct slice body, struct script *ret,
+/* A script as a client sent it, its shebang understood.  It borrows the text. */
+struct script {
+    const struct language *language;
+    struct loom_source source;
+    struct script_terms terms;
+};
+
+/* script_parse - hash: as a catalog has it, or 0.  false: the reply says what is wrong. */
+bool script_parse(struct call *call, struct slice text, uint64_t hash, struct script *ret);
+bool script_parse_library(struct call *call, struct slice text, uint64_t hash, struct script *ret,
                           struct slice *ret_name);
+struct slice script_language_of(struct slice library); /* its name, as it is written there */
 
 #endif

@@ -22,9 +22,9 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
 {
     for (struct slice flag; (flag = shebang_word(&flags, ",")).bytes > 0;) {
         if (slice_is(flag, "no-writes")) {
-            script->read_only = true;
+            script->terms.read_only = true;
         } else if (slice_is(flag, "allow-oom")) {
-            script->allows_oom = true;
+            script->terms.allows_oom = true;
         } else if (!slice_is(flag, "allow-stale") && !slice_is(flag, "allow-cross-slot-keys") &&
                    !slice_is(flag, "no-cluster")) {
             call_error(call, "Unexpected flag in script shebang: %.*s", CMD_SHOWN(flag, 128));
@@ -34,28 +34,37 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
     return true;
 }
 
-bool script_parse(struct call *call, struct slice body, struct script *ret)
+/* script_make - code: where it begins in the text. */
+static struct script script_make(struct slice text, const char *code, uint64_t hash)
+{
+    return (struct script){
+        .source = {.struct_size = sizeof(struct loom_source),
+                   .text = {text.at, text.bytes},
+                   .code = {code, text.bytes - (size_t)(code - text.at)},
+                   .hash = hash != 0 ? hash : hash_key(text.at, text.bytes, 0, 0)}};
+}
+
+bool script_parse(struct call *call, struct slice body, uint64_t hash, struct script *ret)
 {
     static const char option[] = "flags=";
     const size_t n = sizeof option - 1;
+    bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
+    const char *end = has_shebang ? memchr(body.at, '\n', body.bytes) : body.at;
 
-    *ret = (struct script){.body = body, .code = body};
-    if (body.bytes < 2 || memcmp(body.at, "#!", 2) != 0) return true;
-    const char *end = memchr(body.at, '\n', body.bytes);
-
-    if (end == NULL) {
+    if (has_shebang && end == NULL) {
         call_error(call, "Invalid script shebang");
         return false;
     }
     struct slice line = slice_of(body.at, (size_t)(end - body.at));
-    struct slice word = shebang_word(&line, blanks);
+    struct slice word = has_shebang ? shebang_word(&line, blanks) : slice_of("#!lua", 5);
 
-    ret->code = slice_of(end, body.bytes - (size_t)(end - body.at)); /* lines keep their numbers */
-    if (!slice_is(word, "#!lua")) {
+    *ret = script_make(body, end, hash);
+    ret->language = language_find(slice_of(word.at + 2, word.bytes - 2), call->executor->epochs);
+    if (ret->language == NULL) {
         call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
         return false;
     }
-    while ((word = shebang_word(&line, blanks)).bytes > 0) {
+    while (has_shebang && (word = shebang_word(&line, blanks)).bytes > 0) {
         if (word.bytes < n || memcmp(word.at, option, n) != 0) {
             call_error(call, "Unknown lua shebang option: %.*s", CMD_SHOWN(word, 128));
             return false;
@@ -91,7 +100,12 @@ static bool shebang_name(struct call *call, struct slice line, struct slice *ret
     return false;
 }
 
-bool script_parse_library(struct call *call, struct slice body, struct script *ret,
+struct slice script_language_of(struct slice library)
+{
+    return shebang_word(&library, "#! \t\r\n");
+}
+
+bool script_parse_library(struct call *call, struct slice body, uint64_t hash, struct script *ret,
                           struct slice *ret_name)
 {
     bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
@@ -104,12 +118,12 @@ bool script_parse_library(struct call *call, struct slice body, struct script *r
     struct slice line = slice_of(body.at, (size_t)(end - body.at));
     struct slice engine = shebang_word(&line, blanks);
 
-    *ret = (struct script){.body = body,
-                           .code = slice_of(end, body.bytes - (size_t)(end - body.at)),
-                           .is_library = true};
+    *ret = script_make(body, end, hash);
+    ret->source.is_library = ret->terms.is_function = true;
     if (!shebang_name(call, line, ret_name)) return false;
     engine = slice_of(engine.at + 2, engine.bytes - 2);
-    if (slice_is(engine, "lua")) return true;
+    ret->language = language_find(engine, call->executor->epochs);
+    if (ret->language != NULL) return true;
     call_error(call, "Engine '%.*s' not found", CMD_SHOWN(engine, 128));
     return false;
 }

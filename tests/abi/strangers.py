@@ -17,10 +17,11 @@ def main(folder):
     peers = scene.file("peers", "one 127.0.0.1 7001\n")
     try:
         node = scene.node(plugins__load=",".join(map(str, files)), eviction__policy="mine", storage__max_items=100,
-                          plugins__commands="mine", discovery__plugin="mine", discovery_DOT_mine__path=peers)
+                          plugins__commands="mine,macro", discovery__plugin="mine", discovery_DOT_mine__path=peers)
         with node.wire() as wire, node.wire() as waiting:
             waiting.send(b"MINE.TAKE t 5 0\r\n")
             assert wire.ask("MINE.ADD", "t", 7) == 7 and waiting.reply() == 2 and wire.ask("TYPE", "t") == "mine"
+            assert wire.ask("EVAL", "#!macro\nMINE.ADD $1 1", 1, "t") == 3
             assert all(wire.ask("SET", i, "v") == "OK" for i in range(200)) and wire.ask("DBSIZE") <= 100
             node.wait_log("1 peers")
             others = scene.file("others", "one 127.0.0.1 7001\ntwo 127.0.0.1 7002\n")

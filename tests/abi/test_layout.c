@@ -10,6 +10,7 @@
 #include <loomcache/http.h>
 #include <loomcache/loop.h>
 #include <loomcache/plugin.h>
+#include <loomcache/script.h>
 #include <loomcache/type.h>
 
 struct golden {
@@ -152,6 +153,28 @@ static const struct golden all[] = {
     IS(LOOM_NODE_WIDE, 4294967295), IS(LOOM_ENTRY_VALUE_MASK, 16777215), IS(LOOM_ENTRY_FIELDS, 50331648),
     IS(LOOM_TOUCH_COUNT_MASK, 15), IS(LOOM_HINT_UNORDERED, 1), IS(LOOM_HINT_BY_EXPIRY, 2), IS(LOOM_KEY_GROUPS, 3),
     IS(LOOM_CMD_SINCE(1), 16777216),
+    /* 1.1 */
+    AT(loom_command_ops, language, 112), AT(loom_call, script, 64), AT(loom_call_host, reply_bool, 200),
+    SIZE(loom_element, 32),
+    AT(loom_element, kind, 0), AT(loom_element, n, 8), AT(loom_element, text, 16),
+    GROWS(loom_script, 104),
+    AT(loom_script, struct_size, 0), AT(loom_script, is_restricted, 4), AT(loom_script, steps_left, 8),
+    AT(loom_script, steps_due, 16), AT(loom_script, heap, 24), AT(loom_script, run, 32), AT(loom_script, take, 40),
+    AT(loom_script, pass, 48), AT(loom_script, knows, 56), AT(loom_script, may_run, 64), AT(loom_script, go_on, 72),
+    AT(loom_script, count_from, 80), AT(loom_script, seed, 88), AT(loom_script, log, 96),
+    GROWS(loom_source, 96),
+    AT(loom_source, struct_size, 0), AT(loom_source, is_library, 4), AT(loom_source, text, 8),
+    AT(loom_source, code, 24), AT(loom_source, hash, 40), AT(loom_source, function, 48), AT(loom_source, n_keys, 64),
+    AT(loom_source, n_args, 68), AT(loom_source, keys, 72), AT(loom_source, args, 80),
+    AT(loom_source, add_function, 88),
+    GROWS(loom_language, 48),
+    AT(loom_language, struct_size, 0), AT(loom_language, name, 8), AT(loom_language, run, 16),
+    AT(loom_language, compile, 24), AT(loom_language, cached_bytes, 32), AT(loom_language, drop_cache, 40),
+    IS(LOOM_CMD_CALLS, 64), IS(LOOM_SIMPLE_ERROR, 45), IS(LOOM_BIG_NUMBER, 40), IS(LOOM_VERBATIM, 61), IS(LOOM_INT, 58),
+    IS(LOOM_BOOL, 35), IS(LOOM_NULL, 95), IS(LOOM_E_DENIED, -13), IS(LOOM_SCRIPT_STEPS, 100000000),
+    IS(LOOM_SCRIPT_STEP_BYTES, 4), IS(LOOM_SCRIPT_ARGS, 16384), IS(LOOM_FUNCTION_NO_WRITES, 1),
+    IS(LOOM_FUNCTION_ALLOW_OOM, 2), IS(LOOM_FUNCTION_ALLOW_STALE, 4), IS(LOOM_FUNCTION_NO_CLUSTER, 8),
+    IS(LOOM_FUNCTION_ALLOW_MULTI_SLOT, 16), IS(LOOM_FUNCTION_NAME_BYTES, 1024),
 };
 /* clang-format on */
 

@@ -84,8 +84,9 @@ static bool admission_confine(const struct replica *r, const struct request *req
     const char *name = NULL;
 
     if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
-    /* SORT and FUNCTION LOAD only lock like one. */
-    if (strcmp(row->group, "scripting") != 0 || row->first_key == 0) return false;
+    /* SORT and FUNCTION LOAD only lock like one; a plugin's has no second name. */
+    if (strcmp(row->group, "scripting") != 0 || row->first_key == 0 || row->door != NULL)
+        return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
     if (logged_has_room(call->store, bytes, 1)) return false;

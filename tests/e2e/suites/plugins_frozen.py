@@ -6,8 +6,8 @@ from kit.scene import free_port
 
 
 def serve_with(scene, release):
-    files, port = sorted((where.build() / "tests" / "fixtures").glob(f"{release}_*.so")), free_port()
-    assert len(files) == 4
+    folder, port = where.build() / "tests" / "fixtures", free_port()
+    files = [folder / f"{release}_{name}.so" for name in ("jsonpage", "listfile", "random", "tally")]
     node = scene.node(plugins__load=",".join(map(str, files)), storage__max_items=100, eviction__policy="random_c",
                       eviction_DOT_random_c__draws=3, plugins__commands="tally", command_DOT_tally__ceiling=10,
                       exporter__plugins="jsonpage", exporter_DOT_jsonpage__port=port,
@@ -28,4 +28,4 @@ def test_as_they_were_frozen(scene):
 
 
 def test_with_structs_that_have_grown(scene):
-    serve_with(scene, "grown")
+    serve_with(scene, "v1.0_grown")

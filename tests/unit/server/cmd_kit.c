@@ -64,6 +64,7 @@ static void open_loop(struct cmd_kit *kit)
     kit->conn.created_ms = kit->conn.active_ms = NOW_MS;
     session_init(&kit->conn.session, 1);
     loop->executor.hooks.judge = login_judge;
+    loop->executor.hooks.refused = login_script_refused;
     login_begin(&kit->conn);
     loop->conns = &kit->conn;
     loop->n_conns = 1;

@@ -1,6 +1,6 @@
 /* test_eval.c - the commands, and what scripts may call. */
 #include "core/base/mem.h"
-#include "tests/unit/modules/scripting/script_kit.h"
+#include "tests/unit/server/script_kit.h"
 
 #define SHA "e0e1f9fabfc9d4800c877a703b823ac0578ff8db" /* of "return 1" */
 #define UNKNOWN "-" SCRIPT_UNKNOWN "\r\n"
@@ -92,7 +92,7 @@ Test(eval, a_failed_allocation_is_counted_or_harmless)
 
         cmd_say(&kit, "FLUSHALL");
         cmd_say(&kit, "SCRIPT FLUSH");
-        engines_close();
+        languages_drop_caches();
         mem_fail_at(k);
         const char *reply = script_say(script);
 

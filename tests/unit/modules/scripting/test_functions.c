@@ -1,7 +1,7 @@
 /* test_functions.c - FUNCTION and FCALL. */
 #include "core/base/mem.h"
 #include "core/command/rdb.h"
-#include "tests/unit/modules/scripting/script_kit.h"
+#include "tests/unit/server/script_kit.h"
 
 #define LIBRARY(name, code) "\"#!lua name=" name "\\n" code "\""
 #define RETURNS(function, what) "redis.register_function('" function "', function(k, a) return " what " end) "

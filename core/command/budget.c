@@ -1,0 +1,348 @@
+/* budget.c - see budget.h. */
+#include "core/command/budget.h"
+
+#include <stdlib.h>
+
+#include "core/command/admit.h"
+#include "core/command/call.h"
+#include "core/command/door.h"
+#include "core/store/digest.h"
+#include "core/store/types.h"
+
+#define COMMAND_BYTES 32u       /* what a command that grows adds beside its arguments */
+#define ARGUMENT_BYTES 4u       /* and each of those */
+#define SMALL_BYTES 1024u       /* of arguments that count in full, whatever they overwrite */
+#define UNACCOUNTED_BYTES 4096u /* of a run: a queue holds too few for that to matter */
+#define DEAREST ((uint64_t)LOOM_SCRIPT_STEPS + 1)
+
+/* What a command may walk for a short reply.  Its target is no source. */
+enum walk {
+    WALK_NONE,
+    WALK_ELEMENTS, /* of its first source, each compared with an argument */
+    WALK_COUNT,    /* as many as its COUNT says */
+    WALK_ALL,      /* every source, whole */
+    WALK_FIRST,    /* the first, once for each source */
+    WALK_SHORTEST, /* likewise */
+    WALK_STRINGS,  /* their bytes */
+    WALK_PRODUCT,  /* of the lengths of two strings */
+    WALK_SOURCES,  /* a fixed amount for each */
+    WALK_KEYS      /* of the database */
+};
+/* Which key gets what the arguments do not hold. */
+enum target { TARGET_NONE, TARGET_FIRST, TARGET_LAST /* if it has several */ };
+
+static const struct price {
+    const char *name;
+    uint8_t walk, target;
+    uint16_t n_steps; /* for each element; of strings, for each 32 bytes */
+} prices[] = {
+    /* by name */
+    {"bitcount", WALK_STRINGS, TARGET_NONE, 1},
+    {"bitop", WALK_STRINGS, TARGET_FIRST, 2},
+    {"bitpos", WALK_STRINGS, TARGET_NONE, 1},
+    {"copy", WALK_NONE, TARGET_LAST, 0},
+    {"georadius", WALK_ELEMENTS, TARGET_LAST, 8},
+    {"georadius_ro", WALK_ELEMENTS, TARGET_NONE, 8},
+    {"georadiusbymember", WALK_ELEMENTS, TARGET_LAST, 8},
+    {"georadiusbymember_ro", WALK_ELEMENTS, TARGET_NONE, 8},
+    {"geosearch", WALK_ELEMENTS, TARGET_NONE, 8},
+    {"geosearchstore", WALK_ELEMENTS, TARGET_FIRST, 8},
+    {"hscan", WALK_COUNT, TARGET_NONE, 8},
+    {"keys", WALK_KEYS, TARGET_NONE, 8},
+    {"lcs", WALK_PRODUCT, TARGET_NONE, 16},
+    {"linsert", WALK_ELEMENTS, TARGET_NONE, 2},
+    {"lpos", WALK_ELEMENTS, TARGET_NONE, 2},
+    {"lrem", WALK_ELEMENTS, TARGET_NONE, 2},
+    {"pfcount", WALK_SOURCES, TARGET_NONE, 4000},
+    {"pfmerge", WALK_SOURCES, TARGET_FIRST, 8000},
+    {"restore", WALK_NONE, TARGET_FIRST, 0},
+    {"sdiff", WALK_FIRST, TARGET_NONE, 30},
+    {"sdiffstore", WALK_FIRST, TARGET_FIRST, 30},
+    {"sinter", WALK_SHORTEST, TARGET_NONE, 30},
+    {"sintercard", WALK_SHORTEST, TARGET_NONE, 30},
+    {"sinterstore", WALK_SHORTEST, TARGET_FIRST, 30},
+    {"sort", WALK_ALL, TARGET_LAST, 100},
+    {"sort_ro", WALK_ALL, TARGET_NONE, 100},
+    {"sscan", WALK_COUNT, TARGET_NONE, 8},
+    {"sunion", WALK_ALL, TARGET_NONE, 50},
+    {"sunionstore", WALK_ALL, TARGET_FIRST, 50},
+    {"xpending", WALK_ELEMENTS, TARGET_NONE, 1},
+    {"zdiff", WALK_FIRST, TARGET_NONE, 50},
+    {"zdiffstore", WALK_FIRST, TARGET_FIRST, 50},
+    {"zinter", WALK_SHORTEST, TARGET_NONE, 50},
+    {"zintercard", WALK_SHORTEST, TARGET_NONE, 50},
+    {"zinterstore", WALK_SHORTEST, TARGET_FIRST, 50},
+    {"zrangestore", WALK_NONE, TARGET_FIRST, 0},
+    {"zscan", WALK_COUNT, TARGET_NONE, 8},
+    {"zunion", WALK_ALL, TARGET_NONE, 100},
+    {"zunionstore", WALK_ALL, TARGET_FIRST, 100},
+};
+
+static int price_compare(const void *name, const void *price)
+{
+    return strcmp(name, ((const struct price *)price)->name);
+}
+
+/* ---- how large a value is -------------------------------------------------------------------- */
+
+/* value_length - its elements, as the type's own command counts them; 0 for a string. */
+static uint64_t value_length(struct script_run *run, const struct call *call,
+                             const struct store_key *key)
+{
+    static const char *const counters[][2] = {{"hash", "hlen"},
+                                              {"list", "llen"},
+                                              {"set", "scard"},
+                                              {"stream", "xlen"},
+                                              {"zset", "zcard"}};
+    loom_entry *entry = partition_find(key, STORE_PEEK);
+    const struct loom_type *type = entry != NULL ? value_type(key->partition, entry) : NULL;
+    struct slice argv[2] = {{0}, slice_of(key->key.at, key->key.bytes)};
+    struct reply *text = &script_reply_of(run)->text;
+    struct call counting = *call;
+    struct door_call door;
+    uint64_t n = 0;
+
+    for (size_t i = 0; type != NULL && i < sizeof counters / sizeof *counters; i++)
+        if (strcmp(type->name, counters[i][0]) == 0)
+            argv[0] = slice_of(counters[i][1], strlen(counters[i][1]));
+    if (argv[0].at == NULL) return 0;
+    counting.command = command_find(argv[0]);
+    counting.argv = argv;
+    counting.argc = 2;
+    counting.keys = key;
+    counting.n_keys = 1;
+    counting.reply = text;
+    reply_begin(text, 2, 0);
+    door_call_begin(&door, &counting, EPOCH_OWN_SET);
+    door.look = STORE_PEEK;
+    counting.command->door->run(&door.public);
+    door_call_end(&door);
+    if (text->failed != REPLY_WELL) call->executor->n_nomem++;
+    else bytes_to_u64(slice_of(text->at + 1, text->bytes - 3), &n);
+    return n;
+}
+
+/* value_weight - counted no further than any run could pay. */
+static uint64_t value_weight(const struct store_key *key)
+{
+    return allowance_weigh(key, DEAREST * LOOM_SCRIPT_STEP_BYTES);
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static uint64_t budget_times(uint64_t a, uint64_t b)
+{
+    return b != 0 && a > DEAREST / b ? DEAREST : a * b;
+}
+
+static uint64_t quote_whole(struct script_run *run, const struct call *call,
+                            const struct store_key *key, const struct price *price)
+{
+    uint64_t n_steps = budget_times(value_length(run, call, key), price->n_steps);
+
+    return n_steps < DEAREST ? n_steps + value_weight(key) / LOOM_SCRIPT_STEP_BYTES : DEAREST;
+}
+
+static uint64_t quote_count(const struct call *call)
+{
+    uint64_t count = 10;
+
+    for (uint32_t i = 3; i + 1 < call->argc; i++)
+        if (slice_is(call->argv[i], "count")) bytes_to_u64(call->argv[i + 1], &count);
+    return count;
+}
+
+static void quote_one_key(void *n, loom_entry *entry)
+{
+    (void)entry;
+    ++*(uint64_t *)n;
+}
+
+/* quote_keys - those that have not expired: which others a node still has is its own matter. */
+static uint64_t quote_keys(const struct call *call)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = call_first(call); i < call_end(call); i++) {
+        uint64_t cursor = 0;
+
+        do cursor = partition_scan(store_partition(call->store, i), cursor, quote_one_key, &n);
+        while (cursor != 0);
+    }
+    return n;
+}
+
+static uint64_t quote_steps(struct script_run *run, const struct call *call,
+                            const struct price *price, const struct store_key *sources, uint32_t n)
+{
+    uint64_t n_steps = 0, least = UINT64_MAX, length;
+    const struct store_key *shortest = sources;
+
+    if (price->walk == WALK_KEYS) return budget_times(quote_keys(call), price->n_steps);
+    if (n == 0) return 0;
+    switch ((enum walk)price->walk) {
+    case WALK_COUNT: least = quote_count(call); /* fall through */
+    case WALK_ELEMENTS:
+        length = value_length(run, call, sources);
+        return budget_times(length < least ? length : least,
+                            price->n_steps + (uint64_t)admit_argument_bytes(call) / 128);
+    case WALK_SHORTEST:
+        for (uint32_t i = 0; i < n; i++)
+            if ((length = value_length(run, call, &sources[i])) < least)
+                least = length, shortest = &sources[i];
+        /* fall through */
+    case WALK_FIRST: return budget_times(quote_whole(run, call, shortest, price), n);
+    case WALK_ALL:
+    case WALK_STRINGS:
+        for (uint32_t i = 0; i < n && n_steps < DEAREST; i++)
+            n_steps += price->walk == WALK_ALL ? quote_whole(run, call, &sources[i], price)
+                                               : value_weight(&sources[i]) / 32 * price->n_steps;
+        return n_steps;
+    case WALK_PRODUCT:
+        return budget_times(value_weight(sources) * value_weight(&sources[n - 1]) / 32,
+                            price->n_steps);
+    case WALK_SOURCES: return (uint64_t)n * price->n_steps;
+    default: return 0;
+    }
+}
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+/* quote_reach - how long a command makes its string by naming an offset. */
+static uint64_t quote_reach(const struct call *call)
+{
+    const char *name = call->command->name;
+    uint64_t offset = 0, most = 0;
+
+    if (strcmp(name, "setrange") == 0 && call->argv[3].bytes > 0)
+        bytes_to_u64(call->argv[2], &most);
+    else if (strcmp(name, "setbit") == 0 && bytes_to_u64(call->argv[2], &offset)) most = offset / 8;
+    for (uint32_t i = 2; strcmp(name, "bitfield") == 0 && i + 3 < call->argc; i++) {
+        struct slice type = call->argv[i + 1], at = call->argv[i + 2];
+        uint64_t n_bits = 1;
+
+        if (!slice_is(call->argv[i], "set") && !slice_is(call->argv[i], "incrby")) continue;
+        if (at.bytes > 0 && *at.at == '#' && type.bytes > 0) {
+            bytes_to_u64(slice_of(type.at + 1, type.bytes - 1), &n_bits);
+            at = slice_of(at.at + 1, at.bytes - 1);
+        }
+        if (bytes_to_u64(at, &offset) && offset * n_bits / 8 > most) most = offset * n_bits / 8;
+    }
+    return most <= STORE_VALUE_MAX ? most : 0; /* the command refuses it */
+}
+
+/* quote_target - COPY's may lie in another database; of SORT's, the last one counts. */
+static void quote_target(const struct call *call, struct bill *bill)
+{
+    bool is_copy = strcmp(call->command->name, "copy") == 0;
+    struct slice name = call->argv[2];
+    uint64_t db = call->session->db;
+
+    if (!is_copy && strcmp(call->command->name, "sort") != 0) return;
+    for (uint32_t i = is_copy ? 3 : 2; i + 1 < call->argc; i++) {
+        const struct slice word = call->argv[i];
+
+        if (is_copy && slice_is(word, "db")) bytes_to_u64(call->argv[++i], &db);
+        else if (!is_copy && slice_is(word, "store")) name = call->argv[++i];
+        else if (slice_is(word, "by") || slice_is(word, "get")) i++;
+    }
+    if (db >= STORE_DBS || name.bytes > STORE_KEY_MAX) return; /* the command refuses it */
+    store_key_make(call->store, name, (uint8_t)db, &bill->named);
+    uint32_t index = bill->named.partition->index;
+
+    if (index >= call_first(call) && index < call_end(call)) bill->target = &bill->named;
+}
+
+static void quote_growth(const struct call *call, struct bill *bill)
+{
+    const struct command *row = call->command;
+    uint64_t bytes = (uint64_t)admit_argument_bytes(call);
+
+    if (bill->target == NULL && call->n_keys == 1 && row->door == NULL &&
+        ((row->flags & COMMAND_EXPANDS) || bytes > SMALL_BYTES))
+        bill->target = call->keys;
+    if (bill->target == NULL) {
+        bill->bytes = COMMAND_BYTES + bytes + ARGUMENT_BYTES * call->argc;
+        return;
+    }
+    uint64_t reach = quote_reach(call);
+
+    bill->target_bytes = value_weight(bill->target);
+    bill->bytes = reach > bill->target_bytes ? reach - bill->target_bytes : 0;
+}
+
+bool budget_quote(struct script_run *run, const struct call *call, struct bill *ret)
+{
+    const struct command *row = call->command;
+    const struct price *price = NULL;
+
+    *ret = (struct bill){0};
+    if (!(row->flags & COMMAND_FAST))
+        price = bsearch(row->name, prices, sizeof prices / sizeof *prices, sizeof *prices,
+                        price_compare);
+    if (price != NULL) {
+        bool first = price->target == TARGET_FIRST && call->n_keys > 0;
+        bool last = price->target == TARGET_LAST && call->n_keys > 1;
+
+        if (first || last) ret->target = &call->keys[last ? call->n_keys - 1 : 0];
+        if (last) quote_target(call, ret);
+        ret->n_steps =
+            quote_steps(run, call, price, call->keys + first, call->n_keys - first - last);
+    }
+    if (row->flags & COMMAND_GROWS) quote_growth(call, ret);
+    return (int64_t)ret->n_steps <= run->public.steps_left &&
+           (int64_t)ret->bytes <= run->bytes_left;
+}
+
+void budget_measure(const struct call *call, struct bill *bill)
+{
+    if (bill->target == NULL) return;
+    uint64_t after = value_weight(bill->target), before = bill->target_bytes;
+
+    bill->bytes = after > before ? after - before : 0;
+    if (before == 0 && after > 0) bill->bytes += COMMAND_BYTES + bill->target->key.bytes;
+    /* A string that is changed in place is not walked; what takes another's place is. */
+    loom_entry *entry = partition_find(bill->target, STORE_PEEK);
+    bool is_in_place = call->n_keys == 1 && entry != NULL && call_is_string(entry);
+
+    bill->n_steps += (is_in_place ? bill->bytes : after + before) / LOOM_SCRIPT_STEP_BYTES;
+}
+
+void budget_pay(struct script_run *run, const struct bill *bill, bool has_run)
+{
+    bool has_room = (int64_t)bill->bytes <= run->bytes_left;
+
+    if (has_run) run->bytes_left -= (int64_t)bill->bytes;
+    loom_spend(&run->public, bill->n_steps);
+    if (!has_room) script_stop(run, SCRIPT_OUT_OF_BYTES);
+}
+
+/* ---- a run, and its group's account ---------------------------------------------------------- */
+
+bool budget_admits(struct call *call, const struct script_terms *terms)
+{
+    if (!call->applying || terms->read_only || terms->is_old ||
+        catalog_of(call)->settled_us <=
+            call->now_ms * 1000 + BUDGET_BYTES_MAX / BUDGET_BYTES_PER_US)
+        return true;
+    reply_error(call->reply, "TRYAGAIN scripts add data faster than the memory limit can follow");
+    return false;
+}
+
+void budget_open(struct script_run *run)
+{
+    run->bytes_left = BUDGET_BYTES_MAX + admit_argument_bytes(run->door.call);
+}
+
+void budget_close(const struct script_run *run)
+{
+    const struct call *call = run->door.call;
+    int64_t bytes = BUDGET_BYTES_MAX - run->bytes_left; /* room was made for its arguments */
+
+    if (!run->is_replayed || bytes <= UNACCOUNTED_BYTES) return;
+    struct catalog *c = catalog_of(call);
+
+    if (c->settled_us < call->now_ms * 1000) c->settled_us = call->now_ms * 1000;
+    c->settled_us += (uint64_t)bytes / BUDGET_BYTES_PER_US;
+    digest_add_catalog(store_partition(call->store, call_first(call)));
+}

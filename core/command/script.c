@@ -1,0 +1,262 @@
+/* script.c - see script.h. */
+#include "core/command/script.h"
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/command/budget.h"
+#include "core/plugin/blame.h"
+#include "core/store/types.h"
+
+#define LOOK_STEPS 250000 /* between two signs of life: about a millisecond */
+#define RECOUNTS_MAX 8u
+#define RUN_STEPS 1000 /* what a run is thought to take beside its steps */
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+int script_stop(struct script_run *run, enum script_stop why)
+{
+    static const char rest[] = "what it had written until then stays";
+    struct loom_call *call = &run->door.public;
+
+    if (run->has_ended) return LOOM_E_CANCELLED;
+    run->has_ended = true;
+    run->public.steps_due = INT64_MAX;
+    if (why == SCRIPT_NOMEM) loom_reply_nomem(call);
+    else if (why == SCRIPT_KILLED)
+        loom_reply_error(call, "ERR Script killed by user with %s KILL...",
+                         run->terms.is_function ? "FUNCTION" : "SCRIPT");
+    else if (why == SCRIPT_OUT_OF_STEPS)
+        loom_reply_error(call, "ERR script was ended after %d steps; %s", LOOM_SCRIPT_STEPS, rest);
+    else
+        loom_reply_error(call, "ERR script was ended at %u MiB of new data; %s",
+                         BUDGET_BYTES_MAX >> 20, rest);
+    return LOOM_E_CANCELLED;
+}
+
+static void script_set_due(struct loom_script *script)
+{
+    script->steps_due = script->steps_left > LOOK_STEPS ? script->steps_left - LOOK_STEPS : 0;
+}
+
+static void script_count_from(struct loom_script *script, int64_t n_steps)
+{
+    struct script_run *run = script_run_of(script);
+
+    if (run->n_commands > 0 || run->has_ended || run->n_recounts == RECOUNTS_MAX) return;
+    run->n_recounts++;
+    script->steps_left = n_steps < LOOM_SCRIPT_STEPS ? n_steps : LOOM_SCRIPT_STEPS;
+    script_set_due(script);
+}
+
+static int script_go_on(struct loom_script *script)
+{
+    struct script_run *run = script_run_of(script);
+    const struct call *call = run->door.call;
+    bool is_logged = call->applying && (call->command->flags & COMMAND_WRITE);
+
+    if (run->has_ended || script->steps_left < 0) return script_stop(run, SCRIPT_OUT_OF_STEPS);
+    script_set_due(script);
+    if (!run->terms.only_compiles &&
+        !busy_goes_on(&run->busy, call, run->terms.is_function, is_logged || run->has_written))
+        return script_stop(run, SCRIPT_KILLED);
+    blame_n_returns++; /* a plugin that counts its steps will end: no case for the watchdog */
+    stall_goes_on();
+    return 0;
+}
+
+/* ---- chance ---------------------------------------------------------------------------------- */
+
+/* script_key_state - a number that changes with the value of the first key that was declared. */
+static uint64_t script_key_state(struct script_run *run)
+{
+    const struct call *call = run->door.call;
+    struct store_key key;
+    uint32_t first;
+    uint64_t hash = 0;
+
+    if (command_keys(call->command, call->argc, call->argv, &first, 1) < 1 ||
+        call->argv[first].bytes > STORE_KEY_MAX)
+        return 0;
+    store_key_make(call->store, call->argv[first], call->session->db, &key);
+    if (key.partition->index < call_first(call) || key.partition->index >= call_end(call)) return 0;
+    loom_entry *entry = partition_find(&key, STORE_PEEK);
+
+    if (entry == NULL) return 0;
+    if (loom_entry_type(entry) == LOOM_TYPE_OBJECT)
+        return object_of(key.partition, entry)->generation + 1;
+    if (value_hash(key.partition, entry, 0, &hash) != 0) script_stop(run, SCRIPT_NOMEM);
+    return hash;
+}
+
+/* The scripts of one entry share its time, so arguments and data have a say too. */
+uint64_t script_seed(struct script_run *run)
+{
+    const struct call *call = run->door.call;
+    uint64_t seed = run->is_replayed ? script_key_state(run) : run->buffers->n_runs;
+
+    seed = hash_key(&call->now_ms, sizeof call->now_ms, 0, seed);
+    for (uint32_t i = 1; i < call->argc; i++)
+        seed = hash_key(call->argv[i].at, call->argv[i].bytes, 0, seed);
+    return seed;
+}
+
+static void script_reseed(struct loom_script *script, uint64_t seed)
+{
+    random_seed(&script_run_of(script)->door.random, seed);
+    script_run_of(script)->door.seeded = true;
+}
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+/* script_cut - so many bytes, and the end of a line behind them. */
+static struct loom_span script_cut(struct loom_span *reply, size_t bytes)
+{
+    const struct loom_span taken = {reply->at, bytes};
+
+    LOOM_ASSERT(bytes + 2 <= reply->bytes);
+    *reply = (struct loom_span){reply->at + bytes + 2, reply->bytes - bytes - 2};
+    return taken;
+}
+
+void script_take(struct loom_span *reply, struct loom_element *ret)
+{
+    const char *end = memchr(reply->at, '\r', reply->bytes);
+
+    LOOM_ASSERT(end != NULL);
+    const struct loom_span line = script_cut(reply, (size_t)(end - reply->at));
+
+    ret->kind = (enum loom_reply)line.at[0];
+    ret->text = (struct loom_span){line.at + 1, line.bytes - 1};
+    if (!bytes_to_i64(slice_of(ret->text.at, ret->text.bytes), &ret->n))
+        ret->n = ret->kind == LOOM_BOOL && line.at[1] == 't';
+    if (ret->n < 0 && (ret->kind == LOOM_BULK || ret->kind == LOOM_ARRAY)) ret->kind = LOOM_NULL;
+    if (ret->kind == LOOM_BULK || ret->kind == LOOM_VERBATIM)
+        ret->text = script_cut(reply, (size_t)ret->n);
+}
+
+static void script_pass(struct loom_script *script, struct loom_span *reply)
+{
+    struct loom_call *call = &script_run_of(script)->door.public;
+    struct loom_element e;
+
+    for (int64_t n_left = 1; n_left > 0; n_left--) {
+        bool is_array = reply->bytes > 0 && *reply->at == LOOM_ARRAY;
+
+        script_take(reply, &e);
+        if (e.kind == LOOM_ARRAY || e.kind == LOOM_SET || e.kind == LOOM_MAP) {
+            call->host->reply_begin(call, e.kind, (uint64_t)e.n);
+            n_left += e.kind == LOOM_MAP ? 2 * e.n : e.n;
+        } else if (e.kind == LOOM_NULL) {
+            call->host->reply_null(call, is_array ? LOOM_ARRAY : LOOM_BULK);
+        } else if (e.kind == LOOM_INT) {
+            loom_reply_int(call, e.n);
+        } else if (e.kind == LOOM_BOOL) {
+            loom_reply_bool(call, e.n != 0);
+        } else {
+            call->host->reply_bytes(call, e.kind, e.text.at, e.text.bytes);
+        }
+    }
+}
+
+/* ---- the rest of the table ------------------------------------------------------------------- */
+
+static bool script_knows(struct loom_script *script, struct loom_span command)
+{
+    return command_find_in(slice_of(command.at, command.bytes),
+                           script_run_of(script)->door.call->executor->epochs) != NULL;
+}
+
+static void script_log(struct loom_script *script, enum loom_log_level level, const char *line)
+{
+    if (script_run_of(script)->door.call->executor->owner == NULL) return;
+    if (level >= LOOM_LOG_WARN) LOG_WARN("script", "%s", line);
+    else if (level == LOOM_LOG_INFO) LOG_INFO("script", "%s", line);
+    else LOG_DEBUG("script", "%s", line);
+}
+
+static void *script_alloc(struct loom_heap *heap, size_t bytes)
+{
+    (void)heap;
+    return mem_alloc(MEM_OTHER, bytes);
+}
+
+static void script_free(struct loom_heap *heap, void *at, size_t bytes)
+{
+    (void)heap, (void)bytes;
+    mem_free(MEM_OTHER, at);
+}
+
+/* ---- a run ----------------------------------------------------------------------------------- */
+
+bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct script_terms terms)
+{
+    static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL};
+    const struct session *client = call->session;
+    struct executor *x = call->executor;
+
+    if (!terms.only_compiles && !budget_admits(call, &terms)) return false;
+    if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return false;
+    }
+    memset(run, 0, offsetof(struct script_run, refusal));
+    run->public = (struct loom_script){.struct_size = sizeof run->public,
+                                       .is_restricted = client->rights != NULL,
+                                       .steps_left = LOOM_SCRIPT_STEPS,
+                                       .heap = &heap,
+                                       .run = script_call,
+                                       .take = script_take,
+                                       .pass = script_pass,
+                                       .knows = script_knows,
+                                       .may_run = script_may_call,
+                                       .go_on = script_go_on,
+                                       .count_from = script_count_from,
+                                       .seed = script_reseed,
+                                       .log = script_log};
+    door_call_begin(&run->door, call, set);
+    run->door.public.script = &run->public;
+    run->door.public.n_keys = 0;
+    run->door.public.resp3 = false; /* it is not in the log */
+    run->terms = terms;
+    run->buffers = x->script;
+    run->buffers->n_runs++;
+    run->is_replayed = call->applying && !terms.read_only && !terms.only_compiles;
+    run->session = (struct session){.db = client->db,
+                                    .rights = client->rights,
+                                    .authenticated = true,
+                                    .no_touch = client->no_touch,
+                                    .one_db = client->one_db};
+    script_set_due(&run->public);
+    stall_expect();
+    budget_open(run);
+    return true;
+}
+
+void script_end(struct script_run *run)
+{
+    struct script_buffers *b = run->buffers;
+
+    budget_close(run);
+    busy_leave(&run->busy);
+    door_call_end(&run->door);
+    for (size_t i = 0; i < 2; i++) { /* they give back blobs, and large buffers */
+        reply_begin(&b->replies[i].said, 2, 0);
+        if (b->replies[i].text.at != NULL) reply_begin(&b->replies[i].text, 2, 0);
+    }
+    b->n_steps += (uint64_t)(LOOM_SCRIPT_STEPS - run->public.steps_left + RUN_STEPS);
+    if (b->n_steps > LOOK_STEPS) { /* one entry of the log may hold thousands of short ones */
+        b->n_steps = 0;
+        stall_goes_on();
+    }
+}
+
+void script_buffers_free(struct script_buffers *buffers)
+{
+    if (buffers == NULL) return;
+    for (size_t i = 0; i < 2; i++) {
+        reply_free(&buffers->replies[i].said);
+        reply_free(&buffers->replies[i].text);
+    }
+    mem_free(MEM_BUFFER, buffers->keys);
+    mem_free(MEM_BUFFER, buffers);
+}

@@ -1,0 +1,146 @@
+/* macro.c - a command that is made of others, and a language for EVAL and FUNCTION.
+ *
+ *   PUSHCAP key cap element    pushes onto a list, and keeps its newest so many; replies them
+ *
+ * A macro is a command on each line; $1 to $9 are its keys, then its arguments.  It ends at the
+ * first error, and its reply is the last one.  In a library, "name:" begins a function.
+ *
+ *   EVAL "#!macro\nINCR $1\nEXPIRE $1 $2" 1 visits 60
+ *   FUNCTION LOAD "#!macro name=site\nvisit:\nINCR $1\nforget:\nDEL $1"
+ */
+#include <loomcache/script.h>
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#define WORDS_MAX 32u
+#define WORD(text) {text, sizeof text - 1}
+
+/* Not 0: an error has been answered, by the host or here. */
+static int call_one(struct loom_call *call, uint32_t argc, const struct loom_span *argv,
+                    struct loom_span *ret)
+{
+    int rc = call->script->run(call->script, argc, argv, false, ret);
+
+    if (rc == LOOM_E_CANCELLED) return rc;
+    if (rc != 0) return loom_reply_error(call, "ERR %s", ret->at);
+    if (*ret->at != LOOM_SIMPLE_ERROR) return 0;
+    call->script->pass(call->script, ret);
+    return LOOM_E_INVALID;
+}
+
+static void run_pushcap(struct loom_call *call)
+{
+    struct loom_span said;
+    char last[24];
+    int64_t cap;
+
+    if (loom_to_int(call, call->argv[2], &cap) != 0) return;
+    if (cap < 1) {
+        loom_reply_error(call, "ERR expected a cap of at least 1");
+        return;
+    }
+    const size_t bytes = (size_t)snprintf(last, sizeof last, "%lld", (long long)cap - 1);
+    const struct loom_span key = call->argv[1], push[] = {WORD("lpush"), key, call->argv[3]};
+    const struct loom_span trim[] = {WORD("ltrim"), key, WORD("0"), {last, bytes}};
+    const struct loom_span range[] = {WORD("lrange"), key, WORD("0"), WORD("-1")};
+
+    if (call_one(call, 3, push, &said) || call_one(call, 4, trim, &said)) return;
+    if (call_one(call, 4, range, &said) == 0) call->script->pass(call->script, &said);
+}
+
+/* ---- the language ---------------------------------------------------------------------------- */
+
+struct line {
+    struct loom_span words[WORDS_MAX], label;
+    uint32_t n_words;
+};
+
+/* Takes the next line off the code, and pays for it.  Not 0: an error has been answered. */
+static int take_line(struct loom_call *call, struct loom_span *code, struct line *ret)
+{
+    const char *at = code->at, *end = memchr(at, '\n', code->bytes);
+    const size_t bytes = end != NULL ? (size_t)(end + 1 - at) : code->bytes;
+
+    *code = (struct loom_span){at + bytes, code->bytes - bytes};
+    ret->n_words = 0;
+    for (size_t i = 0, first = 0; i <= bytes; i++) {
+        if (i < bytes && at[i] != ' ' && at[i] != '\n') continue;
+        if (i > first && ret->n_words == WORDS_MAX)
+            return loom_reply_error(call, "ERR a line of a macro has at most %u words", WORDS_MAX);
+        if (i > first) ret->words[ret->n_words++] = (struct loom_span){at + first, i - first};
+        first = i + 1;
+    }
+    ret->label = (struct loom_span){NULL, 0};
+    if (ret->n_words == 1 && ret->words[0].at[ret->words[0].bytes - 1] == ':')
+        ret->label = (struct loom_span){ret->words[0].at, ret->words[0].bytes - 1};
+    return loom_spend(call->script, 1 + bytes);
+}
+
+static bool compile(struct loom_call *call, const struct loom_source *source)
+{
+    struct line line;
+
+    for (struct loom_span code = source->code; code.bytes > 0;) {
+        if (take_line(call, &code, &line) != 0) return false;
+        if (source->is_library && line.label.at != NULL &&
+            source->add_function(call, source, line.label, (struct loom_span){NULL, 0}, 0) != 0)
+            return false;
+    }
+    return true;
+}
+
+static void fill_in(struct line *line, const struct loom_source *source)
+{
+    for (struct loom_span *word = line->words; word < line->words + line->n_words; word++) {
+        if (word->bytes != 2 || word->at[0] != '$' || word->at[1] < '1' || word->at[1] > '9')
+            continue;
+        const uint32_t i = (uint32_t)(word->at[1] - '1');
+
+        if (i < source->n_keys) *word = source->keys[i];
+        else if (i - source->n_keys < source->n_args) *word = source->args[i - source->n_keys];
+    }
+}
+
+static bool run(struct loom_call *call, const struct loom_source *source)
+{
+    const struct loom_span wanted = source->function;
+    struct loom_span said = WORD("$-1\r\n");
+    bool is_wanted = !source->is_library;
+    struct line line;
+
+    for (struct loom_span code = source->code; code.bytes > 0;) {
+        if (take_line(call, &code, &line) != 0) return true;
+        if (source->is_library && line.label.at != NULL) {
+            is_wanted = line.label.bytes == wanted.bytes &&
+                        strncasecmp(line.label.at, wanted.at, wanted.bytes) == 0;
+        } else if (is_wanted && line.n_words > 0) {
+            fill_in(&line, source);
+            if (call_one(call, line.n_words, line.words, &said) != 0) return true;
+        }
+    }
+    call->script->pass(call->script, &said);
+    return true;
+}
+
+static const struct loom_language language = {
+    .struct_size = sizeof language, .name = "macro", .run = run, .compile = compile};
+
+static const struct loom_command rows[] = {
+    {.name = "pushcap",
+     .run = run_pushcap,
+     .arity = 4,
+     .flags = LOOM_CMD_CALLS,
+     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+     .syntax = "key cap element",
+     .summary = "Pushes onto a list, and keeps its newest elements."},
+    {0},
+};
+static const struct loom_command *const tables[] = {rows, NULL};
+
+static const struct loom_command_ops ops = {
+    .struct_size = sizeof ops, LOOM_COMMANDS(tables), .language = &language};
+
+LOOM_PLUGIN("You", "1.0", "Apache-2.0",
+            LOOM_OFFER_COMMANDS("macro", "commands line by line, as a language for EVAL", &ops))
