@@ -167,7 +167,8 @@ static void on_tick(uv_timer_t *timer)
     sweep_idle(loop);
     on_reclaim(&loop->reclaim);
     requests_retry(loop);
-    if (loop->index == 0) MODULES_TELL(tick, server, uv_timer_get_repeat(timer));
+    if (loop->index == 0 && __atomic_load_n(&server->is_attached, __ATOMIC_ACQUIRE))
+        MODULES_TELL(tick, server, uv_timer_get_repeat(timer));
 }
 
 void loop_set_tick(struct loop *loop, void *arg)

@@ -232,6 +232,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
     if (rc == 0) rc = start_loops(server, error);
     if (rc == 0) rc = modules_start(server, MODULE_ATTACH, error);
+    if (rc == 0) __atomic_store_n(&server->is_attached, true, __ATOMIC_RELEASE);
     if (rc == 0) process_guard_rss(server);
     if (rc == 0) rc = listeners_start(server->listeners, error);
     if (rc == 0) config_on_change(config, server_apply, server);

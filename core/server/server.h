@@ -77,6 +77,7 @@ struct server {
     uint64_t paused_until_ms;       /* atomic: CLIENT PAUSE, by clock_boot_ms(); no key expires */
     uint32_t stopping;              /* atomic: a shutdown is under way */
     uint32_t stop_save;             /* atomic: it was asked to take a snapshot */
+    bool is_attached;               /* atomic: every module is; they get ticks from then on */
     uint32_t serving;               /* atomic: clients may come; what /readyz says */
 };
 

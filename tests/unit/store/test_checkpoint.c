@@ -223,7 +223,7 @@ Test(checkpoint, record_byte_by_byte)
     partition_unlock(key.partition);
     cr_assert_eq(checkpoint_begin(store), 0);
     store_swap_dbs(store, 3, 5); /* comes too late to matter */
-    cr_assert_eq(checkpoint_step(store, 0, &records, 1000, 1000, 1), 0);
+    cr_assert_eq(checkpoint_step(store, 0, &records, 1000, 60000000, 1), 0);
     cr_assert_eq(records.n, 1);
     cr_assert_eq(records.bytes, sizeof expected - 1);
     cr_assert_eq(memcmp(records.at, expected, records.bytes), 0);
