@@ -234,11 +234,14 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct
 
 void script_end(struct script_run *run)
 {
+    const struct reply *reply = run->door.call->reply;
     struct script_buffers *b = run->buffers;
 
     budget_close(run);
     busy_leave(&run->busy);
     door_call_end(&run->door);
+    b->passes_error = run->has_counted_error && reply->bytes > run->door.reply_start &&
+                      reply->at[run->door.reply_start] == '-';
     for (size_t i = 0; i < 2; i++) { /* they give back blobs, and large buffers */
         reply_begin(&b->replies[i].said, 2, 0);
         if (b->replies[i].text.at != NULL) reply_begin(&b->replies[i].text, 2, 0);

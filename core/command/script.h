@@ -32,6 +32,7 @@ struct script_buffers {
     } replies[2];
     struct store_key *keys;
     uint32_t keys_room;
+    bool passes_error; /* the script that has just ended answers one that is counted already */
     uint64_t n_runs, n_steps; /* the latter: of short runs, since it last gave a sign of life */
 };
 
@@ -42,6 +43,7 @@ struct script_run {
     struct script_buffers *buffers;
     bool is_replayed; /* other nodes, or a recovery, must come to the same data */
     bool has_written, has_ended;
+    bool has_counted_error; /* of its last command */
     int64_t bytes_left;
     uint32_t n_commands, n_recounts;
     struct session session;

@@ -5,6 +5,7 @@
 #include "core/command/budget.h"
 #include "core/command/call.h"
 #include "core/command/category.h"
+#include "core/command/stats.h"
 #include "core/store/logged.h"
 
 /* Part of what a log means. */
@@ -317,6 +318,20 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
                          .detached = true};
 }
 
+/* nested_count - only where the script's client is.  said.at NULL: it was refused. */
+static void nested_count(struct script_run *run, const struct call *call, struct loom_span said)
+{
+    struct slice error = {0};
+
+    if (run->door.call->detached) return;
+    if (said.at == NULL) error = slice_of("ERR", 3);
+    else if (*said.at == '-') error = slice_of(said.at + 1, said.bytes - 1);
+    bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
+
+    stats_count_nested(call->executor, call->command, error, said.at != NULL && !is_oom);
+    run->has_counted_error = error.at != NULL;
+}
+
 int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv)
 {
     struct script_run *run = script_run_of(script);
@@ -346,9 +361,13 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
     if (error == NULL && nested_is_wide(call.command)) loom_spend(script, ALL_KEYS_STEPS);
     if (run->has_ended) return LOOM_E_CANCELLED;
     if (error != NULL) {
+        nested_count(run, &call, (struct loom_span){0});
         *ret = (struct loom_span){error, strlen(error)};
         return error == run->refusal ? LOOM_E_DENIED : LOOM_E_INVALID;
     }
     nested_run(run, &call);
-    return nested_said(run, &call, ret);
+    int rc = nested_said(run, &call, ret);
+
+    if (rc == 0) nested_count(run, &call, *ret);
+    return rc;
 }

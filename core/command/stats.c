@@ -2,6 +2,7 @@
 #include "core/command/stats.h"
 
 #include "core/base/mem.h"
+#include "core/command/script.h"
 #include "core/command/transaction.h"
 
 #define SLOW_SHARES 1000u /* of a transaction's time, for each that a COMMAND_FAST gets */
@@ -45,9 +46,21 @@ void stats_count_error(struct executor *x, const struct command *row, struct sli
     while (n < text.bytes && ((text.at[n] >= 'A' && text.at[n] <= 'Z') || text.at[n] == '_')) n++;
     bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
 
+    if (row != NULL) METRIC_ADD(x->stats[command_index(row)].failed, 1);
+    if (x->script != NULL && x->script->passes_error) {
+        x->script->passes_error = false;
+        return;
+    }
     error_stats_add(&x->errors, has_code ? slice_of(text.at, n) : slice_of("ERR", 3), 1);
     METRIC_ADD(x->n_errors, 1);
-    if (row != NULL) METRIC_ADD(x->stats[command_index(row)].failed, 1);
+}
+
+void stats_count_nested(struct executor *x, const struct command *row, struct slice error,
+                        bool has_run)
+{
+    if (row != NULL && has_run) METRIC_ADD(x->stats[command_index(row)].calls, 1);
+    else if (row != NULL) METRIC_ADD(x->stats[command_index(row)].rejected, 1);
+    if (error.at != NULL) stats_count_error(x, has_run ? row : NULL, error);
 }
 
 static bool count_if_error(struct executor *x, const struct command *row, struct slice said)

@@ -15,6 +15,10 @@ void stats_count_calls(struct executor *x, const struct command *row, uint64_t n
 /* stats_count_error - text: an error without its '-'.  row: the command that failed; NULL: none
  * was run. */
 void stats_count_error(struct executor *x, const struct command *row, struct slice text);
+/* stats_count_nested - a command that a script has called; its time is the script's.  row NULL:
+ * unknown.  error.at NULL: it had none. */
+void stats_count_nested(struct executor *x, const struct command *row, struct slice error,
+                        bool has_run);
 /* stats_count_run - a call, its error if said (its reply's beginning) is one, and hooks.slow(). */
 void stats_count_run(const struct call *call, struct slice said, uint64_t ns);
 /* stats_count_reply - of a call that was taken (EXECUTE_TAKEN).  t: of an EXEC, which has been

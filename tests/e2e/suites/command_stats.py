@@ -78,3 +78,15 @@ def test_at_each_node_of_a_cluster(scene):
     assert wires[0].ask("RENAME", "a", "b").startswith("CROSSSLOT")
     assert (counts(wires[0]), errors(wires[0])) == ({"rename": (0, 1, 0)}, {"CROSSSLOT": "1"})
     cluster.stop_all()
+
+
+def test_the_commands_of_a_script_count_and_its_error_once(scene):
+    node = scene.node()
+    with node.wire() as wire:
+        assert "WRONGTYPE" in wire.ask("EVAL", "redis.call('set', 'k', 1) redis.call('lpush', 'k', 1)", 0)
+        assert wire.ask("EVAL_RO", "redis.pcall('set', 'k', 2) return 1", 0) == 1 and "ERR" in wire.ask("NOTHING")
+        info = dict(line.split(":", 1) for line in wire.ask("INFO", "all").decode().splitlines() if ":" in line)
+    for name, calls, rejected, failed in ("set", 1, 1, 0), ("lpush", 1, 0, 1), ("eval", 1, 0, 1), ("eval_ro", 1, 0, 0):
+        said = info[f"cmdstat_{name}"]
+        assert said.startswith(f"calls={calls},") and said.endswith(f"={rejected},failed_calls={failed}"), (name, said)
+    assert (info["errorstat_WRONGTYPE"], info["errorstat_ERR"]) == ("count=1", "count=2")
