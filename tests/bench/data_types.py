@@ -201,11 +201,13 @@ def cases(n_keys):
             "EVALSHA of a queue's move": (None, jobs, each(f"EVALSHA {SHA['move']} 3 waiting active begun {{}}"))}
 
 
-def cpu(bench):
+def cpu(bench, of_scripts=False):
     o, names, rows, n_keys = bench.options, names_of(bench), [], scaled(bench, 100000)
     running = [Server(bench, name, o.threads, LIMIT_MB) for name in names]
     dice, flush = random.Random(1), [resp("FLUSHALL SYNC")]
     for case, (once, anew, commands) in cases(n_keys).items():
+        if case.startswith("EVALSHA") != of_scripts:
+            continue
         say(f"types, CPU: {case}")
         if once is not None:
             scene = Script(bench, [flush + once], 200, "scene")
@@ -410,7 +412,8 @@ def queue(bench):
             "a round:\n\n" + table(["commands", "messages/s", "CPU us of all nodes per message"], rows))
 
 
-PARTS = {"memory": memory, "cpu": cpu, "sizes": sizes, "stall": stall, "checkpoint": checkpoint, "queue": queue}
+PARTS = {"memory": memory, "cpu": cpu, "scripts": lambda bench: cpu(bench, of_scripts=True), "sizes": sizes,
+         "stall": stall, "checkpoint": checkpoint, "queue": queue}
 
 
 def data_types(bench):
