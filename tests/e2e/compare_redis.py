@@ -109,7 +109,7 @@ class Comparison:
         for command in commands:
             self.history.append(command)
             ours, theirs = self.ours.reply(), self.theirs.reply()
-            if ours != theirs:
+            if ours != theirs and not self.words.is_mended_since(theirs):
                 self.expect_same("the replies differ", self.words.canonical(command, ours),
                                  self.words.canonical(command, theirs))
 

@@ -49,6 +49,11 @@ class Words:
         del command
         return reply
 
+    def is_mended_since(self, reply):
+        """Valkey's reply to a read is a fault of this version, which later ones do not have."""
+        del reply
+        return False
+
     def element(self, *replies):
         """What must be the same of one element of a scan."""
         return replies

@@ -35,6 +35,10 @@ class Generator(Words):
             return [row[:2] + row[3:] for _, row in reply[1]]
         return masked(reply, self.labels) if command[0] == b"XINFO" else reply
 
+    def is_mended_since(self, reply):
+        # XREAD with "+" of a stream that never had an entry: 8.0 refuses, 9.1 finds nothing, as we do.
+        return self.version < (9, 1) and reply == b"-ERR the stream last element ID is 0-0\r\n"
+
     def key(self):
         return self.one("text", "absent") if self.random.random() < 0.03 else super().key()
 
