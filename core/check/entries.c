@@ -1,4 +1,4 @@
-/* entries.c - the trials of an eviction policy, or of a backend under lru: random operations on a
+/* entries.c - the trials of an eviction policy: random operations on a
  * store, as clients, the log and operators cause them; then what it costs and what it misses. */
 #include <inttypes.h>
 #include <math.h>
@@ -131,9 +131,6 @@ static void verify_model(struct model *m)
     else if (p->former == NULL && policy->ops.verify != NULL &&
              !policy->ops.verify(policy->self, policy->n_items - (uint64_t)p->claimed_items))
         m->fault = "its verify() is false";
-    else if (p->storage_ops->verify != NULL &&
-             !p->storage_ops->verify(p->storage, p->stats.n_items))
-        m->fault = "the backend's verify() is false";
 }
 
 static int run_model(struct model *m, bool logged, struct error *said)

@@ -62,19 +62,13 @@ struct store *trial_store(const struct subject *s, const char *policy, uint64_t 
 {
     const struct store_settings settings = {
         .n_partitions = 1, .max_items = max_items, .inline_max = 1024, .hash_seed = seed};
-    struct store_plugins plugins = {
-        s->plugin, s->settings, s->n_settings, {s->plugin, s->settings, s->n_settings, false}};
-    struct registry *registry = s->plugin->registry;
+    struct store_policy choice = {s->plugin, s->settings, s->n_settings, false};
 
-    if (s->plugin->kind != PLUGIN_STORAGE) {
-        plugins.n_storage_settings = 0;
-        if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, error)) return NULL;
-    }
     if (policy != NULL || s->plugin->kind != PLUGIN_EVICTION) {
-        plugins.policy.n_settings = 0;
-        if (registry_find(registry, PLUGIN_EVICTION, policy != NULL ? policy : "lru",
-                          &plugins.policy.plugin, error) != 0)
+        choice.n_settings = 0;
+        if (registry_find(s->plugin->registry, PLUGIN_EVICTION, policy != NULL ? policy : "lru",
+                          &choice.plugin, error) != 0)
             return NULL;
     }
-    return store_open(&settings, &plugins, error);
+    return store_open(&settings, &choice, error);
 }

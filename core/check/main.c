@@ -141,12 +141,11 @@ struct tally {
 static void run_trials(const struct plugin *plugin, const struct arguments *args,
                        struct tally *tally)
 {
-    const struct trial *const lists[] = {
-        trials_of_instance,
-        plugin->kind == PLUGIN_COMMAND                                      ? trials_of_commands
-        : plugin->kind == PLUGIN_EVICTION || plugin->kind == PLUGIN_STORAGE ? trials_of_policy
-                                                                            : NULL,
-        NULL};
+    const struct trial *const lists[] = {trials_of_instance,
+                                         plugin->kind == PLUGIN_COMMAND    ? trials_of_commands
+                                         : plugin->kind == PLUGIN_EVICTION ? trials_of_policy
+                                                                           : NULL,
+                                         NULL};
     struct option_setting settings[OPTIONS_MAX];
     char section[2 * OPTION_KEY_MAX], said[1024];
 

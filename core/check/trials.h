@@ -25,7 +25,7 @@ struct trial {
 /* Each up to a zeroed row. */
 extern const struct trial trials_of_policy[], trials_of_commands[], trials_of_instance[];
 
-/* trial_store - one partition; the subject is its policy or backend, if it is one.  policy: of
+/* trial_store - one partition; the subject is its policy, if it is one.  policy: of
  * those that ship, where the subject is none or is not wanted.  NULL with a sentence. */
 struct store *trial_store(const struct subject *subject, const char *policy, uint64_t max_items,
                           uint64_t seed, struct error *error);

@@ -102,7 +102,6 @@ static void run_object(struct call *call) { call_wrong_args(call); }
 
 void command_memory_usage(struct call *call)
 {
-    struct partition *p = call->keys[0].partition;
     loom_entry *e;
 
     for (uint32_t i = 3; i < call->argc; i += 2) {
@@ -119,7 +118,7 @@ void command_memory_usage(struct call *call)
         }
     }
     e = find_or_null(call);
-    if (e != NULL) reply_int(call->reply, (int64_t)p->storage_ops->charged(p->storage, e));
+    if (e != NULL) reply_int(call->reply, (int64_t)entry_charge(e));
 }
 
 /* ---- the table ------------------------------------------------------------------------------ */

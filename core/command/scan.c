@@ -3,15 +3,15 @@
  * These lock one partition at a time, so the node goes on while they walk.  A cursor of SCAN is a
  * partition and that partition's own cursor:
  *
- *   | partition, 8 bits | of the backend, 40 bits |      under 2^53: a double holds it
+ *   | partition, 8 bits | of the index, 40 bits |      under 2^53: a double holds it
  *
  * A key that is there from the first call to the last is in exactly one partition, and the walk
- * leaves a partition only when the backend says that it is through: the backend's guarantee, of
+ * leaves a partition only when the index says that it is through: the index's guarantee, of
  * visiting such a key at least once whatever grows or goes meanwhile, holds for the whole.
  *
  * In a cluster a call walks over one group, on whichever node leads it, and stores differ:
  *
- *   | mark, 5 bits | place, 8 bits, in 1/256 of the slots | of the backend, 40 bits |
+ *   | mark, 5 bits | place, 8 bits, in 1/256 of the slots | of the index, 40 bits |
  *
  * The place is that of a partition, however many of them a node has.  The mark is the store's:
  * where another store goes on, it begins the partition again; then keys may come twice, but none is
@@ -54,7 +54,7 @@ static struct slice key_of(const loom_entry *e)
 
 struct scan {
     /* asked for */
-    uint64_t cursor; /* of the backend, in this partition */
+    uint64_t cursor; /* of the index, in this partition */
     uint32_t partition;
     uint32_t count;
     struct slice type; /* at NULL: any */

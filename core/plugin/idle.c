@@ -58,16 +58,11 @@ static uint64_t no_hash(const struct loom_host *host, const loom_entry *e)
     (void)host, (void)e;
     return 0;
 }
-static loom_entry *no_entry(const struct loom_host *host, size_t bytes)
+static int not_wanted(const struct loom_host *host, const struct loom_io *from, uint64_t to)
 {
-    (void)host, (void)bytes;
-    return NULL;
+    (void)host, (void)from, (void)to;
+    return LOOM_E_STATE;
 }
-static void no_entry_free(const struct loom_host *host, loom_entry *e, size_t bytes)
-{
-    (void)host, (void)e, (void)bytes;
-}
-static size_t no_charge(size_t bytes) { return bytes; }
 static void no_peers(void *to, const struct loom_peer *all, size_t n)
 {
     (void)to, (void)all, (void)n;
@@ -95,11 +90,8 @@ int idle_start(const struct plugin_instance *instance)
                                                       .charged = no_hash,
                                                       .sample = no_sample,
                                                       .hash = no_hash};
-    static const struct loom_storage_env storage = {.struct_size = sizeof storage,
-                                                    .entry_alloc = no_entry,
-                                                    .entry_free = no_entry_free,
-                                                    .entry_charge = no_charge,
-                                                    .hash = no_hash};
+    static const struct loom_storage_env storage = {
+        .struct_size = sizeof storage, .capacity_bytes = 64u << 20, .moved = not_wanted};
     static const struct loom_discovery_sink sink = {
         .struct_size = sizeof sink, .found = no_peers, .failed = no_answer};
     static const struct loom_metrics_source source = {.struct_size = sizeof source,
@@ -139,7 +131,7 @@ void idle_stop(const struct plugin_instance *instance)
 int idle_open(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
               struct plugin_instance **ret, struct error *error)
 {
-    bool per_partition = plugin->kind == PLUGIN_EVICTION || plugin->kind == PLUGIN_STORAGE;
+    bool per_partition = plugin->kind == PLUGIN_EVICTION;
     const struct plugin_env env = {.partition = per_partition ? 0 : LOOM_NODE_WIDE,
                                    .now_ms = &idle_number,
                                    .extension = idle_extension,

@@ -33,10 +33,8 @@ static const struct function eviction_functions[] = {
 #undef OPS
 #define OPS struct loom_storage_ops
 static const struct function storage_functions[] = {
-    NEEDS(init), NEEDS(fini), NEEDS(find), NEEDS(charge_of), NEEDS(charged), NEEDS(create),
-    NEEDS(insert), NEEDS(replace), NEEDS(remove), NEEDS(release), NEEDS(scan), NEEDS(sample),
-    NEEDS(clear), MAY(value), MAY(prefetch), MAY(tick), MAY(written), MAY(check), MAY(changed),
-    {0}};
+    NEEDS(init), NEEDS(fini), NEEDS(put), NEEDS(get), NEEDS(drop), MAY(charge), MAY(tick),
+    MAY(sync), MAY(recover), MAY(check), {0}};
 #undef OPS
 #define OPS struct loom_discovery_ops
 static const struct function discovery_functions[] = {
@@ -49,6 +47,14 @@ static const struct function exporter_functions[] = {
 #define OPS struct loom_command_ops
 static const struct function command_functions[] = {MAY(init), MAY(fini), MAY(check), {0}};
 /* clang-format on */
+
+static int check_storage(const void *table, struct error *error)
+{
+    const struct loom_storage_ops *ops = table;
+
+    if ((ops->sync == NULL) == (ops->recover == NULL)) return 0;
+    return error_set(error, LOOM_E_CONFIG, "has only one of sync() and recover()");
+}
 
 static int check_eviction(const void *table, struct error *error)
 {
@@ -82,9 +88,8 @@ static const struct kind {
                          offsetof(struct loom_eviction_ops, evict), OPTIONS_ANY | LOOM_LIVE,
                          eviction_functions, check_eviction},
     [PLUGIN_STORAGE] = {"storage", "storage backend", LOOM_KIND_STORAGE,
-                        sizeof(struct loom_storage_ops),
-                        offsetof(struct loom_storage_ops, prefetch), OPTIONS_ANY | LOOM_LIVE,
-                        storage_functions, NULL},
+                        sizeof(struct loom_storage_ops), offsetof(struct loom_storage_ops, charge),
+                        OPTIONS_ANY, storage_functions, check_storage},
     [PLUGIN_DISCOVERY] = {"discovery", "discovery plugin", LOOM_KIND_DISCOVERY,
                           sizeof(struct loom_discovery_ops),
                           offsetof(struct loom_discovery_ops, refresh), OPTIONS_ANY | LOOM_LIVE,

@@ -56,7 +56,7 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
     }
     fprintf(out, "%s: good (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
-            config->storage_plugin->name, config->discovery_plugin->name, config->n_exporters);
+            config->storage.backend, config->discovery_plugin->name, config->n_exporters);
     config_free(config);
     return 0;
 }

@@ -200,7 +200,8 @@ int config_choose_plugins(struct config *c, struct error *error)
     while (rc == 0 && config_next_word(&files, file, sizeof file))
         rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
     if (rc != 0) return rc;
-    if ((rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error)))
+    if (strcmp(c->storage.backend, "memory") != 0 &&
+        (rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error)))
         return config_blame(c, "storage.backend", rc, error);
     if ((rc = config_find_policy(c, &c->eviction_plugin, &c->only_expiring, error)))
         return config_blame(c, "eviction.policy", rc, error);

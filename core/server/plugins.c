@@ -64,8 +64,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     int rc = config_check_plugin(server->config, plugin, error);
 
     if (rc != 0) return rc;
-    if (plugin->kind != PLUGIN_EVICTION && plugin->kind != PLUGIN_STORAGE)
-        METRIC_SET(server->plugins_changed, true);
+    if (plugin->kind != PLUGIN_EVICTION) METRIC_SET(server->plugins_changed, true);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)
         return error_set(error, LOOM_E_NOMEM, "no memory for the value");
     return 0;

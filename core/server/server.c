@@ -154,12 +154,9 @@ static int open_store(struct server *server, struct error *error)
         .compress = (enum store_compress)config->storage.compress,
         .track_access = config->storage.track_access,
         .compress_min = config->storage.compress_min_bytes};
-    struct store_plugins plugins = {.storage = config->storage_plugin,
-                                    .policy = plugins_policy(config)};
+    const struct store_policy policy = plugins_policy(config);
 
-    plugins.storage_settings = config_settings(config, PLUGIN_STORAGE, config->storage.backend,
-                                               &plugins.n_storage_settings);
-    server->store = store_open(&settings, &plugins, error);
+    server->store = store_open(&settings, &policy, error);
     if (server->store == NULL) return error->code;
     proxies_set_grace(server->store, config->server.turn_grace_ms);
     return 0;

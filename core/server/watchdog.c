@@ -53,7 +53,7 @@ static void on_asked(int number)
     if (uv_now(t->uv) == t->turn_ms && blame_n_returns == t->n_returns) {
         const struct plugin *plugin = blame_stack(t->where);
 
-        answer = plugin && plugin->kind != PLUGIN_STORAGE ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
+        answer = plugin != NULL ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
     }
     t->turn_ms = uv_now(t->uv);
     t->n_returns = blame_n_returns;

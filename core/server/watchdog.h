@@ -6,7 +6,7 @@
  * After a second in a plugin there is a line in the log, and the probes fail; after
  * plugins.watchdog the process ends, since a lock is held that no other thread can release.
  *
- * Not watched: the storage backend, whose clear() may take as long as there are entries.
+ * Not watched: the threads of a storage backend, which may block; no client stands behind them.
  */
 #ifndef CORE_SERVER_WATCHDOG_H
 #define CORE_SERVER_WATCHDOG_H

@@ -62,7 +62,7 @@ static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now
     struct hold hold = hold_begin();
 
     for (uint32_t n = 1; p->checkpoint.stale; n++) {
-        p->checkpoint.cursor = p->storage_ops->scan(p->storage, p->checkpoint.cursor, mark_each, p);
+        p->checkpoint.cursor = key_index_scan(&p->keys, p->checkpoint.cursor, mark_each, p);
         if (p->checkpoint.cursor == 0) p->checkpoint.stale = false;
         if (n % CLOCK_VISITS != 0) continue;
         if (clock_monotonic_ns() - hold.start_ns > budget_us * 1000ull) break;
@@ -181,11 +181,10 @@ static void look_at_clock(struct step *s)
     if (clock_monotonic_ns() >= s->end_ns) s->stop = true;
 }
 
-/* put_aside - a value that is not to be copied under the lock (or, of a storage that has no blobs,
- * does not fit). */
+/* put_aside - a value that is not to be copied under the lock. */
 static int put_aside(struct step *s, const struct checkpoint_record *record, struct loom_blob *blob)
 {
-    size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
+    size_t bytes = checkpoint_record_bytes(record) - record->value.bytes;
     struct checkpoint_chunk *chunk = checkpoint_chunk_new(bytes);
 
     if (chunk == NULL) return LOOM_E_NOMEM;
@@ -208,7 +207,7 @@ static bool write_entry(struct step *s, loom_entry *e)
     } else if ((s->rc = checkpoint_record_of(s->p, e, &record, &blob)) == 0) {
         size_t bytes = checkpoint_record_bytes(&record);
 
-        if (blob != NULL || bytes > STEP_ROOM) {
+        if (blob != NULL) {
             s->rc = put_aside(s, &record, blob);
         } else {
             /* The next step begins with room for it. */
@@ -246,7 +245,7 @@ static void write_residents(struct step *s)
     for (uint32_t n_visits = 1; !s->stop && !checkpoint->scanned; n_visits++) {
         s->n_found = 0;
         s->overflow = false;
-        uint64_t next = s->p->storage_ops->scan(s->p->storage, checkpoint->cursor, found_each, s);
+        uint64_t next = key_index_scan(&s->p->keys, checkpoint->cursor, found_each, s);
         uint32_t i = 0;
 
         while (i < s->n_found && !s->stop && write_entry(s, s->found[i])) i++;

@@ -163,7 +163,7 @@ static int insert_piece(struct load *l, const struct loaded *one, uint64_t i, lo
 static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
 {
     struct partition *p = one->key.partition;
-    loom_entry *e = p->storage_ops->find(p->storage, &one->key.key);
+    loom_entry *e = key_index_find(&p->keys, &one->key.key);
 
     if (one->piece.at != NULL) return insert_piece(l, one, i, e);
     if (e != NULL) return load_corrupt(l, i, one->offset, "its key was there before");

@@ -175,13 +175,7 @@ const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *r
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
                          struct loom_blob **ret_blob)
 {
-    struct loom_value v = {.at = loom_entry_value(e), .bytes = loom_entry_value_bytes(e)};
-
-    if (e->size_flags & LOOM_ENTRY_OUTLINE) {
-        int rc = p->storage_ops->value(p->storage, e, &v);
-
-        if (rc != 0) return rc;
-    }
+    const struct loom_value v = entry_value(e);
     const struct loom_type *type = value_type(p, e);
 
     *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : loom_entry_type(e),

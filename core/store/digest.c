@@ -182,7 +182,7 @@ static void unmarked_each(void *arg, loom_entry *e)
 static void visit_place(struct partition *p, int64_t *budget)
 {
     struct unmarked u = {.mark = p->digest_mark};
-    uint64_t next = p->storage_ops->scan(p->storage, p->digest.cursor, unmarked_each, &u);
+    uint64_t next = key_index_scan(&p->keys, p->digest.cursor, unmarked_each, &u);
     uint32_t i = 0;
 
     while (i < u.n && *budget > 0) *budget -= digest_add_entry(p, u.all[i++]);
@@ -266,7 +266,7 @@ bool digest_search(struct partition *p, struct digest_search *search)
     uint32_t n = 0;
 
     stall_lock(&p->lock);
-    do search->cursor = p->storage_ops->scan(p->storage, search->cursor, search_each, search);
+    do search->cursor = key_index_scan(&p->keys, search->cursor, search_each, search);
     while (search->cursor != 0 && ++n < SEARCH_VISITS);
     pthread_mutex_unlock(&p->lock);
     return search->found || search->cursor == 0;

@@ -11,10 +11,10 @@
 /* ---- counting -------------------------------------------------------------------------------- */
 
 /* dry_run_charge - of what is there now.  A claimed entry's room is promised to another. */
-static int64_t dry_run_charge(const struct partition *p, const loom_entry *e)
+static int64_t dry_run_charge(const loom_entry *e)
 {
     if (e == NULL || (e->size_flags & LOOM_ENTRY_CLAIMED)) return 0;
-    return (int64_t)p->storage_ops->charged(p->storage, e);
+    return (int64_t)entry_charge(e);
 }
 
 /* dry_run_key - NULL: there are too many. */
@@ -27,7 +27,7 @@ static struct dry_run_key *dry_run_key(const struct store_key *key, const loom_e
     if (dry->n_keys == DRY_RUN_KEYS) return NULL;
     struct dry_run_key *added = &dry->keys[dry->n_keys++];
 
-    *added = (struct dry_run_key){key->key.hash, dry_run_charge(key->partition, e)};
+    *added = (struct dry_run_key){key->key.hash, dry_run_charge(e)};
     dry->whole_bytes += added->charge;
     return added;
 }
@@ -44,7 +44,7 @@ void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t by
     struct partition *p = key->partition;
     struct dry_run *dry = p->dry_run;
     struct dry_run_key *known = dry_run_key(key, old);
-    int64_t was = known != NULL ? known->charge : dry_run_charge(p, old);
+    int64_t was = known != NULL ? known->charge : dry_run_charge(old);
     int64_t charge =
         logged_growth(p->store, key->key.bytes + (expires ? sizeof(uint64_t) : 0), bytes);
 

@@ -62,7 +62,7 @@ static bool evict_one(struct partition *p, struct loom_room *room)
     if (spared_any(p->store, p->now_ms)) {
         if ((e = partition_claim(p, room)) == NULL) return false;
         if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
-        hash = hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
+        hash = entry_hash(p, e);
     } else {
         if ((e = policy_victim(p, room, &hash, &drawn)) == NULL) return false;
         if (!drawn) e->size_flags |= LOOM_ENTRY_CLAIMED;
@@ -235,10 +235,7 @@ static void evict_refused(struct store *store, uint64_t now_ms)
         partition_lock(p, now_ms);
         loom_entry *e = p->refused;
 
-        if (e != NULL)
-            partition_evict(
-                p, e,
-                hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), store->hash_seed));
+        if (e != NULL) partition_evict(p, e, entry_hash(p, e));
         room_return_all(p);
         partition_unlock(p);
     }

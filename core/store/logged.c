@@ -57,14 +57,9 @@ void partition_set_apply(const struct partition_set *set, struct store *store, u
 
 /* ---- claims ---------------------------------------------------------------------------------- */
 
-static uint64_t hash_of(const struct partition *p, const loom_entry *e)
-{
-    return hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
-}
-
 static void count_claim(struct partition *p, const loom_entry *e, int sign)
 {
-    METRIC_ADD(p->claimed_bytes, sign * (int64_t)p->storage_ops->charged(p->storage, e));
+    METRIC_ADD(p->claimed_bytes, sign * (int64_t)entry_charge(e));
     METRIC_ADD(p->claimed_items, sign);
 }
 
@@ -96,7 +91,7 @@ loom_entry *partition_claim(struct partition *p, struct loom_room *room)
     uint32_t n = 0;
 
     if (!spared_any(p->store, p->now_ms)) return e;
-    for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, hash_of(p, e));
+    for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, entry_hash(p, e));
          e = claim_next(p, room))
         passed[n++] = e;
     for (uint32_t i = 0; i < n; i++) partition_unclaim(p, passed[i]);
@@ -118,13 +113,13 @@ void partition_unclaim(struct partition *p, loom_entry *e)
     }
     e->word.all = 0;
     e->touch = 0;
-    policy->ops.inserted(policy->self, e, hash_of(p, e));
+    policy->ops.inserted(policy->self, e, entry_hash(p, e));
 }
 
 static struct loom_key name_of(const struct partition *p, const loom_entry *e)
 {
     return (struct loom_key){.at = loom_entry_key(e),
-                             .hash = hash_of(p, e),
+                             .hash = entry_hash(p, e),
                              .bytes = e->key_bytes,
                              .db = store_db_logical(p->store, loom_entry_db(e))};
 }
@@ -132,7 +127,7 @@ static struct loom_key name_of(const struct partition *p, const loom_entry *e)
 bool logged_evict(const struct store_key *key)
 {
     struct partition *p = key->partition;
-    loom_entry *e = p->storage_ops->find(p->storage, &key->key);
+    loom_entry *e = key_index_find(&p->keys, &key->key);
 
     LOOM_ASSERT(!p->frozen);
     if (e != NULL) partition_evict(p, e, key->key.hash);
@@ -142,7 +137,7 @@ bool logged_evict(const struct store_key *key)
 void logged_evict_expiring(const struct store_key *key)
 {
     struct partition *p = key->partition;
-    loom_entry *e = p->storage_ops->find(p->storage, &key->key);
+    loom_entry *e = key_index_find(&p->keys, &key->key);
 
     if (e == NULL) return;
     if (e->size_flags & LOOM_ENTRY_EXPIRES) logged_evict(key);
@@ -154,7 +149,7 @@ void logged_restore(const struct store_key *key, uint64_t now_ms)
     struct partition *p = key->partition;
 
     partition_lock(p, now_ms);
-    loom_entry *e = p->storage_ops->find(p->storage, &key->key);
+    loom_entry *e = key_index_find(&p->keys, &key->key);
 
     if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
     partition_unlock(p);
@@ -183,7 +178,7 @@ void logged_swapped(struct store *store, uint8_t a, uint8_t b)
         uint64_t cursor = 0;
 
         if (p->claimed_items == 0) continue;
-        do cursor = p->storage_ops->scan(p->storage, cursor, unclaim_swapped, &swapped);
+        do cursor = key_index_scan(&p->keys, cursor, unclaim_swapped, &swapped);
         while (cursor != 0);
     }
 }
@@ -224,7 +219,7 @@ static bool claim_named(struct partition *p, struct loom_room room,
     loom_entry *e = partition_claim(p, &room);
 
     if (e == NULL) return false;
-    int64_t bytes = (int64_t)p->storage_ops->charged(p->storage, e);
+    int64_t bytes = (int64_t)entry_charge(e);
     struct loom_key key = name_of(p, e);
 
     reservation->claimed_bytes += bytes;
@@ -454,9 +449,9 @@ uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms
 
     partition_lock(p, now_ms);
     start_ns = clock_monotonic_ns();
-    if (LOOM_HAS(p->storage_ops, tick)) p->storage_ops->tick(p->storage);
+    key_index_step(&p->keys, INDEX_TICK_BUCKETS);
     while (budget_us > 0 && p->stats.n_expiring > 0 && naming.n < LOGGED_EXPIRED_MAX) {
-        uint64_t next = p->storage_ops->scan(p->storage, p->expire_cursor, name_expired, &naming);
+        uint64_t next = key_index_scan(&p->keys, p->expire_cursor, name_expired, &naming);
 
         if (naming.more) break;
         p->expire_cursor = next;
@@ -473,7 +468,7 @@ uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms
 bool logged_expire(const struct store_key *key)
 {
     struct partition *p = key->partition;
-    loom_entry *e = p->storage_ops->find(p->storage, &key->key);
+    loom_entry *e = key_index_find(&p->keys, &key->key);
 
     LOOM_ASSERT(!p->frozen);
     if (e == NULL || !entry_expired(e, p->now_ms)) return false;

@@ -126,11 +126,8 @@ struct object *object_in(const struct loom_blob *blob)
 
 struct object *object_of(struct partition *p, loom_entry *e)
 {
-    struct loom_value v = {0};
-    int rc = p->storage_ops->value(p->storage, e, &v);
-
-    LOOM_ASSERT(rc == 0 && v.blob != NULL); /* a backend keeps a blob as it is */
-    return (struct object *)(void *)v.blob;
+    (void)p;
+    return (struct object *)(void *)entry_value(e).blob;
 }
 
 /* ---- as bytes -------------------------------------------------------------------------------- */

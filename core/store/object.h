@@ -1,6 +1,6 @@
 /* object.h - a value that is a structure with pointers (loomcache/type.h).
  *
- * To the storage plugin an object is a blob of no bytes: counted by reference, and charged what its
+ * To its entry an object is a blob of no bytes: counted by reference, and charged what its
  * heap holds.  So RENAME, COPY, a checkpoint and a digest take a hold in O(1), and read it without
  * the lock; an object with more than one hold is never changed, but copied first.
  *

@@ -51,7 +51,7 @@ static void missed(const struct store_key *key, enum store_look look)
 loom_entry *partition_find(const struct store_key *key, enum store_look look)
 {
     struct partition *p = key->partition;
-    loom_entry *e = p->storage_ops->find(p->storage, &key->key);
+    loom_entry *e = key_index_find(&p->keys, &key->key);
 
     if (__builtin_expect(p->dry_run != NULL, 0)) return dry_run_found(key, e);
     if (e == NULL) {
@@ -91,7 +91,7 @@ static void use_entry(struct partition *p, int64_t bytes, int64_t items)
 
 static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
-    int64_t charged = (int64_t)p->storage_ops->charged(p->storage, e);
+    int64_t charged = (int64_t)entry_charge(e);
 
     checkpoint_keep(p, e);
     if (p->checksum != NULL && why != LOOM_CLEARED && !entry_expired(e, p->now_ms))
@@ -99,14 +99,14 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (e == p->pinned) p->pinned = NULL;
     if (e == p->refused) METRIC_SET(p->refused, NULL);
     LOOM_ASSERT(!p->frozen);
-    p->storage_ops->remove(p->storage, e, hash);
+    key_index_remove(&p->keys, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
     policy_remove(p, e, hash, why);
     if (why == LOOM_CLEARED) watch_tell(p, e, hash, true); /* observer_changed_all() */
     else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
     count_items(p, e, -1);
-    p->storage_ops->release(p->storage, e);
+    entry_release(p, e);
     use_entry(p, -charged, -1);
 }
 
@@ -148,8 +148,7 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 
 void partition_remove_entry(struct partition *p, loom_entry *e, enum loom_removal why)
 {
-    uint64_t hash =
-        hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
+    uint64_t hash = entry_hash(p, e);
 
     if (why == LOOM_EXPIRED) remove_lapsed(p, e, hash, why);
     else remove_hashed(p, e, hash, why);
@@ -163,11 +162,11 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
                   loom_entry **ret)
 {
     struct partition *p = key->partition;
-    loom_entry *e = p->storage_ops->create(p->storage, &key->key, v);
+    loom_entry *e = entry_create(p, &key->key, v);
 
     if (e == NULL) return LOOM_E_NOMEM;
-    if (p->storage_ops->insert(p->storage, e, key->key.hash) != 0) {
-        p->storage_ops->release(p->storage, e);
+    if (key_index_insert(&p->keys, e, key->key.hash) != 0) {
+        entry_release(p, e);
         return LOOM_E_NOMEM;
     }
     e->size_flags |= p->checkpoint_mark | p->digest_mark;
@@ -185,7 +184,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
                    int64_t grown, loom_entry **ret)
 {
     struct partition *p = key->partition;
-    loom_entry *e = p->storage_ops->create(p->storage, &key->key, v);
+    loom_entry *e = entry_create(p, &key->key, v);
 
     if (e == NULL) return LOOM_E_NOMEM;
     checkpoint_keep(p, old);
@@ -197,12 +196,12 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     e->touch = old->touch;
     if (__builtin_expect(p->tracks, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
-    p->storage_ops->replace(p->storage, old, e, key->key.hash);
+    key_index_replace(&p->keys, old, e, key->key.hash);
     if (anew) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
     value_account(p, old, -1);
     count_items(p, old, -1);
-    p->storage_ops->release(p->storage, old);
+    entry_release(p, old);
     count_items(p, e, 1);
     use_entry(p, grown, 0);
     *ret = e;
@@ -213,11 +212,11 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
                       enum room_mode mode, loom_entry **ret)
 {
     struct partition *p = key->partition;
-    int64_t charge = (int64_t)p->storage_ops->charge_of(p->storage, key->key.bytes, v);
+    int64_t charge = (int64_t)entry_charge_of(key->key.bytes, v);
     int rc;
 
     if (old != NULL) {
-        int64_t grown = charge - (int64_t)p->storage_ops->charged(p->storage, old);
+        int64_t grown = charge - (int64_t)entry_charge(old);
 
         /* Before anything is evicted for what cannot be kept in the end. */
         if (grown > 0 && !room_fits(p, charge, mode)) return room_make(p, charge, 0, mode);
@@ -258,7 +257,6 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
     e->kind = (uint8_t)((e->kind & ~LOOM_TYPE_MASK) | v->type);
     if (expires) memcpy(e + 1, &v->expires_ms, sizeof v->expires_ms);
     if (v->bytes != 0) memcpy(loom_entry_value(e), v->at, v->bytes);
-    if (LOOM_HAS(p->storage_ops, written)) p->storage_ops->written(p->storage, e);
     return true;
 }
 
@@ -336,7 +334,6 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
     if (wants) memcpy(e + 1, &expires_ms, sizeof expires_ms);
     if (anew) policy_insert(p, e, key->key.hash);
     count_items(p, e, 1);
-    if (LOOM_HAS(p->storage_ops, written)) p->storage_ops->written(p->storage, e);
     return 0;
 }
 
@@ -349,13 +346,8 @@ int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms
     LOOM_ASSERT(p->dry_run == NULL);
     rc = expire_in_place(key, e, expires_ms);
     if (rc != 0) {
-        struct loom_value v = {.at = loom_entry_value(e), .bytes = loom_entry_value_bytes(e)};
+        struct loom_value v = entry_value(e);
 
-        if (e->size_flags & LOOM_ENTRY_OUTLINE) {
-            rc = p->storage_ops->value(p->storage, e, &v);
-            if (rc != 0) return rc;
-        }
-        v.type = loom_entry_type(e);
         v.expires_ms = expires_ms;
         rc = partition_install(key, e, &v, ROOM_BORROW, &e);
         if (rc != 0) return rc;
@@ -414,12 +406,23 @@ static uint64_t remove_matching(struct partition *p, uint64_t cursor, int db,
     do {
         c.n = 0;
         c.more = false;
-        next = p->storage_ops->scan(p->storage, cursor, collect_each, &c);
+        next = key_index_scan(&p->keys, cursor, collect_each, &c);
         for (uint32_t i = 0; i < c.n; i++)
             partition_remove_entry(p, c.entries[i], expiry != NULL ? LOOM_EXPIRED : LOOM_CLEARED);
         *n_removed += c.n;
     } while (c.more);
     return next;
+}
+
+static void free_each(void *p, loom_entry *e) { entry_release(p, e); }
+
+void partition_free_entries(struct partition *p)
+{
+    uint64_t cursor = 0;
+
+    do cursor = key_index_scan(&p->keys, cursor, free_each, p);
+    while (cursor != 0);
+    key_index_clear(&p->keys);
 }
 
 static uint64_t clear_all(struct partition *p)
@@ -434,7 +437,7 @@ static uint64_t clear_all(struct partition *p)
     LOOM_ASSERT(!p->frozen);
     watch_bump_present(p);
     METRIC_SET(p->refused, NULL);
-    p->storage_ops->clear(p->storage);
+    partition_free_entries(p);
     p->digest.lost |= p->digest.walking;
     METRIC_SET(p->claimed_bytes, 0);
     METRIC_SET(p->claimed_items, 0);
@@ -480,7 +483,7 @@ uint64_t partition_scan(struct partition *p, uint64_t cursor,
 {
     struct visit visit = {p, each, arg};
 
-    return p->storage_ops->scan(p->storage, cursor, visit_live, &visit);
+    return key_index_scan(&p->keys, cursor, visit_live, &visit);
 }
 
 loom_entry *partition_random(struct partition *p, uint8_t db)
@@ -488,7 +491,7 @@ loom_entry *partition_random(struct partition *p, uint8_t db)
     for (int tries = 0; tries < 128; tries++) {
         loom_entry *e;
 
-        if (p->storage_ops->sample(p->storage, random_next(&p->random), &e, 1) == 0) return NULL;
+        if (key_index_sample(&p->keys, random_next(&p->random), &e, 1) == 0) return NULL;
         if (loom_entry_db(e) == db && !entry_expired(e, p->now_ms)) return e;
     }
     return NULL;
@@ -530,7 +533,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
 
     partition_lock(p, now_ms);
     start_ns = clock_monotonic_ns();
-    if (LOOM_HAS(p->storage_ops, tick)) p->storage_ops->tick(p->storage);
+    key_index_step(&p->keys, INDEX_TICK_BUCKETS);
     while (budget_us > 0 && p->stats.n_expiring > 0 && !p->logged) {
         p->expire_cursor = remove_matching(p, p->expire_cursor, -1, &sample, &removed);
         if (p->expire_cursor == 0) break;

@@ -10,11 +10,6 @@
 #define SEARCH_STEPS 1024 /* of the index, for one of few: some thousand entries */
 #define CLOCK_EVERY 32u   /* moves of a swap between two looks at the clock */
 
-static uint64_t entry_hash_of(const struct partition *p, const loom_entry *e)
-{
-    return hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
-}
-
 /* ---- what a policy may ask ------------------------------------------------------------------- */
 
 static bool is_candidate(const struct policy *policy, const loom_entry *e)
@@ -42,7 +37,7 @@ static size_t search_on(struct policy *policy, loom_entry **ret, size_t n)
     struct search search = {policy, ret, 0, n};
 
     for (uint32_t i = 0; i < SEARCH_STEPS && search.n == 0; i++)
-        policy->cursor = p->storage_ops->scan(p->storage, policy->cursor, keep_candidate, &search);
+        policy->cursor = key_index_scan(&p->keys, policy->cursor, keep_candidate, &search);
     return search.n;
 }
 
@@ -55,7 +50,7 @@ static size_t policy_sample(struct policy *policy, loom_entry **ret, size_t n)
     if (policy->n_items == 0) return 0;
     for (int draws = SAMPLE_DRAWS; draws > 0 && (kept == 0 || (!has_all && kept < n)); draws--) {
         loom_entry **drawn = ret + kept;
-        size_t found = p->storage_ops->sample(p->storage, random_next(&p->random), drawn, n - kept);
+        size_t found = key_index_sample(&p->keys, random_next(&p->random), drawn, n - kept);
 
         for (size_t i = 0; i < found; i++)
             if (is_candidate(policy, drawn[i])) ret[kept++] = drawn[i];
@@ -70,14 +65,13 @@ static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t
 
 static uint64_t host_hash(const struct loom_host *host, const loom_entry *e)
 {
-    return entry_hash_of(((struct policy *)plugin_host_arg(host))->partition, e);
+    return entry_hash(((struct policy *)plugin_host_arg(host))->partition, e);
 }
 
 static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
 {
-    const struct partition *p = ((struct policy *)plugin_host_arg(host))->partition;
-
-    return p->storage_ops->charged(p->storage, e);
+    (void)host;
+    return entry_charge(e);
 }
 
 /* A policy's side arrays count against the limit like entries do. */
@@ -192,9 +186,7 @@ int store_change_option(struct store *store, const struct plugin *plugin,
         partition_lock(p, clock_unix_ms());
         const struct policy *newest = p->next != NULL ? p->next : p->policy;
 
-        if (p->storage_plugin->plugin == plugin)
-            rc = plugin_instance_change(p->storage_plugin, option, value);
-        else if (newest->instance->plugin == plugin && newest->n_faults < POLICY_FAULTS_MAX)
+        if (newest->instance->plugin == plugin && newest->n_faults < POLICY_FAULTS_MAX)
             rc = plugin_instance_change(newest->instance, option, value);
         partition_unlock(p);
     }
@@ -283,10 +275,10 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     if (!arena_readable(&p->arena, e, sizeof *e) ||
         !arena_readable(&p->arena, e, loom_entry_head_bytes(e) + e->key_bytes))
         return false;
-    const struct loom_key key = {loom_entry_key(e), *ret_hash = entry_hash_of(p, e), e->key_bytes,
+    const struct loom_key key = {loom_entry_key(e), *ret_hash = entry_hash(p, e), e->key_bytes,
                                  loom_entry_db(e)};
 
-    return p->storage_ops->find(p->storage, &key) == e;
+    return key_index_find(&p->keys, &key) == e;
 }
 
 static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uint64_t *ret_hash)
@@ -325,7 +317,7 @@ loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t 
     if (e == NULL && former != NULL) e = draw_victim(former);
     if (e == NULL) return NULL;
     METRIC_ADD(p->stats.evict_fallbacks, 1);
-    *ret_hash = entry_hash_of(p, e);
+    *ret_hash = entry_hash(p, e);
     *ret_drawn = true;
     return e;
 }
@@ -366,7 +358,7 @@ static void move_unclaimed(void *arg, loom_entry *e)
 
     if ((e->size_flags & ENTRY_SIDE) == p->policy->side || (e->size_flags & LOOM_ENTRY_CLAIMED))
         return;
-    uint64_t hash = entry_hash_of(p, e);
+    uint64_t hash = entry_hash(p, e);
 
     policy_remove(p, e, hash, LOOM_CLEARED);
     policy_insert(p, e, hash);
@@ -378,7 +370,7 @@ static void move_some(struct partition *p)
     uint64_t hash;
 
     if (p->former->drained) {
-        p->swap_cursor = p->storage_ops->scan(p->storage, p->swap_cursor, move_unclaimed, p);
+        p->swap_cursor = key_index_scan(&p->keys, p->swap_cursor, move_unclaimed, p);
         return;
     }
     loom_entry *e = ask_victim(p->former, &room, &hash);

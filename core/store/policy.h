@@ -41,7 +41,7 @@ uint64_t store_swap_step_max_ns(const struct store *store);
 /* store_swap_left - entries that former policies still have; 0 only when all swaps are over. */
 uint64_t store_swap_left(const struct store *store);
 
-/* store_change_option - of a policy's or the backend's instances: plugin_instance_change(). */
+/* store_change_option - of a policy's instances: plugin_instance_change(). */
 int store_change_option(struct store *store, const struct plugin *plugin,
                         const struct loom_option *option, const struct option_value *value);
 

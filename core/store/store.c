@@ -12,66 +12,29 @@
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
                    "the largest entry fits a block");
 
-/* ---- what plugins call back ------------------------------------------------------------------ */
+/* ---- what the index calls back --------------------------------------------------------------- */
 
-static loom_entry *entry_alloc(const struct loom_host *host, size_t bytes)
+static struct bucket *link_new(void *p)
 {
-    struct partition *p = plugin_host_arg(host);
-
-    if (bytes > ARENA_BLOCK_MAX || mem_refuse()) return NULL;
-    loom_entry *e = arena_alloc(&p->arena, bytes);
-
-    if (e != NULL) memset(e, 0, sizeof *e);
-    return e;
+    return mem_refuse() ? NULL
+                        : arena_alloc(&((struct partition *)p)->arena, sizeof(struct bucket));
 }
 
-static void entry_free(const struct loom_host *host, loom_entry *e, size_t bytes)
+static void link_free(void *p, struct bucket *link)
 {
-    struct partition *p = plugin_host_arg(host);
-
-    arena_free(&p->arena, e, bytes);
+    arena_free(&((struct partition *)p)->arena, link, sizeof *link);
 }
 
-static uint64_t entry_hash(const struct loom_host *host, const loom_entry *e)
-{
-    struct partition *p = plugin_host_arg(host);
-
-    return hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
-}
+static uint64_t hash_for_index(void *p, const loom_entry *e) { return entry_hash(p, e); }
 
 /* Memory of the index counts against the limit like entries do. */
-static void charge(void *arg, int64_t bytes) { room_use(arg, bytes, 0); }
+static void charge(void *p, int64_t bytes) { room_use(p, bytes, 0); }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-static int open_storage(struct partition *p, const struct store_plugins *plugins,
-                        const struct plugin_env *env, struct error *error)
-{
-    p->storage_env = (struct loom_storage_env){.struct_size = sizeof p->storage_env,
-                                               .space = p->space,
-                                               .entry_alloc = entry_alloc,
-                                               .entry_free = entry_free,
-                                               .entry_charge = arena_charge,
-                                               .blob_charge = value_blob_charge,
-                                               .hash = entry_hash};
-    int rc = plugin_instance_create(plugins->storage, plugins->storage_settings,
-                                    plugins->n_storage_settings, env, &p->storage_plugin, error);
-
-    if (rc != 0) return rc;
-    p->storage_ops = plugins->storage->ops;
-    p->storage = p->storage_plugin->self;
-    rc = p->storage_ops->init(p->storage, &p->storage_plugin->host, &p->storage_env);
-    if (rc == 0) return 0;
-    rc = plugin_instance_failed(p->storage_plugin, rc, error);
-    p->storage_plugin = NULL;
-    return rc;
-}
-
 static int partition_open(struct partition *p, struct store *store, uint16_t index,
-                          const struct store_plugins *plugins, struct error *error)
+                          const struct store_policy *policy, struct error *error)
 {
-    const struct plugin_env env = {
-        .partition = index, .now_ms = &p->now_ms, .charge = charge, .arg = p};
     uint64_t seed;
     int rc;
 
@@ -83,23 +46,26 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     rc = arena_open(&p->arena, 1ull << 35, error);
     if (rc != 0) return rc;
     p->space.base = p->arena.base;
-    rc = open_storage(p, plugins, &env, error);
-    return rc != 0 ? rc : policy_open(p, &plugins->policy, error);
+    const struct key_index_env env = {p->space, link_new, link_free, hash_for_index, charge, p};
+
+    if (key_index_open(&p->keys, &env) != 0)
+        return error_set(error, LOOM_E_NOMEM, "no memory for an empty index of 4 KiB");
+    return policy_open(p, policy, error);
 }
 
 static void partition_close(struct partition *p)
 {
     proxies_sweep(p, UINT64_MAX);
     policy_close(p);
-    if (p->storage_plugin != NULL) p->storage_ops->fini(p->storage);
-    plugin_instance_destroy(p->storage_plugin);
+    if (p->keys.at != NULL) partition_free_entries(p);
+    key_index_close(&p->keys);
     watch_close(p);
     digest_close(p);
     arena_close(&p->arena);
     pthread_mutex_destroy(&p->lock);
 }
 
-struct store *store_open(const struct store_settings *settings, const struct store_plugins *plugins,
+struct store *store_open(const struct store_settings *settings, const struct store_policy *policy,
                          struct error *error)
 {
     struct store *store = mem_zalloc(MEM_OTHER, sizeof *store);
@@ -124,8 +90,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->checkpoint.bound = CHECKPOINT_BOUND_DEFAULT;
     for (uint32_t i = 0; i < n; i++) {
         store->partitions[i].tracks = settings->track_access;
-        if (partition_open(&store->partitions[i], store, (uint16_t)i, plugins, error) == 0)
-            continue;
+        if (partition_open(&store->partitions[i], store, (uint16_t)i, policy, error) == 0) continue;
         store->n_partitions = i + 1;
         store_close(store);
         return NULL;
@@ -209,8 +174,7 @@ void store_prefetch(const struct store_key *key, int stage)
     const struct partition *p = key->partition;
 
     if (stage == 0) __builtin_prefetch(&p->lock, 1);
-    if (p->storage_ops->prefetch != NULL)
-        p->storage_ops->prefetch(p->storage, key->key.hash, stage);
+    key_index_prefetch(&p->keys, key->key.hash, stage);
 }
 
 /* ---- settings while running ------------------------------------------------------------------ */

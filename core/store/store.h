@@ -1,9 +1,9 @@
 /* store.h - the node's data: partitions, what commands may do to a key, and the memory limit.
  *
- * A partition is a contiguous range of slots with one lock, one storage instance, one policy
+ * A partition is a contiguous range of slots with one lock, one index, one policy
  * instance and one arena.  Any thread serves any partition: it takes the lock, works, lets go.
  *
- *   key -> slot (CRC16, public) -> partition (slot / width) -> storage->find(hash) -> entry
+ *   key -> slot (CRC16, public) -> partition (slot / width) -> index (hash) -> entry
  *
  * The executor (core/command) locks the partitions of a command's keys, in ascending order, and
  * calls store_rebalance() after it has let go.  Functions named partition_* want the lock held;
@@ -23,7 +23,6 @@
 #define CORE_STORE_STORE_H
 
 #include <loomcache/eviction.h>
-#include <loomcache/storage.h>
 #include <pthread.h>
 
 #include "core/base/bytes.h"
@@ -34,6 +33,7 @@
 #include "core/base/stall.h"
 #include "core/plugin/host.h"
 #include "core/store/arena.h"
+#include "core/store/entry.h"
 
 #define STORE_DBS 16u
 #define STORE_PARTITIONS_MAX 256u
@@ -119,8 +119,6 @@ struct partition_waiting {
 struct partition {
     pthread_mutex_t lock;
     /* read-mostly: what a hit needs */
-    const struct loom_storage_ops *storage_ops;
-    void *storage;
     struct policy *policy, *former; /* policy.h; the latter is NULL but in a swap */
     struct loom_space space;
     uint8_t touch_kind, touch_max;
@@ -155,10 +153,9 @@ struct partition {
     struct catalog *catalog; /* in the first of its store, or Raft group (catalog.h); else NULL */
     struct random random;
     struct arena arena;
+    struct key_index keys __attribute__((aligned(64))); /* read by prefetches, without the lock */
     struct partition_checkpoint checkpoint;
     struct partition_digest digest;
-    struct plugin_instance *storage_plugin;
-    struct loom_storage_env storage_env; /* lent to the plugin until fini() */
     loom_entry *refused; /* relaxed: a newcomer that the policy does not want; store_rebalance() */
     struct policy *next; /* waits for the swap that is under way */
     uint64_t swap_cursor;
@@ -184,14 +181,8 @@ struct store_policy {
     size_t n_settings;
     bool only_expiring; /* Redis' volatile-*: it is given, and gives, only keys with an expiry */
 };
-struct store_plugins {
-    const struct plugin *storage;
-    const struct option_setting *storage_settings;
-    size_t n_storage_settings;
-    struct store_policy policy;
-};
-/* store_open - partitions with their plugin instances.  NULL with a sentence.  [init] */
-struct store *store_open(const struct store_settings *settings, const struct store_plugins *plugins,
+/* store_open - partitions with their instances of the policy.  NULL with a sentence.  [init] */
+struct store *store_open(const struct store_settings *settings, const struct store_policy *policy,
                          struct error *error);
 void store_close(struct store *store);
 
@@ -333,7 +324,7 @@ void partition_remove_entry(struct partition *p, loom_entry *e, enum loom_remova
 uint64_t partition_clear(struct partition *p, int db);
 
 /* partition_scan - a bounded step through the residents (expired ones are left out); cursor as in
- * storage.h.  each() must not change the partition. */
+ * index.h.  each() must not change the partition. */
 uint64_t partition_scan(struct partition *p, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg);
 /* partition_random - a resident of a physical database drawn at random; NULL when none was found.

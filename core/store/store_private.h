@@ -99,6 +99,8 @@ bool spared_has(const struct store *store, uint64_t hash);
 
 /* ---- partition.c -------------------------------------------------------------------------- */
 
+#define INDEX_TICK_BUCKETS 64 /* that housekeeping moves while the index grows or shrinks */
+
 /* What one step of expiry has seen. */
 struct expiry_sample {
     uint64_t n_seen, n_expiring, n_expired;
@@ -108,6 +110,8 @@ bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64
 /* expiry_sample_end - sets p->expire_behind. */
 void expiry_sample_end(const struct expiry_sample *sample, struct partition *p);
 
+/* partition_free_entries - all at once; nobody is told, nothing is counted. */
+void partition_free_entries(struct partition *p);
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it
  * is still claimed. */

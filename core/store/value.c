@@ -84,14 +84,6 @@ void value_packed_free(struct value_packed *packed)
 
 /* ---- on the way out -------------------------------------------------------------------------- */
 
-/* stored - the bytes as they are kept. */
-static int stored(struct partition *p, loom_entry *e, struct loom_value *ret)
-{
-    if (e->size_flags & LOOM_ENTRY_OUTLINE) return p->storage_ops->value(p->storage, e, ret);
-    *ret = (struct loom_value){.at = loom_entry_value(e), .bytes = loom_entry_value_bytes(e)};
-    return 0;
-}
-
 static uint32_t raw_bytes_of(const struct loom_value *v)
 {
     uint32_t raw;
@@ -102,10 +94,9 @@ static uint32_t raw_bytes_of(const struct loom_value *v)
 
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret)
 {
-    struct loom_value v = {0};
-    int rc = stored(p, e, &v);
+    const struct loom_value v = entry_value(e);
 
-    if (rc != 0) return rc;
+    (void)p;
     *ret = (struct value_view){.at = v.at, .bytes = v.bytes, .blob = v.blob};
     if (loom_entry_type(e) != LOOM_TYPE_STRING_LZ4) return 0;
     uint32_t raw = raw_bytes_of(&v);
@@ -131,36 +122,27 @@ void value_release(struct value_view *view)
 
 uint64_t value_bytes(struct partition *p, loom_entry *e)
 {
-    struct loom_value v = {0};
+    const struct loom_value v = entry_value(e);
 
-    if (stored(p, e, &v) != 0) return 0;
+    (void)p;
     return loom_entry_type(e) == LOOM_TYPE_STRING_LZ4 ? raw_bytes_of(&v) : v.bytes;
 }
 
 void value_account(struct partition *p, loom_entry *e, int sign)
 {
-    struct loom_value v = {0};
+    if (loom_entry_type(e) != LOOM_TYPE_STRING_LZ4) return;
+    const struct loom_value v = entry_value(e);
 
-    if (loom_entry_type(e) != LOOM_TYPE_STRING_LZ4 || stored(p, e, &v) != 0) return;
     METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)raw_bytes_of(&v) * sign));
     METRIC_ADD(p->stats.packed_bytes, (uint64_t)((int64_t)v.bytes * sign));
 }
 
 /* ---- editing --------------------------------------------------------------------------------- */
 
-static struct loom_blob *blob_of(struct partition *p, loom_entry *e)
-{
-    struct loom_value v = {0};
-
-    if (!(e->size_flags & LOOM_ENTRY_OUTLINE) || p->storage_ops->value(p->storage, e, &v) != 0)
-        return NULL;
-    return v.blob;
-}
-
 /* edit_in_place - the writable bytes, or NULL when the value has to move. */
 static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 {
-    struct loom_blob *blob = blob_of(p, e);
+    struct loom_blob *blob = entry_value(e).blob;
 
     if (loom_entry_type(e) != LOOM_TYPE_STRING) return NULL;
     if (blob != NULL) {
@@ -189,7 +171,7 @@ static uint64_t edit_room(const loom_entry *e, uint64_t bytes)
 
 static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t bytes)
 {
-    const struct loom_blob *blob = e != NULL ? blob_of(key->partition, e) : NULL;
+    const struct loom_blob *blob = e != NULL ? entry_value(e).blob : NULL;
 
     if (bytes > key->partition->store->inline_max)
         bytes = blob != NULL && bytes <= blob_room(blob) ? blob_room(blob) : edit_room(e, bytes);
@@ -249,11 +231,9 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
         int rc = edit_moving(key, e, bytes, &e);
 
         if (rc != 0) return rc;
-        struct loom_blob *blob = blob_of(p, e);
+        struct loom_blob *blob = entry_value(e).blob;
 
         at = blob ? loom_blob_at(blob) : loom_entry_value(e);
-    } else if (LOOM_HAS(p->storage_ops, written)) {
-        p->storage_ops->written(p->storage, e);
     }
     watch_changed(p, e, key->key.hash, false);
     *ret_at = at;

@@ -61,7 +61,7 @@ bool waiter_is_due(const struct waiter *waiter)
     struct partition *p = waiter->partition;
     const struct watch *watch = waiter->watch;
     const struct loom_key key = {watch->key, watch->hash, watch->key_bytes, watch->db};
-    loom_entry *e = p->storage_ops->find(p->storage, &key);
+    loom_entry *e = key_index_find(&p->keys, &key);
 
     return waiter->on_removal || (e != NULL && value_type(p, e) == waiter->type);
 }

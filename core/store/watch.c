@@ -98,7 +98,7 @@ void watch_bump_present(struct partition *p)
             const struct loom_key key = {
                 .at = w->key, .hash = w->hash, .bytes = w->key_bytes, .db = w->db};
 
-            w->version += p->storage_ops->find(p->storage, &key) != NULL;
+            w->version += key_index_find(&p->keys, &key) != NULL;
             waiters_wake_all(w);
         }
 }

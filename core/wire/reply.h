@@ -17,8 +17,9 @@
 #include <string.h>
 #include <sys/uio.h>
 
-#include <loomcache/storage.h>
+#include <loomcache/plugin.h>
 
+#include "core/base/blob.h"
 #include "core/base/bytes.h"
 
 enum reply_failure { REPLY_WELL = 0, REPLY_NOMEM, REPLY_OVER_LIMIT };

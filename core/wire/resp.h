@@ -24,8 +24,9 @@
 #ifndef CORE_WIRE_RESP_H
 #define CORE_WIRE_RESP_H
 
-#include <loomcache/storage.h>
+#include <loomcache/plugin.h>
 
+#include "core/base/blob.h"
 #include "core/base/bytes.h"
 #include "core/wire/scratch.h"
 

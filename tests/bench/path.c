@@ -30,15 +30,14 @@ static void die(const char *what)
 static void open_all(const char *path, const char *policy)
 {
     struct store_settings settings = {.n_partitions = 16, .inline_max = 16384};
-    struct store_plugins plugins = {0};
+    struct store_policy choice = {0};
     struct registry *registry;
     struct error error;
 
     if (registry_create(path, &registry, &error) != 0 ||
-        registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy.plugin, &error) != 0)
+        registry_find(registry, PLUGIN_EVICTION, policy, &choice.plugin, &error) != 0)
         die(error.text);
-    struct store *store = store_open(&settings, &plugins, &error);
+    struct store *store = store_open(&settings, &choice, &error);
 
     if (store == NULL) die(error.text);
     if (command_register(command_rows_string) != 0) die("the table of commands");

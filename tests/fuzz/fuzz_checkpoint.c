@@ -15,7 +15,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* The plugins lie beside the programs of the tests. */
-static void find_plugins(struct store_plugins *ret)
+static void find_policy(struct store_policy *ret)
 {
     struct registry *registry;
     struct error error;
@@ -27,8 +27,7 @@ static void find_plugins(struct store_plugins *ret)
     *strrchr(path, '/') = '\0';
     strcpy(strrchr(path, '/'), "/plugins");
     if (registry_create(path, &registry, &error) != 0 ||
-        registry_find(registry, PLUGIN_STORAGE, "memory", &ret->storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &ret->policy.plugin, &error) != 0) {
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &ret->plugin, &error) != 0) {
         fprintf(stderr, "fuzz_checkpoint: %s\n", error.text);
         exit(1);
     }
@@ -36,12 +35,12 @@ static void find_plugins(struct store_plugins *ret)
 
 static struct store *open_store(void)
 {
-    static struct store_plugins plugins;
+    static struct store_policy choice;
     const struct store_settings settings = {.n_partitions = 1, .inline_max = 1024, .hash_seed = 1};
     struct error error;
 
-    if (plugins.storage == NULL) find_plugins(&plugins);
-    struct store *store = store_open(&settings, &plugins, &error);
+    if (choice.plugin == NULL) find_policy(&choice);
+    struct store *store = store_open(&settings, &choice, &error);
 
     LOOM_ASSERT(store != NULL);
     return store;
@@ -86,7 +85,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
     LOOM_ASSERT((rc != 0) == (error.text[0] != '\0'));
     if (rc == 0) LOOM_ASSERT(p->stats.n_items == data[0]);
-    LOOM_ASSERT(p->storage_ops->verify(p->storage, p->stats.n_items));
+    LOOM_ASSERT(key_index_verify(&p->keys, p->stats.n_items));
     LOOM_ASSERT(p->policy->ops.verify(p->policy->self, p->stats.n_items));
     if (rc == 0) check_round(store, data[0], size - 1);
     store_close(store);

@@ -17,7 +17,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static struct store_plugins plugins;
+static struct store_policy choice;
 
 /* The plugins lie beside the programs of the tests. */
 static void prepare(void)
@@ -37,8 +37,7 @@ static void prepare(void)
     *strrchr(path, '/') = '\0';
     strcpy(strrchr(path, '/'), "/plugins");
     if (registry_create(path, &registry, &error) != 0 ||
-        registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy.plugin, &error) != 0) {
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &choice.plugin, &error) != 0) {
         fprintf(stderr, "fuzz_record: %s\n", error.text);
         exit(1);
     }
@@ -71,7 +70,7 @@ static void node_open(struct node *node, uint32_t n_partitions)
     struct error error;
     uint64_t stamp_ms, n = 0;
 
-    node->store = store_open(&settings, &plugins, &error);
+    node->store = store_open(&settings, &choice, &error);
     LOOM_ASSERT(node->store != NULL);
     store_set_logged(node->store);
     node->applier = applier_open(node->store, &error);
@@ -91,7 +90,7 @@ static uint64_t node_items(struct node *node)
     for (uint32_t i = 0; i < store_n_partitions(node->store); i++) {
         struct partition *p = store_partition(node->store, i);
 
-        LOOM_ASSERT(p->storage_ops->verify(p->storage, p->stats.n_items));
+        LOOM_ASSERT(key_index_verify(&p->keys, p->stats.n_items));
         LOOM_ASSERT(p->policy->ops.verify(p->policy->self, p->stats.n_items));
         LOOM_ASSERT(arena_verify(&p->arena));
         n += p->stats.n_items;
@@ -114,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     int rc[2];
 
     if (size > INPUT_MAX) return 0;
-    if (plugins.storage == NULL) prepare();
+    if (choice.plugin == NULL) prepare();
     for (int i = 0; i < 2; i++) {
         uint64_t stamp_ms;
 

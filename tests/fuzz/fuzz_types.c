@@ -38,7 +38,7 @@ static const char *const lines[] = {
     "PFCOUNT k", "PFADD k a", "PFMERGE other k", "DUMP k", "DEL k"};
 /* clang-format on */
 
-static struct store_plugins plugins;
+static struct store_policy choice;
 
 /* The plugins lie beside the programs of the tests. */
 static void prepare(void)
@@ -54,8 +54,7 @@ static void prepare(void)
     *strrchr(path, '/') = '\0';
     strcpy(strrchr(path, '/'), "/plugins");
     if (registry_create(path, &registry, &error) != 0 ||
-        registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error) != 0 ||
-        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &plugins.policy.plugin, &error) != 0) {
+        registry_find(registry, PLUGIN_EVICTION, "s3fifo", &choice.plugin, &error) != 0) {
         fprintf(stderr, "fuzz_types: %s\n", error.text);
         exit(1);
     }
@@ -68,7 +67,7 @@ static struct store *open_store(void)
 {
     const struct store_settings settings = {
         .n_partitions = 1, .max_memory = 8 << 20, .inline_max = 4096, .hash_seed = 1};
-    struct store *store = store_open(&settings, &plugins, &(struct error){0});
+    struct store *store = store_open(&settings, &choice, &(struct error){0});
 
     LOOM_ASSERT(store != NULL);
     return store;
@@ -159,7 +158,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     int rc = 0;
 
     if (size < 2 || size > INPUT_MAX) return 0;
-    if (plugins.storage == NULL) prepare();
+    if (choice.plugin == NULL) prepare();
     struct store *store = open_store();
     const struct slice input = slice_of(data + 1, size - 1);
 

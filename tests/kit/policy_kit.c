@@ -74,7 +74,7 @@ static size_t entry_size(uint64_t key, uint32_t value_bytes)
     return sizeof(loom_entry) + (key % 3 == 0 ? 8 : 0) + sizeof key + value_bytes;
 }
 
-static loom_entry *entry_create(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
+static loom_entry *kit_entry_new(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
 {
     loom_entry *e = entry_alloc(kit, entry_size(key, value_bytes));
     e->size_flags = value_bytes | (key % 3 == 0 ? LOOM_ENTRY_EXPIRES : 0) | mark_of(key);
@@ -265,7 +265,7 @@ static loom_entry *relocate(struct policy_kit *kit, loom_entry *old, uint32_t va
 {
     uint64_t key = policy_kit_key(old);
     loom_ref from = loom_ref_of(&kit->env.space, old);
-    loom_entry *e = entry_create(kit, key, value_bytes);
+    loom_entry *e = kit_entry_new(kit, key, value_bytes);
     e->kind = old->kind;
     e->touch = old->touch;
     e->word = old->word;
@@ -295,7 +295,7 @@ int policy_kit_set(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
     int rc = make_room(kit, 1, class_of(entry_size(key, value_bytes)) * 8, NULL, policy_kit_hash(kit, key));
     if (rc < 0) return rc;
     kit->clock++;
-    e = entry_create(kit, key, value_bytes);
+    e = kit_entry_new(kit, key, value_bytes);
     table_insert(kit, e);
     kit->ops->inserted(kit->self, e, policy_kit_hash(kit, key));
     return 0;

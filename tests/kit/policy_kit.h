@@ -15,7 +15,8 @@
 #define TESTS_KIT_POLICY_KIT_H
 
 #include <loomcache/eviction.h>
-#include <loomcache/storage.h>
+
+#include "core/store/entry.h"
 
 struct policy_kit;
 

@@ -469,7 +469,7 @@ static void add_partition(struct replica_kit *kit, uint32_t i, struct digest *di
 
     digest->p = p;
     partition_lock(p, kit->now_ms);
-    do cursor = p->storage_ops->scan(p->storage, cursor, add_entry, digest);
+    do cursor = key_index_scan(&p->keys, cursor, add_entry, digest);
     while (cursor != 0);
     partition_unlock(p);
 }

@@ -13,15 +13,14 @@ const char *const store_kit_policies[] = {"s3fifo", "sieve",  "lru",  "lru_sampl
 struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error)
 {
     static struct registry *registry;
-    struct store_plugins plugins = {0};
+    struct store_policy choice = {0};
     struct error own, *why = error ? error : &own;
     char path[4096];
 
     snprintf(path, sizeof path, "%s/plugins", getenv("LOOM_BUILD_DIR"));
     if (registry == NULL && registry_create(path, &registry, why) != 0) goto failed;
-    if (registry_find(registry, PLUGIN_STORAGE, "memory", &plugins.storage, why) != 0) goto failed;
-    if (registry_find(registry, PLUGIN_EVICTION, policy, &plugins.policy.plugin, why) != 0) goto failed;
-    struct store *store = store_open(settings, &plugins, why);
+    if (registry_find(registry, PLUGIN_EVICTION, policy, &choice.plugin, why) != 0) goto failed;
+    struct store *store = store_open(settings, &choice, why);
 
     if (store != NULL) return store;
 failed:
@@ -39,7 +38,7 @@ static void add_claim(void *arg, loom_entry *e)
     struct claims *claims = arg;
 
     if (!(e->size_flags & LOOM_ENTRY_CLAIMED)) return;
-    claims->bytes += (int64_t)claims->p->storage_ops->charged(claims->p->storage, e);
+    claims->bytes += (int64_t)entry_charge(e);
     claims->items++;
 }
 
@@ -50,7 +49,7 @@ static bool claims_agree(struct partition *p)
     struct claims claims = {.p = p};
     uint64_t cursor = 0;
 
-    do cursor = p->storage_ops->scan(p->storage, cursor, add_claim, &claims);
+    do cursor = key_index_scan(&p->keys, cursor, add_claim, &claims);
     while (cursor != 0);
     if (claims.bytes == p->claimed_bytes && claims.items == p->claimed_items) return true;
     fprintf(stderr, "partition %u: %ld items of %ld bytes are claimed, %ld of %ld are counted\n", p->index,
@@ -67,7 +66,7 @@ bool store_kit_verify(struct store *store)
         size_t n = p->stats.n_items;
 
         partition_lock(p, p->now_ms);
-        if (LOOM_HAS(p->storage_ops, verify) && !p->storage_ops->verify(p->storage, n)) {
+        if (!key_index_verify(&p->keys, n)) {
             fprintf(stderr, "partition %u: the index does not hold its %zu items\n", i, n);
             good = false;
         }

@@ -56,7 +56,7 @@ static uint64_t digest_of_state(const struct group *g)
 
         s.p = store_partition(g->replica->store, g->first_partition + i);
         if (s.p->stats.n_items == 0) continue;
-        do cursor = s.p->storage_ops->scan(s.p->storage, cursor, sum_entry, &s);
+        do cursor = key_index_scan(&s.p->keys, cursor, sum_entry, &s);
         while (cursor != 0);
     }
     return s.sum;

@@ -94,7 +94,7 @@ def test_plugins_refused(scene):
         "eviction_short.so": (good[:len(good) // 2], "short"),
         "eviction_tiny.so": (good[:40], "tiny"),
         "eviction_empty.so": (b"", "empty"),
-        "eviction_kindly.so": ((fresh / "storage_memory.so").read_bytes(), "kindly"),
+        "eviction_kindly.so": ((fresh / "discovery_env.so").read_bytes(), "kindly"),
     }
     for name, (body, policy) in cases.items():
         (fresh / name).write_bytes(body)

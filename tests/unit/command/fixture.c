@@ -33,7 +33,7 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
                                       .track_access = setup.track_access,
                                       .compress_min = setup.compress_min,
                                       .hash_seed = 1};
-    struct store_plugins plugins = {0};
+    struct store_policy choice = {0};
     struct error error = {0};
     const char *build = getenv("LOOM_BUILD_DIR");
     char path[4096];
@@ -46,11 +46,10 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
     cr_assert_not_null(build, "LOOM_BUILD_DIR is not set: run the tests with ctest");
     snprintf(path, sizeof path, "%s/plugins", build);
     cr_assert_eq(registry_create(path, &f->registry, &error), 0, "%s", error.text);
-    cr_assert_eq(registry_find(f->registry, PLUGIN_STORAGE, "memory", &plugins.storage, &error), 0, "%s", error.text);
-    cr_assert_eq(registry_find(f->registry, PLUGIN_EVICTION, setup.policy ? setup.policy : "lru",
-                               &plugins.policy.plugin, &error),
-                 0, "%s", error.text);
-    f->store = store_open(&settings, &plugins, &error);
+    cr_assert_eq(
+        registry_find(f->registry, PLUGIN_EVICTION, setup.policy ? setup.policy : "lru", &choice.plugin, &error), 0,
+        "%s", error.text);
+    f->store = store_open(&settings, &choice, &error);
     cr_assert_not_null(f->store, "%s", error.text);
     cr_assert_eq(executor_open(&f->executor, f->store, &error), 0, "%s", error.text);
     session_init(&f->session, 1);

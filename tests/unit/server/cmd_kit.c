@@ -41,10 +41,10 @@ static void open_store(struct cmd_kit *kit)
                                             .max_memory = config->storage.max_memory_bytes,
                                             .inline_max = (uint32_t)config->storage.inline_max_bytes,
                                             .hash_seed = 1};
-    const struct store_plugins plugins = {.storage = config->storage_plugin, .policy.plugin = config->eviction_plugin};
+    const struct store_policy choice = {.plugin = config->eviction_plugin};
     struct error error = {0};
 
-    kit->server.store = store_open(&settings, &plugins, &error);
+    kit->server.store = store_open(&settings, &choice, &error);
     cr_assert_not_null(kit->server.store, "%s", error.text);
 }
 

@@ -46,8 +46,8 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     if (command_count() == 0) cr_assert_eq(command_register(command_rows_string), 0);
     const struct store_settings settings = {
         .n_partitions = config->storage.partitions, .max_memory = config->storage.max_memory_bytes, .inline_max = 4096};
-    const struct store_plugins plugins = {.storage = config->storage_plugin, .policy.plugin = config->eviction_plugin};
-    server->store = store_open(&settings, &plugins, &error);
+    const struct store_policy choice = {.plugin = config->eviction_plugin};
+    server->store = store_open(&settings, &choice, &error);
     cr_assert_not_null(server->store, "%s", error.text);
     for (int i = 0; i < 2; i++) {
         cr_assert_eq(executor_open(&kit->loops[i].executor, server->store, &error), 0);

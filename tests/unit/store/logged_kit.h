@@ -65,7 +65,7 @@ static inline loom_entry *peek(struct store *store, uint32_t i, uint8_t db)
     struct named_key named;
     struct store_key *key = make(store, i, db, &named);
 
-    return key->partition->storage_ops->find(key->partition->storage, &key->key);
+    return key_index_find(&key->partition->keys, &key->key);
 }
 
 static inline bool claimed(struct store *store, uint32_t i)

@@ -148,60 +148,6 @@ Test(checkpoint, empty_store_and_busy)
     store_close(store); /* with a checkpoint under way */
 }
 
-/* ---- other storages -------------------------------------------------------------------------- */
-
-static const struct loom_storage_ops *real;
-static uint64_t asked_for_values;
-
-static uint64_t scan_all_twice(void *self, uint64_t cursor, void (*each)(void *arg, loom_entry *e), void *arg)
-{
-    for (int n = 0; n < 2; n++) {
-        do cursor = real->scan(self, cursor, each, arg);
-        while (cursor != 0);
-    }
-    return 0;
-}
-
-static int value_without_blob(void *self, loom_entry *e, struct loom_value *ret)
-{
-    int rc = real->value(self, e, ret);
-
-    asked_for_values++;
-    ret->blob = NULL;
-    return rc;
-}
-
-/* A backend whose scan has one long step and visits twice, and whose large values are no blobs. */
-Test(checkpoint, of_a_storage_of_another_kind)
-{
-    struct workload w;
-    struct store *store = filled(&w, 1, 2000, 10);
-    struct partition *p = store_partition(store, 0);
-    struct loom_storage_ops other = *p->storage_ops;
-    struct picture before;
-    struct checkpoint_run run;
-
-    for (int n = 0; n < 2000; n++) workload_step(&w);
-    picture_take(store, &before);
-    real = p->storage_ops;
-    other.scan = scan_all_twice;
-    other.value = value_without_blob;
-    checkpoint_run_begin(&run, store);
-    for (int rc = 1, n = 0; rc == 1; n++) {
-        cr_assert_lt(n, 50000, "no progress");
-        p->storage_ops = &other;
-        rc = checkpoint_run_step(&run, &w.random, (size_t)(n % 3 * 3000), 20);
-        cr_assert_geq(rc, 0);
-        p->storage_ops = real;
-        workload_step(&w);
-    }
-    cr_assert_gt(asked_for_values, 50);
-    checkpoint_run_end(&run, &before);
-    picture_free(&before);
-    workload_close(&w);
-    store_close(store);
-}
-
 /* The file format: these bytes must load for ever. */
 Test(checkpoint, record_byte_by_byte)
 {

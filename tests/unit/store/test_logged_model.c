@@ -395,7 +395,7 @@ static void check_values(struct run *run, struct store *store)
 
             make(store, (struct name){db, i}, text, &key);
             partition_lock(key.partition, 0);
-            loom_entry *e = key.partition->storage_ops->find(key.partition->storage, &key.key);
+            loom_entry *e = key_index_find(&key.partition->keys, &key.key);
 
             cr_assert_eq(e != NULL, m->present, "key %u of %u", i, db);
             if (e != NULL) cr_assert(holds(key.partition, e, m, run->buffer));

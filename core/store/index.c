@@ -1,5 +1,5 @@
-/* table.c - see table.h. */
-#include "table.h"
+/* index.c - see index.h. */
+#include "core/store/index.h"
 
 #include <string.h>
 #include <sys/mman.h>
@@ -12,7 +12,9 @@
 #define SHRINK_PCT 10
 #define MOVE_PER_INSERT 2   /* buckets; a doubling is done before the next one is due */
 #define PREFETCH_BYTES 2048 /* of one entry; beyond, the hardware's own streams are ahead */
-#define CHAIN_MAX 4096      /* buckets in one chain; far beyond what a seeded hash can do */
+#define SAMPLE_TRIES                                                                               \
+    64                 /* per entry asked for; the load is above 10 %, so they all but never fail */
+#define CHAIN_MAX 4096 /* buckets in one chain; far beyond what a seeded hash can do */
 
 #define PAGE_BUCKETS (4096u / sizeof(struct bucket))
 #define DROP_BUCKETS (16 * PAGE_BUCKETS) /* given back at once: each time interrupts others */
@@ -40,7 +42,7 @@ static inline __attribute__((always_inline)) uint32_t match(const struct bucket 
 #else
     uint32_t bits = 0;
 
-    for (uint32_t i = 0; i < TABLE_BUCKET_SLOTS; i++) bits |= (uint32_t)(b->tag[i] == tag) << i;
+    for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++) bits |= (uint32_t)(b->tag[i] == tag) << i;
     return bits;
 #endif
 }
@@ -49,7 +51,7 @@ static inline __attribute__((always_inline)) uint32_t match(const struct bucket 
 
 static size_t array_bytes(uint32_t bits) { return sizeof(struct bucket) << bits; }
 
-static struct bucket *array_take(struct table *t, uint32_t bits)
+static struct bucket *array_take(struct key_index *t, uint32_t bits)
 {
     if (t->maps[bits] == NULL) {
         void *at = mmap(NULL, array_bytes(bits), PROT_READ | PROT_WRITE,
@@ -68,59 +70,58 @@ static void array_drop(struct bucket *at, size_t from_bytes, size_t to_bytes)
         madvise((char *)at + from_bytes, to_bytes - from_bytes, MADV_DONTNEED);
 }
 
-static void array_set(struct table *t, struct bucket *at, uint32_t bits)
+static void array_set(struct key_index *t, struct bucket *at, uint32_t bits)
 {
     t->at = at;
     t->bits = bits;
     __atomic_store_n(&t->hint, (uintptr_t)at | bits, __ATOMIC_RELAXED);
 }
 
-int table_open(struct table *t, const struct loom_host *host, const struct loom_storage_env *env)
+int key_index_open(struct key_index *t, const struct key_index_env *env)
 {
-    t->host = host;
     t->env = *env;
-    struct bucket *at = array_take(t, TABLE_BITS_MIN);
+    struct bucket *at = array_take(t, KEY_INDEX_BITS_MIN);
 
     if (at == NULL) return LOOM_E_NOMEM;
-    array_set(t, at, TABLE_BITS_MIN);
-    host->charge(host, (int64_t)array_bytes(t->bits));
+    array_set(t, at, KEY_INDEX_BITS_MIN);
+    env->charge(env->arg, (int64_t)array_bytes(t->bits));
     return 0;
 }
 
-void table_close(struct table *t)
+void key_index_close(struct key_index *t)
 {
-    for (uint32_t bits = 0; bits <= TABLE_BITS_MAX; bits++)
+    for (uint32_t bits = 0; bits <= KEY_INDEX_BITS_MAX; bits++)
         if (t->maps[bits] != NULL) munmap(t->maps[bits], array_bytes(bits));
-    if (t->at != NULL) t->host->charge(t->host, -(int64_t)array_bytes(t->bits));
+    if (t->at != NULL) t->env.charge(t->env.arg, -(int64_t)array_bytes(t->bits));
 }
 
 /* ---- chains ------------------------------------------------------------------------------- */
 
-static struct bucket *next_of(const struct table *t, const struct bucket *b)
+static struct bucket *next_of(const struct key_index *t, const struct bucket *b)
 {
     return b->more ? (struct bucket *)(void *)loom_at(&t->env.space, b->more) : NULL;
 }
 
-static struct bucket *chain_grow(struct table *t, struct bucket *last)
+static struct bucket *chain_grow(struct key_index *t, struct bucket *last)
 {
-    struct bucket *b = (void *)t->env.entry_alloc(t->host, sizeof *b);
+    struct bucket *b = t->env.link_new(t->env.arg);
 
     if (b == NULL) return NULL;
     memset(b, 0, sizeof *b);
     last->more = loom_ref_of(&t->env.space, (loom_entry *)(void *)b);
     t->n_overflow++;
-    t->host->charge(t->host, (int64_t)sizeof *b);
+    t->env.charge(t->env.arg, (int64_t)sizeof *b);
     return b;
 }
 
-static void chain_free(struct table *t, struct bucket *b)
+static void chain_free(struct key_index *t, struct bucket *b)
 {
-    t->env.entry_free(t->host, (loom_entry *)(void *)b, sizeof *b);
+    t->env.link_free(t->env.arg, b);
     t->n_overflow--;
-    t->host->charge(t->host, -(int64_t)sizeof *b);
+    t->env.charge(t->env.arg, -(int64_t)sizeof *b);
 }
 
-static int chain_put(struct table *t, struct bucket *b, uint8_t tag, loom_ref ref)
+static int chain_put(struct key_index *t, struct bucket *b, uint8_t tag, loom_ref ref)
 {
     uint32_t empty;
 
@@ -141,7 +142,7 @@ static int chain_put(struct table *t, struct bucket *b, uint8_t tag, loom_ref re
 }
 
 /* bucket_for - where this hash lives now. */
-static inline struct bucket *bucket_for(const struct table *t, uint64_t hash)
+static inline struct bucket *bucket_for(const struct key_index *t, uint64_t hash)
 {
     uint32_t i = index_of(hash, t->bits);
 
@@ -151,7 +152,7 @@ static inline struct bucket *bucket_for(const struct table *t, uint64_t hash)
 }
 
 /* slot_of - the place that holds this reference. */
-static struct bucket *slot_of(struct table *t, loom_ref ref, uint64_t hash, uint32_t *ret_slot,
+static struct bucket *slot_of(struct key_index *t, loom_ref ref, uint64_t hash, uint32_t *ret_slot,
                               struct bucket **ret_before)
 {
     struct bucket *b = bucket_for(t, hash), *before = NULL;
@@ -171,7 +172,7 @@ static struct bucket *slot_of(struct table *t, loom_ref ref, uint64_t hash, uint
 
 /* ---- rehashing ---------------------------------------------------------------------------- */
 
-static void chain_take(struct table *t, struct bucket *b, uint8_t tag, loom_ref ref)
+static void chain_take(struct key_index *t, struct bucket *b, uint8_t tag, loom_ref ref)
 {
     for (; b != NULL; b = next_of(t, b)) {
         for (uint32_t bits = match(b, tag); bits != 0; bits &= bits - 1) {
@@ -185,17 +186,17 @@ static void chain_take(struct table *t, struct bucket *b, uint8_t tag, loom_ref 
 }
 
 /* copy_bucket - into the new array; all of it or, when memory is short, nothing. */
-static int copy_bucket(struct table *t, struct bucket *from)
+static int copy_bucket(struct key_index *t, struct bucket *from)
 {
     bool undo = false;
     uint32_t n_done = 0;
 
 again:
     for (struct bucket *b = from; b != NULL; b = next_of(t, b)) {
-        for (uint32_t i = 0; i < TABLE_BUCKET_SLOTS; i++) {
+        for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++) {
             if (b->tag[i] == 0) continue;
             if (undo && n_done-- == 0) return LOOM_E_NOMEM;
-            uint64_t hash = t->env.hash(t->host, loom_at(&t->env.space, b->ref[i]));
+            uint64_t hash = t->env.hash(t->env.arg, loom_at(&t->env.space, b->ref[i]));
             struct bucket *to = &t->to[index_of(hash, t->to_bits)];
 
             if (undo) {
@@ -211,7 +212,7 @@ again:
     return undo ? LOOM_E_NOMEM : 0;
 }
 
-static int move_bucket(struct table *t, struct bucket *from)
+static int move_bucket(struct key_index *t, struct bucket *from)
 {
     if (copy_bucket(t, from) != 0) return LOOM_E_NOMEM;
     struct bucket *more = next_of(t, from);
@@ -226,21 +227,21 @@ static int move_bucket(struct table *t, struct bucket *from)
     return 0;
 }
 
-static void rehash_done(struct table *t)
+static void rehash_done(struct key_index *t)
 {
     array_drop(t->at, 0, array_bytes(t->bits));
-    t->host->charge(t->host, -(int64_t)array_bytes(t->bits));
+    t->env.charge(t->env.arg, -(int64_t)array_bytes(t->bits));
     array_set(t, t->to, t->to_bits);
     t->to = NULL;
     t->moved = 0;
 }
 
-static void rehash_start(struct table *t, uint32_t bits)
+static void rehash_start(struct key_index *t, uint32_t bits)
 {
-    struct bucket *to = bits <= TABLE_BITS_MAX ? array_take(t, bits) : NULL;
+    struct bucket *to = bits <= KEY_INDEX_BITS_MAX ? array_take(t, bits) : NULL;
 
     if (to == NULL) return; /* no address space: go on with longer chains */
-    t->host->charge(t->host, (int64_t)array_bytes(bits));
+    t->env.charge(t->env.arg, (int64_t)array_bytes(bits));
     t->to = to;
     t->to_bits = bits;
     t->moved = 0;
@@ -249,7 +250,7 @@ static void rehash_start(struct table *t, uint32_t bits)
 /* touch_page - a page of the new array that is about to be used is written to first.  If it were
  * read first, it would be mapped twice, and the second time interrupts every processor that runs
  * one of our threads: a third of what filling a table costs. */
-static void touch_page(struct table *t)
+static void touch_page(struct key_index *t)
 {
     uint32_t first = index_of((uint64_t)t->moved << (64 - t->bits), t->to_bits);
     bool begun = t->to_bits < t->bits && t->moved % 2 != 0; /* shrinking: two go to one */
@@ -257,18 +258,18 @@ static void touch_page(struct table *t)
     if (first % PAGE_BUCKETS == 0 && !begun) *(volatile uint8_t *)t->to[first].tag = 0;
 }
 
-static void prefetch_entries(const struct table *t, const struct bucket *b)
+static void prefetch_entries(const struct key_index *t, const struct bucket *b)
 {
-    for (uint32_t i = 0; i < TABLE_BUCKET_SLOTS; i++)
+    for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++)
         if (b->tag[i] != 0) __builtin_prefetch(loom_at(&t->env.space, b->ref[i]));
 }
 
-void table_step(struct table *t, uint32_t n_buckets)
+void key_index_step(struct key_index *t, uint32_t n_buckets)
 {
-    uint64_t slots = (uint64_t)TABLE_BUCKET_SLOTS << t->bits;
+    uint64_t slots = (uint64_t)KEY_INDEX_BUCKET_SLOTS << t->bits;
 
     if (t->to == NULL) {
-        if (t->bits <= TABLE_BITS_MIN || t->n_items * 100 > slots * SHRINK_PCT) return;
+        if (t->bits <= KEY_INDEX_BITS_MIN || t->n_items * 100 > slots * SHRINK_PCT) return;
         rehash_start(t, t->bits - 1);
         if (t->to == NULL) return;
     }
@@ -287,8 +288,8 @@ void table_step(struct table *t, uint32_t n_buckets)
     }
 }
 
-/* table_clear - entries are the caller's to free; here go the links and all but one page. */
-void table_clear(struct table *t)
+/* key_index_clear - entries are the caller's to free; here go the links and all but one page. */
+void key_index_clear(struct key_index *t)
 {
     for (int which = 0; which < 2; which++) {
         struct bucket *array = which ? t->to : t->at;
@@ -302,18 +303,18 @@ void table_clear(struct table *t)
             }
         }
         array_drop(array, 0, array_bytes(bits));
-        t->host->charge(t->host, -(int64_t)array_bytes(bits));
+        t->env.charge(t->env.arg, -(int64_t)array_bytes(bits));
     }
     t->to = NULL;
     t->moved = 0;
     t->n_items = 0;
-    t->host->charge(t->host, (int64_t)array_bytes(TABLE_BITS_MIN));
-    array_set(t, t->maps[TABLE_BITS_MIN], TABLE_BITS_MIN);
+    t->env.charge(t->env.arg, (int64_t)array_bytes(KEY_INDEX_BITS_MIN));
+    array_set(t, t->maps[KEY_INDEX_BITS_MIN], KEY_INDEX_BITS_MIN);
 }
 
-/* ---- what the backend calls ---------------------------------------------------------------- */
+/* ---- entries ------------------------------------------------------------------------------- */
 
-loom_entry *table_find(struct table *t, const struct loom_key *key)
+loom_entry *key_index_find(struct key_index *t, const struct loom_key *key)
 {
     const uint8_t tag = tag_of(key->hash);
 
@@ -329,19 +330,20 @@ loom_entry *table_find(struct table *t, const struct loom_key *key)
     return NULL;
 }
 
-int table_insert(struct table *t, loom_entry *e, uint64_t hash)
+int key_index_insert(struct key_index *t, loom_entry *e, uint64_t hash)
 {
-    uint64_t slots = (uint64_t)TABLE_BUCKET_SLOTS << t->bits;
+    uint64_t slots = (uint64_t)KEY_INDEX_BUCKET_SLOTS << t->bits;
 
     if (t->to == NULL && t->n_items * 100 >= slots * GROW_PCT) rehash_start(t, t->bits + 1);
-    if (t->to != NULL) table_step(t, MOVE_PER_INSERT);
+    if (t->to != NULL) key_index_step(t, MOVE_PER_INSERT);
     int rc = chain_put(t, bucket_for(t, hash), tag_of(hash), loom_ref_of(&t->env.space, e));
 
     if (rc == 0) t->n_items++;
     return rc;
 }
 
-void table_replace(struct table *t, const loom_entry *old, const loom_entry *e, uint64_t hash)
+void key_index_replace(struct key_index *t, const loom_entry *old, const loom_entry *e,
+                       uint64_t hash)
 {
     uint32_t i = 0;
     struct bucket *before, *b = slot_of(t, loom_ref_of(&t->env.space, old), hash, &i, &before);
@@ -349,7 +351,7 @@ void table_replace(struct table *t, const loom_entry *old, const loom_entry *e, 
     if (b != NULL) b->ref[i] = loom_ref_of(&t->env.space, e);
 }
 
-void table_remove(struct table *t, const loom_entry *e, uint64_t hash)
+void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
 {
     uint32_t i = 0;
     struct bucket *before, *b = slot_of(t, loom_ref_of(&t->env.space, e), hash, &i, &before);
@@ -363,10 +365,10 @@ void table_remove(struct table *t, const loom_entry *e, uint64_t hash)
     }
 }
 
-uint64_t table_visit(struct table *t, uint64_t cursor, void (*each)(void *arg, loom_entry *e),
-                     void *arg)
+uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
+                        void (*each)(void *arg, loom_entry *e), void *arg)
 {
-    uint64_t hash = cursor << 32;
+    uint64_t hash = cursor << 32; /* a client may send more bits */
     uint32_t old = index_of(hash, t->bits);
     bool in_new = t->to != NULL && old < t->moved;
     uint32_t bits = in_new ? t->to_bits : t->bits;
@@ -380,31 +382,54 @@ uint64_t table_visit(struct table *t, uint64_t cursor, void (*each)(void *arg, l
     if (in_new && end > boundary) end = boundary;
     for (struct bucket *b = bucket_for(t, hash); b != NULL; b = next) {
         next = next_of(t, b); /* each() may remove an entry, and with it the link */
-        loom_ref refs[TABLE_BUCKET_SLOTS];
+        loom_ref refs[KEY_INDEX_BUCKET_SLOTS];
         uint32_t n = 0;
 
-        for (uint32_t i = 0; i < TABLE_BUCKET_SLOTS; i++)
+        for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++)
             if (b->tag[i] != 0) refs[n++] = b->ref[i];
         for (uint32_t i = 0; i < n; i++) each(arg, loom_at(&t->env.space, refs[i]));
     }
     return end >> 32 ? 0 : end;
 }
 
-loom_entry *table_sample(struct table *t, uint64_t random)
+/* draw_slot - NULL: this draw has hit an empty one. */
+static loom_entry *draw_slot(struct key_index *t, uint64_t random)
 {
     const struct bucket *b = bucket_for(t, random);
-    uint32_t slot = (uint32_t)(random & 0xffff) % (2 * TABLE_BUCKET_SLOTS);
+    uint32_t slot = (uint32_t)(random & 0xffff) % (2 * KEY_INDEX_BUCKET_SLOTS);
 
-    if (slot >= TABLE_BUCKET_SLOTS) { /* the second link of a chain gets its share of draws */
-        slot -= TABLE_BUCKET_SLOTS;
+    if (slot >= KEY_INDEX_BUCKET_SLOTS) { /* the second link of a chain gets its share of draws */
+        slot -= KEY_INDEX_BUCKET_SLOTS;
         b = next_of(t, b);
     }
     return b != NULL && b->tag[slot] != 0 ? loom_at(&t->env.space, b->ref[slot]) : NULL;
 }
 
+/* mix - one step of splitmix64 (Steele, Lea and Flood, 2014): many draws from one number. */
+static uint64_t mix(uint64_t x)
+{
+    x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;
+    x = (x ^ (x >> 27)) * 0x94d049bb133111ebu;
+    return x ^ (x >> 31);
+}
+
+size_t key_index_sample(struct key_index *t, uint64_t random, loom_entry **ret, size_t n)
+{
+    size_t found = 0;
+
+    if (t->n_items == 0) return 0;
+    for (size_t tries = 0; found < n && tries < n * SAMPLE_TRIES; tries++) {
+        random += 0x9e3779b97f4a7c15u;
+        loom_entry *e = draw_slot(t, mix(random));
+
+        if (e != NULL) ret[found++] = e;
+    }
+    return found;
+}
+
 /* Hints taken without the lock: they may read a bucket or an entry while its owner changes it, use
  * what they read only as an address to prefetch, which cannot fault, and read only memory that
- * stays mapped as long as the instance.  The sanitizers cannot know that, so their builds do
+ * stays mapped as long as the index.  The sanitizers cannot know that, so their builds do
  * without. */
 #if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
 #define PREFETCHES 0
@@ -414,7 +439,7 @@ loom_entry *table_sample(struct table *t, uint64_t random)
 #define PREFETCHES 1
 #endif
 
-static const struct bucket *hinted_bucket(const struct table *t, uint64_t hash)
+static const struct bucket *hinted_bucket(const struct key_index *t, uint64_t hash)
 {
     uintptr_t hint = __atomic_load_n(&t->hint, __ATOMIC_RELAXED);
     const struct bucket *array = (const struct bucket *)(hint & ~(uintptr_t)HINT_BITS);
@@ -422,7 +447,7 @@ static const struct bucket *hinted_bucket(const struct table *t, uint64_t hash)
     return &array[index_of(hash, hint & HINT_BITS)];
 }
 
-void table_prefetch(const struct table *t, uint64_t hash, int stage)
+void key_index_prefetch(const struct key_index *t, uint64_t hash, int stage)
 {
     if (!PREFETCHES) return;
     const struct bucket *b = hinted_bucket(t, hash);
@@ -447,7 +472,7 @@ void table_prefetch(const struct table *t, uint64_t hash, int stage)
         __builtin_prefetch((const char *)e + at);
 }
 
-bool table_verify(struct table *t, size_t n_resident)
+bool key_index_verify(struct key_index *t, size_t n_resident)
 {
     uint64_t n = 0, n_overflow = 0;
 
@@ -458,9 +483,9 @@ bool table_verify(struct table *t, size_t n_resident)
         for (uint32_t i = 0; i < 1u << (which ? t->to_bits : t->bits); i++) {
             for (struct bucket *b = &array[i]; b != NULL; b = next_of(t, b)) {
                 n_overflow += b != &array[i];
-                for (uint32_t k = 0; k < TABLE_BUCKET_SLOTS; k++) {
+                for (uint32_t k = 0; k < KEY_INDEX_BUCKET_SLOTS; k++) {
                     if (b->tag[k] == 0) continue;
-                    uint64_t hash = t->env.hash(t->host, loom_at(&t->env.space, b->ref[k]));
+                    uint64_t hash = t->env.hash(t->env.arg, loom_at(&t->env.space, b->ref[k]));
 
                     if (b->tag[k] != tag_of(hash)) return false;
                     n++;

@@ -1,0 +1,77 @@
+/* entry.c - see entry.h. */
+#include "core/store/entry.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/store/store_private.h"
+
+static struct loom_blob *entry_blob(const loom_entry *e)
+{
+    struct loom_blob *blob;
+
+    memcpy(&blob, loom_entry_key(e) + e->key_bytes, sizeof blob);
+    return blob;
+}
+
+static size_t bytes_for(uint32_t key_bytes, const struct loom_value *v)
+{
+    return sizeof(loom_entry) + (v->expires_ms ? 8 : 0) + key_bytes +
+           (v->blob ? sizeof v->blob : (size_t)v->bytes);
+}
+
+loom_entry *entry_create(struct partition *p, const struct loom_key *key,
+                         const struct loom_value *v)
+{
+    size_t bytes = bytes_for(key->bytes, v);
+    loom_entry *e = bytes > ARENA_BLOCK_MAX || mem_refuse() ? NULL : arena_alloc(&p->arena, bytes);
+
+    if (e == NULL) return NULL;
+    *e = (loom_entry){.size_flags =
+                          (v->blob ? sizeof v->blob | LOOM_ENTRY_OUTLINE : (uint32_t)v->bytes) |
+                          (v->expires_ms ? LOOM_ENTRY_EXPIRES : 0),
+                      .key_bytes = key->bytes,
+                      .kind = (uint8_t)(key->db << 4 | v->type)};
+    if (v->expires_ms) memcpy(e + 1, &v->expires_ms, sizeof v->expires_ms);
+    memcpy(loom_entry_value(e) - key->bytes, key->at, key->bytes);
+    if (v->blob != NULL) {
+        struct loom_blob *blob = loom_blob_hold(v->blob);
+
+        memcpy(loom_entry_value(e), &blob, sizeof blob);
+    } else if (v->at != NULL) {
+        memcpy(loom_entry_value(e), v->at, v->bytes);
+    }
+    return e;
+}
+
+void entry_release(struct partition *p, loom_entry *e)
+{
+    if (e->size_flags & LOOM_ENTRY_OUTLINE) loom_blob_drop(entry_blob(e));
+    arena_free(&p->arena, e, loom_entry_bytes(e));
+}
+
+uint64_t entry_charge(const loom_entry *e)
+{
+    return arena_charge(loom_entry_bytes(e)) +
+           (e->size_flags & LOOM_ENTRY_OUTLINE ? value_blob_charge(entry_blob(e)) : 0);
+}
+
+uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v)
+{
+    return arena_charge(bytes_for(key_bytes, v)) + (v->blob ? value_blob_charge(v->blob) : 0);
+}
+
+struct loom_value entry_value(loom_entry *e)
+{
+    struct loom_blob *blob = e->size_flags & LOOM_ENTRY_OUTLINE ? entry_blob(e) : NULL;
+
+    return (struct loom_value){.at = blob ? loom_blob_at(blob) : loom_entry_value(e),
+                               .bytes = blob ? blob->bytes : loom_entry_value_bytes(e),
+                               .blob = blob,
+                               .type = loom_entry_type(e)};
+}
+
+uint64_t entry_hash(const struct partition *p, const loom_entry *e)
+{
+    return hash_key(loom_entry_key(e), e->key_bytes, loom_entry_db(e), p->store->hash_seed);
+}

@@ -1,1 +1,0 @@
-loomcache_add_plugin(storage_memory memory.c table.c)
