@@ -90,8 +90,9 @@ int idle_start(const struct plugin_instance *instance)
                                                       .charged = no_hash,
                                                       .sample = no_sample,
                                                       .hash = no_hash};
-    static const struct loom_storage_env storage = {
-        .struct_size = sizeof storage, .capacity_bytes = 64u << 20, .moved = not_wanted};
+    /* Without capacity: it must leave the folder of a real node alone. */
+    static const struct loom_storage_env storage = {.struct_size = sizeof storage,
+                                                    .moved = not_wanted};
     static const struct loom_discovery_sink sink = {
         .struct_size = sizeof sink, .found = no_peers, .failed = no_answer};
     static const struct loom_metrics_source source = {.struct_size = sizeof source,

@@ -45,7 +45,8 @@ struct loom_storage_env {
     /* recover() comes next, and sync() last.  false: begin empty; neither is called. */
     bool is_warm;
     /* storage.max_stored.  The core keeps the sum of charge() over its values below it; it does not
-     * count those that are still to be dropped. */
+     * count those that are still to be dropped.  0: only fini() follows (--describe); name your
+     * metrics, and touch no file. */
     uint64_t capacity_bytes;
     /* [writer] Compaction has copied the value at from->place.  0: `to` is in use from now on.
      * LOOM_E_STATE: nobody wants it any more, `to` is free.  Either way from->place may still be

@@ -1,0 +1,65 @@
+/* folder.c - see folder.h. */
+#include "folder.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define NAME_ROOM 64 /* for the names of files in it */
+
+int folder_check(const struct loom_host *host, const char *dir)
+{
+    char path[PATH_MAX - NAME_ROOM];
+    struct stat status;
+
+    if (*dir == '\0' || (size_t)snprintf(path, sizeof path, "%s", dir) >= sizeof path)
+        return host->fail(host, LOOM_E_CONFIG, "dir", "expected the path of a folder");
+    while (stat(path, &status) != 0) {
+        char *slash = strrchr(path, '/');
+
+        if (errno != ENOENT)
+            return host->fail(host, LOOM_E_CONFIG, "dir", "%s: %s", path, strerror(errno));
+        /* The working directory is not judged: --describe asks with the preset, from anywhere. */
+        if (slash == NULL) return 0;
+        slash[slash == path] = '\0';
+    }
+    if (!S_ISDIR(status.st_mode))
+        return host->fail(host, LOOM_E_CONFIG, "dir", "%s is not a folder", path);
+    if (faccessat(AT_FDCWD, path, W_OK | X_OK, AT_EACCESS) != 0)
+        return host->fail(host, LOOM_E_CONFIG, "dir", "cannot write to %s: %s", path,
+                          strerror(errno));
+    return 0;
+}
+
+int folder_open(const struct loom_host *host, const char *dir)
+{
+    char path[PATH_MAX];
+    int fd;
+
+    snprintf(path, sizeof path, "%s/", dir);
+    for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
+        *slash = '\0';
+        if (mkdir(path, 0700) != 0 && errno != EEXIST)
+            return host->fail(host, LOOM_E_IO, "dir", "cannot make %s: %s", path, strerror(errno));
+    }
+    if ((fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
+        return host->fail(host, LOOM_E_IO, "dir", "cannot open it: %s", strerror(errno));
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0) return fd;
+    int number = errno;
+
+    close(fd);
+    if (number == EWOULDBLOCK)
+        return host->fail(host, LOOM_E_BUSY, "dir", "it is in use; each node needs its own");
+    return host->fail(host, LOOM_E_IO, "dir", "cannot lock it: %s", strerror(number));
+}
+
+int folder_code(int number)
+{
+    if (number == ENOSPC || number == EDQUOT) return LOOM_E_NOSPACE;
+    return number == ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO;
+}

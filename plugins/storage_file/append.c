@@ -1,0 +1,206 @@
+/* append.c - writing records; see log.h.  A run is as many as go into one segment at once.  It
+ * counts when both files have it: after an error the segment is as it was. */
+#include <fcntl.h>
+#include <string.h>
+#include <sys/param.h>
+#include <unistd.h>
+
+#include "log.h"
+
+#define RUN_SLACK_BYTES (3 * BLOCK_BYTES) /* the last blocks of two files, and their names */
+
+void append_close(struct log *log, struct head *head)
+{
+    struct segment *segment = head->segment;
+
+    if (segment == NULL) return;
+    head->segment = NULL;
+    close(head->labels_fd);
+    segment->is_head = false;
+    segment_reap(log, segment);
+}
+
+static int open_head(struct log *log, struct head *head)
+{
+    char name[NAME_BYTES];
+    uint32_t slot = 1;
+
+    while (slot < SLOTS && log->slots[slot] != NULL) slot++;
+    if (slot == SLOTS) return LOOM_E_NOSPACE;
+    struct segment *segment = segment_add(log, slot, log->last_id + 1);
+
+    if (segment == NULL) return LOOM_E_NOMEM;
+    int rc = segment_open(log, segment, O_RDWR | O_CREAT);
+
+    if (rc == 0) rc = disk_open(log, segment_name(segment->id, LABELS, name), O_WRONLY | O_CREAT);
+    if (rc < 0) {
+        segment_reap(log, segment);
+        return rc;
+    }
+    segment->is_head = true;
+    head->segment = segment;
+    head->labels_fd = rc;
+    return 0;
+}
+
+static bool is_full(const struct log *log, const struct cursor *end)
+{
+    return end->values_at + end->labels_at >= log->segment_bytes || end->record == RECORDS_MAX;
+}
+
+/* Such a value has a segment to itself, and is never compacted. */
+static bool is_large(const struct log *log, const struct loom_io *io)
+{
+    return record_bytes(io->label_bytes, io->value_bytes) >= log->segment_bytes;
+}
+
+/* run_length - 0: there is no room for the first. */
+static size_t run_length(const struct log *log, const struct head *head, struct loom_io *const *all,
+                         size_t n, uint64_t keep_bytes)
+{
+    struct cursor end = head->segment != NULL ? head->segment->end : (struct cursor){0};
+    uint64_t labels_from = end.labels_at, needed = keep_bytes + RUN_SLACK_BYTES;
+    size_t i = 0;
+
+    for (; i < n && !is_full(log, &end) && (i == 0 || !is_large(log, all[i])); i++) {
+        needed += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
+        cursor_pass(&end, all[i]);
+        if (needed > free_bytes(log) || end.labels_at - labels_from > LABELS_BUFFER_BYTES) break;
+    }
+    return i;
+}
+
+/* What values_out holds, and where in the file it belongs: at the beginning of a block. */
+struct output {
+    const struct segment *segment;
+    uint64_t at;
+    size_t bytes;
+};
+
+static int flush_values(struct log *log, struct output *out)
+{
+    size_t whole = round_up(out->bytes, BLOCK_BYTES);
+    char name[NAME_BYTES];
+
+    memset(log->values_out + out->bytes, 0, whole - out->bytes);
+    if (disk_write(out->segment->values_fd, log->values_out, whole, out->at) != 0)
+        return disk_failed(log, "write", segment_name(out->segment->id, VALUES, name));
+    loom_count(log->n_written, whole);
+    return 0;
+}
+
+static int gather_value(struct log *log, struct output *out, const struct loom_io *io)
+{
+    for (size_t done = 0, n; done < io->value_bytes; done += n, out->bytes += n) {
+        int rc = 0;
+
+        if (out->bytes == log->values_out_bytes) {
+            if ((rc = flush_values(log, out)) != 0) return rc;
+            out->at += out->bytes;
+            out->bytes = 0;
+        }
+        n = MIN(io->value_bytes - done, log->values_out_bytes - out->bytes);
+        if (io->value != NULL) memcpy(log->values_out + out->bytes, io->value + done, n);
+        else
+            rc = segment_read(log, log->slots[place_slot(io->place)], log->values_out + out->bytes,
+                              n, place_offset(io->place) + done);
+        if (rc != 0) return rc;
+    }
+    while (out->bytes % VALUE_ALIGN != 0) log->values_out[out->bytes++] = 0;
+    return 0;
+}
+
+static int write_values(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+{
+    uint64_t from = head->segment->end.values_at;
+    struct output out = {head->segment, from - from % BLOCK_BYTES, from % BLOCK_BYTES};
+    int rc = 0;
+
+    memcpy(log->values_out, head->tail, out.bytes);
+    for (size_t i = 0; i < n && rc == 0; i++) rc = gather_value(log, &out, all[i]);
+    if (rc == 0 && out.at + out.bytes > from) rc = flush_values(log, &out);
+    if (rc == 0)
+        memcpy(head->tail, log->values_out + out.bytes - out.bytes % BLOCK_BYTES,
+               out.bytes % BLOCK_BYTES);
+    return rc;
+}
+
+static int write_labels(struct log *log, const struct head *head, struct loom_io *const *all,
+                        size_t n)
+{
+    const struct segment *segment = head->segment;
+    char name[NAME_BYTES];
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < n; i++) {
+        struct label_head label = {0, all[i]->label_bytes, all[i]->value_bytes};
+        size_t whole = sizeof label + label.label_bytes;
+        char *at = log->labels_out + bytes;
+
+        memcpy(at, &label, sizeof label);
+        memcpy(at + sizeof label, all[i]->label, label.label_bytes);
+        label.check = disk_check(at + sizeof label.check, whole - sizeof label.check,
+                                 label_seed(segment, segment->end.record + i));
+        memcpy(at, &label.check, sizeof label.check);
+        bytes += whole;
+    }
+    if (disk_write(head->labels_fd, log->labels_out, bytes, segment->end.labels_at) != 0)
+        return disk_failed(log, "write", segment_name(segment->id, LABELS, name));
+    loom_count(log->n_written, bytes);
+    return 0;
+}
+
+/* undo_run - gives the disk back what a failed run may have taken, or else counts it. */
+static void undo_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+{
+    struct segment *segment = head->segment;
+    struct cursor end = segment->end;
+
+    if (ftruncate(segment->values_fd, (off_t)round_up(end.values_at, BLOCK_BYTES)) == 0 &&
+        ftruncate(head->labels_fd, (off_t)end.labels_at) == 0)
+        return;
+    for (size_t i = 0; i < n; i++) cursor_pass(&end, all[i]);
+    segment_account(log, segment, &end);
+    append_close(log, head);
+}
+
+static int write_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+{
+    int rc = head->segment == NULL ? open_head(log, head) : 0;
+    struct segment *segment = head->segment;
+
+    if (rc == 0) rc = segment_grow(log, segment, segment->end.record + (uint32_t)n);
+    if (rc != 0) return rc;
+    segment->is_dirty = true;
+    /* Values last: their success changes the tail. */
+    if ((rc = write_labels(log, head, all, n)) != 0 ||
+        (rc = write_values(log, head, all, n)) != 0) {
+        undo_run(log, head, all, n);
+        return rc;
+    }
+    for (size_t i = 0; i < n; i++) {
+        all[i]->place = place_at(segment, &segment->end);
+        segment->live[segment->end.record / 8] |= (uint8_t)(1u << segment->end.record % 8);
+        segment->live_bytes += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
+        cursor_pass(&segment->end, all[i]);
+    }
+    segment_account(log, segment, &segment->end);
+    if (is_full(log, &segment->end)) append_close(log, head);
+    return 0;
+}
+
+void append_all(struct log *log, struct head *head, struct loom_io *const *all, size_t n,
+                uint64_t keep_bytes)
+{
+    struct head own;
+
+    own.segment = NULL;
+    for (size_t i = 0; i < n;) {
+        struct head *to = is_large(log, all[i]) ? &own : head;
+        size_t n_run = run_length(log, to, all + i, to == head ? n - i : 1, keep_bytes);
+        int rc = n_run == 0 ? LOOM_E_NOSPACE : write_run(log, to, all + i, n_run);
+
+        append_close(log, &own);
+        for (size_t end = i + MAX(n_run, 1); i < end; i++) all[i]->result = rc;
+    }
+}

@@ -1,0 +1,118 @@
+/* compact.c - copies what is in use out of the emptiest segment; see log.h.  The segment itself
+ * goes later, when the core has dropped the places that were moved: so compaction takes room before
+ * it gives any, and must begin while there is some. */
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "log.h"
+
+#define WORTH_BELOW (15.0 / 16) /* in use, of a segment */
+#define REST_TICKS 100u
+
+/* promised_bytes - of a segment under way its share, so that a step is paid for at once. */
+static uint64_t promised_bytes(const struct log *log)
+{
+    double sum = 0;
+
+    for (uint32_t slot = 1; slot < log->slots_end; slot++) {
+        const struct segment *s = log->slots[slot];
+
+        if (s != NULL && s->compacted.record > 0 &&
+            (s == log->victim || s->compacted.record == s->end.record))
+            sum += (double)s->disk_bytes * s->compacted.record / s->end.record;
+    }
+    return (uint64_t)sum;
+}
+
+static struct segment *choose_victim(const struct log *log)
+{
+    struct segment *best = NULL;
+    double least = WORTH_BELOW;
+
+    for (uint32_t slot = 1; slot < log->slots_end; slot++) {
+        struct segment *s = log->slots[slot];
+
+        if (s == NULL || s->is_head || s->live_bytes == 0 || s->resume_tick > log->n_ticks ||
+            s->compacted.record == s->end.record)
+            continue;
+        double used = (double)s->live_bytes / (double)(s->end.values_at + s->end.labels_at);
+
+        if (used < least) best = s, least = used;
+    }
+    return best;
+}
+
+/* The next records of the victim, and copies of those that are in use. */
+struct step {
+    struct loom_io records[RECORDS_AT_ONCE], copies[RECORDS_AT_ONCE], *all[RECORDS_AT_ONCE];
+    size_t n_records, n_copies;
+};
+
+/* read_step - as many as the window holds.  A value beyond its size is a step, and is not read. */
+static int read_step(struct log *log, const struct segment *victim, struct step *step)
+{
+    char name[NAME_BYTES];
+    int fd = disk_open(log, segment_name(victim->id, LABELS, name), O_RDONLY);
+    uint64_t from = 0, bytes = 0;
+
+    if (fd < 0) return fd;
+    int n = segment_labels(log, victim, fd, victim->compacted, step->records);
+
+    close(fd);
+    if (n < 0) return n;
+    for (step->n_records = step->n_copies = 0; step->n_records < (size_t)n; step->n_records++) {
+        const struct loom_io *record = &step->records[step->n_records];
+        struct loom_io *copy = &step->copies[step->n_copies];
+        uint64_t at = place_offset(record->place);
+
+        if (!is_live(victim, place_record(record->place))) continue;
+        if (step->n_copies == 0) from = at;
+        else if (at + record->value_bytes - from > WINDOW_BYTES) break;
+        bytes = at + record->value_bytes - from;
+        *copy = *record;
+        if (bytes <= WINDOW_BYTES) copy->value = log->window + (at - from);
+        step->all[step->n_copies++] = copy;
+    }
+    return bytes <= WINDOW_BYTES ? segment_read(log, victim, log->window, bytes, from) : 0;
+}
+
+/* offer_step - up to the first copy that has failed, whose error it returns. */
+static int offer_step(struct log *log, struct segment *victim, const struct step *step)
+{
+    const struct loom_io *copy = step->copies;
+    int rc = 0;
+
+    for (size_t i = 0; i < step->n_records; i++) {
+        const struct loom_io *record = &step->records[i];
+
+        if (is_live(victim, place_record(record->place))) {
+            if (rc == 0) rc = copy->result;
+            if (rc == 0 && log->env->moved(log->host, record, copy->place) == 0)
+                loom_count(log->n_compacted, (uint64_t)copy->label_bytes + copy->value_bytes);
+            else if (copy->result == 0) segment_drop(log, copy);
+            copy++;
+        }
+        if (rc == 0) cursor_pass(&victim->compacted, record);
+    }
+    return rc;
+}
+
+bool compact_step(struct log *log, uint64_t wanted_bytes)
+{
+    struct step step;
+
+    if (free_bytes(log) >= wanted_bytes || free_bytes(log) + promised_bytes(log) >= wanted_bytes)
+        return false;
+    if (log->victim == NULL && (log->victim = choose_victim(log)) == NULL) return false;
+    struct segment *victim = log->victim;
+    int rc = read_step(log, victim, &step);
+
+    if (rc == 0) {
+        append_all(log, &log->survivors, step.all, step.n_copies, 0);
+        rc = offer_step(log, victim, &step);
+    }
+    if (rc == LOOM_E_IO || rc == LOOM_E_CORRUPT) victim->resume_tick = log->n_ticks + REST_TICKS;
+    if (victim->resume_tick > log->n_ticks || victim->compacted.record == victim->end.record)
+        log->victim = NULL;
+    return rc == 0;
+}

@@ -1,0 +1,180 @@
+/* file.c - the storage backend `file`: values in a log on a local disk (log.h).
+ *
+ * Of the capacity, values are three quarters at most.  A twelfth is kept free, so that put() finds
+ * room and compaction has some to work in; the rest may be dead records.  While values leave in the
+ * order in which they came, whole segments die and nothing is ever copied.
+ */
+#include <sys/param.h>
+#include <unistd.h>
+
+#include "../common/folder.h"
+#include "log.h"
+
+#define SEGMENTS 128u /* in a full log: each has a descriptor */
+#define SEGMENT_MIN_BYTES (128u << 10)
+#define SMALL_BYTES (64u << 20) /* a log below it has few segments, and needs more slack */
+#define WRITE_MAX_BYTES (1u << 20)
+#define FOLDER_BYTES (32u << 10)
+
+static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
+{
+    const struct log *log = self;
+    uint64_t bytes = record_bytes(label_bytes, value_bytes);
+
+    return bytes + bytes / (log->env->capacity_bytes < SMALL_BYTES ? 2 : 3);
+}
+
+static uint64_t headroom_bytes(const struct log *log)
+{
+    return MAX(log->env->capacity_bytes / 12, 4 * reserve_bytes(log));
+}
+
+static void put(void *self, struct loom_io *const *all, size_t n)
+{
+    struct log *log = self;
+    uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
+    /* Between two syncs of a stop a move would leave a value in two places. */
+    bool may_compact = !log->has_manifest;
+
+    manifest_retire(log);
+    append_all(log, &log->fresh, all, n, reserve_bytes(log));
+    for (size_t i = 0; i < n; i++)
+        if (all[i]->result == LOOM_E_NOSPACE)
+            wanted_bytes += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
+    while (may_compact && compact_step(log, MAX(wanted_bytes, headroom_bytes(log)))) {
+    }
+}
+
+static void get(void *self, struct loom_io *const *all, size_t n)
+{
+    const struct log *log = self;
+
+    for (size_t i = 0; i < n; i++)
+        all[i]->result = segment_read(log, log->slots[place_slot(all[i]->place)], all[i]->value,
+                                      all[i]->value_bytes, place_offset(all[i]->place));
+}
+
+static void drop(void *self, struct loom_io *const *all, size_t n)
+{
+    if (n > 0) manifest_retire(self);
+    for (size_t i = 0; i < n; i++) segment_drop(self, all[i]);
+}
+
+/* tick - works a little ahead of put(), which then seldom has to. */
+static bool tick(void *self)
+{
+    struct log *log = self;
+
+    log->n_ticks++;
+    if (log->has_manifest) return false;
+    for (uint32_t slot = 1; slot < log->slots_end; slot++)
+        if (log->slots[slot] != NULL) segment_reap(log, log->slots[slot]);
+    return compact_step(log, headroom_bytes(log) + log->segment_bytes);
+}
+
+static int sync_log(void *self) { return manifest_write(self); }
+
+static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
+{
+    return manifest_read(self, found, to);
+}
+
+static size_t buffers_bytes(const struct log *log)
+{
+    return BLOCK_BYTES + log->values_out_bytes + 2 * LABELS_BUFFER_BYTES + WINDOW_BYTES;
+}
+
+/* fini - files that no start could use are not left behind. */
+static void fini(void *self)
+{
+    struct log *log = self;
+
+    if (log->dir_fd < 0) return;
+    append_close(log, &log->fresh);
+    append_close(log, &log->survivors);
+    for (uint32_t slot = 1; slot < log->slots_end; slot++)
+        if (log->slots[slot] != NULL) segment_forget(log, log->slots[slot]);
+    if (!log->has_manifest) disk_sweep(log);
+    log->host->free(log->host, log->buffers, buffers_bytes(log));
+    close(log->dir_fd);
+}
+
+static void measure(struct log *log, uint64_t capacity_bytes)
+{
+    uint64_t least = MIN(SEGMENT_MIN_BYTES, capacity_bytes / 32);
+    /* The file system's own: the folder, trees of extents. */
+    uint64_t overhead = FOLDER_BYTES + capacity_bytes / 128;
+
+    log->segment_bytes =
+        round_up(MIN(MAX(capacity_bytes / SEGMENTS, least + 1), SEGMENT_MAX_BYTES), BLOCK_BYTES);
+    log->limit_bytes = capacity_bytes > overhead ? capacity_bytes - overhead : 0;
+    log->values_out_bytes = MIN(2 * log->segment_bytes, WRITE_MAX_BYTES);
+}
+
+/* begin_empty - for good: after a power cut the old manifest must not be back. */
+static int begin_empty(struct log *log)
+{
+    int rc = disk_remove(log, MANIFEST);
+
+    if (rc == 0 && fsync(log->dir_fd) != 0) rc = disk_failed(log, "sync", ".");
+    return rc != 0 ? rc : disk_sweep(log);
+}
+
+static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
+{
+    struct log *log = self;
+    int rc;
+
+    log->host = host;
+    log->env = env;
+    log->dir_fd = -1;
+    log->n_written = host->counter(host, "written_bytes", "Bytes written, compaction included.");
+    log->n_compacted =
+        host->counter(host, "compacted_bytes", "Bytes of values and labels that were moved.");
+    log->n_errors = host->counter(host, "errors", "Calls of the system that failed; damage.");
+    log->disk_gauge = host->gauge(host, "disk_bytes", "Bytes of the files, dead values included.");
+    log->segments_gauge = host->gauge(host, "segments", "Segments, each with an open file.");
+    if (env->capacity_bytes == 0) return 0;
+    measure(log, env->capacity_bytes);
+    if ((log->buffers = host->alloc(host, buffers_bytes(log))) == NULL) return LOOM_E_NOMEM;
+    log->values_out = log->buffers + -(uintptr_t)log->buffers % BLOCK_BYTES;
+    log->labels_out = log->values_out + log->values_out_bytes;
+    log->labels_in = log->labels_out + LABELS_BUFFER_BYTES;
+    log->window = log->labels_in + LABELS_BUFFER_BYTES;
+    log->has_manifest = env->is_warm;
+    rc = log->dir_fd = folder_open(host, log->dir);
+    if (rc >= 0 && !env->is_warm && (rc = begin_empty(log)) != 0) {
+        host->fail(host, rc, "dir", "cannot remove the values of before; the log says why");
+        close(log->dir_fd);
+    }
+    if (rc < 0) host->free(host, log->buffers, buffers_bytes(log));
+    return MIN(rc, 0);
+}
+
+static int check(const void *self, const struct loom_host *host)
+{
+    return folder_check(host, ((const struct log *)self)->dir);
+}
+
+static const struct loom_option options[] = {
+    FOLDER_OPTION(struct log, dir),
+    LOOM_OPTION(BOOL, "direct", struct log, is_direct, "true", 0, 0,
+                "Values bypass the page cache (O_DIRECT), where the file system allows it."),
+    LOOM_OPTION_END};
+
+static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
+                                            .instance_size = sizeof(struct log),
+                                            .options = options,
+                                            .check = check,
+                                            .init = init,
+                                            .fini = fini,
+                                            .put = put,
+                                            .get = get,
+                                            .drop = drop,
+                                            .charge = charge,
+                                            .tick = tick,
+                                            .sync = sync_log,
+                                            .recover = recover};
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER_STORAGE("file", "values in a log on a local disk or flash", &ops))

@@ -1,0 +1,219 @@
+/* manifest.c - which segments there are, and what is in use of them; see log.h.
+ *
+ *   loom.manifest    struct manifest_head, then for each segment, oldest first:
+ *                    struct manifest_row, and a bit per record
+ *
+ * Numbers are in the machine's order; another machine's fail as another version.  The file is
+ * written when all that it names is on the disk.  One that is torn fails its checks.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "log.h"
+
+#define MAGIC "loomfile"
+#define VERSION 1u /* of the segments' files, too */
+
+struct manifest_head {
+    char magic[8];
+    uint32_t version, n_segments;
+};
+
+struct manifest_row {
+    uint64_t id, labels_bytes, values_bytes;
+    uint32_t slot, n_records, live_check;
+    uint32_t check; /* of the above; seeded with which row it is, of how many */
+};
+
+static uint32_t row_check(const struct manifest_row *row, uint32_t i, uint32_t n_segments)
+{
+    return disk_check(row, offsetof(struct manifest_row, check), (uint64_t)n_segments << 32 | i);
+}
+
+static size_t bitmap_bytes(uint32_t n_records) { return round_up(n_records, 8) / 8; }
+
+/* next_in_use - the oldest segment after that id. */
+static struct segment *next_in_use(const struct log *log, uint64_t id)
+{
+    struct segment *next = NULL;
+
+    for (uint32_t slot = 1; slot < log->slots_end; slot++) {
+        struct segment *s = log->slots[slot];
+
+        if (s != NULL && s->live_bytes > 0 && s->id > id && (next == NULL || s->id < next->id))
+            next = s;
+    }
+    return next;
+}
+
+void manifest_retire(struct log *log)
+{
+    if (log->has_manifest) disk_remove(log, MANIFEST);
+    log->has_manifest = false;
+}
+
+/* ---- sync() ---------------------------------------------------------------------------------- */
+
+static int sync_segment(struct log *log, struct segment *segment)
+{
+    char values[NAME_BYTES], labels[NAME_BYTES];
+    int rc = 0;
+
+    segment_name(segment->id, VALUES, values);
+    if (segment->is_unsafe) return disk_damaged(log, values, "an earlier sync has failed");
+    if (!segment->is_dirty) return 0;
+    int fd = disk_open(log, segment_name(segment->id, LABELS, labels), O_WRONLY);
+
+    if (fd < 0) return fd;
+    if (fdatasync(fd) != 0) rc = disk_failed(log, "sync", labels);
+    else if (fdatasync(segment->values_fd) != 0) rc = disk_failed(log, "sync", values);
+    close(fd);
+    segment->is_dirty = false;
+    segment->is_unsafe = rc != 0;
+    return rc;
+}
+
+static int write_rows(const struct log *log, int fd, uint32_t n_segments)
+{
+    struct manifest_head head = {.version = VERSION, .n_segments = n_segments};
+    uint64_t at = sizeof head;
+    uint32_t i = 0;
+
+    for (const struct segment *s = next_in_use(log, 0); s != NULL; s = next_in_use(log, s->id)) {
+        size_t bytes = bitmap_bytes(s->end.record);
+        struct manifest_row row = {.id = s->id,
+                                   .labels_bytes = s->end.labels_at,
+                                   .values_bytes = s->end.values_at,
+                                   .slot = s->slot,
+                                   .n_records = s->end.record,
+                                   .live_check = disk_check(s->live, bytes, s->id)};
+
+        row.check = row_check(&row, i++, n_segments);
+        if (disk_write(fd, &row, sizeof row, at) != 0 ||
+            disk_write(fd, s->live, bytes, at + sizeof row) != 0)
+            return -1;
+        at += sizeof row + bytes;
+    }
+    memcpy(head.magic, MAGIC, sizeof head.magic);
+    return disk_write(fd, &head, sizeof head, 0);
+}
+
+int manifest_write(struct log *log)
+{
+    uint32_t n_segments = 0;
+    int rc, fd;
+
+    log->has_manifest = false;
+    if ((rc = disk_remove(log, MANIFEST)) != 0) return rc;
+    for (struct segment *s = next_in_use(log, 0); s != NULL; s = next_in_use(log, s->id)) {
+        if ((rc = sync_segment(log, s)) != 0) return rc;
+        n_segments++;
+    }
+    if ((fd = disk_open(log, MANIFEST, O_WRONLY | O_CREAT)) < 0) return fd;
+    if (write_rows(log, fd, n_segments) != 0 || fdatasync(fd) != 0 || fsync(log->dir_fd) != 0) {
+        rc = disk_failed(log, "write", MANIFEST);
+        disk_remove(log, MANIFEST);
+    }
+    close(fd);
+    log->has_manifest = rc == 0;
+    return rc;
+}
+
+/* ---- recover() ------------------------------------------------------------------------------- */
+
+static bool is_possible(const struct log *log, const struct manifest_row *row)
+{
+    return row->slot > 0 && row->slot < SLOTS && log->slots[row->slot] == NULL &&
+           row->id > log->last_id && row->n_records > 0 && row->n_records <= RECORDS_MAX;
+}
+
+/* read_segment - the i-th, whose row is at *at. */
+static int read_segment(struct log *log, int fd, uint64_t *at, uint32_t i, uint32_t n_segments,
+                        struct segment **ret)
+{
+    struct manifest_row row;
+    struct stat status;
+    char name[NAME_BYTES];
+    int rc;
+
+    if (disk_read(fd, &row, sizeof row, *at) != 0) return disk_failed(log, "read", MANIFEST);
+    if (row.check != row_check(&row, i, n_segments) || !is_possible(log, &row))
+        return disk_damaged(log, MANIFEST, "a row fails its check");
+    struct segment *segment = *ret = segment_add(log, row.slot, row.id);
+    size_t bytes = bitmap_bytes(row.n_records);
+
+    if (segment == NULL || segment_grow(log, segment, row.n_records) != 0) return LOOM_E_NOMEM;
+    if (disk_read(fd, segment->live, bytes, *at + sizeof row) != 0)
+        return disk_failed(log, "read", MANIFEST);
+    if (row.live_check != disk_check(segment->live, bytes, row.id))
+        return disk_damaged(log, MANIFEST, "a bitmap fails its check");
+    *at += sizeof row + bytes;
+    segment->end = (struct cursor){row.labels_bytes, row.values_bytes, row.n_records};
+    segment_account(log, segment, &segment->end);
+    if ((rc = segment_open(log, segment, O_RDONLY)) != 0) return rc;
+    segment_name(row.id, VALUES, name);
+    if (fstat(segment->values_fd, &status) != 0) return disk_failed(log, "read", name);
+    if ((uint64_t)status.st_size < round_up(row.values_bytes, BLOCK_BYTES))
+        return disk_damaged(log, name, "it is shorter than it was");
+    return 0;
+}
+
+static int name_records(struct log *log, struct segment *segment,
+                        int (*found)(void *to, const struct loom_io *io), void *to)
+{
+    struct loom_io records[RECORDS_AT_ONCE];
+    struct cursor cursor = {0};
+    char name[NAME_BYTES];
+    int fd = disk_open(log, segment_name(segment->id, LABELS, name), O_RDONLY), rc = 0;
+
+    if (fd < 0) return fd;
+    while (rc == 0 && cursor.record < segment->end.record) {
+        int n = segment_labels(log, segment, fd, cursor, records);
+
+        if (n < 0) rc = n;
+        for (int i = 0; i < n && rc == 0; cursor_pass(&cursor, &records[i++])) {
+            if (!is_live(segment, cursor.record)) continue;
+            segment->live_bytes += record_bytes(records[i].label_bytes, records[i].value_bytes);
+            rc = found(to, &records[i]);
+        }
+    }
+    close(fd);
+    return rc;
+}
+
+static int read_rows(struct log *log, int fd, int (*found)(void *to, const struct loom_io *io),
+                     void *to)
+{
+    struct manifest_head head;
+    struct stat status;
+    uint64_t at = sizeof head;
+
+    if (fstat(fd, &status) != 0 || disk_read(fd, &head, sizeof head, 0) != 0)
+        return disk_failed(log, "read", MANIFEST);
+    if (memcmp(head.magic, MAGIC, sizeof head.magic) != 0)
+        return disk_damaged(log, MANIFEST, "it does not begin as a manifest does");
+    if (head.version != VERSION)
+        return disk_damaged(log, MANIFEST, "it is of another version of the format");
+    for (uint32_t i = 0; i < head.n_segments; i++) {
+        struct segment *segment = NULL;
+        int rc = read_segment(log, fd, &at, i, head.n_segments, &segment);
+
+        if (rc != 0 || (rc = name_records(log, segment, found, to)) != 0) return rc;
+    }
+    return at == (uint64_t)status.st_size ? 0 : disk_damaged(log, MANIFEST, "it has more rows");
+}
+
+int manifest_read(struct log *log, int (*found)(void *to, const struct loom_io *io), void *to)
+{
+    int fd = openat(log->dir_fd, MANIFEST, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc = 0;
+
+    if (fd < 0 && errno != ENOENT) return disk_failed(log, "open", MANIFEST);
+    if (fd >= 0) {
+        rc = read_rows(log, fd, found, to);
+        close(fd);
+    }
+    return rc != 0 ? rc : disk_sweep(log);
+}
