@@ -47,6 +47,7 @@ enum command_flag {
     COMMAND_PUBLISHES = 1 << 28,   /* in a transaction it runs at apply, where that is answered */
     COMMAND_SCRIPT = 1 << 29,      /* with ALL_KEYS: in a cluster, all of the group of its keys */
     COMMAND_NO_SCRIPT = 1 << 15,   /* refused in a script */
+    COMMAND_BLIND = 1 << 18,       /* it does not look at its keys' values: fetch.h */
     COMMAND_PROTOCOL_2 = 1 << 16,  /* a cluster refuses it while a member may not know it */
     COMMAND_PROTOCOL_3 = 1 << 17   /* the same; it is of epoch 2 */
 };

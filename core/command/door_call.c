@@ -9,6 +9,7 @@
 #include "core/command/execute.h"
 #include "core/command/script.h"
 #include "core/store/dry_run.h"
+#include "core/store/tier.h"
 #include "core/store/types.h"
 
 LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
@@ -431,7 +432,7 @@ void door_call_bound(struct door_call *door)
 
     if (max_bytes == 0 || (door->call->keys[0].partition->logged && !is_dry(door))) return;
     door->build_max_bytes = door->scratch_left_bytes = max_bytes;
-    if (store_evicts(store) || is_dry(door)) return;
+    if (store_evicts(store) || tier_covers(store) || is_dry(door)) return;
     uint64_t used_bytes = store_used_bytes(store);
 
     door->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;

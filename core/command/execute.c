@@ -402,8 +402,12 @@ static void count_error(struct executor *x, const struct command *row, const str
 
 void execute_apply(struct executor *x, struct call *call, struct store_key *key)
 {
-    if (key != NULL) run_one_key(call, key);
-    else execute_call(x, call);
+    if (key == NULL) {
+        execute_call(x, call);
+        return;
+    }
+    run_one_key(call, key);
+    if (call->command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
 }
 
 void execute_locked(struct executor *x, struct call *call)
@@ -418,11 +422,15 @@ void execute_locked(struct executor *x, struct call *call)
     count_error(x, call->command, call->reply, before);
 }
 
-/* is_held_back - the room above has looked at it, and it is to wait. */
-static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, struct call *call)
+/* is_held_back - the room above has looked at it, and it is to wait, or is refused. */
+static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, struct call *call,
+                                                         struct prepared *prepared)
 {
+    size_t before = call->reply->bytes;
+
     if (x->hooks.attend(x->hooks.arg, call)) return false;
-    hold_call(x, call);
+    if (call->reply->bytes != before) reject(x, call, prepared->command, prepared);
+    else hold_call(x, call);
     return true;
 }
 
@@ -489,7 +497,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else if (__builtin_expect(batch_ns >= session->unjudged_until_ns, 0) &&
              is_stopped(x, call, prepared))
         prepared->not_run = true;
-    else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call))
+    else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call, prepared))
         prepared->not_run = true;
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
         run_administrative(x, call, prepared);

@@ -141,7 +141,7 @@ static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(cal
     {.name = name_,                                                                                \
      .run = run_,                                                                                  \
      .arity = -3,                                                                                  \
-     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_NORMALIZED,                                   \
+     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,                   \
      .first_key = 1,                                                                               \
      .last_key = 1,                                                                                \
      .key_step = 1,                                                                                \
@@ -153,7 +153,7 @@ static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(cal
     {.name = name_,                                                                                \
      .run = run_,                                                                                  \
      .arity = 2,                                                                                   \
-     .flags = COMMAND_READ | COMMAND_FAST,                                                         \
+     .flags = COMMAND_READ | COMMAND_FAST | COMMAND_BLIND,                                         \
      .first_key = 1,                                                                               \
      .last_key = 1,                                                                                \
      .key_step = 1,                                                                                \
@@ -173,7 +173,7 @@ const struct command command_rows_expire[] = {
     {.name = "persist",
      .run = run_persist,
      .arity = 2,
-     .flags = COMMAND_WRITE | COMMAND_FAST,
+     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND,
      .first_key = 1,
      .last_key = 1,
      .key_step = 1,

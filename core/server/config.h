@@ -69,6 +69,8 @@ struct config {
     } server;
     struct {
         const char *backend;
+        uint64_t max_stored_bytes;
+        uint32_t readers, timeout_ms, save_within_ms;
         uint64_t max_memory_bytes; /* * 0: no limit */
         uint32_t max_items;        /* * 0: no limit */
         uint64_t rss_max_bytes;    /* * 0: no guard */
@@ -104,7 +106,8 @@ struct config {
 
     /* The chosen plugins, loaded and checked; live as the keys that choose them are. */
     struct registry *registry;
-    const struct plugin *storage_plugin, *eviction_plugin, *discovery_plugin;
+    const struct plugin *storage_plugin, *eviction_plugin,
+        *discovery_plugin; /* the first may be NULL */
     const struct plugin *exporter_plugins[CONFIG_EXPORTERS_MAX];
     const struct plugin *command_plugins[CONFIG_COMMANDS_MAX];
     size_t n_exporters, n_commands;

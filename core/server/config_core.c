@@ -12,6 +12,7 @@
 #include "core/server/login.h"
 #include "core/server/loop.h"
 #include "core/server/plugins.h"
+#include "core/store/tier.h"
 
 /* --- defaults that depend on the machine ------------------------------------------------------ */
 
@@ -364,7 +365,17 @@ static const struct config_row rows[] = {
         "Give up capabilities and system calls that a cache has no use for; plugins too."),
 
     CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
-        "Storage plugin that holds the items."),
+        "Storage plugin for the values that leave memory (file, ...); memory: there is none."),
+    CONFIG_ROW("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
+        1024 * TIB_BYTES,
+        "What the backend may take of its disk."),
+    CONFIG_ROW("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
+        "Threads that read from the backend: as many as its disk serves at once."),
+    CONFIG_ROW("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
+        "A command waits so long for a value from the backend, and then gets -IOERR."),
+    CONFIG_ROW("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
+        "A node without a log that stops puts its values into the backend for so long, and starts "
+        "with them again; 0: it starts empty."),
     CONFIG_ROW("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
         "Memory for items, counted as the allocator takes it; 0: no limit.",

@@ -161,6 +161,7 @@ static void on_hold(void *arg, struct call *call)
         t->returned = true;
         return;
     }
+    if (METRIC_READ(call->executor->attention)) MODULES_TELL(command_held, call);
     hold(t, held_new(call));
 }
 

@@ -43,6 +43,9 @@ bool requests_postpone(struct call *call);
  * [any-thread]  requests_retry - the loop looks at the connections that wait for that. */
 void requests_wake(struct server *server);
 void requests_retry(struct loop *loop);
+/* requests_expect_wake - the next requests_wake() reaches this thread.  false: one may have passed
+ * it by, so look once more before a command is made to wait. */
+bool requests_expect_wake(struct loop *loop);
 /* requests_last_words - an error that ends the connection, after everything under way. */
 void requests_last_words(struct conn *conn, const char *error);
 /* requests_pause_if_full - stop reading from a client that has much under way, until it has

@@ -44,6 +44,11 @@ void requests_wake(struct server *server)
             uv_async_send(&server->loops[i]->wake);
 }
 
+bool requests_expect_wake(struct loop *loop)
+{
+    return __atomic_exchange_n(&loop->has_stalled, true, __ATOMIC_SEQ_CST);
+}
+
 void requests_retry(struct loop *loop)
 {
     for (; loop->stalled != NULL; loop->stalled = loop->stalled->next_stalled) {
@@ -64,14 +69,14 @@ bool stall_attend(void *arg, struct call *call)
 {
     struct conn *conn = conn_of(call->session);
     bool again = call->session->attended || conn->blocked != NULL;
+    size_t before = call->reply->bytes;
 
     if (((struct loop *)arg)->queue == NULL) store_writer.client = call->session->id;
     call->session->attended = false;
     MODULES_EACH (module) {
-        /* Without memory to keep it, it runs. */
-        if (module->command_arrived == NULL || module->command_arrived(call, again) ||
-            requests_of(conn) == NULL)
-            continue;
+        if (module->command_arrived == NULL || module->command_arrived(call, again)) continue;
+        if (call->reply->bytes != before) return false;
+        if (requests_of(conn) == NULL) continue; /* without memory to keep it, it runs */
         stall_command(conn->requests);
         return false;
     }

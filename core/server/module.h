@@ -65,8 +65,11 @@ struct module {
     void (*tracker_ended)(struct conn *conn);
     /* While server_attend() asks for them.  A command that has been checked, before anything else
      * is done with it; false: it waits, and comes again after requests_wake() and at every tick.
-     * again: it has been let through before.  A command that EXEC or a script runs. */
+     * again: it has been let through before.  It may be refused, with false and an error, where
+     * its session waits for nothing.  One that is kept, unchecked, behind one that waits.  One that
+     * EXEC or a script runs. */
     bool (*command_arrived)(struct call *call, bool again);
+    void (*command_held)(const struct call *call);
     void (*command_nested)(const struct call *call);
     /* On a node without a log, after commands that were shown, or have changed what an observer was
      * told of: what is written to the loop's reply goes behind their replies. */

@@ -98,7 +98,7 @@ uint64_t server_uptime_ms(const struct server *server);
 void server_loaded(struct server *server, const struct error *failure);
 /* server_attend - whether modules are shown every command (module.h), for this reason.  While there
  * is none it costs a command one branch.  [any-thread] */
-enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4 };
+enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4, ATTEND_TIER = 8 };
 void server_attend(struct server *server, enum attention reason, bool on);
 /* server_stop - ask for an orderly shutdown; [any-thread], returns at once. */
 void server_stop(struct server *server, const char *why);

@@ -259,6 +259,11 @@ uint64_t shutdown_last(void)
     return clock_monotonic_ns();
 }
 
+void shutdown_prolong(uint32_t ms)
+{
+    if (alarm(0) != 0) alarm(CLEANUP_S + ms / 1000);
+}
+
 void shutdown_safe(void) { late_code = 0; }
 
 void shutdown_over(uint64_t began_ns) { log_phase(LOOM_LOG_INFO, n_phases + 1, began_ns, ""); }

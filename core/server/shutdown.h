@@ -59,6 +59,7 @@ void shutdown_begin(struct shutdown *s);
  * seen to by handlers.  shutdown_safe - from now on only memory is given back: being late is no
  * fault.  shutdown_over - says how long it took; began_ns: what shutdown_last() returned. */
 uint64_t shutdown_last(void);
+void shutdown_prolong(uint32_t ms); /* its bound begins anew, longer by so much */
 void shutdown_safe(void);
 void shutdown_over(uint64_t began_ns);
 

@@ -209,6 +209,7 @@ static bool write_entry(struct step *s, loom_entry *e)
 
         if (blob != NULL) {
             s->rc = put_aside(s, &record, blob);
+            loom_blob_drop(blob);
         } else {
             /* The next step begins with room for it. */
             if (bytes > s->records->room - s->records->bytes) return false;

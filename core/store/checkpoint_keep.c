@@ -30,8 +30,7 @@ static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
 /* push_chunk - a chunk with room for so many bytes at the end of the queue. */
 static struct checkpoint_chunk *push_chunk(struct partition *p, size_t bytes)
 {
-    struct checkpoint_chunk *chunk =
-        checkpoint_chunk_new(bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES);
+    struct checkpoint_chunk *chunk = checkpoint_chunk_new(bytes);
 
     if (chunk == NULL) return NULL;
     if (p->checkpoint.last != NULL) p->checkpoint.last->next = chunk;
@@ -47,8 +46,11 @@ static int keep_preimage(struct partition *p, const struct checkpoint_record *re
     struct checkpoint_chunk *chunk = p->checkpoint.last;
 
     if (chunk == NULL || !checkpoint_chunk_add(chunk, record, blob)) {
-        chunk = push_chunk(p, checkpoint_record_bytes(record) -
-                                  (blob != NULL ? record->value.bytes : 0));
+        size_t bytes = checkpoint_record_bytes(record);
+
+        if (blob != NULL) bytes -= record->value.bytes; /* and it is the chunk's last */
+        else if (bytes < CHUNK_BYTES) bytes = CHUNK_BYTES;
+        chunk = push_chunk(p, bytes);
         if (chunk == NULL) return LOOM_E_NOMEM;
         checkpoint_chunk_add(chunk, record, blob);
     }
@@ -60,7 +62,7 @@ static int keep_preimage(struct partition *p, const struct checkpoint_record *re
 void checkpoint_preimage(struct partition *p, loom_entry *e)
 {
     struct checkpoint_record record;
-    struct loom_blob *blob;
+    struct loom_blob *blob = NULL;
     int rc;
 
     if ((e->size_flags & LOOM_ENTRY_MARK) == p->checkpoint_mark) return;
@@ -68,6 +70,7 @@ void checkpoint_preimage(struct partition *p, loom_entry *e)
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) rc = checkpoint_object_hold(p, e);
     else if ((rc = checkpoint_record_of(p, e, &record, &blob)) == 0)
         rc = keep_preimage(p, &record, blob);
+    loom_blob_drop(blob);
     if (rc == 0) e->size_flags ^= LOOM_ENTRY_MARK;
     else checkpoint_fail(p->store, rc);
 }

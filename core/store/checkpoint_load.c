@@ -9,7 +9,7 @@
 #include "core/base/clock.h"
 #include "core/store/checkpoint_record.h"
 #include "core/store/object.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 #define BATCH 32
 
@@ -218,6 +218,7 @@ int checkpoint_load(struct store *store, struct slice records, uint64_t n,
         if (rc == 0) rc = parse_batch(&l);
         if (rc == 0) rc = insert_batch(&l);
         drop_batch(&l);
+        if (store->tier != NULL) tier_rebalance(store, l.now_ms);
     }
     if (rc == 0 && l.offset < records.bytes)
         rc = load_corrupt(&l, n, l.offset, "it should not be there");

@@ -6,7 +6,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 #define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
 #define OBJECT_HEAD 24u           /* three numbers before an object's first piece */
@@ -184,7 +184,8 @@ int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_r
                                       .expires_ms = loom_entry_expires_ms(e),
                                       .key = {loom_entry_key(e), e->key_bytes},
                                       .value = {v.at, v.bytes}};
-    *ret_blob = v.bytes > CHECKPOINT_COPY_MAX ? v.blob : NULL;
+    if (entry_is_offloaded(e)) return (*ret_blob = tier_hold(p, e)) != NULL ? 0 : LOOM_E_NOMEM;
+    *ret_blob = v.bytes > CHECKPOINT_COPY_MAX ? loom_blob_hold(v.blob) : NULL;
     return 0;
 }
 
@@ -315,7 +316,12 @@ int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk, struct checkpoi
     memcpy(records->at + records->bytes, chunk->at, chunk->bytes);
     records->bytes += chunk->bytes;
     if (chunk->blob != NULL) {
-        memcpy(records->at + records->bytes, loom_blob_at(chunk->blob), chunk->blob->bytes);
+        char *to = records->at + records->bytes;
+        int rc = 0;
+
+        if (tier_is_hold(chunk->blob)) rc = tier_read_hold(chunk->blob, to);
+        else memcpy(to, loom_blob_at(chunk->blob), chunk->blob->bytes);
+        if (rc != 0) return rc;
         records->bytes += chunk->blob->bytes;
     }
     records->n += chunk->n;

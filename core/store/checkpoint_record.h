@@ -65,12 +65,12 @@ bool checkpoint_chunk_add(struct checkpoint_chunk *chunk, const struct checkpoin
 uint64_t
 checkpoint_chunk_charge(const struct checkpoint_chunk *chunk); /* what it keeps from being freed */
 size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk); /* as records */
-/* checkpoint_chunk_fetch - append its records.  LOOM_E_NOMEM. */
+/* checkpoint_chunk_fetch - append its records.  Errors as value_read(). */
 int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
 
 /* checkpoint_record_of - what e holds, which is no object; borrowed under the lock.  *ret_blob is
- * set when the value is better held than copied. */
+ * the caller's hold where the value is not to be copied now: it is large, or offloaded. */
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
                          struct loom_blob **ret_blob);
 

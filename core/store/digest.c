@@ -5,7 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/store/object.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 #include "core/store/types.h"
 
 #define XXH_INLINE_ALL
@@ -15,6 +15,8 @@
 #define ENTRY_WORK 1024          /* finding an entry takes as long as hashing so many bytes */
 #define VISIT_WORK 64            /* a step of the scan: as the bucket's bytes in used_bytes */
 #define ENCODE_WORK 8            /* a byte of an object takes as long as hashing so many */
+#define READING_MAX 2048u        /* offloaded values that the walk asks for at once */
+#define READING_LOST 65536u      /* that changes may add to them */
 #define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
 
@@ -112,39 +114,91 @@ static void drop_first_large(struct partition *p)
     mem_free(MEM_OTHER, large);
 }
 
+/* An offloaded value: one of the tier's readers hashes it. */
+struct digest_reading {
+    struct digest_value value;
+    struct partition *p;
+    uint8_t type;
+};
+
+/* leave_out - a value that is damaged makes a difference; one that cannot be read now, no digest. */
+static void leave_out(struct partition *p, int rc) { p->digest.lost |= rc != LOOM_E_CORRUPT; }
+
+static void hash_read(void *arg, int rc, struct slice stored)
+{
+    struct digest_reading *r = arg;
+    struct digest_range own = {0}, *range = r->value.range;
+    struct value_view view = {.at = stored.at, .bytes = stored.bytes};
+
+    if (rc == 0) rc = value_unpack(r->type, &view);
+    r->value.rest = slice_of(view.at, view.bytes);
+    r->value.range = &own;
+    while (rc == 0 && !r->value.done) hash_piece(&r->value);
+    value_release(&view);
+    stall_lock(&r->p->lock);
+    if (rc != 0) leave_out(r->p, rc);
+    range->sum += own.sum;
+    range->weighted += own.weighted;
+    r->p->digest.n_reading--;
+    pthread_mutex_unlock(&r->p->lock);
+    mem_free(MEM_OTHER, r);
+}
+
+static void hash_offloaded(struct partition *p, loom_entry *e, const struct digest_value *v)
+{
+    struct digest_reading *r =
+        p->digest.n_reading < READING_LOST ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
+
+    if (r != NULL) *r = (struct digest_reading){*v, p, loom_entry_type(e)};
+    if (r != NULL && tier_read_later(p, e, hash_read, r) == 0) {
+        p->digest.n_reading++;
+        return;
+    }
+    mem_free(MEM_OTHER, r);
+    leave_out(p, LOOM_E_NOMEM);
+}
+
+/* hash_resident - returns the work done. */
+static int64_t hash_resident(struct partition *p, loom_entry *e, struct digest_value *v)
+{
+    struct value_view view;
+    int64_t work = 0;
+    int rc = value_read(p, e, &view);
+
+    if (rc != 0) {
+        leave_out(p, rc);
+        return 0;
+    }
+    v->blob = view.blob;
+    v->rest = slice_of(view.at, view.bytes);
+    v->object = view.blob != NULL ? object_in(view.blob) : NULL;
+    bool large = v->object != NULL ? v->object->charge > PIECE_BYTES / ENCODE_WORK
+                                   : view.blob != NULL && view.bytes > PIECE_BYTES;
+
+    if (!large || !hash_later(p, v))
+        while (!v->done) work += hash_piece(v);
+    value_release(&view);
+    return work;
+}
+
 int64_t digest_add_entry(struct partition *p, loom_entry *e)
 {
     struct partition_digest *d = &p->digest;
     int64_t work = ENTRY_WORK + e->key_bytes;
-    struct value_view view;
+    uint16_t slot = hash_slot(loom_entry_key(e), e->key_bytes);
 
     e->size_flags ^= ENTRY_DIGESTED;
-    if (entry_expired(e, d->stamp_ms)) return work;
-    int rc = value_read(p, e, &view);
-
-    if (rc != 0) { /* a value that cannot be unpacked is left out, and so makes a difference */
-        d->lost |= rc != LOOM_E_CORRUPT;
-        return work;
-    }
-    uint16_t slot = hash_slot(loom_entry_key(e), e->key_bytes);
-    struct digest_value v = {.blob = view.blob,
-                             .rest = slice_of(view.at, view.bytes),
-                             .object = view.blob != NULL ? object_in(view.blob) : NULL,
-                             .range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
+    /* A damaged key must not spoil the range of another partition, which is sound. */
+    if (entry_expired(e, d->stamp_ms) || store_partition_of_slot(p->store, slot) != p) return work;
+    struct digest_value v = {.range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
                              .weight = weight_of(e)};
     const struct loom_type *type = value_type(p, e);
-    bool large = v.object != NULL ? v.object->charge > PIECE_BYTES / ENCODE_WORK
-                                  : view.blob != NULL && view.bytes > PIECE_BYTES;
 
     v.hash = v.weight + loom_entry_expires_ms(e) * STORE_DBS + d->logical[loom_entry_db(e)];
     if (type != NULL) v.hash += XXH3_64bits(type->name, strlen(type->name));
-    /* A damaged key must not spoil the range of another partition, which is sound. */
-    if (store_partition_of_slot(p->store, slot) == p && (!large || !hash_later(p, &v))) {
-        do work += hash_piece(&v);
-        while (!v.done);
-    }
-    value_release(&view);
-    return work;
+    if (!entry_is_offloaded(e)) return work + hash_resident(p, e, &v);
+    hash_offloaded(p, e, &v);
+    return work + (int64_t)entry_value(e).bytes;
 }
 
 /* ---- the walk -------------------------------------------------------------------------------- */
@@ -217,19 +271,22 @@ bool digest_step(struct partition *p, int64_t *budget)
 
     stall_lock(&p->lock);
     hash_held(p, budget);
-    while (*budget > 0 && p->digest.walking) {
+    while (*budget > 0 && p->digest.walking && p->digest.n_reading < READING_MAX) {
         visit_place(p, budget);
         hash_held(p, budget);
     }
-    done = !p->digest.walking && p->digest.large == NULL;
+    done = !p->digest.walking && p->digest.large == NULL && p->digest.n_reading == 0;
     pthread_mutex_unlock(&p->lock);
     return done;
 }
 
 uint64_t digest_work(const struct partition *p)
 {
-    return METRIC_READ(p->stats.n_items) * ENTRY_WORK + METRIC_READ(p->stats.used_bytes) +
-           METRIC_READ(p->stats.raw_bytes);
+    const struct tier *tier = p->store->tier;
+    uint64_t stored_bytes = tier != NULL ? (uint64_t)METRIC_READ(tier->stored_bytes) : 0;
+
+    return stored_bytes / p->store->n_partitions + METRIC_READ(p->stats.n_items) * ENTRY_WORK +
+           METRIC_READ(p->stats.used_bytes) + METRIC_READ(p->stats.raw_bytes);
 }
 
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])

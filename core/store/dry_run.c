@@ -2,7 +2,7 @@
 #include "core/store/dry_run.h"
 
 #include "core/store/logged.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 #define LARGE_PARTS 8   /* large: over this part of a partition's fair share */
 #define MARGIN_PARTS 64 /* of the limit: a policy's ghost list grows while it evicts */
@@ -118,7 +118,8 @@ static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
         pthread_mutex_unlock(&p->lock);
     }
     if (used + dry->bytes <= max) return true;
-    return store_evicts(store) && used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
+    return (store_evicts(store) || tier_covers(store)) &&
+           used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)

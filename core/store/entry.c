@@ -4,12 +4,15 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
+/* entry_blob - NULL: it has none. */
 static struct loom_blob *entry_blob(const loom_entry *e)
 {
     struct loom_blob *blob;
 
+    if (!(e->size_flags & LOOM_ENTRY_OUTLINE)) return NULL;
+    if (entry_locator(e) != NULL) return entry_locator(e)->blob;
     memcpy(&blob, loom_entry_key(e) + e->key_bytes, sizeof blob);
     return blob;
 }
@@ -46,14 +49,16 @@ loom_entry *entry_create(struct partition *p, const struct loom_key *key,
 
 void entry_release(struct partition *p, loom_entry *e)
 {
-    if (e->size_flags & LOOM_ENTRY_OUTLINE) loom_blob_drop(entry_blob(e));
+    if (entry_locator(e) != NULL) locator_release(p, e);
+    loom_blob_drop(entry_blob(e));
     arena_free(&p->arena, e, loom_entry_bytes(e));
 }
 
 uint64_t entry_charge(const loom_entry *e)
 {
-    return arena_charge(loom_entry_bytes(e)) +
-           (e->size_flags & LOOM_ENTRY_OUTLINE ? value_blob_charge(entry_blob(e)) : 0);
+    const struct loom_blob *blob = entry_blob(e);
+
+    return arena_charge(loom_entry_bytes(e)) + (blob != NULL ? value_blob_charge(blob) : 0);
 }
 
 uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v)
@@ -63,12 +68,19 @@ uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v)
 
 struct loom_value entry_value(loom_entry *e)
 {
-    struct loom_blob *blob = e->size_flags & LOOM_ENTRY_OUTLINE ? entry_blob(e) : NULL;
+    struct loom_blob *blob = entry_blob(e);
 
+    if (entry_is_offloaded(e))
+        return (struct loom_value){.bytes = entry_locator(e)->bytes, .type = loom_entry_type(e)};
     return (struct loom_value){.at = blob ? loom_blob_at(blob) : loom_entry_value(e),
                                .bytes = blob ? blob->bytes : loom_entry_value_bytes(e),
                                .blob = blob,
                                .type = loom_entry_type(e)};
+}
+
+struct loom_key entry_key(const struct partition *p, const loom_entry *e)
+{
+    return (struct loom_key){loom_entry_key(e), entry_hash(p, e), e->key_bytes, loom_entry_db(e)};
 }
 
 uint64_t entry_hash(const struct partition *p, const loom_entry *e)

@@ -71,7 +71,7 @@ void key_index_replace(struct key_index *t, const loom_entry *old, const loom_en
 void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash);
 /* key_index_scan - each() for one bucket; the next cursor, under 2^32.  0 starts and ends.  What is
  * resident from the first call to the last is visited at least once, whatever is inserted, removed
- * or grown in between.  each() must not change the index. */
+ * or grown in between.  each() may replace its entry, and must change nothing else. */
 uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg);
 /* key_index_sample - up to n residents drawn with this random number; the same may come twice. */

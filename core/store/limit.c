@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 #define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the largest */
 #define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
@@ -53,6 +53,24 @@ bool room_under_share(const struct store *store, int64_t used, int64_t max)
     return used < max / store->n_partitions / 2;
 }
 
+/* A cold entry frees little memory: it goes first only where that is not what is lacking. */
+loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
+                        bool *ret_drawn)
+{
+    const struct store *store = p->store;
+
+    if (__builtin_expect(p->tier.cold.n == 0, 1))
+        return policy_victim(p, room, ret_hash, ret_drawn);
+    loom_entry *e = tier_covers(store) || tier_has_surplus(store) ? cold_victim(p) : NULL;
+
+    if (e == NULL && ((e = policy_victim(p, room, ret_hash, ret_drawn)) != NULL || room->refuse))
+        return e;
+    if (e == NULL && (e = cold_victim(p)) == NULL) return NULL;
+    *ret_hash = entry_hash(p, e);
+    *ret_drawn = true;
+    return e;
+}
+
 static bool evict_one(struct partition *p, struct loom_room *room)
 {
     loom_entry *e;
@@ -64,7 +82,8 @@ static bool evict_one(struct partition *p, struct loom_room *room)
         if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
-        if ((e = policy_victim(p, room, &hash, &drawn)) == NULL) return false;
+        if ((e = room_victim(p, room, &hash, &drawn)) == NULL) return false;
+        if (entry_locator(e) != NULL && cold_spare(p, e, hash, drawn)) return true;
         if (!drawn) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
     partition_evict(p, e, hash);
@@ -97,6 +116,10 @@ int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_m
         int64_t lack_bytes = grow(p, &p->bytes, &store->pool_bytes, max_bytes, bytes);
         int64_t lack_items = grow(p, &p->items, &store->pool_items, max_items, items);
 
+        if (lack_bytes > 0 && METRIC_READ(store->is_covered)) {
+            borrow(&p->bytes, &store->pool_bytes, lack_bytes);
+            lack_bytes = 0;
+        }
         if (lack_bytes == 0 && lack_items == 0) return 0;
         if (mode == ROOM_EVICT && !store_evicts(store)) goto no_space;
         bool is_under_share =
@@ -190,7 +213,8 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
 
 static bool owes_bytes(const struct store *store, int64_t wanted_bytes)
 {
-    return pool_load(&store->max_memory) != 0 && pool_load(&store->pool_bytes) < wanted_bytes;
+    return pool_load(&store->max_memory) != 0 && pool_load(&store->pool_bytes) < wanted_bytes &&
+           !METRIC_READ(store->is_covered);
 }
 
 static bool owes(const struct store *store, int64_t wanted_bytes)
@@ -243,6 +267,7 @@ static void evict_refused(struct store *store, uint64_t now_ms)
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
+    if (__builtin_expect(store->tier != NULL, 0)) tier_rebalance(store, now_ms);
     if (__builtin_expect(!owes(store, 0), 1) || store->logged) return;
     evict_refused(store, now_ms);
     room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
@@ -264,7 +289,7 @@ bool store_is_full(const struct store *store)
 
     if ((max_bytes == 0 && max_items == 0) || store_evicts(store)) return false;
     store_stats(store, &stats);
-    return (max_bytes != 0 && stats.used_bytes >= max_bytes) ||
+    return (max_bytes != 0 && stats.used_bytes >= max_bytes && !tier_covers(store)) ||
            (max_items != 0 && stats.n_items >= max_items);
 }
 

@@ -12,8 +12,9 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
+#define SURPLUS_VICTIMS_MAX 128  /* under one hold of a lock */
 #define SPREAD_VICTIMS_MAX 65536 /* of one write; housekeeping finds the rest */
 
 static int64_t counter_load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
@@ -61,18 +62,12 @@ static void count_claim(struct partition *p, const loom_entry *e, int sign)
 {
     METRIC_ADD(p->claimed_bytes, sign * (int64_t)entry_charge(e));
     METRIC_ADD(p->claimed_items, sign);
+    METRIC_ADD(p->tier.claimed_stored_bytes, sign * locator_stored_bytes(p, e));
 }
 
 /* Whom the policy did not give it must not know any more either, or it would give it later. */
-static loom_entry *claim_next(struct partition *p, struct loom_room *room)
+static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
 {
-    uint64_t hash;
-    bool drawn;
-
-    if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
-    loom_entry *e = policy_victim(p, room, &hash, &drawn);
-
-    if (e == NULL) return NULL;
     if (drawn) {
         const struct policy *policy = policy_of(p, e);
 
@@ -82,6 +77,17 @@ static loom_entry *claim_next(struct partition *p, struct loom_room *room)
     e->size_flags |= LOOM_ENTRY_CLAIMED;
     count_claim(p, e, 1);
     return e;
+}
+
+static loom_entry *claim_next(struct partition *p, struct loom_room *room)
+{
+    uint64_t hash;
+    bool drawn;
+
+    if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
+    loom_entry *e = room_victim(p, room, &hash, &drawn);
+
+    return e != NULL ? claim(p, e, hash, drawn) : NULL;
 }
 
 /* Spared entries stay claimed until a victim is found, or the policy might give them again. */
@@ -102,6 +108,10 @@ void partition_claim_over(struct partition *p, const loom_entry *e) { count_clai
 
 void partition_unclaim(struct partition *p, loom_entry *e)
 {
+    if (entry_is_cold(e)) {
+        cold_promote(p, e);
+        return;
+    }
     const struct policy *policy = policy_of(p, e);
     bool drawn = (e->size_flags & ENTRY_DRAWN) != 0;
 
@@ -187,15 +197,15 @@ void logged_swapped(struct store *store, uint8_t a, uint8_t b)
 
 /* What of one limit is in question: bytes or items. */
 struct side {
-    int64_t max; /* 0: unlimited */
+    int64_t max; /* 0: unlimited, or the tier's affair */
     const int64_t *pool;
     struct flight *flight;
 };
 
 static struct side side_bytes(struct store *store)
 {
-    return (struct side){counter_load(&store->max_memory), &store->pool_bytes,
-                         &store->flight_bytes};
+    return (struct side){tier_covers(store) ? 0 : counter_load(&store->max_memory),
+                         &store->pool_bytes, &store->flight_bytes};
 }
 
 static struct side side_items(struct store *store)
@@ -210,15 +220,10 @@ static int64_t owed(const struct side *side)
            counter_load(side->pool);
 }
 
-/* claim_named - one victim more, told and counted. */
-static bool claim_named(struct partition *p, struct loom_room room,
-                        struct logged_reservation *reservation,
-                        void (*victim)(void *arg, const struct loom_key *key), void *arg)
+static void name_claimed(struct partition *p, const loom_entry *e,
+                         struct logged_reservation *reservation,
+                         void (*victim)(void *arg, const struct loom_key *key), void *arg)
 {
-    room.struct_size = sizeof room;
-    loom_entry *e = partition_claim(p, &room);
-
-    if (e == NULL) return false;
     int64_t bytes = (int64_t)entry_charge(e);
     struct loom_key key = name_of(p, e);
 
@@ -227,7 +232,18 @@ static bool claim_named(struct partition *p, struct loom_room room,
     counter_add(&p->store->flight_bytes.claimed, bytes);
     counter_add(&p->store->flight_items.claimed, 1);
     victim(arg, &key);
-    return true;
+}
+
+/* claim_named - one victim more, told and counted. */
+static bool claim_named(struct partition *p, struct loom_room room,
+                        struct logged_reservation *reservation,
+                        void (*victim)(void *arg, const struct loom_key *key), void *arg)
+{
+    room.struct_size = sizeof room;
+    const loom_entry *e = partition_claim(p, &room);
+
+    if (e != NULL) name_claimed(p, e, reservation, victim, arg);
+    return e != NULL;
 }
 
 /* lack - what this partition still has to find for its own proposal: the node's debts that were
@@ -336,6 +352,31 @@ static int64_t excess(struct store *store, const struct side *side, bool by_byte
     return left;
 }
 
+/* claim_surplus - of the tier; as logged_rebalance(). */
+static struct partition *claim_surplus(struct store *store, uint32_t first, uint32_t n,
+                                       struct logged_reservation *reservation,
+                                       void (*victim)(void *arg, const struct loom_key *key),
+                                       void *arg, uint64_t now_ms)
+{
+    struct partition_set asked = {{0}};
+    struct partition *p;
+
+    while (store_evicts(store) && tier_has_surplus(store) &&
+           (p = tier_coldest(store, first, n, &asked)) != NULL) {
+        uint32_t named = 0;
+
+        partition_set_add(&asked, p->index);
+        partition_lock(p, now_ms);
+        for (loom_entry *e; named < SURPLUS_VICTIMS_MAX && named <= p->tier.cold.n / 16 &&
+                            tier_has_surplus(store) && (e = cold_victim(p)) != NULL;
+             named++)
+            name_claimed(p, claim(p, e, entry_hash(p, e), true), reservation, victim, arg);
+        partition_unlock(p);
+        if (named > 0) return p;
+    }
+    return NULL;
+}
+
 struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t n,
                                    struct logged_reservation *reservation,
                                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
@@ -363,7 +404,8 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
         partition_unlock(p);
         if (named > 0) return p;
     }
-    return NULL;
+    if (store->tier == NULL) return NULL;
+    return claim_surplus(store, first, n, reservation, victim, arg, now_ms);
 }
 
 bool logged_has_room(struct store *store, int64_t bytes, int64_t items)

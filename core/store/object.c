@@ -235,7 +235,7 @@ int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
     struct partition *p = key->partition;
 
     *ret = object_of(p, *e);
-    if ((*e)->size_flags & LOOM_ENTRY_CLAIMED) partition_unclaim(p, *e);
+    partition_revive(p, *e);
     checkpoint_keep(p, *e); /* perhaps by taking a hold */
     if (__atomic_load_n(&(*ret)->blob.refs, __ATOMIC_ACQUIRE) == 1) return 0;
     return unshare_object(key, e, ret);

@@ -4,18 +4,20 @@
 #include "core/base/clock.h"
 #include "core/store/access.h"
 #include "core/store/object.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 #define RECLAIM_BUDGET 16 /* allocations that one tick frees; a server's threads do the rest */
 
 #define TOUCH_TRACKED 0x80u /* in touch_kind, so that an untracked hit has no more to ask */
+#define TOUCH_TIERED 0x20u  /* likewise */
 
 static void tell_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    uint8_t kind = p->touch_kind & ~TOUCH_TRACKED;
+    uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED);
 
     if (p->touch_kind & TOUCH_TRACKED) access_note(p, e);
-    if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
+    if (entry_is_cold(e)) cold_promote(p, e);
+    else if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
     else if (kind == TOUCH_EACH) policy_touch(p, e, hash);
 }
 
@@ -36,6 +38,7 @@ void partition_quiet(struct partition *p, bool quiet)
     if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = ops->touch.max;
     else p->touch_max = quiet || by_entry ? 0 : LOOM_TOUCH_COUNT_MASK;
     if (p->tracks && !quiet) p->touch_kind |= TOUCH_TRACKED;
+    if (p->store->tier != NULL && !quiet) p->touch_kind |= TOUCH_TIERED;
 }
 
 static void missed(const struct store_key *key, enum store_look look)
@@ -101,7 +104,8 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     LOOM_ASSERT(!p->frozen);
     key_index_remove(&p->keys, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
-    policy_remove(p, e, hash, why);
+    if (__builtin_expect(entry_is_cold(e), 0)) cold_remove(p, e);
+    else policy_remove(p, e, hash, why);
     if (why == LOOM_CLEARED) watch_tell(p, e, hash, true); /* observer_changed_all() */
     else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
@@ -277,7 +281,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     int rc = value_pack(p->store, put, &packed);
 
     if (rc != 0) return rc;
-    if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
+    if (e != NULL) partition_revive(p, e);
     packed.value.expires_ms = expires_ms;
     if (e == NULL || !overwrite(p, e, &packed.value))
         rc = partition_install(key, e, &packed.value, put->borrow ? ROOM_BORROW : ROOM_EVICT, &e);
@@ -337,15 +341,34 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
     return 0;
 }
 
+/* expire_rebuilding - of an entry with a locator, whose value stays where it is. */
+static int expire_rebuilding(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
+{
+    struct partition *p = key->partition;
+
+    checkpoint_keep(p, *e);
+    count_items(p, *e, -1);
+    policy_remove(p, *e, key->key.hash, LOOM_DELETED);
+    loom_entry *to = locator_rebuild(p, *e, entry_locator(*e), expires_ms);
+
+    if (to != NULL) *e = to;
+    policy_insert(p, *e, key->key.hash);
+    count_items(p, *e, 1);
+    return to != NULL ? 0 : LOOM_E_NOMEM;
+}
+
 int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret)
 {
     struct partition *p = key->partition;
     int rc;
 
-    if (e->size_flags & LOOM_ENTRY_CLAIMED) partition_unclaim(p, e);
+    partition_revive(p, e);
     LOOM_ASSERT(p->dry_run == NULL);
     rc = expire_in_place(key, e, expires_ms);
-    if (rc != 0) {
+    if (entry_locator(e) != NULL) {
+        if (rc != 0 && (rc = expire_rebuilding(key, &e, expires_ms)) != 0) return rc;
+        entry_locator(e)->is_mislabelled = true;
+    } else if (rc != 0) {
         struct loom_value v = entry_value(e);
 
         v.expires_ms = expires_ms;
@@ -441,6 +464,10 @@ static uint64_t clear_all(struct partition *p)
     p->digest.lost |= p->digest.walking;
     METRIC_SET(p->claimed_bytes, 0);
     METRIC_SET(p->claimed_items, 0);
+    p->tier.cold = (struct loom_list){0};
+    METRIC_SET(p->tier.n_cold, 0);
+    METRIC_SET(p->tier.cold_bytes, 0);
+    METRIC_SET(p->tier.claimed_stored_bytes, 0);
     METRIC_SET(p->stats.n_items, 0);
     METRIC_SET(p->stats.n_expiring, 0);
     METRIC_SET(p->stats.raw_bytes, 0);

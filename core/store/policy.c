@@ -14,7 +14,8 @@
 
 static bool is_candidate(const struct policy *policy, const loom_entry *e)
 {
-    return !(e->size_flags & LOOM_ENTRY_CLAIMED) && policy_of(policy->partition, e) == policy;
+    return !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) &&
+           policy_of(policy->partition, e) == policy;
 }
 
 struct search {
@@ -275,9 +276,9 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     if (!arena_readable(&p->arena, e, sizeof *e) ||
         !arena_readable(&p->arena, e, loom_entry_head_bytes(e) + e->key_bytes))
         return false;
-    const struct loom_key key = {loom_entry_key(e), *ret_hash = entry_hash(p, e), e->key_bytes,
-                                 loom_entry_db(e)};
+    const struct loom_key key = entry_key(p, e);
 
+    *ret_hash = key.hash;
     return key_index_find(&p->keys, &key) == e;
 }
 
@@ -334,7 +335,7 @@ static void swap_begin(struct partition *p)
     p->policy->side = former->side ^ ENTRY_SIDE;
     former->drained = (former->ops.hints & LOOM_HINT_UNORDERED) != 0;
     p->swap_cursor = 0;
-    METRIC_SET(p->n_unmoved, p->stats.n_items);
+    METRIC_SET(p->n_unmoved, p->stats.n_items - p->tier.cold.n);
     METRIC_SET(p->swapping, true);
     policy_publish(p);
 }
@@ -356,7 +357,8 @@ static void move_unclaimed(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
 
-    if ((e->size_flags & ENTRY_SIDE) == p->policy->side || (e->size_flags & LOOM_ENTRY_CLAIMED))
+    if ((e->size_flags & ENTRY_SIDE) == p->policy->side ||
+        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)))
         return;
     uint64_t hash = entry_hash(p, e);
 

@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/store/checkpoint.h"
 #include "core/store/object.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
                    "the largest entry fits a block");
@@ -107,6 +107,7 @@ void store_close(struct store *store)
 {
     if (store == NULL) return;
     checkpoint_end(store);
+    tier_close(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
     while (objects_reclaim(UINT32_MAX)) continue;
     catalog_clear(&store->catalog);
@@ -159,8 +160,12 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b)
 
 void store_key_make(const struct store *store, struct slice name, uint8_t db, struct store_key *ret)
 {
-    uint8_t physical = store_db(store, db);
+    store_key_make_physical(store, name, store_db(store, db), ret);
+}
 
+void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
+                             struct store_key *ret)
+{
     ret->slot = hash_slot(name.at, name.bytes);
     ret->partition = store_partition_of_slot(store, ret->slot);
     ret->key = (struct loom_key){.at = name.at,

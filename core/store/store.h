@@ -101,10 +101,20 @@ struct partition_checkpoint {
 struct digest_value;
 struct partition_digest {
     struct digest_value *large; /* values that are still to be hashed */
+    uint32_t n_reading;         /* others, that are being read from the backend for it */
     uint64_t cursor, stamp_ms;
     uint8_t logical[STORE_DBS]; /* physical -> logical, as it was at the beginning */
     bool walking, lost;
     uint64_t checksum; /* see partition.checksum */
+};
+
+/* A partition's part in the tier (tier.h).  The numbers are relaxed. */
+struct partition_tier {
+    struct loom_list cold;
+    int64_t n_cold, cold_bytes;
+    int64_t writing_bytes;        /* of memory, that its queued writes will free */
+    int64_t claimed_stored_bytes; /* of the backend, that its claimed entries will */
+    uint64_t cursor;              /* of a walk of the index */
 };
 
 /* A partition's blocked clients (waiter.h).  The numbers are relaxed. */
@@ -156,6 +166,7 @@ struct partition {
     struct key_index keys __attribute__((aligned(64))); /* read by prefetches, without the lock */
     struct partition_checkpoint checkpoint;
     struct partition_digest digest;
+    struct partition_tier tier;
     loom_entry *refused; /* relaxed: a newcomer that the policy does not want; store_rebalance() */
     struct policy *next; /* waits for the swap that is under way */
     uint64_t swap_cursor;
@@ -206,8 +217,8 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 /* store_prefetch - fetch a key's lock, index line (stage 0), then its entry (stage 1).  No lock. */
 void store_prefetch(const struct store_key *key, int stage);
 
-/* store_rebalance - after the locks are gone: if the pool is below zero, make the largest
- * partitions evict.  One relaxed load when there is nothing to do. */
+/* store_rebalance - after the locks are gone: let the tier make room; if the pool is below zero
+ * without it, make the largest partitions evict.  A few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
 bool store_evicts(const struct store *store); /* its policy gives victims, and has some to give */
@@ -270,14 +281,15 @@ struct value_view {
     const char *at;
     uint64_t bytes;
     struct loom_blob *blob; /* borrowed, when the value is one: hold it to use it after unlock */
-    void *unpacked;         /* of a compressed value; value_release() frees it */
+    void *unpacked;         /* of a compressed or offloaded value; value_release() frees it */
 };
-/* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM: it cannot be unpacked. */
+/* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM: it cannot be unpacked;
+ * LOOM_E_IO, LOOM_E_CORRUPT: it is offloaded (tier.h), and the backend does not give it back. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
 /* value_expiry - what clients have given the key; the entry may expire sooner (object.h). */
 uint64_t value_expiry(struct partition *p, loom_entry *e);
-/* value_bytes - its length as a client sees it, without unpacking. */
+/* value_bytes - its length as a client sees it, without unpacking or fetching it. */
 uint64_t value_bytes(struct partition *p, loom_entry *e);
 
 /* What to put. */

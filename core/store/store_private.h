@@ -32,6 +32,8 @@ struct store {
     uint8_t db_map[STORE_DBS]; /* logical -> physical */
     uint8_t refuse_writes;
     bool logged;
+    bool is_covered;               /* relaxed: tier_covers() */
+    struct tier *tier;             /* NULL: memory is all */
     uint32_t proxy_grace_ms;       /* relaxed; waiter.h */
     bool had_waiters;              /* relaxed; waiter.h */
     int64_t max_memory, max_items; /* 0: unlimited */
@@ -52,6 +54,10 @@ struct store {
     struct catalog catalog;                     /* until Raft groups bring their own */
 };
 
+/* store_key_make_physical - as store_key_make(), in a database as entries have it. */
+void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
+                             struct store_key *ret);
+
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum room_mode {
@@ -63,6 +69,9 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
 /* room_make_for - the same for a write that the policy is told of; room->refuse is its answer. */
 int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
                   struct loom_room *room);
+/* room_victim - policy_victim(), or a cold entry, which counts as drawn. */
+loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
+                        bool *ret_drawn);
 /* room_fits - could an entry of so many bytes be kept at all? */
 bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode);
 /* room_use - the growth has happened (or, negative, the shrinking). */
@@ -127,16 +136,17 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
 
 /* ---- logged.c ----------------------------------------------------------------------------- */
 
-/* A victim that was drawn because the policy gave none: the policy does not know it until it is
- * unclaimed.  Only with LOOM_ENTRY_CLAIMED. */
-#define ENTRY_DRAWN 0x80000000u
-
 /* logged_read - this hold of a logged partition's lock is a reader's. */
 void logged_read(struct partition *p);
 /* partition_claim - the next victim that is not spared; it stays and is served.  NULL: none. */
 loom_entry *partition_claim(struct partition *p, struct loom_room *room);
-/* partition_unclaim - it stays after all; the policy has it back. */
+/* partition_unclaim - one that is claimed, or cold, stays after all; the policy has it back. */
 void partition_unclaim(struct partition *p, loom_entry *e);
+/* partition_revive - before e is changed. */
+static inline void partition_revive(struct partition *p, loom_entry *e)
+{
+    if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) partition_unclaim(p, e);
+}
 /* partition_claim_over - it leaves the count of what is claimed. */
 void partition_claim_over(struct partition *p, const loom_entry *e);
 /* logged_swapped - names of these physical databases mean others now: no entry will find the
@@ -155,6 +165,9 @@ struct value_packed {
 };
 int value_pack(const struct store *store, const struct store_put *put, struct value_packed *ret);
 void value_packed_free(struct value_packed *packed);
+/* value_unpack - *view is of bytes as they are kept for this type: make it what clients see.  On
+ * failure it has been released. */
+int value_unpack(uint8_t type, struct value_view *view);
 /* value_account - keep raw and packed totals right when e comes (+1) or goes (-1). */
 void value_account(struct partition *p, loom_entry *e, int sign);
 uint64_t value_blob_charge(const struct loom_blob *blob);

@@ -5,7 +5,7 @@
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/store/object.h"
-#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
 
 /* Compressing happens under the partition's lock; 256 KiB take LZ4 about half a millisecond. */
 #define PACK_MAX (256u << 10)
@@ -84,34 +84,52 @@ void value_packed_free(struct value_packed *packed)
 
 /* ---- on the way out -------------------------------------------------------------------------- */
 
-static uint32_t raw_bytes_of(const struct loom_value *v)
+static uint32_t raw_bytes_in(const char *block)
 {
     uint32_t raw;
 
-    memcpy(&raw, v->at, sizeof raw);
+    memcpy(&raw, block, sizeof raw);
     return raw;
+}
+
+int value_unpack(uint8_t type, struct value_view *view)
+{
+    if (type != LOOM_TYPE_STRING_LZ4) return 0;
+    uint32_t raw = raw_bytes_in(view->at);
+    char *buffer = mem_alloc(MEM_BUFFER, raw);
+    int n = buffer == NULL ? 0
+                           : LZ4_decompress_safe(view->at + LZ4_HEAD, buffer,
+                                                 (int)(view->bytes - LZ4_HEAD), (int)raw);
+
+    value_release(view);
+    if (buffer == NULL) return LOOM_E_NOMEM;
+    if (n < 0 || (uint32_t)n != raw) {
+        mem_free(MEM_BUFFER, buffer);
+        return LOOM_E_CORRUPT;
+    }
+    *view = (struct value_view){.at = buffer, .bytes = raw, .unpacked = buffer};
+    return 0;
+}
+
+/* read_offloaded - the entry stays as it is: a walk over all values must not bring them all in. */
+static __attribute__((cold)) int read_offloaded(struct partition *p, loom_entry *e,
+                                                struct value_view *view)
+{
+    view->at = view->unpacked = mem_alloc(MEM_BUFFER, view->bytes + 1);
+    int rc = view->at != NULL ? tier_read_locked(p, e, view->unpacked) : LOOM_E_NOMEM;
+
+    if (rc != 0) value_release(view);
+    return rc;
 }
 
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret)
 {
     const struct loom_value v = entry_value(e);
+    int rc = 0;
 
-    (void)p;
     *ret = (struct value_view){.at = v.at, .bytes = v.bytes, .blob = v.blob};
-    if (loom_entry_type(e) != LOOM_TYPE_STRING_LZ4) return 0;
-    uint32_t raw = raw_bytes_of(&v);
-    char *buffer = mem_alloc(MEM_BUFFER, raw);
-
-    if (buffer == NULL) return LOOM_E_NOMEM;
-    int n = LZ4_decompress_safe((const char *)v.at + LZ4_HEAD, buffer, (int)(v.bytes - LZ4_HEAD),
-                                (int)raw);
-
-    if (n < 0 || (uint32_t)n != raw) {
-        mem_free(MEM_BUFFER, buffer);
-        return LOOM_E_CORRUPT;
-    }
-    *ret = (struct value_view){.at = buffer, .bytes = raw, .unpacked = buffer};
-    return 0;
+    if (v.at == NULL) rc = read_offloaded(p, e, ret);
+    return rc != 0 ? rc : value_unpack(v.type, ret);
 }
 
 void value_release(struct value_view *view)
@@ -125,7 +143,8 @@ uint64_t value_bytes(struct partition *p, loom_entry *e)
     const struct loom_value v = entry_value(e);
 
     (void)p;
-    return loom_entry_type(e) == LOOM_TYPE_STRING_LZ4 ? raw_bytes_of(&v) : v.bytes;
+    if (v.type != LOOM_TYPE_STRING_LZ4) return v.bytes;
+    return v.at != NULL ? raw_bytes_in(v.at) : entry_locator(e)->raw_bytes;
 }
 
 void value_account(struct partition *p, loom_entry *e, int sign)
@@ -133,7 +152,7 @@ void value_account(struct partition *p, loom_entry *e, int sign)
     if (loom_entry_type(e) != LOOM_TYPE_STRING_LZ4) return;
     const struct loom_value v = entry_value(e);
 
-    METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)raw_bytes_of(&v) * sign));
+    METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)value_bytes(p, e) * sign));
     METRIC_ADD(p->stats.packed_bytes, (uint64_t)((int64_t)v.bytes * sign));
 }
 
@@ -144,7 +163,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 {
     struct loom_blob *blob = entry_value(e).blob;
 
-    if (loom_entry_type(e) != LOOM_TYPE_STRING) return NULL;
+    if (loom_entry_type(e) != LOOM_TYPE_STRING || entry_locator(e) != NULL) return NULL;
     if (blob != NULL) {
         if (bytes > blob_room(blob) || bytes <= p->store->inline_max) return NULL;
         checkpoint_keep(p, e); /* perhaps by holding the blob */
@@ -215,7 +234,7 @@ static int edit_moving(const struct store_key *key, loom_entry *e, uint64_t byte
 
 static void edit_begin(struct partition *p, loom_entry *e, uint64_t bytes)
 {
-    if (e != NULL && (e->size_flags & LOOM_ENTRY_CLAIMED)) partition_unclaim(p, e);
+    if (e != NULL) partition_revive(p, e);
     if (e != NULL && p->checksum != NULL) digest_add_edit(p, e, bytes);
 }
 

@@ -236,3 +236,16 @@ tests:
             exp_annotations:
               summary: b cannot use its new TLS files
               description: The former ones stay in charge, but a restart would fail. Its log says what is wrong.
+
+  - interval: 1m
+    input_series:
+      - {series: 'loomcache_storage_failing{job="loomcache", instance="a"}', values: '0x5'}
+      - {series: 'loomcache_storage_failing{job="loomcache", instance="b"}', values: '1x5'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: LoomcacheStorageFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: loomcache, instance: b}
+            exp_annotations:
+              summary: The storage backend of b is full, fails or hangs
+              description: Its /health and its log say which.

@@ -73,6 +73,14 @@ groups:
 
   - name: loomcache-disk
     rules:
+      - alert: LoomcacheStorageFailing
+        expr: loomcache_storage_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The storage backend of {{ $labels.instance }} is full, fails or hangs"
+          description: Its /health and its log say which.
+
       - alert: LoomcacheFsyncSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(loomcache_wal_fsync_seconds_bucket[5m])))

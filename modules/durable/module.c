@@ -91,7 +91,7 @@ enum log_sync durable_sync(const struct server *server)
 static int durable_serve(struct server *server, struct error *error)
 {
     (void)error;
-    if (server->replica == NULL)
+    if (server->replica == NULL && server->config->storage_plugin == NULL)
         LOG_INFO("persistence", "the data are in memory only and end with this process: "
                                 "server.persistence_enabled = false");
     config_lock(server->config);

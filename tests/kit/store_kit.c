@@ -73,7 +73,7 @@ bool store_kit_verify(struct store *store)
         size_t n_claimed = (size_t)p->claimed_items;
 
         if (!claims_agree(p)) good = false;
-        if (p->policy->ops.verify != NULL && !p->policy->ops.verify(p->policy->self, n - n_claimed)) {
+        if (p->policy->ops.verify != NULL && !p->policy->ops.verify(p->policy->self, n - n_claimed - p->tier.cold.n)) {
             fprintf(stderr, "partition %u: the policy does not order its %zu items, %zu claimed\n", i, n, n_claimed);
             good = false;
         }

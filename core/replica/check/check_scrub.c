@@ -11,6 +11,7 @@
 #define SCRUB_VERSION 1
 #define STEP_WORK (2 << 20) /* two thousand small entries: about half a millisecond */
 #define PAUSE_MAX_MS 200u   /* between two steps: a small group is done soon */
+#define BACKEND_MS 5u       /* while a step waits for values that are offloaded */
 #define ASKED_MS 1000u      /* between two scrubs that members ask for */
 
 static struct partition *scrub_partition(const struct check *check, uint32_t i)
@@ -152,6 +153,7 @@ static void scrub_step(struct check *check, uint64_t now_ms)
     stall_lock(&group->lock);
     scrub->work_left -= scrub->work_left < STEP_WORK ? scrub->work_left : STEP_WORK;
     if (done) scrub_end(check, now_ms);
+    else if (budget > 0) METRIC_SET(scrub->step_ms, now_ms + BACKEND_MS);
     else METRIC_SET(scrub->step_ms, now_ms + (holds ? 0 : scrub_pause_ms(scrub, now_ms)));
     pthread_mutex_unlock(&group->lock);
 }

@@ -2,6 +2,7 @@
 #include "core/replica/group/admission.h"
 
 #include "core/command/admit.h"
+#include "core/command/fetch.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/group/group.h"
 
@@ -40,6 +41,8 @@ static void admission_add(struct measuring *m, const struct call *call)
 {
     struct dry_run *dry = &m->dry;
 
+    fetch_ahead(call->store, call->command, call->argc, call->argv, call->session->db,
+                call->now_ms);
     if (call->command->flags & COMMAND_GROWS) {
         uint32_t n_changes = dry->n_changes;
         int64_t items = dry->items + 1;

@@ -5,6 +5,7 @@
 
 #include "core/base/loan.h"
 #include "core/base/mem.h"
+#include "core/command/fetch.h"
 #include "core/command/rights.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/state/apply.h"
@@ -412,6 +413,7 @@ static int check_record(struct applier *a, const struct record *record, struct e
         record->db >= STORE_DBS ||
         (dedup_is_command(call.command) && dedup_inner(&call, &inner, why, sizeof why) != NULL))
         return unknown_command(record, error);
+    fetch_ahead(a->store, call.command, record->argc, record->argv, record->db, call.now_ms);
     return 0;
 }
 

@@ -18,7 +18,8 @@ void applier_close(struct applier *applier);
 void applier_set_group(struct applier *applier, struct group *group, bool confined);
 int applier_run(struct applier *applier, struct slice payload, uint64_t *ret_stamp_ms,
                 uint64_t *ret_n, struct error *error);
-/* applier_check - whether applier_run() could do it, whatever the store holds.  LOOM_E_CORRUPT. */
+/* applier_check - whether applier_run() could do it, whatever the store holds.  LOOM_E_CORRUPT.
+ * The values that it will need are asked for. */
 int applier_check(struct applier *applier, struct slice payload, struct error *error);
 /* applier_describe - for people: the first command of each name in an entry, and its key. */
 void applier_describe(struct applier *applier, struct slice payload, char *ret, size_t room);

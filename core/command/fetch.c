@@ -1,0 +1,60 @@
+/* fetch.c - see fetch.h. */
+#include "core/command/fetch.h"
+
+#include "core/command/transaction.h"
+
+struct fetching {
+    struct store *store;
+    uint64_t now_ms;
+    int64_t budget_bytes;
+    enum tier_value worst;
+};
+
+static bool is_blind(const struct command *command, uint32_t argc, const struct slice *argv)
+{
+    if (!(command->flags & COMMAND_BLIND)) return false;
+    for (uint32_t i = 3; i < argc && slice_is(argv[0], "set"); i++)
+        if (slice_is(argv[i], "get") || slice_is(argv[i], "ifeq")) return false;
+    return true;
+}
+
+static void fetch_keys(struct fetching *f, const struct command *command, uint32_t argc,
+                       const struct slice *argv, uint8_t db)
+{
+    struct key_places places;
+    struct store_key key;
+
+    if (command->first_key == 0 || is_blind(command, argc, argv) ||
+        !command_key_places(command, argc, argv, &places))
+        return;
+    for (uint32_t i = 0; i < places.n && f->budget_bytes > 0; i++) {
+        struct slice name = argv[key_places_at(&places, i)];
+
+        if (name.bytes > STORE_KEY_MAX) continue;
+        store_key_make(f->store, name, db, &key);
+        enum tier_value value = tier_fetch(&key, &f->budget_bytes, f->now_ms);
+
+        if (value > f->worst) f->worst = value;
+    }
+}
+
+enum tier_value fetch_call(const struct call *call)
+{
+    struct fetching f = {call->store, call->now_ms, tier_fetch_budget_bytes(call->store), 0};
+    const struct session *session = call->session;
+
+    if (!session_in_multi(session))
+        fetch_keys(&f, call->command, call->argc, call->argv, session->db);
+    else if (slice_is(call->argv[0], "exec"))
+        for (const struct queued *q = session->transaction->first; q != NULL; q = q->next)
+            if (!q->said) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
+    return f.worst;
+}
+
+void fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
+                 const struct slice *argv, uint8_t db, uint64_t now_ms)
+{
+    if (!store_has_tier(store)) return;
+    fetch_keys(&(struct fetching){store, now_ms, tier_fetch_budget_bytes(store), 0}, command, argc,
+               argv, db);
+}

@@ -1,0 +1,175 @@
+/* tier.c - the backend's instance and the threads around it, from start to end.  See tier.h. */
+#include <time.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/store/tier_private.h"
+
+#define READ_FAILURE_MS 60000u /* for so long a read that has failed is reported */
+
+/* ---- the backend ----------------------------------------------------------------------------- */
+
+int tier_backend_open(struct tier *tier, bool is_warm, struct error *error)
+{
+    const struct plugin_env env = {
+        .partition = LOOM_NODE_WIDE, .now_ms = &tier->now_ms, .arg = tier};
+    const struct tier_settings *s = &tier->settings;
+    struct plugin_instance *instance;
+    int rc = plugin_instance_create(s->backend, s->options, s->n_options, &env, &instance, error);
+
+    if (rc != 0) return rc;
+    tier->env = (struct loom_storage_env){.struct_size = sizeof tier->env,
+                                          .is_warm = is_warm,
+                                          .capacity_bytes = s->max_stored_bytes,
+                                          .moved = tier_moved};
+    rc = tier->ops->init(instance->self, &instance->host, &tier->env);
+    if (rc != 0) return plugin_instance_failed(instance, rc, error);
+    tier->instance = instance;
+    return 0;
+}
+
+void tier_backend_close(struct tier *tier)
+{
+    if (tier->instance == NULL) return;
+    tier->ops->fini(tier->instance->self);
+    plugin_instance_destroy(tier->instance);
+    tier->instance = NULL;
+}
+
+int64_t tier_charge(const struct tier *tier, uint32_t key_bytes, uint32_t value_bytes)
+{
+    uint32_t label_bytes = (uint32_t)sizeof(struct label) + key_bytes;
+
+    if (tier->ops->charge == NULL) return (int64_t)label_bytes + value_bytes;
+    return (int64_t)tier->ops->charge(tier->instance->self, label_bytes, value_bytes);
+}
+
+bool tier_hangs(const struct tier *tier, const uint64_t *since_ms)
+{
+    uint64_t ms = METRIC_READ(*since_ms);
+
+    return ms != 0 && clock_boot_ms() > ms + tier->settings.timeout_ms;
+}
+
+void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms)
+{
+    struct timespec until;
+
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_nsec += ms * 1000000l;
+    until.tv_sec += until.tv_nsec / 1000000000;
+    until.tv_nsec %= 1000000000;
+    pthread_cond_timedwait(condition, &tier->lock, &until);
+}
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+int tier_open(struct store *store, const struct tier_settings *settings, struct error *error)
+{
+    struct tier *tier = mem_zalloc(MEM_OTHER, sizeof *tier);
+    pthread_condattr_t monotonic;
+
+    LOOM_ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
+    LOOM_ASSERT(!settings->is_warm || !store->logged);
+    if (tier == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the storage backend");
+    tier->store = store;
+    tier->settings = *settings;
+    tier->ops = settings->backend->ops;
+    tier->now_ms = clock_unix_ms();
+    tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
+    tier->writes_last = &tier->writes;
+    tier->fetches.last = &tier->fetches.first;
+    tier->chores.last = &tier->chores.first;
+    pthread_mutex_init(&tier->lock, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&tier->to_write, &monotonic);
+    pthread_cond_init(&tier->to_read, &monotonic);
+    pthread_cond_init(&tier->written, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    store->tier = tier;
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        partition_quiet(&store->partitions[i], false);
+    return tier_backend_open(tier, settings->is_warm && tier->ops->recover != NULL, error);
+}
+
+int tier_start(struct store *store, struct error *error)
+{
+    struct tier *tier = store->tier;
+
+    for (uint32_t i = 0; i <= tier->settings.n_readers; i++, tier->n_threads++)
+        if (pthread_create(&tier->threads[i], NULL, i == 0 ? tier_writer_main : tier_reader_main,
+                           tier) != 0)
+            return error_set(error, LOOM_E_IO,
+                             "cannot start the storage backend's threads: the limit on threads?");
+    return 0;
+}
+
+void tier_halt(struct store *store)
+{
+    struct tier *tier = store->tier;
+
+    pthread_mutex_lock(&tier->lock);
+    METRIC_SET(tier->stopping, true);
+    pthread_cond_broadcast(&tier->to_write);
+    pthread_cond_broadcast(&tier->to_read);
+    pthread_mutex_unlock(&tier->lock);
+    while (tier->n_threads > 0) pthread_join(tier->threads[--tier->n_threads], NULL);
+    tier_reads_cancel(tier);
+}
+
+void tier_close(struct store *store)
+{
+    struct tier *tier = store->tier;
+
+    if (tier == NULL) return;
+    tier_halt(store);
+    tier_writes_cancel(tier);
+    tier_backend_close(tier);
+    store->tier = NULL; /* entries that are freed from now on keep their places */
+    mem_free(MEM_OTHER, tier->released.all);
+    mem_free(MEM_OTHER, tier->retired.all);
+    pthread_cond_destroy(&tier->to_write);
+    pthread_cond_destroy(&tier->to_read);
+    pthread_cond_destroy(&tier->written);
+    pthread_mutex_destroy(&tier->lock);
+    mem_free(MEM_OTHER, tier);
+}
+
+/* ---- how it is ------------------------------------------------------------------------------- */
+
+bool store_has_tier(const struct store *store) { return store->tier != NULL; }
+
+bool tier_covers(const struct store *store) { return METRIC_READ(store->is_covered); }
+
+bool tier_is_behind(const struct store *store)
+{
+    return tier_covers(store) && METRIC_READ(store->pool_bytes) < 0 &&
+           store_max_memory(store) != 0 && !tier_hangs(store->tier, &store->tier->writer_since_ms);
+}
+
+void tier_status(const struct store *store, struct tier_status *ret)
+{
+    const struct tier *tier = store->tier;
+    const struct tier_status *counts = &tier->counts;
+    bool has_failed = clock_boot_ms() < METRIC_READ(tier->read_failed_ms) + READ_FAILURE_MS;
+
+    *ret = (struct tier_status){.n_values = METRIC_READ(counts->n_values),
+                                .stored_bytes = (uint64_t)METRIC_READ(tier->stored_bytes),
+                                .capacity_bytes = (uint64_t)METRIC_READ(tier->capacity_bytes),
+                                .n_writes = METRIC_READ(counts->n_writes),
+                                .written_bytes = METRIC_READ(counts->written_bytes),
+                                .n_write_errors = METRIC_READ(counts->n_write_errors),
+                                .n_reads = METRIC_READ(counts->n_reads),
+                                .read_bytes = METRIC_READ(counts->read_bytes),
+                                .n_read_errors = METRIC_READ(counts->n_read_errors),
+                                .n_locked_reads = METRIC_READ(counts->n_locked_reads),
+                                .write_failure = METRIC_READ(counts->write_failure),
+                                .read_failure = has_failed ? METRIC_READ(counts->read_failure) : 0,
+                                .hangs = tier_hangs(tier, &tier->writer_since_ms) ||
+                                         tier_hangs(tier, &tier->readers_since_ms)};
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        ret->n_cold += (uint64_t)METRIC_READ(store->partitions[i].tier.n_cold);
+        ret->cold_bytes += (uint64_t)METRIC_READ(store->partitions[i].tier.cold_bytes);
+    }
+}

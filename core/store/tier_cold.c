@@ -1,0 +1,357 @@
+/* tier_cold.c - the entries that policies have given up, and the balance between hot, cold and
+ * gone.  See tier.h.
+ *
+ *   debt = headroom - pool - what queued writes will free - what the log is about to evict
+ */
+#include "core/base/clock.h"
+#include "core/store/tier_private.h"
+
+#define HEADROOM_MAX_BYTES (32 << 20)
+#define AHEAD_MAX_BYTES (256 << 10) /* demoted beyond the debt, so that writes come in batches */
+#define VALUE_MIN_BYTES 64u         /* a smaller one is hardly larger than its locator */
+#define STEPS_PER_HOLD 64u
+#define STEPS_PER_CALL 1024u
+#define PASSED_MAX 64u   /* cold entries that may not be evicted, in one search */
+#define CLOCK_BUCKETS 16 /* of the index, in one step */
+#define CATCH_UP_MS 50u
+
+/* ---- the list -------------------------------------------------------------------------------- */
+
+/* cold_charge - a value that is still being written does not count: so this never changes. */
+static int64_t cold_charge(const loom_entry *e)
+{
+    return (int64_t)(entry_locator(e) != NULL ? arena_charge(loom_entry_bytes(e))
+                                              : entry_charge(e));
+}
+
+void cold_add(struct partition *p, loom_entry *e)
+{
+    e->size_flags |= ENTRY_DRAWN;
+    loom_list_push(&p->space, &p->tier.cold, e);
+    METRIC_ADD(p->tier.n_cold, 1);
+    METRIC_ADD(p->tier.cold_bytes, cold_charge(e));
+}
+
+void cold_remove(struct partition *p, loom_entry *e)
+{
+    e->size_flags &= ~ENTRY_DRAWN;
+    loom_list_remove(&p->space, &p->tier.cold, e);
+    METRIC_ADD(p->tier.n_cold, -1);
+    METRIC_ADD(p->tier.cold_bytes, -cold_charge(e));
+}
+
+void cold_promote(struct partition *p, loom_entry *e)
+{
+    cold_remove(p, e);
+    policy_insert(p, e, entry_hash(p, e));
+}
+
+loom_entry *cold_victim(struct partition *p)
+{
+    const struct policy *policy = p->policy;
+
+    for (uint32_t n = 0; policy->ops.evict != NULL && n < PASSED_MAX && n < p->tier.cold.n; n++) {
+        loom_entry *e = loom_at(&p->space, p->tier.cold.oldest);
+
+        if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
+            !(spared_any(p->store, p->now_ms) && spared_has(p->store, entry_hash(p, e)))) {
+            cold_promote(p, e);
+            return e;
+        }
+        loom_list_remove(&p->space, &p->tier.cold, e);
+        loom_list_push(&p->space, &p->tier.cold, e);
+    }
+    return NULL;
+}
+
+/* ---- sums ------------------------------------------------------------------------------------ */
+
+int64_t tier_headroom_bytes(const struct store *store)
+{
+    int64_t bytes = METRIC_READ(store->max_memory) / 16;
+
+    return bytes < HEADROOM_MAX_BYTES ? bytes : HEADROOM_MAX_BYTES;
+}
+
+static int64_t debt_bytes(const struct store *store)
+{
+    if (store_max_memory(store) == 0) return INT64_MIN / 2;
+    return tier_headroom_bytes(store) - METRIC_READ(store->pool_bytes) -
+           METRIC_READ(store->tier->writing_bytes) - METRIC_READ(store->flight_bytes.claimed);
+}
+
+static bool is_far_over(const struct store *store)
+{
+    return store_max_memory(store) != 0 &&
+           METRIC_READ(store->pool_bytes) < -tier_headroom_bytes(store);
+}
+
+/* cold_excess_bytes - beyond two thirds of the memory. */
+static int64_t cold_excess_bytes(const struct store *store)
+{
+    int64_t bytes = -METRIC_READ(store->max_memory) / 3 * 2;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        bytes += METRIC_READ(store->partitions[i].tier.cold_bytes);
+    return bytes;
+}
+
+/* stored_excess_bytes - beyond all of the backend but for this part. */
+static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
+{
+    int64_t capacity = METRIC_READ(tier->capacity_bytes);
+
+    return METRIC_READ(tier->stored_bytes) - (capacity - capacity / part);
+}
+
+bool tier_has_surplus(const struct store *store)
+{
+    int64_t bytes = stored_excess_bytes(store->tier, 16);
+
+    for (uint32_t i = 0; bytes > 0 && i < store->n_partitions; i++)
+        bytes -= METRIC_READ(store->partitions[i].tier.claimed_stored_bytes);
+    return bytes > 0 || (debt_bytes(store) > 0 && cold_excess_bytes(store) > 0);
+}
+
+static bool is_in(const struct partition_set *set, uint32_t i)
+{
+    return (set->bits[i / 64] >> (i % 64) & 1) != 0;
+}
+
+struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
+                               const struct partition_set *empty)
+{
+    struct partition *best = NULL;
+    int64_t most = 0;
+
+    for (uint32_t i = first; i < first + n; i++) {
+        int64_t has = METRIC_READ(store->partitions[i].tier.n_cold);
+
+        if (has <= most || is_in(empty, i)) continue;
+        best = &store->partitions[i];
+        most = has;
+    }
+    return best;
+}
+
+static struct partition *hottest(struct store *store, const struct partition_set *empty)
+{
+    struct partition *best = NULL;
+    int64_t most = INT64_MIN;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+        int64_t has = METRIC_READ(p->bytes.used) - METRIC_READ(p->tier.cold_bytes) -
+                      METRIC_READ(p->tier.writing_bytes);
+
+        if (has <= most || is_in(empty, i)) continue;
+        best = p;
+        most = has;
+    }
+    return best;
+}
+
+/* ---- demoting -------------------------------------------------------------------------------- */
+
+struct hand {
+    struct partition *p;
+    loom_entry *found;
+};
+
+/* CLOCK (Corbato, 1968), over the index, for entries that no policy would give. */
+static void pass_hand(void *arg, loom_entry *e)
+{
+    struct hand *hand = arg;
+    uint8_t count = e->touch & LOOM_TOUCH_COUNT_MASK;
+
+    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN))) return;
+    const struct policy *policy = policy_of(hand->p, e);
+
+    if (count == 0 || (policy != NULL && policy->ops.evict != NULL)) hand->found = e;
+    else e->touch = (uint8_t)(e->touch - count + count / 2);
+}
+
+/* give_up - take a hot entry from its policy.  NULL: none was found in this step. */
+static loom_entry *give_up(struct partition *p)
+{
+    struct loom_room room = {.struct_size = sizeof room, .items = 1};
+    uint64_t n_known = p->policy->n_items + (p->former != NULL ? p->former->n_items : 0), hash;
+    struct hand hand = {p, NULL};
+    bool drawn = true;
+
+    /* Under volatile-* those with and without an expiry leave in proportion. */
+    if (random_below(&p->random, p->stats.n_items - p->tier.cold.n) < n_known)
+        hand.found = policy_victim(p, &room, &hash, &drawn);
+    if (hand.found == NULL) drawn = true;
+    for (int n = 0; hand.found == NULL && n < CLOCK_BUCKETS; n++)
+        p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, pass_hand, &hand);
+    if (hand.found != NULL)
+        policy_remove(p, hand.found, entry_hash(p, hand.found),
+                      drawn ? LOOM_DELETED : LOOM_EVICTED);
+    return hand.found;
+}
+
+static void demote(struct partition *p, loom_entry *e)
+{
+    const struct locator *locator = entry_locator(e);
+
+    if (e == p->refused) METRIC_SET(p->refused, NULL);
+    if (locator != NULL && locator->place != 0) locator_attach(p, e, NULL);
+    else if (locator != NULL ? !locator->is_writing : entry_value(e).bytes >= VALUE_MIN_BYTES)
+        e = tier_offload(p, e);
+    cold_add(p, e);
+}
+
+bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
+{
+    if (entry_locator(e)->place == 0 || entry_locator(e)->blob == NULL || e == p->pinned)
+        return false;
+    policy_remove(p, e, hash, drawn ? LOOM_DELETED : LOOM_EVICTED);
+    demote(p, e);
+    return true;
+}
+
+static bool may_demote(const struct tier *tier)
+{
+    const struct store *store = tier->store;
+
+    if (stored_excess_bytes(tier, 64) >= 0 || tier_hangs(tier, &tier->writer_since_ms) ||
+        clock_boot_ms() < METRIC_READ(tier->paused_until_ms))
+        return false;
+    /* The log evicts later: meanwhile small values must not all be taken from the policy. */
+    return !store->logged || !store_evicts(store) || is_far_over(store) ||
+           cold_excess_bytes(store) < tier_headroom_bytes(store);
+}
+
+/* wants_more - of a debt that has been found; the queue is bounded. */
+static bool wants_more(const struct tier *tier)
+{
+    int64_t headroom = tier_headroom_bytes(tier->store);
+    int64_t ahead = headroom / 4 < AHEAD_MAX_BYTES ? headroom / 4 : AHEAD_MAX_BYTES;
+
+    return debt_bytes(tier->store) > -ahead && METRIC_READ(tier->writing_bytes) <= 4 * headroom &&
+           stored_excess_bytes(tier, 64) < 0;
+}
+
+/* demote_some - returns the steps that were made; 0: it has nothing hot. */
+static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now_ms)
+{
+    uint32_t n = 0;
+
+    partition_lock(p, now_ms);
+    uint64_t n_hot = p->stats.n_items - p->tier.cold.n - (uint64_t)p->claimed_items;
+    uint64_t n_most = n_hot / 16 + 1; /* then another partition may be the hottest */
+
+    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && (n == 0 || wants_more(tier))) {
+        loom_entry *e = give_up(p);
+
+        if (e != NULL) demote(p, e);
+        room_return_all(p);
+        n++;
+    }
+    partition_unlock(p);
+    return n;
+}
+
+static uint32_t evict_some(struct partition *p, uint64_t now_ms)
+{
+    uint32_t n = 0;
+
+    partition_lock(p, now_ms);
+    uint32_t n_most = p->tier.cold.n / 16 + 1;
+
+    for (loom_entry *e; n < STEPS_PER_HOLD && n < n_most &&
+                        (n == 0 || tier_has_surplus(p->store)) && (e = cold_victim(p)) != NULL;
+         n++) {
+        partition_evict(p, e, entry_hash(p, e));
+        room_return_all(p);
+    }
+    partition_unlock(p);
+    return n;
+}
+
+/* ---- when nothing can be written ------------------------------------------------------------- */
+
+static void shed_each(void *arg, loom_entry *e)
+{
+    struct partition *p = arg;
+
+    if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) &&
+        is_far_over(p->store))
+        cold_spare(p, e, entry_hash(p, e), true);
+}
+
+/* shed - values that were fetched leave again, or reads alone would fill the memory. */
+static void shed(struct store *store, uint64_t now_ms)
+{
+    struct partition *p = hottest(store, &(struct partition_set){{0}});
+
+    partition_lock(p, now_ms);
+    room_return_all(p);
+    for (uint32_t n = 0; n < STEPS_PER_CALL && is_far_over(store); n++)
+        p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, shed_each, p);
+    partition_unlock(p);
+}
+
+/* ---- the balance ----------------------------------------------------------------------------- */
+
+/* work_off - false: it is in debt, and cannot go on. */
+static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
+{
+    struct store *store = tier->store;
+    struct partition_set no_hot = {{0}}, no_cold = {{0}};
+    bool is_in_debt = debt_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
+
+    for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
+        struct partition *p = evicts && tier_has_surplus(store)
+                                  ? tier_coldest(store, 0, store->n_partitions, &no_cold)
+                                  : NULL;
+
+        if (p != NULL) {
+            if ((n = evict_some(p, now_ms)) == 0) partition_set_add(&no_cold, p->index);
+            continue;
+        }
+        if (!is_in_debt) break;
+        if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
+            return debt_bytes(store) <= 0;
+        if (!wants_more(tier)) break;
+        if ((n = demote_some(tier, p, now_ms)) == 0) partition_set_add(&no_hot, p->index);
+    }
+    return true;
+}
+
+bool tier_balance(struct tier *tier, uint64_t now_ms)
+{
+    struct store *store = tier->store;
+    bool is_able = true, was_behind = tier_is_behind(store);
+    uint32_t n_steps = 0;
+
+    if (debt_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
+        is_able = work_off(tier, now_ms, &n_steps);
+    bool covers = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
+                  METRIC_READ(tier->counts.write_failure) == 0 &&
+                  !tier_hangs(tier, &tier->writer_since_ms);
+
+    if (covers != tier_covers(store)) METRIC_SET(store->is_covered, covers);
+    if (!covers && is_far_over(store)) shed(store, now_ms);
+    if (was_behind && !tier_is_behind(store) && !METRIC_READ(tier->stopping))
+        tier->settings.woken(tier->settings.arg);
+    return n_steps >= STEPS_PER_CALL;
+}
+
+/* What comes out of a log has no client that could be held back: its thread waits instead. */
+void tier_rebalance(struct store *store, uint64_t now_ms)
+{
+    struct tier *tier = store->tier;
+
+    tier_balance(tier, now_ms);
+    if (!store->logged || !is_far_over(store)) return;
+    for (uint32_t ms = 0; ms < CATCH_UP_MS && is_far_over(store) && tier_is_behind(store) &&
+                          !METRIC_READ(tier->stopping);
+         ms += 5) {
+        pthread_mutex_lock(&tier->lock);
+        tier_wait(tier, &tier->written, 5);
+        pthread_mutex_unlock(&tier->lock);
+        stall_goes_on();
+    }
+}

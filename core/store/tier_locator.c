@@ -1,0 +1,102 @@
+/* tier_locator.c - entries whose value has, or is getting, a place at the backend; and the labels
+ * by which a backend's values are known again. */
+#include <string.h>
+
+#include "core/store/access.h"
+#include "core/store/tier_private.h"
+
+static void recharge(struct partition *p, int64_t bytes)
+{
+    if (bytes > 0) room_make(p, bytes, 0, ROOM_BORROW);
+    p->entry_bytes += bytes;
+    room_use(p, bytes, 0);
+}
+
+/* Nothing changes that a client, a checkpoint or a digest could see: the marks go along. */
+loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
+                            uint64_t expires_ms)
+{
+    const struct loom_key key = entry_key(p, e);
+    const struct loom_value v = {.at = locator,
+                                 .bytes = sizeof *locator,
+                                 .type = loom_entry_type(e),
+                                 .expires_ms = expires_ms};
+    int64_t was = (int64_t)entry_charge(e);
+    loom_entry *to = entry_create(p, &key, &v);
+
+    if (to == NULL) return NULL;
+    to->size_flags |=
+        LOOM_ENTRY_OUTLINE | (e->size_flags & (LOOM_ENTRY_MARK | ENTRY_DIGESTED | ENTRY_SIDE));
+    to->word = e->word;
+    to->touch = e->touch;
+    if (p->tracks) access_set(p, to, access_get(p, e));
+    if (e == p->refused) METRIC_SET(p->refused, to);
+    key_index_replace(&p->keys, e, to, key.hash);
+    arena_free(&p->arena, e, loom_entry_bytes(e)); /* its blob, if it had one, is the locator's */
+    recharge(p, (int64_t)entry_charge(to) - was);
+    return to;
+}
+
+void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
+{
+    struct locator *locator = entry_locator(e);
+    int64_t grown = -(int64_t)entry_charge(e);
+
+    loom_blob_drop(locator->blob);
+    locator->blob = blob;
+    grown += (int64_t)entry_charge(e);
+    if (e->size_flags & LOOM_ENTRY_CLAIMED) METRIC_ADD(p->claimed_bytes, grown);
+    recharge(p, grown);
+}
+
+int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e)
+{
+    const struct locator *locator = entry_locator(e);
+
+    return locator != NULL ? tier_charge(p->store->tier, e->key_bytes, locator->bytes) : 0;
+}
+
+void locator_release(struct partition *p, loom_entry *e)
+{
+    struct locator *locator = entry_locator(e);
+    struct tier *tier = p->store->tier;
+
+    if (tier == NULL || locator->place == 0) return;
+    TIER_COUNT(tier, stored_bytes, -locator_stored_bytes(p, e));
+    TIER_COUNT(tier, counts.n_values, UINT64_MAX);
+    tier_release(tier, (struct drop){locator->place, (uint32_t)sizeof(struct label) + e->key_bytes,
+                                     locator->bytes});
+    locator->place = 0;
+}
+
+loom_entry *locator_find(const struct store_key *key)
+{
+    loom_entry *e = key_index_find(&key->partition->keys, &key->key);
+
+    return e != NULL && entry_locator(e) != NULL ? e : NULL;
+}
+
+/* ---- labels ---------------------------------------------------------------------------------- */
+
+uint32_t label_of(loom_entry *e, char *ret)
+{
+    const struct locator *locator = entry_locator(e);
+    const struct label label = {LABEL_VERSION, e->kind, locator->crc, locator->raw_bytes,
+                                loom_entry_expires_ms(e)};
+
+    memcpy(ret, &label, sizeof label);
+    memcpy(ret + sizeof label, loom_entry_key(e), e->key_bytes);
+    return (uint32_t)sizeof label + e->key_bytes;
+}
+
+bool label_key(const struct store *store, const struct loom_io *io, struct store_key *ret)
+{
+    const struct label *label = (const void *)io->label;
+
+    if (io->label_bytes < sizeof *label || io->label_bytes - sizeof *label > STORE_KEY_MAX ||
+        label->version != LABEL_VERSION)
+        return false;
+    store_key_make_physical(store, slice_of(label + 1, io->label_bytes - sizeof *label),
+                            label->kind >> 4, ret);
+    return true;
+}

@@ -1,0 +1,314 @@
+/* tier_read.c - values come back from the backend: fetched by the readers for commands that wait,
+ * or read by the thread that wants them. */
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/store/tier_private.h"
+
+#define FETCHES_MAX 4096u /* that wait for a reader */
+#define READS_PER_CALL 16u
+
+/* A place that is not dropped while this lives. */
+struct tier_hold {
+    struct loom_blob blob;
+    struct tier *tier;
+    uint64_t place;
+    uint32_t crc, label_bytes, generation;
+};
+
+struct tier_read {
+    struct tier_read *next;
+    struct tier_hold *hold;
+    struct loom_blob *value;
+    void (*done)(void *arg, int rc, struct slice value); /* NULL: a fetch, of this key */
+    void *arg;
+    struct store_key key;
+    char name[];
+};
+
+/* ---- asking the backend ---------------------------------------------------------------------- */
+
+static struct tier_hold hold_of(struct partition *p, loom_entry *e)
+{
+    const struct locator *locator = entry_locator(e);
+
+    return (struct tier_hold){.blob = {.refs = 1, .bytes = locator->bytes},
+                              .tier = p->store->tier,
+                              .place = locator->place,
+                              .crc = locator->crc,
+                              .label_bytes = (uint32_t)sizeof(struct label) + e->key_bytes};
+}
+
+static struct loom_io io_of(const struct tier_hold *hold, char *to)
+{
+    return (struct loom_io){.struct_size = sizeof(struct loom_io),
+                            .place = hold->place,
+                            .value = to,
+                            .label_bytes = hold->label_bytes,
+                            .value_bytes = (uint32_t)hold->blob.bytes};
+}
+
+static void get_values(struct tier *tier, struct loom_io *const *all, size_t n)
+{
+    pthread_mutex_lock(&tier->lock);
+    if (tier->n_reading++ == 0) METRIC_SET(tier->readers_since_ms, clock_boot_ms());
+    pthread_mutex_unlock(&tier->lock);
+    tier->ops->get(tier->instance->self, all, n);
+    pthread_mutex_lock(&tier->lock);
+    METRIC_SET(tier->readers_since_ms, --tier->n_reading > 0 ? clock_boot_ms() : 0);
+    pthread_mutex_unlock(&tier->lock);
+}
+
+/* judge_read - 0, LOOM_E_CORRUPT, LOOM_E_NOMEM or LOOM_E_IO. */
+static int judge_read(const struct tier_hold *hold, const char *value, int rc)
+{
+    struct tier *tier = hold->tier;
+
+    if (rc == 0 && crc32c(0, value, hold->blob.bytes) != hold->crc) rc = LOOM_E_CORRUPT;
+    TIER_COUNT(tier, counts.n_reads, 1);
+    if (rc == 0) TIER_COUNT(tier, counts.read_bytes, hold->blob.bytes);
+    if (rc == 0) return 0;
+    if (rc != LOOM_E_CORRUPT && rc != LOOM_E_NOMEM) rc = LOOM_E_IO;
+    TIER_COUNT(tier, counts.n_read_errors, 1);
+    METRIC_SET(tier->counts.read_failure, rc);
+    METRIC_SET(tier->read_failed_ms, clock_boot_ms());
+    LOG_ERROR("storage", "storage backend %s does not give back %llu bytes at place %llu: %s",
+              tier->settings.backend->name, (unsigned long long)hold->blob.bytes,
+              (unsigned long long)hold->place, error_name(rc));
+    return rc;
+}
+
+int tier_read_hold(const struct loom_blob *blob, char *to)
+{
+    const struct tier_hold *hold = (const void *)blob;
+    struct loom_io io = io_of(hold, to);
+
+    get_values(hold->tier, &(struct loom_io *){&io}, 1);
+    return judge_read(hold, to, io.result);
+}
+
+/* What is applied must not fail where it could wait: the other replicas do not. */
+int tier_read_locked(struct partition *p, loom_entry *e, char *to)
+{
+    const struct tier_hold hold = hold_of(p, e);
+
+    if ((!p->logged || p->frozen) && tier_hangs(hold.tier, &hold.tier->readers_since_ms))
+        return LOOM_E_IO;
+    TIER_COUNT(hold.tier, counts.n_locked_reads, 1);
+    int rc = tier_read_hold(&hold.blob, to);
+
+    stall_goes_on();
+    return rc;
+}
+
+/* ---- holds ----------------------------------------------------------------------------------- */
+
+static void hold_destroy(struct loom_blob *blob)
+{
+    struct tier_hold *hold = (void *)blob;
+
+    pthread_mutex_lock(&hold->tier->lock);
+    hold->tier->n_holds[hold->generation]--;
+    pthread_mutex_unlock(&hold->tier->lock);
+    mem_free(MEM_BUFFER, hold);
+}
+
+struct loom_blob *tier_hold(struct partition *p, loom_entry *e)
+{
+    struct tier_hold *hold = mem_alloc(MEM_BUFFER, sizeof *hold);
+
+    if (hold == NULL) return NULL;
+    *hold = hold_of(p, e);
+    hold->blob.destroy = hold_destroy;
+    pthread_mutex_lock(&hold->tier->lock);
+    hold->generation = hold->tier->generation;
+    hold->tier->n_holds[hold->generation]++;
+    pthread_mutex_unlock(&hold->tier->lock);
+    return &hold->blob;
+}
+
+bool tier_is_hold(const struct loom_blob *blob) { return blob->destroy == hold_destroy; }
+
+/* ---- queueing -------------------------------------------------------------------------------- */
+
+static struct tier_read *read_new(struct partition *p, loom_entry *e, size_t name_bytes)
+{
+    struct tier_read *read = mem_zalloc(MEM_BUFFER, sizeof *read + name_bytes);
+
+    if (read == NULL || (read->hold = (void *)tier_hold(p, e)) != NULL) return read;
+    mem_free(MEM_BUFFER, read);
+    return NULL;
+}
+
+static void read_push(struct tier *tier, struct read_queue *queue, struct tier_read *read)
+{
+    pthread_mutex_lock(&tier->lock);
+    *queue->last = read;
+    queue->last = &read->next;
+    METRIC_ADD(queue->n, 1);
+    pthread_mutex_unlock(&tier->lock);
+    pthread_cond_signal(&tier->to_read);
+}
+
+int tier_read_later(struct partition *p, loom_entry *e,
+                    void (*done)(void *arg, int rc, struct slice value), void *arg)
+{
+    struct tier_read *read = read_new(p, e, 0);
+
+    if (read == NULL) return LOOM_E_NOMEM;
+    read->done = done;
+    read->arg = arg;
+    read_push(p->store->tier, &p->store->tier->chores, read);
+    return 0;
+}
+
+int64_t tier_fetch_budget_bytes(const struct store *store)
+{
+    return store_max_memory(store) != 0 ? tier_headroom_bytes(store) + 1 : INT64_MAX;
+}
+
+static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
+{
+    struct tier *tier = key->partition->store->tier;
+    struct locator *locator = entry_locator(e);
+
+    if (locator->is_fetching) return TIER_COMING;
+    if (locator->is_unreadable) {
+        locator->is_unreadable = false; /* the next command tries again */
+        return TIER_FAILED;
+    }
+    if (METRIC_READ(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
+        METRIC_READ(tier->fetching_bytes) >= tier_fetch_budget_bytes(tier->store))
+        return TIER_COMING;
+    struct tier_read *read = read_new(key->partition, e, key->key.bytes);
+
+    if (read == NULL) return TIER_READY; /* the command finds out for itself */
+    read->key = *key;
+    read->key.key.at = memcpy(read->name, key->key.at, key->key.bytes);
+    locator->is_fetching = true;
+    TIER_COUNT(tier, fetching_bytes, (int64_t)locator->bytes);
+    read_push(tier, &tier->fetches, read);
+    return TIER_ASKED;
+}
+
+enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms)
+{
+    enum tier_value value = TIER_READY;
+
+    if (*budget_bytes <= 0) return value;
+    stall_lock(&key->partition->lock);
+    loom_entry *e = locator_find(key);
+
+    if (e != NULL && !entry_expired(e, now_ms)) {
+        *budget_bytes -= entry_locator(e)->bytes;
+        if (entry_is_offloaded(e)) value = fetch_begin(key, e);
+    }
+    pthread_mutex_unlock(&key->partition->lock);
+    return value;
+}
+
+/* ---- the readers ----------------------------------------------------------------------------- */
+
+/* settle_fetch - compaction may have moved the value meanwhile: then it is asked for again. */
+static void settle_fetch(struct tier_read *read, int rc)
+{
+    struct partition *p = read->key.partition;
+
+    stall_lock(&p->lock);
+    loom_entry *e = locator_find(&read->key);
+    struct locator *locator = e != NULL ? entry_locator(e) : NULL;
+
+    if (locator != NULL) locator->is_fetching = false;
+    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->place) {
+        bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
+
+        if (rc == 0 && entry_is_cold(e)) cold_promote(p, e);
+        if (rc == 0) locator_attach(p, e, loom_blob_hold(read->value));
+        else if (is_lost && !p->logged) partition_evict(p, e, read->key.key.hash);
+        else locator->is_unreadable = true;
+    }
+    pthread_mutex_unlock(&p->lock);
+    TIER_COUNT(p->store->tier, fetching_bytes, -(int64_t)read->hold->blob.bytes);
+}
+
+static void read_end(struct tier_read *read, int rc)
+{
+    if (read->done == NULL) settle_fetch(read, rc);
+    else if (rc != 0) read->done(read->arg, rc, slice_of("", 0));
+    else read->done(read->arg, 0, slice_of(loom_blob_at(read->value), read->value->bytes));
+    loom_blob_drop(read->value);
+    loom_blob_drop(&read->hold->blob);
+    mem_free(MEM_BUFFER, read);
+}
+
+/* take_reads - a reader's share, so that all of them are at the disk at once.  tier.lock is held. */
+static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL])
+{
+    struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->chores;
+    size_t n = 0, n_most = queue->n / tier->settings.n_readers + 1;
+    int64_t room = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
+
+    for (; queue->first != NULL && n < n_most && n < READS_PER_CALL && room > 0; n++) {
+        ret[n] = queue->first;
+        queue->first = ret[n]->next;
+        METRIC_ADD(queue->n, UINT32_MAX);
+        room -= (int64_t)ret[n]->hold->blob.bytes;
+    }
+    if (queue->first == NULL) queue->last = &queue->first;
+    return n;
+}
+
+static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_taken)
+{
+    struct loom_io ios[READS_PER_CALL], *all[READS_PER_CALL];
+    size_t n = 0;
+
+    for (size_t i = 0; i < n_taken; i++) {
+        struct tier_read *read = reads[i];
+
+        if ((read->value = blob_new(read->hold->blob.bytes)) == NULL) {
+            read_end(read, LOOM_E_NOMEM);
+            continue;
+        }
+        ios[n] = io_of(read->hold, loom_blob_at(read->value));
+        all[n] = &ios[n];
+        reads[n++] = read;
+    }
+    if (n > 0) get_values(tier, all, n);
+    for (size_t i = 0; i < n; i++)
+        read_end(reads[i],
+                 judge_read(reads[i]->hold, loom_blob_at(reads[i]->value), ios[i].result));
+}
+
+void *tier_reader_main(void *arg)
+{
+    struct tier *tier = arg;
+    struct tier_read *reads[READS_PER_CALL];
+
+    pthread_setname_np(pthread_self(), "storage read");
+    for (size_t n = 0;; n = 0) {
+        pthread_mutex_lock(&tier->lock);
+        while (!METRIC_READ(tier->stopping) && (n = take_reads(tier, reads)) == 0)
+            pthread_cond_wait(&tier->to_read, &tier->lock);
+        pthread_mutex_unlock(&tier->lock);
+        if (n == 0) return NULL;
+        serve_reads(tier, reads, n);
+        tier_balance(tier, clock_unix_ms());
+        tier->settings.woken(tier->settings.arg);
+    }
+}
+
+void tier_reads_cancel(struct tier *tier)
+{
+    struct tier_read *reads[READS_PER_CALL];
+
+    for (size_t n = 1; n > 0;) {
+        pthread_mutex_lock(&tier->lock);
+        n = take_reads(tier, reads);
+        pthread_mutex_unlock(&tier->lock);
+        for (size_t i = 0; i < n; i++) read_end(reads[i], LOOM_E_CANCELLED);
+    }
+}

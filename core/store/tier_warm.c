@@ -1,0 +1,299 @@
+/* tier_warm.c - the warm start of a store without a log.
+ *
+ * While a node runs, the backend has values that were overwritten or deleted a moment ago; after a
+ * crash they would come back.  So only a clean stop counts: it ends with a seal, a label that sums
+ * up all the others.  A start takes the values if the sum is right, and breaks the seal before it
+ * serves anybody.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/store/tier_private.h"
+#include "core/store/types.h"
+
+#define SAVE_BUCKETS 16 /* of the index, between two batches */
+#define PROGRESS_MS 1000u
+
+struct __attribute__((packed)) seal {
+    uint8_t version; /* LABEL_SEAL */
+    uint8_t db_map[STORE_DBS];
+    uint64_t types_hash, sum;
+};
+
+static uint64_t hash_label(const char *label, uint32_t label_bytes, uint32_t value_bytes)
+{
+    return hash_key(label, label_bytes, 0, value_bytes);
+}
+
+/* hash_types - an entry knows its type by a number, which another build or plugin may change. */
+static uint64_t hash_types(void)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; types_at(i) != NULL; i++)
+        hash =
+            hash_key(types_at(i)->name, strlen(types_at(i)->name), 0, hash + types_at(i)->version);
+    return hash;
+}
+
+/* ---- stopping -------------------------------------------------------------------------------- */
+
+struct saving {
+    struct partition *p;
+    uint64_t sum, n_keys;
+    char label[sizeof(struct label) + STORE_KEY_MAX];
+};
+
+/* relabel - a value whose expiry has changed since it was put is put again. */
+static void relabel(struct partition *p, loom_entry *e)
+{
+    struct locator *locator = entry_locator(e);
+
+    if (locator->blob == NULL) {
+        struct loom_blob *blob = blob_new(locator->bytes);
+
+        if (blob == NULL || tier_read_locked(p, e, loom_blob_at(blob)) != 0) {
+            loom_blob_drop(blob);
+            return;
+        }
+        locator_attach(p, e, blob);
+    }
+    locator_release(p, e);
+}
+
+static void save_each(void *arg, loom_entry *e)
+{
+    struct partition *p = ((struct saving *)arg)->p;
+    const struct locator *locator = entry_locator(e);
+
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
+    if (locator != NULL && locator->place != 0 && locator->is_mislabelled) relabel(p, e);
+    if (locator != NULL && (locator->place != 0 || locator->is_writing)) return;
+    if (entry_is_cold(e)) cold_remove(p, e);
+    else policy_remove(p, e, entry_hash(p, e), LOOM_DELETED);
+    cold_add(p, tier_offload(p, e));
+}
+
+static void sum_each(void *arg, loom_entry *e)
+{
+    struct saving *s = arg;
+    const struct locator *locator = entry_locator(e);
+
+    if (locator == NULL || locator->place == 0) return;
+    if (locator->is_mislabelled) {
+        locator_release(s->p, e); /* there was no time for it; nobody reads it any more */
+        return;
+    }
+    s->sum += hash_label(s->label, label_of(e, s->label), locator->bytes);
+    s->n_keys++;
+}
+
+static void write_all(struct tier *tier)
+{
+    do
+        while (tier_write_step(tier)) continue;
+    while (tier_balance(tier, clock_unix_ms()));
+}
+
+static void save_values(struct tier *tier, struct saving *s, uint64_t until_ms)
+{
+    for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
+        uint64_t cursor = 0;
+
+        s->p = &tier->store->partitions[i];
+        do {
+            if (clock_boot_ms() >= until_ms || METRIC_READ(tier->counts.write_failure) != 0) return;
+            partition_lock(s->p, clock_unix_ms());
+            for (int n = 0; n == 0 || (n < SAVE_BUCKETS && cursor != 0); n++)
+                cursor = key_index_scan(&s->p->keys, cursor, save_each, s);
+            partition_unlock(s->p);
+            write_all(tier);
+        } while (cursor != 0);
+    }
+}
+
+/* A table that is shrinking may show an entry twice: it is brought to rest first. */
+static void sum_values(struct tier *tier, struct saving *s)
+{
+    for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
+        uint64_t cursor = 0;
+
+        s->p = &tier->store->partitions[i];
+        partition_lock(s->p, clock_unix_ms());
+        key_index_step(&s->p->keys, UINT32_MAX);
+        do cursor = key_index_scan(&s->p->keys, cursor, sum_each, s);
+        while (cursor != 0);
+        partition_unlock(s->p);
+    }
+}
+
+static int put_seal(struct tier *tier, uint64_t sum)
+{
+    struct seal seal = {.version = LABEL_SEAL, .types_hash = hash_types(), .sum = sum};
+    char nothing = 0;
+    struct loom_io io = {.struct_size = sizeof io,
+                         .label = (const char *)&seal,
+                         .label_bytes = sizeof seal,
+                         .value = &nothing};
+
+    memcpy(seal.db_map, tier->store->db_map, sizeof seal.db_map);
+    tier->ops->put(tier->instance->self, &(struct loom_io *){&io}, 1);
+    return io.result != 0 ? io.result : tier->ops->sync(tier->instance->self);
+}
+
+int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, struct error *error)
+{
+    struct tier *tier = store->tier;
+
+    *ret_n_keys = 0;
+    if (!tier->may_save) return 0;
+    struct saving *s = mem_zalloc(MEM_OTHER, sizeof *s);
+
+    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory");
+    METRIC_SET(tier->counts.write_failure, 0); /* one more try */
+    write_all(tier);
+    save_values(tier, s, clock_boot_ms() + within_ms);
+    while (tier_write_step(tier)) continue;
+    sum_values(tier, s);
+    while (tier_write_step(tier)) continue;
+    int rc = tier->ops->sync(tier->instance->self);
+
+    if (rc == 0) rc = put_seal(tier, s->sum);
+    if (rc == 0) *ret_n_keys = s->n_keys;
+    mem_free(MEM_OTHER, s);
+    if (rc == 0) return 0;
+    return error_set(error, rc, "storage backend %s: %s", tier->settings.backend->name,
+                     error_name(rc));
+}
+
+/* ---- starting -------------------------------------------------------------------------------- */
+
+struct finding {
+    struct tier *tier;
+    uint64_t sum, n_keys, said_ms;
+    struct seal seal;
+    struct loom_io seal_io; /* place 0: there is none */
+};
+
+static int insert_found(const struct store_key *key, const struct loom_io *io)
+{
+    const struct label *label = (const void *)io->label;
+    const struct locator locator = {.place = io->place,
+                                    .bytes = io->value_bytes,
+                                    .crc = label->crc,
+                                    .raw_bytes = label->raw_bytes};
+    const struct loom_value v = {.at = &locator,
+                                 .bytes = sizeof locator,
+                                 .type = label->kind & LOOM_TYPE_MASK,
+                                 .expires_ms = label->expires_ms};
+    struct partition *p = key->partition;
+    loom_entry *e;
+
+    if (v.type == LOOM_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
+        return LOOM_E_CORRUPT;
+    if (partition_install(key, NULL, &v, ROOM_BORROW, &e) != 0) return LOOM_E_NOMEM;
+    e->size_flags |= LOOM_ENTRY_OUTLINE;
+    value_account(p, e, 1);
+    policy_remove(p, e, key->key.hash, LOOM_DELETED);
+    cold_add(p, e);
+    TIER_COUNT(p->store->tier, stored_bytes, locator_stored_bytes(p, e));
+    TIER_COUNT(p->store->tier, counts.n_values, 1);
+    return 0;
+}
+
+static int on_found(void *to, const struct loom_io *io)
+{
+    struct finding *f = to;
+    struct store_key key;
+
+    if (METRIC_READ(f->tier->stopping)) return LOOM_E_CANCELLED;
+    if (io->place == 0 || io->value_bytes > STORE_VALUE_MAX) return LOOM_E_CORRUPT;
+    if (io->label_bytes == sizeof f->seal && (uint8_t)io->label[0] == LABEL_SEAL &&
+        f->seal_io.place == 0) {
+        memcpy(&f->seal, io->label, sizeof f->seal);
+        f->seal_io =
+            (struct loom_io){sizeof *io, .place = io->place, .label_bytes = sizeof f->seal};
+        return 0;
+    }
+    if (!label_key(f->tier->store, io, &key)) return LOOM_E_CORRUPT;
+    f->sum += hash_label(io->label, io->label_bytes, io->value_bytes);
+    if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->said_ms + PROGRESS_MS) {
+        f->said_ms = clock_boot_ms();
+        LOG_INFO("storage", "warm start: %" PRIu64 " keys so far", f->n_keys);
+    }
+    partition_lock(key.partition, clock_unix_ms());
+    int rc = insert_found(&key, io);
+
+    partition_unlock(key.partition);
+    return rc;
+}
+
+/* take_found - NULL, or why not. */
+static const char *take_found(struct tier *tier, struct finding *f)
+{
+    struct partition_set all = {{0}};
+    uint32_t dbs = 0;
+
+    for (uint32_t i = 0; i < STORE_DBS; i++) dbs |= 1u << (f->seal.db_map[i] & 31);
+    if (f->seal_io.place == 0) return "the last run has not ended cleanly";
+    if (f->seal.sum != f->sum || dbs != (1u << STORE_DBS) - 1)
+        return "they are not those that the last run has left";
+    if (f->seal.types_hash != hash_types()) return "the last run had other types of value";
+    tier->ops->drop(tier->instance->self, &(struct loom_io *){&f->seal_io}, 1);
+    if (tier->ops->sync(tier->instance->self) != 0) return "the backend cannot be written";
+    partition_set_all(&all, tier->store);
+    partition_set_lock(&all, tier->store, clock_unix_ms());
+    for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(tier->store->db_map[i], f->seal.db_map[i]);
+    partition_set_unlock(&all, tier->store);
+    return NULL;
+}
+
+static int refuse_found(void *to, const struct loom_io *io)
+{
+    (void)to, (void)io;
+    return LOOM_E_CORRUPT;
+}
+
+/* begin_empty - an instance that is not warm wipes all at once; the one after it can be saved. */
+static int begin_empty(struct tier *tier, struct error *error)
+{
+    struct store *store = tier->store;
+    int rc;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        partition_lock(&store->partitions[i], clock_unix_ms());
+        partition_clear(&store->partitions[i], -1);
+        partition_unlock(&store->partitions[i]);
+    }
+    pthread_mutex_lock(&tier->lock);
+    tier->released.n = 0;
+    pthread_mutex_unlock(&tier->lock);
+    tier_backend_close(tier);
+    if ((rc = tier_backend_open(tier, false, error)) != 0) return rc;
+    tier_backend_close(tier);
+    if ((rc = tier_backend_open(tier, true, error)) != 0) return rc;
+    if ((rc = tier->ops->recover(tier->instance->self, refuse_found, NULL)) == 0) return 0;
+    return error_set(error, rc, "storage backend %s cannot begin empty: %s",
+                     tier->settings.backend->name, error_name(rc));
+}
+
+int tier_recover(struct tier *tier, struct error *error)
+{
+    struct finding f = {.tier = tier, .said_ms = clock_boot_ms()};
+    int rc = tier->ops->recover(tier->instance->self, on_found, &f);
+    const char *why = rc != 0 ? error_name(rc) : NULL;
+
+    if (METRIC_READ(tier->stopping)) return error_set(error, LOOM_E_CANCELLED, "the node stops");
+    if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = take_found(tier, &f);
+    if (why != NULL) {
+        LOG_WARN("storage", "no warm start, the backend's values are dropped: %s", why);
+        if ((rc = begin_empty(tier, error)) != 0) return rc;
+    } else {
+        LOG_INFO("storage", "warm start: %" PRIu64 " keys", f.n_keys);
+    }
+    tier->may_save = true;
+    return 0;
+}

@@ -1,0 +1,334 @@
+/* tier_write.c - the writer: values go to the backend, and places that nobody wants go back. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/store/tier_private.h"
+
+#define BATCH_BYTES (4u << 20)
+#define TICK_MS 100u
+#define PAUSE_MS 1000u   /* after a write has failed */
+#define REGROW_MS 10000u /* between two tries whether a full disk has more room */
+
+struct tier_write {
+    struct tier_write *next;
+    struct partition *partition;
+    struct loom_blob *blob; /* held: by it the entry is known again */
+    struct loom_io io;
+    char label[];
+};
+
+/* ---- queueing -------------------------------------------------------------------------------- */
+
+/* with_locator - e, whose value is in a blob of its locator.  NULL: no memory. */
+static loom_entry *with_locator(struct partition *p, loom_entry *e)
+{
+    const struct loom_value v = entry_value(e);
+    struct locator locator = {.blob = v.blob, .bytes = (uint32_t)v.bytes};
+
+    if (entry_locator(e) != NULL) return e;
+    if (v.type == LOOM_TYPE_STRING_LZ4) locator.raw_bytes = (uint32_t)value_bytes(p, e);
+    if (v.blob == NULL && (locator.blob = blob_new(v.bytes)) == NULL) return NULL;
+    if (v.blob == NULL) memcpy(loom_blob_at(locator.blob), v.at, v.bytes);
+    e = locator_rebuild(p, e, &locator, loom_entry_expires_ms(e));
+    if (e == NULL && v.blob == NULL) loom_blob_drop(locator.blob);
+    return e;
+}
+
+static void count_writing(struct tier *tier, const struct tier_write *write, int64_t sign)
+{
+    int64_t bytes = sign * (int64_t)blob_charge(write->blob);
+
+    METRIC_ADD(write->partition->tier.writing_bytes, bytes);
+    TIER_COUNT(tier, writing_bytes, bytes);
+}
+
+loom_entry *tier_offload(struct partition *p, loom_entry *e)
+{
+    struct tier *tier = p->store->tier;
+    int64_t charge = tier_charge(tier, e->key_bytes, (uint32_t)entry_value(e).bytes);
+    struct tier_write *write = NULL;
+    loom_entry *to = NULL;
+
+    if (TIER_COUNT(tier, stored_bytes, charge) + charge <= METRIC_READ(tier->capacity_bytes))
+        write = mem_alloc(MEM_BUFFER, sizeof *write + sizeof(struct label) + e->key_bytes);
+    if (write == NULL || (to = with_locator(p, e)) == NULL) {
+        TIER_COUNT(tier, stored_bytes, -charge);
+        mem_free(MEM_BUFFER, write);
+        return e;
+    }
+    struct locator *locator = entry_locator(to);
+
+    locator->is_writing = true;
+    *write = (struct tier_write){.partition = p,
+                                 .blob = loom_blob_hold(locator->blob),
+                                 .io = {.struct_size = sizeof write->io,
+                                        .label = write->label,
+                                        .value = loom_blob_at(locator->blob),
+                                        .value_bytes = locator->bytes}};
+    write->io.label_bytes = label_of(to, write->label);
+    count_writing(tier, write, 1);
+    pthread_mutex_lock(&tier->lock);
+    if (tier->writes == NULL) pthread_cond_signal(&tier->to_write);
+    *tier->writes_last = write;
+    tier->writes_last = &write->next;
+    pthread_mutex_unlock(&tier->lock);
+    return to;
+}
+
+/* The list is no longer than the backend has places. */
+void tier_release(struct tier *tier, struct drop drop)
+{
+    struct drops *drops = &tier->released;
+
+    pthread_mutex_lock(&tier->lock);
+    if (drops->n == drops->room) {
+        size_t room = 2 * drops->room + TIER_BATCH;
+        struct drop *all = mem_realloc(MEM_OTHER, drops->all, room * sizeof *all);
+
+        if (all != NULL) *drops = (struct drops){all, drops->n, room};
+    }
+    if (drops->n < drops->room) drops->all[drops->n++] = drop;
+    else LOG_WARN("storage", "no memory to drop a value: its room is lost until the next start");
+    pthread_mutex_unlock(&tier->lock);
+}
+
+/* ---- dropping -------------------------------------------------------------------------------- */
+
+/* may_drop - those that are retired; where there are none, the released ones become so. */
+static bool may_drop(struct tier *tier)
+{
+    pthread_mutex_lock(&tier->lock);
+    if (tier->retired.n == 0 && tier->released.n > 0) {
+        mem_free(MEM_OTHER, tier->retired.all);
+        tier->retired = tier->released;
+        tier->released = (struct drops){0};
+        tier->generation ^= 1;
+    }
+    bool may = tier->retired.n > 0 && tier->n_holds[tier->generation ^ 1] == 0;
+
+    pthread_mutex_unlock(&tier->lock);
+    return may;
+}
+
+/* All of them, before more is put: their room has been promised to others. */
+static bool drop_retired(struct tier *tier)
+{
+    struct loom_io ios[TIER_BATCH], *all[TIER_BATCH];
+
+    if (!may_drop(tier)) return false;
+    for (size_t done = 0, n; done < tier->retired.n; done += n) {
+        for (n = 0; n < TIER_BATCH && done + n < tier->retired.n; n++) {
+            const struct drop *drop = &tier->retired.all[done + n];
+
+            ios[n] = (struct loom_io){.struct_size = sizeof ios[n],
+                                      .place = drop->place,
+                                      .label_bytes = drop->label_bytes,
+                                      .value_bytes = drop->value_bytes};
+            all[n] = &ios[n];
+        }
+        METRIC_SET(tier->writer_since_ms, clock_boot_ms());
+        tier->ops->drop(tier->instance->self, all, n);
+    }
+    METRIC_SET(tier->writer_since_ms, 0);
+    tier->retired.n = 0;
+    return true;
+}
+
+/* ---- putting --------------------------------------------------------------------------------- */
+
+/* settle_write - its entry hears how it went, if it still waits for that. */
+static void settle_write(struct tier *tier, struct tier_write *write)
+{
+    const struct label *label = (const void *)write->label;
+    const struct loom_io *io = &write->io;
+    struct partition *p = write->partition;
+    struct store_key key;
+
+    label_key(tier->store, io, &key);
+    stall_lock(&p->lock);
+    loom_entry *e = locator_find(&key);
+    struct locator *locator = e != NULL ? entry_locator(e) : NULL;
+    bool is_wanted = locator != NULL && locator->is_writing && locator->blob == write->blob;
+
+    if (is_wanted) locator->is_writing = false;
+    if (is_wanted && io->result == 0) {
+        locator->place = io->place;
+        locator->crc = label->crc;
+        locator->is_mislabelled = label->expires_ms != loom_entry_expires_ms(e);
+        TIER_COUNT(tier, counts.n_values, 1);
+        if (entry_is_cold(e)) locator_attach(p, e, NULL);
+        room_return_all(p);
+    } else {
+        if (is_wanted && entry_is_cold(e)) cold_promote(p, e); /* to be given up again */
+        TIER_COUNT(tier, stored_bytes, -tier_charge(tier, key.key.bytes, io->value_bytes));
+        if (io->result == 0)
+            tier_release(tier, (struct drop){io->place, io->label_bytes, io->value_bytes});
+    }
+    count_writing(tier, write, -1);
+    pthread_mutex_unlock(&p->lock);
+    loom_blob_drop(write->blob);
+    mem_free(MEM_BUFFER, write);
+}
+
+/* judge_batch - a disk that is full before its capacity gets a smaller one, unless room is on its
+ * way back. */
+static void judge_batch(struct tier *tier, int failure)
+{
+    const char *name = tier->settings.backend->name;
+    uint64_t now_ms = clock_boot_ms();
+
+    if (failure != 0 && METRIC_READ(tier->counts.write_failure) == 0)
+        LOG_ERROR("storage", "storage backend %s takes no more values (%s): they stay in memory",
+                  name, failure == LOOM_E_NOSPACE ? "it is full" : error_name(failure));
+    if (failure == 0 && METRIC_READ(tier->counts.write_failure) != 0)
+        LOG_INFO("storage", "storage backend %s takes values again", name);
+    METRIC_SET(tier->counts.write_failure, failure);
+    if (failure == 0) return;
+    METRIC_SET(tier->paused_until_ms, now_ms + (failure == LOOM_E_NOSPACE ? TICK_MS : PAUSE_MS));
+    if (failure != LOOM_E_NOSPACE || tier->retired.n > 0) return;
+    int64_t stored_bytes = METRIC_READ(tier->stored_bytes);
+
+    if (stored_bytes < tier->capacity_bytes) METRIC_SET(tier->capacity_bytes, stored_bytes);
+    tier->shrunk_ms = now_ms;
+}
+
+static size_t take_writes(struct tier *tier, struct tier_write *ret[TIER_BATCH])
+{
+    size_t n = 0, bytes = 0;
+
+    pthread_mutex_lock(&tier->lock);
+    for (; tier->writes != NULL && n < TIER_BATCH && bytes < BATCH_BYTES; n++) {
+        ret[n] = tier->writes;
+        tier->writes = ret[n]->next;
+        bytes += ret[n]->io.value_bytes;
+    }
+    if (tier->writes == NULL) tier->writes_last = &tier->writes;
+    pthread_mutex_unlock(&tier->lock);
+    return n;
+}
+
+static void put_writes(struct tier *tier, struct tier_write *const *writes, size_t n)
+{
+    struct loom_io *all[TIER_BATCH];
+    int failure = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        all[i] = &writes[i]->io;
+        ((struct label *)(void *)writes[i]->label)->crc =
+            crc32c(0, all[i]->value, all[i]->value_bytes);
+    }
+    METRIC_SET(tier->writer_since_ms, clock_boot_ms());
+    tier->ops->put(tier->instance->self, all, n);
+    METRIC_SET(tier->writer_since_ms, 0);
+    for (size_t i = 0; i < n; i++) {
+        if (all[i]->result > 0 || (all[i]->result == 0 && all[i]->place == 0)) {
+            METRIC_ADD(tier->instance->n_faults, 1);
+            all[i]->result = LOOM_E_INVALID;
+        }
+        if (all[i]->result != 0) {
+            failure = all[i]->result;
+            TIER_COUNT(tier, counts.n_write_errors, 1);
+        } else {
+            TIER_COUNT(tier, counts.n_writes, 1);
+            TIER_COUNT(tier, counts.written_bytes, all[i]->value_bytes);
+        }
+    }
+    /* Before the entries come back, or they would be given up again at once. */
+    if (failure != 0) METRIC_SET(tier->paused_until_ms, clock_boot_ms() + PAUSE_MS);
+    for (size_t i = 0; i < n; i++) settle_write(tier, writes[i]);
+    judge_batch(tier, failure);
+}
+
+bool tier_write_step(struct tier *tier)
+{
+    struct tier_write *writes[TIER_BATCH];
+    size_t n = take_writes(tier, writes);
+    bool has_dropped = drop_retired(tier);
+
+    if (n > 0) put_writes(tier, writes, n);
+    return has_dropped || n > 0;
+}
+
+void tier_writes_cancel(struct tier *tier)
+{
+    struct tier_write *writes[TIER_BATCH];
+
+    for (size_t n; (n = take_writes(tier, writes)) > 0;)
+        for (size_t i = 0; i < n; i++) {
+            writes[i]->io.result = LOOM_E_CANCELLED;
+            settle_write(tier, writes[i]);
+        }
+}
+
+/* ---- compaction ------------------------------------------------------------------------------ */
+
+int tier_moved(const struct loom_host *host, const struct loom_io *from, uint64_t to)
+{
+    struct tier *tier = plugin_host_arg(host);
+    struct store_key key;
+    int rc = LOOM_E_STATE;
+
+    METRIC_SET(tier->writer_since_ms, clock_boot_ms()); /* it is at work */
+    if (to == 0 || from->place == 0 || !label_key(tier->store, from, &key)) return rc;
+    stall_lock(&key.partition->lock);
+    loom_entry *e = locator_find(&key);
+
+    if (e != NULL && entry_locator(e)->place == from->place) {
+        tier_release(tier, (struct drop){from->place, from->label_bytes, entry_locator(e)->bytes});
+        entry_locator(e)->place = to;
+        rc = 0;
+    }
+    pthread_mutex_unlock(&key.partition->lock);
+    return rc;
+}
+
+/* ---- the thread ------------------------------------------------------------------------------ */
+
+/* tick_backend - true: there is more to do. */
+static bool tick_backend(struct tier *tier, uint64_t now_ms)
+{
+    int64_t most = (int64_t)tier->settings.max_stored_bytes;
+
+    if (tier->capacity_bytes < most && now_ms >= tier->shrunk_ms + REGROW_MS) {
+        int64_t bytes = tier->capacity_bytes + tier->capacity_bytes / 16 + most / 64;
+
+        METRIC_SET(tier->capacity_bytes, bytes < most ? bytes : most);
+        tier->shrunk_ms = now_ms;
+    }
+    if (tier->ops->tick == NULL) return false;
+    METRIC_SET(tier->writer_since_ms, now_ms);
+    bool more = tier->ops->tick(tier->instance->self);
+
+    METRIC_SET(tier->writer_since_ms, 0);
+    return more;
+}
+
+void *tier_writer_main(void *arg)
+{
+    struct tier *tier = arg;
+    const struct tier_settings *s = &tier->settings;
+    struct error error;
+    int rc = tier->env.is_warm ? tier_recover(tier, &error) : 0;
+
+    pthread_setname_np(pthread_self(), "storage write");
+    if (s->is_warm) s->loaded(s->arg, rc != 0 ? &error : NULL);
+    for (uint64_t tick_ms = 0; rc == 0 && !METRIC_READ(tier->stopping);) {
+        bool more = tier_write_step(tier);
+        uint64_t now_ms = clock_boot_ms();
+
+        more |= tier_balance(tier, clock_unix_ms());
+        pthread_cond_broadcast(&tier->written);
+        s->woken(s->arg);
+        if (now_ms >= tick_ms && tick_backend(tier, now_ms)) continue;
+        if (now_ms >= tick_ms) tick_ms = now_ms + TICK_MS;
+        pthread_mutex_lock(&tier->lock);
+        if (!more && tier->writes == NULL && !METRIC_READ(tier->stopping))
+            tier_wait(tier, &tier->to_write, TICK_MS);
+        pthread_mutex_unlock(&tier->lock);
+    }
+    return NULL;
+}

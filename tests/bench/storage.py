@@ -1,0 +1,66 @@
+"""A working set of five times the memory: the storage backends beside memcached with extstore."""
+import glob
+import os
+
+import load
+from durable import close_disk, file_system, open_disk
+from measure import rounds_of
+from report import median, table
+from servers import Server
+
+MEMORY_MB = 128
+TIMES = 5
+READERS = 4
+KEY_BYTES = 16
+
+
+def start_all(bench, memory_mb):
+    threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 2, 1024)
+    backends = [os.path.basename(path)[len("storage_"):-len(".so")]
+                for path in sorted(glob.glob(os.path.join(bench.options.build, "plugins", "storage_*.so")))]
+    ways = [("file, page cache", "file", ["storage.file.direct=false"])] + [(name, name, []) for name in backends]
+    all_ = [Server(bench, "loomcache", threads, memory_mb, label=label, settings=[
+        f"storage.backend={name}", f"storage.{name}.dir={bench.disk}/{i}", f"storage.max_stored={disk_mb}MiB",
+        f"storage.readers={READERS}", "storage.save_within=0", *more]) for i, (label, name, more) in enumerate(ways)]
+    if "memcached" in bench.peers:
+        os.chmod(bench.disk, 0o777)
+        all_.append(Server(bench, "memcached", threads, memory_mb, more=[
+            "-o", f"ext_path={bench.disk}/extstore:{disk_mb}M,ext_threads={READERS}"]))
+    return all_
+
+
+def one_size(bench, value_bytes):
+    o = bench.options
+    memory_mb = int(MEMORY_MB * o.scale)
+    n_keys = (TIMES * memory_mb << 20) // value_bytes
+    shape = {"connections": 50, "threads": o.client_threads, "keys": n_keys, "key_bytes": KEY_BYTES,
+             "value_bytes": value_bytes}
+    all_ = start_all(bench, memory_mb)
+    fills = {server.name: load.run(bench, server, "set", sequential=True, count=n_keys, **shape) for server in all_}
+    for server in all_:
+        load.run(bench, server, "get", seconds=o.seconds, seed=99, **shape)
+    rounds = rounds_of(all_, o.rounds, lambda server, i: load.run(bench, server, "get", seconds=o.seconds,
+                                                                  seed=i + 1, **shape))
+    rows = []
+    for server in all_:
+        fill, gets = fills[server.name], rounds[server.name]
+        hits = 1 - sum(one["misses"] for one in gets) / sum(one["ops"] for one in gets)
+        rows.append([server.name, f"{fill['rps']:.0f}", f"{fill['cpu']:.1f}", f"{hits:.3f}",
+                     *(f"{median([one[what] for one in gets]):.{digits}f}"
+                       for what, digits in (("rps", 0), ("cpu", 1), ("p99", 0))), server.rss_bytes() >> 20])
+        server.stop()
+    return f"{n_keys} values of {value_bytes} bytes, {memory_mb} MiB of memory:\n\n" + table(
+        ["", "SET/s", "µs CPU", "hit ratio", "GET/s", "µs CPU", "p99, µs", "RSS, MiB"], rows)
+
+
+def storage(bench):
+    text = ("Each key is set once, as fast as 50 connections can; then they get keys at random, in interleaved rounds. "
+            f"{READERS} threads read the disk. Only `file` bypasses the page cache, which here holds everything.\n\n")
+    for value_bytes in (1024, 8192):
+        if not open_disk(bench):
+            return "Skipped: no folder on a real disk; --disk names one.\n\n", ["loomcache"]
+        try:
+            text += f"On {file_system(bench.disk)}, " + one_size(bench, value_bytes)
+        finally:
+            close_disk(bench)
+    return text, ["loomcache"] + [name for name in bench.peers if name == "memcached"]

@@ -1,0 +1,277 @@
+"""A node with a storage backend holds more than its memory, and survives its disk; tests/abi/fixtures/moody.c fails."""
+import hashlib
+import json
+import random
+
+from compare_redis import TYPES, Comparison
+from kit import valkey, where
+from kit.cluster import Cluster
+from kit.durable import Durable, ask_all
+from kit.runner import lasting
+from kit.small_disk import MIB, SmallDisk
+from kit.until import until
+from kit.wire import Refused, command
+from suites.loomctl import ctl
+
+MEMORY = 4 * MIB
+BACKENDS = sorted(path.stem.removeprefix("storage_") for path in (where.build() / "plugins").glob("storage_*.so"))
+
+
+def on_disk(folder, backend="file", **more):
+    return {"storage__backend": backend, f"storage_DOT_{backend}__dir": folder, "storage__max_memory": MEMORY,
+            "storage__max_stored": "256MiB", **more}
+
+
+class Moody:
+    def __init__(self, scene, **more):
+        self.link = scene.folder / "mood"
+        self.options = {"plugins__load": where.build() / "tests" / "fixtures" / "moody.so", "storage__backend": "moody",
+                        "storage_DOT_moody__mood": self.link, "storage__max_memory": MEMORY, "eviction__policy": "fifo",
+                        **more}
+        scene.cleanups.append(self.calm)
+
+    def become(self, mood):
+        self.calm()
+        self.link.symlink_to(mood)
+
+    def calm(self):
+        self.link.unlink(missing_ok=True)
+
+
+def value(i, size=4000):
+    return hashlib.shake_128(b"%d" % i).digest(size)
+
+
+def fill(wire, keys, size=4000):
+    assert set(ask_all(wire, [("SET", i, value(i, size)) for i in keys])) == {"OK"}
+
+
+def present(wire, keys, size=4000):
+    """Those that are there; none has another value."""
+    found = dict(zip(keys, ask_all(wire, [("GET", i) for i in keys])))
+    for i, said in found.items():
+        assert said is None or said == value(i, size), f"{i}: {said[:100]}"
+    return [i for i, said in found.items() if said is not None]
+
+
+def info(wire, field):
+    return int(dict(line.split(b":", 1) for line in wire.ask("INFO", "all").splitlines() if b":" in line)[field.encode()])
+
+
+def warnings(node):
+    return json.dumps(json.loads(node.http("/health")[1]))
+
+
+def holds_ten_times(scene, backend, policy):
+    node, keys = scene.node(**on_disk(scene.folder / policy, backend, eviction__policy=policy)), range(10500)
+    with node.wire() as wire:
+        fill(wire, keys)
+        assert len(present(wire, random.sample(keys, len(keys)))) == len(keys)
+        assert info(wire, "evicted_keys") == 0
+        assert info(wire, "storage_locked_reads") == 0
+        until(lambda: info(wire, "used_memory_dataset") <= MEMORY, "the limit to hold")
+        assert info(wire, "storage_writes") <= len(keys), "what was read has been written again"
+    node.stop()
+
+
+@lasting(120)
+def test_ten_times_its_memory(scene):
+    for backend, policy in zip(BACKENDS * 2, ("s3fifo", "none")):
+        holds_ten_times(scene, backend, policy)
+
+
+def test_only_readers_touch_the_disk(scene):
+    with scene.node(**Moody(scene).options).wire() as wire:
+        fill(wire, range(3000))
+        assert ask_all(wire, [("EXISTS", 0), ("STRLEN", 1), ("TYPE", 2), ("EXPIRE", 3, 99), ("TTL", 4), ("DEL", 5),
+                              ("SET", 6, "v"), ("SETNX", 7, "v"), ("MSET", 8, "v", 9, "v")]
+                       ) == [1, 4000, "string", 1, -1, 1, "OK", 0, "OK"]
+        assert info(wire, "storage_reads") == 0
+        assert wire.ask("SET", 10, "v", "GET") == value(10)
+        assert wire.ask("MGET", 11, 12) == [value(11), value(12)]
+        assert ask_all(wire, [("MULTI",), ("APPEND", 13, "x"), ("RENAME", 14, "to"), ("EXEC",)])[-1] == [4001, "OK"]
+        assert wire.ask("EVAL", "return redis.call('GET', KEYS[1])", 1, 15) == value(15)
+        assert info(wire, "storage_locked_reads") == 0
+        assert wire.ask("EVAL", "return redis.call('GET', '16')", 0) == value(16)
+        assert info(wire, "storage_locked_reads") > 0
+        assert wire.ask("GET", 3) == value(3) and 0 < wire.ask("TTL", 3) <= 99
+
+
+@lasting(180)
+def test_every_type_as_valkey(scene):
+    """A list fills the memory, so that every other value leaves it as soon as it can."""
+    node, peer = scene.node(**Moody(scene, eviction__policy="none", storage__max_memory=0).options), valkey.start(scene)
+    with node.wire() as wire:
+        ask_all(wire, [("SELECT", 9)] + [("RPUSH", "ballast", bytes(MIB))] * 30)
+        wire.ask("CONFIG", "SET", "maxmemory", info(wire, "used_memory_dataset") + 3 * MIB // 2)
+        for name in TYPES:
+            with Comparison(node.port, peer, name, 40) as comparison:
+                comparison.both([["FLUSHDB"]])
+                for drawn in (comparison.words.command() for _ in range(400)):
+                    comparison.both(drawn if isinstance(drawn, tuple) else [drawn])
+                comparison.compare_contents()
+        assert info(wire, "storage_reads") > 100
+
+
+def test_full_backend_drops_the_oldest(scene):
+    folder = scene.folder / "values"
+    with scene.node(**on_disk(folder, storage__max_stored="16MiB", eviction__policy="fifo")).wire() as wire:
+        fill(wire, range(9000))
+        assert sum(file.stat().st_blocks * 512 for file in folder.iterdir()) <= 16 * MIB
+        assert wire.ask("EXISTS", *range(3000)) == 0 and wire.ask("EXISTS", *range(7000, 9000)) == 2000
+        assert len(present(wire, range(9000))) > 2000
+
+
+def test_full_backend_refuses_without_eviction(scene):
+    with scene.node(**Moody(scene, storage__max_stored="8MiB", eviction__policy="none").options).wire() as wire:
+        said = ask_all(wire, [("SET", i, value(i)) for i in range(4000)])
+        kept = [i for i in range(4000) if said[i] == "OK"]
+        assert 2500 < len(kept) < 3200 and said[-1].startswith("OOM"), (len(kept), said[-1])
+        assert present(wire, range(4000)) == kept
+        assert info(wire, "used_memory_dataset") < 1.5 * MEMORY, "reads have filled the memory"
+        wire.ask("DEL", *range(1500))
+        until(lambda: wire.ask("SET", "more", value(0)) == "OK", "room")
+
+
+def test_full_disk(scene):
+    disk = SmallDisk(scene)
+    disk.fill(leave=12 * MIB)
+    node = scene.node(**on_disk(disk.at / "values", storage__save_within=0))
+    with node.wire() as wire:
+        fill(wire, range(8000))
+        node.wait_log("takes no more values (it is full)")
+        assert info(wire, "storage_capacity") < 32 * MIB
+        assert len(present(wire, range(8000))) > 1000
+
+
+def test_writes_that_fail_or_hang(scene):
+    moody = Moody(scene, storage__timeout="200ms")
+    node = scene.node(**moody.options)
+    for mood, words in (("put_fails", "takes no more values"), ("put_hangs", "does not answer")):
+        with node.wire() as wire:
+            wire.ask("FLUSHALL")
+            fill(wire, range(2000))
+            moody.become(mood)
+            fill(wire, range(2000, 5000))
+            assert words in warnings(node) and node.metrics()["loomcache_storage_failing"] == 1
+            assert info(wire, "used_memory_dataset") < 1.5 * MEMORY
+            assert len(present(wire, range(500))) == 500
+            moody.calm()
+            until(lambda: fill(wire, range(5000, 5200)) or words not in warnings(node), "the backend to work again")
+
+
+def test_slow_read_holds_up_one_client(scene):
+    moody = Moody(scene, storage__timeout="2s")
+    node = scene.node(**moody.options, server__threads=1, storage__partitions=1)
+    with node.wire() as wire, node.wire() as other:
+        fill(wire, range(2000))
+        moody.become("get_hangs")
+        wire.send(command("GET", 0) + command("ECHO", "next"))
+        until(lambda: info(other, "blocked_clients") == 1, "the client to wait")
+        assert ask_all(other, [("SET", "hot", "v"), ("GET", "hot")]) == ["OK", b"v"]
+        assert wire.reply().startswith("IOERR storage backend moody has not answered") and wire.reply() == b"next"
+        until(lambda: "does not answer" in warnings(node), "the warning")
+        wire.send(command("GET", 1))
+        moody.calm()
+        assert wire.reply() == value(1)
+
+
+def test_unreadable_value_is_a_miss(scene):
+    moody = Moody(scene)
+    node = scene.node(**moody.options)
+    with node.wire() as wire:
+        fill(wire, range(2000))
+        for i, mood in enumerate(("get_fails", "get_lies")):
+            moody.become(mood)
+            assert wire.ask("GET", i) is None and wire.ask("EXISTS", i) == 0
+        assert info(wire, "storage_read_errors") >= 2 and "has not given a value back" in warnings(node)
+
+
+def test_unreadable_value_under_a_log(scene):
+    moody = Moody(scene)
+    with Durable(scene, persistence__sync="never", **moody.options).start().wire() as wire:
+        fill(wire, range(2000))
+        moody.become("get_fails")
+        said = ask_all(wire, [("SET", "a", "v"), ("APPEND", 0, "x"), ("GET", 1), ("MULTI",), ("APPEND", 2, "x"), ("EXEC",)])
+        assert [str(one).split()[0] for one in said] == ["OK", "IOERR", "IOERR", "OK", "QUEUED", "EXECABORT"], said
+        assert isinstance(wire.ask("SAVE"), Refused)
+        moody.calm()
+        until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
+        assert present(wire, range(2000)) == list(range(2000))
+
+
+def warm_start(scene, backend):
+    life = Durable(scene, **on_disk(scene.folder / backend, backend, storage__compress="lz4"),
+                   server__persistence_enabled="false")
+    with life.start().wire() as wire:
+        ask_all(wire, [("SET", "packed", "z" * 9000), ("HSET", "hash", "field", "v" * 60)])
+        fill(wire, range(2500))
+        ask_all(wire, [("DEL", 0), ("SET", 1, "new"), ("PEXPIREAT", 2, 2**42), ("SET", "empty", ""), ("SWAPDB", 0, 3)])
+        digest = wire.ask("DEBUG", "DIGEST")
+    for _ in range(2):
+        life.stop()
+        with life.start().wire() as wire:
+            assert wire.ask("DEBUG", "DIGEST") == digest
+            assert ask_all(wire, [("SELECT", 3), ("DBSIZE",), ("GET", 0), ("GET", 1), ("PEXPIRETIME", 2), ("STRLEN", "packed")]
+                           ) == ["OK", 2502, None, b"new", 2**42, 9000]
+    with life.node.wire() as wire:
+        ask_all(wire, [("SELECT", 3), ("SET", 3, "overwritten")])
+    with life.restart().wire() as wire:
+        assert ask_all(wire, [("SELECT", 3), ("DBSIZE",), ("SELECT", 0), ("DBSIZE",)])[1::2] == [0, 0], "stale values"
+        fill(wire, range(10))
+    life.stop()
+    with life.start().wire() as wire:
+        assert len(present(wire, range(10))) == 10
+
+
+@lasting(120)
+def test_warm_start(scene):
+    for backend in BACKENDS:
+        warm_start(scene, backend)
+
+
+@lasting(120)
+def test_under_a_log(scene):
+    """Out of a snapshot and out of the log, each larger than the memory."""
+    life = Durable(scene, persistence__sync="never", **on_disk(scene.folder / "values", BACKENDS[-1]))
+    with life.start().wire() as wire:
+        fill(wire, range(4000))
+        assert wire.ask("SAVE") == "OK"
+        fill(wire, range(4000, 8000))
+        assert set(ask_all(wire, [("SETRANGE", i, 0, value(i)[:9]) for i in range(0, 8000, 9)])) == {4000}
+        assert info(wire, "storage_locked_reads") < 100
+    with life.restart().wire() as wire:
+        assert info(wire, "used_memory_dataset") < 2 * MEMORY and info(wire, "evicted_keys") == 0
+        assert len(present(wire, range(8000))) == 8000
+
+
+@lasting(180)
+def test_cluster(scene):
+    """Each member has other values in memory, one of them all; one is installed from a snapshot."""
+    cluster = Cluster(scene, persistence__sync="never", persistence__retain=0, cluster__election_timeout="2s",
+                      cluster__wait="15s", eviction__policy="none")
+    own = [on_disk(scene.folder / "values-0"), on_disk(scene.folder / "values-1", BACKENDS[-1]), {}]
+    for i in range(3):
+        cluster.start(i, **own[i])
+    cluster.ready().calm()
+    with cluster.nodes[2].wire() as wire:
+        fill(wire, range(2500))
+        cluster.stop(0)
+        cluster.ready()
+        assert set(ask_all(wire, [("SETRANGE", i, 0, value(i)[:9]) for i in range(0, 2500, 5)])) == {4000}
+        for first in (2500, 3000):
+            fill(wire, range(first, first + 500))
+            for node in cluster.nodes[1:]:
+                with node.wire() as other:
+                    assert other.ask("SAVE") == "OK"
+    cluster.stop_all()  # a leader that has just started has no entries from before its snapshot
+    for i in range(3):
+        cluster.start(i, **own[i])
+    cluster.ready()
+    cluster.nodes[0].wait_log("installed, it follows the log again")
+    ctl(cluster.nodes[2], "cluster", "scrub")
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            assert len(present(wire, range(3500))) == 3500
+        until(lambda node=node: node.metrics()["loomcache_check_scrubs_total"] > 0, "a scrub")
+        assert node.metrics()["loomcache_check_divergences_total"] == 0
