@@ -56,7 +56,8 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
      * EXECUTE_TAKEN: no, and the reply says so; EXECUTE_HOLD: hold() has been given it. */
     enum execute_way (*judge)(void *arg, struct call *call);
     /* While executor.attention is not 0: a command that has been checked, before it is queued, run
-     * or proposed.  false: it is held, or has been answered with an error.  nested: one that EXEC or a script runs, before it does. */
+     * or proposed.  false: it is held, or has been answered with an error.  nested: one that EXEC
+     * or a script runs, before it does. */
     bool (*attend)(void *arg, struct call *call);
     void (*nested)(void *arg, const struct call *call);
     /* A key of this command has a turn (turn.h), and its partition is locked.  true: hold() is to

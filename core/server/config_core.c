@@ -365,7 +365,7 @@ static const struct config_row rows[] = {
         "Give up capabilities and system calls that a cache has no use for; plugins too."),
 
     CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
-        "Storage plugin for the values that leave memory (file, ...); memory: there is none."),
+        "Storage plugin for the values that leave memory (file, lmdb); memory: there is none."),
     CONFIG_ROW("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
         1024 * TIB_BYTES,
         "What the backend may take of its disk."),

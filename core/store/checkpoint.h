@@ -49,7 +49,7 @@ int checkpoint_begin(struct store *store);
 /* checkpoint_step - append to records: pre-images first, then residents, until about max_bytes have
  * been gathered or the lock was held for budget_us.  Takes the lock.
  * 1: there is more; 0: this partition is done; LOOM_E_CANCELLED: the checkpoint was; LOOM_E_NOMEM:
- * of records, or of a pre-image: the checkpoint is lost; so it is after an error of value_read(). */
+ * of records, or of a pre-image: the checkpoint is lost, as after an error of value_read(). */
 int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *records,
                     size_t max_bytes, uint32_t budget_us, uint64_t now_ms);
 /* checkpoint_end - finished or given up: forget pre-images, stop packing.  Entries need no visit

@@ -121,7 +121,7 @@ struct digest_reading {
     uint8_t type;
 };
 
-/* leave_out - a value that is damaged makes a difference; one that cannot be read now, no digest. */
+/* leave_out - a damaged value makes a difference; one that cannot be read now, no digest. */
 static void leave_out(struct partition *p, int rc) { p->digest.lost |= rc != LOOM_E_CORRUPT; }
 
 static void hash_read(void *arg, int rc, struct slice stored)

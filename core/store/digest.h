@@ -39,8 +39,9 @@ struct digest_range {
 
 /* digest_begin - O(1).  The one before must have been stepped to its end. */
 void digest_begin(struct partition *p, uint64_t stamp_ms);
-/* digest_step - go on until *budget is used up, or it waits for the tier; true: done.  Work is counted in bytes hashed, and
- * about a thousand for each entry; digest_work - an estimate of all of it, without the lock. */
+/* digest_step - go on until *budget is used up, or it waits for the tier; true: done.  Work is
+ * counted in bytes hashed, and about a thousand for each entry; digest_work - an estimate of all of
+ * it, without the lock. */
 bool digest_step(struct partition *p, int64_t *budget);
 uint64_t digest_work(const struct partition *p);
 /* digest_step_held - the same for those large values alone that wait to be hashed: they are held,

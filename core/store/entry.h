@@ -37,7 +37,7 @@ struct __attribute__((packed, may_alias)) locator {
     uint32_t crc;           /* of the value, once it has a place */
     uint32_t bytes : 30, is_writing : 1, is_fetching : 1;
     uint32_t raw_bytes : 30;     /* of a compressed one */
-    uint32_t is_unreadable : 1;  /* the last fetch has failed, and nobody has been told */
+    uint32_t is_unreadable : 1;  /* the last fetch has failed, and no command has heard of it */
     uint32_t is_mislabelled : 1; /* the backend knows another expiry */
 };
 

@@ -119,7 +119,7 @@ bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64
 /* expiry_sample_end - sets p->expire_behind. */
 void expiry_sample_end(const struct expiry_sample *sample, struct partition *p);
 
-/* partition_free_entries - all at once; nobody is told, nothing is counted. */
+/* partition_free_entries - all at once; no policy or observer is told, nothing is counted. */
 void partition_free_entries(struct partition *p);
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it

@@ -34,7 +34,7 @@ struct tier_settings {
     uint32_t n_readers;
     uint32_t timeout_ms; /* a backend that has not answered for so long hangs */
     bool is_warm;        /* take what tier_save() has left; not for a logged store */
-    /* On any thread.  woken: a fetch has ended, or there is room again.  loaded: with is_warm, once. */
+    /* On any thread.  woken: a fetch has ended, or there is room.  loaded: once, if is_warm. */
     void (*woken)(void *arg);
     void (*loaded)(void *arg, const struct error *failure);
     void *arg;

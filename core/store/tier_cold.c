@@ -1,14 +1,15 @@
 /* tier_cold.c - the entries that policies have given up, and the balance between hot, cold and
  * gone.  See tier.h.
  *
- *   debt = headroom - pool - what queued writes will free - what the log is about to evict
+ *   shortfall = headroom - pool - what queued writes will free - what the log is about to evict
  */
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"
 
 #define HEADROOM_MAX_BYTES (32 << 20)
-#define AHEAD_MAX_BYTES (256 << 10) /* demoted beyond the debt, so that writes come in batches */
-#define VALUE_MIN_BYTES 64u         /* a smaller one is hardly larger than its locator */
+#define AHEAD_MAX_BYTES                                                                            \
+    (256 << 10)             /* demoted beyond the shortfall, so that writes come in batches */
+#define VALUE_MIN_BYTES 64u /* a smaller one is hardly larger than its locator */
 #define STEPS_PER_HOLD 64u
 #define STEPS_PER_CALL 1024u
 #define PASSED_MAX 64u   /* cold entries that may not be evicted, in one search */
@@ -73,7 +74,7 @@ int64_t tier_headroom_bytes(const struct store *store)
     return bytes < HEADROOM_MAX_BYTES ? bytes : HEADROOM_MAX_BYTES;
 }
 
-static int64_t debt_bytes(const struct store *store)
+static int64_t shortfall_bytes(const struct store *store)
 {
     if (store_max_memory(store) == 0) return INT64_MIN / 2;
     return tier_headroom_bytes(store) - METRIC_READ(store->pool_bytes) -
@@ -110,7 +111,7 @@ bool tier_has_surplus(const struct store *store)
 
     for (uint32_t i = 0; bytes > 0 && i < store->n_partitions; i++)
         bytes -= METRIC_READ(store->partitions[i].tier.claimed_stored_bytes);
-    return bytes > 0 || (debt_bytes(store) > 0 && cold_excess_bytes(store) > 0);
+    return bytes > 0 || (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
 
 static bool is_in(const struct partition_set *set, uint32_t i)
@@ -223,14 +224,14 @@ static bool may_demote(const struct tier *tier)
            cold_excess_bytes(store) < tier_headroom_bytes(store);
 }
 
-/* wants_more - of a debt that has been found; the queue is bounded. */
+/* wants_more - of a shortfall that has been found; the queue is bounded. */
 static bool wants_more(const struct tier *tier)
 {
     int64_t headroom = tier_headroom_bytes(tier->store);
     int64_t ahead = headroom / 4 < AHEAD_MAX_BYTES ? headroom / 4 : AHEAD_MAX_BYTES;
 
-    return debt_bytes(tier->store) > -ahead && METRIC_READ(tier->writing_bytes) <= 4 * headroom &&
-           stored_excess_bytes(tier, 64) < 0;
+    return shortfall_bytes(tier->store) > -ahead &&
+           METRIC_READ(tier->writing_bytes) <= 4 * headroom && stored_excess_bytes(tier, 64) < 0;
 }
 
 /* demote_some - returns the steps that were made; 0: it has nothing hot. */
@@ -295,12 +296,12 @@ static void shed(struct store *store, uint64_t now_ms)
 
 /* ---- the balance ----------------------------------------------------------------------------- */
 
-/* work_off - false: it is in debt, and cannot go on. */
+/* work_off - false: it is short of memory, and cannot go on. */
 static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
-    bool is_in_debt = debt_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
+    bool is_short = shortfall_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
         struct partition *p = evicts && tier_has_surplus(store)
@@ -311,9 +312,9 @@ static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
             if ((n = evict_some(p, now_ms)) == 0) partition_set_add(&no_cold, p->index);
             continue;
         }
-        if (!is_in_debt) break;
+        if (!is_short) break;
         if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
-            return debt_bytes(store) <= 0;
+            return shortfall_bytes(store) <= 0;
         if (!wants_more(tier)) break;
         if ((n = demote_some(tier, p, now_ms)) == 0) partition_set_add(&no_hot, p->index);
     }
@@ -326,7 +327,7 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     bool is_able = true, was_behind = tier_is_behind(store);
     uint32_t n_steps = 0;
 
-    if (debt_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
+    if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = work_off(tier, now_ms, &n_steps);
     bool covers = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
                   METRIC_READ(tier->counts.write_failure) == 0 &&

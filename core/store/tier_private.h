@@ -134,7 +134,7 @@ loom_entry *locator_find(const struct store_key *key);
 /* ---- tier_write.c ---------------------------------------------------------------------------- */
 
 /* tier_offload - queue the value of an entry that is neither cold nor claimed, nor an object, and
- * has no place.  Returns the entry, which may have moved; where there is no room it is as it was. */
+ * has no place.  Returns the entry, which may have moved; without room it is as it was. */
 loom_entry *tier_offload(struct partition *p, loom_entry *e);
 void tier_release(struct tier *tier, struct drop drop);
 /* tier_write_step - [writer] one batch of drops and one of puts.  false: there was nothing. */

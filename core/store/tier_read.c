@@ -244,7 +244,7 @@ static void read_end(struct tier_read *read, int rc)
     mem_free(MEM_BUFFER, read);
 }
 
-/* take_reads - a reader's share, so that all of them are at the disk at once.  tier.lock is held. */
+/* take_reads - a reader's share, so that all are at the disk at once.  tier.lock is held. */
 static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL])
 {
     struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->chores;

@@ -3,7 +3,7 @@
  * While a node runs, the backend has values that were overwritten or deleted a moment ago; after a
  * crash they would come back.  So only a clean stop counts: it ends with a seal, a label that sums
  * up all the others.  A start takes the values if the sum is right, and breaks the seal before it
- * serves anybody.
+ * serves a client.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -84,7 +84,7 @@ static void sum_each(void *arg, loom_entry *e)
 
     if (locator == NULL || locator->place == 0) return;
     if (locator->is_mislabelled) {
-        locator_release(s->p, e); /* there was no time for it; nobody reads it any more */
+        locator_release(s->p, e); /* there was no time for it, and no command comes */
         return;
     }
     s->sum += hash_label(s->label, label_of(e, s->label), locator->bytes);

@@ -1,4 +1,4 @@
-/* tier_write.c - the writer: values go to the backend, and places that nobody wants go back. */
+/* tier_write.c - the writer: values go to the backend, and places that no entry has go back. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -9,6 +9,7 @@
 #include "core/store/tier_private.h"
 
 #define BATCH_BYTES (4u << 20)
+#define BATCH_PART 256u /* of the capacity, at most: compaction frees room between batches */
 #define TICK_MS 100u
 #define PAUSE_MS 1000u   /* after a write has failed */
 #define REGROW_MS 10000u /* between two tries whether a full disk has more room */
@@ -198,10 +199,12 @@ static void judge_batch(struct tier *tier, int failure)
 
 static size_t take_writes(struct tier *tier, struct tier_write *ret[TIER_BATCH])
 {
-    size_t n = 0, bytes = 0;
+    uint64_t bytes = 0, share_bytes = tier->settings.max_stored_bytes / BATCH_PART;
+    size_t n = 0;
 
     pthread_mutex_lock(&tier->lock);
-    for (; tier->writes != NULL && n < TIER_BATCH && bytes < BATCH_BYTES; n++) {
+    for (; tier->writes != NULL && n < TIER_BATCH && bytes < BATCH_BYTES && bytes < share_bytes;
+         n++) {
         ret[n] = tier->writes;
         tier->writes = ret[n]->next;
         bytes += ret[n]->io.value_bytes;

@@ -2,7 +2,7 @@
  * Since ABI 1.2.
  *
  * Keys, the index and what is in use stay in the core's memory.  A backend gets the values that the
- * eviction policy gives up, and hands them back when somebody reads them:
+ * eviction policy gives up, and hands them back when a client reads them:
  *
  *   put() -> place -> get(), any number of times -> drop()
  *
@@ -49,7 +49,7 @@ struct loom_storage_env {
      * metrics, and touch no file. */
     uint64_t capacity_bytes;
     /* [writer] Compaction has copied the value at from->place.  0: `to` is in use from now on.
-     * LOOM_E_STATE: nobody wants it any more, `to` is free.  Either way from->place may still be
+     * LOOM_E_STATE: no key has it any more, `to` is free.  Either way from->place may still be
      * read, and stays in use until drop() names it.  Hold no lock that get() takes. */
     int (*moved)(const struct loom_host *host, const struct loom_io *from, uint64_t to);
     /* --- 1.2 --- */
@@ -58,12 +58,12 @@ struct loom_storage_env {
 struct loom_storage_ops {
     LOOM_OPS_HEAD;
     int (*init)(void *self, const struct loom_host *host, const struct loom_storage_env *env);
-    void (*fini)(void *self); /* places may still be in use; nobody reads */
+    void (*fini)(void *self); /* places may still be in use; no get() runs */
 
     /* [writer] When it returns, get() finds them.  They need not survive a crash. */
     void (*put)(void *self, struct loom_io *const *all, size_t n);
     void (*get)(void *self, struct loom_io *const *all, size_t n); /* [reader] */
-    /* [writer] Each place once; nobody reads it any more. */
+    /* [writer] Each place once; no get() of it runs or follows. */
     void (*drop)(void *self, struct loom_io *const *all, size_t n);
 
     /* Optional. */

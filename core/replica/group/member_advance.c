@@ -119,11 +119,10 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
         entry_free(e);
     }
     if (rc == 0 && queue->executor->n_nomem != nomem)
-        rc = error_set(
-            error, LOOM_E_NOMEM,
-            "group %u, entry %" PRIu64 ": the machine has no memory "
-            "left for what the log says, or a value cannot be read: this node would differ from the others",
-            group->index, index);
+        rc = error_set(error, LOOM_E_NOMEM,
+                       "group %u, entry %" PRIu64 ": the machine has no memory "
+                       "left for what the log says, and this node would differ from the others",
+                       group->index, index);
     if (rc == 0) check_applied(group, index);
     group->applied_term = at.term;
     METRIC_SET(group->applied, index);

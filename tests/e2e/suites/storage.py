@@ -1,7 +1,7 @@
 """A node with a storage backend holds more than its memory, and survives its disk; tests/abi/fixtures/moody.c fails."""
 import hashlib
-import json
 import random
+import re
 
 from compare_redis import TYPES, Comparison
 from kit import valkey, where
@@ -55,11 +55,11 @@ def present(wire, keys, size=4000):
 
 
 def info(wire, field):
-    return int(dict(line.split(b":", 1) for line in wire.ask("INFO", "all").splitlines() if b":" in line)[field.encode()])
+    return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO", "all").decode(), re.MULTILINE)[1])
 
 
 def warnings(node):
-    return json.dumps(json.loads(node.http("/health")[1]))
+    return str(node.http("/health")[1])
 
 
 def holds_ten_times(scene, backend, policy):
@@ -192,7 +192,8 @@ def test_unreadable_value_under_a_log(scene):
     with Durable(scene, persistence__sync="never", **moody.options).start().wire() as wire:
         fill(wire, range(2000))
         moody.become("get_fails")
-        said = ask_all(wire, [("SET", "a", "v"), ("APPEND", 0, "x"), ("GET", 1), ("MULTI",), ("APPEND", 2, "x"), ("EXEC",)])
+        said = ask_all(wire, [("SET", "a", "v"), ("APPEND", 0, "x"), ("GET", 1),
+                              ("MULTI",), ("APPEND", 2, "x"), ("EXEC",)])
         assert [str(one).split()[0] for one in said] == ["OK", "IOERR", "IOERR", "OK", "QUEUED", "EXECABORT"], said
         assert isinstance(wire.ask("SAVE"), Refused)
         moody.calm()
@@ -212,8 +213,8 @@ def warm_start(scene, backend):
         life.stop()
         with life.start().wire() as wire:
             assert wire.ask("DEBUG", "DIGEST") == digest
-            assert ask_all(wire, [("SELECT", 3), ("DBSIZE",), ("GET", 0), ("GET", 1), ("PEXPIRETIME", 2), ("STRLEN", "packed")]
-                           ) == ["OK", 2502, None, b"new", 2**42, 9000]
+            assert ask_all(wire, [("SELECT", 3), ("DBSIZE",), ("GET", 0), ("GET", 1), ("PEXPIRETIME", 2),
+                                  ("STRLEN", "packed")]) == ["OK", 2502, None, b"new", 2**42, 9000]
     with life.node.wire() as wire:
         ask_all(wire, [("SELECT", 3), ("SET", 3, "overwritten")])
     with life.restart().wire() as wire:
