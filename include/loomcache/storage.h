@@ -50,7 +50,8 @@ struct loom_storage_env {
     uint64_t capacity_bytes;
     /* [writer] Compaction has copied the value at from->place.  0: `to` is in use from now on.
      * LOOM_E_STATE: no key has it any more, `to` is free.  Either way from->place may still be
-     * read, and stays in use until drop() names it.  Hold no lock that get() takes. */
+     * read, and stays in use until drop() names it.  Hold no lock that get() takes.
+     * Name no value of a put() that has not returned. */
     int (*moved)(const struct loom_host *host, const struct loom_io *from, uint64_t to);
     /* --- 1.2 --- */
 };

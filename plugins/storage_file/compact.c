@@ -24,7 +24,7 @@ static uint64_t promised_bytes(const struct log *log)
     return (uint64_t)sum;
 }
 
-static struct segment *choose_victim(const struct log *log)
+static struct segment *choose_victim(const struct log *log, uint64_t below_id)
 {
     struct segment *best = NULL;
     double least = WORTH_BELOW;
@@ -32,8 +32,8 @@ static struct segment *choose_victim(const struct log *log)
     for (uint32_t slot = 1; slot < log->slots_end; slot++) {
         struct segment *s = log->slots[slot];
 
-        if (s == NULL || s->is_head || s->live_bytes == 0 || s->resume_tick > log->n_ticks ||
-            s->compacted.record == s->end.record)
+        if (s == NULL || s->is_head || s->id >= below_id || s->live_bytes == 0 ||
+            s->resume_tick > log->n_ticks || s->compacted.record == s->end.record)
             continue;
         double used = (double)s->live_bytes / (double)(s->end.values_at + s->end.labels_at);
 
@@ -97,13 +97,13 @@ static int offer_step(struct log *log, struct segment *victim, const struct step
     return rc;
 }
 
-bool compact_step(struct log *log, uint64_t wanted_bytes)
+bool compact_step(struct log *log, uint64_t wanted_bytes, uint64_t below_id)
 {
     struct step step;
 
     if (free_bytes(log) >= wanted_bytes || free_bytes(log) + promised_bytes(log) >= wanted_bytes)
         return false;
-    if (log->victim == NULL && (log->victim = choose_victim(log)) == NULL) return false;
+    if (log->victim == NULL && (log->victim = choose_victim(log, below_id)) == NULL) return false;
     struct segment *victim = log->victim;
     int rc = read_step(log, victim, &step);
 

@@ -38,7 +38,8 @@ int disk_open(const struct log *log, const char *name, int flags)
     int fd = openat(log->dir_fd, name,
                     flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0), 0600);
 
-    return fd >= 0 ? fd : disk_failed(log, "open", name);
+    if (fd < 0) return disk_failed(log, "open", name);
+    return fd;
 }
 
 int disk_read(int fd, void *to, size_t bytes, uint64_t at)
@@ -98,6 +99,7 @@ int disk_sweep(const struct log *log)
     }
     while (rc == 0) {
         errno = 0;
+        /* cppcheck-suppress readdirCalled ; the listing is this call's own */
         const struct dirent *file = readdir(listing);
 
         if (file == NULL && errno == 0) break;

@@ -35,14 +35,16 @@ static void put(void *self, struct loom_io *const *all, size_t n)
     uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
     /* Between two syncs of a stop a move would leave a value in two places. */
     bool may_compact = !log->has_manifest;
+    /* The core does not know the places of this batch yet: they cannot be moved. */
+    uint64_t first_id = log->fresh.segment != NULL ? log->fresh.segment->id : log->last_id + 1;
 
     manifest_retire(log);
     append_all(log, &log->fresh, all, n, reserve_bytes(log));
     for (size_t i = 0; i < n; i++)
         if (all[i]->result == LOOM_E_NOSPACE)
             wanted_bytes += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
-    while (may_compact && compact_step(log, MAX(wanted_bytes, headroom_bytes(log)))) {
-    }
+    wanted_bytes = MAX(wanted_bytes, headroom_bytes(log));
+    while (may_compact && compact_step(log, wanted_bytes, first_id)) continue;
 }
 
 static void get(void *self, struct loom_io *const *all, size_t n)
@@ -69,7 +71,7 @@ static bool tick(void *self)
     if (log->has_manifest) return false;
     for (uint32_t slot = 1; slot < log->slots_end; slot++)
         if (log->slots[slot] != NULL) segment_reap(log, log->slots[slot]);
-    return compact_step(log, headroom_bytes(log) + log->segment_bytes);
+    return compact_step(log, headroom_bytes(log) + log->segment_bytes, UINT64_MAX);
 }
 
 static int sync_log(void *self) { return manifest_write(self); }

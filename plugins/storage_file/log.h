@@ -179,8 +179,9 @@ void append_close(struct log *log, struct head *head);
 /* ---- compact.c ------------------------------------------------------------------------------- */
 
 /* compact_step - copies a window, or one value, unless wanted_bytes are free or will be once the
- * core has dropped what was moved.  false: it has done nothing. */
-bool compact_step(struct log *log, uint64_t wanted_bytes);
+ * core has dropped what was moved.  Only out of segments below that id.
+ * false: it has done nothing. */
+bool compact_step(struct log *log, uint64_t wanted_bytes, uint64_t below_id);
 
 /* ---- manifest.c: sync() and recover() -------------------------------------------------------- */
 
