@@ -1,5 +1,7 @@
 /* main.c - the program loomcache-check: runs the trials of what a file offers, and reports in
  * TAP. */
+#include <ftw.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,6 +28,7 @@ static const char usage[] =
     "  --steps   random operations of one trial (2000000)\n"
     "  --path    where the plugins that ship lie, if not beside this program or installed\n"
     "Options of the plugin: KEY=VALUE, or LOOMCACHE_<KIND>_<NAME>_<KEY> in the environment.\n"
+    "A storage backend runs in a folder below TMPDIR that is removed: relative paths lead there.\n"
     "Exit code 0: all is well; 1: something is not; 2: usage.\n";
 
 struct arguments {
@@ -92,7 +95,7 @@ static void on_trial_signal(int number)
 }
 
 static _Noreturn void run_child(const struct trial *trial, const struct subject *subject,
-                                uint32_t cpu_s)
+                                uint32_t cpu_s, const char *folder)
 {
     static const int signals[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGXCPU, SIGALRM};
     struct error said = {0};
@@ -101,6 +104,7 @@ static _Noreturn void run_child(const struct trial *trial, const struct subject 
     blame_stack(where); /* its first call loads a library, which a handler must not */
     for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
         signal(signals[i], on_trial_signal);
+    LOOM_ASSERT(*folder == '\0' || chdir(folder) == 0);
     setrlimit(RLIMIT_CPU, &(struct rlimit){cpu_s, cpu_s + 1});
     alarm(cpu_s * WAIT_PER_CPU);
     int rc = trial->run(subject, &said);
@@ -109,25 +113,45 @@ static _Noreturn void run_child(const struct trial *trial, const struct subject 
     _exit(rc == 0 ? EXIT_SUCCESS : EXIT_FAILURE);
 }
 
+/* make_folder - the working directory of a trial that writes files; "": it needs none. */
+static bool make_folder(const struct subject *subject, char ret[PATH_MAX])
+{
+    const char *parent = getenv("TMPDIR");
+
+    *ret = '\0';
+    if (subject->plugin->kind != PLUGIN_STORAGE) return true;
+    snprintf(ret, PATH_MAX, "%s/loomcache-check-XXXXXX", parent && *parent ? parent : "/tmp");
+    return mkdtemp(ret) != NULL;
+}
+
+static int remove_one(const char *path, const struct stat *status, int type, struct FTW *where)
+{
+    (void)status, (void)type, (void)where;
+    remove(path);
+    return 0;
+}
+
 static bool run_trial(const struct trial *trial, const struct subject *subject, uint32_t cpu_s,
                       char *said, size_t room)
 {
     int ends[2], status = -1;
+    char folder[PATH_MAX];
     size_t bytes = 0;
     pid_t pid;
 
     fflush(stdout);
-    if (pipe(ends) != 0 || (pid = fork()) < 0) {
+    if (!make_folder(subject, folder) || pipe(ends) != 0 || (pid = fork()) < 0) {
         perror("loomcache-check");
         exit(EXIT_FAILURE);
     }
     said_fd = ends[1];
-    if (pid == 0) run_child(trial, subject, cpu_s);
+    if (pid == 0) run_child(trial, subject, cpu_s, folder);
     close(ends[1]);
     for (ssize_t n; (n = read(ends[0], said + bytes, room - 1 - bytes)) > 0;) bytes += (size_t)n;
     said[bytes] = '\0';
     close(ends[0]);
     waitpid(pid, &status, 0);
+    if (*folder != '\0') nftw(folder, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     if (status != 0 && bytes == 0) snprintf(said, room, "its process has ended without a word");
     return status == 0;
 }
@@ -144,6 +168,7 @@ static void run_trials(const struct plugin *plugin, const struct arguments *args
     const struct trial *const lists[] = {trials_of_instance,
                                          plugin->kind == PLUGIN_COMMAND    ? trials_of_commands
                                          : plugin->kind == PLUGIN_EVICTION ? trials_of_policy
+                                         : plugin->kind == PLUGIN_STORAGE  ? trials_of_values
                                                                            : NULL,
                                          NULL};
     struct option_setting settings[OPTIONS_MAX];

@@ -113,6 +113,16 @@ def test_commands_that_break_the_rules_get_one_error(scene):
             assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
 
 
+def test_the_checker_finds_what_is_wrong_with_a_backend(_):
+    for how, why in (("fine", "us per get"), ("short", "not what was put"), ("zero", "the place 0"),
+                     ("twice", "which is in use"), ("tight", "must include the slack"),
+                     ("early", "wait for their drop()"), ("relabel", "another label"), ("forget", "10 of 12 places"),
+                     ("ghost", "which is not in use"), ("stale", "after a start that was not warm"),
+                     ("deaf", "does not stop"), ("leak", "bytes after fini()"), ("misname", "allocation 1 refused")):
+        code, said = check("--steps", "20000", fixture("wrong_storage"), f"how={how}")
+        assert code == (how != "fine") and why in said, said
+
+
 def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
     for only, why in (("command.rude", "broken a rule"), ("command.differ", "hold different values"),
                       ("exporter.wrong", "accepted what init() refuses")):
