@@ -1,0 +1,64 @@
+/* guard.c - see guard.h. */
+#include "guard.h"
+
+#include <setjmp.h>
+#include <signal.h>
+#include <stddef.h>
+
+static const int signals[] = {SIGBUS, SIGSEGV};
+static struct sigaction former[2];
+/* initial-exec: another model may allocate when a handler looks first. */
+static _Thread_local sigjmp_buf *volatile way_out __attribute__((tls_model("initial-exec")));
+
+static void on_fault(int number, siginfo_t *info, void *context)
+{
+    struct sigaction *next = &former[number == SIGSEGV];
+    sigset_t until_return;
+
+    (void)context;
+    if (way_out != NULL && info->si_code > 0) siglongjmp(*way_out, 1);
+    /* Not by a call: the node blames the plugins on the stack.  The instruction faults again. */
+    sigaction(number, next, NULL);
+    *next = (struct sigaction){.sa_handler = SIG_DFL}; /* that handler may hand it back */
+    if (info->si_code > 0) return;
+    sigemptyset(&until_return);
+    sigaddset(&until_return, number);
+    pthread_sigmask(SIG_BLOCK, &until_return, NULL);
+    raise(number);
+}
+
+void guard_install(void)
+{
+    /* SA_NODEFER: so the jump need not restore the mask, which would cost every run a call. */
+    struct sigaction own = {.sa_sigaction = on_fault,
+                            .sa_flags = SA_SIGINFO | SA_NODEFER | SA_ONSTACK};
+
+    for (size_t i = 0; i < sizeof signals / sizeof *signals; i++) {
+        struct sigaction now;
+
+        if (sigaction(signals[i], NULL, &now) != 0 || now.sa_sigaction == on_fault) continue;
+        former[i] = now;
+        sigaction(signals[i], &own, NULL);
+    }
+}
+
+int guard_run(int (*work)(void *arg), void *arg)
+{
+    sigjmp_buf here;
+
+    if (sigsetjmp(here, 0) != 0) {
+        way_out = NULL;
+        return GUARD_FAULT;
+    }
+    way_out = &here;
+    int rc = work(arg);
+
+    way_out = NULL;
+    return rc;
+}
+
+void guard_assertion(MDB_env *env, const char *text)
+{
+    (void)env, (void)text;
+    if (way_out != NULL) siglongjmp(*way_out, 1);
+}

@@ -1,0 +1,494 @@
+/* lmdb.c - the storage backend `lmdb`: values in a B+tree (records.h), written in batches.
+ *
+ * Commits are not synced, and a power cut may leave any mixture of pages.  So a database is opened
+ * again only beside the file CLEAN, which sync() makes and the next change takes away first.
+ * A delete needs free pages like any write: puts leave a reserve, of the capacity and on the disk.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../common/folder.h"
+#include "guard.h"
+#include "records.h"
+
+#define DATA "loom.mdb"
+#define LOCK DATA "-lock"
+#define CLEAN "loom.mdb-clean-1" /* the version of records.h */
+#define READERS_MAX 254u         /* at the same moment */
+#define FOLDER_BYTES (64u << 10) /* with the file of locks */
+#define MAP_MIN_BYTES (256u << 10)
+#define RESERVE_MAX_BYTES (64u << 20)
+#define PIECES_MAX 512u /* of a commit: LMDB keeps the memory of its dirty pages for good */
+#define DROPS_MIN 1024u
+#define DELETES_MAX 256u /* of a commit: the list of pages that it frees should fit one */
+
+struct keys {
+    uint64_t first, end;
+};
+
+struct lmdb {
+    const char *dir; /* option */
+
+    const struct loom_host *host;
+    uint64_t *n_errors, *used_gauge, *disk_gauge;
+    int dir_fd, data_fd;
+    pthread_rwlock_t env_lock; /* readers hold it, so that env can be replaced */
+    MDB_env *env;
+    MDB_dbi dbi;
+    uint64_t map_bytes, reserve_bytes, disk_bytes, used_bytes, last_place;
+
+    struct keys *drops; /* not yet deleted */
+    size_t n_drops, drops_room;
+    bool is_clean;  /* CLEAN may be there */
+    bool is_unsafe; /* a drop was lost, or a sync has failed: no later one can be believed */
+    bool is_broken; /* a fault has left a transaction that can be neither ended nor begun again */
+};
+
+/* A transaction, under the guard. */
+struct work {
+    struct lmdb *lmdb;
+    int (*run)(struct work *work);
+    unsigned flags;
+    MDB_txn *txn;
+    MDB_cursor *cursor;
+    struct loom_io *const *all;
+    size_t n;
+    uint64_t piece;
+    struct keys rest; /* of the last of n drops that are left */
+    char *label;
+};
+
+/* failed - [any-thread] logs and counts an errno or a code of LMDB; returns ours. */
+static int failed(const struct lmdb *lmdb, const char *verb, int rc)
+{
+    if (rc == MDB_MAP_FULL || rc == MDB_TXN_FULL) return LOOM_E_NOSPACE;
+    if (lmdb->n_errors != NULL) __atomic_fetch_add(lmdb->n_errors, 1, __ATOMIC_RELAXED);
+    lmdb->host->log(lmdb->host, LOOM_LOG_WARN, "cannot %s %s/" DATA ": %s", verb, lmdb->dir,
+                    rc == GUARD_FAULT ? "a page is unreadable or damaged" : mdb_strerror(rc));
+    return rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND ? LOOM_E_CORRUPT : folder_code(rc);
+}
+
+static int open_database(void *self)
+{
+    const unsigned flags = MDB_NOSUBDIR | MDB_NOSYNC | MDB_NOTLS | MDB_NORDAHEAD;
+    struct lmdb *lmdb = self;
+    char path[PATH_MAX];
+    MDB_txn *txn;
+    int rc;
+
+    snprintf(path, sizeof path, "%s/" DATA, lmdb->dir);
+    if ((rc = mdb_env_create(&lmdb->env)) != 0 ||
+        (rc = mdb_env_set_assert(lmdb->env, guard_assertion)) != 0 ||
+        (rc = mdb_env_set_mapsize(lmdb->env, lmdb->map_bytes)) != 0 ||
+        (rc = mdb_env_set_maxreaders(lmdb->env, READERS_MAX)) != 0 ||
+        (rc = mdb_env_open(lmdb->env, path, flags, 0600)) != 0 ||
+        (rc = mdb_env_get_fd(lmdb->env, &lmdb->data_fd)) != 0 ||
+        (rc = mdb_txn_begin(lmdb->env, NULL, 0, &txn)) != 0)
+        return rc;
+    fcntl(lmdb->data_fd, F_SETFD, FD_CLOEXEC);
+    if ((rc = mdb_dbi_open(txn, NULL, MDB_INTEGERKEY, &lmdb->dbi)) == 0) return mdb_txn_commit(txn);
+    mdb_txn_abort(txn);
+    return rc;
+}
+
+/* close_database - one that is broken still holds its mutex, which must stay mapped. */
+static void close_database(struct lmdb *lmdb)
+{
+    if (lmdb->env != NULL && !lmdb->is_broken) mdb_env_close(lmdb->env);
+    lmdb->env = NULL;
+    lmdb->is_broken = false;
+}
+
+static int run_work(void *arg)
+{
+    struct work *work = arg;
+    struct lmdb *lmdb = work->lmdb;
+    MDB_stat tree;
+    int rc = mdb_txn_begin(lmdb->env, NULL, work->flags, &work->txn);
+
+    if (rc == 0) rc = mdb_cursor_open(work->txn, lmdb->dbi, &work->cursor);
+    if (rc == 0) rc = work->run(work);
+    if (rc != 0 || work->flags == MDB_RDONLY || (rc = mdb_stat(work->txn, lmdb->dbi, &tree)) != 0)
+        return rc;
+    rc = mdb_txn_commit(work->txn);
+    work->txn = NULL;
+    if (rc != 0) return rc;
+    lmdb->used_bytes =
+        (tree.ms_branch_pages + tree.ms_leaf_pages + tree.ms_overflow_pages) * tree.ms_psize;
+    loom_set(lmdb->used_gauge, lmdb->used_bytes);
+    return 0;
+}
+
+static int transact(struct work *work)
+{
+    int rc = work->lmdb->env != NULL ? guard_run(run_work, work) : MDB_PANIC;
+
+    if (work->txn != NULL && (rc != GUARD_FAULT || work->flags == MDB_RDONLY)) {
+        if (work->cursor != NULL) mdb_cursor_close(work->cursor);
+        mdb_txn_abort(work->txn);
+    }
+    return rc;
+}
+
+static int do_nothing(struct work *work)
+{
+    (void)work;
+    return 0;
+}
+
+static int write_work(struct work *work)
+{
+    struct lmdb *lmdb = work->lmdb;
+    int rc = transact(work), again = 0;
+
+    /* After a meta page could not be written, LMDB refuses even to read until it is opened anew. */
+    if (rc != 0 && rc != GUARD_FAULT &&
+        transact(&(struct work){.lmdb = lmdb, .run = do_nothing, .flags = MDB_RDONLY}) ==
+            MDB_PANIC) {
+        pthread_rwlock_wrlock(&lmdb->env_lock);
+        close_database(lmdb);
+        if ((again = guard_run(open_database, lmdb)) != 0) {
+            lmdb->is_broken = again == GUARD_FAULT;
+            close_database(lmdb);
+        }
+        pthread_rwlock_unlock(&lmdb->env_lock);
+    }
+    if (rc != GUARD_FAULT && again != GUARD_FAULT) return rc;
+    lmdb->is_broken = lmdb->is_unsafe = true;
+    lmdb->host->log(lmdb->host, LOOM_LOG_ERROR,
+                    "%s/" DATA " is not written to any more, until the node starts again",
+                    lmdb->dir);
+    return rc;
+}
+
+static int remove_file(const struct lmdb *lmdb, const char *name)
+{
+    return unlinkat(lmdb->dir_fd, name, 0) == 0 || errno == ENOENT ? 0 : errno;
+}
+
+static int begin_change(struct lmdb *lmdb)
+{
+    int rc;
+
+    if (lmdb->is_broken) return MDB_PANIC;
+    if (!lmdb->is_clean) return 0;
+    if ((rc = remove_file(lmdb, CLEAN)) != 0) return rc;
+    if (fsync(lmdb->dir_fd) != 0) return errno;
+    lmdb->is_clean = false;
+    return 0;
+}
+
+/* ---- drop() ---------------------------------------------------------------------------------- */
+
+static int delete_some(struct work *work)
+{
+    const struct lmdb *lmdb = work->lmdb;
+    /* Each may copy a leaf and its neighbour, whose old pages are free two commits later. */
+    uint64_t left = MIN(1 + lmdb->reserve_bytes / page_bytes() / 8, DELETES_MAX);
+
+    work->n = lmdb->n_drops;
+    work->rest = lmdb->drops[work->n - 1];
+    for (; left > 0 && work->n > 0; left--) {
+        uint64_t key = --work->rest.end;
+        int rc = mdb_del(work->txn, lmdb->dbi, &(MDB_val){sizeof key, &key}, NULL);
+
+        if (rc != 0 && rc != MDB_NOTFOUND) return rc;
+        if (key == work->rest.first && --work->n > 0) work->rest = lmdb->drops[work->n - 1];
+    }
+    return 0;
+}
+
+/* flush_drops - what fails is tried again by the next call. */
+static int flush_drops(struct lmdb *lmdb)
+{
+    while (lmdb->n_drops > 0 && !lmdb->is_broken) {
+        struct work work = {.lmdb = lmdb, .run = delete_some};
+        int rc = begin_change(lmdb);
+
+        if (rc != 0 || (rc = write_work(&work)) != 0) return failed(lmdb, "delete from", rc);
+        if ((lmdb->n_drops = work.n) > 0) lmdb->drops[work.n - 1] = work.rest;
+    }
+    lmdb->n_drops = 0;
+    return 0;
+}
+
+static bool grow_drops(struct lmdb *lmdb)
+{
+    size_t room = MAX(2 * lmdb->drops_room, DROPS_MIN);
+    struct keys *drops = lmdb->host->alloc(lmdb->host, room * sizeof *drops);
+
+    if (drops == NULL) return false;
+    if (lmdb->drops != NULL) {
+        memcpy(drops, lmdb->drops, lmdb->n_drops * sizeof *drops);
+        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *drops);
+    }
+    lmdb->drops = drops;
+    lmdb->drops_room = room;
+    return true;
+}
+
+static void drop(void *self, struct loom_io *const *all, size_t n)
+{
+    struct lmdb *lmdb = self;
+
+    for (size_t i = 0; i < n; i++) {
+        uint64_t first = all[i]->place << PIECE_BITS;
+
+        if (lmdb->n_drops == lmdb->drops_room && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
+            lmdb->is_unsafe = true;
+            return;
+        }
+        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_pieces(all[i])};
+    }
+    flush_drops(lmdb);
+}
+
+static bool tick(void *self)
+{
+    guard_install(); /* the node may have set its own handlers since init() */
+    flush_drops(self);
+    return false;
+}
+
+/* ---- put() and get() ------------------------------------------------------------------------- */
+
+/* charge - LMDB merges leaves only when they are less than a quarter full. */
+static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
+{
+    (void)self;
+    return record_weight(label_bytes, value_bytes, 4) * 6 / 5;
+}
+
+/* claim_disk - a full disk is met here, and not by the deletes that could relieve it. */
+static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
+{
+    if (bytes <= lmdb->disk_bytes) return 0;
+    bytes = MIN(bytes + lmdb->reserve_bytes / 4, lmdb->map_bytes);
+    if (fallocate(lmdb->data_fd, 0, 0, (off_t)bytes) != 0 && errno != EOPNOTSUPP) return errno;
+    loom_set(lmdb->disk_gauge, lmdb->disk_bytes = bytes);
+    return 0;
+}
+
+/* put_some - all, n and piece say where to begin, and afterwards what is left. */
+static int put_some(struct work *work)
+{
+    for (unsigned n_pieces = 0; work->n > 0; work->all++, work->n--, work->piece = 0) {
+        const struct loom_io *io = *work->all;
+
+        while (io->result == 0 && work->piece < record_pieces(io)) {
+            if (n_pieces++ == PIECES_MAX) return 0;
+            int rc = record_put(work->cursor, io, work->piece++);
+
+            if (rc != 0) return rc;
+        }
+    }
+    return 0;
+}
+
+/* admit - gives places to those that fit; returns what the file must then hold, or 0. */
+static uint64_t admit(struct lmdb *lmdb, struct loom_io *const *all, size_t n)
+{
+    uint64_t before = lmdb->used_bytes + lmdb->reserve_bytes, needed = before;
+
+    for (size_t i = 0; i < n; i++) {
+        uint64_t bytes = record_weight(all[i]->label_bytes, all[i]->value_bytes, 2);
+
+        if (needed + bytes > lmdb->map_bytes) {
+            all[i]->result = lmdb->is_broken ? LOOM_E_IO : LOOM_E_NOSPACE;
+            continue;
+        }
+        needed += bytes;
+        all[i]->place = ++lmdb->last_place;
+    }
+    return needed > before ? needed : 0;
+}
+
+static void put(void *self, struct loom_io *const *all, size_t n)
+{
+    struct lmdb *lmdb = self;
+    uint64_t piece = 0;
+
+    flush_drops(lmdb);
+    uint64_t needed = admit(lmdb, all, n);
+    int rc = needed > 0 ? begin_change(lmdb) : 0;
+
+    if (rc == 0) rc = claim_disk(lmdb, needed);
+    while (rc == 0 && needed > 0 && n > 0) {
+        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .piece = piece};
+
+        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, piece = work.piece;
+    }
+    if (rc == 0) return;
+    rc = failed(lmdb, "write to", rc);
+    if (piece > 0) drop(lmdb, all, 1);
+    for (size_t i = 0; i < n; i++)
+        if (all[i]->result == 0) all[i]->result = rc;
+}
+
+static int get_one(struct work *work) { return record_get(work->cursor, *work->all); }
+
+/* get - a transaction for each: while one is open, no page that was freed is used again. */
+static void get(void *self, struct loom_io *const *all, size_t n)
+{
+    struct lmdb *lmdb = self;
+
+    pthread_rwlock_rdlock(&lmdb->env_lock);
+    for (size_t i = 0; i < n; i++) {
+        int rc = transact(
+            &(struct work){.lmdb = lmdb, .run = get_one, .flags = MDB_RDONLY, .all = all + i});
+
+        if (rc != 0) all[i]->result = failed(lmdb, "read", rc);
+    }
+    pthread_rwlock_unlock(&lmdb->env_lock);
+}
+
+/* ---- a warm start ---------------------------------------------------------------------------- */
+
+static int sync_all(void *self)
+{
+    struct lmdb *lmdb = self;
+    int rc = flush_drops(lmdb), fd;
+
+    if (rc != 0 || lmdb->is_unsafe) return rc != 0 ? rc : LOOM_E_IO;
+    if ((rc = mdb_env_sync(lmdb->env, 1)) != 0) {
+        lmdb->is_unsafe = true;
+        return failed(lmdb, "sync", rc);
+    }
+    lmdb->is_clean = true;
+    fd = openat(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd < 0 || close(fd) != 0 || fsync(lmdb->dir_fd) != 0) return failed(lmdb, "sync", errno);
+    return 0;
+}
+
+static int find_next(struct work *work)
+{
+    return record_next(work->cursor, *work->all, work->label);
+}
+
+/* recover - found() is called outside of the guard: a fault of the core is not ours to catch. */
+static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
+{
+    struct lmdb *lmdb = self;
+    struct loom_io io = {0}, *one = &io;
+    const struct work next = {.lmdb = lmdb,
+                              .run = find_next,
+                              .flags = MDB_RDONLY,
+                              .all = &one,
+                              .label = lmdb->host->alloc(lmdb->host, LOOM_LABEL_MAX)};
+    int rc = 0, code = next.label != NULL ? 0 : LOOM_E_NOMEM;
+
+    while (code == 0 && rc == 0) {
+        struct work work = next;
+
+        if ((rc = transact(&work)) == 0) code = found(to, &io);
+    }
+    if (next.label != NULL) lmdb->host->free(lmdb->host, next.label, LOOM_LABEL_MAX);
+    lmdb->last_place = io.place;
+    /* This counts the pages in use. */
+    if (rc == MDB_NOTFOUND) rc = write_work(&(struct work){.lmdb = lmdb, .run = do_nothing});
+    return rc != 0 ? failed(lmdb, "recover", rc) : code;
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+static int remove_database(struct lmdb *lmdb)
+{
+    int rc;
+
+    lmdb->is_clean = true;
+    lmdb->disk_bytes = 0;
+    if ((rc = begin_change(lmdb)) != 0 || (rc = remove_file(lmdb, DATA)) != 0) return rc;
+    return remove_file(lmdb, LOCK);
+}
+
+/* reopen - false: there is none that is clean, fits the capacity, and can be opened. */
+static bool reopen(struct lmdb *lmdb)
+{
+    struct stat status;
+
+    if (fstatat(lmdb->dir_fd, CLEAN, &status, 0) != 0 ||
+        fstatat(lmdb->dir_fd, DATA, &status, 0) != 0 || status.st_size == 0)
+        return false;
+    lmdb->is_clean = true;
+    loom_set(lmdb->disk_gauge, lmdb->disk_bytes = (uint64_t)status.st_size);
+    int rc = lmdb->disk_bytes > lmdb->map_bytes ? EFBIG : guard_run(open_database, lmdb);
+
+    if (rc == 0) return true;
+    failed(lmdb, "use again", rc);
+    lmdb->is_broken = rc == GUARD_FAULT;
+    close_database(lmdb);
+    return false;
+}
+
+static void fini(void *self)
+{
+    struct lmdb *lmdb = self;
+
+    if (lmdb->dir_fd < 0) return;
+    close_database(lmdb);
+    if (!lmdb->is_clean) remove_database(lmdb);
+    if (lmdb->drops != NULL)
+        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *lmdb->drops);
+    close(lmdb->dir_fd);
+}
+
+static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
+{
+    struct lmdb *lmdb = self;
+    /* The file system's own: the folder, the tree of extents. */
+    uint64_t overhead = FOLDER_BYTES + env->capacity_bytes / 256;
+    int rc;
+
+    lmdb->host = host;
+    lmdb->dir_fd = -1;
+    lmdb->n_errors = host->counter(host, "errors", "Transactions and syncs that failed.");
+    lmdb->used_gauge = host->gauge(host, "used_bytes", "Bytes of the pages that are in use.");
+    lmdb->disk_gauge = host->gauge(host, "disk_bytes", "Bytes claimed of the disk.");
+    if (env->capacity_bytes == 0) return 0;
+    lmdb->map_bytes = MAX(env->capacity_bytes, MAP_MIN_BYTES + overhead) - overhead;
+    lmdb->map_bytes -= lmdb->map_bytes % (uint64_t)getpagesize();
+    lmdb->reserve_bytes = MIN(lmdb->map_bytes / 8, RESERVE_MAX_BYTES);
+    if ((lmdb->dir_fd = folder_open(host, lmdb->dir)) < 0) return lmdb->dir_fd;
+    lmdb->env_lock = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
+    guard_install();
+    if (!grow_drops(lmdb)) rc = ENOMEM;
+    else if (env->is_warm && reopen(lmdb)) return 0;
+    else if ((rc = remove_database(lmdb)) == 0 && (rc = guard_run(open_database, lmdb)) == 0)
+        return 0;
+    lmdb->is_broken = rc == GUARD_FAULT;
+    lmdb->is_clean = true; /* what is there stays */
+    fini(lmdb);
+    return host->fail(host, folder_code(rc), "dir", "cannot make " DATA " in it: %s",
+                      mdb_strerror(rc == GUARD_FAULT ? EIO : rc));
+}
+
+static int check(const void *self, const struct loom_host *host)
+{
+    return folder_check(host, ((const struct lmdb *)self)->dir);
+}
+
+static const struct loom_option options[] = {FOLDER_OPTION(struct lmdb, dir), LOOM_OPTION_END};
+
+static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
+                                            .instance_size = sizeof(struct lmdb),
+                                            .options = options,
+                                            .check = check,
+                                            .init = init,
+                                            .fini = fini,
+                                            .put = put,
+                                            .get = get,
+                                            .drop = drop,
+                                            .charge = charge,
+                                            .tick = tick,
+                                            .sync = sync_all,
+                                            .recover = recover};
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER_STORAGE("lmdb", "values in an LMDB database", &ops))

@@ -1,0 +1,24 @@
+/* calls.h - the system's calls on files, as backends and their libraries make them: this program
+ * stands in for the C library.  Nothing is really synced. */
+#ifndef TESTS_UNIT_PLUGINS_STORAGE_CALLS_H
+#define TESTS_UNIT_PLUGINS_STORAGE_CALLS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define CALL_IS_SHORT (-1) /* instead of an errno: a read or write does half */
+
+struct calls {
+    uint64_t n;                  /* so far */
+    uint64_t fail_from, fail_to; /* these fail, both included; 0: none */
+    int fault;
+    bool is_disk_full;  /* what would make a file grow fails */
+    bool has_no_direct; /* the file system */
+    uint64_t n_reads, read_bytes, n_writes, n_direct_reads;
+};
+extern struct calls calls;
+
+/* calls_is_synced - has the file been synced since it was written to, or had names changed? */
+bool calls_is_synced(const char *path);
+
+#endif
