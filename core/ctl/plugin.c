@@ -23,6 +23,7 @@ static const struct example {
     {"command", "command_tally/tally.c", "tally", "plugins.commands"},
     {"discovery", "discovery_file/listfile.c", "listfile", "discovery.plugin"},
     {"exporter", "exporter_json/jsonpage.c", "jsonpage", "exporter.plugins"},
+    {"storage", "storage_folder/folder.c", "folder", "storage.backend"},
 };
 
 /* read_example - beside the program in a build, else where it was installed. */
@@ -83,8 +84,10 @@ static int write_skeleton(const struct example *example, const char *name, struc
     printf("%s/%s is a whole plugin: make it yours.\n\n"
            "    cd %s && cmake -B build && cmake --build build\n"
            "    loomcache-check build/%s.so\n"
-           "    loomcache --set plugins.load=$PWD/build/%s.so --set %s=%s\n",
+           "    loomcache --set plugins.load=$PWD/build/%s.so --set %s=%s",
            folder, file, folder, folder, folder, example->setting, name);
+    if (strcmp(example->kind, "storage") == 0) printf(" --set storage.%s.dir=values", name);
+    putchar('\n');
     return 0;
 }
 
@@ -102,7 +105,7 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
         if (strcmp(examples[i].kind, args->words[0]) == 0)
             return write_skeleton(&examples[i], name, error);
     return error_set(error, LOOM_E_CONFIG,
-                     "expected the kind eviction, command, discovery or exporter");
+                     "expected the kind eviction, command, discovery, exporter or storage");
 }
 
 /* ---- swap ------------------------------------------------------------------------------------ */
