@@ -137,7 +137,7 @@ endforeach()
 # A minor release holds the headers that it changed, and stands before the earlier ones.
 set(frozen_folders)
 set(grown_folders)
-foreach(minor 1.0 1.1)
+foreach(minor 1.0 1.1 1.2)
     file(GLOB frozen_headers abi/v${minor}/loomcache/*.h)
     foreach(header IN LISTS frozen_headers)
         cmake_path(GET header FILENAME name)

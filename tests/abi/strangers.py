@@ -33,6 +33,11 @@ def main(folder):
             assert page["loomcache_plugin_mine_evicted_bytes_total kind='eviction'"]
             assert wire.ask("CONFIG", "SET", "exporter.mine.prefix", "process_") == "OK"
             until(lambda: "loomcache_" not in node.http("/metrics.json", port)[1], "the option to change")
+        node = scene.node(plugins__load=folder / "storage_mine.so", storage__backend="mine",
+                          storage_DOT_mine__dir=scene.folder / "values", storage__max_memory="1MiB")
+        with node.wire() as wire:
+            assert all(wire.ask("SET", i, b"%4d" % i * 2000) == "OK" for i in range(400))
+            assert all(wire.ask("GET", i) == b"%4d" % i * 2000 for i in range(400))
         scene.close()
     finally:
         scene.kill()

@@ -11,6 +11,7 @@
 #include <loomcache/loop.h>
 #include <loomcache/plugin.h>
 #include <loomcache/script.h>
+#include <loomcache/storage.h>
 #include <loomcache/type.h>
 
 struct golden {
@@ -175,6 +176,19 @@ static const struct golden all[] = {
     IS(LOOM_SCRIPT_STEP_BYTES, 4), IS(LOOM_SCRIPT_ARGS, 16384), IS(LOOM_FUNCTION_NO_WRITES, 1),
     IS(LOOM_FUNCTION_ALLOW_OOM, 2), IS(LOOM_FUNCTION_ALLOW_STALE, 4), IS(LOOM_FUNCTION_NO_CLUSTER, 8),
     IS(LOOM_FUNCTION_ALLOW_MULTI_SLOT, 16), IS(LOOM_FUNCTION_NAME_BYTES, 1024),
+
+    /* 1.2 */
+    GROWS(loom_io, 40),
+    AT(loom_io, struct_size, 0), AT(loom_io, result, 4), AT(loom_io, place, 8), AT(loom_io, label, 16),
+    AT(loom_io, value, 24), AT(loom_io, label_bytes, 32), AT(loom_io, value_bytes, 36),
+    GROWS(loom_storage_env, 24),
+    AT(loom_storage_env, struct_size, 0), AT(loom_storage_env, is_warm, 4), AT(loom_storage_env, capacity_bytes, 8),
+    AT(loom_storage_env, moved, 16),
+    GROWS(loom_storage_ops, 128),
+    AT(loom_storage_ops, init, 56), AT(loom_storage_ops, fini, 64), AT(loom_storage_ops, put, 72),
+    AT(loom_storage_ops, get, 80), AT(loom_storage_ops, drop, 88), AT(loom_storage_ops, charge, 96),
+    AT(loom_storage_ops, tick, 104), AT(loom_storage_ops, sync, 112), AT(loom_storage_ops, recover, 120),
+    IS(LOOM_LABEL_MAX, 131072), IS(LOOM_STORED_MAX, 536870912),
 };
 /* clang-format on */
 

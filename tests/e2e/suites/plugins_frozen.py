@@ -3,6 +3,7 @@ import json
 
 from kit import where
 from kit.scene import free_port
+from suites.storage import fill, on_disk, present
 
 
 def serve_with(scene, release):
@@ -23,9 +24,19 @@ def serve_with(scene, release):
     assert all(name.startswith("loomcache_") for name in page) and "3 peers: 3 new" in node.log()
 
 
+def store_with(scene, release):
+    node = scene.node(plugins__load=where.build() / "tests" / "fixtures" / f"{release}_folder.so",
+                      **on_disk(scene.folder / "values", "folder", storage__max_memory="1MiB"))
+    with node.wire() as wire:
+        fill(wire, range(600))
+        assert len(present(wire, range(600))) == 600 and any((scene.folder / "values").iterdir())
+
+
 def test_as_they_were_frozen(scene):
     serve_with(scene, "v1.0")
+    store_with(scene, "v1.2")
 
 
 def test_with_structs_that_have_grown(scene):
     serve_with(scene, "v1.0_grown")
+    store_with(scene, "v1.2_grown")

@@ -386,7 +386,7 @@ Test(snapshotter, leaves_the_reserve_alone)
             cr_assert(status().accepts_writes, "%s", status().refusal);
             pause_ms(1);
         }
-        cr_assert_eq(replica_snapshot_wait(kit.replica, 0, &kit.error), LOOM_E_NOSPACE);
+        cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_NOSPACE);
         cr_assert(strstr(kit.error.text, "persistence.reserve") != NULL, "%s", kit.error.text);
         cr_assert_eq(n_files(".part"), 0, "what it took is given back");
     }

@@ -1,0 +1,141 @@
+/* A storage backend of your own: a file per value, named after its place.  That is all it takes:
+ * without sync() and recover() a node begins empty, and no label has to be kept. */
+#define _POSIX_C_SOURCE 200809L
+#include <loomcache/storage.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define PATH_BYTES 4096
+
+/* One instance per node.  Its functions have threads of their own, and may block. */
+struct backend {
+    const char *dir; /* option */
+    int lock_fd;
+    uint64_t last_place;
+};
+
+static const char *path_of(const struct backend *b, uint64_t place, char ret[PATH_BYTES])
+{
+    snprintf(ret, PATH_BYTES, "%s/%" PRIu64 ".loomvalue", b->dir, place);
+    return ret;
+}
+
+static void put(void *self, struct loom_io *const *all, size_t n)
+{
+    struct backend *b = self;
+    char path[PATH_BYTES];
+
+    for (size_t i = 0; i < n; i++) {
+        struct loom_io *io = all[i];
+        FILE *file = fopen(path_of(b, io->place = ++b->last_place, path), "wxe");
+        bool is_whole =
+            file != NULL && fwrite(io->value, 1, io->value_bytes, file) == io->value_bytes;
+
+        if (file != NULL && fclose(file) == 0 && is_whole) continue;
+        io->result = errno == ENOSPC ? LOOM_E_NOSPACE : LOOM_E_IO;
+        unlink(path);
+    }
+}
+
+/* On several threads at once, beside the others: it reads nothing that they change. */
+static void get(void *self, struct loom_io *const *all, size_t n)
+{
+    char path[PATH_BYTES];
+
+    for (size_t i = 0; i < n; i++) {
+        struct loom_io *io = all[i];
+        FILE *file = fopen(path_of(self, io->place, path), "re");
+
+        if (file == NULL || fread(io->value, 1, io->value_bytes, file) != io->value_bytes)
+            io->result = LOOM_E_IO;
+        if (file != NULL) fclose(file);
+    }
+}
+
+static void drop(void *self, struct loom_io *const *all, size_t n)
+{
+    char path[PATH_BYTES];
+
+    for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->place, path));
+}
+
+/* Whole blocks, an inode and a name. */
+static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
+{
+    (void)self, (void)label_bytes;
+    return ((uint64_t)value_bytes + 4095) / 4096 * 4096 + 512;
+}
+
+static void remove_values(const struct backend *b)
+{
+    char pattern[PATH_BYTES];
+    glob_t found;
+
+    snprintf(pattern, sizeof pattern, "%s/[0-9]*.loomvalue", b->dir);
+    if (glob(pattern, GLOB_NOSORT, NULL, &found) != 0) return;
+    for (size_t i = 0; i < found.gl_pathc; i++) unlink(found.gl_pathv[i]);
+    globfree(&found);
+}
+
+static int check(const void *self, const struct loom_host *host)
+{
+    const char *dir = ((const struct backend *)self)->dir;
+
+    if (*dir != '\0' && strlen(dir) < PATH_BYTES - 64 && strpbrk(dir, "*?[\\") == NULL) return 0;
+    return host->fail(host, LOOM_E_CONFIG, "dir", "expected a path without any of * ? [ \\");
+}
+
+static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
+{
+    struct backend *b = self;
+
+    b->lock_fd = -1;
+    if (env->capacity_bytes == 0) return 0; /* --describe */
+    if ((mkdir(b->dir, 0700) != 0 && errno != EEXIST) ||
+        (b->lock_fd = open(b->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
+        return host->fail(host, LOOM_E_IO, "dir", "%s", strerror(errno));
+    if (flock(b->lock_fd, LOCK_EX | LOCK_NB) != 0) {
+        close(b->lock_fd);
+        return host->fail(host, LOOM_E_BUSY, "dir", "another node uses it");
+    }
+    remove_values(b); /* of a node that has crashed */
+    return 0;
+}
+
+static void fini(void *self)
+{
+    struct backend *b = self;
+
+    if (b->lock_fd < 0) return;
+    remove_values(b);
+    close(b->lock_fd);
+}
+
+static const struct loom_option options[] = {
+    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", struct backend, dir, "values", 0, 0,
+                      "The directory of the files; it is made if it is missing."),
+    LOOM_OPTION_END,
+};
+
+static const struct loom_storage_ops ops = {
+    .struct_size = sizeof ops,
+    .instance_size = sizeof(struct backend),
+    .options = options,
+    .check = check,
+    .init = init,
+    .fini = fini,
+    .put = put,
+    .get = get,
+    .drop = drop,
+    .charge = charge,
+};
+
+LOOM_PLUGIN("You", "1.0", "Apache-2.0", LOOM_OFFER_STORAGE("folder", "a file per value", &ops))
