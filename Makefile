@@ -65,6 +65,7 @@ bench-policies: build | setup-test
 	@cmake --build build/release --target policy_cost policy_misses
 	@scripts/policy-table build/release
 	@build/release/policy_cost build/release
+	@tests/bench/policy_instructions build/release
 	@tests/bench/policies build/release
 
 ## fuzz       each fuzzer for SECONDS_EACH (60)

@@ -406,7 +406,7 @@ static const struct config_row rows[] = {
         "How often expired items that nobody asks for are looked for.",
         .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
 
-    CONFIG_ROW("eviction", "policy", STR, eviction.policy, "s3fifo", 0, CONFIG_POLICY_BYTES - 1,
+    CONFIG_ROW("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
         "Eviction plugin that decides what leaves at the limit; none: nothing does, writes fail; "
         "volatile-NAME: only keys with an expiry do. Redis' names are understood.",
         .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,

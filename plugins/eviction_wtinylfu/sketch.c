@@ -2,73 +2,102 @@
 #include "sketch.h"
 
 #define ROWS 4u
-#define LINE_WORDS 8u /* two for each row */
+#define LINE_WORDS 8u /* two for each row; one for each entry */
+#define BLOCK_LINES 64u
 #define COUNT_MAX 15u
 #define USES_PER_ENTRY 10u
-#define HALVED_AT_ONCE 256u
+#define HALVED_AT_ONCE 32u /* lines */
+
+static size_t directory_bytes(uint32_t n_lines)
+{
+    return (n_lines + BLOCK_LINES - 1) / BLOCK_LINES * sizeof(uint64_t *);
+}
+
+static size_t block_bytes(const struct sketch *s, uint32_t block)
+{
+    uint32_t n_lines = s->n_lines - block * BLOCK_LINES;
+
+    return (n_lines < BLOCK_LINES ? n_lines : BLOCK_LINES) * LINE_WORDS * sizeof(uint64_t);
+}
 
 void sketch_clear(struct sketch *s)
 {
-    if (s->words != NULL) s->host->free(s->host, s->words, s->n_words * sizeof *s->words);
+    for (uint32_t i = 0; i < s->n_blocks; i++)
+        s->host->free(s->host, s->blocks[i], block_bytes(s, i));
+    if (s->blocks != NULL) s->host->free(s->host, s->blocks, directory_bytes(s->n_lines));
     *s = (struct sketch){.host = s->host};
 }
 
-void sketch_fit(struct sketch *s, uint64_t capacity)
+void sketch_fit(struct sketch *s, uint64_t n_entries)
 {
+    uint32_t n_lines = (uint32_t)(n_entries / LINE_WORDS + 1);
+
     /* It is kept within a wide band: a limit in bytes lets the number of entries wander. */
-    if (s->words == NULL || capacity > s->n_words + s->n_words / 2 ||
-        (capacity < s->n_words / 4 && s->n_words > LINE_WORDS)) {
-        uint64_t n_words = LINE_WORDS;
-
-        while (n_words < capacity) n_words *= 2;
+    if (n_lines > s->n_lines + s->n_lines / 2 || n_lines < s->n_lines / 3) {
         sketch_clear(s);
-        s->words = s->host->alloc(s->host, n_words * sizeof *s->words);
-        s->n_words = n_words;
+        if ((s->blocks = s->host->alloc(s->host, directory_bytes(n_lines))) == NULL) return;
+        s->n_lines = n_lines;
     }
-    s->period = USES_PER_ENTRY * capacity;
+    s->period = USES_PER_ENTRY * n_entries;
+    if (s->n_blocks * BLOCK_LINES >= s->n_lines) return;
+    s->blocks[s->n_blocks] = s->host->alloc(s->host, block_bytes(s, s->n_blocks));
+    s->n_blocks += s->blocks[s->n_blocks] != NULL;
 }
 
-/* counter_of - its word, and where in that.  The low half of the hash chooses within the line. */
-static uint64_t *counter_of(const struct sketch *s, uint64_t hash, uint32_t row,
-                            uint32_t *ret_shift)
+static uint64_t *line_at(const struct sketch *s, uint32_t line)
 {
-    uint32_t bits = (uint32_t)(hash >> 8 * row);
-
-    *ret_shift = (bits >> 1 & 15) * 4;
-    return &s->words[((hash >> 32) * LINE_WORDS & (s->n_words - 1)) + 2 * row + (bits & 1)];
+    if (line / BLOCK_LINES >= s->n_blocks) return NULL;
+    return s->blocks[line / BLOCK_LINES] + line % BLOCK_LINES * LINE_WORDS;
 }
 
-void sketch_count(struct sketch *s, uint64_t hash)
+/* The high half of a hash chooses the line; a byte of the low half each row's word and place. */
+static uint64_t *line_of(const struct sketch *s, uint64_t hash)
 {
-    bool counted = false;
-    uint32_t shift;
+    return line_at(s, (uint32_t)((hash >> 32) * s->n_lines >> 32));
+}
+static uint32_t word_of(uint64_t hash, uint32_t row) { return 2 * row + (hash >> 8 * row & 1); }
+static uint32_t shift_of(uint64_t hash, uint32_t row) { return hash >> 8 * row & 60; }
 
-    for (uint32_t row = 0; row < ROWS; row++) {
-        uint64_t *word = counter_of(s, hash, row, &shift);
-
-        if ((*word >> shift & COUNT_MAX) == COUNT_MAX) continue;
-        *word += 1ull << shift;
-        counted = true;
-    }
-    if (counted && ++s->n_counted >= s->period && s->n_to_halve == 0) {
-        s->n_counted /= 2;
-        s->n_to_halve = s->n_words;
-    }
+static void halve_some(struct sketch *s)
+{
     for (uint32_t n = 0; n < HALVED_AT_ONCE && s->n_to_halve > 0; n++) {
-        uint64_t *word = &s->words[--s->n_to_halve];
+        uint64_t *line = line_at(s, --s->n_to_halve);
 
-        *word = *word >> 1 & 0x7777777777777777u;
+        for (uint32_t i = 0; line != NULL && i < LINE_WORDS; i++)
+            line[i] = line[i] >> 1 & 0x7777777777777777u;
     }
+}
+
+void sketch_count(struct sketch *s, uint64_t hash, uint32_t n_uses)
+{
+    uint64_t *line = line_of(s, hash), most = 0;
+
+    if (line == NULL) return;
+    for (uint32_t row = 0; row < ROWS; row++) {
+        uint64_t *word = &line[word_of(hash, row)];
+        uint64_t room = ~*word >> shift_of(hash, row) & COUNT_MAX;
+        uint64_t added = n_uses < room ? n_uses : room;
+
+        *word += added << shift_of(hash, row);
+        if (added > most) most = added;
+    }
+    if ((s->n_counted += most) >= s->period && s->n_to_halve == 0) {
+        s->n_counted /= 2;
+        s->n_to_halve = s->n_lines;
+    }
+    halve_some(s);
 }
 
 uint32_t sketch_estimate(const struct sketch *s, uint64_t hash)
 {
-    uint32_t least = s->words != NULL ? COUNT_MAX : 0, shift;
+    const uint64_t *line = line_of(s, hash);
+    uint32_t least = COUNT_MAX;
 
-    for (uint32_t row = 0; row < ROWS && least > 0; row++) {
-        const uint64_t *word = counter_of(s, hash, row, &shift);
+    if (line == NULL) return 0;
+    for (uint32_t row = 0; row < ROWS; row++) {
+        uint32_t count = line[word_of(hash, row)] >> shift_of(hash, row) & COUNT_MAX;
 
-        if ((*word >> shift & COUNT_MAX) < least) least = *word >> shift & COUNT_MAX;
+        if (count < least) least = count;
     }
     return least;
 }

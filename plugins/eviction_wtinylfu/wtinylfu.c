@@ -1,42 +1,65 @@
 /* wtinylfu - W-TinyLFU (Einziger, Friedman, Manes, ACM ToS 2017), with a window that adapts by hill
  * climbing (Einziger, Eytan, Friedman, Manes, Middleware 2018).
  *
- *   new -> window, LRU -> more frequent than the oldest on probation? -> probation <-> protected
- *                                      no: it leaves
+ *   new -> window -> used there, or more frequent than the oldest on probation?
+ *                       no: it leaves       yes: probation <-> protected
  *
  * Frequencies are a sketch's, which also counts keys that have left.  A large window suits
  * workloads where recency counts: every ten accesses per entry its size takes a step, the same way
- * if the hit ratio has risen, back if not. */
+ * if the hit ratio has risen, back if not.
+ *
+ * Unlike the papers', the lists are queues, and a hit only counts in the entry.  The sketch hears
+ * of it, and the entry moves, when an eviction finds it at the end of its queue.  And what was
+ * written must be there to be read back: the window has a least size, and only a key that was
+ * written after a miss has to be frequent.  Another has yet to be asked for, and is admitted. */
 #include "../common/queues.h"
 #include "sketch.h"
 
-#define MOVES_MAX 2 /* for one access: a new size is reached by and by */
-#define FIRST_WINDOW 0.01
-#define PROTECTED_SHARE 0.8
+#define MOVES_MAX 2        /* for one insert: a new size is reached by and by */
+#define PATIENCE 1024      /* entries examined for one victim, which bounds the lock's time */
+#define SWAP_PATIENCE 64   /* a swap asks for many under one hold */
+#define FAVOURED_SHARE 0.8 /* window and protected together */
+#define SLACK_PART 16u
 #define SAMPLE_PER_ENTRY 10u
 #define FIRST_STEP 0.0625
 #define STEP_DECAY 0.98
 #define RESTART_CHANGE 0.05
 #define WARM 6u     /* a candidate so frequent is admitted now and then, whatever the victim: */
 #define JITTER 128u /* who raises a victim's count by collisions must not shut the cache */
+#define MISSES_KEPT 512u /* that wait for their write; one that is forgotten is admitted */
+
+/* Of the touch byte, beside the queue. */
+#define UNTOLD 0x40u  /* its insert came before the sketch */
+#define UNASKED 0x80u /* it came without a miss */
 
 enum { WINDOW, PROBATION, PROTECTED };
 
 struct wtinylfu {
     struct queues queues;
+    double window_min;
     struct sketch sketch;
-    double window, step, last_ratio; /* shares of the capacity; the hit ratio of the last sample */
-    uint32_t capacity, window_max, protected_max;
-    uint64_t n_hits, n_accesses; /* of this sample */
+    double window, step, last_ratio; /* a share of the entries; the hit ratio of the last sample */
+    uint64_t n_hits, n_accesses;     /* of this sample */
+    uint32_t clock;                  /* at the last insert */
     uint32_t n_ties;
+    bool may_grow;                /* the sketch: by a block for each write after a miss */
+    uint16_t misses[MISSES_KEPT]; /* some bits of their hashes; 0: none */
 };
+
+static void changed(void *self, const struct loom_option *option)
+{
+    struct wtinylfu *w = self;
+
+    (void)option;
+    if (w->window < w->window_min) w->window = w->window_min;
+}
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
 {
     struct wtinylfu *w = self;
 
     w->sketch.host = host;
-    w->window = FIRST_WINDOW;
+    w->window = w->window_min;
     w->step = FIRST_STEP;
     return queues_init(self, host, env);
 }
@@ -47,100 +70,147 @@ static void cleared(void *self)
     queues_cleared(self);
 }
 
-/* The window grows out of what is protected. */
-static void share_out(struct wtinylfu *w)
+/* Sizes follow the number of entries, so that a limit in bytes works as one in entries. */
+static uint32_t share(const struct wtinylfu *w, double ratio)
 {
-    double protect = (1 - FIRST_WINDOW) * PROTECTED_SHARE - (w->window - FIRST_WINDOW);
+    uint32_t n = (uint32_t)(ratio * (double)(uint32_t)*w->queues.env->n_items);
 
-    w->window_max = (uint32_t)(w->window * w->capacity);
-    if (w->window_max == 0) w->window_max = 1;
-    w->protected_max = protect > 0 ? (uint32_t)(protect * w->capacity) : 0;
+    return n > 0 ? n : 1;
 }
 
 static void climb(struct wtinylfu *w)
 {
-    const double most = FIRST_WINDOW + (1 - FIRST_WINDOW) * PROTECTED_SHARE;
     double ratio = (double)w->n_hits / (double)w->n_accesses, change = ratio - w->last_ratio;
     double step = change >= 0 ? w->step : -w->step;
 
     w->window += step;
-    w->window = w->window < 0 ? 0 : w->window > most ? most : w->window;
+    if (w->window < w->window_min) w->window = w->window_min;
+    if (w->window > FAVOURED_SHARE) w->window = FAVOURED_SHARE;
     if (change < RESTART_CHANGE && change > -RESTART_CHANGE) w->step = step * STEP_DECAY;
     else w->step = step > 0 ? FIRST_STEP : -FIRST_STEP;
     w->last_ratio = ratio;
     w->n_hits = w->n_accesses = 0;
-    share_out(w);
 }
 
-static void count_access(struct wtinylfu *w, uint64_t hash, bool is_hit)
-{
-    struct queues *q = &w->queues;
+static uint16_t print_of(uint64_t hash) { return (uint16_t)(hash >> 48) | 1; }
 
-    for (int n = 0; n < MOVES_MAX && q->lists[WINDOW].n > w->window_max; n++)
-        queues_move(q, PROBATION, queues_oldest(q, WINDOW));
-    for (int n = 0; n < MOVES_MAX && q->lists[PROTECTED].n > w->protected_max; n++)
-        queues_move(q, PROBATION, queues_oldest(q, PROTECTED));
-    if (w->sketch.words == NULL) return;
-    sketch_count(&w->sketch, hash);
-    w->n_hits += is_hit;
-    if (++w->n_accesses >= (uint64_t)SAMPLE_PER_ENTRY * w->capacity) climb(w);
+static void missed(void *self, uint64_t hash)
+{
+    ((struct wtinylfu *)self)->misses[hash % MISSES_KEPT] = print_of(hash);
+}
+
+static bool take_miss(struct wtinylfu *w, uint64_t hash)
+{
+    if (w->misses[hash % MISSES_KEPT] != print_of(hash)) return false;
+    w->misses[hash % MISSES_KEPT] = 0;
+    return true;
 }
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct wtinylfu *w = self;
-    const struct loom_eviction_env *env = w->queues.env;
+    struct queues *q = self;
+    uint32_t window = share(w, w->window), n_accesses = *q->env->clock - w->clock;
 
-    w->capacity = queues_capacity(self);
-    share_out(w);
-    /* A limit in bytes says little of how many there will be: then from the first eviction on. */
-    if (env->capacity_bytes == 0 && env->capacity_items != 0 && *env->n_items == 1)
-        sketch_fit(&w->sketch, w->capacity);
-    queues_push(self, WINDOW, e);
-    count_access(w, hash, false);
+    if (take_miss(w, hash)) w->may_grow = true;
+    else e->touch |= UNASKED;
+    if (w->sketch.n_blocks == 0) e->touch |= UNTOLD;
+    queues_push(q, WINDOW, e);
+    /* With slack: where sizes differ, many an insert evicts nothing, and would admit unasked. */
+    for (int n = 0; n < MOVES_MAX && q->lists[WINDOW].n > window + window / SLACK_PART; n++)
+        queues_move(q, PROBATION, queues_oldest(q, WINDOW));
+    w->clock = *q->env->clock;
+    if (w->sketch.n_blocks == 0 || n_accesses == 0) return;
+    sketch_count(&w->sketch, hash, 1);
+    w->n_hits += n_accesses - 1;
+    if ((w->n_accesses += n_accesses) >= SAMPLE_PER_ENTRY * *q->env->n_items) climb(w);
 }
 
-static void accessed(void *self, loom_entry *e, uint64_t hash)
+static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
 {
-    queues_move(self, queues_of(e) == WINDOW ? WINDOW : PROTECTED, e);
-    count_access(self, hash, true);
+    return w->queues.env->hash(w->sketch.host, e);
 }
 
-static bool admits(struct wtinylfu *w, const loom_entry *candidate, const loom_entry *victim)
+/* take_hits - from the entry into the sketch.  false: it has had none. */
+static bool take_hits(struct wtinylfu *w, loom_entry *e)
 {
-    const struct loom_eviction_env *env = w->queues.env;
-    uint32_t frequency = sketch_estimate(&w->sketch, env->hash(w->sketch.host, candidate));
+    if (e == NULL || (e->touch & (LOOM_TOUCH_COUNT_MASK | UNTOLD)) == 0) return false;
+    uint32_t n_hits = e->touch & LOOM_TOUCH_COUNT_MASK;
 
-    return frequency > sketch_estimate(&w->sketch, env->hash(w->sketch.host, victim)) ||
+    if (w->sketch.n_blocks > 0)
+        sketch_count(&w->sketch, hash_of(w, e), n_hits + ((e->touch & UNTOLD) != 0));
+    e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | UNTOLD);
+    return n_hits > 0;
+}
+
+/* coldest - outside the window; NULL: there is none.  Each step was paid for by a hit. */
+static loom_entry *coldest(struct wtinylfu *w, uint32_t patience)
+{
+    struct queues *q = &w->queues;
+    uint32_t protected_max = share(w, FAVOURED_SHARE - w->window);
+
+    for (uint32_t n = 0; n < patience; n++) {
+        bool demotes = q->lists[PROTECTED].n > protected_max || q->lists[PROBATION].n == 0;
+        loom_entry *e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
+        bool was_used = take_hits(w, e);
+
+        if (e == NULL || (!was_used && !demotes)) return e;
+        queues_move(q, was_used ? PROTECTED : PROBATION, e);
+    }
+    return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
+}
+
+static bool admits(struct wtinylfu *w, loom_entry *candidate, const loom_entry *victim)
+{
+    if (take_hits(w, candidate) || (candidate->touch & UNASKED)) return true;
+    uint32_t frequency = sketch_estimate(&w->sketch, hash_of(w, candidate));
+    uint32_t n_hits = victim->touch & LOOM_TOUCH_COUNT_MASK; /* where patience has run out */
+
+    return frequency > sketch_estimate(&w->sketch, hash_of(w, victim)) + n_hits ||
            (frequency >= WARM && ++w->n_ties % JITTER == 0);
 }
 
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct wtinylfu *w = self;
-    loom_entry *candidate = queues_oldest(self, WINDOW), *victim = queues_oldest(self, PROBATION);
+    struct queues *q = self;
+    uint64_t n_items = *q->env->n_items;
+    bool is_swap = room->bytes == 0 && room->items == 0;
 
-    if (room->bytes != 0 || room->items != 0) sketch_fit(&w->sketch, *w->queues.env->n_items);
-    if (victim == NULL) victim = queues_oldest(self, PROTECTED);
-    if (victim == NULL) return queues_take(self, candidate);
-    if (candidate == NULL || w->queues.lists[WINDOW].n < w->window_max)
-        return queues_take(self, victim);
-    if (!admits(w, candidate, victim)) return queues_take(self, candidate);
-    queues_move(self, PROBATION, candidate);
-    return queues_take(self, victim);
+    if (w->may_grow && !is_swap) sketch_fit(&w->sketch, n_items);
+    w->may_grow = false;
+    loom_entry *candidate = queues_oldest(q, WINDOW);
+    loom_entry *victim = coldest(w, is_swap ? SWAP_PATIENCE : PATIENCE);
+    /* Victims that are claimed and still there stand for the newcomers that will replace them. */
+    uint64_t n_window = n_items - q->lists[PROBATION].n - q->lists[PROTECTED].n;
+
+    if (victim == NULL) return queues_take(q, candidate);
+    if (candidate == NULL || n_window < share(w, w->window)) return queues_take(q, victim);
+    if (!admits(w, candidate, victim)) return queues_take(q, candidate);
+    queues_move(q, PROBATION, candidate);
+    return queues_take(q, victim);
 }
+
+static const struct loom_option options[] = {
+    LOOM_OPTION_FLAGS(
+        LOOM_LIVE, FLOAT, "window_min", struct wtinylfu, window_min, "0.10", 0, FAVOURED_SHARE,
+        "The newest entries, as a share of all, that stay although they are not used."),
+    LOOM_OPTION_END,
+};
 
 static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct wtinylfu),
-    .touch = {.kind = LOOM_TOUCH_CALL},
+    .touch = {.kind = LOOM_TOUCH_COUNT, .max = LOOM_TOUCH_COUNT_MASK},
+    .options = options,
+    .changed = changed,
     .init = init,
     .fini = cleared,
     .inserted = inserted,
     .removed = queues_removed,
     .evict = evict,
     .restored = queues_restored,
-    .accessed = accessed,
+    .missed = missed,
     .moved = queues_moved,
     .cleared = cleared,
     .verify = queues_verify,

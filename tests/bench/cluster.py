@@ -452,7 +452,7 @@ def dip(bench):
 
 def policy_of(bench):
     given = [word.split("=")[1] for word in bench.options.set if word.startswith("eviction.policy=")]
-    return given[-1] if given else "s3fifo"
+    return given[-1] if given else "wtinylfu"
 
 
 # ---- large ----

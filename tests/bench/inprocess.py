@@ -12,7 +12,7 @@ import subprocess
 from load import HERE, say
 from report import ROOT
 
-POLICIES = ["none", "fifo", "random", "sieve", "lfu", "lru_sampled", "lru", "s3fifo"]
+POLICIES = ["none", "fifo", "random", "sieve", "lfu", "lru_sampled", "lru", "s3fifo", "wtinylfu"]
 
 
 def flags_of(build):
@@ -51,13 +51,13 @@ def inprocess(bench):
             "bytes | counted beyond payload | ns per insert | ns per hit |\n"
             "|---|---:|---:|---:|---:|---:|---:|\n")
     text += output_of([program, plugins, str(n), "16", "64", *POLICIES], 1200)
-    text += output_of([program, plugins, str(n), "24", "512", "s3fifo"], 600)
+    text += output_of([program, plugins, str(n), "24", "512", "wtinylfu"], 600)
     program = compile_one(bench, "path")
     text += ("\nThe data path without sockets (path.c):\n\n| command | items | value bytes | "
              "pipeline | least ns | median ns |\n|---|---:|---:|---:|---:|---:|\n")
     for value in ("64", "1024"):
         for depth in ("1", "16"):
-            text += output_of([program, plugins, "s3fifo", str(bench.options.keys), value, depth],
+            text += output_of([program, plugins, "wtinylfu", str(bench.options.keys), value, depth],
                               300)
     text += "\nEach policy's cost (policy_cost.c); target: a hit of the default <= 20 ns.\n\n"
     if os.path.exists(os.path.join(HERE, "policy_cost.c")):

@@ -24,7 +24,7 @@
 #define ENTRY_BYTES 128u
 #define ROUNDS 150
 #define BATCH 10000u /* operations per round */
-#define DEFAULT_POLICY "s3fifo"
+#define DEFAULT_POLICY "wtinylfu"
 #define HIT_LIMIT_NS 20.0
 
 static const char *const names[] = {"none",  "fifo", "random", "sieve", "lfu",  "lru_sampled", "lru",  "s3fifo",

@@ -73,12 +73,12 @@ def test_ctl_ping_plugins(scene):
     node = scene.node()
     assert ctl(node, "ping")[0] == "PONG\n" and rows(node, "ping") == [{"ok": True}]
     found = {(row["kind"], row["name"]): row for row in rows(node, "plugins")}
-    assert found["eviction", "s3fifo"]["instances"] > 0, found
-    assert "small_ratio" in found["eviction", "s3fifo"]["options"], found
+    assert found["eviction", "wtinylfu"]["instances"] > 0, found
+    assert "window_min" in found["eviction", "wtinylfu"]["options"], found
     assert found["exporter", "prometheus"]["options"]["port"] == str(node.metrics_port), found
     table = ctl(node, "plugins")[0].splitlines()
     assert table[0].split()[:5] == ["KIND", "NAME", "VERSION", "INSTANCES", "MEMORY"], table
-    assert len(table) == len(found) + 1 and any("small_ratio=" in line for line in table), table
+    assert len(table) == len(found) + 1 and any("window_min=" in line for line in table), table
 
 
 def test_ctl_config(scene):

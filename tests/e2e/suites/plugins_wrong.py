@@ -85,7 +85,8 @@ def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
                          ("leak", "bytes after fini()")):
             assert why in (said := wire.ask("PLUGIN", "SWAP", "eviction", "wrong", "how", how)), said
         assert "how is not set" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
-        assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"s3fifo" and set(fill(wire, 200)) == {"OK"}
+        assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
+        assert "SIGSEGV; on the stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
         assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # only its init() refuses
         until(lambda: wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus", "the swap to be taken back")
         assert "it does not like it here" in node.log() and node.metrics()

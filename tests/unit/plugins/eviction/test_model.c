@@ -201,7 +201,7 @@ ParameterizedTest(struct policy_name *name, eviction_model, takes_over_from_ever
         m.evicts = LOOM_HAS(ops, evict);
         compare(&m);
         for (uint64_t key = 0; key < KEYS && ops->touch.kind == LOOM_TOUCH_COUNT; key++)
-            if (m.present[key]) cr_assert_eq(policy_kit_find(m.kit, key)->touch, 0);
+            if (m.present[key]) cr_assert_eq(policy_kit_find(m.kit, key)->touch & LOOM_TOUCH_COUNT_MASK, 0);
         for (int n = 0; n < 20000; n++) step(&m);
         compare(&m);
         policy_close(m.kit);
