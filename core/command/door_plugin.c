@@ -7,7 +7,7 @@
 #include "core/base/log.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
-#include "core/plugin/blame.h"
+#include "core/plugin/slow.h"
 #include "core/store/types.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -326,7 +326,7 @@ void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
     struct guard guard;
 
     guard_open(&guard, door, owes_reply);
-    enter(&door->public, arg);
+    SLOW_CALL(enter(&door->public, arg));
     blame_n_returns++;
     door->public.host = guard.real;
     if (door->failed && !reply->failed) { /* the error is one line: what came after it goes */

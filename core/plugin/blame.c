@@ -17,6 +17,7 @@
 struct code {
     const struct plugin *plugin; /* atomic; NULL: a free place */
     uintptr_t base, begin, end;
+    struct blame_record record;
 };
 static struct code codes[REGISTRY_PLUGINS_MAX];
 static pthread_mutex_t codes_lock = PTHREAD_MUTEX_INITIALIZER; /* of those who write */
@@ -54,6 +55,7 @@ void blame_add(const struct plugin *plugin, const void *inside)
         codes[i].base = found.base;
         codes[i].begin = found.begin;
         codes[i].end = found.end;
+        codes[i].record = found.record;
         __atomic_store_n(&codes[i].plugin, plugin, __ATOMIC_RELEASE);
     }
     pthread_mutex_unlock(&codes_lock);
@@ -67,8 +69,27 @@ void blame_remove(const struct plugin *plugin)
     pthread_mutex_unlock(&codes_lock);
 }
 
+struct blame_record *blame_record(const struct plugin *plugin)
+{
+    static struct blame_record of_none;
+
+    for (size_t i = 0; i < REGISTRY_PLUGINS_MAX; i++)
+        if (__atomic_load_n(&codes[i].plugin, __ATOMIC_ACQUIRE) == plugin) return &codes[i].record;
+    return &of_none;
+}
+
+void blame_each(const struct registry *registry, void (*each)(void *arg, const struct plugin *),
+                void *arg)
+{
+    for (size_t i = 0; i < REGISTRY_PLUGINS_MAX; i++) {
+        const struct plugin *plugin = __atomic_load_n(&codes[i].plugin, __ATOMIC_ACQUIRE);
+
+        if (plugin != NULL && (registry == NULL || plugin->registry == registry)) each(arg, plugin);
+    }
+}
+
 /* code_of - of a file's several offers, the one whose function is nearest.  NULL: no plugin's. */
-static const struct code *code_of(const void *frame, const char **ret_function)
+static const struct code *code_of(const void *frame, uint32_t kinds, const char **ret_function)
 {
     uintptr_t address = (uintptr_t)frame, nearest = 0, begin;
     const struct code *best = NULL;
@@ -78,6 +99,7 @@ static const struct code *code_of(const void *frame, const char **ret_function)
         const struct plugin *plugin = __atomic_load_n(&code->plugin, __ATOMIC_ACQUIRE);
 
         if (plugin == NULL || address < code->begin || address >= code->end) continue;
+        if (!(kinds >> plugin->kind & 1)) continue;
         const char *function = offer_function(plugin, code->begin, address, &begin);
 
         if (best != NULL && begin <= nearest) continue;
@@ -88,16 +110,16 @@ static const struct code *code_of(const void *frame, const char **ret_function)
     return best;
 }
 
-const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES])
+const struct plugin *blame_among(uint32_t kinds, const char *called, char ret[BLAME_TEXT_BYTES])
 {
     void *frames[FRAMES_MAX];
     int n = backtrace(frames, FRAMES_MAX), inner = 0;
     const struct code *code = NULL, *outer;
     const char *function = NULL, *outer_function;
 
-    while (inner < n && (code = code_of(frames[inner], &function)) == NULL) inner++;
+    while (inner < n && (code = code_of(frames[inner], kinds, &function)) == NULL) inner++;
     if (code == NULL) return NULL;
-    for (int i = inner + 1; i < n && (outer = code_of(frames[i], &outer_function)) != NULL &&
+    for (int i = inner + 1; i < n && (outer = code_of(frames[i], kinds, &outer_function)) != NULL &&
                             outer->base == code->base;
          i++) {
         code = outer;
@@ -106,11 +128,18 @@ const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES])
     const struct plugin *plugin = code->plugin;
     const char *slash = strrchr(plugin->file, '/');
 
+    if (called != NULL) function = NULL;
+    else called = "a function";
     snprintf(ret, BLAME_TEXT_BYTES, "%s%s of %s %s (%.100s+%#zx)",
-             function != NULL ? function : "a function", function != NULL ? "()" : "",
+             function != NULL ? function : called, function != NULL ? "()" : "",
              plugin_kind_noun(plugin->kind), plugin->name, slash != NULL ? slash + 1 : plugin->file,
              (size_t)((uintptr_t)frames[inner] - code->base));
     return plugin;
+}
+
+const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES])
+{
+    return blame_among(UINT32_MAX, NULL, ret);
 }
 
 static const int fatal[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};

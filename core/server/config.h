@@ -93,7 +93,7 @@ struct config {
     struct {
         const char *path; /* never empty after loading: the default is filled in */
         const char *load, *commands;
-        uint32_t watchdog_ms;
+        uint32_t watchdog_ms, slow_ms;
     } plugins;
     struct {
         uint32_t level;   /* * enum loom_log_level */

@@ -431,6 +431,8 @@ static const struct config_row rows[] = {
         "all its nodes have."),
     CONFIG_ROW("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
         "End the node when one call of a plugin has computed for this long; 0: never."),
+    CONFIG_ROW("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
+        "Count and name a call of a plugin that computes for longer than this; 0: never."),
 
     CONFIG_ROW("log", "level", U32, log.level, "info", 0, 0,
         "Least important lines that are written: debug, info, warn or error.",

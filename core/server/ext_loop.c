@@ -11,6 +11,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/plugin/slow.h"
 
 #define SLOT_BITS 8
 #define WATCH_ERRORS_MAX 16 /* in a row; then the watch falls silent instead of spinning */
@@ -83,7 +84,7 @@ static void run_plugin_posts(uv_async_t *wake)
     for (post = take_posts(ext); post != NULL; post = next) {
         next = post->next;
         *ext->now_ms = clock_unix_ms();
-        if (!ext->closed) post->run(post->arg);
+        if (!ext->closed) SLOW_CALLBACK(post->run(post->arg));
         mem_free(MEM_PLUGIN, post);
     }
 }
@@ -163,7 +164,7 @@ static void on_timer(uv_timer_t *timer)
     struct waiter *waiter = timer->data;
 
     *waiter->ext->now_ms = clock_unix_ms();
-    waiter->fire(waiter->arg);
+    SLOW_CALLBACK(waiter->fire(waiter->arg));
     if (waiter->id != 0 && uv_timer_get_repeat(timer) == 0) waiter_end(waiter);
 }
 
@@ -193,7 +194,8 @@ static void on_watch_ready(uv_poll_t *poll, int status, int events)
     /* An error is for the plugin to find: its next read or write on the socket tells. */
     if (status != 0) events = waiter->events;
     waiter->n_errors = status != 0 ? waiter->n_errors + 1 : 0;
-    waiter->ready(waiter->arg, waiter->fd, events & UV_READABLE, events & UV_WRITABLE);
+    SLOW_CALLBACK(
+        waiter->ready(waiter->arg, waiter->fd, events & UV_READABLE, events & UV_WRITABLE));
     /* libuv has stopped a watch with an error.  Go on, unless the plugin ended or replaced it. */
     if (status != 0 && waiter->id == id && waiter->n_errors < WATCH_ERRORS_MAX)
         uv_poll_start(poll, waiter->events, on_watch_ready);

@@ -47,7 +47,7 @@ static int run_node(const struct config_args *args)
 
     confine_node(config);
     if (log_setup(&settings, &error) != 0 ||
-        watchdog_start(config->plugins.watchdog_ms, &error) != 0) {
+        watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {
         code = report_failure(&error);
         config_free(config);
         return code;

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/plugin/slow.h"
 
 #define LOOK_MS 250u
 #define ASK_EVERY_NS 250000000u
@@ -25,6 +26,7 @@ struct watched_thread {
     uint32_t n_returns;
     char where[BLAME_TEXT_BYTES];
     enum answer answer; /* atomic */
+    struct slow_watch slow;
     /* Under the lock. */
     bool is_asked;
     uint64_t asked_ns, step_ns, stuck_ns;
@@ -37,19 +39,16 @@ static struct {
     pthread_t thread;
     struct watched_thread *first;
     uint64_t limit_ns;
+    uint32_t slow_ms;
     bool is_running;
 } dog = {.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
 
 static _Thread_local struct watched_thread *watched;
 
-static void on_asked(int number)
+static void give_answer(struct watched_thread *t)
 {
-    struct watched_thread *t = watched;
     enum answer answer = ANSWER_TURNED;
-    int saved = errno;
 
-    (void)number;
-    if (t == NULL || __atomic_load_n(&t->answer, __ATOMIC_ACQUIRE) != ANSWER_AWAITED) return;
     if (uv_now(t->uv) == t->turn_ms && blame_n_returns == t->n_returns) {
         const struct plugin *plugin = blame_stack(t->where);
 
@@ -58,6 +57,18 @@ static void on_asked(int number)
     t->turn_ms = uv_now(t->uv);
     t->n_returns = blame_n_returns;
     __atomic_store_n(&t->answer, answer, __ATOMIC_RELEASE);
+}
+
+/* on_asked - by the watchdog, or by a timer of slow.h: two signals may arrive as one. */
+static void on_asked(int number)
+{
+    struct watched_thread *t = watched;
+    int saved = errno;
+
+    (void)number;
+    if (t == NULL) return;
+    slow_look(&t->slow);
+    if (__atomic_load_n(&t->answer, __ATOMIC_ACQUIRE) == ANSWER_AWAITED) give_answer(t);
     errno = saved;
 }
 
@@ -107,6 +118,7 @@ static void *watchdog_main(void *arg)
     pthread_mutex_lock(&dog.lock);
     while (dog.is_running) {
         for (struct watched_thread *t = dog.first; t != NULL; t = t->next) look_at(t);
+        slow_say();
         clock_gettime(CLOCK_MONOTONIC, &until);
         until.tv_nsec += LOOK_MS * 1000000L;
         until.tv_sec += until.tv_nsec / 1000000000;
@@ -117,13 +129,14 @@ static void *watchdog_main(void *arg)
     return arg;
 }
 
-int watchdog_start(uint32_t limit_ms, struct error *error)
+int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error)
 {
     const struct sigaction action = {.sa_handler = on_asked, .sa_flags = SA_RESTART};
 
     blame_crashes();
     sigaction(ASK_SIGNAL, &action, NULL);
     dog.limit_ns = limit_ms * 1000000ull;
+    dog.slow_ms = slow_ms;
     dog.is_running = true;
     if (pthread_create(&dog.thread, NULL, watchdog_main, NULL) == 0) return 0;
     dog.is_running = false;
@@ -147,6 +160,7 @@ void watchdog_run(uv_loop_t *uv)
     struct watched_thread **at = &dog.first;
 
     pthread_getcpuclockid(self.thread, &self.clock);
+    slow_open(&self.slow, dog.slow_ms, ASK_SIGNAL);
     watched = &self;
     pthread_mutex_lock(&dog.lock);
     self.next = dog.first;
@@ -158,6 +172,7 @@ void watchdog_run(uv_loop_t *uv)
     *at = self.next;
     pthread_mutex_unlock(&dog.lock);
     watched = NULL;
+    slow_close(&self.slow);
 }
 
 bool watchdog_is_stuck(char ret[BLAME_TEXT_BYTES])

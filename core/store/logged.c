@@ -71,7 +71,7 @@ static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool
     if (drawn) {
         const struct policy *policy = policy_of(p, e);
 
-        policy->ops.removed(policy->self, e, hash, LOOM_DELETED);
+        SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, LOOM_DELETED));
         e->size_flags |= ENTRY_DRAWN;
     }
     e->size_flags |= LOOM_ENTRY_CLAIMED;
@@ -118,12 +118,12 @@ void partition_unclaim(struct partition *p, loom_entry *e)
     count_claim(p, e, -1);
     e->size_flags &= ~(LOOM_ENTRY_CLAIMED | ENTRY_DRAWN);
     if (!drawn) {
-        policy->ops.restored(policy->self, e);
+        SLOW_POLICY_CALL(policy->ops.restored(policy->self, e));
         return;
     }
     e->word.all = 0;
     e->touch = 0;
-    policy->ops.inserted(policy->self, e, entry_hash(p, e));
+    SLOW_POLICY_CALL(policy->ops.inserted(policy->self, e, entry_hash(p, e)));
 }
 
 static struct loom_key name_of(const struct partition *p, const loom_entry *e)

@@ -58,7 +58,10 @@ static struct {
 
 static bool object_release(struct object *object, uint32_t budget)
 {
-    if (!object->type->release(object->data, &object->heap, budget)) return false;
+    bool is_done;
+
+    SLOW_CALL(is_done = object->type->release(object->data, &object->heap, budget));
+    if (!is_done) return false;
     if (object->type->share == NULL &&
         object->heap_bytes != mem_charge_of(sizeof *object + object->type->object_size))
         LOG_WARN("plugin", "a value of the type %s has left %" PRIu64 " bytes behind",

@@ -48,7 +48,8 @@ static void missed(const struct store_key *key, enum store_look look)
     if (look != STORE_READ) return;
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
-    if (p->policy->ops.missed != NULL) p->policy->ops.missed(p->policy->self, key->key.hash);
+    if (p->policy->ops.missed != NULL)
+        SLOW_POLICY_CALL(p->policy->ops.missed(p->policy->self, key->key.hash));
 }
 
 loom_entry *partition_find(const struct store_key *key, enum store_look look)

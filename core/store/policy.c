@@ -172,7 +172,7 @@ void policy_resize(struct partition *p)
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         if (all[i] == NULL) continue;
         share_limits(all[i]);
-        if (all[i]->ops.resized != NULL) all[i]->ops.resized(all[i]->self);
+        if (all[i]->ops.resized != NULL) SLOW_POLICY_CALL(all[i]->ops.resized(all[i]->self));
     }
 }
 
@@ -215,7 +215,7 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash)
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < max) e->touch++;
     if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
     else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & LOOM_ENTRY_CLAIMED))
-        policy->ops.accessed(policy->self, e, hash);
+        SLOW_POLICY_CALL(policy->ops.accessed(policy->self, e, hash));
 }
 
 bool policy_clear(struct partition *p)
@@ -223,7 +223,7 @@ bool policy_clear(struct partition *p)
     if (p->policy->ops.cleared == NULL || (p->former != NULL && p->former->ops.cleared == NULL))
         return false;
     p->policy->n_items = 0;
-    p->policy->ops.cleared(p->policy->self);
+    SLOW_POLICY_CALL(p->policy->ops.cleared(p->policy->self));
     if (p->former == NULL) return true;
     p->former->n_items = 0;
     p->former->ops.cleared(p->former->self);
@@ -285,8 +285,9 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
 static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uint64_t *ret_hash)
 {
     if (policy->n_items == 0 || policy->ops.evict == NULL) return NULL;
-    loom_entry *e = policy->ops.evict(policy->self, room);
+    loom_entry *e;
 
+    SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, room));
     room->refuse = room->refuse && room->refusable && e == NULL;
     if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
         return e;

@@ -11,6 +11,7 @@
 #ifndef CORE_STORE_POLICY_H
 #define CORE_STORE_POLICY_H
 
+#include "core/plugin/slow.h"
 #include "core/store/store.h"
 
 #define POLICY_FAULTS_MAX 100u
@@ -71,7 +72,7 @@ static inline void policy_insert(struct partition *p, loom_entry *e, uint64_t ha
     e->word.all = 0;
     e->touch = 0;
     policy->n_items++;
-    policy->ops.inserted(policy->self, e, hash);
+    SLOW_POLICY_CALL(policy->ops.inserted(policy->self, e, hash));
 }
 static inline void policy_remove(struct partition *p, loom_entry *e, uint64_t hash,
                                  enum loom_removal why)
@@ -82,7 +83,7 @@ static inline void policy_remove(struct partition *p, loom_entry *e, uint64_t ha
         METRIC_ADD(p->n_unmoved, (uint64_t)-1);
     if (policy == NULL) return;
     policy->n_items--;
-    policy->ops.removed(policy->self, e, hash, why);
+    SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, why));
 }
 /* policy_move - to has taken the place, the word and the side of from. */
 static inline void policy_move(struct partition *p, const loom_entry *from, loom_entry *to)
@@ -90,7 +91,7 @@ static inline void policy_move(struct partition *p, const loom_entry *from, loom
     const struct policy *policy = policy_of(p, to);
 
     if (policy != NULL && policy->ops.moved != NULL)
-        policy->ops.moved(policy->self, loom_ref_of(&p->space, from), to);
+        SLOW_POLICY_CALL(policy->ops.moved(policy->self, loom_ref_of(&p->space, from), to));
 }
 bool policy_minds_expiry(const struct partition *p, const loom_entry *e, uint64_t expires_ms);
 

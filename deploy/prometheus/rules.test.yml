@@ -77,6 +77,16 @@ tests:
           - {labels: '{alertname="LoomcacheEvictionStorm", instance="storm"}', value: 1}
           - {labels: '{alertname="LoomcacheConnectionsNearLimit", instance="storm"}', value: 1}
 
+  - name: a slow plugin
+    interval: 1m
+    input_series:
+      - {series: 'loomcache_plugin_slow_total{job="loomcache", instance="a", plugin="often"}', values: '0+200x30'}
+      - {series: 'loomcache_plugin_slow_total{job="loomcache", instance="a", plugin="seldom"}', values: '0+4x30'}
+    promql_expr_test:
+      - expr: sum by (alertname, plugin) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="LoomcachePluginSlow", plugin="often"}', value: 1}]
+
   - name: a slow disk
     interval: 1m
     input_series:

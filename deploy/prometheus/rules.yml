@@ -63,6 +63,16 @@ groups:
             What is written leaves before it is read. More memory, shorter expiry, or fewer writers; compare
             the hit ratio.
 
+      - alert: LoomcachePluginSlow
+        expr: rate(loomcache_plugin_slow_total[5m]) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} plugin {{ $labels.plugin }} holds up {{ $labels.instance }}"
+          description: >-
+            More than once a second a call of it computes for longer than plugins.slow, and all who need its
+            thread or its lock wait. The log names the function.
+
       - alert: LoomcacheConnectionsNearLimit
         expr: loomcache_connections / loomcache_max_connections > 0.9
         for: 5m

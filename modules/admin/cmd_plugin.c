@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/plugin/blame.h"
 #include "core/plugin/host.h"
 #include "core/plugin/options.h"
 #include "core/server/cmd_rows.h"
@@ -92,11 +93,12 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     struct gathered g = {.plugin = plugin};
 
     plugin_instances_each(plugin->registry, gather, &g);
-    reply_map(reply, IDENTITY + 5);
+    reply_map(reply, IDENTITY + 6);
     reply_identity(reply, plugin);
     reply_pair_int(reply, "instances", g.n_instances);
     reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
     reply_pair_int(reply, "faults", (int64_t)g.n_faults);
+    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(blame_record(plugin)->n_slow));
     reply_text(reply, "options");
     reply_options(reply, config, plugin);
     reply_text(reply, "counters");

@@ -5,6 +5,7 @@
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/plugin/slow.h"
 #include "core/replica/transport/vetted.h"
 #include "core/server/plugins.h"
 #include "modules/cluster/clustering.h"
@@ -111,7 +112,7 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     if (rc != 0) return rc;
     d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d};
     d->is_new = true;
-    rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink);
+    SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
     if (rc == 0) return 0;
     clustering_of(server)->in_charge = before;
     return host_services_failed(&d->services, rc, error);

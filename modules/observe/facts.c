@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
+#include "core/plugin/blame.h"
 #include "core/plugin/host.h"
 #include "core/server/certificates.h"
 #include "core/store/policy.h"
@@ -399,12 +400,26 @@ static void instance_facts(void *facts, const struct plugin_instance *instance)
     }
 }
 
+static void slow_facts(void *facts, const struct plugin *plugin)
+{
+    if (plugin->kind == PLUGIN_STORAGE) return;
+    FACT(facts, NULL, METRIC_READ(blame_record(plugin)->n_slow),
+         LABELS("kind,plugin", plugin_kind_name(plugin->kind), plugin->name),
+         COUNTER("loomcache_plugin_slow_total",
+                 "Calls of a plugin that computed for longer than plugins.slow."));
+}
+
 static void plugin_facts(struct facts *f)
 {
-    if (f->describing)
-        instance_facts(f, &(struct plugin_instance){.plugin = &(struct plugin){.name = ""}});
-    else if (f->metric != NULL)
+    static const struct plugin any = {.name = ""};
+
+    if (f->describing) {
+        instance_facts(f, &(struct plugin_instance){.plugin = &any});
+        slow_facts(f, &any);
+    } else if (f->metric != NULL) {
         plugin_instances_each(f->server->config->registry, instance_facts, f);
+        blame_each(f->server->config->registry, slow_facts, f);
+    }
 }
 
 const struct fact_source observe_facts[] = {

@@ -17,6 +17,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/plugin/slow.h"
 #include "core/server/certificates.h"
 #include "core/server/listen.h"
 #include "core/wire/http.h"
@@ -118,10 +119,10 @@ static bool page_render(struct httpd_page *page, const struct httpd_listener *li
 {
     if (uv_hrtime() >= page->shared_until_ns) {
         bool crowd = listener->n_clients >= CROWD_CLIENTS || listener->n_burst >= CROWD_CLIENTS;
+        struct loom_sink sink = {page_write, &page->body};
 
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
-        page->status =
-            page->route.body(page->route.arg, &(struct loom_sink){page_write, &page->body});
+        SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
         page->shared_until_ns = crowd ? uv_hrtime() + SHARED_NS : 0;
     }
     if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;

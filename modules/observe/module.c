@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/plugin/slow.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn.h"
 #include "core/server/plugins.h"
@@ -117,8 +118,9 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     int rc = host_services_open(exporter, server, plugin, error);
 
     if (rc != 0) return rc;
-    rc =
-        ops->init(exporter->instance->self, &exporter->instance->host, &observe_of(server)->source);
+    struct plugin_instance *instance = exporter->instance;
+
+    SLOW_CALL(rc = ops->init(instance->self, &instance->host, &observe_of(server)->source));
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 

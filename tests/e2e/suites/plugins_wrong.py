@@ -1,5 +1,6 @@
 """Plugins that misbehave are named, by the node and by loomcache-check; tests/abi/fixtures/wrong.c has them."""
 import contextlib
+import re
 import signal
 import subprocess
 
@@ -14,8 +15,8 @@ def fixture(name):
 
 
 def wrong_node(scene, how, **options):
-    return scene.node(plugins__load=fixture("wrong"), eviction__policy="wrong", eviction_DOT_wrong__how=how,
-                      storage__max_items=10, storage__partitions=1, **options)
+    return scene.node(plugins__load=f"{fixture('wrong')}, {fixture('dawdling')}", eviction__policy="wrong",
+                      eviction_DOT_wrong__how=how, storage__max_items=10, storage__partitions=1, **options)
 
 
 def fill(wire, n):
@@ -54,6 +55,33 @@ def test_an_endless_loop_fails_the_probes_and_ends_the_node(scene):
         status, body = node.http("/readyz")
         assert status == 503 and "evict() of eviction policy wrong" in body, body
         assert node.ended(120) == 4 and "the node ends (plugins.watchdog)" in node.log()
+
+
+def test_slow_calls_are_counted_and_named(scene):
+    without_sanitizer()
+    node = wrong_node(scene, "slow", plugins__commands="slow")
+
+    def n_slow(kind, name):
+        return node.metrics().get(f'loomcache_plugin_slow_total{{kind="{kind}",plugin="{name}"}}')
+
+    with node.wire() as wire:
+        wire.send(command("WRONG.BRISK", "k") * 500)  # a long turn of the loop, but of short calls
+        assert {wire.reply() for _ in range(500)} == {"OK"}
+        n_stolen = n_slow("command", "slow")  # a virtual machine takes stolen time for its own
+        assert n_stolen <= 2
+        assert all(wire.ask("WRONG.SLOW", "k") == "OK" for _ in range(3)) and n_slow("command", "slow") == n_stolen + 3
+        assert set(fill(wire, 14)) == {"OK"} and n_slow("eviction", "wrong") == 4
+        assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
+        node.wait_log("init() of discovery plugin slow (wrong.so+0x")
+        assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
+        node.wait_log("a callback of exporter slow (dawdling.so+0x")
+        assert n_slow("discovery", "slow") == n_slow("exporter", "slow") == 1
+        about = wire.ask("PLUGIN", "INFO", "eviction.wrong")
+        assert about[about.index(b"slow-calls") + 1] == 4 and n_slow("command", "rude") == 0
+    log = node.log()
+    assert "evict() of eviction policy wrong (wrong.so+0x" in log and "longer than plugins.slow" in log, log
+    assert n_stolen or "wrong.slow() of command plugin slow (wrong.so+0x" in log, log
+    assert log.count("of command plugin slow") == 1, "once a minute"
 
 
 def test_nonsense_and_nothing_do_not_stop_the_node(scene):

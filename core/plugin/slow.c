@@ -1,0 +1,104 @@
+/* slow.c - see slow.h. */
+#include "core/plugin/slow.h"
+
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/metric.h"
+
+#define SAY_EVERY_MS 60000u
+#define NODE_WIDE (1u << PLUGIN_DISCOVERY | 1u << PLUGIN_EXPORTER)
+
+enum { NOTE_FREE, NOTE_TAKEN, NOTE_WRITTEN }; /* for the log, which a handler must not use */
+
+_Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
+
+static void slow_timer_set(timer_t timer, uint64_t ns, bool repeats)
+{
+    const struct timespec after = {(time_t)(ns / 1000000000u), (long)(ns % 1000000000u)};
+    struct itimerspec when = {.it_value = after};
+
+    if (repeats) when.it_interval = after;
+    timer_settime(timer, 0, &when, NULL);
+}
+
+void slow_open(struct slow_watch *watch, uint32_t limit_ms, int signal_number)
+{
+    struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID, .sigev_signo = signal_number};
+
+    *watch = (struct slow_watch){0};
+    if (limit_ms == 0) return;
+    event._sigev_un._tid = gettid();
+    if (timer_create(CLOCK_THREAD_CPUTIME_ID, &event, &watch->busy) == 0) {
+        if (timer_create(CLOCK_MONOTONIC, &event, &watch->again) == 0) {
+            watch->limit_ns = limit_ms * 1000000ull;
+            slow_timer_set(watch->busy, watch->limit_ns / 2, true);
+            return;
+        }
+        timer_delete(watch->busy);
+    }
+    LOG_WARN("plugin", "the system gives no timer: slow calls of plugins are not counted");
+}
+
+void slow_close(struct slow_watch *watch)
+{
+    if (watch->limit_ns == 0) return;
+    watch->limit_ns = 0;
+    timer_delete(watch->busy);
+    timer_delete(watch->again);
+}
+
+static void slow_count(enum slow_sort sort)
+{
+    static const uint32_t kinds[SLOW_SORTS] = {[SLOW_POLICY] = 1u << PLUGIN_EVICTION,
+                                               [SLOW_FUNCTION] = 1u << PLUGIN_COMMAND | NODE_WIDE,
+                                               [SLOW_CALLED_BACK] = NODE_WIDE};
+    char where[BLAME_TEXT_BYTES];
+    const struct plugin *plugin =
+        blame_among(kinds[sort], sort == SLOW_CALLED_BACK ? "a callback" : NULL, where);
+
+    if (plugin == NULL) return; /* a module's, through the same door */
+    struct blame_record *record = blame_record(plugin);
+    uint32_t note = NOTE_FREE;
+
+    __atomic_fetch_add(&record->n_slow, 1, __ATOMIC_RELAXED);
+    if (!__atomic_compare_exchange_n(&record->note, &note, NOTE_TAKEN, false, __ATOMIC_ACQUIRE,
+                                     __ATOMIC_RELAXED))
+        return;
+    memcpy(record->where, where, sizeof record->where);
+    __atomic_store_n(&record->note, NOTE_WRITTEN, __ATOMIC_RELEASE);
+}
+
+void slow_look(struct slow_watch *watch)
+{
+    for (enum slow_sort sort = 0; watch->limit_ns != 0 && sort < SLOW_SORTS; sort++) {
+        if (slow_marks[sort] == SLOW_BEGUN) {
+            slow_marks[sort] = SLOW_SEEN;
+            watch->due_ns[sort] = clock_thread_ns() + watch->limit_ns;
+            /* By the clock, which needs no tick; but once only, for the call may be asleep. */
+            slow_timer_set(watch->again, watch->limit_ns + watch->limit_ns / 50, false);
+        } else if (slow_marks[sort] == SLOW_SEEN && clock_thread_ns() >= watch->due_ns[sort]) {
+            slow_marks[sort] = SLOW_COUNTED;
+            slow_count(sort);
+        }
+    }
+}
+
+static void slow_say_of(void *arg, const struct plugin *plugin)
+{
+    struct blame_record *record = blame_record(plugin);
+
+    (void)arg;
+    if (__atomic_load_n(&record->note, __ATOMIC_ACQUIRE) != NOTE_WRITTEN ||
+        clock_boot_ms() < record->quiet_until_ms)
+        return;
+    record->quiet_until_ms = clock_boot_ms() + SAY_EVERY_MS;
+    LOG_WARN("plugin", "%s has computed for longer than plugins.slow in one call; %llu so far",
+             record->where, (unsigned long long)METRIC_READ(record->n_slow));
+    __atomic_store_n(&record->note, NOTE_FREE, __ATOMIC_RELEASE);
+}
+
+void slow_say(void) { blame_each(NULL, slow_say_of, NULL); }
