@@ -57,6 +57,22 @@ const struct trial trials_of_instance[] = {
     {0},
 };
 
+/* A refusal passes: it may be for want of the node's environment, and a node survives it. */
+static int try_survival(const struct subject *s, struct error *said)
+{
+    struct plugin_instance *instance;
+
+    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, said) != 0) return said->code;
+    if (idle_start(instance) == 0) idle_stop(instance);
+    plugin_instance_destroy(instance);
+    return 0;
+}
+
+const struct trial trials_of_node_wide[] = {
+    {"returns from init() and fini()", try_survival, true},
+    {0},
+};
+
 struct store *trial_store(const struct subject *s, const char *policy, uint64_t max_items,
                           uint64_t seed, struct error *error)
 {

@@ -165,12 +165,13 @@ struct tally {
 static void run_trials(const struct plugin *plugin, const struct arguments *args,
                        struct tally *tally)
 {
-    const struct trial *const lists[] = {trials_of_instance,
-                                         plugin->kind == PLUGIN_COMMAND    ? trials_of_commands
-                                         : plugin->kind == PLUGIN_EVICTION ? trials_of_policy
-                                         : plugin->kind == PLUGIN_STORAGE  ? trials_of_values
-                                                                           : NULL,
-                                         NULL};
+    static const struct trial *const of_kind[PLUGIN_KINDS] = {
+        [PLUGIN_EVICTION] = trials_of_policy,
+        [PLUGIN_STORAGE] = trials_of_values,
+        [PLUGIN_DISCOVERY] = trials_of_node_wide,
+        [PLUGIN_EXPORTER] = trials_of_node_wide,
+        [PLUGIN_COMMAND] = trials_of_commands};
+    const struct trial *const lists[] = {trials_of_instance, of_kind[plugin->kind], NULL};
     struct option_setting settings[OPTIONS_MAX];
     char section[2 * OPTION_KEY_MAX], said[1024];
 

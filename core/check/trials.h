@@ -23,8 +23,8 @@ struct trial {
 };
 
 /* Each up to a zeroed row. */
-extern const struct trial trials_of_policy[], trials_of_commands[], trials_of_values[],
-    trials_of_instance[];
+extern const struct trial trials_of_policy[], trials_of_commands[], trials_of_instance[];
+extern const struct trial trials_of_values[], trials_of_node_wide[];
 
 /* trial_store - one partition; the subject is its policy, if it is one.  policy: of
  * those that ship, where the subject is none or is not wanted.  NULL with a sentence. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -124,19 +125,49 @@ static int ask_entries_left(struct link *link, unsigned long long *ret, struct e
     return rc;
 }
 
+/* ask_unstarted - of an exporter or a discovery, which start after the reply, or are taken back. */
+static int ask_unstarted(struct link *link, const char *kind, const char *name,
+                         unsigned long long *ret, struct error *error)
+{
+    char full[128];
+    const char *about[] = {"PLUGIN", "INFO", full};
+    const char *get[] = {"CONFIG", "GET",
+                         strcasecmp(kind, "exporter") == 0 ? "exporter.plugins"
+                                                           : "discovery.plugin"};
+    redisReply *info = NULL, *setting = NULL;
+
+    snprintf(full, sizeof full, "%s.%s", kind, name);
+    int rc = link_ask(link, 3, about, &info, error);
+
+    if (rc == 0) rc = link_ask(link, 3, get, &setting, error);
+    const redisReply *n = rc == 0 ? link_field(info, "instances", REDIS_REPLY_INTEGER) : NULL;
+    const redisReply *chosen = rc == 0 ? link_field(setting, get[2], REDIS_REPLY_STRING) : NULL;
+
+    if (n == NULL || chosen == NULL)
+        rc = rc != 0 ? rc : link_unexpected(link, "PLUGIN INFO", error);
+    else if (strcmp(chosen->str, name) != 0)
+        rc = error_set(error, LOOM_E_CONFIG, "%s: %s %s has not started; its log says why",
+                       link->where, kind, name);
+    else *ret = n->integer == 0;
+    freeReplyObject(info);
+    freeReplyObject(setting);
+    return rc;
+}
+
 static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *words[] = {"PLUGIN", "SWAP", args->words[0], args->words[1]};
+    bool is_policy = strcasecmp(args->words[0], "eviction") == 0;
     unsigned long long left = 1;
     int rc = link_tell(link, 4, words, error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
         if (n == LOOKS_MAX)
-            return error_set(error, LOOM_E_TIMEOUT, "%s still has %llu entries to move",
-                             link->where, left);
+            return error_set(error, LOOM_E_TIMEOUT, "%s has not finished the swap", link->where);
         usleep(LOOK_EVERY_US);
-        rc = ask_entries_left(link, &left, error);
-        if (rc == 0 && left > 0 && n % 10 == 9)
+        rc = is_policy ? ask_entries_left(link, &left, error)
+                       : ask_unstarted(link, args->words[0], args->words[1], &left, error);
+        if (rc == 0 && is_policy && left > 0 && n % 10 == 9)
             fprintf(stderr, "%s: %llu entries to move\n", link->where, left);
     }
     if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);

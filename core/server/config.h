@@ -196,6 +196,8 @@ bool config_uses(const struct config *config, const struct plugin *plugin);
 int config_load_plugin(struct config *config, enum plugin_kind kind, const char *name,
                        const struct plugin **ret, struct error *error);
 int config_adopt_plugins(struct config *config, struct error *error);
+/* config_load_file - registry_load() likewise.  The file joins plugins.load, for CONFIG REWRITE. */
+int config_load_file(struct config *config, const char *file, struct error *error);
 /* config_policy_plugin - the plugin that a value of eviction.policy means: lru for volatile-lru. */
 const char *config_policy_plugin(const char *policy);
 /* config_find_policy - what eviction.policy names now. */

@@ -6,6 +6,7 @@
 #include "core/base/metric.h"
 #include "core/plugin/host.h"
 #include "core/server/config_private.h"
+#include "core/server/trial.h"
 
 #define VOLATILE "volatile-"
 #define ALLKEYS "allkeys-"
@@ -109,6 +110,35 @@ int config_load_plugin(struct config *config, enum plugin_kind kind, const char 
     return rc == 0 && config->state->is_loaded ? config_adopt_plugins(config, error) : rc;
 }
 
+static bool is_listed(const char *files, const char *file)
+{
+    char listed[PATH_MAX];
+
+    while (config_next_word(&files, listed, sizeof listed))
+        if (strcmp(listed, file) == 0) return true;
+    return false;
+}
+
+int config_load_file(struct config *config, const char *file, struct error *error)
+{
+    struct config_key *key = config_find(config, "plugins.load");
+    char files[OPTION_TEXT_MAX + PATH_MAX];
+    struct config_change change = {0};
+
+    snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
+    if (!is_listed(key->text, file) && config_stage(key, files, &change, error) != 0)
+        return error_wrap(error, "%s cannot be added to [plugins] load", file);
+    int rc = registry_load(config->registry, file, error);
+
+    if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0 && change.key != NULL) {
+        config_swap(&change);
+        key->origin = CONFIG_FROM_CLIENT;
+    }
+    mem_free(MEM_CONFIG, change.text);
+    return rc;
+}
+
 /* ---- Redis' names of policies ---------------------------------------------------------------- */
 
 const char *config_policy_of_redis(const char *name)
@@ -172,17 +202,27 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
     return 0;
 }
 
+/* vet_node_wide - one that is not in use yet is tried in a process of its own. */
+static int vet_node_wide(const struct config *c, const struct plugin *plugin, struct error *error)
+{
+    size_t n;
+    const struct option_setting *settings = config_settings(c, plugin->kind, plugin->name, &n);
+    int rc = plugin_check(plugin, settings, n, error);
+
+    return rc != 0 || config_uses(c, plugin) ? rc : trial_run(plugin, settings, n, error);
+}
+
 int config_choose_node_wide(struct config *c, struct error *error)
 {
     const struct plugin *discovery, *exporters[CONFIG_EXPORTERS_MAX];
     size_t n;
     int rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &discovery, error);
 
-    if (rc == 0) rc = config_check_plugin(c, discovery, error);
+    if (rc == 0) rc = vet_node_wide(c, discovery, error);
     if (rc == 0)
         rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX, exporters,
                          &n, error);
-    for (size_t i = 0; rc == 0 && i < n; i++) rc = config_check_plugin(c, exporters[i], error);
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = vet_node_wide(c, exporters[i], error);
     if (rc != 0) return rc;
     c->discovery_plugin = discovery;
     c->n_exporters = n;

@@ -1,8 +1,8 @@
 /* plugins.h - the node's plugins while it runs: commands, swaps, options that change.
  *
  * A swap is a change of a setting (eviction.policy, discovery.plugin, exporter.plugins), so CONFIG
- * SET, PLUGIN SWAP and SIGHUP all come here.  The setter loads the plugin and asks its check(); a
- * policy is first tried in a process of its own (trial.h), and started before the setter returns.
+ * SET, PLUGIN SWAP and SIGHUP all come here.  The setter loads the plugin and asks its check(), and
+ * tries it in a process of its own (trial.h); a policy is started before the setter returns.
  * The rest is the control thread's: it moves the entries over in steps (store/policy.h), and lets
  * the modules bring their node-wide plugins into line with the settings.
  */

@@ -1,4 +1,4 @@
-/* trial.h - before a policy takes over a running node, it runs for a moment in a process of its
+/* trial.h - before a plugin takes over a running node, it runs for a moment in a process of its
  * own: `loomcache-check --quick`.  One that crashes, hangs or gives nonsense there costs no data.
  */
 #ifndef CORE_SERVER_TRIAL_H

@@ -173,9 +173,8 @@ static void run_plugin_load(struct call *call)
 
     if (!take_word(call, 2, file)) return;
     config_lock(config);
-    int rc = registry_load(config->registry, file, &error);
+    int rc = config_load_file(config, file, &error);
 
-    if (rc == 0) rc = config_adopt_plugins(config, &error);
     config_unlock(config);
     if (rc == 0) reply_ok(call->reply);
     else call_error(call, "%s", error.text);

@@ -95,6 +95,19 @@ def test_nonsense_and_nothing_do_not_stop_the_node(scene):
             assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK" and set(fill(wire, 30)) == {"OK"}
 
 
+def test_a_leak_is_named(scene):
+    if where.sanitized():
+        raise Skip("a sanitizer ends the node for it")
+    node = wrong_node(scene, "leak")
+    with node.wire() as wire:
+        assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK"
+        until(lambda: re.search(r"eviction.wrong kept \d+ bytes after fini", node.log()), "the leak to be named")
+    node = scene.node(plugins__load=fixture("stack_leaky"), plugins__commands="stack")
+    with node.wire() as wire:
+        assert wire.ask("STACK.PUSH", "s", 7) == 7 and wire.ask("DEL", "s") == 1
+        node.wait_log("a value of the type stack has left")
+
+
 def test_a_refused_newcomer_serves_its_transaction(scene):
     with wrong_node(scene, "refuse").wire() as wire:
         assert set(fill(wire, 50)) == {"OK"} and wire.ask("EXISTS", *range(10)) == wire.ask("DBSIZE") == 10
@@ -106,7 +119,7 @@ def test_a_refused_newcomer_serves_its_transaction(scene):
 def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
     without_sanitizer()
     node = scene.node(plugins__load=fixture("wrong"), storage__max_items=100)
-    with node.wire() as wire:
+    with node.wire(limit_s=120) as wire:  # the one that loops is given processor time, not the clock's
         fill(wire, 100)
         for how, why in (("crash", "SIGSEGV; on the stack: evict()"), ("loop", "does not end"),
                          ("nonsense", "not its own"),

@@ -2,7 +2,7 @@
 import subprocess
 
 from kit import where
-from kit.cluster import Cluster
+from kit.cluster import Cluster, as_map
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -62,6 +62,27 @@ def test_volatile_policies_take_only_what_expires(scene):
             assert wire.ask("EXISTS", "doomed", *range(1000)) == 0
 
 
+def test_redis_names_by_file_and_by_config_set(scene):
+    with scene.node().wire() as running:
+        for name, ours, evicts in (("allkeys-lru", "lru_sampled", True), ("allkeys-lfu", "lfu", True),
+                                   ("allkeys-random", "random", True), ("noeviction", "none", False),
+                                   ("volatile-ttl", "volatile-ttl", False)):
+            assert running.ask("CONFIG", "SET", "maxmemory-policy", name, "storage.max_items", 100) == "OK"
+            ini = scene.file("node.ini", f"[eviction]\npolicy = {name}\n[storage]\nmax_items = 100\n")
+            with scene.node(ini).wire() as started:
+                for wire in (running, started):
+                    assert info(wire, "maxmemory_policy") == name and info(wire, "eviction_policy") == ours
+                    assert wire.ask("FLUSHALL") == "OK" and (fill(wire, range(300))[-1] == "OK") == evicts, name
+
+
+def test_a_full_node_has_what_was_written_last(scene):
+    with scene.node(storage__max_items=2000).wire() as wire:
+        fill(wire, range(2000))
+        assert all(wire.ask("TOUCH", *range(2000)) > 1500 for _ in range(3))
+        fill(wire, range(2000, 6000))
+        assert wire.ask("EXISTS", *range(5800, 6000)) == 200 and wire.ask("EXISTS", *range(2000)) > 1000
+
+
 def test_the_nearest_expiry_leaves_first(scene):
     with scene.node(eviction__policy="volatile-ttl", storage__partitions=1, storage__max_items=3).wire() as wire:
         for key, seconds in (("a", 3000), ("b", 1000), ("c", 2000)):
@@ -92,13 +113,44 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
         assert info(wire, "eviction_policy") == "lfu" and wire.ask("CONFIG", "GET", "maxmemory-samples")[1] == b"11"
 
 
+def test_a_rewritten_file_loads_what_clients_have_loaded(scene):
+    folders = f"{where.build() / 'plugins'}:{where.build() / 'tests' / 'fixtures'}"
+    ini = scene.file("node.ini", f"[plugins]\npath = {folders}\nload = eviction_lru.so\n")
+    node = scene.node(ini)
+    with node.wire() as wire:
+        assert isinstance(wire.ask("PLUGIN", "LOAD", "absent.so"), Refused)
+        assert wire.ask("PLUGIN", "LOAD", "v1.0_random.so") == wire.ask("PLUGIN", "LOAD", "v1.0_random.so") == "OK"
+        swap(wire, "random_c", "draws", 3)
+        assert wire.ask("CONFIG", "REWRITE") == "OK"
+    node.stop()
+    assert "\nload = eviction_lru.so, v1.0_random.so\n" in ini.read_text(), ini.read_text()
+    with scene.node(ini).wire() as wire:
+        assert info(wire, "eviction_policy") == "random_c"
+
+
+def swap_all(cluster, *words):
+    return subprocess.run([where.build() / "loomctl", "-p", str(cluster.ports[0]), "plugin", "swap", *words],
+                          capture_output=True, text=True, timeout=300, check=False)
+
+
 def test_a_cluster_node_after_node(scene):
-    cluster = Cluster(scene, storage__max_items=500).start_all()
+    cluster = Cluster(scene, storage__max_items=500, plugins__load=where.build() / "tests" / "fixtures" / "wrong.so",
+                      eviction_DOT_wrong__how="nonsense").start_all()
     with cluster.calm().nodes[0].wire() as wire:
         assert set(fill(wire, range(1000))) == {"OK"}
-        done = subprocess.run([where.build() / "loomctl", "-p", str(cluster.ports[0]), "plugin", "swap", "eviction",
-                               "arc"],
-                              capture_output=True, text=True, timeout=300, check=False)
+        first = as_map(wire.ask("LOOM.CLUSTER", "MEMBERS")[0])["port"]
+        for node in (node for node in cluster.nodes if node.port != first):  # these would take it
+            with node.wire() as other:
+                assert other.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
+        done = swap_all(cluster, "eviction", "wrong")
+        assert done.returncode != 0 and "not its own" in done.stderr, done
+        assert not any("policy is wrong now" in node.log() for node in cluster.nodes)
+        done = swap_all(cluster, "exporter", "wrong")
+        assert done.returncode != 0 and "has not started" in done.stderr, done
+        assert sum("does not like it here" in node.log() for node in cluster.nodes) == 1
+        done = swap_all(cluster, "exporter", "statsd")
+        assert done.returncode == 0 and done.stdout.count("exporter is statsd") == 3, done
+        done = swap_all(cluster, "eviction", "arc")
         assert done.returncode == 0 and done.stdout.count("eviction is arc") == 3, done
         assert set(fill(wire, range(1000, 2000))) == {"OK"}
         until(lambda: wire.ask("DBSIZE") <= 500, "the limit to hold")
