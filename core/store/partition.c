@@ -48,8 +48,7 @@ static void missed(const struct store_key *key, enum store_look look)
     if (look != STORE_READ) return;
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
-    if (p->policy->ops.missed != NULL)
-        SLOW_POLICY_CALL(p->policy->ops.missed(p->policy->self, key->key.hash));
+    policy_miss(p, key->key.hash);
 }
 
 loom_entry *partition_find(const struct store_key *key, enum store_look look)

@@ -85,6 +85,11 @@ static inline void policy_remove(struct partition *p, loom_entry *e, uint64_t ha
     policy->n_items--;
     SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, why));
 }
+static inline void policy_miss(struct partition *p, uint64_t hash)
+{
+    if (p->policy->ops.missed != NULL)
+        SLOW_POLICY_CALL(p->policy->ops.missed(p->policy->self, hash));
+}
 /* policy_move - to has taken the place, the word and the side of from. */
 static inline void policy_move(struct partition *p, const loom_entry *from, loom_entry *to)
 {

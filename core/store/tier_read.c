@@ -225,7 +225,10 @@ static void settle_fetch(struct tier_read *read, int rc)
     if (locator != NULL && locator->blob == NULL && locator->place == read->hold->place) {
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
-        if (rc == 0 && entry_is_cold(e)) cold_promote(p, e);
+        if (rc == 0 && entry_is_cold(e)) {
+            policy_miss(p, read->key.key.hash); /* to the policy it is a miss, and its write */
+            cold_promote(p, e);
+        }
         if (rc == 0) locator_attach(p, e, loom_blob_hold(read->value));
         else if (is_lost && !p->logged) partition_evict(p, e, read->key.key.hash);
         else locator->is_unreadable = true;
