@@ -43,11 +43,7 @@ void call_failed(struct call *call, int code)
         if (call->executor != NULL) call->executor->n_nomem++;
         reply_error(call->reply, "OOM the machine has no memory left for this command");
         return;
-    case LOOM_E_IO:
-    case LOOM_E_CORRUPT: /* other replicas have read it: as after NOMEM, this one must not go on */
-        if (call->executor != NULL && call->applying) call->executor->n_nomem++;
-        reply_error(call->reply, "IOERR a value cannot be read: %s", error_name(code));
-        return;
+    case LOOM_E_IO: reply_error(call->reply, CALL_IOERR); return;
     case LOOM_E_LIMIT:
         call_error(call, "string exceeds maximum allowed size (proto-max-bulk-len)");
         return;

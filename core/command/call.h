@@ -7,6 +7,7 @@
 #include "core/command/command.h"
 
 #define CALL_WRONGTYPE "WRONGTYPE Operation against a key holding the wrong kind of value"
+#define CALL_IOERR "IOERR the storage backend does not give a value back"
 
 static inline bool call_is_string(const loom_entry *e)
 {

@@ -7,7 +7,7 @@ struct fetching {
     struct store *store;
     uint64_t now_ms;
     int64_t budget_bytes;
-    enum tier_value worst;
+    struct fetched fetched;
 };
 
 static bool is_blind(const struct command *command, uint32_t argc, const struct slice *argv)
@@ -34,13 +34,14 @@ static void fetch_keys(struct fetching *f, const struct command *command, uint32
         store_key_make(f->store, name, db, &key);
         enum tier_value value = tier_fetch(&key, &f->budget_bytes, f->now_ms);
 
-        if (value > f->worst) f->worst = value;
+        if (value > f->fetched.worst) f->fetched.worst = value;
+        f->fetched.n_missing += value != TIER_READY;
     }
 }
 
-enum tier_value fetch_call(const struct call *call)
+struct fetched fetch_call(const struct call *call)
 {
-    struct fetching f = {call->store, call->now_ms, tier_fetch_budget_bytes(call->store), 0};
+    struct fetching f = {call->store, call->now_ms, tier_fetch_budget_bytes(call->store), {0}};
     const struct session *session = call->session;
 
     if (!session_in_multi(session))
@@ -48,13 +49,13 @@ enum tier_value fetch_call(const struct call *call)
     else if (slice_is(call->argv[0], "exec"))
         for (const struct queued *q = session->transaction->first; q != NULL; q = q->next)
             if (!q->said) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
-    return f.worst;
+    return f.fetched;
 }
 
 void fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
                  const struct slice *argv, uint8_t db, uint64_t now_ms)
 {
     if (!store_has_tier(store)) return;
-    fetch_keys(&(struct fetching){store, now_ms, tier_fetch_budget_bytes(store), 0}, command, argc,
-               argv, db);
+    fetch_keys(&(struct fetching){store, now_ms, tier_fetch_budget_bytes(store), {0}}, command,
+               argc, argv, db);
 }

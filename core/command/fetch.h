@@ -10,9 +10,12 @@
 #include "core/command/command.h"
 #include "core/store/tier.h"
 
-/* fetch_call - of a call that has been checked, or of the transaction that it runs.  Returns the
- * highest answer. */
-enum tier_value fetch_call(const struct call *call);
+struct fetched {
+    enum tier_value worst; /* the highest answer */
+    uint32_t n_missing;
+};
+/* fetch_call - of a call that has been checked, or of the transaction that it runs. */
+struct fetched fetch_call(const struct call *call);
 /* fetch_ahead - for a command that runs soon, and is not kept waiting; its arguments fit its row.
  * Nothing without a tier. */
 void fetch_ahead(struct store *store, const struct command *command, uint32_t argc,

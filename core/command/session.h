@@ -36,8 +36,10 @@ struct session {
     uint64_t unjudged_until_ns;
     uint64_t redirect; /* while it tracks: the client that gets its invalidations; 0: itself */
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
-    uint32_t
-        fetching_ms; /* since when its next command waits for values, truncated; 0: it does not */
+    struct {               /* while its next command waits for values (fetch.h); else zeros */
+        uint32_t since_ms; /* the last progress, truncated */
+        uint32_t n_missing : 24, n_setbacks : 8;
+    } fetching;
     uint8_t db;
     uint8_t proto; /* 2 or 3 */
     bool authenticated;
@@ -52,7 +54,6 @@ struct session {
     bool readonly;         /* READONLY: it takes what a follower has */
     bool in_steps;         /* its last request takes several steps, which nothing may overtake */
     bool one_db;           /* it applies a cluster's entry of version 1: see record.h */
-    uint8_t n_fetches;     /* of values for its next command: fetch.h */
     uint8_t waiting;       /* enum session_waiting */
     uint16_t last_command; /* command_index(); UINT16_MAX: none yet */
 };

@@ -12,7 +12,8 @@ void server_close(struct server *server);
  */
 int server_register_commands(struct error *error);
 
-#define EXIT_START 1 /* the node cannot start: a port is taken, no memory, data it cannot read */
+#define EXIT_START 1  /* the node cannot start: a port is taken, no memory, data it cannot read */
+#define EXIT_BROKEN 3 /* it cannot go on without breaking a promise about its data */
 
 /* server_run - bring back what is on disk, serve until a signal, SHUTDOWN or server_stop(), and
  * stop in order (shutdown.h); returns the exit code: 0, EXIT_START when the data cannot be read, or

@@ -36,7 +36,8 @@ struct __attribute__((packed, may_alias)) locator {
     struct loom_blob *blob; /* the value; NULL: it is not in memory */
     uint32_t crc;           /* of the value, once it has a place */
     uint32_t bytes : 30, is_writing : 1, is_fetching : 1;
-    uint32_t raw_bytes : 30;     /* of a compressed one */
+    uint32_t raw_bytes : 29;     /* of a compressed one */
+    uint32_t is_awaited : 1;     /* it has been fetched, and no command has come for it yet */
     uint32_t is_unreadable : 1;  /* the last fetch has failed, and no command has heard of it */
     uint32_t is_mislabelled : 1; /* the backend knows another expiry */
 };

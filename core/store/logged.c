@@ -37,6 +37,7 @@ bool store_logged(const struct store *store) { return store->logged; }
 void logged_read(struct partition *p)
 {
     p->frozen = true;
+    p->applies = false;
     if (p->now_ms < p->stamp_ms) p->now_ms = p->stamp_ms;
 }
 
@@ -45,6 +46,7 @@ void partition_apply(struct partition *p, uint64_t stamp_ms)
     LOOM_ASSERT(p->logged);
     stall_lock(&p->lock);
     p->frozen = false;
+    p->applies = true;
     p->now_ms = stamp_ms;
     if (p->stamp_ms < stamp_ms) p->stamp_ms = stamp_ms;
 }

@@ -114,6 +114,7 @@ struct partition_tier {
     int64_t n_cold, cold_bytes;
     int64_t writing_bytes;        /* of memory, that its queued writes will free */
     int64_t claimed_stored_bytes; /* of the backend, that its claimed entries will */
+    uint64_t rests_until_ms;      /* for a command that is about to read a large value */
     uint64_t cursor;              /* of a walk of the index */
 };
 
@@ -141,6 +142,7 @@ struct partition {
     bool tracks;  /* accesses, in its arena's side words: access.h */
     bool logged;  /* see logged.h */
     bool frozen;  /* this hold of the lock changes nothing: a reader's, in a logged store */
+    bool applies; /* it is partition_apply()'s, frozen for a command or not */
     bool borrows; /* for now every write does, as with store_put.borrow: a script that has begun */
     bool tells_changes;      /* atomic: observer.h */
     uint32_t events;         /* atomic: the classes that are asked for, likewise */
@@ -284,7 +286,7 @@ struct value_view {
     void *unpacked;         /* of a compressed or offloaded value; value_release() frees it */
 };
 /* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM: it cannot be unpacked;
- * LOOM_E_IO, LOOM_E_CORRUPT: it is offloaded (tier.h), and the backend does not give it back. */
+ * LOOM_E_IO: it is offloaded (tier.h), and the backend does not give it back; never in an apply. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
 /* value_expiry - what clients have given the key; the entry may expire sooner (object.h). */

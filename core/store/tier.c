@@ -76,6 +76,7 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
     tier->settings = *settings;
     tier->ops = settings->backend->ops;
     tier->now_ms = clock_unix_ms();
+    tier->is_recovering = settings->is_warm;
     tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
     tier->writes_last = &tier->writes;
     tier->fetches.last = &tier->fetches.first;

@@ -37,6 +37,9 @@ struct tier_settings {
     /* On any thread.  woken: a fetch has ended, or there is room.  loaded: once, if is_warm. */
     void (*woken)(void *arg);
     void (*loaded)(void *arg, const struct error *failure);
+    /* What a log says cannot be applied without a value that is lost: end the process at once, for
+     * any reply would be of a state that no replay comes to. */
+    void (*fatal)(void *arg, const struct error *why);
     void *arg;
 };
 

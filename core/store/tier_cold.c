@@ -14,6 +14,7 @@
 #define STEPS_PER_CALL 1024u
 #define PASSED_MAX 64u   /* cold entries that may not be evicted, in one search */
 #define CLOCK_BUCKETS 16 /* of the index, in one step */
+#define REST_MS 50u
 #define CATCH_UP_MS 50u
 
 /* ---- the list -------------------------------------------------------------------------------- */
@@ -234,7 +235,33 @@ static bool wants_more(const struct tier *tier)
            METRIC_READ(tier->writing_bytes) <= 4 * headroom && stored_excess_bytes(tier, 64) < 0;
 }
 
-/* demote_some - returns the steps that were made; 0: it has nothing hot. */
+static int64_t hot_bytes(const struct partition *p)
+{
+    return p->entry_bytes - p->tier.cold_bytes - p->tier.writing_bytes;
+}
+
+/* pardon - once, a value whose command is still to be woken.  A large one would be the next again,
+ * so its partition rests. */
+static bool pardon(struct partition *p, loom_entry *e)
+{
+    struct locator *locator = entry_locator(e);
+
+    if (locator == NULL || !locator->is_awaited) return false;
+    locator->is_awaited = false;
+    policy_insert(p, e, entry_hash(p, e));
+    if (locator->bytes >= hot_bytes(p) / 8)
+        METRIC_SET(p->tier.rests_until_ms, clock_boot_ms() + REST_MS);
+    return true;
+}
+
+static bool rests(const struct partition *p)
+{
+    uint64_t until_ms = METRIC_READ(p->tier.rests_until_ms);
+
+    return until_ms != 0 && clock_boot_ms() < until_ms;
+}
+
+/* demote_some - returns the steps that it counts as; 0: nothing hot is worth a search. */
 static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now_ms)
 {
     uint32_t n = 0;
@@ -243,10 +270,15 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
     uint64_t n_hot = p->stats.n_items - p->tier.cold.n - (uint64_t)p->claimed_items;
     uint64_t n_most = n_hot / 16 + 1; /* then another partition may be the hottest */
 
-    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && (n == 0 || wants_more(tier))) {
+    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && !rests(p) &&
+           (n == 0 || wants_more(tier))) {
         loom_entry *e = give_up(p);
 
-        if (e != NULL) demote(p, e);
+        if (e == NULL) {
+            if (hot_bytes(p) > p->entry_bytes / 64) n += STEPS_PER_HOLD;
+            break;
+        }
+        if (!pardon(p, e)) demote(p, e);
         room_return_all(p);
         n++;
     }
@@ -302,6 +334,7 @@ static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
     bool is_short = shortfall_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
+    bool any_rests = false;
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
         struct partition *p = evicts && tier_has_surplus(store)
@@ -314,9 +347,10 @@ static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
         }
         if (!is_short) break;
         if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
-            return shortfall_bytes(store) <= 0;
+            return shortfall_bytes(store) <= 0 || any_rests;
         if (!wants_more(tier)) break;
         if ((n = demote_some(tier, p, now_ms)) == 0) partition_set_add(&no_hot, p->index);
+        any_rests |= rests(p);
     }
     return true;
 }

@@ -49,6 +49,16 @@ void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
     recharge(p, grown);
 }
 
+int locator_load(struct partition *p, loom_entry *e)
+{
+    struct loom_blob *blob = blob_new(entry_locator(e)->bytes);
+    int rc = blob != NULL ? tier_read_locked(p, e, loom_blob_at(blob)) : LOOM_E_NOMEM;
+
+    if (rc == 0) locator_attach(p, e, blob);
+    else loom_blob_drop(blob);
+    return rc;
+}
+
 int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e)
 {
     const struct locator *locator = entry_locator(e);

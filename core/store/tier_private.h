@@ -57,7 +57,7 @@ struct tier {
     uint64_t readers_since_ms; /* some are, and none has come back; 0: none is */
     uint64_t read_failed_ms;
     struct tier_status counts;
-    bool stopping;
+    bool stopping, is_recovering;
 
     pthread_mutex_t lock;
     pthread_cond_t to_write, to_read, written;
@@ -120,6 +120,8 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
                             uint64_t expires_ms);
 /* locator_attach - the value is in memory now, or with NULL no more; takes over the hold. */
 void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob);
+/* locator_load - read an offloaded value into memory now.  Errors as value_read(). */
+int locator_load(struct partition *p, loom_entry *e);
 /* locator_stored_bytes - what the backend is charged for e. */
 int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e);
 /* locator_release - give up its place, if it has one. */
@@ -145,7 +147,7 @@ void *tier_writer_main(void *tier);
 
 /* ---- tier_read.c ----------------------------------------------------------------------------- */
 
-/* tier_read_locked - e's value, as it is stored, into so many bytes. */
+/* tier_read_locked - e's value, as it is stored, into so many bytes.  Errors as value_read(). */
 int tier_read_locked(struct partition *p, loom_entry *e, char *to);
 /* tier_hold - a blob of the value's length, but without its bytes: they can be read without the
  * lock while it lives, whatever becomes of e.  NULL: no memory. */

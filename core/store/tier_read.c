@@ -1,5 +1,6 @@
 /* tier_read.c - values come back from the backend: fetched by the readers for commands that wait,
  * or read by the thread that wants them. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -10,6 +11,7 @@
 
 #define FETCHES_MAX 4096u /* that wait for a reader */
 #define READS_PER_CALL 16u
+#define APPLY_TRIES 3u
 
 /* A place that is not dropped while this lives. */
 struct tier_hold {
@@ -90,18 +92,37 @@ int tier_read_hold(const struct loom_blob *blob, char *to)
     return judge_read(hold, to, io.result);
 }
 
-/* What is applied must not fail where it could wait: the other replicas do not. */
+static bool is_recovering(const struct tier *tier)
+{
+    return __atomic_load_n(&tier->is_recovering, __ATOMIC_ACQUIRE);
+}
+
+/* read_to_apply - it waits as long as it takes, and must not fail: other replicas do not. */
+static int read_to_apply(const struct tier_hold *hold, char *to)
+{
+    const struct tier_settings *s = &hold->tier->settings;
+    struct error why;
+
+    for (uint32_t n = 0; n < APPLY_TRIES; n++)
+        if (tier_read_hold(&hold->blob, to) == 0) return 0;
+    error_set(&why, LOOM_E_IO, "storage backend %s has lost a value that the log needs",
+              s->backend->name);
+    s->fatal(s->arg, &why);
+    abort();
+}
+
 int tier_read_locked(struct partition *p, loom_entry *e, char *to)
 {
     const struct tier_hold hold = hold_of(p, e);
+    struct tier *tier = hold.tier;
 
-    if ((!p->logged || p->frozen) && tier_hangs(hold.tier, &hold.tier->readers_since_ms))
+    if (!p->applies && (is_recovering(tier) || tier_hangs(tier, &tier->readers_since_ms)))
         return LOOM_E_IO;
-    TIER_COUNT(hold.tier, counts.n_locked_reads, 1);
-    int rc = tier_read_hold(&hold.blob, to);
+    TIER_COUNT(tier, counts.n_locked_reads, 1);
+    int rc = p->applies ? read_to_apply(&hold, to) : tier_read_hold(&hold.blob, to);
 
     stall_goes_on();
-    return rc;
+    return rc == 0 ? 0 : LOOM_E_IO;
 }
 
 /* ---- holds ----------------------------------------------------------------------------------- */
@@ -198,13 +219,14 @@ enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, u
 {
     enum tier_value value = TIER_READY;
 
-    if (*budget_bytes <= 0) return value;
+    if (*budget_bytes <= 0 || is_recovering(key->partition->store->tier)) return value;
     stall_lock(&key->partition->lock);
     loom_entry *e = locator_find(key);
 
     if (e != NULL && !entry_expired(e, now_ms)) {
         *budget_bytes -= entry_locator(e)->bytes;
         if (entry_is_offloaded(e)) value = fetch_begin(key, e);
+        else entry_locator(e)->is_awaited = false;
     }
     pthread_mutex_unlock(&key->partition->lock);
     return value;
@@ -229,6 +251,7 @@ static void settle_fetch(struct tier_read *read, int rc)
             policy_miss(p, read->key.key.hash); /* to the policy it is a miss, and its write */
             cold_promote(p, e);
         }
+        locator->is_awaited = rc == 0;
         if (rc == 0) locator_attach(p, e, loom_blob_hold(read->value));
         else if (is_lost && !p->logged) partition_evict(p, e, read->key.key.hash);
         else locator->is_unreadable = true;

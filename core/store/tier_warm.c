@@ -47,30 +47,15 @@ struct saving {
     char label[sizeof(struct label) + STORE_KEY_MAX];
 };
 
-/* relabel - a value whose expiry has changed since it was put is put again. */
-static void relabel(struct partition *p, loom_entry *e)
-{
-    struct locator *locator = entry_locator(e);
-
-    if (locator->blob == NULL) {
-        struct loom_blob *blob = blob_new(locator->bytes);
-
-        if (blob == NULL || tier_read_locked(p, e, loom_blob_at(blob)) != 0) {
-            loom_blob_drop(blob);
-            return;
-        }
-        locator_attach(p, e, blob);
-    }
-    locator_release(p, e);
-}
-
 static void save_each(void *arg, loom_entry *e)
 {
     struct partition *p = ((struct saving *)arg)->p;
     const struct locator *locator = entry_locator(e);
 
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
-    if (locator != NULL && locator->place != 0 && locator->is_mislabelled) relabel(p, e);
+    /* A value whose expiry has changed since it was put is put again. */
+    if (locator != NULL && locator->is_mislabelled && (locator->blob || locator_load(p, e) == 0))
+        locator_release(p, e);
     if (locator != NULL && (locator->place != 0 || locator->is_writing)) return;
     if (entry_is_cold(e)) cold_remove(p, e);
     else policy_remove(p, e, entry_hash(p, e), LOOM_DELETED);

@@ -175,12 +175,13 @@ static void settle_write(struct tier *tier, struct tier_write *write)
     mem_free(MEM_BUFFER, write);
 }
 
-/* judge_batch - a disk that is full before its capacity gets a smaller one, unless room is on its
- * way back. */
+/* judge_batch - a disk that is full before its capacity gets a smaller one; but not at the first
+ * refusal, nor while readers keep room from going back. */
 static void judge_batch(struct tier *tier, int failure)
 {
     const char *name = tier->settings.backend->name;
     uint64_t now_ms = clock_boot_ms();
+    bool was_full = tier->counts.write_failure == LOOM_E_NOSPACE;
 
     if (failure != 0 && METRIC_READ(tier->counts.write_failure) == 0)
         LOG_ERROR("storage", "storage backend %s takes no more values (%s): they stay in memory",
@@ -190,7 +191,7 @@ static void judge_batch(struct tier *tier, int failure)
     METRIC_SET(tier->counts.write_failure, failure);
     if (failure == 0) return;
     METRIC_SET(tier->paused_until_ms, now_ms + (failure == LOOM_E_NOSPACE ? TICK_MS : PAUSE_MS));
-    if (failure != LOOM_E_NOSPACE || tier->retired.n > 0) return;
+    if (failure != LOOM_E_NOSPACE || !was_full || tier->retired.n > 0) return;
     int64_t stored_bytes = METRIC_READ(tier->stored_bytes);
 
     if (stored_bytes < tier->capacity_bytes) METRIC_SET(tier->capacity_bytes, stored_bytes);
@@ -318,6 +319,7 @@ void *tier_writer_main(void *arg)
     int rc = tier->env.is_warm ? tier_recover(tier, &error) : 0;
 
     pthread_setname_np(pthread_self(), "storage write");
+    if (rc == 0) __atomic_store_n(&tier->is_recovering, false, __ATOMIC_RELEASE);
     if (s->is_warm) s->loaded(s->arg, rc != 0 ? &error : NULL);
     for (uint64_t tick_ms = 0; rc == 0 && !METRIC_READ(tier->stopping);) {
         bool more = tier_write_step(tier);

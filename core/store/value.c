@@ -129,6 +129,7 @@ int value_read(struct partition *p, loom_entry *e, struct value_view *ret)
 
     *ret = (struct value_view){.at = v.at, .bytes = v.bytes, .blob = v.blob};
     if (v.at == NULL) rc = read_offloaded(p, e, ret);
+    else if (entry_locator(e) != NULL) entry_locator(e)->is_awaited = false;
     return rc != 0 ? rc : value_unpack(v.type, ret);
 }
 

@@ -8,10 +8,6 @@
 #include "modules/durable/cmd_backup.h"
 #include "modules/durable/options.h"
 
-/* Exit code when the node cannot go on: a write to the disk has failed, its folder is older than it
- * was, or it was told to force a new cluster. */
-#define DURABILITY_EXIT 3
-
 struct recovery {
     struct server *server; /* NULL: never begun */
     uv_async_t ended;      /* from the recovery thread */

@@ -6,6 +6,7 @@
 #include "core/base/log.h"
 #include "core/replica/state/dedup.h"
 #include "core/server/audit.h"
+#include "core/server/run.h"
 #include "modules/durable/cmd_backup.h"
 #include "modules/durable/durable.h"
 
@@ -28,7 +29,7 @@ static void on_fatal(void *arg, const struct error *error)
     LOG_ERROR("persistence", "%s; the node ends at once", error->text);
     fprintf(stderr, "loomcache: %s\n", error->text);
     fflush(stderr);
-    _exit(DURABILITY_EXIT);
+    _exit(EXIT_BROKEN);
 }
 
 /* `loomctl restore` runs without a node: the first start on its folder tells of it. */

@@ -147,7 +147,9 @@ static bool source_read(struct source *s, struct slice name, struct slice field,
     if (e == NULL || !(field.at == NULL ? call_is_string(e) : source_is(&key, e, "hash")))
         return true;
     if (field.at == NULL) {
-        if (value_read(key.partition, e, &s->view) != 0) return source_fail(s, NULL);
+        int rc = value_read(key.partition, e, &s->view);
+
+        if (rc != 0) return source_fail(s, rc == LOOM_E_IO ? CALL_IOERR : NULL);
         *ret = slice_of(s->view.bytes > 0 ? s->view.at : "", s->view.bytes);
         return true;
     }

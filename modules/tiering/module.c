@@ -1,8 +1,10 @@
 /* module.c - the tier's life within the node's: its start, warm or empty, and its end. */
 #include <inttypes.h>
+#include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/server/conn_requests.h"
+#include "core/server/run.h"
 #include "core/store/logged.h"
 #include "core/store/tier.h"
 #include "modules/tiering/tiering.h"
@@ -28,6 +30,13 @@ static void on_tier_loaded(void *server, const struct error *failure)
     uv_async_send(&tiering_of(server)->loaded);
 }
 
+static void on_tier_fatal(void *server, const struct error *why)
+{
+    (void)server;
+    LOG_ERROR("storage", "%s: ending now; a new start rebuilds it from the log", why->text);
+    _exit(EXIT_BROKEN);
+}
+
 static void tell_loaded(uv_async_t *loaded)
 {
     const struct error *failure = &tiering_of(loaded->data)->failure;
@@ -45,6 +54,7 @@ static int tiering_open(struct server *server, struct error *error)
                                      .timeout_ms = config->storage.timeout_ms,
                                      .woken = on_tier_woken,
                                      .loaded = on_tier_loaded,
+                                     .fatal = on_tier_fatal,
                                      .arg = server};
 
     if (settings.backend == NULL) return 0;

@@ -1,5 +1,7 @@
 /* waiting.c - a client's command waits, without a lock or a thread, until its values are in memory;
  * one that adds to the memory, while the writer is behind. */
+#include <string.h>
+
 #include "core/command/fetch.h"
 #include "core/command/transaction_log.h"
 #include "core/server/cmd_rows.h"
@@ -7,7 +9,7 @@
 #include "modules/tiering/tiering.h"
 
 /* Values may leave again before the command gets to them.  Then it reads them itself. */
-#define FETCHES_MAX 16
+#define SETBACKS_MAX 16
 
 enum verdict { RUNS, WAITS, REFUSED };
 
@@ -37,14 +39,18 @@ static enum verdict refuse(struct call *call, const char *why)
 static enum verdict look_at(struct call *call)
 {
     struct session *session = call->session;
-    enum tier_value value = session->n_fetches < FETCHES_MAX ? fetch_call(call) : TIER_READY;
-    uint32_t now_ms = (uint32_t)call->now_ms | 1;
+    const struct fetched now =
+        session->fetching.n_setbacks < SETBACKS_MAX ? fetch_call(call) : (struct fetched){0};
+    uint32_t now_ms = (uint32_t)call->now_ms, n_before = session->fetching.n_missing;
 
-    if (value == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
-    if (value == TIER_FAILED) return refuse(call, "does not give a value back");
-    session->n_fetches += value == TIER_ASKED;
-    if (session->fetching_ms == 0) session->fetching_ms = now_ms;
-    if (now_ms - session->fetching_ms <= server_of(call)->config->storage.timeout_ms) return WAITS;
+    if (now.worst == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
+    if (now.worst == TIER_FAILED) return refuse(call, "does not give a value back");
+    if (now.n_missing != n_before || now.worst == TIER_ASKED) session->fetching.since_ms = now_ms;
+    if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_ASKED)
+        session->fetching.n_setbacks++;
+    session->fetching.n_missing = now.n_missing;
+    if (now_ms - session->fetching.since_ms <= server_of(call)->config->storage.timeout_ms)
+        return WAITS;
     return refuse(call, "has not answered within storage.timeout");
 }
 
@@ -56,7 +62,7 @@ bool waiting_arrived(struct call *call, bool again)
     enum verdict verdict = look_at(call);
 
     if (verdict == WAITS && !requests_expect_wake(conn_of(session)->loop)) verdict = look_at(call);
-    if (verdict != WAITS) session->fetching_ms = session->n_fetches = 0;
+    if (verdict != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
     return verdict == RUNS;
 }
 

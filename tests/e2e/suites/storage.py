@@ -189,7 +189,8 @@ def test_unreadable_value_is_a_miss(scene):
 
 def test_unreadable_value_under_a_log(scene):
     moody = Moody(scene)
-    with Durable(scene, persistence__sync="never", **moody.options).start().wire() as wire:
+    life = Durable(scene, persistence__sync="never", **moody.options)
+    with life.start().wire() as wire:
         fill(wire, range(2000))
         moody.become("get_fails")
         said = ask_all(wire, [("SET", "a", "v"), ("APPEND", 0, "x"), ("GET", 1),
@@ -199,6 +200,24 @@ def test_unreadable_value_under_a_log(scene):
         moody.calm()
         until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
         assert present(wire, range(2000)) == list(range(2000))
+        moody.become("get_lies")
+        wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))  # not fetched: it is in the log
+        assert life.node.ended() == 3 and "has lost a value that the log needs" in life.node.log()
+    moody.calm()
+    with life.start().wire() as wire:
+        assert wire.ask("GET", "to") == value(0)
+
+
+def test_large_reads_hold_no_lock(scene):
+    """A value as large as many partitions' shares, and more keys than fetches may wait."""
+    with scene.node(**Moody(scene, storage__max_memory="16MiB").options).wire() as wire:
+        large, keys = value(0, 2 * MIB), range(1, 7001)
+        assert wire.ask("SET", "large", large) == "OK"
+        fill(wire, keys, 100)
+        fill(wire, range(10000, 10300), 64000)
+        assert wire.ask("GET", "large") == large and info(wire, "storage_reads") == 1
+        assert wire.ask("MGET", *keys) == [value(i, 100) for i in keys]
+        assert info(wire, "storage_reads") > 5000 and info(wire, "storage_locked_reads") == 0
 
 
 def warm_start(scene, backend):

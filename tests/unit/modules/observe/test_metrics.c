@@ -219,7 +219,6 @@ Test(metrics, the_store_is_seen)
     cr_assert_eq(value("loomcache_writes_refused", ""), 0);
     store_set_write_guard(kit.server.store, true);
     cr_assert_eq(value("loomcache_writes_refused", ""), 1);
-    cr_assert_gt(value("loomcache_plugin_memory_bytes", "kind=\"storage\",plugin=\"memory\""), 0);
 }
 
 Test(metrics, histograms_are_cumulative)
@@ -259,7 +258,7 @@ Test(metrics, a_second_sample_allocates_nothing)
     double memory;
 
     count_everything();
-    memory = value("loomcache_plugin_memory_bytes", "kind=\"storage\",plugin=\"memory\"");
+    memory = value("loomcache_plugin_memory_bytes", "kind=\"eviction\",plugin=\"wtinylfu\"");
     metrics_sample(&metrics, &kit.server, &n);
     used = used_bytes();
     mem_fail_at(0);
@@ -267,7 +266,8 @@ Test(metrics, a_second_sample_allocates_nothing)
     cr_assert_eq(mem_count(), 0u);
     cr_assert_eq(used_bytes(), used);
     cr_assert_eq(again, n);
-    cr_assert_eq(value("loomcache_plugin_memory_bytes", "kind=\"storage\",plugin=\"memory\""), memory, "summed anew");
+    cr_assert_eq(value("loomcache_plugin_memory_bytes", "kind=\"eviction\",plugin=\"wtinylfu\""), memory,
+                 "summed anew");
 }
 
 /* Short of memory, series are missing; the others are right, and the next sample has them again. */
