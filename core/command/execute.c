@@ -93,20 +93,21 @@ static bool keys_make(struct executor *x, struct call *call)
     return true;
 }
 
-/* keys_refresh - with the locks held: SWAPDB may have come between hashing and locking.  A key's
- * slot and partition do not depend on the database, so the locks are the right ones. */
-static void keys_refresh(struct call *call, struct store_key *keys)
+__attribute__((cold, noinline)) static void key_remake(const struct call *call,
+                                                       struct store_key *key)
 {
-    for (uint32_t i = 0; i < call->n_keys; i++) {
-        if (__builtin_expect(keys[i].key.db == store_db(call->store, call->session->db), 1))
-            continue;
-        store_key_make(call->store, slice_of(keys[i].key.at, keys[i].key.bytes), call->session->db,
-                       &keys[i]);
-    }
+    store_key_make(call->store, slice_of(key->key.at, key->key.bytes), call->session->db, key);
+}
+
+/* key_refresh - with its lock held: SWAPDB may have come between hashing and locking.  A key's slot
+ * and partition do not depend on the database, so the lock is the right one. */
+static inline void key_refresh(const struct call *call, struct store_key *key)
+{
+    if (key->key.db != store_db(call->store, call->session->db)) key_remake(call, key);
 }
 
 /* After CLIENT NO-TOUCH what a client does is no access; TOUCH is, as that is all it is for. */
-static void run_quietly(struct call *call)
+__attribute__((noinline)) static void run_quietly(struct call *call)
 {
     bool quiet = strcmp(call->command->name, "touch") != 0;
 
@@ -128,13 +129,14 @@ static void lock_set(const struct call *call, const struct partition_set *set)
     else partition_set_lock(set, call->store, call->now_ms);
 }
 
-static void run_one_key(struct call *call, struct store_key *key)
+/* flatten: as for prepare(); here it is the lock. */
+__attribute__((flatten, noinline)) static void run_one_key(struct call *call, struct store_key *key)
 {
     call->keys = key;
     call->n_keys = 1;
     if (call->applying) partition_apply(key->partition, call->now_ms);
     else partition_lock(key->partition, call->now_ms);
-    keys_refresh(call, key);
+    key_refresh(call, key);
     run_locked(call);
     partition_unlock(key->partition);
 }
@@ -147,7 +149,7 @@ static void run_many_keys(struct executor *x, struct call *call)
     for (uint32_t i = 0; i < call->n_keys; i++)
         partition_set_add(&set, call->keys[i].partition->index);
     lock_set(call, &set);
-    keys_refresh(call, x->keys);
+    for (uint32_t i = 0; i < call->n_keys; i++) key_refresh(call, &x->keys[i]);
     run_locked(call);
     partition_set_unlock(&set, x->store);
 }
@@ -393,13 +395,6 @@ __attribute__((noinline)) static void run_in_turn(struct executor *x, struct cal
     prepared->not_run = true;
 }
 
-static void count_error(struct executor *x, const struct command *row, const struct reply *reply,
-                        size_t before)
-{
-    if (reply->bytes == before || __builtin_expect(reply->at[before] != '-', 1)) return;
-    stats_count_error(x, row, slice_of(reply->at + before + 1, reply->bytes - before - 1));
-}
-
 void execute_apply(struct executor *x, struct call *call, struct store_key *key)
 {
     if (key == NULL) {
@@ -419,7 +414,7 @@ void execute_locked(struct executor *x, struct call *call)
     run_locked(call);
     if (call->detached) return;
     stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
-    count_error(x, call->command, call->reply, before);
+    stats_count_if_error(x, call->command, call->reply, before);
 }
 
 /* is_held_back - the room above has looked at it, and it is to wait, or is refused. */
@@ -434,10 +429,21 @@ static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, str
     return true;
 }
 
-static inline void run_admitted(struct executor *x, struct call *call, struct prepared *prepared)
+/* is_plain_read - of one key, and neither queued nor deferred: run_checked() has nothing to add. */
+static inline bool is_plain_read(const struct executor *x, const struct call *call,
+                                 const struct prepared *prepared)
+{
+    return !(call->command->flags & (COMMAND_WRITE | COMMAND_GROWS)) && prepared->hashed &&
+           !session_in_multi(call->session) && call->session->waiting == SESSION_CLEAR &&
+           !x->propose_reads;
+}
+
+__attribute__((always_inline)) static inline void
+run_admitted(struct executor *x, struct call *call, struct prepared *prepared)
 {
     if (__builtin_expect(waiters_expected(x->store), 0)) run_in_turn(x, call, prepared);
     else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
+    else if (is_plain_read(x, call, prepared)) run_one_key(call, &prepared->key);
     else run_checked(x, call, prepared);
 }
 
@@ -507,7 +513,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         if (prepared->ns >= slow_ns && !prepared->not_run && x->hooks.slow != NULL)
             x->hooks.slow(x->hooks.arg, call, prepared->ns);
     }
-    count_error(x, prepared->not_run ? NULL : row, reply, before);
+    stats_count_if_error(x, prepared->not_run ? NULL : row, reply, before);
     /* As it is now: CLIENT REPLY ON is answered. */
     if (__builtin_expect(skip || session->reply_off, 0) && (call->silent || session->reply_off))
         reply_rewind(reply, before);

@@ -31,4 +31,12 @@ void stats_count_refusal(const struct call *call, const struct reply *reply);
 /* error_stats_add - n more of a code; beyond ERROR_STATS_MAX codes new ones are not counted. */
 void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n);
 
+/* stats_count_if_error - the reply that was written since it had so many bytes. */
+static inline void stats_count_if_error(struct executor *x, const struct command *row,
+                                        const struct reply *reply, size_t before)
+{
+    if (reply->bytes == before || __builtin_expect(reply->at[before] != '-', 1)) return;
+    stats_count_error(x, row, slice_of(reply->at + before + 1, reply->bytes - before - 1));
+}
+
 #endif
