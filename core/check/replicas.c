@@ -56,9 +56,7 @@ static struct slice slice_of_text(const char *text) { return slice_of(text, strl
 /* register_callees - what a row with LOOM_CMD_CALLS may call. */
 static void register_callees(void)
 {
-    static const struct command *const tables[] = {command_rows_string, command_rows_counter,
-                                                   command_rows_bitmap, command_rows_keys,
-                                                   command_rows_expire};
+    static const struct command *const tables[] = {command_rows_keys, command_rows_expire};
 
     for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
     for (size_t i = 0; modules_commands[i] != NULL; i++)

@@ -18,7 +18,7 @@ int admit_call(const struct call *call)
     if (large_bytes == INT64_MAX) return 0;
     /* A little more in a large collection is a large write, once entries must leave for it. */
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
-        (call->command->door == NULL || logged_has_room(call->store, large_bytes, 0)))
+        (!command_is_of_type(call->command) || logged_has_room(call->store, large_bytes, 0)))
         return 0;
     dry_run_init(&dry);
     execute_dry_run(call, &dry);

@@ -45,13 +45,17 @@ static struct allowance *allowance_of(const struct call *call)
     return call->executor->allowance.max_bytes != 0 ? &call->executor->allowance : NULL;
 }
 
-bool allowance_admits(struct call *call)
+bool allowance_is_spent(const struct call *call)
 {
     const struct allowance *a = allowance_of(call);
 
-    if (a == NULL || a->spent_bytes < a->max_bytes) return true;
-    reply_error(call->reply, "OOM the commands before this one have stored half of the memory "
-                             "limit at once: send it again, outside of their transaction");
+    return a != NULL && a->spent_bytes >= a->max_bytes;
+}
+
+bool allowance_admits(struct call *call)
+{
+    if (!allowance_is_spent(call)) return true;
+    reply_error(call->reply, ALLOWANCE_SPENT);
     return false;
 }
 

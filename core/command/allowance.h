@@ -22,6 +22,10 @@ struct allowance {
 /* allowance_to_propose - for an entry of these epochs: half of the memory limit. */
 uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs);
 
+#define ALLOWANCE_SPENT                                                                            \
+    "OOM the commands before this one have stored half of the memory limit at once: send it "      \
+    "again, outside of their transaction"
+bool allowance_is_spent(const struct call *call);
 /* allowance_admits - before a command builds.  false: its reply says that it is spent. */
 bool allowance_admits(struct call *call);
 /* allowance_spend, allowance_spend_on - after it has: so many bytes, or the value under a key. */

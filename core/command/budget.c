@@ -114,7 +114,7 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
     counting.reply = text;
     reply_begin(text, 2, 0);
     door_call_begin(&door, &counting, EPOCH_OWN_SET);
-    door.look = STORE_PEEK;
+    door.only_peeks = true;
     counting.command->door->run(&door.public);
     door_call_end(&door);
     if (text->failed != REPLY_WELL) call->executor->n_nomem++;
@@ -258,7 +258,7 @@ static void quote_growth(const struct call *call, struct bill *bill)
     const struct command *row = call->command;
     uint64_t bytes = (uint64_t)admit_argument_bytes(call);
 
-    if (bill->target == NULL && call->n_keys == 1 && row->door == NULL &&
+    if (bill->target == NULL && call->n_keys == 1 && !command_is_of_type(row) &&
         ((row->flags & COMMAND_EXPANDS) || bytes > SMALL_BYTES))
         bill->target = call->keys;
     if (bill->target == NULL) {

@@ -1,4 +1,4 @@
-/* call.c - what run functions have in common: arguments read, values and errors written.
+/* call.c - what run functions have in common: arguments read, errors written.
  *
  * The words of an error are part of the protocol: clients and their test suites match them, so
  * they are Redis', to the letter. */
@@ -6,14 +6,8 @@
 
 #include <stdarg.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "core/command/execute.h"
-
-#define COPY_MAX 4096 /* cheaper to copy than to hold, lend and let go */
-/* What waits for a slow reader is counted by its length, while a hold keeps the whole blob: so only
- * a good part of it is lent, and what waits keeps at most this many times as much. */
-#define LEND_PART 4
 
 void call_error(struct call *call, const char *format, ...)
 {
@@ -69,103 +63,6 @@ bool call_timeout(struct call *call, uint32_t arg, int64_t *ret)
     return error == NULL;
 }
 
-bool call_expiry(struct call *call, uint32_t arg, int64_t unit_ms, bool absolute, uint64_t *ret)
-{
-    int64_t at;
-
-    if (!call_i64(call, arg, &at)) return false;
-    if (at <= 0 || __builtin_mul_overflow(at, unit_ms, &at) ||
-        (!absolute && __builtin_add_overflow(at, (int64_t)call->now_ms, &at))) {
-        call_error(call, "invalid expire time in '%s' command", call->command->name);
-        return false;
-    }
-    *ret = (uint64_t)at;
-    return true;
-}
-
-void call_reply_view(struct call *call, const struct value_view *view, uint64_t from,
-                     uint64_t bytes)
-{
-    if (view->blob != NULL && bytes > COPY_MAX && bytes >= view->bytes / LEND_PART)
-        reply_blob(call->reply, view->blob, view->at + from, bytes);
-    else reply_bulk(call->reply, view->at + from, bytes);
-}
-
-/* A blob is lent to the reply, a compressed value is unpacked on the way.  noinline: else
- * every GET pays for this frame's stack protector. */
-__attribute__((noinline)) static bool reply_other_value(struct call *call, struct partition *p,
-                                                        loom_entry *e)
-{
-    struct value_view view;
-    int rc = value_read(p, e, &view);
-
-    if (rc != 0) {
-        call_failed(call, rc);
-        return false;
-    }
-    call_reply_view(call, &view, 0, view.bytes);
-    value_release(&view);
-    return true;
-}
-
-bool call_reply_value(struct call *call, struct partition *p, loom_entry *e)
-{
-    if (__builtin_expect((e->size_flags & LOOM_ENTRY_OUTLINE) == 0 &&
-                             loom_entry_type(e) == LOOM_TYPE_STRING,
-                         1)) {
-        reply_bulk(call->reply, loom_entry_value(e), loom_entry_value_bytes(e));
-        return true;
-    }
-    return reply_other_value(call, p, e);
-}
-
-bool call_string(struct call *call, uint32_t i, enum store_look look, loom_entry **ret)
-{
-    loom_entry *e = partition_find(&call->keys[i], look);
-
-    if (e != NULL && !call_is_string(e)) {
-        reply_error(call->reply, CALL_WRONGTYPE);
-        return false;
-    }
-    *ret = e;
-    return true;
-}
-
-bool call_view(struct call *call, uint32_t i, enum store_look look, loom_entry **ret_e,
-               struct value_view *ret)
-{
-    loom_entry *e;
-    int rc;
-
-    if (!call_string(call, i, look, &e)) return false;
-    memset(ret, 0, sizeof *ret);
-    if (e != NULL && (rc = value_read(call->keys[i].partition, e, ret)) != 0) {
-        call_failed(call, rc);
-        return false;
-    }
-    if (ret_e != NULL) *ret_e = e;
-    return true;
-}
-
-bool call_put(struct call *call, uint32_t i, uint32_t arg, loom_entry *old)
-{
-    struct store_put put = {.value = call->argv[arg], .blob = call_blob(call, arg), .old = old};
-    int rc = partition_put(&call->keys[i], &put, NULL);
-
-    if (__builtin_expect(rc == 0, 1)) return true;
-    call_failed(call, rc);
-    return false;
-}
-
-bool call_edit(struct call *call, uint32_t i, loom_entry *e, uint64_t bytes, char **ret_at)
-{
-    int rc = partition_edit(&call->keys[i], e, bytes, ret_at);
-
-    if (rc == 0) return true;
-    call_failed(call, rc);
-    return false;
-}
-
 #define SPARE_MIN_BYTES (1u << 20)
 
 struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg)
@@ -175,24 +72,4 @@ struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg)
     if (blob == NULL || blob->bytes < SPARE_MIN_BYTES || call->keys[0].partition->dry_run != NULL)
         return NULL;
     return __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) == 1 ? blob : NULL;
-}
-
-bool call_room(struct call *call, uint64_t offset, uint64_t bytes)
-{
-    if (offset <= STORE_VALUE_MAX && bytes <= STORE_VALUE_MAX - offset) return true;
-    call_failed(call, LOOM_E_LIMIT);
-    return false;
-}
-
-bool call_range(int64_t *start, int64_t *end, int64_t n)
-{
-    int64_t from = *start, to = *end;
-
-    if (from < 0) from = from + n > 0 ? from + n : 0;
-    if (to < 0) to = to + n > 0 ? to + n : 0;
-    if (to >= n) to = n - 1;
-    if (from > to) return false;
-    *start = from;
-    *end = to;
-    return true;
 }

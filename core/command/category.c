@@ -106,15 +106,7 @@ static uint32_t bits_of_row(const struct command *row)
 /* ---- what is kept of a row ------------------------------------------------------------------- */
 
 /* Where the row's word on its keys, read or updated or overwritten, is too coarse. */
-enum key_use {
-    USE_AS_SAID,
-    USE_MEASURES,
-    USE_WRITES,
-    USE_MOVES,
-    USE_BUILDS,
-    USE_MERGES,
-    USE_READS
-};
+enum key_use { USE_AS_SAID, USE_MEASURES, USE_WRITES, USE_MOVES, USE_MERGES, USE_READS };
 
 static const char *const uses[] = {
     [USE_MEASURES] = "strlen exists touch type watch hexists hstrlen hlen llen scard sismember "
@@ -128,7 +120,6 @@ static const char *const uses[] = {
         "xdelex xack xackdel xclaim xautoclaim xsetid xgroup|create xgroup|createconsumer "
         "xgroup|delconsumer xgroup|destroy xgroup|setid",
     [USE_MOVES] = "rename renamenx rpoplpush brpoplpush lmove blmove smove",
-    [USE_BUILDS] = "bitop",
     [USE_MERGES] = "pfmerge",
     [USE_READS] = "xreadgroup"};
 
@@ -206,7 +197,6 @@ static unsigned key_needs(const struct command *row, uint32_t argc, const struct
     case USE_MEASURES: return 0;
     case USE_WRITES: return KEY_WRITE;
     case USE_MOVES: return i == 0 ? KEY_BOTH : KEY_WRITE;
-    case USE_BUILDS: return i == 0 ? KEY_WRITE : KEY_READ;
     case USE_MERGES: return i == 0 ? KEY_BOTH : KEY_READ;
     case USE_READS: return KEY_READ;
     case USE_AS_SAID: break;

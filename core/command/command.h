@@ -1,6 +1,6 @@
 /* command.h - a command is a row in a table: a name, its shape, and a function of a call.
  *
- * No sockets here.  A room registers the rows of what it owns (strings and keys in this room,
+ * No sockets here.  A room registers the rows of what it owns (keys and transactions in this room,
  * INFO and CLIENT in core/server); COMMAND, the documentation and the executor read the same rows.
  *
  * A run function sees its keys already hashed and their partitions locked (row.first_key and so
@@ -90,6 +90,13 @@ static inline bool command_in_force(const struct command *command, const struct 
     uint8_t epoch = __atomic_load_n(&epochs->of[command->set], __ATOMIC_RELAXED);
 
     return epoch >= (command->flags & COMMAND_PROTOCOL_3 ? 2 : command->epoch);
+}
+
+/* command_is_of_type - is it a data type's?  Those get room by an estimate, and may supply or wait
+ * for a key.  The door's rows of LOOM_CMD_STRINGS do neither, like the core's own. */
+static inline bool command_is_of_type(const struct command *command)
+{
+    return command->door != NULL && !(command->door->flags & LOOM_CMD_STRINGS);
 }
 
 /* Which arguments of one call are keys. */
@@ -184,9 +191,6 @@ static inline bool command_logged(const struct command *command, uint32_t argc)
 }
 
 /* The tables of this room. */
-extern const struct command command_rows_string[];
-extern const struct command command_rows_counter[];
-extern const struct command command_rows_bitmap[];
 extern const struct command command_rows_keys[];
 extern const struct command command_rows_expire[];
 extern const struct command command_rows_scan[];
@@ -239,14 +243,5 @@ void call_failed(struct call *call, int code);
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret);
 /* call_timeout - milliseconds, not negative. */
 bool call_timeout(struct call *call, uint32_t arg, int64_t *ret);
-/* call_expiry - seconds or milliseconds, relative or absolute, to unix ms; as Redis refuses:
- * "ERR invalid expire time in 'set' command".  unit_ms: 1 or 1000. */
-bool call_expiry(struct call *call, uint32_t arg, int64_t unit_ms, bool absolute, uint64_t *ret);
-/* call_reply_value - the value as a bulk: copied when small, by reference when it is a blob.
- * false: it could not be unpacked, and the reply says so. */
-bool call_reply_value(struct call *call, struct partition *p, loom_entry *e);
-/* call_string - the entry of key i, NULL when absent; writes WRONGTYPE and returns false when it is
- * no string. */
-bool call_string(struct call *call, uint32_t i, enum store_look look, loom_entry **ret);
 
 #endif

@@ -79,6 +79,27 @@ static void door_run(struct call *call)
     if (call->ticket != 0 && !door.blocked) blocking_served(call);
 }
 
+/* door_run_own_strings - no canary, which every GET would pay for: the frame has no buffer. */
+__attribute__((no_stack_protector)) static void door_run_own_strings(struct call *call)
+{
+    struct door_call door;
+
+    door_call_begin(&door, call, EPOCH_OWN_SET);
+    door.evicts = true;
+    call->command->door->run(&door.public);
+    door_call_end(&door);
+}
+
+static void door_run_strings(struct call *call)
+{
+    struct door_call door;
+
+    door_call_begin(&door, call, call->command->set);
+    door.evicts = true;
+    door_plugin_run(&door);
+    door_call_end(&door);
+}
+
 static void door_run_script(struct call *call)
 {
     const struct script_terms terms = {.read_only = !(call->command->flags & COMMAND_WRITE),
@@ -133,6 +154,15 @@ static void make_script(struct command *row)
     row->last_key = -1;
 }
 
+/* make_strings - the project's own are older than the door: no protocol had to bring them. */
+static void make_strings(struct command *row)
+{
+    if (row->door->run == NULL) return;
+    row->run = row->set == EPOCH_OWN_SET ? door_run_own_strings : door_run_strings;
+    if (row->set == EPOCH_OWN_SET) row->flags &= ~(uint32_t)COMMAND_PROTOCOL_2;
+    if (row->door->flags & LOOM_CMD_EXPANDS) row->flags |= COMMAND_EXPANDS;
+}
+
 static struct command translate_row(const struct loom_command *from,
                                     const struct loom_command_ops *ops, uint8_t set)
 {
@@ -153,11 +183,14 @@ static struct command translate_row(const struct loom_command *from,
     if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
     if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;
     if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) row.flags |= COMMAND_EXPANDS;
+    if (from->flags & LOOM_CMD_BLIND) row.flags |= COMMAND_BLIND;
     if (from->flags & LOOM_CMD_BLOCKS) row.flags |= COMMAND_BLOCKS;
     if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
         row.flags |= COMMAND_NORMALIZED;
     if (from->children != NULL) row.flags |= COMMAND_SUBCOMMANDS;
     describe_keys(from->keys, &row);
+    if ((from->flags & LOOM_CMD_PAIRS) && row.first_key != row.last_key) row.key_step = 2;
+    if (from->flags & LOOM_CMD_STRINGS) make_strings(&row);
     if (from->flags & LOOM_CMD_CALLS) make_script(&row);
     return row;
 }
@@ -202,7 +235,7 @@ const char *door_encoding(struct call *call, const struct loom_type *type)
 
     if (type->encoding == NULL) return type->name;
     door_call_begin(&door, call, door_set_of_type(type));
-    door.look = STORE_PEEK;
+    door.only_peeks = true;
     const char *name = type->encoding(&door.public);
 
     door_call_end(&door);
@@ -219,7 +252,7 @@ int door_dump(struct call *call, const struct loom_type *type, struct loom_write
         return LOOM_E_UNSUPPORTED;
     }
     door_call_begin(&door, call, door_set_of_type(type));
-    door.look = STORE_PEEK; /* DUMP has looked */
+    door.only_peeks = true; /* DUMP has looked */
     int rc = type->dump(&door.public, to);
 
     door_call_end(&door);

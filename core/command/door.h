@@ -2,11 +2,15 @@
  *
  *   door.c       their rows are translated and registered; types answer DUMP, RESTORE and OBJECT
  *   door_call.c  what a running command may ask
+ *   door_string.c  the same, of strings
  *   door_plugin.c  those of shared objects are checked, as tables and while they run
  *   script.h     those that call other commands
  *
  * A change in place cannot be run dry: its growth is estimated from its arguments, and room is made
  * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
+ *
+ * A row of LOOM_CMD_STRINGS needs no estimate: the store can pretend its writes, so it is run dry
+ * itself, and each write makes its own room.
  *
  * A command that builds (it only reads and overwrites keys: SUNIONSTORE, RESTORE) may need far
  * more.  It is stopped at the memory limit.  Applying must not fail for that, so with a log it is
@@ -40,25 +44,31 @@ int door_restore(struct call *call, struct slice rdb);
 
 /* ---- between those files --------------------------------------------------------------------- */
 
+#define DOOR_NO_KEY UINT32_MAX
+
+/* Every GET fills one in: what begins alike stands together. */
 struct door_call {
     struct loom_call public; /* first */
-    struct call *call;
-    size_t reply_start;
-    enum store_look look; /* what loom_look() counts as */
-    bool failed;          /* its reply is an error */
-    uint32_t found_key;   /* the last that was looked up; UINT32_MAX: none */
-    loom_entry *found;
-    uint32_t removed_key;   /* whose "del" is still to be told; UINT32_MAX: none */
-    struct object *in_hand; /* created or being changed, each with a hold */
+    struct object *in_hand;  /* created or being changed, each with a hold */
     struct scratch scratch;
-    struct random random;
-    bool seeded;
+    bool only_peeks; /* loom_look() is no access */
+    bool evicts;     /* LOOM_CMD_STRINGS: its writes make their own room */
+    bool failed;     /* its reply is an error */
+    bool blocked;    /* its reply is a notice */
+    bool has_written, has_view, seeded;
+    bool is_untidy;       /* door_call_end() has something to do */
+    uint32_t found_key;   /* the last that was looked up, or DOOR_NO_KEY */
+    uint32_t removed_key; /* whose "del" is still to be told, likewise */
     /* Of one that builds: what each new object may weigh, and what is left for scratch. */
     uint64_t build_max_bytes, scratch_left_bytes;
-    bool blocked; /* its reply is a notice */
+    struct call *call;
+    size_t reply_start;
+    loom_entry *found;
+    struct value_view view; /* of loom_read() */
+    struct random random;
 };
 
-#define DOOR_FLAGS (2u * LOOM_CMD_CALLS - 1)
+#define DOOR_FLAGS (2u * LOOM_CMD_BLIND - 1)
 #define DOOR_ROW_BYTES_1_0 sizeof(struct loom_command)
 #define DOOR_TYPE_BYTES_1_0 sizeof(struct loom_type)
 #define DOOR_LANGUAGE_BYTES_1_1 sizeof(struct loom_language)
@@ -82,10 +92,79 @@ void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
                        void (*enter)(struct loom_call *call, void *arg), void *arg);
 bool door_holds_object(struct door_call *door, uint32_t key);
 
-void door_call_begin(struct door_call *door, struct call *call, uint8_t set);
+extern const struct loom_call_host door_host;
+
+static inline void door_call_begin(struct door_call *door, struct call *call, uint8_t set)
+{
+    struct loom_call *c = &door->public;
+
+    LOOM_STATIC_ASSERT(sizeof *c == 72, "each field is set below: a literal is zeroed first");
+    c->struct_size = sizeof *c;
+    c->host = &door_host;
+    c->argc = call->argc;
+    c->n_keys = call->n_keys;
+    c->argv = (const struct loom_span *)(const void *)call->argv;
+    c->now_ms = call->now_ms;
+    c->name = call->command->name;
+    c->self = set != EPOCH_OWN_SET ? door_plugin_self(set) : NULL;
+    c->script = NULL;
+    c->resp3 = call->reply->proto == 3;
+    door->reply_start = call->reply->bytes;
+    c->epoch = METRIC_READ(door_epochs(call)->of[set]);
+    door->in_hand = NULL;
+    door->scratch = (struct scratch){0};
+    door->only_peeks = door->evicts = door->failed = door->blocked = false;
+    door->has_written = door->has_view = door->seeded = door->is_untidy = false;
+    door->found_key = door->removed_key = DOOR_NO_KEY;
+    door->build_max_bytes = door->scratch_left_bytes = UINT64_MAX;
+    door->call = call;
+}
 /* door_call_bound - after door_call_begin(), for a command that builds. */
 void door_call_bound(struct door_call *door);
+void door_call_tidy(struct door_call *door);
 /* door_call_end - charges what has changed, and lets go of the rest. */
-void door_call_end(struct door_call *door);
+static inline void door_call_end(struct door_call *door)
+{
+    if (door->is_untidy) door_call_tidy(door);
+}
+
+static inline struct door_call *door_of(struct loom_call *c)
+{
+    return (struct door_call *)(void *)c;
+}
+static inline bool door_is_dry(const struct door_call *door)
+{
+    return door->call->n_keys > 0 && door->call->keys[0].partition->dry_run != NULL;
+}
+static inline const struct store_key *door_key(const struct door_call *door, uint32_t key)
+{
+    LOOM_ASSERT(key < door->call->n_keys);
+    return &door->call->keys[key];
+}
+/* door_find - most commands look at a key and then change it: it is looked up once. */
+static inline loom_entry *door_find(struct door_call *door, uint32_t key, enum store_look look)
+{
+    if (look == STORE_PEEK && door->found_key == key) return door->found;
+    door->found_key = key;
+    return door->found = partition_find(door_key(door, key), look);
+}
+/* door_failed - the error for rc takes the place of what was answered.  Returns rc. */
+int door_failed(struct door_call *door, int rc);
+/* door_put - put: its value, blob and kind.  Not 0: the reply says why. */
+int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms);
+
+/* door_string.c: those of struct loom_call_host with the same names. */
+enum loom_holds door_string_find(struct loom_call *c, uint32_t key, enum loom_as as,
+                                 struct loom_found *ret);
+int door_string_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret);
+bool door_string_reply(struct loom_call *c, uint32_t key, enum loom_as as);
+bool door_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes);
+int door_string_write_argument(struct loom_call *c, uint32_t key, uint32_t arg,
+                               uint64_t expires_ms);
+int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
+                      int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg);
+int door_string_allow(struct loom_call *c, uint64_t bytes);
+int door_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at);
+int door_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg);
 
 #endif

@@ -16,24 +16,15 @@ LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
                        offsetof(struct loom_span, bytes) == offsetof(struct slice, bytes),
                    "arguments cross the door as they are");
 
-#define NO_KEY UINT32_MAX
 #define VERBATIM_BYTES 4u /* "txt:" */
-
-static struct door_call *door_of(struct loom_call *c) { return (struct door_call *)(void *)c; }
-
-static bool is_dry(const struct door_call *door)
-{
-    return door->call->n_keys > 0 && door->call->keys[0].partition->dry_run != NULL;
-}
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
 static struct reply *reply_of(struct loom_call *c) { return door_of(c)->call->reply; }
 
-static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
-                             size_t bytes)
+__attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum loom_reply kind,
+                                                    const void *at, size_t bytes)
 {
-    struct reply *reply = reply_of(c);
     bool is_number = kind == LOOM_DIGITS || kind == LOOM_BIG_NUMBER;
 
     if (kind == LOOM_BULK || (is_number && reply->proto != 3)) {
@@ -42,12 +33,22 @@ static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const vo
         if (reply->proto == 3) reply_sized(reply, '=', at, bytes);
         else reply_bulk(reply, (const char *)at + VERBATIM_BYTES, bytes - VERBATIM_BYTES);
     } else {
-        const char mark = is_number || kind == LOOM_SIMPLE_ERROR ? (char)kind : '+';
+        char *to = reply_reserve(reply, bytes + 3);
 
-        reply_raw(reply, &mark, 1);
-        reply_raw(reply, at, bytes);
-        reply_raw(reply, "\r\n", 2);
+        if (to == NULL) return;
+        *to++ = is_number || kind == LOOM_SIMPLE_ERROR ? (char)kind : '+';
+        if (bytes > 0) memcpy(to, at, bytes);
+        memcpy(to + bytes, "\r\n", 2);
+        reply_commit(reply, to + bytes + 2);
     }
+}
+
+/* What every SET answers needs no frame. */
+static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
+                             size_t bytes)
+{
+    if (kind == LOOM_STATUS && bytes == 2 && memcmp(at, "OK", 2) == 0) reply_ok(reply_of(c));
+    else reply_of_kind(reply_of(c), kind, at, bytes);
 }
 
 static void host_reply_bool(struct loom_call *c, bool value) { reply_bool(reply_of(c), value); }
@@ -92,7 +93,7 @@ static struct call *begin_error(struct door_call *door)
     return door->call;
 }
 
-static int door_failed(struct door_call *door, int rc)
+int door_failed(struct door_call *door, int rc)
 {
     call_failed(begin_error(door), rc);
     return rc;
@@ -127,7 +128,7 @@ static int host_reply_nomem(struct loom_call *c)
 
     for (const struct object *object = door->in_hand; object != NULL; object = object->next)
         over_limit |= object->heap_max_bytes == 0;
-    if (over_limit && is_dry(door)) dry_run_overflow(door->call->keys[0].partition);
+    if (over_limit && door_is_dry(door)) dry_run_overflow(door->call->keys[0].partition);
     door_failed(door, over_limit ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
     return LOOM_E_NOMEM;
 }
@@ -139,6 +140,7 @@ static void *host_scratch(struct loom_call *c, size_t bytes)
     struct door_call *door = door_of(c);
     char *at = NULL;
 
+    door->is_untidy = true;
     if (bytes < SIZE_MAX / 2) {
         door->scratch_left_bytes -=
             bytes < door->scratch_left_bytes ? bytes : door->scratch_left_bytes;
@@ -153,6 +155,7 @@ static struct loom_object take_in_hand(struct door_call *door, struct object *ob
 {
     object->next = door->in_hand;
     door->in_hand = object;
+    door->is_untidy = true;
     return (struct loom_object){object->data, &object->heap};
 }
 
@@ -168,21 +171,6 @@ static int host_create(struct loom_call *c, const struct loom_type *type, struct
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-static const struct store_key *door_key(const struct door_call *door, uint32_t key)
-{
-    LOOM_ASSERT(key < door->call->n_keys);
-    return &door->call->keys[key];
-}
-
-/* door_find - most commands look at a key and then change it: it is looked up once. */
-static loom_entry *door_find(struct door_call *door, uint32_t key, enum store_look look)
-{
-    if (door->found_key != key || look != STORE_PEEK)
-        door->found = partition_find(door_key(door, key), look);
-    door->found_key = key;
-    return door->found;
-}
-
 bool door_holds_object(struct door_call *door, uint32_t key)
 {
     const loom_entry *e = door_find(door, key, STORE_PEEK);
@@ -194,7 +182,8 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
                      struct loom_held *ret)
 {
     struct door_call *door = door_of(c);
-    loom_entry *e = door_find(door, key, door->look);
+    enum store_look look = door->call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
+    loom_entry *e = door_find(door, key, door->only_peeks ? STORE_PEEK : look);
     struct partition *p = door->call->keys[key].partition;
     struct value_view view;
     int rc;
@@ -224,16 +213,23 @@ static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *
     return e != NULL && value_type(door->call->keys[key].partition, e) == type;
 }
 
-static int door_put(struct door_call *door, uint32_t key, struct store_put *put,
-                    uint64_t expires_ms)
+int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms)
 {
     put->old = door_find(door, key, STORE_PEEK);
     put->keep_expiry = expires_ms == LOOM_KEEP_TTL;
     put->expires_ms = put->keep_expiry ? 0 : expires_ms;
-    put->borrow = true;
-    int rc = partition_put(door_key(door, key), put, &door->found);
+    put->borrow |= !door->evicts;
+    int rc = partition_put(&door->call->keys[key], put, &door->found);
 
-    return rc == 0 ? 0 : door_failed(door, rc);
+    if (__builtin_expect(rc == 0, 1)) {
+        door->has_written = true;
+        return 0;
+    }
+    door->found_key = DOOR_NO_KEY; /* it may have been evicted on the way */
+    if (rc != LOOM_E_NOSPACE || !door->has_written || put->borrow) return door_failed(door, rc);
+    /* Some are stored already, so the rest must be: the limit is overdrawn by this command. */
+    put->borrow = true;
+    return door_put(door, key, put, expires_ms);
 }
 
 static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
@@ -266,7 +262,8 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     const struct store_key *k = door_key(door, key);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
-    if (is_dry(door)) return door_failed(door, LOOM_E_CANCELLED); /* what it adopted is not there */
+    if (door_is_dry(door))
+        return door_failed(door, LOOM_E_CANCELLED); /* what it adopted is not there */
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
     struct object *object = object_of(k->partition, e);
 
@@ -286,25 +283,33 @@ static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
     struct door_call *door = door_of(c);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
-    if (is_dry(door)) return 0;
+    if (door_is_dry(door)) return 0;
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
     return partition_end_at(door_key(door, key), &door->found, ends_ms) ? host_reply_nomem(c) : 0;
 }
 
 static void tell_removal(struct door_call *door)
 {
-    if (door->removed_key != NO_KEY)
+    if (door->removed_key != DOOR_NO_KEY)
         call_notify(door->call, door->removed_key, LOOM_EVENT_GENERIC, "del");
-    door->removed_key = NO_KEY;
+    door->removed_key = DOOR_NO_KEY;
 }
 
+__attribute__((noinline)) static void tell_event(struct door_call *door, uint32_t key,
+                                                 enum loom_event event_class, const char *name)
+{
+    if (!door->failed) observer_event(door_key(door, key), event_class, name);
+    if (key == door->removed_key) tell_removal(door);
+}
+
+/* As a rule no event is asked for: that needs no frame. */
 static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
                         const char *name)
 {
     struct door_call *door = door_of(c);
 
-    if (!door->failed) observer_event(door_key(door, key), event_class, name);
-    if (key == door->removed_key) tell_removal(door);
+    if (observer_wants(door_key(door, key)->partition, event_class) || key == door->removed_key)
+        tell_event(door, key, event_class, name);
 }
 
 static bool host_remove(struct loom_call *c, uint32_t key)
@@ -316,8 +321,22 @@ static bool host_remove(struct loom_call *c, uint32_t key)
     tell_removal(door);
     partition_remove(door_key(door, key), e);
     door->found = NULL;
-    door->removed_key = key;
+    /* After its error, a command on strings only takes back what it has stored. */
+    door->removed_key = door->failed && door->evicts ? DOOR_NO_KEY : key;
+    door->is_untidy = true;
     return true;
+}
+
+static int host_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e = door_find(door, key, STORE_PEEK);
+
+    if (e == NULL || expires_ms == LOOM_KEEP_TTL || door_is_dry(door)) return 0;
+    int rc = partition_expire(door_key(door, key), e, expires_ms, &door->found);
+
+    if (rc != 0) door->found_key = DOOR_NO_KEY;
+    return rc == 0 ? 0 : door_failed(door, rc);
 }
 
 /* ---- chance and waiting ---------------------------------------------------------------------- */
@@ -376,71 +395,60 @@ static int host_to_int(struct loom_call *c, struct loom_span text, int64_t *ret)
     return host_reply_error(c, "ERR value is not an integer or out of range");
 }
 
-static const struct loom_call_host host = {.struct_size = sizeof host,
-                                           .reply_bytes = host_reply_bytes,
-                                           .reply_int = host_reply_int,
-                                           .reply_double = host_reply_double,
-                                           .reply_null = host_reply_null,
-                                           .reply_begin = host_reply_begin,
-                                           .reply_later = host_reply_later,
-                                           .reply_end = host_reply_end,
-                                           .reply_full = host_reply_full,
-                                           .reply_error = host_reply_error,
-                                           .reply_nomem = host_reply_nomem,
-                                           .look = host_look,
-                                           .has = host_has,
-                                           .write = host_write,
-                                           .change = host_change,
-                                           .create = host_create,
-                                           .adopt = host_adopt,
-                                           .end_at = host_end_at,
-                                           .remove = host_remove,
-                                           .to_int = host_to_int,
-                                           .random = host_random,
-                                           .scratch = host_scratch,
-                                           .block = host_block,
-                                           .clock_skew_ms = host_clock_skew_ms,
-                                           .notify = host_notify,
-                                           .reply_bool = host_reply_bool};
-
-void door_call_begin(struct door_call *door, struct call *call, uint8_t set)
-{
-    door->public = (struct loom_call){.struct_size = sizeof door->public,
-                                      .resp3 = call->reply->proto == 3,
-                                      .host = &host,
-                                      .name = call->command->name,
-                                      .argc = call->argc,
-                                      .n_keys = call->n_keys,
-                                      .argv = (const struct loom_span *)(const void *)call->argv,
-                                      .now_ms = call->now_ms,
-                                      .self = set != EPOCH_OWN_SET ? door_plugin_self(set) : NULL,
-                                      .epoch = METRIC_READ(door_epochs(call)->of[set])};
-    door->call = call;
-    door->reply_start = call->reply->bytes;
-    door->look = call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
-    door->failed = door->seeded = door->blocked = false;
-    door->found_key = door->removed_key = NO_KEY;
-    door->in_hand = NULL;
-    door->scratch = (struct scratch){0};
-    door->build_max_bytes = door->scratch_left_bytes = UINT64_MAX;
-}
+const struct loom_call_host door_host = {.struct_size = sizeof door_host,
+                                         .reply_bytes = host_reply_bytes,
+                                         .reply_int = host_reply_int,
+                                         .reply_double = host_reply_double,
+                                         .reply_null = host_reply_null,
+                                         .reply_begin = host_reply_begin,
+                                         .reply_later = host_reply_later,
+                                         .reply_end = host_reply_end,
+                                         .reply_full = host_reply_full,
+                                         .reply_error = host_reply_error,
+                                         .reply_nomem = host_reply_nomem,
+                                         .look = host_look,
+                                         .has = host_has,
+                                         .write = host_write,
+                                         .change = host_change,
+                                         .create = host_create,
+                                         .adopt = host_adopt,
+                                         .end_at = host_end_at,
+                                         .remove = host_remove,
+                                         .to_int = host_to_int,
+                                         .random = host_random,
+                                         .scratch = host_scratch,
+                                         .block = host_block,
+                                         .clock_skew_ms = host_clock_skew_ms,
+                                         .notify = host_notify,
+                                         .reply_bool = host_reply_bool,
+                                         .find = door_string_find,
+                                         .expire = host_expire,
+                                         .read = door_string_read,
+                                         .reply_string = door_string_reply,
+                                         .reply_part = door_string_reply_part,
+                                         .write_argument = door_string_write_argument,
+                                         .build = door_string_build,
+                                         .allow = door_string_allow,
+                                         .edit = door_string_edit,
+                                         .edit_argument = door_string_edit_argument};
 
 void door_call_bound(struct door_call *door)
 {
     const struct store *store = door->call->store;
     uint64_t max_bytes = store_max_memory(store);
 
-    if (max_bytes == 0 || (door->call->keys[0].partition->logged && !is_dry(door))) return;
+    if (max_bytes == 0 || (door->call->keys[0].partition->logged && !door_is_dry(door))) return;
     door->build_max_bytes = door->scratch_left_bytes = max_bytes;
-    if (store_evicts(store) || tier_covers(store) || is_dry(door)) return;
+    if (store_evicts(store) || tier_covers(store) || door_is_dry(door)) return;
     uint64_t used_bytes = store_used_bytes(store);
 
     door->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
 }
 
-void door_call_end(struct door_call *door)
+void door_call_tidy(struct door_call *door)
 {
     tell_removal(door);
+    if (door->has_view) value_release(&door->view);
     while (door->in_hand != NULL) {
         struct object *object = door->in_hand;
         /* Nothing takes a hold of what has been changed under this lock: the other is its key's. */

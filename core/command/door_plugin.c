@@ -13,6 +13,9 @@
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
 #define NAME_BYTES_MAX 31u
 #define ROWS_MAX 256u
+/* Those that replicas must agree on: a script pays for a command by the last two. */
+#define SHAPE_FLAGS                                                                                \
+    (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS | LOOM_CMD_PAIRS | LOOM_CMD_STRINGS | LOOM_CMD_EXPANDS)
 
 static struct plugin_instance *instances[EPOCH_SETS_MAX];
 
@@ -46,6 +49,33 @@ static const char *keys_fault(const struct loom_command *row)
     return !writes && (row->flags & LOOM_CMD_GROWS) ? "LOOM_CMD_GROWS, but no key to write" : NULL;
 }
 
+static const char *strings_fault(const struct loom_command *row)
+{
+    const uint32_t expanding = LOOM_CMD_STRINGS | LOOM_CMD_GROWS;
+    const struct loom_keys *g = row->keys;
+
+    if ((row->flags & LOOM_CMD_STRINGS) && (row->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS)))
+        return "LOOM_CMD_STRINGS, but LOOM_CMD_BLOCKS or LOOM_CMD_CALLS";
+    if ((row->flags & LOOM_CMD_EXPANDS) && (row->flags & expanding) != expanding)
+        return "LOOM_CMD_EXPANDS, but not LOOM_CMD_STRINGS and LOOM_CMD_GROWS";
+    if ((row->flags & LOOM_CMD_PAIRS) &&
+        (g->access == 0 || g[1].access != 0 || g->half || g->after != NULL || g->count_at > 1 ||
+         g->first != g->count_at + 1 || (row->flags & LOOM_CMD_CALLS)))
+        return "LOOM_CMD_PAIRS, but not one range of keys, from argument 1 on or counted by it";
+    return keys_fault(row);
+}
+
+/* has_place_for_time - an option need not be there, and follows pairs wherever they end. */
+static bool has_place_for_time(const struct loom_command *row)
+{
+    bool is_fixed = row->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS);
+    int32_t least = is_fixed ? 3 : 2;
+
+    if (!is_fixed && (row->flags & LOOM_CMD_PAIRS)) return true;
+    return row->keys[0].first == 1 && row->keys[0].access != 0 && row->keys[0].after == NULL &&
+           (row->arity <= -least || row->arity >= 3);
+}
+
 /* row_fault - NULL: it is sound.  parent: of a subcommand. */
 static const char *row_fault(const struct loom_command_ops *ops, const struct loom_command *row,
                              const struct loom_command *parent)
@@ -67,13 +97,12 @@ static const char *row_fault(const struct loom_command_ops *ops, const struct lo
     if (row->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
         return "an epoch that the plugin does not have";
     if ((row->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION)) &&
-        (parent != NULL || row->keys[0].first != 1 || row->keys[0].access == 0 ||
-         row->keys[0].after != NULL || (row->arity > -3 && row->arity < 3)))
+        (parent != NULL || !has_place_for_time(row)))
         return "a time, but no key as argument 1 with an argument behind it";
     if ((row->flags & LOOM_CMD_CALLS) && (parent != NULL || row->children != NULL ||
                                           (row->flags & LOOM_CMD_BLOCKS) || !row->keys[0].access))
         return "LOOM_CMD_CALLS, but no keys, or subcommands, or LOOM_CMD_BLOCKS";
-    return keys_fault(row);
+    return strings_fault(row);
 }
 
 /* digest_row - into the digest of each epoch that has it. */
@@ -82,8 +111,7 @@ static void digest_row(const struct loom_command *row, const struct loom_command
 {
     for (uint32_t epoch = set->least; epoch <= set->newest; epoch++) {
         uint32_t *crc = &set->digests[epoch - set->least];
-        const int32_t shape[] = {row->arity,
-                                 (int32_t)(row->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS))};
+        const int32_t shape[] = {row->arity, (int32_t)(row->flags & SHAPE_FLAGS)};
 
         if (epoch < row->flags / LOOM_CMD_SINCE(1)) continue;
         if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
@@ -184,6 +212,8 @@ struct guard {
     struct door_call *door;
     int64_t n_owed; /* replies and elements */
     const char *fault;
+    /* While loom_build() runs it: */
+    int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg);
 };
 
 static struct guard *guard_of(struct loom_call *c) { return (struct guard *)(uintptr_t)c->host; }
@@ -230,6 +260,8 @@ static bool may_touch(struct loom_call *c, uint32_t key, bool writes)
     if (key >= c->n_keys) refuse_call(c, "named a key that its row does not declare");
     else if (writes && !(guard_of(c)->door->call->command->flags & COMMAND_WRITE))
         refuse_call(c, "changed a key that its row declares as read");
+    else if (writes && guard_of(c)->fill != NULL)
+        refuse_call(c, "changed a key while it built one");
     return guard_of(c)->fault == NULL;
 }
 
@@ -239,6 +271,8 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
         refuse_call(c, "used a type that its table does not name");
     else if (as_object && (type == NULL || type->object_size == 0))
         refuse_call(c, "made an object of a type that has none");
+    else if (as_object && guard_of(c)->door->evicts)
+        refuse_call(c, "used an object with LOOM_CMD_STRINGS");
     return guard_of(c)->fault == NULL;
 }
 
@@ -257,11 +291,16 @@ static int guard_write(struct loom_call *c, uint32_t key, const struct loom_type
     if (!may_touch(c, key, true) || !may_be(c, type, false)) return LOOM_E_INVALID;
     return guard_of(c)->real->write(c, key, type, packed, expires_ms);
 }
+static bool may_change_object(struct loom_call *c, uint32_t key)
+{
+    if (!may_touch(c, key, true)) return false;
+    if (guard_of(c)->door->evicts) refuse_call(c, "used an object with LOOM_CMD_STRINGS");
+    else if (!door_holds_object(guard_of(c)->door, key)) refuse_call(c, "changed no object");
+    return guard_of(c)->fault == NULL;
+}
 static int guard_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
 {
-    if (!may_touch(c, key, true)) return LOOM_E_INVALID;
-    if (!door_holds_object(guard_of(c)->door, key)) return refuse_call(c, "changed no object");
-    return guard_of(c)->real->change(c, key, ret);
+    return may_change_object(c, key) ? guard_of(c)->real->change(c, key, ret) : LOOM_E_INVALID;
 }
 static int guard_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
 {
@@ -273,9 +312,7 @@ static int guard_adopt(struct loom_call *c, uint32_t key, struct loom_object obj
 }
 static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
-    if (!may_touch(c, key, true)) return LOOM_E_INVALID;
-    if (!door_holds_object(guard_of(c)->door, key)) return refuse_call(c, "changed no object");
-    return guard_of(c)->real->end_at(c, key, ends_ms);
+    return may_change_object(c, key) ? guard_of(c)->real->end_at(c, key, ends_ms) : LOOM_E_INVALID;
 }
 static bool guard_remove(struct loom_call *c, uint32_t key)
 {
@@ -292,11 +329,78 @@ static bool guard_block(struct loom_call *c, const struct loom_wait *wait)
     return guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
 }
 
+static bool may_look(struct loom_call *c, uint32_t key, enum loom_as as)
+{
+    if ((uint32_t)as > LOOM_AS_PEEK) refuse_call(c, "looked in a way that this host does not know");
+    return may_touch(c, key, false);
+}
+static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_place)
+{
+    if (arg >= c->argc) refuse_call(c, "named an argument that it does not have");
+    if (in_place && !guard_of(c)->door->evicts) refuse_call(c, "edited without LOOM_CMD_STRINGS");
+    return may_touch(c, key, true);
+}
+
+static enum loom_holds guard_find(struct loom_call *c, uint32_t key, enum loom_as as,
+                                  struct loom_found *ret)
+{
+    if (ret != NULL) *ret = (struct loom_found){0};
+    return may_look(c, key, as) ? guard_of(c)->real->find(c, key, as, ret) : LOOM_HOLDS_NOTHING;
+}
+static int guard_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
+{
+    return may_touch(c, key, true) ? guard_of(c)->real->expire(c, key, expires_ms) : LOOM_E_INVALID;
+}
+static int guard_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret)
+{
+    return may_look(c, key, as) ? guard_of(c)->real->read(c, key, as, ret) : LOOM_E_INVALID;
+}
+static bool guard_string(struct loom_call *c, uint32_t key, enum loom_as as)
+{
+    return may_look(c, key, as) && count_reply(c, 0)->reply_string(c, key, as);
+}
+static bool guard_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
+{
+    return may_touch(c, key, false) && count_reply(c, 0)->reply_part(c, key, from, bytes);
+}
+static int guard_write_argument(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t ms)
+{
+    if (!may_store(c, key, arg, false)) return LOOM_E_INVALID;
+    return guard_of(c)->real->write_argument(c, key, arg, ms);
+}
+/* guard_fill - what it leaves unwritten must be the same on every replica, and no other's data. */
+static int guard_fill(struct loom_call *c, char *at, uint64_t bytes, void *arg)
+{
+    int rc = guard_of(c)->fill(c, memset(at, 0, bytes), bytes, arg);
+
+    return guard_of(c)->fault != NULL ? LOOM_E_INVALID : rc;
+}
+static int guard_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
+                       int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
+{
+    if (!may_touch(c, key, true)) return LOOM_E_INVALID;
+    guard_of(c)->fill = fill;
+    int rc = guard_of(c)->real->build(c, key, bytes, expires_ms, guard_fill, arg);
+
+    guard_of(c)->fill = NULL;
+    return rc;
+}
+static int guard_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
+{
+    if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
+    return guard_of(c)->real->edit(c, key, bytes, ret_at);
+}
+static int guard_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
+{
+    if (!may_store(c, key, arg, true)) return LOOM_E_INVALID;
+    return guard_of(c)->real->edit_argument(c, key, offset, arg);
+}
+
 static void guard_open(struct guard *guard, struct door_call *door, bool owes_reply)
 {
     struct loom_call_host *host = &guard->host;
 
-    *guard = (struct guard){*door->public.host, door->public.host, door, owes_reply, NULL};
+    *guard = (struct guard){*door->public.host, door->public.host, door, owes_reply, NULL, NULL};
     host->reply_bytes = guard_bytes;
     host->reply_int = guard_int;
     host->reply_bool = guard_bool;
@@ -314,6 +418,15 @@ static void guard_open(struct guard *guard, struct door_call *door, bool owes_re
     host->remove = guard_remove;
     host->block = guard_block;
     host->notify = guard_notify;
+    host->find = guard_find;
+    host->expire = guard_expire;
+    host->read = guard_read;
+    host->reply_string = guard_string;
+    host->reply_part = guard_part;
+    host->write_argument = guard_write_argument;
+    host->build = guard_build;
+    host->edit = guard_edit;
+    host->edit_argument = guard_edit_argument;
     door->public.host = host;
 }
 

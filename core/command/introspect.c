@@ -114,7 +114,7 @@ static const struct command *keys_of(struct call *call, struct key_places *ret)
     } else if (row->arity > 0 ? argc != row->arity : argc < -row->arity) {
         call_error(call, "Invalid number of arguments specified for command");
     } else if (!command_key_places(row, (uint32_t)argc, call->argv + 2, ret) ||
-               (ret->n == 0 && row->door != NULL)) {
+               (ret->n == 0 && command_is_of_type(row))) {
         call_error(call, "Invalid arguments specified for command");
     } else {
         return row;

@@ -57,14 +57,6 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
     return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
 }
 
-static int normalize_msetex(struct call *call, struct normalized *n)
-{
-    struct key_places keys;
-
-    command_key_places(call->command, call->argc, call->argv, &keys);
-    return keys.n > 0 ? normalize_options(call, n, 2 + 2 * keys.n) : 0;
-}
-
 static int normalize_restore(struct call *call, struct normalized *n, uint32_t key)
 {
     struct slice payload = call->argv[key + 2];
@@ -81,15 +73,28 @@ static int normalize_restore(struct call *call, struct normalized *n, uint32_t k
     return 0;
 }
 
-/* normalize_door - of a command of the door, whose row says where its time is. */
-static int normalize_door(struct call *call, struct normalized *n, uint32_t key)
+/* normalize_pairs - its options follow the last value.  name: the argument that is its name. */
+static int normalize_pairs(struct call *call, struct normalized *n, const struct command *row,
+                           uint32_t name)
 {
-    const struct command *row = command_find(call->argv[key - 1]);
-    uint32_t flags = row != NULL && row->door != NULL ? row->door->flags : 0;
+    struct key_places keys;
+
+    command_key_places(row, call->argc - name, call->argv + name, &keys);
+    if (keys.n == 0) return 0;
+    return normalize_options(call, n, name + key_places_at(&keys, keys.n - 1) + 2);
+}
+
+/* normalize_door - of a command of the door, whose row says where its time is. */
+static int normalize_door(struct call *call, struct normalized *n, const struct command *row,
+                          uint32_t key)
+{
+    uint32_t flags = row->door->flags;
 
     if (flags & LOOM_CMD_AT_S) return normalize_time(call, n, key + 1, 1000);
     if (flags & LOOM_CMD_AT_MS) return normalize_time(call, n, key + 1, 1);
-    return flags & LOOM_CMD_AT_OPTION ? normalize_options(call, n, key + 1) : 0;
+    if (!(flags & LOOM_CMD_AT_OPTION) || call->argc == key + 2) return 0; /* SET k v */
+    if (flags & LOOM_CMD_PAIRS) return normalize_pairs(call, n, row, key - 1);
+    return normalize_options(call, n, key + 1);
 }
 
 int normalize_begin(struct call *call, struct normalized *n)
@@ -100,16 +105,15 @@ int normalize_begin(struct call *call, struct normalized *n)
     n->argv = NULL;
     n->payload = NULL;
     if (call->command->normalize != NULL) return call->command->normalize(call, n);
+    if (call->argc < key + 2) return 0;
     struct slice name = call->argv[key - 1];
+    const struct command *row = key == 1 ? call->command : command_find(name);
 
-    if (call->argc < key + 2 || (call->argc == key + 2 && name.bytes == 3)) return 0; /* SET k v */
-    if (slice_is(name, "set")) return normalize_options(call, n, key + 2);
-    if (slice_is(name, "msetex")) return normalize_msetex(call, n);
-    if (slice_is(name, "getex")) return normalize_options(call, n, key + 1);
+    if (row != NULL && row->door != NULL) return normalize_door(call, n, row, key);
     if (slice_is(name, "expireat")) return normalize_time(call, n, key + 1, 1000);
     if (slice_is(name, "pexpireat")) return normalize_time(call, n, key + 1, 1);
     if (slice_is(name, "restore") && call->argc > key + 2) return normalize_restore(call, n, key);
-    return normalize_door(call, n, key);
+    return 0;
 }
 
 void normalize_end(struct call *call, struct normalized *n)

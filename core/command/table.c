@@ -205,7 +205,8 @@ static uint32_t find_key_group(const struct loom_keys *group, uint32_t step, uin
     if (group->count_at == 0) n = (group->last < 0 ? argc : base) + group->last - first + 1;
     else if (base + group->count_at >= argc || !bytes_to_i64(argv[base + group->count_at], &n))
         return 0;
-    if (n <= 0 || n > (argc - first) / step) return 0;
+    if (n <= 0 || n > (argc - first) / (group->count_at != 0 ? step : 1)) return 0;
+    if (group->count_at == 0) n = (n - 1) / step + 1;
     *ret_first = (uint32_t)first;
     return (uint32_t)(group->half ? n / 2 : n);
 }

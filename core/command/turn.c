@@ -59,8 +59,8 @@ static void visit_keys(const struct key_walk *walk, const struct store_key *key)
 
 static bool is_push(const struct call *call, const struct store_key *key)
 {
-    return key != NULL && call->command->door != NULL && (call->command->flags & COMMAND_GROWS) &&
-           !session_in_multi(call->session);
+    return key != NULL && command_is_of_type(call->command) &&
+           (call->command->flags & COMMAND_GROWS) && !session_in_multi(call->session);
 }
 
 static bool is_compound(const struct call *call)

@@ -51,7 +51,21 @@ enum loom_command_flag {
     LOOM_CMD_AT_S = 8,       /* argument 2 is one, in seconds */
     LOOM_CMD_AT_MS = 16,     /* in milliseconds */
     LOOM_CMD_AT_OPTION = 32, /* one may follow EXAT or PXAT, before the word FIELDS */
-    LOOM_CMD_CALLS = 64 /* 1.1: it calls other commands (script.h); no subcommand, never BLOCKS */
+    LOOM_CMD_CALLS = 64, /* 1.1: it calls other commands (script.h); no subcommand, never BLOCKS */
+    /* 1.2.  It works on strings: no objects, never BLOCKS or CALLS.  No room is made beforehand by
+     * an estimate; each write makes its own, and so may evict any key: what was read is gone then,
+     * and must not be what is written.  Once a write has been made, those that replace a value go
+     * over the limit where they have to.  If it GROWS, run() may first be called dry, to learn what
+     * it needs: it is not heard, its writes only pretend, and an edit ends it with an error. */
+    LOOM_CMD_STRINGS = 128,
+    LOOM_CMD_EXPANDS = 256, /* with STRINGS and GROWS: it may store far more than its arguments */
+    /* Each key is followed by its value; they begin at argument 1, or that counts them.  The first
+     * write_argument() is refused if one of the values could never be kept.  With AT_OPTION the
+     * time is looked for behind the last value. */
+    LOOM_CMD_PAIRS = 512,
+    /* It does not read its keys' values, so those on a disk (storage.h) are not fetched for it.  If
+     * it does after all, it waits for the disk with its locks held. */
+    LOOM_CMD_BLIND = 1024
 };
 /* Among the flags: the command exists since this epoch (see struct loom_command_ops). */
 #define LOOM_CMD_SINCE(epoch) ((uint32_t)(epoch) << 24)
@@ -137,6 +151,21 @@ struct loom_wait {
     uint32_t argc;   /* not 0: run this from now on, with the same keys (XREAD: an id for $) */
     const struct loom_span *argv;
 };
+
+/* 1.2: what a look at a key counts as.  One of a command's looks at it should be an access. */
+enum loom_as {
+    LOOM_AS_READ,  /* a hit or a miss, and an access for the eviction policy */
+    LOOM_AS_WRITE, /* only an access */
+    LOOM_AS_PEEK   /* neither.  Replacing a string is an access by itself */
+};
+enum loom_holds { LOOM_HOLDS_NOTHING, LOOM_HOLDS_STRING, LOOM_HOLDS_OTHER };
+/* What is known of a key without reading its value; zeros where it is absent. */
+struct loom_found {
+    uint64_t bytes;      /* of a string */
+    uint64_t expires_ms; /* 0: never */
+};
+#define LOOM_STRING_MAX_BYTES (512ull << 20)
+#define LOOM_WRONGTYPE "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 enum loom_reply {
     LOOM_BULK = '$',
@@ -225,6 +254,37 @@ struct loom_call_host {
     /* --- 1.0 --- */
     void (*reply_bool)(struct loom_call *, bool value);
     /* --- 1.1 --- */
+
+    /* Of any type, and never an error.  The value is not read.  ret may be NULL. */
+    enum loom_holds (*find)(struct loom_call *, uint32_t key, enum loom_as, struct loom_found *ret);
+    /* From this time on the key is gone; 0: never.  Of any type; an absent key stays so. */
+    int (*expire)(struct loom_call *, uint32_t key, uint64_t expires_ms);
+    /* A string, without look()'s copy of one that is compressed; at NULL: absent.  -WRONGTYPE.
+     * Good until the next read(), or until any key is changed. */
+    int (*read)(struct loom_call *, uint32_t key, enum loom_as, struct loom_span *ret);
+    /* One value of the reply: the string, or null.  A large one is sent from where it lies, also if
+     * the key is changed afterwards.  false: that value is an error (-WRONGTYPE; it could not be
+     * read), which takes no other's place. */
+    bool (*reply_string)(struct loom_call *, uint32_t key, enum loom_as);
+    /* The same for as much of this part as the string has; no access. */
+    bool (*reply_part)(struct loom_call *, uint32_t key, uint64_t from, uint64_t bytes);
+    /* write() of a string that is this argument: a large one is kept where it was received. */
+    int (*write_argument)(struct loom_call *, uint32_t key, uint32_t arg, uint64_t expires_ms);
+    /* write() of a string that fill() makes where it will be kept.  That may read any key, this one
+     * too, and change none; it returns 0, or what a function here has.  A dry run leaves it out. */
+    int (*build)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t expires_ms,
+                 int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg), void *arg);
+    /* Before making a string out of other keys.  The commands of one log entry may together build
+     * half of the memory limit: -OOM if those before have, else these bytes (or 0) are counted. */
+    int (*allow)(struct loom_call *, uint64_t bytes);
+    /* These two only with LOOM_CMD_STRINGS.  The string, given this length, to be changed in place
+     * until the next call that names a key.  New bytes are zero, its TTL stays, an absent key is
+     * created.  -WRONGTYPE.  No access, but a change of the key. */
+    int (*edit)(struct loom_call *, uint32_t key, uint64_t bytes, char **ret_at);
+    /* An edit that puts this argument at an offset, and lengthens the string where it must.  A
+     * large argument may become the value: its bytes are not to be read again. */
+    int (*edit_argument)(struct loom_call *, uint32_t key, uint64_t offset, uint32_t arg);
+    /* --- 1.2 --- */
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
@@ -259,5 +319,27 @@ struct loom_call_host {
 #define loom_notify(c, key, event_class, name) ((c)->host->notify(c, key, event_class, name))
 
 #define loom_to_int(c, text, ret) ((c)->host->to_int(c, text, ret))
+
+/* 1.2: an older host refuses a row with LOOM_CMD_STRINGS; others ask LOOM_HAS(c->host, find). */
+#define loom_find(c, key, as, ret) ((c)->host->find(c, key, as, ret))
+#define loom_expire(c, key, ms) ((c)->host->expire(c, key, ms))
+#define loom_read(c, key, as, ret) ((c)->host->read(c, key, as, ret))
+#define loom_reply_string(c, key, as) ((c)->host->reply_string(c, key, as))
+#define loom_reply_part(c, key, from, n) ((c)->host->reply_part(c, key, from, n))
+#define loom_write_argument(c, key, arg, ms) ((c)->host->write_argument(c, key, arg, ms))
+#define loom_build(c, key, n, ms, fill, arg) ((c)->host->build(c, key, n, ms, fill, arg))
+#define loom_allow(c, n) ((c)->host->allow(c, n))
+#define loom_edit(c, key, n, ret) ((c)->host->edit(c, key, n, ret))
+#define loom_edit_argument(c, key, offset, arg) ((c)->host->edit_argument(c, key, offset, arg))
+
+/* loom_find_string - as loom_find(); with LOOM_HOLDS_OTHER the reply is -WRONGTYPE. */
+static inline enum loom_holds loom_find_string(struct loom_call *c, uint32_t key, enum loom_as as,
+                                               struct loom_found *ret)
+{
+    enum loom_holds holds = loom_find(c, key, as, ret);
+
+    if (holds == LOOM_HOLDS_OTHER) loom_reply_error(c, LOOM_WRONGTYPE);
+    return holds;
+}
 
 #endif

@@ -155,3 +155,16 @@ uint64_t argument_ranks(int64_t start, int64_t end, uint64_t n, uint64_t *ret_fi
     *ret_first = start > end ? 0 : (uint64_t)start;
     return start > end ? 0 : (uint64_t)(end - start) + 1;
 }
+
+bool argument_positions(int64_t *start, int64_t *end, int64_t n)
+{
+    int64_t from = *start, to = *end;
+
+    if (from < 0) from = from + n > 0 ? from + n : 0;
+    if (to < 0) to = to + n > 0 ? to + n : 0;
+    if (to >= n) to = n - 1;
+    if (from > to) return false;
+    *start = from;
+    *end = to;
+    return true;
+}

@@ -37,5 +37,13 @@ int argument_timeout(struct loom_call *call, uint32_t arg, bool seconds, uint64_
 /* argument_ranks - start and end, both included, negative ones from the end, in n elements.
  * Returns how many lie between them. */
 uint64_t argument_ranks(int64_t start, int64_t end, uint64_t n, uint64_t *ret_first);
+/* argument_positions - the same in a string of n bytes or bits, made positions; false: nothing lies
+ * between them.  Both before the first: that one, as in Redis; GETRANGE and BITCOUNT ask first
+ * whether they are the wrong way round, BITPOS does not. */
+bool argument_positions(int64_t *start, int64_t *end, int64_t n);
+static inline bool argument_reversed(int64_t start, int64_t end)
+{
+    return start < 0 && end < 0 && start > end;
+}
 
 #endif

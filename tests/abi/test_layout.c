@@ -189,6 +189,15 @@ static const struct golden all[] = {
     AT(loom_storage_ops, get, 80), AT(loom_storage_ops, drop, 88), AT(loom_storage_ops, charge, 96),
     AT(loom_storage_ops, tick, 104), AT(loom_storage_ops, sync, 112), AT(loom_storage_ops, recover, 120),
     IS(LOOM_LABEL_MAX, 131072), IS(LOOM_STORED_MAX, 536870912),
+    AT(loom_call_host, find, 208), AT(loom_call_host, expire, 216), AT(loom_call_host, read, 224),
+    AT(loom_call_host, reply_string, 232), AT(loom_call_host, reply_part, 240), AT(loom_call_host, write_argument, 248),
+    AT(loom_call_host, build, 256), AT(loom_call_host, allow, 264), AT(loom_call_host, edit, 272),
+    AT(loom_call_host, edit_argument, 280),
+    SIZE(loom_found, 16),
+    AT(loom_found, bytes, 0), AT(loom_found, expires_ms, 8),
+    IS(LOOM_CMD_STRINGS, 128), IS(LOOM_CMD_EXPANDS, 256), IS(LOOM_CMD_PAIRS, 512), IS(LOOM_AS_READ, 0),
+    IS(LOOM_AS_WRITE, 1), IS(LOOM_AS_PEEK, 2), IS(LOOM_HOLDS_NOTHING, 0), IS(LOOM_HOLDS_STRING, 1),
+    IS(LOOM_HOLDS_OTHER, 2), IS(LOOM_STRING_MAX_BYTES, 536870912), IS(LOOM_CMD_BLIND, 1024),
 };
 /* clang-format on */
 

@@ -12,6 +12,7 @@
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
 #include "core/wire/resp.h"
+#include "tests/kit/strings_kit.h"
 
 #define PER_ROUND 400000
 
@@ -40,7 +41,7 @@ static void open_all(const char *path, const char *policy)
     struct store *store = store_open(&settings, &choice, &error);
 
     if (store == NULL) die(error.text);
-    if (command_register(command_rows_string) != 0) die("the table of commands");
+    strings_kit_register();
     if (executor_open(&executor, store, &error) != 0) die(error.text);
     session_init(&session, 1);
     session.authenticated = true;

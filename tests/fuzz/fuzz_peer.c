@@ -29,6 +29,7 @@
 #include "core/replica/stream/submit_queue.h"
 #include "core/wire/inline.h"
 #include "tests/kit/scratch.h"
+#include "tests/kit/strings_kit.h"
 #include "tests/sim/sim_private.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -121,8 +122,7 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
 
 static void prepare(void)
 {
-    static const struct command *const tables[] = {command_rows_string, command_rows_counter, command_rows_keys,
-                                                   dedup_rows};
+    static const struct command *const tables[] = {command_rows_keys, dedup_rows};
     static struct sim_result result;
     struct sim_setup setup = {.seed = 1,
                               .n_nodes = 1 + PEERS,
@@ -134,6 +134,7 @@ static void prepare(void)
                               .calm_ms = 10000,
                               .heard = heard};
 
+    strings_kit_register();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     setup.faults = (struct sim_faults){.kill = 10, .isolate = 20, .flap = 30, .snapshot = 60, .repeat = 50};
     sim_run(&setup, &result);

@@ -11,6 +11,7 @@
 #include "core/replica/state/node.h"
 #include "core/store/logged.h"
 #include "core/store/policy.h"
+#include "tests/kit/strings_kit.h"
 
 #define INPUT_MAX (16u << 10)
 #define STAMP_MS 1700000000000ull
@@ -23,9 +24,8 @@ static struct store_policy choice;
 static void prepare(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string,   command_rows_counter,     command_rows_bitmap,     command_rows_keys,
-        command_rows_expire,   command_rows_scan,        command_rows_dump,       command_rows_object,
-        command_rows_blocking, command_rows_transaction, command_rows_introspect,
+        command_rows_keys,   command_rows_expire,   command_rows_scan,        command_rows_dump,
+        command_rows_object, command_rows_blocking, command_rows_transaction, command_rows_introspect,
     };
     struct registry *registry;
     struct error error;
@@ -41,6 +41,7 @@ static void prepare(void)
         fprintf(stderr, "fuzz_record: %s\n", error.text);
         exit(1);
     }
+    strings_kit_register();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
 }
 

@@ -29,9 +29,8 @@ static const struct command memory[] = {
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string, command_rows_counter,  command_rows_bitmap, command_rows_keys,
-        command_rows_expire, command_rows_scan,     command_rows_dump,   command_rows_transaction,
-        command_rows_object, command_rows_blocking, dedup_rows,
+        command_rows_keys,        command_rows_expire, command_rows_scan,     command_rows_dump,
+        command_rows_transaction, command_rows_object, command_rows_blocking, dedup_rows,
     };
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);

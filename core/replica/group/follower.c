@@ -30,7 +30,8 @@ static const struct local_read *local_read_of(const struct request *request)
     static const struct local_read of_type = {"", true};
     const struct command *command = request->command;
 
-    if (command->door != NULL) return request->hashed && command->first_key == 1 ? &of_type : NULL;
+    if (command_is_of_type(command))
+        return request->hashed && command->first_key == 1 ? &of_type : NULL;
     for (size_t i = 0; i < sizeof local_reads / sizeof local_reads[0]; i++)
         if (strcmp(local_reads[i].name, request->command->name) == 0) return &local_reads[i];
     return NULL;

@@ -77,3 +77,24 @@ def test_a_node_without_a_common_epoch_is_refused(scene):
     cluster.start(2)
     assert answer(cluster.ready().nodes[2], "STACK.PUSH", "s", 1) == 2
     cluster.stop_all()
+
+
+def test_a_plugin_works_on_strings_as_the_own_commands_do(scene):
+    options = {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data",
+               "plugins__load": where.build() / "tests" / "fixtures" / "text.so", "plugins__commands": "text",
+               "storage__max_memory": "4MiB"}
+    large = b"ab" * 50000
+    node = scene.node(**options)
+    with node.wire() as wire:
+        assert wire.ask("COMMAND", "GETKEYS", "TEXT.PUT", "a", "x", "b", "y") == [b"a", b"b"]
+        assert wire.ask("TEXT.PUT", "a", large, "b", "xy") == large
+        assert "OOM" in wire.ask("TEXT.PUT", "a", "lost", "b", b"v" * (4 << 20))
+        assert wire.ask("TEXT.UPPER", "a", "cd") == large.upper()[1:] + b"cd"
+        assert wire.ask("TEXT.FRONT", "b", "b") == b"xy\0\0" and wire.ask("SADD", "s", 1) == 1
+        for words in (("TEXT.UPPER", "s", "x"), ("TEXT.FRONT", "b", "s")):
+            assert "WRONGTYPE" in wire.ask(*words)
+        assert [wire.ask("TEXT.LEASE", key) for key in ("s", "s", "b", "absent")] == [0, 1, 0, 0]
+    node.kill()
+    with scene.node(**options).wire() as wire:
+        assert wire.ask("MGET", "a", "b", "absent") == [large.upper() + b"cd", b"xy\0\0", None]
+        assert wire.ask("TTL", "a") == -1 and wire.ask("TTL", "b") > 0 and wire.ask("TTL", "s") > 0

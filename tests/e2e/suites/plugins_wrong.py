@@ -151,7 +151,9 @@ def test_commands_that_break_the_rules_get_one_error(scene):
     with scene.node(plugins__load=fixture("wrong"), plugins__commands="rude").wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"
         for name, why in (("twice", "more than one reply"), ("short", "unfinished"), ("sneak", "declares as read"),
-                          ("beyond", "does not declare"), ("after", "ERR first")):
+                          ("beyond", "does not declare"), ("after", "ERR first"),
+                          ("edit", "without LOOM_CMD_STRINGS"), ("stray", "does not have"),
+                          ("meddle", "while it built")):
             assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
 
 
@@ -170,6 +172,6 @@ def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
                       ("exporter.wrong", "accepted what init() refuses")):
         code, said = check("--steps", "2000", "--only", only, fixture("wrong"))
         assert code == 1 and why in said, said
-    for path in (fixture("stack_2"), *(where.build() / "plugins").glob("*.so")):
+    for path in (fixture("stack_2"), fixture("text"), *(where.build() / "plugins").glob("*.so")):
         code, said = check("--steps", "20000", path)
         assert code == 0 and "not ok" not in said, said

@@ -9,16 +9,17 @@
 #include "core/command/door.h"
 #include "core/store/types.h"
 #include "core/wire/inline.h"
+#include "tests/kit/strings_kit.h"
 
 void fixture_register(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string,   command_rows_counter,     command_rows_bitmap,     command_rows_keys,
-        command_rows_expire,   command_rows_scan,        command_rows_dump,       command_rows_object,
-        command_rows_blocking, command_rows_transaction, command_rows_introspect,
+        command_rows_keys,   command_rows_expire,   command_rows_scan,        command_rows_dump,
+        command_rows_object, command_rows_blocking, command_rows_transaction, command_rows_introspect,
     };
 
     if (command_count() != 0) return;
+    strings_kit_register();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 
@@ -42,7 +43,8 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
     fixture_register();
     if (setup.types && types_at(0) == NULL)
         for (size_t i = 0; modules_commands[i] != NULL; i++)
-            cr_assert_eq(door_register(modules_commands[i], EPOCH_OWN_SET), 0);
+            if (modules_commands[i] != &strings_commands && modules_commands[i] != &bitmaps_commands)
+                cr_assert_eq(door_register(modules_commands[i], EPOCH_OWN_SET), 0);
     cr_assert_not_null(build, "LOOM_BUILD_DIR is not set: run the tests with ctest");
     snprintf(path, sizeof path, "%s/plugins", build);
     cr_assert_eq(registry_create(path, &f->registry, &error), 0, "%s", error.text);

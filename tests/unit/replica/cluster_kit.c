@@ -10,6 +10,7 @@
 #include "core/base/log.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
+#include "tests/kit/strings_kit.h"
 
 #define STEP_US 2000
 #define DIAL_US 50000
@@ -23,8 +24,7 @@ static uint64_t unix_ms(const struct kit *kit) { return (kit->now_us + UNIX_US) 
 static void register_commands(void)
 {
     if (command_count() != 0) return;
-    cr_assert_eq(command_register(command_rows_string), 0);
-    cr_assert_eq(command_register(command_rows_counter), 0);
+    strings_kit_register();
     cr_assert_eq(command_register(dedup_rows), 0);
 }
 

@@ -11,17 +11,18 @@
 #include "core/wire/inline.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
+#include "tests/kit/strings_kit.h"
 
 /* ---- life ---------------------------------------------------------------------------------------- */
 
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_string, command_rows_counter, command_rows_bitmap,      command_rows_keys,
-        command_rows_expire, command_rows_scan,    command_rows_transaction, dedup_rows,
+        command_rows_keys, command_rows_expire, command_rows_scan, command_rows_transaction, dedup_rows,
     };
 
     if (command_count() != 0) return;
+    strings_kit_register();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 

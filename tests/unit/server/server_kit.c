@@ -8,6 +8,7 @@
 
 #include "core/base/clock.h"
 #include "core/server/module.h"
+#include "tests/kit/strings_kit.h"
 
 static void open_config(struct server *server, const char *const *sets)
 {
@@ -43,7 +44,7 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     config = server->config;
     server->started_ms = clock_unix_ms();
     cr_assert_eq(uv_loop_init(&server->uv), 0);
-    if (command_count() == 0) cr_assert_eq(command_register(command_rows_string), 0);
+    if (command_count() == 0) strings_kit_register();
     const struct store_settings settings = {
         .n_partitions = config->storage.partitions, .max_memory = config->storage.max_memory_bytes, .inline_max = 4096};
     const struct store_policy choice = {.plugin = config->eviction_plugin};

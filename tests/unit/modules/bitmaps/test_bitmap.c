@@ -4,7 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "core/command/bitmap_bits.h"
+#include "modules/bitmaps/bits.h"
 #include "tests/unit/command/fixture.h"
 
 static struct fixture f;

@@ -6,13 +6,9 @@
  * One row follows from the one above it by an addition whose carries do the work of the inner
  * loop.  The length is the number of clear bits in the last row.
  */
-#include "core/command/lcs.h"
+#include "modules/strings/lcs.h"
 
 #include <string.h>
-
-#include <loomcache/plugin.h>
-
-#include "core/base/mem.h"
 
 #define SYMBOLS 256
 
@@ -21,7 +17,7 @@ struct places {
     uint64_t *row[SYMBOLS];
 };
 
-static size_t n_symbols(struct slice s, bool ret_present[SYMBOLS])
+static size_t n_symbols(struct loom_span s, bool ret_present[SYMBOLS])
 {
     size_t n = 0;
 
@@ -34,7 +30,7 @@ static size_t n_symbols(struct slice s, bool ret_present[SYMBOLS])
     return n;
 }
 
-static void places_fill(struct places *places, const bool present[SYMBOLS], struct slice b,
+static void places_fill(struct places *places, const bool present[SYMBOLS], struct loom_span b,
                         uint64_t *rows, size_t n_words)
 {
     size_t n = 0;
@@ -73,7 +69,8 @@ static uint64_t clear_bits(const uint64_t *row, size_t bits)
     return n;
 }
 
-int lcs_open(struct lcs *lcs, struct slice a, struct slice b, bool want_trace)
+int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_trace,
+             void *(*take)(void *arg, size_t bytes), void *arg)
 {
     bool present[SYMBOLS];
     struct places places;
@@ -88,9 +85,8 @@ int lcs_open(struct lcs *lcs, struct slice a, struct slice b, bool want_trace)
     if (a.bytes > LCS_CELLS_MAX / b.bytes) return LOOM_E_LIMIT;
 
     n_places = n_symbols(a, present);
-    rows = mem_alloc(MEM_OTHER, (n_places + n_rows) * n_words * sizeof *rows);
+    rows = take(arg, (n_places + n_rows) * n_words * sizeof *rows);
     if (rows == NULL) return LOOM_E_NOMEM;
-    lcs->memory = rows;
     places_fill(&places, present, b, rows, n_words);
     lcs->trace = rows + n_places * n_words;
     last = lcs->trace;
@@ -102,12 +98,6 @@ int lcs_open(struct lcs *lcs, struct slice a, struct slice b, bool want_trace)
     }
     lcs->length = clear_bits(last, b.bytes);
     return 0;
-}
-
-void lcs_close(struct lcs *lcs)
-{
-    mem_free(MEM_OTHER, lcs->memory);
-    lcs->memory = NULL;
 }
 
 /* At a pair of unequal bytes: is L(i - 1, j) the larger neighbour?  It is when byte j of b made row

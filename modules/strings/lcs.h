@@ -6,22 +6,21 @@
  * handful of operations.  The walk back needs one bit per cell: 1/32 of what a table of lengths
  * takes.  No keys, no replies here.
  *
- * Cost: |a| * |b| / 64 steps; memory of at most |a| * |b| / 4 bits and a little, from the heap,
- * until lcs_close().  Both are bounded by LCS_CELLS_MAX.
+ * Cost: |a| * |b| / 64 steps; memory of at most |a| * |b| / 4 bits and a little, which is the
+ * caller's.  Both are bounded by LCS_CELLS_MAX.
  */
-#ifndef CORE_COMMAND_LCS_H
-#define CORE_COMMAND_LCS_H
+#ifndef MODULES_STRINGS_LCS_H
+#define MODULES_STRINGS_LCS_H
 
-#include "core/base/bytes.h"
+#include <loomcache/type.h>
 
 #define LCS_CELLS_MAX (1ull << 30) /* 32 KiB against 32 KiB: 128 MiB for some 20 ms */
 
 struct lcs {
-    struct slice a, b; /* borrowed */
+    struct loom_span a, b; /* borrowed */
     uint64_t length;
     size_t n_words;  /* per row of the trace */
     uint64_t *trace; /* row i: after i + 1 bytes of a; bit j clear: byte j of b made it longer */
-    void *memory;
 };
 
 /* A run that is in both: so many bytes from a_first in a, and from b_first in b. */
@@ -30,9 +29,9 @@ struct lcs_match {
 };
 
 /* lcs_open - the length, and with want_trace what lcs_next() needs.  LOOM_E_LIMIT: more than
- * LCS_CELLS_MAX cells; LOOM_E_NOMEM. */
-int lcs_open(struct lcs *lcs, struct slice a, struct slice b, bool want_trace);
-void lcs_close(struct lcs *lcs);
+ * LCS_CELLS_MAX cells; LOOM_E_NOMEM: take(), which is asked once, for aligned bytes, gave NULL. */
+int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_trace,
+             void *(*take)(void *arg, size_t bytes), void *arg);
 
 /* lcs_next - runs from the last to the first; start with walk = {a.bytes, b.bytes}.  Of the many
  * subsequences of this length it finds the one that Redis finds.  false: no more. */

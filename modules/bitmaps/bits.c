@@ -1,5 +1,5 @@
-/* bitmap_bits.c - see bitmap_bits.h. */
-#include "core/command/bitmap_bits.h"
+/* bits.c - see bits.h. */
+#include "modules/bitmaps/bits.h"
 
 #include <string.h>
 

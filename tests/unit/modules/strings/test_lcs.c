@@ -1,9 +1,10 @@
 /* test_lcs.c - LCS: what it answers, and the bit-parallel rows against the classic table. */
 #include <criterion/criterion.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/random.h"
-#include "core/command/lcs.h"
+#include "modules/strings/lcs.h"
 #include "tests/unit/command/fixture.h"
 
 static struct fixture f;
@@ -53,7 +54,7 @@ struct lcs_model {
     unsigned length[LCS_BYTES + 1][LCS_BYTES + 1];
 };
 
-static void lcs_model_fill(struct lcs_model *m, struct slice a, struct slice b)
+static void lcs_model_fill(struct lcs_model *m, struct loom_span a, struct loom_span b)
 {
     for (size_t i = 0; i <= a.bytes; i++)
         for (size_t j = 0; j <= b.bytes; j++) {
@@ -62,6 +63,12 @@ static void lcs_model_fill(struct lcs_model *m, struct slice a, struct slice b)
             else if (m->length[i - 1][j] > m->length[i][j - 1]) m->length[i][j] = m->length[i - 1][j];
             else m->length[i][j] = m->length[i][j - 1];
         }
+}
+
+static void *take_anew(void *memory, size_t bytes)
+{
+    free(*(void **)memory);
+    return *(void **)memory = malloc(bytes);
 }
 
 static void lcs_compare(const struct lcs_model *m, const struct lcs *lcs)
@@ -90,12 +97,13 @@ Test(lcs, like_the_classic_table)
 {
     static struct lcs_model model;
     struct random random;
+    void *memory = NULL;
     char a[LCS_BYTES], b[LCS_BYTES];
 
     random_seed(&random, 3);
     for (int round = 0; round < 1000; round++) {
-        struct slice x = slice_of(a, random_below(&random, LCS_BYTES + 1));
-        struct slice y = slice_of(b, random_below(&random, LCS_BYTES + 1));
+        struct loom_span x = {a, random_below(&random, LCS_BYTES + 1)};
+        struct loom_span y = {b, random_below(&random, LCS_BYTES + 1)};
         uint64_t letters = 1 + random_below(&random, 6);
         struct lcs lcs;
 
@@ -104,11 +112,10 @@ Test(lcs, like_the_classic_table)
             b[i] = (char)('a' + random_below(&random, letters));
         }
         lcs_model_fill(&model, x, y);
-        cr_assert_eq(lcs_open(&lcs, x, y, true), 0);
+        cr_assert_eq(lcs_open(&lcs, x, y, true, take_anew, &memory), 0);
         lcs_compare(&model, &lcs);
-        lcs_close(&lcs);
-        cr_assert_eq(lcs_open(&lcs, x, y, false), 0);
+        cr_assert_eq(lcs_open(&lcs, x, y, false, take_anew, &memory), 0);
         cr_assert_eq(lcs.length, model.length[x.bytes][y.bytes]);
-        lcs_close(&lcs);
     }
+    free(memory);
 }

@@ -1,10 +1,10 @@
-/* bitmap_bits.h - bits of a byte range: counted, searched, read and written as integers.
+/* bits.h - bits of a byte range: counted, searched, read and written as integers.
  *
  * Bit 0 is the highest bit of byte 0, as Redis numbers them.  Plain functions of bytes: no keys,
  * no replies.
  */
-#ifndef CORE_COMMAND_BITMAP_BITS_H
-#define CORE_COMMAND_BITMAP_BITS_H
+#ifndef MODULES_BITMAPS_BITS_H
+#define MODULES_BITMAPS_BITS_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,0 +1,192 @@
+/* door_string.c - what a running command may ask of strings; see door.h and loomcache/command.h.
+ *
+ * A large value is a blob, and is not copied: a reply holds it, an argument's is adopted. */
+#include "core/base/blob.h"
+#include "core/command/allowance.h"
+#include "core/command/call.h"
+#include "core/command/door.h"
+
+LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STORE_WRITE &&
+                       (int)LOOM_AS_PEEK == STORE_PEEK && LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
+                   "these cross the door as they are");
+
+#define COPY_MAX_BYTES 4096 /* cheaper to copy than to hold, lend and let go */
+/* What waits for a slow reader is counted by its length, while a hold keeps the whole blob: so only
+ * a good part of it is lent, and what waits keeps at most this many times as much. */
+#define LEND_PART 4
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* find_string - *ret NULL: absent. */
+static int find_string(struct loom_call *c, uint32_t key, enum loom_as as, loom_entry **ret)
+{
+    *ret = door_find(door_of(c), key, (enum store_look)as);
+    return *ret == NULL || call_is_string(*ret) ? 0 : loom_reply_error(c, LOOM_WRONGTYPE);
+}
+
+enum loom_holds door_string_find(struct loom_call *c, uint32_t key, enum loom_as as,
+                                 struct loom_found *ret)
+{
+    loom_entry *e = door_find(door_of(c), key, (enum store_look)as);
+    struct partition *p = door_of(c)->call->keys[key].partition;
+
+    if (ret != NULL) {
+        ret->bytes = e != NULL && call_is_string(e) ? value_bytes(p, e) : 0;
+        ret->expires_ms = e != NULL ? value_expiry(p, e) : 0;
+    }
+    if (e == NULL) return LOOM_HOLDS_NOTHING;
+    return call_is_string(e) ? LOOM_HOLDS_STRING : LOOM_HOLDS_OTHER;
+}
+
+int door_string_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e;
+    int rc = find_string(c, key, as, &e);
+
+    if (door->has_view) value_release(&door->view);
+    door->has_view = false;
+    *ret = (struct loom_span){NULL, 0};
+    if (rc != 0 || e == NULL) return rc;
+    rc = value_read(door->call->keys[key].partition, e, &door->view);
+    if (rc != 0) return door_failed(door, rc);
+    door->has_view = door->is_untidy = true;
+    *ret = (struct loom_span){door->view.at, door->view.bytes};
+    return 0;
+}
+
+/* reply_found - of what door_find() has just found.  noinline: else every GET pays for this frame's
+ * stack protector. */
+__attribute__((noinline)) static bool reply_found(struct door_call *door, uint64_t from,
+                                                  uint64_t bytes)
+{
+    struct call *call = door->call;
+    struct value_view view;
+
+    if (door->found == NULL) {
+        reply_null(call->reply);
+        return true;
+    }
+    if (!call_is_string(door->found)) {
+        reply_error(call->reply, LOOM_WRONGTYPE);
+        return false;
+    }
+    int rc = value_read(call->keys[door->found_key].partition, door->found, &view);
+
+    if (rc != 0) {
+        call_failed(call, rc);
+        return false;
+    }
+    if (from > view.bytes) from = view.bytes;
+    if (bytes > view.bytes - from) bytes = view.bytes - from;
+    if (view.blob != NULL && bytes > COPY_MAX_BYTES && bytes >= view.bytes / LEND_PART)
+        reply_blob(call->reply, view.blob, view.at + from, bytes);
+    else reply_bulk(call->reply, view.at + from, bytes);
+    value_release(&view);
+    return true;
+}
+
+bool door_string_reply(struct loom_call *c, uint32_t key, enum loom_as as)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e = door_find(door, key, (enum store_look)as);
+
+    if (__builtin_expect(e == NULL || (e->size_flags & LOOM_ENTRY_OUTLINE) ||
+                             loom_entry_type(e) != LOOM_TYPE_STRING,
+                         0))
+        return reply_found(door, 0, UINT64_MAX);
+    reply_bulk(door->call->reply, loom_entry_value(e), loom_entry_value_bytes(e));
+    return true;
+}
+
+bool door_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
+{
+    door_find(door_of(c), key, STORE_PEEK);
+    return reply_found(door_of(c), from, bytes);
+}
+
+/* ---- replacing ------------------------------------------------------------------------------- */
+
+/* may_all_be_kept - the values of a command of pairs: later writes are not refused. */
+__attribute__((noinline)) static bool may_all_be_kept(const struct call *call)
+{
+    uint64_t max_bytes = store_max_memory(call->store);
+    struct key_places keys;
+
+    if (max_bytes == 0) return true;
+    command_key_places(call->command, call->argc, call->argv, &keys);
+    for (uint32_t i = 0; i < keys.n; i++) {
+        uint32_t arg = key_places_at(&keys, i) + 1;
+
+        if (arg < call->argc && call->argv[arg].bytes >= max_bytes) return false;
+    }
+    return true;
+}
+
+int door_string_write_argument(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t expires_ms)
+{
+    struct door_call *door = door_of(c);
+    const struct call *call = door->call;
+    struct store_put put = {.value = call->argv[arg], .blob = call_blob(call, arg)};
+
+    if (call->command->key_step == 2 && !door->has_written && !may_all_be_kept(call))
+        return door_failed(door, LOOM_E_NOSPACE);
+    return door_put(door, key, &put, expires_ms);
+}
+
+int door_string_allow(struct loom_call *c, uint64_t bytes)
+{
+    if (allowance_is_spent(door_of(c)->call)) return loom_reply_error(c, ALLOWANCE_SPENT);
+    allowance_spend(door_of(c)->call, bytes);
+    return 0;
+}
+
+/* It is made beside the store: storing it may move or evict what it is made from. */
+int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
+                      int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
+{
+    struct door_call *door = door_of(c);
+    struct store_put put = {.value = {NULL, bytes}};
+
+    if (bytes > STORE_VALUE_MAX) return door_failed(door, LOOM_E_LIMIT);
+    if (door_is_dry(door)) return door_put(door, key, &put, expires_ms); /* its length is enough */
+    if ((put.blob = blob_new(bytes)) == NULL) return door_failed(door, LOOM_E_NOMEM);
+    put.value.at = loom_blob_at(put.blob);
+    int rc = fill(c, loom_blob_at(put.blob), bytes, arg);
+
+    if (rc == 0) rc = door_put(door, key, &put, expires_ms);
+    loom_blob_drop(put.blob);
+    return rc;
+}
+
+/* ---- editing --------------------------------------------------------------------------------- */
+
+static int edit_done(struct door_call *door, int rc)
+{
+    door->found_key = DOOR_NO_KEY; /* the entry may have moved */
+    door->has_written |= rc == 0;
+    return rc == 0 ? 0 : door_failed(door, rc);
+}
+
+int door_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
+{
+    struct door_call *door = door_of(c);
+    loom_entry *e;
+
+    if (bytes > STORE_VALUE_MAX) return door_failed(door, LOOM_E_LIMIT);
+    if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
+    return edit_done(door, partition_edit(door_key(door, key), e, bytes, ret_at));
+}
+
+int door_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
+{
+    struct door_call *door = door_of(c);
+    struct slice part = door->call->argv[arg];
+    loom_entry *e;
+
+    if (offset > STORE_VALUE_MAX || part.bytes > STORE_VALUE_MAX - offset)
+        return door_failed(door, LOOM_E_LIMIT);
+    if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
+    return edit_done(door, partition_write(door_key(door, key), e, offset, part,
+                                           call_spare_blob(door->call, arg)));
+}
