@@ -61,11 +61,12 @@ loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *r
 
     if (__builtin_expect(p->tier.cold.n == 0, 1))
         return policy_victim(p, room, ret_hash, ret_drawn);
-    loom_entry *e = tier_covers(store) || tier_has_surplus(store) ? cold_victim(p) : NULL;
+    bool lacks_items = tier_covers(store) && store_max_items(store) != 0;
+    loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
     if (e == NULL && ((e = policy_victim(p, room, ret_hash, ret_drawn)) != NULL || room->refuse))
         return e;
-    if (e == NULL && (e = cold_victim(p)) == NULL) return NULL;
+    if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
     *ret_hash = entry_hash(p, e);
     *ret_drawn = true;
     return e;
@@ -82,8 +83,11 @@ static bool evict_one(struct partition *p, struct loom_room *room)
         if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
+        uint32_t n_cold = p->tier.cold.n; /* is less afterwards if the victim was cold already */
+
         if ((e = room_victim(p, room, &hash, &drawn)) == NULL) return false;
-        if (entry_locator(e) != NULL && cold_spare(p, e, hash, drawn)) return true;
+        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && cold_spare(p, e, hash, drawn))
+            return true;
         if (!drawn) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
     partition_evict(p, e, hash);

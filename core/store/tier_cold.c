@@ -115,6 +115,11 @@ bool tier_has_surplus(const struct store *store)
     return bytes > 0 || (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
 
+bool tier_is_pressed(const struct store *store)
+{
+    return store_max_items(store) != 0 || shortfall_bytes(store) > 4 * tier_headroom_bytes(store);
+}
+
 static bool is_in(const struct partition_set *set, uint32_t i)
 {
     return (set->bits[i / 64] >> (i % 64) & 1) != 0;
@@ -206,8 +211,7 @@ static void demote(struct partition *p, loom_entry *e)
 
 bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
 {
-    if (entry_locator(e)->place == 0 || entry_locator(e)->blob == NULL || e == p->pinned)
-        return false;
+    if (entry_locator(e)->place == 0 || e == p->pinned) return false;
     policy_remove(p, e, hash, drawn ? LOOM_DELETED : LOOM_EVICTED);
     demote(p, e);
     return true;

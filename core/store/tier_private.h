@@ -100,6 +100,9 @@ void cold_promote(struct partition *p, loom_entry *e);
 loom_entry *cold_victim(struct partition *p);
 /* cold_spare - a victim whose value the backend has already is demoted instead.  false: not so. */
 bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn);
+/* tier_is_pressed - a partition without hot entries must give cold ones.  Until then the others
+ * pay: what they evict frees a hundred times as much. */
+bool tier_is_pressed(const struct store *store);
 /* tier_has_surplus - cold keys must be evicted.  O(partitions), relaxed. */
 bool tier_has_surplus(const struct store *store);
 /* tier_coldest - of [first, first + n), less those in `empty`; NULL: none has cold entries. */

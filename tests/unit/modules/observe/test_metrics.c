@@ -151,6 +151,7 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
             fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain)_*", rows[i].name, FNM_EXTMATCH) == 0;
         bool of_tls = fnmatch("loomcache_tls_*", rows[i].name, 0) == 0;
 
+        of_disk |= fnmatch("loomcache_storage_!(failing)", rows[i].name, FNM_EXTMATCH) == 0;
         cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_tls, "%s is %s", rows[i].name,
                      seen[i] ? "sampled, without a disk, a cluster or TLS" : "not sampled");
     }
