@@ -60,13 +60,15 @@ bench: build | setup-test
 	@scripts/setup bench
 	@tests/bench/run build/release $(ARGS)
 
-## bench-policies  miss ratio, CPU and memory of each eviction policy; the longest hold of a swap
+## bench-policies  miss ratio, CPU and memory of each policy; a swap's longest hold; the door's cost
 bench-policies: build | setup-test
+	@scripts/setup bench
 	@cmake --build build/release --target policy_cost policy_misses
 	@scripts/policy-table build/release
 	@build/release/policy_cost build/release
 	@tests/bench/policy_instructions build/release
 	@tests/bench/policies build/release
+	@tests/bench/instructions build/release
 
 ## fuzz       each fuzzer for SECONDS_EACH (60)
 fuzz: | setup-test

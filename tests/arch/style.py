@@ -28,6 +28,8 @@ FORBIDDEN = [  # (what matches nowhere, why); split, so that this table is not f
 HEADER_CHECKS = [  # each public header alone
     ["gcc", "-std=c11", "-pedantic-errors", "-x", "c"],
     ["g++", "-std=c++17", "-pedantic-errors", "-x", "c++"],
+    ["clang", "-std=c11", "-pedantic-errors", "-x", "c"],
+    ["clang++", "-std=c++17", "-pedantic-errors", "-x", "c++"],
 ]
 
 

@@ -1,13 +1,19 @@
 """Plugins that were built against the frozen headers run, and so do those of a release whose structs have grown."""
 import json
+import re
+import shutil
+import subprocess
 
 from kit import where
+from kit.runner import lasting, long
 from kit.scene import free_port
 from suites.storage import fill, on_disk, present
 
+FIXTURES = where.build() / "tests" / "fixtures"
+
 
 def serve_with(scene, release):
-    folder, port = where.build() / "tests" / "fixtures", free_port()
+    folder, port = FIXTURES, free_port()
     files = [folder / f"{release}_{name}.so" for name in ("jsonpage", "listfile", "random", "tally")]
     node = scene.node(plugins__load=",".join(map(str, files)), storage__max_items=100, eviction__policy="random_c",
                       eviction_DOT_random_c__draws=3, plugins__commands="tally", command_DOT_tally__ceiling=10,
@@ -25,7 +31,7 @@ def serve_with(scene, release):
 
 
 def store_with(scene, release):
-    node = scene.node(plugins__load=where.build() / "tests" / "fixtures" / f"{release}_folder.so",
+    node = scene.node(plugins__load=FIXTURES / f"{release}_folder.so",
                       **on_disk(scene.folder / "values", "folder", storage__max_memory="1MiB"))
     with node.wire() as wire:
         fill(wire, range(600))
@@ -40,3 +46,23 @@ def test_as_they_were_frozen(scene):
 def test_with_structs_that_have_grown(scene):
     serve_with(scene, "v1.0_grown")
     store_with(scene, "v1.2_grown")
+
+
+@long
+@lasting(1800)
+def test_on_a_host_whose_structs_have_grown(scene):
+    """The node is built anew, with three more fields at the end of each public struct that may have them."""
+    source, build, own = scene.folder / "source", scene.folder / "source" / "build", where.build()
+    shutil.copytree(where.SOURCE, source, ignore=shutil.ignore_patterns("build", ".git", "tests"))
+    for header in (source / "include" / "loomcache").glob("*.h"):
+        header.write_text(re.sub(r"/\* --- 1\.\d --- \*/(?=\n})", "uint64_t later[3];", header.read_text()))
+    for words in (["-S", source, "-B", build, "-G", "Ninja", "-DBUILD_TESTING=OFF", "-DLOOM_WERROR=OFF"],
+                  ["--build", build]):
+        done = subprocess.run(["cmake", *words], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, (done.stdout + done.stderr)[-3000:]
+    where.set_build(build)
+    try:
+        serve_with(scene, "v1.0")
+        store_with(scene, "v1.2")
+    finally:
+        where.set_build(own)
