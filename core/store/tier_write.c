@@ -276,7 +276,6 @@ int tier_moved(const struct loom_host *host, const struct loom_io *from, uint64_
     struct store_key key;
     int rc = LOOM_E_STATE;
 
-    METRIC_SET(tier->writer_since_ms, clock_boot_ms()); /* it is at work */
     if (to == 0 || from->place == 0 || !label_key(tier->store, from, &key)) return rc;
     stall_lock(&key.partition->lock);
     loom_entry *e = locator_find(&key);

@@ -63,3 +63,17 @@ int folder_code(int number)
     if (number == ENOSPC || number == EDQUOT) return LOOM_E_NOSPACE;
     return number == ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO;
 }
+
+/* The thread sanitizer does not see openat(), nor libuv's close(): it would take the descriptor for
+ * the socket that had its number before. */
+int folder_open_file(int dir_fd, const char *name, int flags)
+{
+#ifdef __SANITIZE_THREAD__
+    char path[128];
+
+    snprintf(path, sizeof path, "/proc/self/fd/%d/%s", dir_fd, name);
+    return open(path, flags, 0600);
+#else
+    return openat(dir_fd, name, flags, 0600);
+#endif
+}

@@ -14,6 +14,8 @@ int folder_check(const struct loom_host *host, const char *dir);
 /* folder_open - for init(): makes it with its parents (0700), and locks it until the descriptor
  * that is returned is closed.  Negative: fail() has been called. */
 int folder_open(const struct loom_host *host, const char *dir);
+/* folder_open_file - as openat(); a new file is 0600. */
+int folder_open_file(int dir_fd, const char *name, int flags);
 
 /* folder_code - errno as the result of a loom_io. */
 int folder_code(int number);

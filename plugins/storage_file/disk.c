@@ -35,8 +35,8 @@ int disk_damaged(const struct log *log, const char *name, const char *how)
 
 int disk_open(const struct log *log, const char *name, int flags)
 {
-    int fd = openat(log->dir_fd, name,
-                    flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0), 0600);
+    int fd = folder_open_file(log->dir_fd, name,
+                              flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
 
     if (fd < 0) return disk_failed(log, "open", name);
     return fd;

@@ -171,6 +171,9 @@ static void cut_in_half(const char *path)
 /* For a mapping this is a disk that cannot be read: SIGBUS. */
 EACH_BACKEND(backends, files_that_shrink_are_errors)
 {
+#ifdef __SANITIZE_THREAD__
+    if (strcmp(name->text, "lmdb") == 0) cr_skip_test("the thread sanitizer does not survive a jump out of SIGBUS");
+#endif
     backend_choose(name->text, 8 * MIB);
     backend_begin_warm();
     for (int i = 0; i < 12; i++) cr_assert_eq(values_put(100, 3000), 0);
