@@ -70,6 +70,21 @@ static const char *bad_append(const struct adapter_append *append, uint64_t term
     return NULL;
 }
 
+/* Without it: trim_compacted() would put these entries behind the snapshot, and terms would fall.
+ * A leader that is not stale has all that is committed. */
+static const char *bad_sequel(const struct raft_adapter *adapter,
+                              const struct adapter_message *message)
+{
+    const struct adapter_append *append = &message->append;
+    uint64_t snapshot = adapter->raft.trail.snapshot.index;
+
+    if (message->term < adapter->raft.current_term || append->prev_index >= snapshot ||
+        snapshot - append->prev_index >= append->n ||
+        append->entries[snapshot - append->prev_index].term >= adapter->raft.trail.snapshot.term)
+        return NULL;
+    return "has entries of a term before that of the snapshot which they follow";
+}
+
 static const char *bad_vote(const struct adapter_vote *vote, uint64_t term)
 {
     if (vote->disrupt > 1 || vote->pre_vote > 1) return "has a flag that is neither 0 nor 1";
@@ -95,7 +110,9 @@ static const char *no_member_says(const struct raft_adapter *adapter,
     if (why == NULL) why = adapter_bad_term(adapter, message->term);
     if (why != NULL) return why;
     switch (message->kind) {
-    case ADAPTER_APPEND: return bad_append(&message->append, message->term);
+    case ADAPTER_APPEND:
+        why = bad_append(&message->append, message->term);
+        return why != NULL ? why : bad_sequel(adapter, message);
     case ADAPTER_VOTE: return bad_vote(&message->vote, message->term);
     case ADAPTER_VOTE_RESULT: return bad_vote_result(adapter, &message->vote_result, message->term);
     case ADAPTER_APPEND_RESULT:

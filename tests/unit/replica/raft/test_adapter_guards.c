@@ -697,3 +697,20 @@ Test(adapter_guards, snapshots_that_cannot_be_are_refused_and_change_nothing)
     cr_assert(one.update.install);
     adapter_close(one.adapter);
 }
+
+Test(adapter_guards, terms_do_not_fall_behind_a_snapshot)
+{
+    struct adapter_entry entries[2] = {{50, 1, ADAPTER_COMMAND, {NULL, 0}}, {51, 1, ADAPTER_COMMAND, {NULL, 0}}};
+    struct adapter_message message = append_of(49, 1, entries, 2);
+    struct one one;
+
+    one_of_three(&one, 2, 1);
+    cr_assert_eq(install(&one, snapshot_of(5, 50, 2)), 0);
+    cr_assert_eq(adapter_installed(one.adapter, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(adapter_receive(one.adapter, &message, one.now, &one.update, &one.error), LOOM_E_INVALID);
+    cr_assert_eq(adapter_last_index(one.adapter), 50);
+    entries[0].term = entries[1].term = 2;
+    cr_assert_eq(adapter_receive(one.adapter, &message, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(adapter_last_index(one.adapter), 51);
+    adapter_close(one.adapter);
+}
