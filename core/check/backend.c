@@ -155,7 +155,8 @@ static struct stored *named_by(struct backend *b, const char *function, const st
 {
     struct stored *stored = stored_at(b, io->place);
 
-    if (io->struct_size < sizeof *io) backend_wrong(b, "%s: struct_size is not set", function);
+    if (io->struct_size < offsetof(struct loom_io, value_bytes) + sizeof io->value_bytes)
+        backend_wrong(b, "%s: struct_size is not set", function);
     else if (stored == NULL)
         backend_wrong(b, "%s names the place %#" PRIx64 ", which is not in use", function,
                       io->place);

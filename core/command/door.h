@@ -69,9 +69,9 @@ struct door_call {
 };
 
 #define DOOR_FLAGS (2u * LOOM_CMD_BLIND - 1)
-#define DOOR_ROW_BYTES_1_0 sizeof(struct loom_command)
-#define DOOR_TYPE_BYTES_1_0 sizeof(struct loom_type)
-#define DOOR_LANGUAGE_BYTES_1_1 sizeof(struct loom_language)
+#define DOOR_ROW_BYTES_1_0 104u
+#define DOOR_TYPE_BYTES_1_0 96u
+#define DOOR_LANGUAGE_BYTES_1_1 48u
 
 static inline const struct loom_command *door_next_row(const struct loom_command_ops *ops,
                                                        const struct loom_command *row)

@@ -24,6 +24,8 @@
 #endif
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
+#define ABOUT_BYTES_1_0 40u /* not sizeof: these structs may grow, and old plugins still load */
+#define OFFER_BYTES_1_0 40u
 #define NAMES_MAX 128 /* candidates for "did you mean" */
 
 struct file {
@@ -153,11 +155,11 @@ static int open_plugin(const char *path, const struct loom_plugin **ret, struct 
     if (rc != 0) return rc;
     about = entry();
     if (about == NULL) return error_set(error, LOOM_E_CONFIG, "%s() gives NULL", LOOM_PLUGIN_ENTRY);
-    if (about->struct_size < sizeof *about || about->struct_size > UINT16_MAX)
+    if (about->struct_size < ABOUT_BYTES_1_0 || about->struct_size > UINT16_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "describes itself in %u bytes, this host expects at least %zu: is "
+                         "describes itself in %u bytes, this host expects at least %u: is "
                          "struct_size set?",
-                         about->struct_size, sizeof *about);
+                         about->struct_size, ABOUT_BYTES_1_0);
     if (about->abi / 100 != LOOM_ABI / 100)
         return error_set(error, LOOM_E_CONFIG,
                          "was built for another interface than version %u: build it again, with "
@@ -192,7 +194,8 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
     for (const struct loom_offer *o = about->offers; o->struct_size != 0; o = LOOM_NEXT(o)) {
         struct plugin *plugin;
 
-        if (o->struct_size < sizeof *o || o->struct_size > UINT16_MAX || o->struct_size % 8 != 0)
+        if (o->struct_size < OFFER_BYTES_1_0 || o->struct_size > UINT16_MAX ||
+            o->struct_size % 8 != 0)
             return error_set(error, LOOM_E_CONFIG, "has an offer that LOOM_OFFER() did not make");
         if (++n > REGISTRY_OFFERS_MAX)
             return error_set(error, LOOM_E_CONFIG,

@@ -10,7 +10,8 @@
 
 #define PORT_DEFAULT 7654
 #define TEXT_MAX 255 /* of a name or host, as DNS has it */
-#define SAID_MAX 16  /* changes that are told one by one */
+#define PEER_BYTES_1_0 24u
+#define SAID_MAX 16 /* changes that are told one by one */
 
 void peers_free(struct peers *peers)
 {
@@ -25,7 +26,7 @@ static bool text_is_fine(const char *text)
     return n > 0 && n <= TEXT_MAX;
 }
 
-/* peer_at - the plugin's struct may be longer than ours. */
+/* peer_at - the plugin's struct may be longer or shorter than ours. */
 static const struct loom_peer *peer_at(const struct loom_peer *all, size_t i)
 {
     return (const struct loom_peer *)(const void *)((const char *)all + i * all->struct_size);
@@ -33,7 +34,7 @@ static const struct loom_peer *peer_at(const struct loom_peer *all, size_t i)
 
 static bool is_peer(const struct loom_peer *peer)
 {
-    return peer->struct_size >= sizeof *peer && text_is_fine(peer->name) &&
+    return peer->struct_size >= PEER_BYTES_1_0 && text_is_fine(peer->name) &&
            text_is_fine(peer->host);
 }
 
@@ -96,7 +97,7 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
         const struct loom_peer *from = peer_at(all, i);
         if (!is_peer(from)) continue;
         struct loom_peer *peer = &set->all[set->n++];
-        *peer = *from;
+        *peer = (struct loom_peer){sizeof *peer, from->port, from->cluster_port, .name = NULL};
         peer->name = copy_text(&texts, from->name);
         peer->host = copy_text(&texts, from->host);
         if (peer->port == 0) peer->port = PORT_DEFAULT;
