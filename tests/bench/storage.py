@@ -12,10 +12,12 @@ MEMORY_MB = 128
 TIMES = 5
 READERS = 4
 KEY_BYTES = 16
+EAGER = "ext_max_sleep=1000"  # by default its writer sleeps up to a second, while a quick fill evicts
+STUB_BYTES = 10
 
 
 def start_all(bench, memory_mb):
-    threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 2, 1024)
+    threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 6, 1024)  # lmdb charges much
     backends = [os.path.basename(path)[len("storage_"):-len(".so")]
                 for path in sorted(glob.glob(os.path.join(bench.options.build, "plugins", "storage_*.so")))]
     ways = [("file, page cache", "file", ["storage.file.direct=false"])] + [(name, name, []) for name in backends]
@@ -25,7 +27,7 @@ def start_all(bench, memory_mb):
     if "memcached" in bench.peers:
         os.chmod(bench.disk, 0o777)
         all_.append(Server(bench, "memcached", threads, memory_mb, more=[
-            "-o", f"ext_path={bench.disk}/extstore:{disk_mb}M,ext_threads={READERS}"]))
+            "-o", f"ext_path={bench.disk}/extstore:{disk_mb}M,ext_threads={READERS},{EAGER}"]))
     return all_
 
 
@@ -36,6 +38,10 @@ def one_size(bench, value_bytes):
     shape = {"connections": 50, "threads": o.client_threads, "keys": n_keys, "key_bytes": KEY_BYTES,
              "value_bytes": value_bytes}
     all_ = start_all(bench, memory_mb)
+    # memcached moves slabs to the size of its stubs only slowly, and evicts them meanwhile: give it some beforehand.
+    for server in all_:
+        load.run(bench, server, "set", sequential=True, count=n_keys, pipeline=32,
+                 **{**shape, "value_bytes": STUB_BYTES})
     fills = {server.name: load.run(bench, server, "set", sequential=True, count=n_keys, **shape) for server in all_}
     for server in all_:
         load.run(bench, server, "get", seconds=o.seconds, seed=99, **shape)
@@ -54,8 +60,10 @@ def one_size(bench, value_bytes):
 
 
 def storage(bench):
-    text = ("Each key is set once, as fast as 50 connections can; then they get keys at random, in interleaved rounds. "
-            f"{READERS} threads read the disk. Only `file` bypasses the page cache, which here holds everything.\n\n")
+    text = ("Each key is set to a few bytes, then to its value, as fast as 50 connections can; then they get "
+            "keys at random, in interleaved rounds. "
+            f"{READERS} threads read the disk. Only `file` bypasses the page cache, which here holds everything. "
+            f"A miss is cheap: compare rates only at equal hit ratios. memcached runs with `{EAGER}`.\n\n")
     for value_bytes in (1024, 8192):
         if not open_disk(bench):
             return "Skipped: no folder on a real disk; --disk names one.\n\n", ["loomcache"]
