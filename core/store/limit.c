@@ -269,12 +269,18 @@ static void evict_refused(struct store *store, uint64_t now_ms)
     }
 }
 
-void store_rebalance(struct store *store, uint64_t now_ms)
+/* noinline: else every write pays for this frame. */
+static __attribute__((noinline)) void room_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(store->tier != NULL, 0)) tier_rebalance(store, now_ms);
-    if (__builtin_expect(!owes(store, 0), 1) || store->logged) return;
+    if (store->tier != NULL) tier_rebalance(store, now_ms);
+    if (!owes(store, 0) || store->logged) return;
     evict_refused(store, now_ms);
     room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
+}
+
+void store_rebalance(struct store *store, uint64_t now_ms)
+{
+    if (__builtin_expect(store->tier != NULL || owes(store, 0), 0)) room_rebalance(store, now_ms);
 }
 
 bool store_evicts(const struct store *store)

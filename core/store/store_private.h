@@ -169,7 +169,11 @@ void value_packed_free(struct value_packed *packed);
  * failure it has been released. */
 int value_unpack(uint8_t type, struct value_view *view);
 /* value_account - keep raw and packed totals right when e comes (+1) or goes (-1). */
-void value_account(struct partition *p, loom_entry *e, int sign);
+void value_account_compressed(struct partition *p, loom_entry *e, int sign);
+static inline void value_account(struct partition *p, loom_entry *e, int sign)
+{
+    if (loom_entry_type(e) == LOOM_TYPE_STRING_LZ4) value_account_compressed(p, e, sign);
+}
 uint64_t value_blob_charge(const struct loom_blob *blob);
 
 /* ---- object.c ----------------------------------------------------------------------------- */

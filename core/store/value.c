@@ -148,9 +148,8 @@ uint64_t value_bytes(struct partition *p, loom_entry *e)
     return v.at != NULL ? raw_bytes_in(v.at) : entry_locator(e)->raw_bytes;
 }
 
-void value_account(struct partition *p, loom_entry *e, int sign)
+void value_account_compressed(struct partition *p, loom_entry *e, int sign)
 {
-    if (loom_entry_type(e) != LOOM_TYPE_STRING_LZ4) return;
     const struct loom_value v = entry_value(e);
 
     METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)value_bytes(p, e) * sign));
