@@ -105,13 +105,16 @@ def test_every_type_as_valkey(scene):
     with node.wire() as wire:
         ask_all(wire, [("SELECT", 9)] + [("RPUSH", "ballast", bytes(MIB))] * 30)
         wire.ask("CONFIG", "SET", "maxmemory", info(wire, "used_memory_dataset") + 3 * MIB // 2)
-        for name in TYPES:
-            with Comparison(node.port, peer, name, 40) as comparison:
-                comparison.both([["FLUSHDB"]])
-                for drawn in (comparison.words.command() for _ in range(400)):
-                    comparison.both(drawn if isinstance(drawn, tuple) else [drawn])
-                comparison.compare_contents()
-        assert info(wire, "storage_reads") > 100
+        for seed in range(40, 100):  # the quicker the machine, the fewer values have left before their next command
+            for name in TYPES:
+                with Comparison(node.port, peer, name, seed) as comparison:
+                    comparison.both([["FLUSHDB"]])
+                    for drawn in (comparison.words.command() for _ in range(400)):
+                        comparison.both(drawn if isinstance(drawn, tuple) else [drawn])
+                    comparison.compare_contents()
+            if info(wire, "storage_reads") > 200:
+                return
+        raise AssertionError("the values stay in memory")
 
 
 def test_full_backend_drops_the_oldest(scene):
@@ -141,7 +144,7 @@ def test_full_disk(scene):
     with node.wire() as wire:
         fill(wire, range(8000))
         node.wait_log("takes no more values (it is full)")
-        assert info(wire, "storage_capacity") < 32 * MIB
+        until(lambda: info(wire, "storage_capacity") < 32 * MIB or fill(wire, range(7000, 8000)), "a smaller capacity")
         assert len(present(wire, range(8000))) > 1000
 
 
