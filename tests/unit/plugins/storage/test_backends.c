@@ -168,12 +168,16 @@ static void cut_in_half(const char *path)
         cr_assert(stat(path, &status) == 0 && truncate(path, status.st_size / 2 / 65536 * 65536) == 0);
 }
 
+extern void __lsan_disable(void) __attribute__((weak));
+
 /* For a mapping this is a disk that cannot be read: SIGBUS. */
 EACH_BACKEND(backends, files_that_shrink_are_errors)
 {
 #ifdef __SANITIZE_THREAD__
     if (strcmp(name->text, "lmdb") == 0) cr_skip_test("the thread sanitizer does not survive a jump out of SIGBUS");
 #endif
+    /* An environment that a fault has left in a transaction cannot be closed, and is given up. */
+    if (strcmp(name->text, "lmdb") == 0 && __lsan_disable != NULL) __lsan_disable();
     backend_choose(name->text, 8 * MIB);
     backend_begin_warm();
     for (int i = 0; i < 12; i++) cr_assert_eq(values_put(100, 3000), 0);
