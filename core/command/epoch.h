@@ -17,7 +17,7 @@
 #define EPOCH_SPAN_MAX 8u /* epochs that one build of a plugin may know */
 #define EPOCH_NAME_BYTES 48u
 #define EPOCH_OWN_SET 0u
-#define EPOCH_OWN 3u /* of the project's commands: the peer protocol's version, less one */
+#define EPOCH_OWN 4u /* of the project's commands: the peer protocol's version, less one */
 
 /* By set.  0: none of its commands may be used. */
 struct epochs {

@@ -47,7 +47,7 @@ void record_begin(struct record_buffer *b, uint64_t stamp_ms)
 {
     if (b->room > KEEP_BYTES) record_free(b);
     loan_end(b->at, b->bytes);
-    b->bytes = 0;
+    b->bytes = b->stream = 0;
     b->failed = false;
     char *at = room(b, RECORD_HEAD_BYTES);
 
@@ -207,6 +207,22 @@ static void put_id(struct record_buffer *b, int kind, uint64_t id)
 void record_upload(struct record_buffer *b, uint64_t upload) { put_id(b, RECORD_UPLOAD, upload); }
 void record_ticket(struct record_buffer *b, uint64_t ticket) { put_id(b, RECORD_TICKET, ticket); }
 
+void record_number(struct record_buffer *b, const struct record_number *n)
+{
+    char *at = room(b, 1 + 8 + VARINT_BYTES + 1 + VARINT_BYTES);
+
+    if (at == NULL) return;
+    if (n->stream != b->stream || n->number <= b->number) {
+        *at++ = RECORD_STREAM;
+        at = put_varint(put_u64(at, n->stream), n->acknowledged);
+        b->stream = n->stream;
+        b->number = 0;
+    }
+    *at++ = RECORD_NUMBER;
+    b->bytes = (size_t)(put_varint(at, 2 * (n->number - b->number) + n->proto3) - b->at);
+    b->number = n->number;
+}
+
 void record_allowance(struct record_buffer *b, uint64_t bytes)
 {
     if (bytes != 0) put_id(b, RECORD_ALLOWANCE, bytes);
@@ -266,7 +282,7 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
                          "by a newer LoomCache?",
                          r->version, EPOCH_OWN + 1);
     r->stamp_ms = get_u64(payload.at + 1);
-    r->allowance_bytes = 0;
+    r->allowance_bytes = r->numbered.stream = 0;
     r->at += RECORD_HEAD_BYTES;
     r->epochs = slice_of(r->at, 0);
     if (r->version < RECORD_VERSION_EPOCHS) return 0;
@@ -348,30 +364,59 @@ static int take_count(struct record_reader *r, uint32_t *ret, struct error *erro
     return 0;
 }
 
-int record_read(struct record_reader *r, struct record *ret, struct error *error)
+/* take_number - a NUMBER, and the STREAM before it if there is one. */
+static bool take_number(struct record_reader *r)
 {
-    struct slice rights = {0};
-    uint64_t ticket = 0;
-    int rc;
+    struct record_number *n = &r->numbered;
+    uint64_t step;
 
-    if (r->at == r->end) return 0;
+    if (*r->at == RECORD_STREAM) {
+        if (r->end - r->at < 1 + 8) return false;
+        *n = (struct record_number){.stream = get_u64(r->at + 1)};
+        r->at += 1 + 8;
+        if (!take_varint(r, &n->acknowledged) || r->at == r->end) return false;
+    }
+    if (*r->at++ != RECORD_NUMBER || n->stream == 0 || !take_varint(r, &step) || r->at == r->end ||
+        n->number + step / 2 <= n->number)
+        return false;
+    n->number += step / 2;
+    n->proto3 = step % 2;
+    return true;
+}
+
+/* take_prefixes - what stands before a record and is about it. */
+static int take_prefixes(struct record_reader *r, struct record *ret, struct error *error)
+{
     if (*r->at == RECORD_ALLOWANCE) {
         r->at++;
         if (!take_varint(r, &r->allowance_bytes) || r->at == r->end)
             return corrupt(r, "an allowance without a command", error);
     }
+    if (*r->at == RECORD_STREAM || *r->at == RECORD_NUMBER) {
+        if (!take_number(r)) return corrupt(r, "a number without a stream, or a command", error);
+        ret->numbered = r->numbered;
+    }
     if (*r->at == RECORD_RIGHTS) {
         r->at++;
-        if (!take_slice(r, &rights) || rights.bytes == 0 || r->at == r->end ||
+        if (!take_slice(r, &ret->rights) || ret->rights.bytes == 0 || r->at == r->end ||
             (*r->at != RECORD_COMMAND && *r->at != RECORD_EXEC))
             return corrupt(r, "rights without a command", error);
     } else if (*r->at == RECORD_TICKET) {
         r->at++;
-        if (!take_varint(r, &ticket) || r->at == r->end || *r->at != RECORD_COMMAND)
+        if (!take_varint(r, &ret->ticket) || r->at == r->end || *r->at != RECORD_COMMAND)
             return corrupt(r, "a ticket without a command", error);
     }
-    *ret = (struct record){
-        .kind = (enum record_kind)(uint8_t)*r->at++, .ticket = ticket, .rights = rights};
+    return 0;
+}
+
+int record_read(struct record_reader *r, struct record *ret, struct error *error)
+{
+    if (r->at == r->end) return 0;
+    *ret = (struct record){0};
+    int rc = take_prefixes(r, ret, error);
+
+    if (rc != 0) return rc;
+    ret->kind = (enum record_kind)(uint8_t)*r->at++;
     switch (ret->kind) {
     case RECORD_COMMAND: rc = take_argv(r, ret, error); break;
     case RECORD_EVICT:

@@ -17,6 +17,11 @@
  *     TICKET   varint ticket            of the next record, a command that may block: blocking.h
  *     ALLOWANCE varint bytes            of the commands that follow, from version 4 on: allowance.h
  *     RIGHTS   varint bytes | text      of the user whose scripts the next record runs: rights.h
+ *     STREAM   u64 id | varint acknowledged     of the NUMBERs that follow, from version 5 on
+ *     NUMBER   varint 2 x (number - the one before in this STREAM, or 0) + (1 for RESP3)
+ *                                       the reply to the next record is kept until its client's
+ *                                       node has it: core/replica/state/replies.h.  Such an EXEC is
+ *                                       whole, and such a COMMAND may be one that only reads
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes
  *
@@ -53,13 +58,24 @@ enum record_kind {
 };
 #define RECORD_TICKET 24    /* not a kind that a reader meets: it is read with its command */
 #define RECORD_RIGHTS 26    /* likewise */
+#define RECORD_STREAM 27    /* likewise */
+#define RECORD_NUMBER 28    /* likewise */
 #define RECORD_ALLOWANCE 25 /* nor this one: the reader keeps it */
+
+/* A command's place among those that one node has sent to one group. */
+struct record_number {
+    uint64_t stream;       /* 0: the command has no number */
+    uint64_t acknowledged; /* that node has the replies up to this number */
+    uint64_t number;
+    bool proto3;
+};
 
 /* ---- writing: into a buffer that grows; failed once memory is short ----------------------- */
 
 struct record_buffer {
     char *at;
     size_t bytes, room;
+    uint64_t stream, number; /* the last record_number() */
     bool failed;
 };
 void record_begin(struct record_buffer *b, uint64_t stamp_ms); /* keeps a modest buffer */
@@ -79,28 +95,31 @@ void record_chunk(struct record_buffer *b, struct slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
 void record_ticket(struct record_buffer *b, uint64_t ticket);
 void record_rights(struct record_buffer *b, struct slice text);
-void record_allowance(struct record_buffer *b, uint64_t bytes); /* nothing for 0 */
+void record_number(struct record_buffer *b, const struct record_number *n); /* before those two */
+void record_allowance(struct record_buffer *b, uint64_t bytes);             /* nothing for 0 */
 
 /* ---- reading ------------------------------------------------------------------------------ */
 
 struct record {
     enum record_kind kind;
     uint8_t db;
-    bool if_expiring;         /* EVICT */
-    uint16_t group;           /* PART */
-    struct slice key;         /* EVICT, EXPIRE */
-    struct slice chunk;       /* CHUNK */
-    uint64_t upload;          /* UPLOAD */
-    uint64_t ticket;          /* COMMAND: of the TICKET that was read with it, or 0 */
-    struct slice rights;      /* COMMAND, EXEC: likewise of RIGHTS, or empty */
-    uint32_t argc;            /* COMMAND */
-    const struct slice *argv; /* in the reader; good until the next record is read */
-    uint32_t n_watched;       /* EXEC: read on with record_read_watched(), _count(), _inner() */
+    bool if_expiring;              /* EVICT */
+    uint16_t group;                /* PART */
+    struct slice key;              /* EVICT, EXPIRE */
+    struct slice chunk;            /* CHUNK */
+    uint64_t upload;               /* UPLOAD */
+    uint64_t ticket;               /* COMMAND: of the TICKET that was read with it, or 0 */
+    struct slice rights;           /* COMMAND, EXEC: likewise of RIGHTS, or empty */
+    struct record_number numbered; /* COMMAND, EXEC, CHUNK: likewise of NUMBER, or zeros */
+    uint32_t argc;                 /* COMMAND */
+    const struct slice *argv;      /* in the reader; good until the next record is read */
+    uint32_t n_watched; /* EXEC: read on with record_read_watched(), _count(), _inner() */
 };
 struct record_reader {
     const char *at, *end, *begin;
     uint64_t stamp_ms;
-    uint64_t allowance_bytes; /* of the record that was read last; 0: none */
+    uint64_t allowance_bytes;      /* of the record that was read last; 0: none */
+    struct record_number numbered; /* the last one that was read */
     struct slice *argv;
     uint32_t argv_room;
     uint8_t version;

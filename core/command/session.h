@@ -40,6 +40,7 @@ struct session {
         uint32_t since_ms; /* the last progress, truncated */
         uint32_t n_missing : 24, n_setbacks : 8;
     } fetching;
+    uint32_t reads_batch; /* of its oldest read that is under way, in a cluster; 0: there is none */
     uint8_t db;
     uint8_t proto; /* 2 or 3 */
     bool authenticated;

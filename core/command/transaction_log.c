@@ -174,17 +174,22 @@ void transaction_encode(const struct transaction *t, struct record_buffer *b)
 }
 
 /* What has been said already stands as a command without a name. */
-void transaction_encode_whole(const struct transaction *t, struct record_buffer *b)
+void transaction_encode_whole(const struct transaction *t, bool for_log, struct record_buffer *b)
 {
+    static const char not_run[] = "-TRYAGAIN the leader was lost before it answered this read\r\n";
     uint32_t n = 0;
 
     encode_watched(t, b);
     for (const struct queued *q = t->first; q != NULL; q = q->next) n++;
     record_commands(b, n);
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        const struct slice said[2] = {slice_of("", 0), q->argv[0]};
+        /* A script that only reads has no budget: an endless one would stop every replica. */
+        bool left_out = for_log && !q->said &&
+                        (q->command->flags & (COMMAND_SCRIPT | COMMAND_WRITE)) == COMMAND_SCRIPT;
+        const struct slice said[2] = {
+            slice_of("", 0), left_out ? slice_of(not_run, sizeof not_run - 1) : q->argv[0]};
 
-        if (q->said) record_inner(b, q->db, 2, said);
+        if (q->said || left_out) record_inner(b, q->db, 2, said);
         else record_inner(b, q->db, q->argc, q->argv);
     }
 }

@@ -5,6 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/random.h"
 #include "core/replica/check/check.h"
 #include "core/replica/snapshot/install.h"
 #include "core/replica/stream/forward.h"
@@ -25,6 +26,8 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     c->n_all = replica->n_groups + 1;
     pthread_mutex_init(&c->lock, NULL);
     replica->cluster = c;
+    replica->sequencer = &sequencer_replicated;
+    while (c->stream == 0) random_entropy(&c->stream, sizeof c->stream);
     replica->epochs = (struct epochs){{0}}; /* until its folder says which are in force */
     peers_open_all(c);
     bool has_secret = settings->secret != NULL && settings->secret[0] != '\0';
@@ -50,8 +53,10 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
 void cluster_close(struct cluster *c)
 {
     if (c == NULL) return;
-    for (uint32_t i = 0; i < c->n_all && c->replica->groups != NULL; i++)
+    for (uint32_t i = 0; i < c->n_all && c->replica->groups != NULL; i++) {
+        forward_drop(cluster_group_at(c, i));
         member_close(cluster_group_at(c, i));
+    }
     bootstrap_close(c);
     installs_close(c);
     checks_close(c);
@@ -64,6 +69,7 @@ void cluster_close(struct cluster *c)
     mem_free(MEM_OTHER, c->host);
     mem_free(MEM_OTHER, c->secret);
     c->replica->cluster = NULL;
+    c->replica->sequencer = &sequencer_standalone;
     mem_free(MEM_OTHER, c);
 }
 
@@ -77,6 +83,8 @@ void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_m
 }
 
 /* ---- the turn -------------------------------------------------------------------------------- */
+
+static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
 static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
 {
@@ -92,18 +100,11 @@ static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
         if (now_ms >= METRIC_READ(m->election.deadline_ms) || busy)
             member_tick(c->queue, group, now_ms);
         if (METRIC_READ(m->follower.n) > 0) follower_turn(c, group, now_ms);
-        if (METRIC_READ(m->parking.n) > 0) {
-            route_parked(c->queue, group, now_ms);
-            if (METRIC_READ(m->parking.n) > 0) next_ms = now_ms + 5;
-        }
-        uint64_t deadline_ms = METRIC_READ(m->election.deadline_ms);
-
-        if (deadline_ms < next_ms) next_ms = deadline_ms;
+        next_ms = earlier_ms(next_ms, route_turn(c, group, now_ms));
+        next_ms = earlier_ms(next_ms, METRIC_READ(m->election.deadline_ms));
     }
     return next_ms;
 }
-
-static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
 /* run_timers - what happens by the clock, not by the command. */
 static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
@@ -119,7 +120,6 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     next_ms = installs_turn(c, now_ms);
     next_ms = earlier_ms(next_ms, checks_turn(c, now_ms));
     forward_answer(c);
-    forward_turn(c, now_ms);
     peer_gossip(c, now_ms);
     return next_ms;
 }
@@ -308,7 +308,6 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
                  peer->name);
     if (!was_linked) return;
     LOG_INFO("cluster", "the connection to '%s' (%016" PRIx64 ") is gone", peer->name, peer->id);
-    forward_lost(c, peer);
     install_peer_lost(c, peer);
     cluster_wake(c);
 }

@@ -88,7 +88,7 @@ int cluster_vet(struct cluster *cluster, struct slice hello, struct error *error
 int cluster_vet_proof(struct cluster *cluster, struct slice hello, const uint8_t nonce[16],
                       uint8_t kind, struct slice payload, struct error *error);
 /* cluster_link_up - what is put into the peer's link_out from now on goes over this connection.
- * cluster_link_down - it is gone: what was on it is lost, what waited for an answer is told. */
+ * cluster_link_down - it is gone: what was on it is lost. */
 void cluster_link_up(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
 void cluster_link_down(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
 /* cluster_out - what waits to be sent to the peer; NULL: no such peer.  Good for the cluster's
@@ -112,7 +112,7 @@ size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size
 
 /* ---- the cluster's thread ------------------------------------------------------------------ */
 
-/* cluster_turn - after submit_queue_time(): everything that is due: timers of groups, parked
+/* cluster_turn - after submit_queue_time(): everything that is due: timers of groups, waiting
  * commands, gossip, transfers; then the submit queue's turn.  Returns when to come again. */
 uint64_t cluster_turn(struct cluster *cluster, uint64_t now_ms);
 /* cluster_stalled - a script keeps this thread from its turn (base/stall.h).  The other nodes are
@@ -198,7 +198,7 @@ struct cluster_view {
     uint64_t epoch;
     uint32_t n_nodes, n_groups;
     uint64_t elections, forwards, transfers; /* of snapshots */
-    uint64_t reads_index, reads_lease, uncertain;
+    uint64_t reads_index, reads_lease, uncertain, replies_repeated;
 };
 void cluster_view(struct cluster *cluster, struct cluster_view *ret);
 size_t cluster_nodes(struct cluster *cluster, struct cluster_node *ret, size_t room);

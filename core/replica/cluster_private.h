@@ -72,11 +72,12 @@ struct cluster {
     uint32_t stopping;       /* atomic: this node is going, and wants to lead nothing */
     uint32_t gossip_soon;    /* atomic: something changed that others should know at once */
     uint64_t next_batch;     /* atomic: numbers of forwarded batches */
-    uint64_t next_look_ms;   /* at those that are not answered */
+    uint64_t stream;         /* names this node's streams, from this start on: not 0 */
     struct foreign *answers; /* forward_in.c: to batches of other nodes, not sent yet */
     bool fenced;             /* atomic: some of those wait for the store's fence */
     uint64_t looked_ms;      /* cluster_turn(): when it last did what need not be done every time */
     uint64_t n_elections, n_forwards, n_transfers, n_reads_index, n_uncertain; /* atomic */
+    uint64_t n_replies_repeated;                                               /* atomic */
 };
 
 static inline struct group *cluster_group_at(const struct cluster *c, uint32_t i)

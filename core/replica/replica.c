@@ -73,6 +73,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->settings = *settings;
     r->lock_fd = -1;
     r->store = store;
+    r->sequencer = &sequencer_standalone; /* until cluster_open() */
     r->epochs = *epochs_newest();
     r->disk = settings->disk != NULL ? settings->disk : disk_real();
     r->dir = mem_strdup(MEM_OTHER, settings->dir);
@@ -126,11 +127,11 @@ void replica_group_status(const struct replica *r, uint32_t group, struct replic
     ret->group = group;
     if (!replica_ready(r)) return;
     pthread_mutex_lock(&g->lock);
-    ret->term = g->adapter != NULL ? adapter_term(g->adapter) : 0;
+    ret->term = g->adapter != NULL ? adapter_term(g->adapter) : g->applied_term;
     ret->commit = g->commit;
     ret->applied = g->applied;
     ret->last = g->last_index;
-    ret->leader = g->adapter != NULL && adapter_state(g->adapter) == ADAPTER_LEADER;
+    ret->leader = g->adapter == NULL || adapter_state(g->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&g->lock);
 }
 

@@ -4,7 +4,7 @@
  *   request (a client's command) -> submit queue (a thread's requests of this turn, by group)
  *     -> group: one entry in the shared log -> durable -> committed -> applied -> reply
  *
- * A single node is a Raft group with one voter per group, on the same path as a cluster.  This file
+ * A single node and a cluster differ in what decides the order: state/sequencer.h.  This file
  * is what core/server sees of it; submit_queue.h and request.h are the path of a command.
  *
  * Order of locks: groups (ascending) -> partitions (ascending) -> log.

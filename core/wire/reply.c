@@ -420,18 +420,46 @@ void reply_cut(struct reply *reply, size_t n)
     set_end(reply);
 }
 
-void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
+void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_t n)
 {
-    struct walk walk;
+    struct walk walk = {from, from->start, from->blob_start};
     const struct reply_blob *blob;
     struct slice piece;
 
-    reply_cut(from, offset);
-    walk = (struct walk){from, from->start, from->blob_start};
-    while (to->failed == REPLY_WELL && walk_next(&walk, &piece, &blob)) {
-        if (blob == NULL) reply_raw(to, piece.at, piece.bytes);
-        else if (blob_push(to, blob->blob, piece.at, piece.bytes)) loom_blob_hold(blob->blob);
+    while (n > 0 && to->failed == REPLY_WELL && walk_next(&walk, &piece, &blob)) {
+        if (offset >= piece.bytes) {
+            offset -= piece.bytes;
+            continue;
+        }
+        size_t step = piece.bytes - offset < n ? piece.bytes - offset : n;
+
+        if (blob == NULL) reply_raw(to, piece.at + offset, step);
+        else if (blob_push(to, blob->blob, piece.at + offset, step)) loom_blob_hold(blob->blob);
+        offset = 0;
+        n -= step;
     }
+}
+
+void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
+{
+    struct walk walk = {reply, reply->start, reply->blob_start};
+    const struct reply_blob *blob;
+    struct slice piece;
+
+    while (n > 0 && walk_next(&walk, &piece, &blob)) {
+        size_t skip = offset < piece.bytes ? offset : piece.bytes;
+        size_t step = piece.bytes - skip < n ? piece.bytes - skip : n;
+
+        memcpy(to, piece.at + skip, step);
+        offset -= skip;
+        to += step;
+        n -= step;
+    }
+}
+
+void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
+{
+    reply_copy(to, from, offset, SIZE_MAX);
     if (from->failed != REPLY_WELL && to->failed == REPLY_WELL)
         fail(to, (enum reply_failure)from->failed);
     reply_begin(from, from->proto, from->limit);
@@ -439,17 +467,6 @@ void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
 
 void reply_move_front(struct reply *to, struct reply *from, size_t n)
 {
-    struct walk walk = {from, from->start, from->blob_start};
-    const struct reply_blob *blob;
-    struct slice piece;
-    size_t left = n;
-
-    while (left > 0 && to->failed == REPLY_WELL && walk_next(&walk, &piece, &blob)) {
-        size_t step = piece.bytes < left ? piece.bytes : left;
-
-        if (blob == NULL) reply_raw(to, piece.at, step);
-        else if (blob_push(to, blob->blob, piece.at, step)) loom_blob_hold(blob->blob);
-        left -= step;
-    }
+    reply_copy(to, from, 0, n);
     reply_cut(from, n);
 }

@@ -219,6 +219,10 @@ static inline size_t reply_waiting(const struct reply *reply)
 size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret, size_t cap);
 /* reply_cut - the first n bytes have been sent. */
 void reply_cut(struct reply *reply, size_t n);
+/* reply_copy - at most n bytes as sent, from offset on, go to the end of to; blobs get one more
+ * hold.  reply_flatten - the same into plain memory, blobs too. */
+void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_t n);
+void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n);
 /* reply_move_front - the first n bytes, as sent and whole values, go to the end of to. */
 void reply_move_front(struct reply *to, struct reply *from, size_t n);
 /* reply_move_rest - what from holds beyond offset goes to the end of to; from is then empty.

@@ -53,6 +53,9 @@ static void view_facts(struct facts *f)
     FACT(f, "loom_cluster_uncertain", v.uncertain,
          COUNTER("loomcache_uncertain_total",
                  "Commands of which nobody could say whether they were carried out."));
+    FACT(f, "loom_cluster_replies_repeated", v.replies_repeated,
+         COUNTER("loomcache_replies_repeated_total",
+                 "Commands that came again after a failover, and got the reply that was kept."));
 }
 
 static void peer_facts(struct facts *f)

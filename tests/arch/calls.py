@@ -19,14 +19,15 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("raft", "adapter_config adapter_step adapter adapter_change adapter_receive adapter_snapshot"),
     ("codec", "message"),
     ("placement", "ring members_code members"),
-    ("state", "dedup dedup_command stage node request delivery apply"),
+    ("state", "dedup dedup_command stage replies node request delivery apply"),
     ("transport", "link link_in detector breaker vetted peer"),
-    ("group", "cache metadata entry admission parking member_post member_ready reads follower member_advance "
-              "member group multi_group housekeeping"),
+    ("group", "cache metadata entry admission streams member_post reads member_ready follower member_advance "
+              "member group housekeeping"),
     ("check", "check_voters check_evidence check_quarantine check_ballot check_scrub check_report check"),
     ("snapshot", "pins retry capture prune snapshotter install_frame install_send install_receive install_load "
-                 "install"),
+                 "install trailing"),
     ("stream", "gather forward route batch upload scatter forward_in submit_queue"),
+    ("sequencer", "multi_group standalone replicated"),
     ("membership", "roster agreement folder view targets gossip cluster_time log_loss registry join bootstrap hello "
                    "barrier membership_change force_new_cluster operate reconciler"),
     ("recovery", "remains identity history recover"),
@@ -43,9 +44,7 @@ UPWARD = {  # caller: callees
     "member_advance": "check",
     "member": "check",
     "check_report": "install_send",
-    "capture": "install_load install_send",
     "snapshotter": "install",
-    "route": "forward_in",
     "join": "identity",
 }
 

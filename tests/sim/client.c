@@ -33,6 +33,7 @@ struct asked {
     bool done;               /* answered, but perhaps one before it is not */
     char text[600];          /* the answer */
     char line[200];
+    uint64_t asked_us;
     uint32_t n; /* keys; 0: not in the history */
     struct {
         struct lin_op op;
@@ -381,6 +382,7 @@ static void ask(struct sim_client *client)
     client->again = NULL;
     a->next = NULL;
     a->held = a->done = false;
+    a->asked_us = client->sim->now_us;
     *client->last = a;
     client->last = &a->next;
     if (client->first == a) client->since_us = client->sim->now_us;
@@ -429,6 +431,9 @@ void client_done(struct sim_node *node, struct request *request)
     }
     client = a->client;
     take_reply(node, a);
+    if ((is(a->text, "-UNCERTAIN") || is(a->text, "-TRYAGAIN the leader was lost")) &&
+        node->sim->now_us < a->asked_us + SIM_WAIT_MS * 1000)
+        sim_wrong(node->sim, "client %u: %s is given up before cluster.wait: %s", client->index, a->line, a->text);
     settle(client);
     go_on(client);
 }

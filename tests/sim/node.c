@@ -101,7 +101,7 @@ static int open_cluster(struct sim_node *node, struct error *error)
                                               .replicas = setup->replicas,
                                               .election_ms = 300,
                                               .heartbeat_ms = 100,
-                                              .wait_ms = 1500,
+                                              .wait_ms = SIM_WAIT_MS,
                                               .max_staleness_ms = 10000,
                                               .scrub_interval_ms = 700,
                                               .lease = setup->lease,

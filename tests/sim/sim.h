@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #define SIM_NODES_MAX 7
+#define SIM_WAIT_MS 1500 /* cluster.wait */
 
 struct sim_faults {    /* how often each happens, in events per virtual minute; 0: never */
     uint32_t crash;    /* the power goes: what was not synced may be lost */

@@ -59,8 +59,7 @@ static void choose_source(struct check *check, struct check_voter *const *voters
             source = voters[i]->id;
     }
     check->scrub.asked = source == 0 && !disputed;
-    /* What was proposed here is answered first. */
-    check->source = check->searched == NULL && !group_has_waiters(check->group) ? source : 0;
+    check->source = check->searched == NULL ? source : 0;
 }
 
 uint64_t quarantine_turn(struct check *check, uint64_t now_ms)

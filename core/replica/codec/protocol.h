@@ -17,8 +17,9 @@ enum protocol {
     PROTOCOL_2 = 2, /* what each adds: README.md, "Upgrades" */
     PROTOCOL_3 = 3,
     PROTOCOL_4 = 4,
+    PROTOCOL_5 = 5,
     PROTOCOL_OLDEST = PROTOCOL_1, /* a release speaks that of the one before as well */
-    PROTOCOL_NEWEST = PROTOCOL_4
+    PROTOCOL_NEWEST = PROTOCOL_5
 };
 
 #endif

@@ -75,21 +75,23 @@ void group_release(struct group *group, struct entry *entry)
     entry->n_swaps = 0;
 }
 
-void group_void(struct group *group, struct entry *entry)
-{
-    if (entry->voided) return;
-    group_restore_keys(group, entry);
-    group_release(group, entry);
-    entry->voided = true;
-}
-
 struct request *group_put_back(struct group *group, struct entry *entry)
 {
     struct request *requests = entry->requests;
 
-    group_void(group, entry);
+    group_restore_keys(group, entry);
+    group_release(group, entry);
     entry_free(entry);
     return requests;
+}
+
+/* keep_for_resend - as other members do when they apply it; a client of this node has it at once. */
+static void keep_for_resend(struct group *group, struct request *request)
+{
+    const struct record_number numbered = {.stream = request->stream, .number = request->number};
+    const struct reply reply = request_peek_reply(request);
+
+    replies_add(&group->replies, &numbered, request->origin == REQUEST_OF_PEER ? &reply : NULL);
 }
 
 static void prefetch_keys(const struct request *from)
@@ -108,13 +110,14 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     uint32_t n = 0;
 
     stage_expire(&group->stage, entry->stamp_ms);
-    queue->session.one_db = r->cluster != NULL && entry->epochs.of[EPOCH_OWN_SET] == 0;
+    queue->session.one_db = entry->requests != NULL && entry->epochs.of[EPOCH_OWN_SET] == 0;
     queue->executor->epochs = &entry->epochs;
     queue->executor->allowance = (struct allowance){entry->allowance_bytes, 0};
     if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
     for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
         if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch_keys(request);
         apply_request(queue, request, &group->dedup, entry->stamp_ms);
+        if (request_is_numbered(request)) keep_for_resend(group, request);
         next = request->next;
         request_deliver(queue, request);
     }
@@ -123,38 +126,4 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     group_release(group, entry);
     if (n == 0) return;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);
-}
-
-bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct group_set *more)
-{
-    struct multi_group *multi = entry->multi_group;
-
-    if (!entry->arrived) {
-        entry->arrived = true;
-        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
-        if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
-            queue->executor->allowance = (struct allowance){multi->allowance_bytes, 0};
-            apply_request(queue, multi->request, NULL, multi->stamp_ms);
-            queue->executor->allowance.max_bytes = 0;
-            if (multi->request->swaps)
-                __atomic_fetch_sub(&queue->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
-            logged_settled(queue->replica->store, &multi->reservation);
-            __atomic_fetch_add(&queue->replica->applied, 1, __ATOMIC_RELAXED);
-            request_deliver(queue, multi->request);
-            for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
-                more->bits[w] |= multi->groups.bits[w];
-            __atomic_store_n(&multi->done, 1, __ATOMIC_RELEASE);
-        }
-    }
-    if (!__atomic_load_n(&multi->done, __ATOMIC_ACQUIRE)) return false;
-    entry->multi_group = NULL;
-    if (__atomic_sub_fetch(&multi->n_left, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_CONN, multi);
-    return true;
-}
-
-bool group_has_waiters(const struct group *group)
-{
-    for (const struct entry *e = group->head; e != NULL; e = e->next)
-        if (e->requests != NULL) return true;
-    return false;
 }

@@ -37,11 +37,11 @@ static const struct local_read *local_read_of(const struct request *request)
     return NULL;
 }
 
-/* may_stay - one that was parked has waited enough, perhaps here. */
+/* may_stay - one that is repeated has waited enough, perhaps here. */
 static bool may_stay(const struct request *request)
 {
-    return !request->logged && request->until_ms == 0 && request->bytes <= READ_BYTES_MAX &&
-           local_read_of(request) != NULL;
+    return !request->logged && !request->once && !request->repeated &&
+           request->bytes <= READ_BYTES_MAX && local_read_of(request) != NULL;
 }
 
 static bool follows_in(const struct group *group, uint64_t term)
@@ -88,7 +88,7 @@ static struct request *unqueue_first(struct follower *f, uint32_t n)
 
 struct request *follower_take(struct follower *f) { return unqueue_first(f, f->n); }
 
-/* recall_reads - of one client.  Without it: a read sees a change that was sent behind it. */
+/* recall_reads - of one client.  Without it: a read sees more than one that was sent behind it. */
 static void recall_reads(struct follower *f, uint64_t client, struct request_list *to)
 {
     uint32_t n_kept = 0;
@@ -128,7 +128,8 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
     while (requests != NULL) {
         uint64_t client = requests->client;
         /* What its client has under way may be with the leader, and must come first. */
-        bool behind = requests->follows && (group->member->away.n > 0 || away.first != NULL);
+        bool behind =
+            requests->follows && (group->member->streams.n_batches > 0 || away.first != NULL);
         bool stay = open && !behind && all_may_stay(f, requests);
 
         if (!stay && requests->follows) recall_reads(f, client, &away);
@@ -194,7 +195,8 @@ void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms)
     struct follower *f = &group->member->follower;
 
     stall_lock(&group->lock);
-    if (f->n > 0 && !keep_waiting(c, group, now_ms)) parking_add(group, follower_take(f));
+    if (f->n > 0 && !keep_waiting(c, group, now_ms))
+        streams_put_back(group, follower_take(f), true);
     pthread_mutex_unlock(&group->lock);
 }
 

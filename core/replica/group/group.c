@@ -1,75 +1,12 @@
-/* group.c - one Raft group: entries proposed, made durable, committed, applied; in that order.
+/* group.c - one group's requests become an entry, within the memory limit; the sequencer gives it
+ * its place.
  *
  *   queue:  [applied and gone] head -> ... -> committed -> ... -> durable -> ... -> proposed (tail)
- *
- * Reads that follow a write of their own connection are entries of index 0: they take their place
- * in the queue and nothing else.  A command over several groups has an entry in each; the thread
- * that makes the last of them next in its queue runs it (multi_group.c draws it).
  */
+#include "core/replica/group/group.h"
 
-#include "core/base/clock.h"
-#include "core/base/log.h"
-#include "core/command/transaction_log.h"
+#include "core/replica/codec/pack.h"
 #include "core/replica/group/admission.h"
-#include "core/replica/group/member.h"
-
-/* ---- into the log ---------------------------------------------------------------------------- */
-
-void group_commit(struct group *group, uint64_t index)
-{
-    struct adapter_update update;
-    struct error error;
-
-    if (adapter_persisted(group->adapter, index, clock_boot_ms(), &update, &error) != 0)
-        replica_broken(group->replica, &error);
-    else group->commit = update.commit;
-}
-
-void group_commit_at_once(struct group *group, uint64_t index)
-{
-    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) group_commit(group, index);
-}
-
-int group_submit(struct group *group, struct log_frame *ret)
-{
-    const struct slice payload = slice_of(group->buffer.at, group->buffer.bytes);
-    const struct adapter_entry proposed = {.type = ADAPTER_COMMAND, .payload = payload};
-    struct adapter_update update;
-    struct error error;
-    int rc = adapter_submit(group->adapter, &proposed, 1, clock_boot_ms(), &update, &error);
-
-    if (rc != 0) {
-        replica_broken(group->replica, &error);
-        return rc;
-    }
-    *ret = (struct log_frame){.kind = LOG_ENTRY,
-                              .type = ADAPTER_COMMAND,
-                              .group = group->index,
-                              .index = update.entries[0].index,
-                              .term = update.entries[0].term,
-                              .payload = payload};
-    group->last_index = ret->index;
-    return 0;
-}
-
-/* group_append - the entry into the log, and the queue.  LOOM_E_BUSY, LOOM_E_STATE: not now, or not
- * here; in a cluster only. */
-static int group_append(struct group *group, struct entry *entry)
-{
-    struct replica *r = group->replica;
-    struct log_frame frame;
-
-    if (r->cluster != NULL)
-        return member_submit(group, slice_of(group->buffer.at, group->buffer.bytes), entry);
-    if (group_submit(group, &frame) != 0) return LOOM_E_IO;
-    entry->index = frame.index;
-    entry->before = log_position(r->log);
-    entry->position = log_gather(r->log, &frame, 1);
-    if (entry->position == 0) return LOOM_E_IO;
-    group_push(group, entry);
-    group_commit_at_once(group, entry->index);
-    return 0;
-}
 
 /* ---- the limit ------------------------------------------------------------------------------- */
 
@@ -141,9 +78,11 @@ static bool encode_requests(struct group *group, struct entry *entry)
         entry->allowance_bytes = allowance_to_propose(r->store, &entry->epochs);
     record_allowance(b, entry->allowance_bytes);
     for (const struct request *t = entry->requests; t != NULL; t = t->next) {
-        if (!t->logged) continue;
+        if (!t->logged && !request_is_numbered(t)) continue;
+        const struct kept_stream *kept = replies_of(&group->replies, t->stream);
+
         any = true;
-        request_encode(t, false, b);
+        request_encode(t, true, kept != NULL ? kept->forgotten : 0, b);
         entry->n_swaps += t->swaps;
     }
     if (entry->n_swaps > 0)
@@ -156,9 +95,10 @@ static void refuse_all(struct submit_queue *queue, struct request *requests)
     while (requests != NULL) group_refuse(queue, request_pop(&requests), LOOM_E_NOMEM);
 }
 
-struct request *group_propose_locked(struct submit_queue *queue, struct group *group,
-                                     struct request *requests, uint64_t now_ms)
+struct request *group_propose(struct submit_queue *queue, struct group *group,
+                              struct request *requests, uint64_t now_ms)
 {
+    const struct sequencer *sequencer = group->replica->sequencer;
     struct entry *entry = entry_new();
 
     if (entry == NULL) {
@@ -175,84 +115,29 @@ struct request *group_propose_locked(struct submit_queue *queue, struct group *g
     if (!kept || group->buffer.failed) {
         refuse_all(queue, group_put_back(group, entry));
     } else if (any || entry->n_keys > 0) {
-        int rc = group_append(group, entry);
+        int rc = sequencer->append(group, entry);
 
         if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return group_put_back(group, entry);
         if (rc != 0) refuse_all(queue, group_put_back(group, entry));
-    } else if (entry->requests != NULL && group->member == NULL) {
-        group_push(group, entry);
-    } else { /* in a cluster: reads are left where every change was refused */
-        if (entry->requests != NULL) reads_add(queue, group, entry->requests, true);
+    } else if (entry->requests != NULL) {
+        sequencer->append_reads(queue, group, entry);
+    } else {
         entry_free(entry);
     }
     return NULL;
-}
-
-void group_propose(struct submit_queue *queue, struct group *group, struct request *requests,
-                   uint64_t now_ms)
-{
-    stall_lock(&group->lock);
-    requests = group_propose_locked(queue, group, requests, now_ms);
-    LOOM_ASSERT(requests == NULL); /* in a cluster they come by route() */
-    group_advance_and_unlock(queue, group);
 }
 
 void group_propose_keys(struct group *group, struct entry *entry)
 {
     uint64_t stamp_ms = entry->stamp_ms;
 
-    if (!group_keep_keys(group, entry) || group->buffer.failed || group_append(group, entry) != 0)
+    if (!group_keep_keys(group, entry) || group->buffer.failed ||
+        group->replica->sequencer->append(group, entry) != 0)
         group_put_back(group, entry);
     else group_stamp(group, stamp_ms); /* only a stamp that is in the log binds this node's clock */
 }
 
 /* ---- applying -------------------------------------------------------------------------------- */
-
-/* commit_durable - tell the engine what the disk holds by now. */
-static void commit_durable(struct group *group)
-{
-    uint64_t durable = log_durable_position(group->replica->log), last = 0;
-
-    for (const struct entry *e = group->head; e != NULL; e = e->next) {
-        if (e->index == 0 || e->index <= group->commit) continue;
-        if (e->position > durable) break;
-        last = e->index;
-    }
-    if (last != 0) group_commit(group, last);
-}
-
-/* group_advance_locked - group locked.  more: groups that something here let go on. */
-static void group_advance_locked(struct submit_queue *queue, struct group *group,
-                                 struct group_set *more)
-{
-    if (group->member != NULL) {
-        member_advance(queue, group);
-        return;
-    }
-    if (group->head == NULL) return;
-    if (group->last_index > group->commit) commit_durable(group);
-    while (group->head != NULL && group->head->index <= group->commit) {
-        struct entry *entry = group->head;
-
-        if (entry->multi_group != NULL) {
-            if (!multi_group_apply(queue, entry, more)) return;
-        } else {
-            group_apply(queue, group, entry);
-        }
-        if (entry->index != 0) {
-            METRIC_SET(group->applied, entry->index);
-            group->applied_term = adapter_term(group->adapter);
-            METRIC_ADD(group->n_entries, 1);
-            __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
-        }
-        group->head = entry->next;
-        entry_free(entry);
-        if (group->head == NULL) {
-            group->tail = &group->head;
-            __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
-        }
-    }
-}
 
 void group_advance(struct submit_queue *queue, struct group_set set)
 {
@@ -265,18 +150,16 @@ void group_advance(struct submit_queue *queue, struct group_set set)
         group_set_remove(&set, i);
         if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE)) continue;
         stall_lock(&group->lock);
-        group_advance_locked(queue, group, &set);
+        r->sequencer->advance(queue, group, &set);
         pthread_mutex_unlock(&group->lock);
     }
 }
-
-/* ---- sets ------------------------------------------------------------------------------------ */
 
 void group_advance_and_unlock(struct submit_queue *queue, struct group *group)
 {
     struct group_set more = {{0}};
 
-    group_advance_locked(queue, group, &more);
+    group->replica->sequencer->advance(queue, group, &more);
     pthread_mutex_unlock(&group->lock);
     if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(queue, more);
 }

@@ -2,7 +2,7 @@
 #include "core/replica/group/housekeeping.h"
 
 #include "core/base/clock.h"
-#include "core/replica/group/member.h"
+#include "core/replica/group/group.h"
 
 #define KEYS_PER_US 2u /* that are removed, about */
 /* Clients' writes wait behind what is in flight. */
@@ -70,7 +70,7 @@ bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t
     stall_lock(&group->lock);
     entry->stamp_ms = group_stamp_peek(group, now_ms);
     record_begin(&group->buffer, entry->stamp_ms);
-    if ((group->member == NULL || member_leads(group)) &&
+    if (group->replica->sequencer->leads(group) &&
         METRIC_READ(group->replica->swaps_under_way) == 0)
         behind = housekeeping_fill(group, entry, budget_us);
     if (entry->n_keys > 0) group_propose_keys(group, entry);

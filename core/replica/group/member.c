@@ -127,7 +127,7 @@ void member_close(struct group *group)
     if (m == NULL) return;
     request_free_all(reads_take(group));
     request_free_all(follower_take(&m->follower));
-    request_free_all(m->parking.first);
+    for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->streams.of[i].first);
     member_unhold(m);
     cache_free(&m->cache);
     applier_close(m->applier);
@@ -263,40 +263,6 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
     return rc;
 }
 
-static void fail_entry(struct submit_queue *queue, struct group *group, const struct entry *entry,
-                       struct request *requests)
-{
-    if (requests != NULL) reads_fail(queue, group, entry);
-    while (requests != NULL) request_fail_uncertain(queue, request_pop(&requests));
-}
-
-/* fail_overdue_entries - requests in entries of ours that wait for too long, since we lead no more
- * and no leader says what became of them. */
-static void fail_overdue_entries(struct submit_queue *queue, struct group *group, uint64_t now_ms)
-{
-    uint64_t wait_ms = cluster_of(group)->settings.wait_ms;
-
-    if (adapter_state(group->adapter) == ADAPTER_LEADER && adapter_ready(group->adapter)) return;
-    for (struct entry *e = group->head; e != NULL && now_ms > e->since_ms + wait_ms; e = e->next) {
-        struct request *requests = e->requests;
-
-        e->requests = NULL;
-        fail_entry(queue, group, e, requests);
-    }
-}
-
-void member_drop_queue(struct submit_queue *queue, struct group *group)
-{
-    while (group->head != NULL) {
-        struct entry *e = group->head, was = *e;
-
-        group->head = e->next;
-        fail_entry(queue, group, &was, group_put_back(group, e));
-    }
-    group->tail = &group->head;
-    group->member->n_voided = 0;
-}
-
 /* is_excused - does a script explain the silence of the leader, or of a leader's members? */
 static bool is_excused(const struct group *group, uint64_t now_ms)
 {
@@ -322,10 +288,7 @@ void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_m
             replica_broken(group->replica, &error);
         else member_handle_ready(group, &update);
     }
-    if (group->adapter != NULL) {
-        member_advance(queue, group);
-        fail_overdue_entries(queue, group, now_ms);
-    }
+    if (group->adapter != NULL) member_advance(queue, group);
     pthread_mutex_unlock(&group->lock);
 }
 
@@ -381,8 +344,8 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
         pthread_mutex_unlock(&group->lock);
         return error_set(error, LOOM_E_BUSY, "group %u is being installed here", group->index);
     }
-    reset.term = group->last_index;  /* see history.c */
-    member_drop_queue(queue, group); /* others go on with what we have proposed */
+    reset.term = group->last_index; /* see history.c */
+    member_recall(group);
     /* Without it: a READONLY client is told that there is nothing. */
     METRIC_SET(group->member->voters.belongs, false);
     METRIC_SET(group->member->staleness.fresh_ms, 0);
@@ -395,7 +358,10 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     group->commit = group->applied = group->last_index = 0;
     member_unhold(group->member);
     rc = member_open(group, &nothing, error);
-    if (rc == 0) check_replaced(group);
+    if (rc == 0) {
+        check_replaced(group);
+        member_advance(queue, group);
+    }
     pthread_mutex_unlock(&group->lock);
     return rc;
 }

@@ -6,8 +6,8 @@
 #include "core/replica/group/cache.h"
 #include "core/replica/group/follower.h"
 #include "core/replica/group/metadata.h"
-#include "core/replica/group/parking.h"
 #include "core/replica/group/reads.h"
+#include "core/replica/group/streams.h"
 
 struct voters { /* member_ready.c: the configuration in force, committed or not */
     uint64_t others[ADAPTER_MEMBERS_MAX];
@@ -68,8 +68,7 @@ struct member {
     struct staleness staleness;
     struct reads reads;
     struct follower follower;
-    struct parking parking;
-    struct away away;
+    struct streams streams;
     enum member_data data; /* atomic reads */
     bool metadata;         /* this is the metadata group: no partitions, see metadata.h */
     /* member_advance.c */
@@ -77,7 +76,6 @@ struct member {
     uint64_t leads;          /* atomic: member_leads() */
     uint64_t ready_applied;  /* reads may be served once this index is applied */
     uint64_t hinted;         /* commit index that the log says */
-    uint32_t n_voided;       /* entries in the queue */
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
@@ -116,9 +114,9 @@ int member_change(struct submit_queue *queue, struct group *group, enum adapter_
                   const struct adapter_member *member, uint64_t now_ms, struct error *error);
 int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
                     struct error *error);
-/* member_drop_queue - this node will not learn what becomes of what was proposed: so their clients
- * are told. */
-void member_drop_queue(struct submit_queue *queue, struct group *group);
+/* member_recall - what was proposed here and the reads that wait go back into their streams, to be
+ * repeated.  Entries that are committed all the same are applied from their bytes. */
+void member_recall(struct group *group);
 /* member_forget - this node is no member of the group any more: its data and its log are dropped.
  */
 int member_forget(struct submit_queue *queue, struct group *group, struct error *error);

@@ -47,52 +47,11 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
     return 0;
 }
 
-/* park_again - these look for another way. */
-static void park_again(struct group *group, struct request *requests)
-{
-    if (requests == NULL) return;
-    parking_add(group, requests);
-    cluster_wake(cluster_of(group));
-}
-
-/* sort_voided - the entry (index, term) is applied.  Terms never fall along the log: what is before
- * it and another, or of an earlier term, will never happen.  Those requests are tried again, and
- * the reads that came after them must stay after them.  Returns the queue's entry that is this
- * one. */
-static struct entry *sort_voided(struct group *group, uint64_t index, uint64_t term)
-{
-    struct member *m = group->member;
-    struct entry **at = &group->head, *found = NULL;
-    bool any = false;
-
-    while (*at != NULL) {
-        struct entry *e = *at;
-        bool is_it = e->index == index && e->term == term;
-
-        if (!is_it && e->index > index && e->term >= term) {
-            at = &e->next;
-            continue;
-        }
-        *at = e->next;
-        m->n_voided -= e->voided;
-        if (is_it) {
-            found = e;
-            continue;
-        }
-        any |= e->requests != NULL;
-        park_again(group, group_put_back(group, e));
-    }
-    group->tail = at;
-    if (any) park_again(group, reads_take(group));
-    return found;
-}
-
 /* take_entry - the queue's entry, if clients of this node wait for this very one. */
 static struct entry *take_entry(struct group *group, uint64_t index, uint64_t term)
 {
     struct entry *e = group->head;
 
-    if (group->member->n_voided > 0) return sort_voided(group, index, term);
     if (e == NULL || e->index != index) return NULL;
     LOOM_ASSERT(e->term == term);
     group->head = e->next;
@@ -109,8 +68,7 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
     uint64_t nomem = queue->executor->n_nomem;
     int rc = 0;
 
-    if (e != NULL && check_is_quarantined(group)) reads_fail(queue, group, e);
-    else if (e != NULL) reads_before(queue, group, e);
+    if (e != NULL) reads_before(queue, group, e);
     check_applying(group);
     if (e != NULL && e->requests != NULL) group_apply(queue, group, e);
     else if (at.type == ADAPTER_COMMAND) rc = apply_payload(group, index, error);
@@ -125,9 +83,7 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
                        group->index, index);
     if (rc == 0) check_applied(group, index);
     group->applied_term = at.term;
-    METRIC_SET(group->applied, index);
-    METRIC_ADD(group->n_entries, 1);
-    __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
+    group_applied(group, index);
     return rc;
 }
 
@@ -193,6 +149,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
 
     tell_durable(group);
     member_release(group);
+    if (check_is_quarantined(group)) member_recall(group); /* its replies may be wrong */
     if (queue != NULL) {
         follower_commit(group);
         apply_committed(queue, group);
@@ -200,10 +157,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
         follower_run(queue, group);
         follower_tell_commit(group);
     }
-    /* Parked reads have a deadline; a leader that cannot commit in its term would keep them for
-     * ever.  Those behind changes of their own client wait until the outcome of these is known. */
-    if (m->reads.first != NULL && !adapter_ready(group->adapter) && !group_has_waiters(group))
-        park_again(group, reads_take(group));
+    if (!adapter_ready(group->adapter)) member_recall(group);
     write_hint(group);
     cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
     member_publish(group);

@@ -40,22 +40,6 @@ static void write_meta(struct group *group, const struct adapter_update *update)
     log_sync_soon(r->log);
 }
 
-/* void_from - another leader's entries take the place of those from index on.  That does not say
- * that ours will not happen: they may be committed yet, by a later leader that has them.  So they
- * stay in the queue until something is applied that decides it: take_entry(). */
-static void void_from(struct group *group, uint64_t index)
-{
-    struct member *m = group->member;
-
-    for (struct entry *e = group->head; e != NULL; e = e->next) {
-        if (e->index < index || e->voided) continue;
-        group_void(group, e);
-        m->n_voided++;
-    }
-    cache_truncate(&m->cache, index);
-    group->last_index = m->cache.last;
-}
-
 static bool log_bundle(struct group *group, const struct adapter_entry *entries, size_t n)
 {
     struct log_frame frames[FRAMES_AT_ONCE];
@@ -81,12 +65,38 @@ static bool log_bundle(struct group *group, const struct adapter_entry *entries,
     return true;
 }
 
+/* recall_requests - blind: some change has no number, and so will not be repeated: then the
+ * reads beside it cannot be, which might see it. */
+static void recall_requests(struct group *group, struct request *requests, bool blind)
+{
+    for (struct request *t = requests; blind && t != NULL; t = t->next) t->once |= t->stream == 0;
+    streams_put_back(group, requests, true);
+}
+
+void member_recall(struct group *group)
+{
+    bool blind = false;
+
+    for (const struct entry *e = group->head; e != NULL; e = e->next)
+        for (const struct request *t = e->requests; t != NULL; t = t->next)
+            blind |= t->once && t->stream == 0;
+    for (struct entry *e; (e = group->head) != NULL;) {
+        group->head = e->next;
+        recall_requests(group, group_put_back(group, e), blind);
+    }
+    group->tail = &group->head;
+    recall_requests(group, reads_take(group), blind);
+}
+
 static void take_entries(struct group *group, const struct adapter_update *update)
 {
     const struct adapter_entry *entries = update->entries;
     size_t i = 0;
 
-    if (entries[0].index <= group->last_index) void_from(group, entries[0].index);
+    if (entries[0].index <= group->last_index) { /* another leader's take the place of these */
+        member_recall(group);
+        cache_truncate(&group->member->cache, entries[0].index);
+    }
     while (i < update->n_entries) {
         size_t n = 0, bytes = 0;
 
@@ -125,6 +135,7 @@ static void on_state(struct group *group)
 
     if (state == ADAPTER_LEADER) {
         group->member->ready_applied = 0;
+        for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->streams.of[i].index = 0;
         LOG_INFO("replica", "group %u: this node leads, term %" PRIu64, group->index, term);
     } else {
         METRIC_SET(group->member->lease.until_ms, 0);
@@ -141,7 +152,7 @@ static void tell_leader(struct group *group)
     if (id == 0 || (id == m->election.told.id && term == m->election.told.term)) return;
     m->election.told = (struct leader_hint){term, id};
     leader_heard(cluster_of(group), group->index, term, id);
-    if (m->parking.first != NULL) cluster_wake(cluster_of(group));
+    if (m->streams.n_waiting > 0) cluster_wake(cluster_of(group));
 }
 
 void member_handle_ready(struct group *group, const struct adapter_update *update)
@@ -184,7 +195,6 @@ int member_submit(struct group *group, struct slice payload, struct entry *entry
     if (entry != NULL) {
         entry->index = update.entries[0].index;
         entry->term = update.entries[0].term;
-        entry->since_ms = clock_boot_ms();
         group_push(group, entry);
     }
     member_handle_ready(group, &update);

@@ -34,11 +34,11 @@
 struct read_batch {
     struct read_batch *next;
     struct request *requests;
-    uint64_t index;      /* to be applied */
-    uint64_t round;      /* to be confirmed; 0: no round is needed */
-    uint64_t now_ms;     /* unix: what has expired is not found */
-    uint64_t term, last; /* when it came: the leader's, and its last entry */
-    struct peer *peer;   /* instead of requests: a follower that has asked, and its number */
+    uint64_t index;    /* to be applied */
+    uint64_t round;    /* to be confirmed; 0: no round is needed */
+    uint64_t now_ms;   /* unix: what has expired is not found */
+    uint64_t last;     /* the leader's last entry when it came */
+    struct peer *peer; /* instead of requests: a follower that has asked, and its number */
     uint64_t number;
 };
 
@@ -105,7 +105,6 @@ static struct read_batch *add_batch(const struct submit_queue *queue, struct gro
 
     if (batch == NULL) return NULL;
     batch->index = group->commit;
-    batch->term = adapter_term(group->adapter);
     batch->last = group->last_index;
     batch->now_ms = group_stamp_peek(group, queue->now_ms);
     if (!agreed && !holds_lease(group, clock_boot_ms()))
@@ -176,20 +175,11 @@ void reads_run(struct submit_queue *queue, struct group *group)
     while (m->reads.first != NULL && member_leads(group)) {
         struct read_batch *batch = m->reads.first;
 
-        /* What it waited for may have been voided: then there is nothing to wait for. */
-        if ((batch->index > group->applied && group->applied < group->last_index) ||
-            batch->round > m->reads.confirmed_round)
-            return;
+        if (batch->index > group->applied || batch->round > m->reads.confirmed_round) return;
         if (batch->round != 0)
             __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
         run_first(queue, group);
     }
-}
-
-static bool is_before(const struct read_batch *batch, const struct entry *entry)
-{
-    return batch != NULL && (batch->term < entry->term ||
-                             (batch->term == entry->term && batch->last < entry->index));
 }
 
 /* The entry was proposed after those reads came, and is committed: so no node can have led in a
@@ -197,14 +187,9 @@ static bool is_before(const struct read_batch *batch, const struct entry *entry)
  * what a round would tell. */
 void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry)
 {
-    while (is_before(group->member->reads.first, entry)) run_first(queue, group);
-}
+    const struct reads *reads = &group->member->reads;
 
-void reads_fail(struct submit_queue *queue, struct group *group, const struct entry *entry)
-{
-    while (is_before(group->member->reads.first, entry))
-        for (struct request *reads = take_first(group->member); reads != NULL;)
-            request_fail_overtaken(queue, request_pop(&reads));
+    while (reads->first != NULL && reads->first->last < entry->index) run_first(queue, group);
 }
 
 void reads_ask_again(struct group *group)

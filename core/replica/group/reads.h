@@ -27,9 +27,6 @@ void reads_run(struct submit_queue *queue, struct group *group);
 void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry);
 void reads_ask_again(struct group *group);
 struct request *reads_take(struct group *group);
-/* reads_fail - group locked: this node will not learn whether this entry is applied; those that
- * came before it could see it, if they were tried again. */
-void reads_fail(struct submit_queue *queue, struct group *group, const struct entry *entry);
 /* reads_turn - begin a round, if one is wanted.  Returns when to come again; UINT64_MAX: never. */
 uint64_t reads_turn(struct cluster *c, uint64_t now_ms);
 int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,

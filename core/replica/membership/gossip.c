@@ -3,7 +3,7 @@
  *   LINK_GOSSIP  u8 flags | u8 formed | cluster id[16] | u64 epoch of the registry | u16 n |
  *                n x (u16 group | u64 term)    that it leads, and is ready in
  *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force,
- *                8 PROTOCOL_3 is, 16 PROTOCOL_4 is
+ *                8 PROTOCOL_3 is, 16 PROTOCOL_4 is, 32 PROTOCOL_5 is
  *   LINK_MEMBERS the registry, as members_encode() writes it
  *
  * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
@@ -21,9 +21,7 @@
 #define FAREWELL_MS 3000u      /* for a removed node to learn that it was */
 #define FLAG_STOPPING 1u
 #define FLAG_EMPTY 2u
-#define FLAG_PROTOCOL_2 4u
-#define FLAG_PROTOCOL_3 8u
-#define FLAG_PROTOCOL_4 16u
+#define FLAG_PROTOCOL(version) (1u << (version))
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 
 /* it_leads - exactly these; of the others that we took it to lead, the leader is unknown. */
@@ -49,13 +47,11 @@ static size_t write_gossip(struct cluster *c, char *at, size_t room)
 {
     struct pack p = pack_into(at, room);
     bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
-    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
-                     (protocol_in_force(c, PROTOCOL_2) ? FLAG_PROTOCOL_2 : 0) |
-                     (protocol_in_force(c, PROTOCOL_3) ? FLAG_PROTOCOL_3 : 0) |
-                     (protocol_in_force(c, PROTOCOL_4) ? FLAG_PROTOCOL_4 : 0);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0);
     char *n_at;
     uint16_t n = 0;
 
+    for (enum protocol v = PROTOCOL_2; protocol_in_force(c, v); v++) flags |= FLAG_PROTOCOL(v);
     pack_u8(&p, (uint8_t)flags);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
     pack_bytes(&p, c->id, 16);
@@ -154,11 +150,9 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     peer->bootstrap = bootstrap;
     memcpy(peer->cluster_id, id, 16);
     peer->members_epoch = epoch;
-    peer->protocol = flags & FLAG_PROTOCOL_4   ? PROTOCOL_4
-                     : flags & FLAG_PROTOCOL_3 ? PROTOCOL_3
-                     : flags & FLAG_PROTOCOL_2 ? PROTOCOL_2
-                                               : PROTOCOL_1;
-    if (peer->protocol > peer->version) peer->protocol = peer->version;
+    peer->protocol = peer->version;
+    while (peer->protocol > PROTOCOL_1 && !(flags & FLAG_PROTOCOL(peer->protocol)))
+        peer->protocol--;
     METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
     METRIC_SET(peer->pristine, (flags & FLAG_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);

@@ -79,6 +79,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     for (uint32_t i = 0; i < __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE); i++)
         ret->reads_lease += METRIC_READ(c->replica->queues[i]->n_reads_lease);
     ret->uncertain = METRIC_READ(c->n_uncertain);
+    ret->replies_repeated = METRIC_READ(c->n_replies_repeated);
 }
 
 static void describe_members(const struct group *group, struct cluster_group *ret)

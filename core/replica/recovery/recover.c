@@ -371,96 +371,39 @@ static int encode_config(struct replica *r, struct error *error)
     return 0;
 }
 
-/* raise_terms - one bundle: the first configuration where there is none yet, and the next term. */
-static int raise_terms(struct recovery *recovery, struct error *error)
-{
-    struct replica *r = recovery->r;
-    struct log_frame *frames = mem_zalloc(MEM_OTHER, 2 * r->n_groups * sizeof *frames);
-    size_t n = 0;
-
-    if (frames == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
-    for (uint32_t i = 0; i < r->n_groups; i++) {
-        struct past *past = &recovery->past[i];
-
-        if (!past->config) {
-            frames[n++] =
-                (struct log_frame){.kind = LOG_ENTRY,
-                                   .type = ADAPTER_CONFIG,
-                                   .group = (uint16_t)i,
-                                   .index = 1,
-                                   .term = 1,
-                                   .payload = slice_of(r->config_payload, r->config_bytes)};
-            past->index = past->term = 1;
-        }
-        if (past->current_term < past->term) past->current_term = past->term;
-        past->current_term++;
-        past->vote = r->self;
-        frames[n++] = (struct log_frame){.kind = LOG_META,
-                                         .group = (uint16_t)i,
-                                         .index = past->vote,
-                                         .term = past->current_term};
-    }
-    int rc = replica_write_durably(r, frames, n, error);
-
-    mem_free(MEM_OTHER, frames);
-    return rc;
-}
-
-static int start_group(struct recovery *recovery, uint32_t i, struct log_frame *ret_frame,
-                       struct error *error)
-{
-    struct replica *r = recovery->r;
-    struct group *group = &r->groups[i];
-    const struct past *past = &recovery->past[i];
-    struct adapter_settings settings = {.group = (uint16_t)i,
-                                        .self = r->self,
-                                        .election_ms = 300,
-                                        .heartbeat_ms = 100,
-                                        .seed = (uint32_t)(r->self ^ i ^ clock_monotonic_ns())};
-    /* Everything is applied: to the engine the log begins here. */
-    const struct adapter_boot boot = {.current_term = past->current_term,
-                                      .vote = past->vote,
-                                      .snapshot_index = past->index,
-                                      .snapshot_term = past->term,
-                                      .config = slice_of(r->config_payload, r->config_bytes),
-                                      .config_index = 1};
-    struct adapter_update update;
-    int rc;
-
-    snprintf(settings.address, sizeof settings.address, "%s", r->node_id);
-    rc = adapter_open(&settings, &group->adapter, error);
-    if (rc == 0) rc = adapter_start(group->adapter, &boot, clock_boot_ms(), &update, error);
-    if (rc != 0) return rc;
-    group->applied = group->commit = group->last_index = past->index;
-    group->applied_term = past->term;
-    group->stamp_ms = recovery->stamp_ms;
-    if (adapter_state(group->adapter) != ADAPTER_LEADER)
-        return error_set(error, LOOM_E_CORRUPT, "group %u: its only voter does not lead", i);
-    /* The barrier of its new term. */
-    LOOM_ASSERT(update.n_entries == 1 && update.entries[0].type == ADAPTER_BARRIER);
-    *ret_frame = (struct log_frame){.kind = LOG_ENTRY,
-                                    .type = ADAPTER_BARRIER,
-                                    .group = (uint16_t)i,
-                                    .index = update.entries[0].index,
-                                    .term = update.entries[0].term};
-    return 0;
-}
-
+/* start_groups - of a standalone node, in one bundle: the first configuration where there is none
+ * yet, the next term, and its first entry. */
 static int start_groups(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
-    struct log_frame *frames = mem_zalloc(MEM_OTHER, r->n_groups * sizeof *frames);
-    int rc = frames != NULL ? raise_terms(recovery, error)
-                            : error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
+    struct log_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->n_groups * sizeof *frames);
+    size_t n = 0;
 
-    for (uint32_t i = 0; rc == 0 && i < r->n_groups; i++)
-        rc = start_group(recovery, i, &frames[i], error);
-    if (rc == 0) rc = replica_write_durably(r, frames, r->n_groups, error);
-    for (uint32_t i = 0; rc == 0 && i < r->n_groups; i++) { /* its barrier is on disk: ready */
-        r->groups[i].last_index = r->groups[i].applied = frames[i].index;
-        r->groups[i].applied_term = frames[i].term;
-        group_commit(&r->groups[i], frames[i].index);
+    if (frames == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
+    for (uint16_t i = 0; i < r->n_groups; i++) {
+        struct past *past = &recovery->past[i];
+        struct group *group = &r->groups[i];
+        struct log_frame entry = {.kind = LOG_ENTRY, .group = i};
+
+        if (!past->config) {
+            frames[n] = entry;
+            frames[n].type = ADAPTER_CONFIG;
+            frames[n].index = frames[n].term = past->index = past->term = 1;
+            frames[n++].payload = slice_of(r->config_payload, r->config_bytes);
+        }
+        entry.type = ADAPTER_BARRIER;
+        entry.term = 1 + (past->current_term > past->term ? past->current_term : past->term);
+        entry.index = past->index + 1;
+        frames[n++] =
+            (struct log_frame){.kind = LOG_META, .group = i, .index = r->self, .term = entry.term};
+        frames[n++] = entry;
+        group->applied = group->commit = group->last_index = entry.index;
+        group->applied_term = entry.term;
+        group->stamp_ms = recovery->stamp_ms;
+        replies_clear(&group->replies); /* of a cluster's backup: its nodes will not ask */
     }
+    int rc = replica_write_durably(r, frames, n, error);
+
     mem_free(MEM_OTHER, frames);
     return rc;
 }

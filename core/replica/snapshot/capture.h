@@ -15,11 +15,12 @@ struct capture {
     struct snapshot_cut cut;
     struct snapshot_group groups[REPLICA_GROUPS_MAX + 1];
     uint64_t n_entries[REPLICA_GROUPS_MAX + 1]; /* that were new at the checkpoint */
-    char *configs;                              /* of groups in a cluster */
+    char *configs;                              /* copies */
     struct checkpoint_records registry;         /* the metadata group's state */
     struct dedup_copy dedup[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
     struct catalog_copy catalogs[REPLICA_GROUPS_MAX];
+    struct replies *replies[REPLICA_GROUPS_MAX];
     struct capture_versions {
         char *at; /* NULL: none */
         size_t bytes;
@@ -35,8 +36,8 @@ struct capture {
  * group's lock.  *ret_loading: nothing was done, the store holds half of a group that another node
  * has sent. */
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error);
-/* capture_write_sections - what groups remember of LOOM.ONCE, what they have staged, and their
- * scripts, as at the checkpoint. */
+/* capture_write_sections - what groups remember of LOOM.ONCE, what they have staged, their scripts
+ * and kept replies, as at the checkpoint. */
 int capture_write_sections(struct capture *t, struct error *error);
 /* capture_tell - it is on disk, as the newest.  Takes each group's lock. */
 void capture_tell(struct capture *t);

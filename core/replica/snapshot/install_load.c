@@ -59,7 +59,7 @@ static void start_over(struct installs *all, struct group *group, const struct i
 
     METRIC_SET(m->leads, 0);
     member_set_data(m, DATA_LOADING);
-    member_drop_queue(all->c->queue, group); /* the snapshot may hold it, or not */
+    member_recall(group);
     group_clear_sections(group);
     if (adapter_installing(group->adapter)) restart_log(group, offer);
     METRIC_SET(group->applied, offer->last_index);

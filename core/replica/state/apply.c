@@ -10,7 +10,8 @@
 #include "core/command/transaction_log.h"
 #include "core/replica/state/apply.h"
 
-#define DISCARD_MAX 4096 /* of a reply that no client will read */
+#define DISCARD_MAX 4096    /* of a reply that no client will read */
+#define KEEP_MAX (1u << 30) /* of one that is kept: about what a node can tell another */
 
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
@@ -28,17 +29,12 @@ static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key
                        const struct reply *reply, struct executor *x)
 {
     char said[DEDUP_REPLY_MAX];
-    struct iovec pieces[8];
-    size_t bytes = reply_waiting(reply), at = 0;
+    size_t bytes = reply_waiting(reply);
+    bool fits = bytes > 0 && bytes <= sizeof said && reply->failed == REPLY_WELL;
 
-    while (at < bytes && bytes <= sizeof said && reply->failed == REPLY_WELL) {
-        size_t n = reply_iovecs(reply, at, pieces, 8);
-
-        for (size_t i = 0; i < n; at += pieces[i++].iov_len)
-            memcpy(said + at, pieces[i].iov_base, pieces[i].iov_len);
-    }
+    if (fits) reply_flatten(reply, 0, said, bytes);
     if (reply->failed == REPLY_NOMEM) x->n_nomem++; /* other members keep more of it */
-    dedup_add(dedup, idempotency_key, slice_of(at > 0 ? said : NULL, at));
+    dedup_add(dedup, idempotency_key, fits ? slice_of(said, bytes) : slice_of(NULL, 0));
 }
 
 /* apply_deduplicated - the call is a LOOM.ONCE, checked before it was proposed.  Its token decides
@@ -190,6 +186,7 @@ struct applier {
     struct epochs *in_force; /* the node's; NULL until a group is set */
     uint32_t first_partition, n_partitions;
     struct request_dedup *dedup;
+    struct replies *replies;
     struct stage *stage, own_stage; /* the latter until one is set */
     uint64_t upload;                /* whose values the next command gets; 0: none */
 };
@@ -229,6 +226,7 @@ void applier_set_group(struct applier *a, struct group *group, bool confined)
     a->first_partition = confined ? group->first_partition : 0;
     a->n_partitions = confined ? group->n_partitions : 0;
     a->dedup = &group->dedup;
+    a->replies = &group->replies;
     a->in_force = &group->replica->epochs;
     a->stage = &group->stage;
 }
@@ -279,13 +277,33 @@ static struct call call_of(struct applier *a, const struct record *record)
                          .detached = true};
 }
 
+/* decode_exec - one with a number has its reads, so that its reply can be kept. */
+static int decode_exec(struct applier *a, const struct record *record, struct call *call,
+                       struct transaction **ret, struct error *error)
+{
+    if (record->numbered.stream == 0)
+        return transaction_decode(&a->reader, record, call, ret, error);
+    int rc = transaction_decode_whole(&a->reader, record, call, ret, error);
+
+    return rc == LOOM_E_UNSUPPORTED ? LOOM_E_CORRUPT : rc;
+}
+
+/* may_be_logged - a log's bytes are not a client's: the executor has not checked them. */
+static bool may_be_logged(const struct record *record, const struct command *command)
+{
+    return command != NULL && record->db < STORE_DBS &&
+           (command_logged(command, record->argc) ||
+            (record->numbered.stream != 0 && apply_takes_read(command)));
+}
+
 static int run_record(struct applier *a, const struct record *record, struct error *error)
 {
     struct call call = call_of(a, record);
     struct transaction *t;
     int rc;
 
-    reply_begin(&a->reply, 2, DISCARD_MAX);
+    a->session.proto = record->numbered.proto3 ? 3 : 2;
+    reply_begin(&a->reply, a->session.proto, record->numbered.stream != 0 ? KEEP_MAX : DISCARD_MAX);
     a->executor.n_nomem = 0;
     a->executor.allowance.max_bytes = a->reader.allowance_bytes;
     a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
@@ -294,21 +312,20 @@ static int run_record(struct applier *a, const struct record *record, struct err
         return check_memory(a, error);
     }
     if (record->kind == RECORD_EXEC) {
-        rc = transaction_decode(&a->reader, record, &call, &t, error);
+        rc = decode_exec(a, record, &call, &t, error);
         if (rc != 0) return rc;
         if (has_values(a->stage, a->upload, &call, t)) transaction_apply(&call, t);
         transaction_forget(t);
         return check_memory(a, error);
     }
     call.command = command_resolve(record->argc, record->argv);
-    if (call.command == NULL || !command_logged(call.command, record->argc) ||
-        record->db >= STORE_DBS)
-        return unknown_command(record, error);
+    if (!may_be_logged(record, call.command)) return unknown_command(record, error);
+    call.applying = call.command->flags & COMMAND_LOGGED;
     a->session.db = record->db;
     if (!has_values(a->stage, a->upload, &call, NULL)) return check_memory(a, error);
     if (dedup_is_command(call.command)) return run_deduplicated(a, record, &call, error);
     execute_apply(&a->executor, &call, NULL);
-    return check_memory(a, error);
+    return call.applying ? check_memory(a, error) : 0;
 }
 
 static int parse_rights(const struct record *record, struct rights **ret, struct error *error)
@@ -326,6 +343,8 @@ static int run_within_rights(struct applier *a, const struct record *record, str
     if (rc == 0) rc = run_record(a, record, error);
     rights_drop(a->session.rights);
     a->session.rights = NULL;
+    if (rc == 0 && record->numbered.stream != 0 && a->replies != NULL)
+        replies_add(a->replies, &record->numbered, &a->reply);
     return rc;
 }
 
@@ -377,6 +396,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
         a->upload = 0;
     }
     store_writer.replays = false;
+    reply_begin(&a->reply, 2, 0); /* it may hold a large value */
     loan_return(lent, payload);
     if (rc != 0) return rc;
     *ret_stamp_ms = a->reader.stamp_ms;
@@ -403,14 +423,13 @@ static int check_record(struct applier *a, const struct record *record, struct e
     case RECORD_UPLOAD:
     case RECORD_PART: return 0;
     case RECORD_EXEC:
-        rc = transaction_decode(&a->reader, record, &call, &t, error);
+        rc = decode_exec(a, record, &call, &t, error);
         if (rc == 0) transaction_forget(t);
         return rc;
     case RECORD_COMMAND: break;
     }
     call.command = command_resolve(record->argc, record->argv);
-    if (call.command == NULL || !command_logged(call.command, record->argc) ||
-        record->db >= STORE_DBS ||
+    if (!may_be_logged(record, call.command) ||
         (dedup_is_command(call.command) && dedup_inner(&call, &inner, why, sizeof why) != NULL))
         return unknown_command(record, error);
     fetch_ahead(a->store, call.command, record->argc, record->argv, record->db, call.now_ms);

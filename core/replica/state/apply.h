@@ -10,6 +10,14 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
                    uint64_t stamp_ms);
 void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t stamp_ms);
 
+/* apply_takes_read - may this read stand in the log, for every member to keep its reply?  Not what
+ * goes over all keys, nor a script, which has no budget if it only reads. */
+static inline bool apply_takes_read(const struct command *command)
+{
+    return (command->flags & COMMAND_READ) && command->first_key > 0 &&
+           !(command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS | COMMAND_SUBCOMMANDS));
+}
+
 /* An applier applies entries from their bytes: at a follower, and in a recovery. */
 struct applier *applier_open(struct store *store, struct error *error);
 void applier_close(struct applier *applier);

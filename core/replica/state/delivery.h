@@ -23,6 +23,8 @@ struct submit_queue {
     bool open;                 /* under inbox_lock: the I/O thread still runs, and may be woken */
     struct request_list inbox; /* done by other threads */
     uint32_t next_share;
+    uint32_t batch;  /* odd; another after each batch that has gone: session->reads_batch */
+    bool mixed;      /* in this turn a client has sent a change behind a read */
     uint64_t now_ms; /* unix, of the turn */
     bool always;     /* it is woken whenever something is durable, requests or no requests */
 };

@@ -75,6 +75,8 @@ int group_load_section(struct group *group, struct slice section, struct error *
         return versions_load(&group->versions, section, error);
     if (section.bytes > 0 && section.at[0] == CATALOG_TAG)
         return catalog_load(&group->catalog, section, error);
+    if (section.bytes > 0 && section.at[0] == REPLIES_TAG)
+        return replies_load(&group->replies, section, error);
     return dedup_load(&group->dedup, section, error);
 }
 
@@ -84,6 +86,7 @@ void group_clear_sections(struct group *group)
     versions_clear(&group->versions);
     stage_clear(&group->stage);
     catalog_clear(&group->catalog);
+    replies_clear(&group->replies);
 }
 
 void group_clear_partition(struct group *group, uint32_t i)

@@ -9,7 +9,9 @@
 #include "core/replica/raft/adapter.h"
 #include "core/replica/replica.h"
 #include "core/replica/state/dedup.h"
+#include "core/replica/state/replies.h"
 #include "core/replica/state/request.h"
+#include "core/replica/state/sequencer.h"
 #include "core/replica/state/stage.h"
 #include "core/store/catalog.h"
 #include "core/store/checkpoint.h"
@@ -41,8 +43,8 @@ struct group {
     struct replica *replica;
     uint16_t index;
     uint32_t first_partition, n_partitions;
-    struct raft_adapter *adapter;
-    struct entry *head, **tail; /* proposed, not yet applied, in order */
+    struct raft_adapter *adapter; /* in a cluster */
+    struct entry *head, **tail;   /* proposed, not yet applied, in order */
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
     uint64_t stamp_ms;
@@ -55,6 +57,7 @@ struct group {
                             * durable, not told to the engine, or not applied */
     struct member *member;  /* in a cluster; NULL on a standalone node */
     struct catalog catalog; /* part of its state, too; under the locks of its partitions */
+    struct replies replies; /* in its snapshots as well, though members may differ in them */
 };
 
 #define REPLICA_CHANGED_PLACES 16384u
@@ -88,7 +91,8 @@ struct replica {
     uint32_t cancelled, stopping, phase; /* atomic */
     struct snapshotter *snapshotter, *snapshotter_ended;
     uint32_t space_news; /* atomic: the disk is full now, or is not any more: snapshotter_due() */
-    struct cluster *cluster; /* NULL: a standalone node.  Then groups has one more, the metadata
+    const struct sequencer *sequencer;
+    struct cluster *cluster; /* NULL: a standalone node.  Else groups has one more, the metadata
                               * group, at n_groups */
     /* admission.c: by group and a key's hash, the last entry that changes it; the group's lock */
     uint64_t changed_at[REPLICA_CHANGED_PLACES];

@@ -68,16 +68,22 @@ void request_set_transaction(struct request *request, struct transaction *transa
     request->bytes += transaction_bytes(transaction);
 }
 
-void request_encode(const struct request *request, bool whole, struct record_buffer *to)
+void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
+                    struct record_buffer *to)
 {
+    bool numbered = request_is_numbered(request);
+
     if (request->upload != 0) record_upload(to, request->upload);
+    if (numbered)
+        record_number(to, &(struct record_number){request->stream, acknowledged, request->number,
+                                                  request->proto == 3});
     if (request->rights != NULL) record_rights(to, request->rights->text);
     else if (request->line_ticket != 0) record_ticket(to, request->line_ticket);
     if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
     else if (request->transaction == NULL)
         record_command(to, request->db, request->argc, request->argv);
-    else if (whole) transaction_encode_whole(request->transaction, to);
-    else transaction_encode(request->transaction, to);
+    else if (for_log && !numbered) transaction_encode(request->transaction, to);
+    else transaction_encode_whole(request->transaction, for_log, to);
 }
 
 struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent)

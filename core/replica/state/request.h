@@ -50,16 +50,22 @@ struct request {
     bool tracks;          /* its session does: the node that runs it is told whose it is */
     bool follows;         /* in a cluster: its client has others under way, before it */
     uint8_t origin;       /* enum request_origin */
+    bool once;            /* in a cluster: it must not run twice: a change, or a read before one */
+    bool repeated;        /* in a cluster: it has been sent before, and may have run */
+    bool opens;           /* of a peer: the first of its message that has a number */
     bool bounced;         /* of a peer, which gets it back: this node does not lead */
+    uint8_t from;         /* in a cluster: its place in struct streams */
     bool timed;           /* of a peer that wants to be told took_ns */
     uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
     uint64_t upload;      /* in a cluster: its values have gone ahead under this id; 0: none have */
-    uint64_t until_ms; /* in a cluster: when to stop looking for a leader, boot time; 0: not yet */
-    uint64_t order;    /* in a cluster: of those for its group on this node; 0: not yet */
-    uint64_t line_ticket; /* in a cluster: call.ticket */
-    uint64_t client;      /* session->id */
-    uint64_t node;        /* of a peer: its id */
-    uint64_t ticket;      /* its owner's: the reply waits for this (fence_holds()) */
+    uint64_t until_ms;    /* in a cluster: when to stop looking for a leader, boot time */
+    uint64_t order;       /* in a cluster: of those for its group on this node */
+    uint64_t stream, number; /* as in record.h; stream 0: the cluster does not know them yet */
+    uint64_t term;           /* of a peer: whose leader it is for */
+    uint64_t line_ticket;    /* in a cluster: call.ticket */
+    uint64_t client;         /* session->id */
+    uint64_t node;           /* of a peer: its id */
+    uint64_t ticket;         /* its owner's: the reply waits for this (fence_holds()) */
     uint32_t first_partition, n_partitions; /* in a cluster: its group's; see struct call */
     uint8_t db, proto;
     uint8_t said_bytes;
@@ -96,8 +102,15 @@ void request_free(struct request *request);
 struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk);
 /* request_set_transaction - it is an EXEC, and owns the transaction from now on. */
 void request_set_transaction(struct request *request, struct transaction *transaction);
-/* request_encode - append its records.  whole: with a transaction's reads, for another node. */
-void request_encode(const struct request *request, bool whole, struct record_buffer *to);
+/* request_is_numbered - its number stands in the log, and its reply is kept. */
+static inline bool request_is_numbered(const struct request *request)
+{
+    return request->once && request->stream != 0;
+}
+/* request_encode - append its records, for the log or for another node.  acknowledged: as in
+ * struct record_number. */
+void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
+                    struct record_buffer *to);
 bool request_says(struct request *request, const char *prefix); /* does its reply begin so? */
 
 struct request_list { /* empty: {NULL, &list.first} */

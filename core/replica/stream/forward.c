@@ -1,233 +1,254 @@
 /* forward.c - commands for a group that another node leads go there, and their answers come back.
  *
- * A batch is what one turn of one thread had for the group.  What becomes of it there:
- * forward_in.c.
- *
- * What becomes of commands that are not answered: when the link is lost, and after long, what reads
- * is tried again; what changes something may have happened, and its client is told so.  When the
- * group is led elsewhere meanwhile, what reads goes there at once; the rest is waited for as long
- * as for a leader.
+ * A batch is one message.  What becomes of it there: forward_in.c.  An answer counts only while its
+ * batch is out: once a command has been repeated, an old leader's refusal would no longer be true.
  */
+#include "core/replica/stream/forward.h"
 
 #include <string.h>
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "core/command/transaction_log.h"
-#include "core/replica/stream/forward.h"
 
-#define CLUSTER_FORWARDS_MAX 1024u /* batches under way to one peer */
-#define ANSWER_MS 10000u           /* without an answer a batch waits so long, or cluster.wait */
-#define LOOK_MS 20u                /* between two looks at what is not answered */
+#define BATCHES_MAX 1024u /* that are out */
 
 /* What was sent and waits for its answer. */
 struct forward_batch {
     struct forward_batch *next;
-    uint64_t id, sent_ms;
-    struct forward_way way;
-    uint32_t group, n;
+    uint64_t id; /* modulo REPLICA_GROUPS_MAX, its group */
+    uint64_t sent_ms;
+    uint64_t acknowledged; /* once all before it are answered */
+    bool blind;            /* it has changes without a number, which cannot be repeated */
+    uint32_t n, n_left;
     uint32_t n_answered;     /* many answers come in several messages */
     struct loom_blob *large; /* the answer that is coming in chunks: whose, how much of it */
     uint32_t large_request, large_bytes;
-    struct request *requests[]; /* NULL: it did not wait for this answer */
+    struct request *requests[]; /* NULL: answered */
 };
 
-static void free_batch(struct forward_batch *batch)
+static struct request *batch_take(struct forward_batch *batch, uint32_t i)
 {
-    loom_blob_drop(batch->large);
-    mem_free(MEM_CONN, batch);
+    struct request *request = batch->requests[i];
+
+    batch->requests[i] = NULL;
+    batch->n_left--;
+    request->next = NULL;
+    return request;
 }
 
-/* take_requests - those that wait for this answer; group: only those that may be tried again at
- * once.
- */
-static struct request *take_requests(struct forward_batch *batch, const struct group *group,
-                                     uint32_t *ret_n)
+/* batch_end - it is out no more.  Returns the requests that are not answered. */
+static struct request *batch_end(struct streams *all, struct forward_batch *batch)
 {
-    struct request_list taken = {NULL, &taken.first};
+    struct request_list left = {NULL, &left.first};
+    struct forward_batch **at = &all->batches, *before = NULL;
 
-    *ret_n = 0;
-    for (uint32_t i = 0; i < batch->n; i++) {
-        struct request *request = batch->requests[i];
+    for (uint32_t i = 0; batch->n_left > 0; i++)
+        if (batch->requests[i] != NULL) request_list_add(&left, batch_take(batch, i));
+    for (; *at != batch; at = &before->next) before = *at;
+    *at = batch->next;
+    if (all->last_batch == batch) all->last_batch = before;
+    METRIC_SET(all->n_batches, all->n_batches - 1);
+    loom_blob_drop(batch->large);
+    mem_free(MEM_CONN, batch);
+    return left.first;
+}
 
-        if (request == NULL) continue;
-        if (group != NULL && (request->logged || !away_may_repeat(group, request))) continue;
-        batch->requests[i] = NULL;
-        request_list_add(&taken, request);
-        ++*ret_n;
+void forward_drop(struct group *group)
+{
+    struct streams *all = group->member != NULL ? &group->member->streams : NULL;
+
+    while (all != NULL && all->batches != NULL) request_free_all(batch_end(all, all->batches));
+}
+
+/* ---- the way --------------------------------------------------------------------------------- */
+
+/* way_peer - NULL: the connection that the batches went over is gone, or there is none. */
+static struct peer *way_peer(const struct group *group)
+{
+    const struct way *way = &group->member->streams.way;
+    struct peer *peer = peer_of_id(cluster_of(group), way->id);
+
+    return peer_is_linked(peer) && METRIC_READ(peer->epoch) == way->epoch ? peer : NULL;
+}
+
+/* recall_batches - failed: the peer that has not answered, for its breaker; or NULL. */
+static void recall_batches(struct group *group, struct peer *failed, uint64_t now_ms)
+{
+    struct streams *all = &group->member->streams;
+
+    while (all->batches != NULL) {
+        streams_put_back(group, batch_end(all, all->batches), true);
+        if (failed == NULL) continue;
+        pthread_mutex_lock(&failed->forward_lock);
+        breaker_failure(&failed->breaker, now_ms);
+        pthread_mutex_unlock(&failed->forward_lock);
     }
-    return taken.first;
+}
+
+bool forward_follow(struct group *group, struct way way, uint64_t now_ms)
+{
+    struct cluster *c = cluster_of(group);
+    struct streams *all = &group->member->streams;
+
+    if (memcmp(&way, &all->way, sizeof way) == 0) return true;
+    struct peer *old = peer_of_id(c, all->way.id);
+
+    /* While a cluster is upgraded, only the old leader can say what became of them. */
+    for (const struct forward_batch *b = all->batches; b != NULL; b = b->next)
+        if (b->blind && way_peer(group) != NULL && now_ms <= b->sent_ms + c->settings.wait_ms)
+            return false;
+    recall_batches(group, peer_is_linked(old) ? NULL : old, now_ms);
+    streams_put_back(group, follower_take(&group->member->follower), true);
+    if (way.id != 0 && way.id != c->replica->self) member_recall(group);
+    all->way = way;
+    return true;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
-
-/* batch_enlist - the newest first: reroute_reads() relies on it. */
-static void batch_enlist(struct peer *peer, struct forward_batch *batch)
-{
-    struct forward_batch **at = &peer->forwards;
-
-    pthread_mutex_lock(&peer->forward_lock);
-    while (*at != NULL && (*at)->id > batch->id) at = &(*at)->next;
-    batch->next = *at;
-    *at = batch;
-    METRIC_SET(peer->n_forwards, peer->n_forwards + 1);
-    pthread_mutex_unlock(&peer->forward_lock);
-}
-
-static struct forward_batch *batch_delist(struct peer *peer, uint64_t id)
-{
-    struct forward_batch **at = &peer->forwards, *batch;
-
-    pthread_mutex_lock(&peer->forward_lock);
-    while (*at != NULL && (*at)->id != id) at = &(*at)->next;
-    batch = *at;
-    if (batch != NULL) {
-        *at = batch->next;
-        METRIC_SET(peer->n_forwards, peer->n_forwards - 1);
-    }
-    pthread_mutex_unlock(&peer->forward_lock);
-    return batch;
-}
 
 static bool may_send(struct peer *peer, uint64_t now_ms)
 {
     bool may;
 
     pthread_mutex_lock(&peer->forward_lock);
-    may = peer->n_forwards < CLUSTER_FORWARDS_MAX && breaker_allows(&peer->breaker, now_ms);
+    may = breaker_allows(&peer->breaker, now_ms);
     pthread_mutex_unlock(&peer->forward_lock);
     return may && !link_out_full(peer->out);
 }
 
-/* batch_send - false: it is not under way, and the caller's. */
-static bool batch_send(const struct cluster *c, struct peer *peer, struct forward_batch *batch)
+static bool batch_send(struct group *group, struct peer *peer, const struct forward_batch *batch)
 {
-    struct record_buffer b = {0};
+    struct streams *all = &group->member->streams;
+    struct record_buffer *b = &group->buffer;
     char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8)), *flags,
          *end;
 
     if (head == NULL) return false;
-    flags = le_put(le_put(le_put(head, batch->id, 8), batch->way.term, 8), batch->n, 4);
+    flags = le_put(le_put(le_put(head, batch->id, 8), all->way.term, 8), batch->n, 4);
     end = flags + batch->n;
-    record_begin(&b, 0);
+    record_begin(b, 0);
     for (uint32_t i = 0; i < batch->n; i++) {
         const struct request *r = batch->requests[i];
 
         flags[i] =
             (char)((r->no_touch ? FORWARD_NO_TOUCH : 0) | (r->follows ? FORWARD_FOLLOWS : 0) |
-                   (r->proto == 3 ? FORWARD_PROTO3 : 0) | FORWARD_TIMED);
-        if (r->tracks && protocol_in_force(c, PROTOCOL_3)) {
+                   (r->proto == 3 ? FORWARD_PROTO3 : 0) |
+                   (r->repeated && r->once ? FORWARD_REPEATED : 0) | FORWARD_TIMED);
+        if (r->tracks && protocol_in_force(cluster_of(group), PROTOCOL_3)) {
             flags[i] |= FORWARD_NAMED;
             end = le_put(end, r->client, 8);
         }
-        request_encode(r, true, &b);
+        request_encode(r, false, all->batches->acknowledged, b);
     }
-    bool sent = !b.failed;
-    const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b.at, b.bytes)};
-    uint16_t stream = (uint16_t)(LINK_STREAM_FORWARD + batch->group);
-    uint64_t id = batch->id;
+    const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b->at, b->bytes)};
+    bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
+                                        (uint16_t)(LINK_STREAM_FORWARD + group->index), parts, 2);
 
-    if (sent) batch_enlist(peer, batch);
-    /* If it is not there any more, its link was lost meanwhile, and so its requests are told. */
-    if (sent && !peer_send(peer, LINK_FORWARD, stream, parts, 2))
-        sent = batch_delist(peer, id) == NULL;
     mem_free(MEM_BUFFER, head);
-    record_free(&b);
+    record_begin(b, 0); /* which gives a large buffer back */
     return sent;
 }
 
-struct request *forward_send(struct submit_queue *queue, struct peer *peer, uint32_t group,
-                             const struct forward_way *way, struct request *requests)
+struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms)
 {
-    struct cluster *c = queue->replica->cluster;
-    uint64_t now_ms = clock_boot_ms();
-    struct forward_batch *batch;
-    uint32_t n = request_count(requests), n_left = 0;
+    struct cluster *c = cluster_of(group);
+    struct streams *all = &group->member->streams;
+    struct peer *peer = way_peer(group);
+    uint32_t n = request_count(requests);
 
-    if (!may_send(peer, now_ms)) return requests;
-    batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
-    if (batch == NULL) return requests;
-    *batch = (struct forward_batch){.id = __atomic_add_fetch(&c->next_batch, 1, __ATOMIC_RELAXED),
-                                    .sent_ms = now_ms,
-                                    .way = *way,
-                                    .group = group,
-                                    .n = n};
-    for (struct request *request = requests; request != NULL; request = request->next)
-        batch->requests[n_left++] = request;
-    if (!batch_send(c, peer, batch)) { /* some of them may have found another way already */
-        requests = take_requests(batch, NULL, &n_left);
-        free_batch(batch);
+    if (n == 0 || peer == NULL || all->n_batches == BATCHES_MAX || !may_send(peer, now_ms))
         return requests;
+    struct forward_batch *batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
+
+    if (batch == NULL) return requests;
+    *batch = (struct forward_batch){
+        .id =
+            __atomic_add_fetch(&c->next_batch, REPLICA_GROUPS_MAX, __ATOMIC_RELAXED) + group->index,
+        .sent_ms = now_ms,
+        .acknowledged = requests->number > 0 ? requests->number - 1 : 0,
+        .n = n};
+    for (struct request *request = requests; request != NULL; request = request->next) {
+        batch->requests[batch->n_left++] = request;
+        batch->blind |= request->once && request->stream == 0;
     }
+    *(all->last_batch != NULL ? &all->last_batch->next : &all->batches) = batch;
+    all->last_batch = batch;
+    METRIC_SET(all->n_batches, all->n_batches + 1);
+    if (!batch_send(group, peer, batch)) return batch_end(all, batch);
     __atomic_fetch_add(&c->n_forwards, n, __ATOMIC_RELAXED);
     __atomic_fetch_add(&peer->n_forwarded, n, __ATOMIC_RELAXED);
     cluster_wake(c);
     return NULL;
 }
 
+/* Commands acknowledge as they go.  But if the leader lets the oldest batch wait because its window
+ * is full, none may follow. */
+static void acknowledge(struct group *group, struct peer *peer)
+{
+    struct streams *all = &group->member->streams;
+    uint64_t number = all->batches->acknowledged;
+    char at[FORWARD_HEAD_BYTES];
+    const struct slice message = slice_of(at, sizeof at);
+
+    le_put(le_put(le_put(at, cluster_of(group)->stream, 8), number, 8), 0, 4);
+    if (number != all->acknowledged && protocol_in_force(cluster_of(group), PROTOCOL_5) &&
+        peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_STREAM_FORWARD + group->index), &message, 1))
+        all->acknowledged = number;
+}
+
+void forward_look(struct group *group, uint64_t now_ms)
+{
+    struct streams *all = &group->member->streams;
+    uint64_t wait_ms = cluster_of(group)->settings.wait_ms;
+    struct peer *peer = way_peer(group);
+
+    if (all->batches == NULL || peer == NULL) return;
+    if (now_ms > all->batches->sent_ms + (wait_ms > STREAM_ANSWER_MS ? wait_ms : STREAM_ANSWER_MS))
+        recall_batches(group, peer, now_ms);
+    else if (memcmp(&all->way, &all->refused, sizeof all->way) != 0) acknowledge(group, peer);
+}
+
 /* ---- what came back -------------------------------------------------------------------------- */
 
-static void deliver_reply(struct cluster *c, struct request *request, const char *at, size_t bytes)
+/* read_replies - the next n requests get theirs.  false: the message does not hold so many. */
+static bool read_replies(struct group *group, struct forward_batch *batch, uint32_t n,
+                         struct unpack *u)
 {
-    struct reply *reply = &c->queue->reply;
+    struct streams *all = &group->member->streams;
+    struct submit_queue *queue = cluster_of(group)->queue;
+    struct request_list answered = {NULL, &answered.first};
 
-    reply_begin(reply, request->proto, 0);
-    reply_raw(reply, at, bytes);
-    request_keep_reply(request, reply);
-    request_deliver(c->queue, request);
-}
+    for (; n > 0; n--, batch->n_answered++) {
+        uint8_t how = unpack_u8(u);
+        struct unpack said = unpack_of(unpack_slice(u, unpack_u32(u)));
+        uint64_t took_ns = how & FORWARD_TIMED ? unpack_u64(&said) : 0;
 
-/* read_replies - each request up to end gets its own.  false: the message is too short; the rest
- * are left. */
-static bool read_replies(struct cluster *c, struct forward_batch *batch, uint32_t end,
-                         struct slice in)
-{
-    struct request_list not_taken = {NULL, &not_taken.first};
-    uint32_t n = 0, i = batch->n_answered;
-    size_t at = 12;
+        if (u->bad || said.bad) break;
+        if (batch->requests[batch->n_answered] == NULL) continue; /* its chunks came first */
+        batch->requests[batch->n_answered]->took_ns = took_ns;
+        how &= (uint8_t)~FORWARD_TIMED;
+        if (how == FORWARD_IN_CHUNKS) continue;
+        struct request *request = batch_take(batch, batch->n_answered);
 
-    for (; i < end; i++) {
-        struct request *request = batch->requests[i];
-
-        if (in.bytes - at < 5 || le_get(in.at + at + 1, 4) > in.bytes - at - 5) break;
-        size_t bytes = le_get(in.at + at + 1, 4);
-        bool timed = in.at[at] & FORWARD_TIMED;
-        int how = in.at[at] & ~FORWARD_TIMED;
-
-        if (timed && bytes < FORWARD_TIME_BYTES) break;
-        if (timed && request != NULL) request->took_ns = le_get(in.at + at + 5, FORWARD_TIME_BYTES);
-        at += 5 + bytes;
-        if (timed) bytes -= FORWARD_TIME_BYTES;
-        if (request == NULL || how == FORWARD_IN_CHUNKS) continue;
-        batch->requests[i] = NULL;
-        n++;
-        if (how == FORWARD_ANSWERED) deliver_reply(c, request, in.at + at - bytes, bytes);
-        else request_list_add(&not_taken, request);
+        if (how != FORWARD_ANSWERED) {
+            all->refused = all->way;
+            streams_put_back(group, request, how != FORWARD_NOT_TAKEN);
+            continue;
+        }
+        reply_begin(&queue->reply, request->proto, 0);
+        reply_raw(&queue->reply, said.at, unpack_left(&said));
+        request_keep_reply(request, &queue->reply);
+        request_list_add(&answered, request);
     }
-    if (n > 0) away_return(cluster_group_at(c, batch->group), batch->way.way, n, not_taken.first);
-    batch->n_answered = i;
-    return i == end && at == in.bytes;
-}
-
-/* deliver_large_reply - the last chunk has come. */
-static void deliver_large_reply(struct cluster *c, struct forward_batch *batch)
-{
-    struct request *request = batch->requests[batch->large_request];
-
-    batch->requests[batch->large_request] = NULL;
-    reply_begin(&c->queue->reply, request->proto, 0);
-    reply_relay(&c->queue->reply, batch->large);
-    request_keep_reply(request, &c->queue->reply);
-    request_deliver(c->queue, request);
-    away_return(cluster_group_at(c, batch->group), batch->way.way, 1, NULL);
+    request_deliver_all(queue, answered.first);
+    return n == 0 && unpack_left(u) == 0;
 }
 
 /* read_chunk - false: it is none.  After a gap, or without memory, the answer counts as lost. */
-static bool read_chunk(struct cluster *c, struct forward_batch *batch, struct slice in)
+static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, struct unpack *u)
 {
-    struct unpack u = unpack_of(slice_of(in.at + 12, in.bytes - 12));
-    uint32_t i = unpack_u32(&u), bytes = unpack_u32(&u), offset = unpack_u32(&u);
-    struct slice chunk = unpack_rest(&u);
+    uint32_t i = unpack_u32(u), bytes = unpack_u32(u), offset = unpack_u32(u);
+    struct slice chunk = unpack_rest(u);
 
     if (chunk.bytes == 0 || i >= batch->n || bytes > LINK_MESSAGE_MAX ||
         offset + chunk.bytes > bytes)
@@ -244,160 +265,42 @@ static bool read_chunk(struct cluster *c, struct forward_batch *batch, struct sl
     if (batch->large->bytes != bytes) return false;
     memcpy(loom_blob_at(batch->large) + offset, chunk.at, chunk.bytes);
     batch->large_bytes += (uint32_t)chunk.bytes;
-    if (batch->large_bytes == bytes) deliver_large_reply(c, batch);
+    if (batch->large_bytes < bytes) return true;
+    struct request *request = batch_take(batch, i);
+
+    reply_begin(&queue->reply, request->proto, 0);
+    reply_relay(&queue->reply, batch->large);
+    request_keep_reply(request, &queue->reply);
+    request_deliver(queue, request);
     return true;
-}
-
-static bool is_answered(const struct forward_batch *batch)
-{
-    for (uint32_t i = 0; i < batch->n; i++)
-        if (batch->requests[i] != NULL) return false;
-    return true;
-}
-
-/* batch_give_up - the peer will not say what became of these. */
-static void batch_give_up(struct cluster *c, struct forward_batch *batch)
-{
-    struct group *group = cluster_group_at(c, batch->group);
-    struct request_list reads = {NULL, &reads.first};
-    uint32_t n;
-
-    for (struct request *lost = take_requests(batch, NULL, &n); lost != NULL;) {
-        struct request *request = request_pop(&lost);
-
-        if (request->logged) request_fail_uncertain(c->queue, request);
-        else if (!away_may_repeat(group, request)) request_fail_overtaken(c->queue, request);
-        else request_list_add(&reads, request);
-    }
-    if (n > 0) away_return(group, batch->way.way, n, reads.first);
-    free_batch(batch);
 }
 
 int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
                     struct error *error)
 {
-    struct forward_batch *batch;
+    struct unpack u = unpack_of(in);
+    uint64_t id = unpack_u64(&u);
+    uint32_t n = unpack_u32(&u);
+    bool fits = true;
 
-    if (in.bytes < 12) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
-    batch = batch_delist(peer, le_get(in.at, 8));
-    if (batch == NULL) return 0; /* given up meanwhile */
+    if (u.bad) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
+    struct group *group = cluster_group_at(c, id % c->replica->n_groups);
+    struct streams *all = &group->member->streams;
+
+    stall_lock(&group->lock);
+    /* Over a later connection: the batches before this one may never have arrived. */
+    struct forward_batch *batch = way_peer(group) == peer ? all->batches : NULL;
+
+    while (batch != NULL && batch->id != id) batch = batch->next;
+    if (batch != NULL) {
+        fits = n == 0 ? read_chunk(c->queue, batch, &u)
+                      : n <= batch->n - batch->n_answered && read_replies(group, batch, n, &u);
+        batch->sent_ms = now_ms; /* the rest is on its way */
+        if (batch->n_left == 0) batch_end(all, batch);
+    }
+    pthread_mutex_unlock(&group->lock);
     pthread_mutex_lock(&peer->forward_lock);
     breaker_success(&peer->breaker, now_ms);
     pthread_mutex_unlock(&peer->forward_lock);
-    uint64_t n = le_get(in.at + 8, 4);
-
-    if (n > batch->n - batch->n_answered ||
-        !(n == 0 ? read_chunk(c, batch, in)
-                 : read_replies(c, batch, batch->n_answered + (uint32_t)n, in))) {
-        batch_give_up(c, batch);
-        return error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
-    }
-    if (is_answered(batch)) {
-        free_batch(batch);
-        return 0;
-    }
-    batch->sent_ms = now_ms; /* the rest is on its way */
-    batch_enlist(peer, batch);
-    return 0;
-}
-
-/* What is looked for among those that are not answered. */
-struct forward_scan {
-    struct cluster *c;
-    struct peer *peer;
-    uint64_t now_ms;
-    bool all; /* the link is lost */
-    struct leader_hint leaders[CLUSTER_GROUPS_MAX];
-};
-
-/* is_moved - the peer does not lead the group any more, or says nothing. */
-static bool is_moved(const struct forward_scan *scan, const struct forward_batch *batch)
-{
-    const struct leader_hint *leader = &scan->leaders[batch->group];
-
-    return leader->id != scan->peer->id || leader->term != batch->way.term ||
-           !peer_reachable(scan->peer);
-}
-
-static bool is_over(const struct forward_scan *scan, const struct forward_batch *batch)
-{
-    uint64_t wait_ms = scan->c->settings.wait_ms;
-
-    if (scan->all) return true;
-    return scan->now_ms > batch->sent_ms + wait_ms &&
-           (scan->now_ms > batch->sent_ms + ANSWER_MS || is_moved(scan, batch));
-}
-
-/* give_up_overdue - batches that will not be answered. */
-static void give_up_overdue(const struct forward_scan *scan)
-{
-    struct forward_batch **at = &scan->peer->forwards, *taken = NULL;
-
-    pthread_mutex_lock(&scan->peer->forward_lock);
-    while (*at != NULL) {
-        struct forward_batch *batch = *at;
-
-        if (!is_over(scan, batch)) {
-            at = &batch->next;
-            continue;
-        }
-        *at = batch->next;
-        batch->next = taken;
-        taken = batch;
-        METRIC_SET(scan->peer->n_forwards, scan->peer->n_forwards - 1);
-        breaker_failure(&scan->peer->breaker, scan->now_ms);
-    }
-    pthread_mutex_unlock(&scan->peer->forward_lock);
-    for (struct forward_batch *next; taken != NULL; taken = next) {
-        next = taken->next;
-        batch_give_up(scan->c, taken);
-    }
-}
-
-/* reroute_reads - what reads and is with a peer that does not lead any more; the next batch of
- * those before id.  0: there is none. */
-static uint64_t reroute_reads(const struct forward_scan *scan, uint64_t id)
-{
-    struct group *group = NULL;
-    struct request *reads = NULL;
-    uint64_t way = 0;
-    uint32_t n = 0;
-
-    pthread_mutex_lock(&scan->peer->forward_lock);
-    for (struct forward_batch *batch = scan->peer->forwards; batch != NULL && n == 0;
-         batch = batch->next) {
-        if (batch->id >= id || !is_moved(scan, batch)) continue;
-        group = cluster_group_at(scan->c, batch->group);
-        reads = take_requests(batch, group, &n);
-        way = batch->way.way;
-        id = batch->id;
-    }
-    pthread_mutex_unlock(&scan->peer->forward_lock);
-    if (n == 0) return 0;
-    away_return(group, way, n, reads);
-    return id;
-}
-
-void forward_lost(struct cluster *c, struct peer *peer)
-{
-    const struct forward_scan scan = {.c = c, .peer = peer, .now_ms = clock_boot_ms(), .all = true};
-
-    give_up_overdue(&scan);
-}
-
-void forward_turn(struct cluster *c, uint64_t now_ms)
-{
-    struct forward_scan scan = {.c = c, .now_ms = now_ms};
-
-    if (now_ms < c->next_look_ms) return;
-    c->next_look_ms = now_ms + LOOK_MS;
-    pthread_mutex_lock(&c->lock);
-    memcpy(scan.leaders, c->leaders, sizeof scan.leaders);
-    pthread_mutex_unlock(&c->lock);
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
-        scan.peer = &c->peers[i];
-        if (METRIC_READ(scan.peer->n_forwards) == 0) continue;
-        give_up_overdue(&scan);
-        for (uint64_t id = UINT64_MAX; id != 0;) id = reroute_reads(&scan, id);
-    }
+    return fits ? 0 : error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
 }

@@ -10,12 +10,11 @@
 #include "core/base/mem.h"
 #include "core/command/rights.h"
 #include "core/command/transaction_log.h"
+#include "core/replica/stream/batch.h"
 #include "core/replica/stream/forward.h"
-#include "core/replica/stream/route.h"
 #include "core/replica/stream/upload.h"
 
 #define REQUESTS_MAX 65536u
-#define IOVECS 16
 #define HEAD_BYTES 12u                       /* of an answer; each request's has another */
 #define SAID_BYTES (5u + FORWARD_TIME_BYTES) /* at most */
 #define ANSWER_BYTES (16u << 20)             /* of a message of several answers */
@@ -29,7 +28,7 @@ struct foreign {
     uint32_t n_left; /* atomic: not done; freed by others than the cluster's thread at the end */
     uint32_t n_said; /* answered */
     uint32_t chunk_slot, chunk_offset; /* how far large answers have been sent, after all others */
-    uint64_t epoch, id, term;
+    uint64_t epoch, id;
     uint64_t ticket; /* of the store's fence, which its answers wait for */
     struct slot {
         struct foreign *foreign;
@@ -37,11 +36,6 @@ struct foreign {
         bool in_chunks;
     } slots[];
 };
-
-uint64_t forward_term(const struct request *request)
-{
-    return ((const struct slot *)request->owner)->foreign->term;
-}
 
 /* free_slot - its request has no other holder. */
 static void free_slot(struct slot *slot)
@@ -82,30 +76,18 @@ static size_t reply_bytes(const struct request *request)
 
 static char *put_reply(const struct slot *slot, char *at)
 {
-    const struct request *request = slot->request;
-    struct iovec pieces[IOVECS];
+    struct request *request = slot->request;
+    const struct reply reply = request_peek_reply(request);
     size_t bytes = slot->in_chunks ? 0 : reply_bytes(request);
     size_t time_bytes = request->timed ? FORWARD_TIME_BYTES : 0;
-    uint8_t how = request->bounced ? FORWARD_NOT_TAKEN : FORWARD_ANSWERED;
+    uint8_t how = slot->in_chunks ? FORWARD_IN_CHUNKS : FORWARD_ANSWERED;
 
-    if (slot->in_chunks) how = FORWARD_IN_CHUNKS;
+    if (request->bounced)
+        how = request->repeated && request->once ? FORWARD_ASK_AGAIN : FORWARD_NOT_TAKEN;
     at = le_put(le_put(at, how | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
     at = le_put(at, request->took_ns, time_bytes);
-    if (bytes == 0) return at;
-    if (request->long_reply == NULL) {
-        memcpy(at, request->said, bytes);
-        return at + bytes;
-    }
-    for (size_t sent = 0; sent < bytes;) {
-        size_t n = reply_iovecs(request->long_reply, sent, pieces, IOVECS);
-
-        for (size_t i = 0; i < n; i++) {
-            memcpy(at, pieces[i].iov_base, pieces[i].iov_len);
-            at += pieces[i].iov_len;
-            sent += pieces[i].iov_len;
-        }
-    }
-    return at;
+    reply_flatten(&reply, 0, at, bytes);
+    return at + bytes;
 }
 
 /* replace_oversized_reply - no message has room for it. */
@@ -275,7 +257,8 @@ struct intake {
     struct session session;
     struct record_reader reader;
     struct unpack clients; /* of those that are FORWARD_NAMED */
-    uint64_t peer_id;
+    uint64_t peer_id, term;
+    struct record_number numbered; /* the last */
 };
 
 /* new_refusal - a request that is answered already.  A command that this node does not take (a
@@ -388,8 +371,36 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     if (flags & FORWARD_NAMED) request->client = unpack_u64(&t->clients);
     request->follows = flags & FORWARD_FOLLOWS;
     request->timed = flags & FORWARD_TIMED;
+    request->from = (uint8_t)(1 + t->foreign->peer);
+    request->term = t->term;
+    if (record.numbered.stream != 0 && !request->done) {
+        request->once = request->logged || apply_takes_read(request->command);
+        request->repeated = flags & FORWARD_REPEATED;
+        request->opens = t->numbered.stream == 0;
+        request->stream = record.numbered.stream;
+        request->number = record.numbered.number;
+        t->numbered = record.numbered;
+    }
     *slot = (struct slot){.foreign = t->foreign, .request = request};
     return 0;
+}
+
+static void foreign_submit(struct submit_queue *queue, const struct foreign *foreign)
+{
+    for (uint32_t i = 0; i < foreign->n; i++) {
+        struct request *request = foreign->slots[i].request;
+
+        submit_queue_count(queue, request);
+        if (request->done) request_deliver(queue, request);
+        else submit_queue_add(queue, request, foreign->group, queue->now_ms);
+    }
+}
+
+static void acknowledged(struct group *group, uint64_t stream, uint64_t number)
+{
+    stall_lock(&group->lock);
+    replies_forget(replies_of(&group->replies, stream), number);
+    pthread_mutex_unlock(&group->lock);
 }
 
 int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct slice in,
@@ -404,6 +415,10 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
     size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n;
     int rc = 0;
 
+    if (n == 0 && in.bytes == FORWARD_HEAD_BYTES) {
+        acknowledged(t.group, le_get(in.at, 8), le_get(in.at + 8, 8));
+        return 0;
+    }
     for (uint32_t i = 0; i < n && head_bytes <= in.bytes; i++)
         if (in.at[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
     if (n == 0 || n > REQUESTS_MAX || in.bytes < head_bytes)
@@ -415,8 +430,8 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
                                   .n = n,
                                   .n_left = n,
                                   .epoch = peer->epoch,
-                                  .id = le_get(in.at, 8),
-                                  .term = le_get(in.at + 8, 8)};
+                                  .id = le_get(in.at, 8)};
+    t.term = le_get(in.at + 8, 8);
     session_init(&t.session, 0);
     t.session.authenticated = true;
     t.clients =
@@ -429,12 +444,7 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
         foreign_free(t.foreign);
         return rc == LOOM_E_NOMEM ? rc : LOOM_E_INVALID;
     }
-    for (uint32_t i = 0; i < n; i++) {
-        struct request *request = t.foreign->slots[i].request;
-
-        submit_queue_count(c->queue, request);
-        if (request->done) request_deliver(c->queue, request);
-        else submit_queue_add(c->queue, request, group, c->queue->now_ms);
-    }
+    if (t.numbered.stream != 0) acknowledged(t.group, t.numbered.stream, t.numbered.acknowledged);
+    foreign_submit(c->queue, t.foreign);
     return 0;
 }

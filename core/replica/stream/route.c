@@ -1,285 +1,315 @@
-/* route.c - where the commands of a client go, on a node of a cluster.
+/* route.c - see route.h, and "Streams" in README.md.
  *
- *   this node leads the group          changes are proposed, reads wait for a round (reads.c)
- *   another one does                   forwarded, in one message per turn and group; but a
- *                                      follower answers most reads itself (follower.h)
- *   no leader can be reached           parked, for cluster.wait; then -CLUSTERDOWN
+ *   this node leads the group     changes are proposed, reads wait for a round (reads.c)
+ *   another one does              this node's own are forwarded, in one message; but a follower
+ *                                 answers most reads itself (follower.h)
+ *   none can be reached           they wait, for cluster.wait
  *
- * A command must not overtake those that its connection has under way in the same group.  On one
- * way nothing overtakes.  When the way changes, since the group is led elsewhere now, the
- * commands that follow others are parked until every command that went another way is answered, or
- * has come back.  Those that follow none need not wait.
+ * Only the first of a stream is ever looked at, so nothing overtakes.
  */
+#include "core/replica/stream/route.h"
 
 #include <stdio.h>
 
-#include "core/base/clock.h"
-#include "core/replica/check/check.h"
 #include "core/replica/stream/forward.h"
-#include "core/replica/stream/route.h"
 
-#define RETRY_MS 5 /* of parked requests that a leader could have taken, and did not */
+#define RETRY_MS 5u /* of those that wait */
+#define LOOK_MS 20u /* between two looks at those that are out */
 /* Of those that go on together, as one entry of the log or one message to another node. */
 #define TOGETHER_REQUESTS 4096u
 #define TOGETHER_BYTES (4u << 20)
+/* Of the replies that are kept for one node: above it, its next message waits. */
+#define WINDOW_BYTES (32u << 20)
 
-/* ---- answers --------------------------------------------------------------------------------- */
-
-/* take_batch - the first ones of a list.  Without it: whatever has gathered while there was no
- * leader would be one entry, or one message. */
-static struct request *take_batch(struct request **requests)
+struct way route_way(const struct group *group)
 {
-    struct request *first = *requests, **at = &first;
-    size_t bytes = 0;
-
-    for (uint32_t n = 0; *at != NULL && n < TOGETHER_REQUESTS; n++) {
-        bytes += (*at)->bytes;
-        if (n > 0 && bytes > TOGETHER_BYTES) break;
-        at = &(*at)->next;
-    }
-    *requests = *at;
-    *at = NULL;
-    return first;
-}
-
-/* ---- the way --------------------------------------------------------------------------------- */
-
-/* Where a group is led, as far as this node knows. */
-struct place {
-    bool here;
-    struct peer *peer; /* NULL: no leader, or it cannot be reached */
-    uint64_t term;
-};
-
-static struct place place_of(const struct group *group)
-{
-    if (member_leads(group)) return (struct place){.here = true};
     struct leader_hint hint = leader_now(cluster_of(group), group->index);
-    struct peer *peer = peer_of_id(cluster_of(group), hint.id);
+    const struct peer *peer = peer_of_id(cluster_of(group), hint.id);
 
-    return (struct place){.peer = peer_reachable(peer) ? peer : NULL, .term = hint.term};
+    if (!peer_reachable(peer)) return (struct way){0};
+    return (struct way){hint.id, hint.term, METRIC_READ(peer->epoch)};
 }
 
-/* is_elsewhere - has any command of this node's clients gone another way, and is not answered? */
-static bool is_elsewhere(const struct group *group, const struct place *to)
-{
-    const struct away *away = &group->member->away;
-    const struct follower *follower = &group->member->follower;
+/* ---- one request ----------------------------------------------------------------------------- */
 
-    if (follower->n > 0 && (to->peer == NULL || to->term != follower->term)) return true;
-    if (to->here) return away->n > 0;
-    if (group_has_waiters(group) || group->member->reads.first != NULL) return true;
-    if (to->peer == NULL || away->id != to->peer->id || away->term != to->term) return away->n > 0;
-    return away->n > away->n_there;
-}
-
-/* submit_local - this node leads, its group is locked.  Returns the requests that must wait. */
-static struct request *submit_local(struct submit_queue *queue, struct group *group,
-                                    struct request *requests, uint64_t now_ms)
-{
-    struct request_list taken = {NULL, &taken.first};
-    bool changes = false, follows = false;
-    char why[400];
-    const char *refusal = replica_refusal(queue->replica, why, sizeof why);
-
-    while (requests != NULL) {
-        struct request *request = request_pop(&requests);
-
-        if (refusal != NULL && request->logged) {
-            request_fail(queue, request, refusal);
-            continue;
-        }
-        changes |= request->logged;
-        follows |= request->follows;
-        request_list_add(&taken, request);
-    }
-    if (changes) return group_propose_locked(queue, group, taken.first, now_ms);
-    if (taken.first != NULL) reads_add(queue, group, taken.first, follows);
-    return NULL;
-}
-
-/* Whether requests wait that came earlier: of this node's clients, of other nodes. */
-struct earlier {
-    bool own, foreign;
+/* What goes on together. */
+struct step {
+    struct submit_queue *queue;
+    struct group *group;
+    uint64_t boot_ms;
+    bool leads, open;    /* open: this node's own can go somewhere */
+    const char *refusal; /* of changes, by this leader */
+    bool has_kept;       /* a kept reply was given */
+    struct request_list taken;
+    uint32_t n;
+    size_t bytes;
 };
 
-enum verdict { GO_LOCAL, GO_FORWARD, GO_BACK, GO_WAIT, VERDICTS };
+enum verdict {
+    VERDICT_GO,
+    VERDICT_WAIT,
+    VERDICT_KEPT, /* it has been applied, or never will be */
+    VERDICT_BACK, /* to the node that has sent it */
+    VERDICT_LOST  /* there is no leader in time, or it cannot be repeated */
+};
 
-/* route_decide - the whole decision for one request.  elsewhere: see is_elsewhere(). */
-static enum verdict route_decide(const struct group *group, const struct request *request,
-                                 const struct place *to, struct earlier earlier, bool elsewhere)
+/* leader_verdict - a leader has applied all entries of earlier terms, so what it has not applied
+ * of a stream is in an entry of its own, or nowhere. */
+static enum verdict leader_verdict(struct group *group, const struct stream *stream,
+                                   const struct request *request)
 {
-    /* Another node has sent it to the leader of a term.  A term is led by one node, once: when it
-     * is over here, this and everything sent to it later goes back; until then all of it is taken,
-     * and waits while it must.  So nothing overtakes what has gone back. */
-    if (request->origin == REQUEST_OF_PEER) {
-        uint64_t term = adapter_term(group->adapter), wanted = forward_term(request);
+    if (!request_is_numbered(request)) return VERDICT_GO;
+    const struct kept_stream *kept = replies_of(&group->replies, request->stream);
 
-        if (wanted < term || (wanted == term && adapter_state(group->adapter) == ADAPTER_FOLLOWER))
-            return GO_BACK;
-        return wanted == term && to->here && !earlier.foreign ? GO_LOCAL : GO_WAIT;
-    }
-    /* The first of its connection may pass those that wait for answers from elsewhere, only. */
-    if (request->follows ? earlier.own || elsewhere : earlier.own && !elsewhere) return GO_WAIT;
-    if (to->here) return GO_LOCAL;
-    return to->peer != NULL ? GO_FORWARD : GO_WAIT;
+    if (kept != NULL && request->number <= kept->applied) return VERDICT_KEPT;
+    if (request->repeated && request->number <= stream->taken && group->applied < stream->index)
+        return VERDICT_WAIT;
+    /* Between messages only: they are answered, and so acknowledged, as a whole. */
+    if (request->opens && kept != NULL && reply_waiting(&kept->bytes) > WINDOW_BYTES)
+        return VERDICT_WAIT;
+    return VERDICT_GO;
 }
 
-/* hold_back - park these; what comes after them may not pass.  Returns whether there are any. */
-static bool hold_back(struct group *group, struct request *requests, struct earlier *earlier)
+static enum verdict route_verdict(const struct step *step, const struct stream *stream,
+                                  const struct request *request)
 {
-    for (const struct request *request = requests; request != NULL; request = request->next)
-        *(request->origin == REQUEST_OF_PEER ? &earlier->foreign : &earlier->own) = true;
-    parking_add(group, requests);
-    return requests != NULL;
+    if (request->repeated && request->once && request->stream == 0) return VERDICT_LOST;
+    /* It is for the leader of a term.  A term is led by one node, once: when it is over here, this
+     * and all later ones go back; until then all are taken.  So a stream has no gaps. */
+    if (request->from != STREAM_OWN) {
+        uint64_t term = adapter_term(step->group->adapter);
+
+        if (request->term < term ||
+            (request->term == term && adapter_state(step->group->adapter) == ADAPTER_FOLLOWER))
+            return VERDICT_BACK;
+    }
+    if (step->boot_ms > request->until_ms) return VERDICT_LOST;
+    if (!step->open) return VERDICT_WAIT;
+    if (request->from == STREAM_OWN && !step->leads) return VERDICT_GO;
+    if (!step->leads || request->term > adapter_term(step->group->adapter)) return VERDICT_WAIT;
+    return leader_verdict(step->group, stream, request);
 }
 
-/* route_batch - each request its way.  earlier: for requests that were parked, what has been parked
- * again before them, and is kept up to date.  NULL: these have just come. */
-static void route_batch(struct submit_queue *queue, struct group *group, struct request *requests,
-                        uint64_t now_ms, struct earlier *earlier)
+static void answer_lost(const struct step *step, struct request *request)
 {
-    struct member *m = group->member;
-    struct request_list lists[VERDICTS];
+    char why[200];
 
-    for (int i = 0; i < VERDICTS; i++) lists[i] = (struct request_list){NULL, &lists[i].first};
-    stall_lock(&group->lock);
-    const struct place to = place_of(group);
-    const bool elsewhere = is_elsewhere(group, &to),
-               any = m->parking.first != NULL || m->parking.moving;
-    struct earlier all = {any, any};
-
-    if (earlier == NULL) earlier = &all;
-    while (requests != NULL) {
-        struct request *request = request_pop(&requests);
-
-        if (request->order == 0) request->order = ++m->parking.last_order;
-        request_list_add(&lists[route_decide(group, request, &to, *earlier, elsewhere)], request);
+    if (!request->repeated || !request->once) {
+        snprintf(why, sizeof why,
+                 "CLUSTERDOWN no leader of group %u can be reached: fewer than a majority of its "
+                 "members are there, or an election takes long",
+                 step->group->index);
+        request_fail(step->queue, request, why);
+    } else if (!request->logged) {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the leader was lost before it answered this read, and changes that "
+                     "this connection sent behind it may have been carried out");
+    } else if (request->command != NULL && (request->command->flags & COMMAND_WATCHES)) {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the leader was lost before it answered WATCH: EXEC will refuse");
+    } else {
+        __atomic_fetch_add(&cluster_of(step->group)->n_uncertain, 1, __ATOMIC_RELAXED);
+        request_fail(step->queue, request,
+                     "UNCERTAIN the leader was lost before it answered: this command may have been "
+                     "carried out, or not");
     }
-    struct request *local = lists[GO_LOCAL].first, *remote = lists[GO_FORWARD].first;
-    struct forward_way way = {.term = to.term};
-    bool parked = hold_back(group, lists[GO_WAIT].first, earlier);
+}
 
-    if (local != NULL) {
-        parked |= hold_back(group, submit_local(queue, group, local, now_ms), earlier);
-        member_advance(queue, group);
+/* invalidate_all - the leader that applied it may have died before it told clients that keep
+ * copies; a reply must not overtake that (modules/tracking/README.md). */
+static void invalidate_all(const struct step *step)
+{
+    struct partition *p =
+        store_partition(step->queue->replica->store, step->group->first_partition);
+
+    partition_lock(p, step->queue->now_ms);
+    observer_changed_all(p);
+    partition_unlock(p);
+}
+
+static void answer_kept(struct step *step, struct request *request)
+{
+    const struct kept_stream *kept = replies_of(&step->group->replies, request->stream);
+    struct reply *reply = &step->queue->reply;
+
+    if (!step->has_kept) invalidate_all(step);
+    step->has_kept = request->repeated = true;
+    reply_begin(reply, request->proto, 0);
+    if (replies_find(kept, request->number, reply)) {
+        __atomic_fetch_add(&cluster_of(step->group)->n_replies_repeated, 1, __ATOMIC_RELAXED);
+        request_keep_reply(request, reply);
+        request_deliver(step->queue, request);
+    } else if (request->number <= kept->forgotten) {
+        answer_lost(step, request);
+    } else {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the leader refused this command, and was lost before it said why");
     }
-    if (remote != NULL) remote = follower_sort(group, to.term, remote);
-    if (remote != NULL) way.way = away_add(&m->away, to.peer->id, to.term, remote);
+}
+
+static void step_take(struct step *step, struct stream *stream, struct request *request)
+{
+    if (step->refusal != NULL && request->logged) {
+        request_fail(step->queue, request, step->refusal);
+        return;
+    }
+    if (step->refusal != NULL) request->once = false; /* so is the change behind it */
+    if (step->leads && request_is_numbered(request)) {
+        stream->taken = request->number;
+        stream->index = UINT64_MAX; /* until step_propose() knows */
+    }
+    request_list_add(&step->taken, request);
+    step->n++;
+    step->bytes += request->bytes;
+}
+
+/* ---- those that go on together --------------------------------------------------------------- */
+
+static bool step_is_full(const struct step *step)
+{
+    return step->n == TOGETHER_REQUESTS || step->bytes > TOGETHER_BYTES;
+}
+
+static void step_through(struct step *step, struct stream *stream)
+{
+    while (stream->first != NULL && !step_is_full(step)) {
+        enum verdict verdict = route_verdict(step, stream, stream->first);
+
+        if (verdict == VERDICT_WAIT) return;
+        struct request *request = streams_pop(&step->group->member->streams, stream);
+
+        request->bounced = verdict == VERDICT_BACK;
+        if (verdict == VERDICT_GO) step_take(step, stream, request);
+        else if (verdict == VERDICT_KEPT) answer_kept(step, request);
+        else if (verdict == VERDICT_LOST) answer_lost(step, request);
+        else request_deliver(step->queue, request);
+    }
+}
+
+/* step_propose - returns those for which the log has no room now. */
+static struct request *step_propose(struct step *step, uint32_t n_streams, uint64_t now_ms)
+{
+    struct group *group = step->group;
+    struct request *left = NULL;
+    bool changes = false, follows = false;
+
+    for (const struct request *t = step->taken.first; t != NULL; t = t->next) {
+        changes |= t->logged || request_is_numbered(t);
+        follows |= t->follows;
+    }
+    if (changes) left = group_propose(step->queue, group, step->taken.first, now_ms);
+    else reads_add(step->queue, group, step->taken.first, follows);
+    for (struct stream *s = group->member->streams.of; n_streams-- > 0; s++)
+        if (s->index == UINT64_MAX) s->index = group->last_index;
+    return left;
+}
+
+/* route_step - the group is locked.  true: there may be more. */
+static bool route_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                       uint64_t boot_ms)
+{
+    struct streams *all = &group->member->streams;
+    struct step step = {.queue = queue, .group = group, .boot_ms = boot_ms};
+    uint32_t n_streams = 1 + cluster_n_peers(cluster_of(group));
+    char why[400];
+
+    step.taken.last = &step.taken.first;
+    step.leads = member_leads(group);
+    struct way way = step.leads
+                         ? (struct way){queue->replica->self, adapter_term(group->adapter), 0}
+                         : route_way(group);
+
+    if (way.id == all->refused.id && way.term == all->refused.term) way = (struct way){0};
+    step.open = forward_follow(group, way, boot_ms) && way.id != 0 && boot_ms >= all->retry_ms;
+    if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
+    /* A different one first each time, so that none waits behind another's flood. */
+    for (uint32_t i = 0; i < n_streams; i++)
+        step_through(&step, &all->of[(all->last_order + i) % n_streams]);
+    if (step.n == 0) return false;
+    struct request *left =
+        step.leads ? step_propose(&step, n_streams, now_ms)
+                   : forward_send(group, follower_sort(group, way.term, step.taken.first), boot_ms);
+
+    streams_put_back(group, left, false);
+    if (left != NULL) all->retry_ms = boot_ms + RETRY_MS;
+    if (step.leads) member_advance(queue, group);
+    return left == NULL && step_is_full(&step);
+}
+
+static void route_and_unlock(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                             uint64_t boot_ms)
+{
+    while (route_step(queue, group, now_ms, boot_ms)) {
+        pthread_mutex_unlock(&group->lock);
+        stall_lock(&group->lock);
+    }
     pthread_mutex_unlock(&group->lock);
+}
 
-    if (parked) cluster_wake(cluster_of(group));
-    for (struct request *r = lists[GO_BACK].first; r != NULL; r = r->next) r->bounced = true;
-    request_deliver_all(queue, lists[GO_BACK].first);
-    if (remote != NULL) remote = forward_send(queue, to.peer, group->index, &way, remote);
-    if (remote == NULL) return;
-    earlier->own = true; /* the link has not taken these */
-    away_return(group, way.way, request_count(remote), remote);
+/* ---- new ones, and old ones ------------------------------------------------------------------ */
+
+/* pin_reads - a read before a change of its client would see it, if it were repeated: so it runs
+ * once, like the change.  Clients share places in the table, so it errs towards that. */
+static void pin_reads(struct request *requests)
+{
+    const struct request *last_change[256] = {NULL};
+
+    for (const struct request *t = requests; t != NULL; t = t->next)
+        if (t->logged && t->from == STREAM_OWN) last_change[t->client % 256] = t;
+    for (struct request *t = requests; t != NULL; t = t->next) {
+        const struct request **change = &last_change[t->client % 256];
+
+        if (*change == t) *change = NULL;
+        t->once |=
+            *change != NULL && t->from == STREAM_OWN && !t->logged && apply_takes_read(t->command);
+    }
 }
 
 void route(struct submit_queue *queue, struct group *group, struct request *requests,
            uint64_t now_ms)
 {
-    route_batch(queue, group, requests, now_ms, NULL);
-}
+    struct cluster *c = cluster_of(group);
+    struct streams *all = &group->member->streams;
+    uint64_t stream = protocol_in_force(c, PROTOCOL_5) ? c->stream : 0;
 
-void route_parked(struct submit_queue *queue, struct group *group, uint64_t now_ms)
-{
-    struct member *m = group->member;
-    struct request *expired, *requests = NULL;
-    struct earlier earlier = {false, false};
-
-    if (METRIC_READ(m->parking.n) == 0 ||
-        (now_ms < m->parking.retry_ms && now_ms < METRIC_READ(m->parking.until_ms)))
-        return;
+    if (queue->mixed) pin_reads(requests);
     stall_lock(&group->lock);
-    const struct place to = place_of(group);
+    uint64_t boot_ms = clock_boot_ms();
 
-    expired = parking_take_expired(&m->parking, now_ms);
-    if (now_ms >= m->parking.retry_ms && (to.here || to.peer != NULL || m->parking.has_foreign)) {
-        requests = parking_take_all(&m->parking);
-        m->parking.moving = true; /* nothing overtakes them meanwhile */
-        m->parking.retry_ms = now_ms + RETRY_MS;
-    }
-    pthread_mutex_unlock(&group->lock);
-    while (expired != NULL) {
-        char why[200];
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
 
-        snprintf(why, sizeof why,
-                 "CLUSTERDOWN no leader of group %u can be reached: fewer than a majority of its "
-                 "members are there, or an election takes long",
-                 group->index);
-        request_fail(queue, request_pop(&expired), why);
+        request_in_group(request, group);
+        request->once |= request->logged;
+        request->until_ms = boot_ms + c->settings.wait_ms;
+        streams_add(all, request);
+        if (request->from != STREAM_OWN) continue;
+        request->stream = stream;
+        request->number = request->order;
     }
-    if (requests == NULL) return;
-    while (requests != NULL)
-        route_batch(queue, group, take_batch(&requests), queue->now_ms, &earlier);
-    stall_lock(&group->lock);
-    m->parking.moving = false;
-    pthread_mutex_unlock(&group->lock);
+    route_and_unlock(queue, group, now_ms, boot_ms);
+    if (METRIC_READ(all->n_waiting) > 0) cluster_wake(c);
 }
 
-/* ---- commands -------------------------------------------------------------------------------- */
-
-static bool redirect_client(struct submit_queue *queue, const struct call *call,
-                            struct group *group, char *why, size_t room)
+uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms)
 {
-    struct cluster *c = queue->replica->cluster;
-    bool wants = c->settings.redirect || call->session->cluster_client;
-    const struct peer *peer = wants ? place_of(group).peer : NULL;
-    uint32_t few[1];
+    struct streams *all = &group->member->streams;
+    bool looks = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->look_ms;
 
-    if (peer == NULL || command_keys(call->command, call->argc, call->argv, few, 1) < 1)
-        return false;
-    struct slice key = call->argv[few[0]];
-
-    pthread_mutex_lock(&c->lock);
-    snprintf(why, room, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
-             peer->client_port);
-    pthread_mutex_unlock(&c->lock);
-    return true;
-}
-
-/* stale_read - a READONLY connection may read what this member has, if that is not too old. */
-static bool stale_read(const struct submit_queue *queue, const struct call *call,
-                       const struct group *group, uint64_t now_ms)
-{
-    const struct member *m = group->member;
-
-    return call->session->readonly && !call->session->tracks && METRIC_READ(m->voters.belongs) &&
-           !member_installing(m) && !check_is_quarantined(group) &&
-           METRIC_READ(m->staleness.fresh_ms) +
-                   queue->replica->cluster->settings.max_staleness_ms >=
-               now_ms;
-}
-
-enum route_way route_look(struct submit_queue *queue, const struct call *call, bool exec,
-                          const struct group_set *groups, char *why, size_t room)
-{
-    struct cluster *c = queue->replica->cluster;
-    uint32_t n = group_set_count(groups);
-    struct group *group = n == 1 ? cluster_group_at(c, group_set_next(groups, 0)) : NULL;
-    /* A script needs a request, which confines it to its group. */
-    bool reads = !exec && (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ;
-    uint64_t now_ms = clock_boot_ms();
-
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED) {
-        snprintf(why, room,
-                 "CLUSTERDOWN the cluster has not formed yet: this node waits for %u "
-                 "members that see each other",
-                 c->settings.expect);
-        return ROUTE_REFUSED;
+    if (boot_ms >= all->sweep_ms) { /* no command is repeated later than that after it was sent */
+        all->sweep_ms = boot_ms + STREAM_ANSWER_MS + 2 * (uint64_t)c->settings.wait_ms;
+        stall_lock(&group->lock);
+        replies_sweep(&group->replies);
+        pthread_mutex_unlock(&group->lock);
     }
-    if (cluster_is_removed(c)) {
-        snprintf(why, room, "CLUSTERDOWN %s", CLUSTER_REMOVED);
-        return ROUTE_REFUSED;
+    if (looks || METRIC_READ(all->n_waiting) > 0) {
+        stall_lock(&group->lock);
+        if (looks) {
+            all->look_ms = boot_ms + LOOK_MS;
+            forward_look(group, boot_ms);
+        }
+        route_and_unlock(c->queue, group, c->queue->now_ms, clock_boot_ms());
     }
-    if (group == NULL) return ROUTE_SCATTER;
-    if (reads && call->session->waiting == SESSION_CLEAR &&
-        (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms))) {
-        if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
-        return ROUTE_NOW;
-    }
-    if (!exec && redirect_client(queue, call, group, why, room)) return ROUTE_REFUSED;
-    return ROUTE_ON;
+    if (METRIC_READ(all->n_waiting) > 0) return boot_ms + RETRY_MS;
+    return METRIC_READ(all->n_batches) > 0 ? all->look_ms : UINT64_MAX;
 }

@@ -5,8 +5,9 @@
 
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
+#include "core/replica/group/member.h"
+#include "core/replica/stream/batch.h"
 #include "core/replica/stream/gather.h"
-#include "core/replica/stream/route.h"
 #include "core/replica/stream/upload.h"
 
 /* Of a cluster's SCAN: see core/command/scan.c. */
@@ -36,33 +37,33 @@ struct scatter {
 
 enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS /* for a strict client, too */, BY_CURSOR };
 
-struct way {
+struct split {
     const char *name;
     enum by by;
     enum gather_kind gather;
 };
 
-static const struct way *way_of(const struct command *command)
+static const struct split *way_of(const struct command *command)
 {
-    static const struct way ways[] = {{"mget", BY_KEYS, GATHER_VALUES},
-                                      {"mset", BY_KEYS, GATHER_OK},
-                                      {"del", BY_KEYS, GATHER_NUMBERS},
-                                      {"unlink", BY_KEYS, GATHER_NUMBERS},
-                                      {"exists", BY_KEYS, GATHER_NUMBERS},
-                                      {"touch", BY_KEYS, GATHER_NUMBERS},
-                                      {"dbsize", BY_GROUPS, GATHER_NUMBERS},
-                                      {"keys", BY_GROUPS, GATHER_LISTS},
-                                      {"flushall", BY_GROUPS, GATHER_OK},
-                                      {"flushdb", BY_GROUPS, GATHER_OK},
-                                      {"randomkey", BY_GROUPS, GATHER_ANY},
-                                      {"scan", BY_CURSOR, GATHER_SAME},
-                                      {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-                                      {"script|flush", BY_ALL_GROUPS, GATHER_OK},
-                                      {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-                                      {"function|load", BY_GROUPS, GATHER_SAME},
-                                      {"function|delete", BY_GROUPS, GATHER_OK},
-                                      {"function|flush", BY_GROUPS, GATHER_OK},
-                                      {"function|restore", BY_GROUPS, GATHER_OK}};
+    static const struct split ways[] = {{"mget", BY_KEYS, GATHER_VALUES},
+                                        {"mset", BY_KEYS, GATHER_OK},
+                                        {"del", BY_KEYS, GATHER_NUMBERS},
+                                        {"unlink", BY_KEYS, GATHER_NUMBERS},
+                                        {"exists", BY_KEYS, GATHER_NUMBERS},
+                                        {"touch", BY_KEYS, GATHER_NUMBERS},
+                                        {"dbsize", BY_GROUPS, GATHER_NUMBERS},
+                                        {"keys", BY_GROUPS, GATHER_LISTS},
+                                        {"flushall", BY_GROUPS, GATHER_OK},
+                                        {"flushdb", BY_GROUPS, GATHER_OK},
+                                        {"randomkey", BY_GROUPS, GATHER_ANY},
+                                        {"scan", BY_CURSOR, GATHER_SAME},
+                                        {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+                                        {"script|flush", BY_ALL_GROUPS, GATHER_OK},
+                                        {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+                                        {"function|load", BY_GROUPS, GATHER_SAME},
+                                        {"function|delete", BY_GROUPS, GATHER_OK},
+                                        {"function|flush", BY_GROUPS, GATHER_OK},
+                                        {"function|restore", BY_GROUPS, GATHER_OK}};
 
     for (size_t i = 0; i < sizeof ways / sizeof ways[0]; i++)
         if (strcmp(ways[i].name, command->name) == 0) return &ways[i];
@@ -123,7 +124,7 @@ static enum scatter_where look_exec(struct replica *r, const struct call *call, 
 }
 
 static enum scatter_where look_all(const struct replica *r, const struct call *call,
-                                   const struct way *way, const char **ret_error)
+                                   const struct split *way, const char **ret_error)
 {
     uint64_t cursor;
 
@@ -145,7 +146,7 @@ static enum scatter_where look_all(const struct replica *r, const struct call *c
 enum scatter_where scatter_look(struct replica *r, const struct call *call, bool strict,
                                 uint32_t *ret_group, const char **ret_error)
 {
-    const struct way *way;
+    const struct split *way;
     struct spread spread;
 
     *ret_group = 0;
@@ -173,7 +174,7 @@ struct plan {
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* of each part */
 };
 
-static struct scatter *scatter_new(const struct way *way, uint32_t n_parts, uint32_t n_keys)
+static struct scatter *scatter_new(const struct split *way, uint32_t n_parts, uint32_t n_keys)
 {
     struct scatter *scatter =
         mem_zalloc(MEM_CONN, sizeof *scatter + n_parts * sizeof scatter->parts[0] +
@@ -292,7 +293,7 @@ static bool words_of(const struct call *call, uint32_t step, const struct scatte
 }
 
 static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
-                                const struct way *way, struct request **ret)
+                                const struct split *way, struct request **ret)
 {
     struct replica *r = queue->replica;
     struct words words = {0};
@@ -332,7 +333,7 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
 /* ---- without keys ---------------------------------------------------------------------------- */
 
 static enum execute_way same_to_all(struct submit_queue *queue, struct call *call,
-                                    const struct way *way, const struct plan *plan,
+                                    const struct split *way, const struct plan *plan,
                                     struct request **ret)
 {
     struct scatter *scatter = scatter_new(way, plan->n_parts, 0);
@@ -381,7 +382,7 @@ static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct
 }
 
 static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
-                                  const struct way *way, struct group_set scope,
+                                  const struct split *way, struct group_set scope,
                                   struct request **ret)
 {
     struct plan plan = {.n_parts = 1, .scope = scope};
@@ -459,7 +460,7 @@ enum execute_way scatter_propose(struct submit_queue *queue, struct call *call, 
                                  struct request **ret)
 {
     const struct replica *r = queue->replica;
-    const struct way *way = way_of(call->command);
+    const struct split *way = way_of(call->command);
 
     *ret = NULL;
     LOOM_ASSERT(way != NULL);

@@ -4,16 +4,16 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/command/transaction.h"
-#include "core/replica/stream/route.h"
+#include "core/replica/cluster_private.h"
+#include "core/replica/stream/batch.h"
 
 #define CHUNK_BYTES (512u << 10)
 #define LARGE_CHUNKS 4u        /* less is not worth the round trips */
 #define VALUES_PER_CHUNK 1024u /* at most: smaller ones stay in their command */
-#define CHUNK_TRIES 3u
 
 struct upload {
     struct request *request;
-    uint32_t group, n_tries;
+    uint32_t group;
     struct staged values;
     struct staged_cursor from, to; /* of the chunk that is under way */
 };
@@ -99,11 +99,11 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
         return;
     }
     upload->to = upload->from;
-    upload->n_tries++;
     chunk->chunk_bytes =
         (uint32_t)staged_chunk(&upload->values, &upload->to, (char *)(chunk + 1), room);
     chunk->origin = REQUEST_OF_UPLOAD;
     chunk->owner = upload;
+    chunk->client = upload->request->client; /* a change behind its reads */
     submit_queue_continue(queue, chunk, upload->group);
 }
 
@@ -149,19 +149,18 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
     request_reply(chunk, &queue->reply);
     chunk->origin = REQUEST_OF_CLIENT;
     request_free(chunk);
-    if (staged) {
-        upload->from = upload->to;
-        upload->n_tries = 0;
-    } else if (!lost) { /* the chunk's error is the command's */
+    upload->from = upload->to;
+    if (lost) {
+        refuse_upload(queue, upload, "TRYAGAIN the leader was lost while a large value was sent");
+    } else if (!staged) { /* the chunk's error is the command's */
         request_keep_reply(upload->request, &queue->reply);
         submit_queue_count(queue, upload->request);
         request_deliver(queue, end_upload(upload));
-        return;
-    }
-    if (upload->from.offset == upload->values.bytes)
+    } else if (upload->from.offset < upload->values.bytes) {
+        upload_chunk(queue, upload);
+    } else {
         submit_queue_continue(queue, end_upload(upload), group);
-    else if (upload->n_tries < CHUNK_TRIES) upload_chunk(queue, upload);
-    else refuse_upload(queue, upload, "TRYAGAIN leaders were lost while a large value was sent");
+    }
 }
 
 void upload_forget(struct request *chunk) { request_free(end_upload(chunk->owner)); }

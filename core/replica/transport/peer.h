@@ -54,10 +54,7 @@ struct peer {
     struct breaker breaker;
     uint64_t read_round; /* the newest read round it has answered, and in which groups it agreed */
     struct group_set read_agreed;
-    /* forwarded to it: forward.c, under its lock */
     pthread_mutex_t forward_lock;
-    struct forward_batch *forwards;
-    uint32_t n_forwards;
     uint64_t n_forwarded; /* commands, ever; relaxed */
 };
 

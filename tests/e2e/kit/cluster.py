@@ -131,6 +131,21 @@ class Cluster:
                 self.stop(i)
 
 
+def kill_the_leader(cluster, go_on):
+    """The third node is made the leader, killed and started again; go_on() is called before and after its death."""
+    def leads():
+        with cluster.nodes[0].wire() as wire:
+            wire.ask("LOOM.CLUSTER", "TRANSFER", 0, cluster.name(2))
+        return cluster.status(0)["leaders"][0] == cluster.name(2)
+
+    until(leads, "the third node to lead", 60)
+    go_on()
+    cluster.kill(2)
+    go_on()
+    cluster.start(2)
+    cluster.ready()
+
+
 def as_map(flat):
     """A flat list of names and values, as RESP2 has them; texts are text."""
     def text(value):

@@ -152,6 +152,26 @@ async function socketio() {
     assert.ok(repeated < n / 2, `${repeated} were sent again`);
 }
 
-await { bullmq, redlock, limiter, socketio }[library]();
+// For clients whose own nodes stay: no error is expected, nothing is tried again, no job runs twice.
+async function bullmq_once() {
+    const { Queue, Worker } = await import('bullmq');
+    const queue = new Queue('mail', { connection: client(0) }), done = new Set();
+    const fail = error => { throw error; };
+    let stop = false, added = 0;
+
+    once(process.stdin, 'data').then(() => stop = true);
+    ports.forEach((_, i) => new Worker('mail', async job => {
+        assert.ok(!done.has(job.data.k), `job ${job.data.k} runs twice`);
+        done.add(job.data.k);
+        if (done.size % n === 0) console.log('under way');
+    }, { concurrency: 8, connection: client(i) }).on('error', fail).on('failed', (_, error) => fail(error)));
+    await each(4, async () => {
+        while (!stop) await (added - done.size > n ? pause(5) : queue.add('send', { k: added++ }));
+    });
+    await until(async () => (await queue.getCompletedCount()) >= added);
+    assert.deepEqual([done.size, await queue.getCompletedCount()], [added, added]);
+}
+
+await { bullmq, bullmq_once, redlock, limiter, socketio }[library]();
 console.log(`done ${n}`);
 process.exit(0);

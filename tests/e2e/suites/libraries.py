@@ -9,7 +9,7 @@ import subprocess
 import redis
 
 from kit import where
-from kit.cluster import Cluster
+from kit.cluster import Cluster, kill_the_leader
 from kit.runner import Skip, lasting, long
 from kit.until import until
 from suites import node_clients
@@ -129,6 +129,26 @@ def work_through_a_failover(scene, library):
 @lasting(400)
 def test_bullmq(scene):
     work_through_a_failover(scene, "bullmq")
+
+
+@long
+@lasting(400)
+def test_bullmq_at_surviving_nodes(scene):
+    node = node_clients.packages(FOLDER)
+    if node_clients.node_major(node) < 20:
+        raise Skip("bullmq wants Node.js 20")
+    cluster = Cluster(scene, cluster__wait="20s").start_all()
+    with running([node, FOLDER / "work.mjs", "bullmq_once", 200, *(each.port for each in cluster.nodes[:2])],
+                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        def go_on():
+            while (line := process.stdout.readline()) != "under way\n":
+                assert line.startswith("IMPORTANT"), line + process.communicate(timeout=20)[0]  # of the policy
+
+        for _ in range(8):
+            kill_the_leader(cluster, go_on)
+        said = process.communicate("enough\n", timeout=200)[0]
+        assert process.returncode == 0 and said.endswith("done 200\n"), said
+    end(cluster)
 
 
 @long

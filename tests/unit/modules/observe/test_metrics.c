@@ -147,8 +147,8 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
     }
     for (size_t i = 0; i < n_rows; i++) {
         bool of_disk = fnmatch("loomcache_@(wal|snapshot|recovery|raft)*", rows[i].name, FNM_EXTMATCH) == 0;
-        bool of_cluster =
-            fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain)_*", rows[i].name, FNM_EXTMATCH) == 0;
+        bool of_cluster = fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain|replies)_*", rows[i].name,
+                                  FNM_EXTMATCH) == 0;
         bool of_tls = fnmatch("loomcache_tls_*", rows[i].name, 0) == 0;
 
         of_disk |= fnmatch("loomcache_storage_!(failing)", rows[i].name, FNM_EXTMATCH) == 0;

@@ -7,7 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/random.h"
-#include "core/replica/group/group.h"
+#include "core/replica/sequencer/standalone.h"
 #include "core/store/store_private.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
@@ -148,7 +148,7 @@ Test(snapshotter, with_a_command_over_several_groups_half_gone)
         struct group *group = i ? b : a;
 
         pthread_mutex_lock(&group->lock);
-        group_commit(group, group->last_index);
+        group->commit = group->last_index;
         bool ran = multi_group_apply(kit.queues[0].queue, group->head, &one);
 
         cr_assert_eq(ran, i == 1);

@@ -8,6 +8,8 @@
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/cluster_client.h"
 
+#define WAITING(node) (group_of(node)->member->streams.n_waiting)
+
 TestSuite(route, .init = scratch_open, .fini = scratch_close, .timeout = 120);
 
 Test(route, a_read_outlives_a_transfer_that_fails)
@@ -28,7 +30,7 @@ Test(route, a_read_outlives_a_transfer_that_fails)
     kit_close(&kit);
 }
 
-Test(route, who_leaves_a_group_does_not_know_what_became_of_its_entries)
+Test(route, who_leaves_a_group_asks_the_next_leader_about_its_entries)
 {
     struct kit kit;
     struct kit_node *leader = open_three(&kit);
@@ -41,78 +43,11 @@ Test(route, who_leaves_a_group_does_not_know_what_became_of_its_entries)
     cr_assert_str_eq(asked.said, "");
     cr_assert_eq(member_forget(leader->queue, group, &error), 0, "%s", error.text);
     kit_run(&kit, 10);
-    cr_assert_eq(strncmp(asked.said, "-UNCERTAIN", 10), 0, "'%s'", asked.said);
-    cr_assert_eq(group->member->parking.n, 0);
+    cr_assert(asked.n == 0 && WAITING(leader) == 1);
+    kit_run(&kit, 3100);
+    cr_assert_eq(strncmp(asked.said, "-UNCERTAIN", 10), 0, "there is none: '%s'", asked.said);
     kit_close(&kit);
 }
-
-/* append - as the leader of this term: entries after prev. */
-static void append(struct kit_node *node, const struct kit_node *from, uint64_t term,
-                   const struct adapter_entry *entries, uint32_t n, uint64_t prev_term, uint64_t commit)
-{
-    const struct adapter_message message = {
-        .kind = ADAPTER_APPEND,
-        .term = term,
-        .append = {.prev_index = entries[0].index - 1, .prev_term = prev_term, .commit = commit, .n = n}};
-    char bytes[2000];
-    size_t at = message_head(&message, clock_boot_ms(), 0, 0, bytes);
-    struct error error = {0};
-
-    for (uint32_t i = 0; i < n; i++) {
-        message_entry_head(entries[i].term, (uint8_t)entries[i].type, entries[i].payload.bytes, bytes + at);
-        at += MESSAGE_ENTRY_HEAD;
-        if (entries[i].payload.bytes > 0) memcpy(bytes + at, entries[i].payload.at, entries[i].payload.bytes);
-        at += entries[i].payload.bytes;
-    }
-    cr_assert_eq(member_receive(node->queue, cluster_group_at(node->cluster, 0),
-                                peer_of_id(node->cluster, from->replica->self), slice_of(bytes, at), clock_boot_ms(),
-                                &error),
-                 0, "%s", error.text);
-}
-
-/* An entry of this leader is replaced by another one's; then either a third leader comes that has
- * it, and commits it, or the second one commits its own. */
-static void replaced(bool comes_back, const char *answer, uint64_t n_parked)
-{
-    struct kit kit;
-    struct kit_node *leader = open_three(&kit), *b = other(&kit, leader), *c = other(&kit, b);
-    struct group *group = cluster_group_at(leader->cluster, 0);
-    struct asked asked;
-    struct slice payload;
-    char copy[500];
-
-    kit_isolate(&kit, leader->index, true);
-    ask(leader, &asked, "INCR key");
-    uint64_t index = group->last_index, term = adapter_term(group->adapter);
-    uint64_t before = cache_at(&group->member->cache, index - 1)->term;
-
-    cr_assert_eq(cache_payload(&group->member->cache, leader->replica->log, 0, index, &payload, NULL), 0);
-    memcpy(copy, payload.at, payload.bytes);
-    payload.at = copy;
-    append(leader, b, term + 1, &(struct adapter_entry){index, term + 1, ADAPTER_BARRIER, slice_of(NULL, 0)}, 1, before,
-           index - 1);
-    cr_assert_eq(cache_at(&group->member->cache, index)->term, term + 1, "it is replaced");
-    cr_assert_eq(group->member->parking.n, 0, "too early to try again");
-    if (comes_back) {
-        const struct adapter_entry entries[] = {{index, term, ADAPTER_COMMAND, payload},
-                                                {index + 1, term + 2, ADAPTER_BARRIER, slice_of(NULL, 0)}};
-
-        append(leader, c, term + 2, entries, 2, before, index + 1);
-    } else {
-        append(leader, b, term + 1, &(struct adapter_entry){index + 1, term + 1, ADAPTER_BARRIER, slice_of(NULL, 0)}, 1,
-               term + 1, index + 1);
-    }
-    for (int i = 0; i < 10 && group->applied <= index; i++) kit_run(&kit, 2);
-    cr_assert_eq(group->applied, index + 1);
-    submit_queue_run(leader->queue);
-    cr_assert_str_eq(asked.said, answer);
-    cr_assert_eq(group->member->parking.n, n_parked);
-    cr_assert_eq(kit_has(&kit, leader->index, "key"), comes_back);
-    kit_close(&kit);
-}
-
-Test(route, an_entry_that_was_replaced_may_be_committed_yet) { replaced(true, ":1\r\n", 0); }
-Test(route, an_entry_that_will_never_be_is_tried_again) { replaced(false, "", 1); }
 
 Test(route, a_command_for_the_leader_of_an_earlier_term_goes_back)
 {
@@ -127,6 +62,19 @@ Test(route, a_command_for_the_leader_of_an_earlier_term_goes_back)
     for (int i = 0; i < 100 && asked.said[0] == '\0'; i++) kit_run(&kit, 20);
     cr_assert_str_eq(asked.said, ":1\r\n");
     cr_assert_gt(c->n_forwards, forwards + 1, "it was taken at once");
+    kit_close(&kit);
+}
+
+Test(route, a_wrong_guess_does_not_hide_the_leader_of_that_term)
+{
+    struct kit kit;
+    struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
+    struct asked asked;
+
+    from->cluster->leaders[0].id = other(&kit, from)->replica->self;
+    ask(from, &asked, "INCR key");
+    until_answered(&kit, &asked, 1);
+    cr_assert_str_eq(asked.said, ":1\r\n");
     kit_close(&kit);
 }
 
@@ -145,7 +93,7 @@ Test(route, a_leader_that_says_nothing_gets_nothing)
     }
     cr_assert(peer_is_linked(peer) && !peer_reachable(peer));
     ask(from, &asked, "INCR key");
-    cr_assert_eq(cluster_group_at(from->cluster, 0)->member->parking.n, 1);
+    cr_assert_eq(WAITING(from), 1);
     cluster_view(from->cluster, &view);
     cr_assert(!view.quorum);
     leader->dead = false;
@@ -168,7 +116,7 @@ Test(route, however_many_have_waited_they_all_go)
         say(&asked, "GET key");
         submit_queue_turn(from->queue, clock_unix_ms());
     }
-    cr_assert_eq(cluster_group_at(from->cluster, 0)->member->parking.n, n);
+    cr_assert_eq(WAITING(from), n);
     kit_isolate(&kit, from->index, false);
     until_answered(&kit, &asked, n);
     cr_assert_str_eq(asked.said, "$-1\r\n");
@@ -192,14 +140,14 @@ Test(route, what_has_waited_is_not_one_entry)
     kit_isolate(&kit, leader->index, true); /* for no time at all */
     begin(leader, &asked);
     leader->cluster->settings.wake = on_wake;
-    for (; m->parking.n == 0; n++) {
+    for (; WAITING(leader) == 0; n++) {
         n_wakes = 0;
         say(&asked, "INCR key");
         submit_queue_turn(leader->queue, clock_unix_ms());
         cr_assert_lt(n, 5000);
     }
     cr_assert_gt(n_wakes, 0, "who waits is looked after by another thread");
-    for (first = group->last_index + 1; m->parking.n < 10000; n++) {
+    for (first = group->last_index + 1; WAITING(leader) < 10000; n++) {
         say(&asked, "INCR key");
         submit_queue_turn(leader->queue, clock_unix_ms());
     }
@@ -350,7 +298,6 @@ Test(route, each_waits_for_its_own_time)
 {
     struct kit kit;
     struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
-    const struct member *m = cluster_group_at(from->cluster, 0)->member;
     struct asked early, late;
 
     kit_isolate(&kit, from->index, true);
@@ -361,33 +308,12 @@ Test(route, each_waits_for_its_own_time)
     cr_assert_eq(early.n, 0);
     kit_run(&kit, 40);
     cr_assert_eq(strncmp(early.said, "-CLUSTERDOWN", 12), 0, "'%s'", early.said);
-    cr_assert(late.n == 0 && m->parking.n == 1 && m->parking.last == m->parking.first);
+    cr_assert(late.n == 0 && WAITING(from) == 1);
     kit_run(&kit, 960);
     cr_assert_eq(late.n, 0);
     kit_run(&kit, 40);
     cr_assert_eq(late.n, 1);
-    cr_assert(m->parking.n == 0 && m->parking.last == NULL && m->parking.newest == NULL);
-    kit_close(&kit);
-}
-
-Test(route, a_later_change_is_not_forgotten_for_an_earlier_one)
-{
-    struct kit kit;
-    struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
-    struct group *group = cluster_group_at(from->cluster, 0);
-    uint64_t *mark = &group->member->away.changes[7 % AWAY_CLIENTS];
-    struct asked asked;
-
-    begin(from, &asked);
-    asked.session.waiting = SESSION_REQUESTS;
-    say(&asked, "INCR key");
-    submit_queue_turn(from->queue, clock_unix_ms());
-    cr_assert_eq(*mark, group->member->parking.last_order);
-    *mark = 1000; /* another client's, sent while these were parked */
-    say(&asked, "INCR key");
-    submit_queue_turn(from->queue, clock_unix_ms());
-    cr_assert_eq(*mark, 1000);
-    until_answered(&kit, &asked, 2);
+    cr_assert(WAITING(from) == 0);
     kit_close(&kit);
 }
 

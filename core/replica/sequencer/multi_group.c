@@ -12,7 +12,7 @@
 #include "core/base/mem.h"
 #include "core/command/transaction_log.h"
 #include "core/replica/group/admission.h"
-#include "core/replica/group/group.h"
+#include "core/replica/sequencer/standalone.h"
 
 /* What one proposal needs for each of its groups. */
 struct parts {
@@ -85,39 +85,25 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
             multi_group->allowance_bytes =
                 allowance_to_propose(queue->replica->store, epochs_newest());
             record_allowance(&group->buffer, multi_group->allowance_bytes);
-            request_encode(multi_group->request, false, &group->buffer);
+            request_encode(multi_group->request, true, 0, &group->buffer);
         }
         if (group->buffer.failed) return LOOM_E_NOMEM;
     }
     return 0;
 }
 
-/* parts_append - one bundle.  After a failure here the node stops: the engine has entries that the
- * log does not. */
-static bool parts_append(struct submit_queue *queue, struct parts *parts)
+/* parts_append - one bundle.  After a failure here the node stops, as its log has. */
+static bool parts_append(struct log *log, struct parts *parts)
 {
-    struct replica *r = queue->replica;
-    uint64_t before = log_position(r->log), position;
+    uint64_t before = log_position(log), position;
 
-    for (uint32_t i = 0; i < parts->n; i++) {
-        struct group *group = parts->groups[i];
-
-        if (group_submit(group, &parts->frames[i]) != 0) return false;
-    }
-    position = log_gather(r->log, parts->frames, parts->n);
-    if (position == 0) return false;
-    for (uint32_t i = 0; i < parts->n; i++) {
-        struct group *group = parts->groups[i];
-        struct entry *entry = parts->entries[i];
-
-        entry->index = parts->frames[i].index;
-        entry->before = before;
-        entry->position = position;
+    for (uint32_t i = 0; i < parts->n; i++) parts->frames[i] = standalone_frame(parts->groups[i]);
+    position = log_gather(log, parts->frames, parts->n);
+    for (uint32_t i = 0; position != 0 && i < parts->n; i++) {
+        standalone_push(parts->groups[i], parts->entries[i], before, position);
         parts->entries[i] = NULL; /* the queue's */
-        group_push(group, entry);
-        group_commit_at_once(group, entry->index);
     }
-    return true;
+    return position != 0;
 }
 
 void multi_group_propose(struct submit_queue *queue, struct request *request,
@@ -139,7 +125,7 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
     rc = parts_fill(queue, parts, multi_group, now_ms);
     if (rc == 0) {
         if (request->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
-        if (!parts_append(queue, parts)) rc = LOOM_E_IO;
+        if (!parts_append(r->log, parts)) rc = LOOM_E_IO;
     }
     if (rc != 0) {
         for (uint32_t i = 0; i < parts->n; i++)
@@ -151,4 +137,31 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
     parts_free(parts);
     if (rc == 0) group_advance(queue, *groups);
     else mem_free(MEM_CONN, multi_group);
+}
+
+bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct group_set *more)
+{
+    struct multi_group *multi = entry->multi_group;
+
+    if (!entry->arrived) {
+        entry->arrived = true;
+        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
+        if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
+            queue->executor->allowance = (struct allowance){multi->allowance_bytes, 0};
+            apply_request(queue, multi->request, NULL, multi->stamp_ms);
+            queue->executor->allowance.max_bytes = 0;
+            if (multi->request->swaps)
+                __atomic_fetch_sub(&queue->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
+            logged_settled(queue->replica->store, &multi->reservation);
+            __atomic_fetch_add(&queue->replica->applied, 1, __ATOMIC_RELAXED);
+            request_deliver(queue, multi->request);
+            for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
+                more->bits[w] |= multi->groups.bits[w];
+            __atomic_store_n(&multi->done, 1, __ATOMIC_RELEASE);
+        }
+    }
+    if (!__atomic_load_n(&multi->done, __ATOMIC_ACQUIRE)) return false;
+    entry->multi_group = NULL;
+    if (__atomic_sub_fetch(&multi->n_left, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_CONN, multi);
+    return true;
 }

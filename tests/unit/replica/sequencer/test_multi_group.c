@@ -172,7 +172,7 @@ Test(multi_group, goes_on_where_it_was_waited_for)
     group_set_add(&one, b);
     group_advance(kit.queues[1].queue, one);
     cr_assert_eq(__atomic_load_n(&kit.replica->groups[b].waiting, __ATOMIC_ACQUIRE), 1);
-    group_propose(kit.queues[1].queue, &kit.replica->groups[group_of("a")], NULL, kit.now_ms);
+    sequencer_standalone.submit(kit.queues[1].queue, &kit.replica->groups[group_of("a")], NULL, kit.now_ms);
     cr_assert_eq(__atomic_load_n(&kit.replica->groups[b].waiting, __ATOMIC_ACQUIRE), 0);
     cr_assert_eq(replica_kit_items(&kit), 2);
     waits(0, "+OK\r\n");

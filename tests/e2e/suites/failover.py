@@ -1,0 +1,152 @@
+"""Clients of the surviving nodes see no error when the leader is killed, and nothing is done twice."""
+import collections
+import itertools
+import random
+import threading
+import time
+
+from kit.cluster import Clients, Cluster, kill_the_leader
+from kit.durable import ask_all
+from kit.runner import lasting, long
+from kit.until import until
+from kit.wire import Refused
+
+ADD = "return redis.call('INCRBY', KEYS[1], 1)"
+PATIENT = {"cluster__wait": "20s"}  # an election on a busy machine may take longer than the default
+
+
+def ask_well(wire, *commands):
+    replies = ask_all(wire, commands)
+    for reply in replies:
+        assert not any(isinstance(part, Refused) for part in (reply if isinstance(reply, list) else [reply])), \
+            (commands, replies)
+    return replies
+
+
+class Survivors(Clients):
+    """Each thread stays at the first or second node and calls its function until it is over."""
+
+    def __init__(self, cluster, works):
+        super().__init__(cluster, n=len(works))
+        self.works = works
+
+    def run(self, client):
+        dice = random.Random(client)
+        try:
+            with self.cluster.nodes[client % 2].wire(limit_s=60) as wire:
+                while not self.over.is_set():
+                    self.works[client](self, client, dice, wire)
+        except (AssertionError, OSError) as error:
+            self.problem = repr(error)
+
+
+def some_operation(clients, dice):
+    """Its key, its name in the history, its commands, and what is recorded of the last one's reply."""
+    key, counter, value = f"k{dice.randrange(8)}", f"c{dice.randrange(8)}", next(clients.values)
+
+    def seen(reply):
+        return "nil" if reply is None else reply.decode()
+    return dice.choice((
+        (key, "read", [("GET", key)], seen),
+        (counter, "read", [("GET", counter)], seen),
+        (key, f"write {value}", [("SET", key, value)], lambda _: "ok"),
+        (key, f"setnx {value}", [("SETNX", key, value)], int),
+        (key, "delete", [("DEL", key)], int),
+        (counter, "incr 1", [("INCR", counter)], int),
+        (counter, "incr 1", [("EVAL", ADD, 1, counter)], int),
+        (counter, "incr 1", [("MULTI",), ("INCR", counter), ("GET", counter), ("EXEC",)], lambda both: int(both[1]))))
+
+
+def pipeline(clients, client, dice, wire):
+    """Operations for the history, between two reads of a counter that only this client counts up."""
+    own = f"own{client}"
+    operations = [some_operation(clients, dice) for _ in range(dice.choice((1, 1, 4)))]
+    began = time.monotonic_ns()
+    before, *replies, counted, after = ask_well(
+        wire, ("GET", own), *(words for each in operations for words in each[2]), ("INCR", own), ("GET", own))
+    ended = time.monotonic_ns()
+    assert int(before or 0) + 1 == counted == int(after), (before, counted, after)
+    for (key, op, _, result), end in zip(operations, itertools.accumulate(len(each[2]) for each in operations)):
+        clients.note(client, key, op, result(replies[end - 1]), began, ended)
+
+
+def history(scene, n_operations, n_kills):
+    cluster, n_kept = Cluster(scene, **PATIENT).start_all(), 0
+    with Survivors(cluster, [pipeline] * 6) as clients:
+        for kills in itertools.count(1):
+            kill_the_leader(cluster, lambda: clients.wait(n_operations // (4 * n_kills)))
+            n_kept = sum(node.metrics()["loomcache_replies_repeated_total"] for node in cluster.nodes[:2])
+            if kills >= n_kills and clients.n_done >= n_operations and n_kept > 0:
+                break
+    clients.check()
+    print(f"{clients.n_done} operations, {kills} leaders killed, {n_kept:.0f} replies came from another leader")
+    cluster.stop_all()
+
+
+def test_history(scene):
+    history(scene, 2000, 2)
+
+
+@long
+@lasting(900)
+def test_history_of_100000(scene):
+    history(scene, 100_000, 15)
+
+
+def queues(scene, n_kills):
+    cluster, taken, n_given = Cluster(scene, **PATIENT).start_all(), collections.defaultdict(list), 0
+    listener = cluster.nodes[1].wire(limit_s=60)
+    cluster.nodes[0].wire().ask("XGROUP", "CREATE", "stream", "workers", "$", "MKSTREAM")
+    listener.ask("SUBSCRIBE", "news")
+    until(lambda: cluster.nodes[0].wire().ask("PUBSUB", "NUMSUB", "news")[1] == 1, "the subscription to be known")
+    enough = threading.Event()
+
+    def give(clients, client, _, wire):
+        nonlocal n_given
+        if enough.is_set():
+            taken["given"] = [n_given]
+            clients.pass_by(60)
+            return
+        ask_well(wire, ("RPUSH", "list", n_given), ("RPUSH", "source", n_given), ("XADD", "stream", "*", "job", n_given),
+                 ("PUBLISH", "news", n_given))
+        taken["SUBSCRIBE"].append(int(listener.reply()[2]))
+        n_given += 1
+        clients.note(client, "-", "-", "ok", 0, 0)
+
+    def pop(_clients, _client, _, wire):
+        if said := ask_well(wire, ("BLPOP", "list", 1))[0]:
+            taken["BLPOP"].append(int(said[1]))
+
+    def move(_clients, client, _, wire):
+        if job := ask_well(wire, ("BLMOVE", "source", f"busy{client}", "LEFT", "RIGHT", 1))[0]:
+            assert ask_well(wire, ("LREM", f"busy{client}", 0, job)) == [1]
+            taken["BLMOVE"].append(int(job))
+
+    def read_group(_clients, client, _, wire):
+        said = ask_well(wire, ("XREADGROUP", "GROUP", "workers", client, "BLOCK", 1000, "STREAMS", "stream", ">"))[0]
+        for entry, (_, job) in said[0][1] if said else ():
+            assert ask_well(wire, ("XACK", "stream", "workers", entry)) == [1]
+            taken["XREADGROUP"].append(int(job))
+
+    kinds = ("BLPOP", "BLMOVE", "XREADGROUP", "SUBSCRIBE")
+    with Survivors(cluster, [give, pop, pop, move, move, read_group, read_group]) as clients:
+        for _ in range(n_kills):
+            kill_the_leader(cluster, lambda: clients.wait(50))
+        enough.set()
+        until(lambda: clients.problem or taken["given"] and all(len(taken[kind]) >= n_given for kind in kinds),
+              "all jobs to be taken")
+    assert clients.problem is None, clients.problem
+    for kind in kinds:
+        assert sorted(taken[kind]) == list(range(n_given)), kind
+    listener.close()
+    cluster.stop_all()
+
+
+def test_queues(scene):
+    queues(scene, 2)
+
+
+@long
+@lasting(600)
+def test_queues_through_20_failovers(scene):
+    queues(scene, 20)
