@@ -25,7 +25,7 @@ include(LoomDependencies)
 include(LoomCachePlugin)
 
 # --- the rooms: everything that is not a main() -------------------------------------------------
-set(rooms base wire tls journal plugin store command replica server)
+set(rooms base wire tls journal chain plugin store command replica server)
 list(TRANSFORM rooms REPLACE "(.+)" "core/\\1/*.c" OUTPUT_VARIABLE room_globs)
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS ${room_globs})
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "core/base/secret.h"
+#include "core/chain/chain.h"
 #include "core/ctl/print.h"
-#include "core/journal/chain.h"
 
 #define KEY_BYTES 516 /* audit.key, and a line's end */
 

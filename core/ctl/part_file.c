@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/journal/disk.h"
+#include "core/base/disk.h"
 
 static int io_failed(const char *name, const char *what, int errno_, struct error *error)
 {

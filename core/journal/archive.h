@@ -20,8 +20,8 @@
 #include <sys/types.h>
 
 #include "core/base/bytes.h"
+#include "core/base/disk.h"
 #include "core/base/error.h"
-#include "core/journal/disk.h"
 
 #define ARCHIVE_NAME_BYTES 80u
 #define ARCHIVE_PIECE_BYTES (256u << 10) /* at most, of one piece */

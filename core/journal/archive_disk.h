@@ -8,8 +8,8 @@
 #ifndef CORE_JOURNAL_ARCHIVE_DISK_H
 #define CORE_JOURNAL_ARCHIVE_DISK_H
 
+#include "core/base/disk.h"
 #include "core/base/error.h"
-#include "core/journal/disk.h"
 
 struct archive_disk;
 /* archive_disk_open - fd: of a regular file, read with pread(), kept by the caller; name: for

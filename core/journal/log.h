@@ -31,9 +31,9 @@
 #define CORE_JOURNAL_LOG_H
 
 #include "core/base/bytes.h"
+#include "core/base/disk.h"
 #include "core/base/error.h"
 #include "core/base/metric.h"
-#include "core/journal/disk.h"
 
 #define LOG_GROUPS_MAX 257u        /* data groups and the one for metadata */
 #define LOG_PAYLOAD_MAX (1u << 30) /* of one frame */

@@ -6,8 +6,8 @@
 #ifndef CORE_JOURNAL_SEGMENT_H
 #define CORE_JOURNAL_SEGMENT_H
 
+#include "core/base/disk.h"
 #include "core/base/error.h"
-#include "core/journal/disk.h"
 #include "core/journal/frame.h"
 
 #define SEGMENT_VERSION 1u

@@ -13,8 +13,8 @@
 #define CORE_JOURNAL_SNAPSHOT_H
 
 #include "core/base/bytes.h"
+#include "core/base/disk.h"
 #include "core/base/error.h"
-#include "core/journal/disk.h"
 #include "core/journal/log.h"
 
 #define SNAPSHOT_BLOCK_BYTES                                                                       \

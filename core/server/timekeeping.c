@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/disk.h"
 #include "core/base/log.h"
-#include "core/journal/disk.h"
 #include "core/replica/membership/cluster_time.h"
 
 #define CLOCK_FILE "clock"

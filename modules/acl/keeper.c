@@ -9,7 +9,7 @@
  */
 #include <sched.h>
 
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "modules/acl/acl.h"
 

@@ -10,8 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
 #include "core/base/log.h"
-#include "core/journal/disk.h"
 #include "core/server/conn_requests.h"
 #include "modules/acl/acl.h"
 

@@ -12,8 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
 #include "core/base/mem.h"
-#include "core/journal/disk.h"
 #include "core/plugin/ini.h"
 
 /* users_place - where the name is, or would be. */

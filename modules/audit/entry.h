@@ -2,7 +2,7 @@
 #ifndef MODULES_AUDIT_ENTRY_H
 #define MODULES_AUDIT_ENTRY_H
 
-#include "core/journal/chain.h"
+#include "core/chain/chain.h"
 #include "core/server/audit.h"
 
 struct entry {

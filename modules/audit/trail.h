@@ -1,4 +1,4 @@
-/* trail.h - the files of one chain (core/journal/chain.h), as their writer sees them.
+/* trail.h - the files of one chain (core/chain/chain.h), as their writer sees them.
  *
  * Lines are only appended.  A write that fails is taken back and closes the file; the next one
  * finds its place as a start does.  All that is ever cut off is an unfinished last line.
@@ -8,7 +8,7 @@
 #ifndef MODULES_AUDIT_TRAIL_H
 #define MODULES_AUDIT_TRAIL_H
 
-#include "core/journal/chain.h"
+#include "core/chain/chain.h"
 
 #define TRAIL_BATCH_BYTES (64u << 10)
 

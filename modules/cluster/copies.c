@@ -1,7 +1,7 @@
 /* copies.c - see copies.h. */
 #include "modules/cluster/copies.h"
 
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 #include "modules/cluster/clustering.h"
 #include "modules/durable/durable.h"
 

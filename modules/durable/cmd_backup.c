@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/disk.h"
 #include "core/base/mem.h"
-#include "core/journal/disk.h"
 #include "core/replica/cluster.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_rows.h"

@@ -3,7 +3,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 
 #define TELL_EVERY_MS 1000u
 #define STEP_TOPICS 4096u /* told again, or removed, in one tick */

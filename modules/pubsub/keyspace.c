@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "core/base/mem.h"
+#include "core/base/pack.h"
 #include "core/replica/cluster.h"
-#include "core/replica/codec/pack.h"
 #include "modules/pubsub/broker.h"
 
 #define TELL_EVERY_MS 1000u

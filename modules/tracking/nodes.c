@@ -12,7 +12,7 @@
  * A node that has sent ASK at a time, and got the ANSWER with no change missing, relies on that
  * sender for a lease from that time.  The sender waits for its ACKs a quarter longer.
  */
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "modules/tracking/tracking.h"
 

@@ -11,7 +11,7 @@ import sys
 
 FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes them
     "base": 0,
-    "wire": 1, "tls": 1, "journal": 1, "plugin": 1,
+    "wire": 1, "tls": 1, "journal": 1, "chain": 1, "plugin": 1,
     "store": 2,
     "command": 3,
     "replica": 4,

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/journal/chain.h"
+#include "core/chain/chain.h"
 #include "modules/audit/entry.h"
 
 #define LINES 3

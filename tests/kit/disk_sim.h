@@ -11,7 +11,7 @@
 #ifndef TESTS_KIT_DISK_SIM_H
 #define TESTS_KIT_DISK_SIM_H
 
-#include "core/journal/disk.h"
+#include "core/base/disk.h"
 
 enum disk_sim_call {
     SIM_OPEN,

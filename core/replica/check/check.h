@@ -12,8 +12,8 @@
 #ifndef CORE_REPLICA_CHECK_CHECK_H
 #define CORE_REPLICA_CHECK_CHECK_H
 
+#include "core/base/pack.h"
 #include "core/replica/cluster.h"
-#include "core/replica/codec/pack.h"
 
 #define CHECK_EVIDENCE_MAX 32u /* the newest lines are kept */
 #define CHECK_EVIDENCE_BYTES 480u

@@ -15,7 +15,7 @@
 #ifndef CORE_REPLICA_CODEC_FORWARD_FRAME_H
 #define CORE_REPLICA_CODEC_FORWARD_FRAME_H
 
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
 enum {

@@ -5,7 +5,7 @@
  */
 #include "core/replica/group/group.h"
 
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 #include "core/replica/group/admission.h"
 
 /* ---- the limit ------------------------------------------------------------------------------- */

@@ -6,9 +6,9 @@
 #include <stdio.h>
 
 #include "core/base/crc32c.h"
+#include "core/base/disk.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/journal/disk.h"
 
 #define FILE_NAME "members"
 #define FILE_MAGIC "LMEM"

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/disk.h"
 #include "core/base/mem.h"
-#include "core/journal/disk.h"
 #include "core/replica/group/member.h"
 
 /* ---- a roster ------------------------------------------------------------------------------ */

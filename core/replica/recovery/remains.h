@@ -7,8 +7,8 @@
 #ifndef CORE_REPLICA_RECOVERY_REMAINS_H
 #define CORE_REPLICA_RECOVERY_REMAINS_H
 
+#include "core/base/disk.h"
 #include "core/base/error.h"
-#include "core/journal/disk.h"
 
 /* remains_check - no snapshot of this folder can be used: may it be started all the same?  0: yes,
  * it has no file of a snapshot, or the log begins with its very first entry and says it all.

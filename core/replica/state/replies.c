@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "core/base/mem.h"
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 
 #define PIECE_HEAD_BYTES 12u
 

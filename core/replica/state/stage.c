@@ -3,9 +3,9 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/pack.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
-#include "core/replica/codec/pack.h"
 #include "core/store/checkpoint.h"
 
 #define PIECE_HEAD_BYTES 12u

@@ -2,8 +2,8 @@
 #ifndef CORE_REPLICA_TRANSPORT_PEER_H
 #define CORE_REPLICA_TRANSPORT_PEER_H
 
+#include "core/base/pack.h"
 #include "core/replica/cluster.h"
-#include "core/replica/codec/pack.h"
 #include "core/replica/state/node.h"
 #include "core/replica/transport/breaker.h"
 #include "core/replica/transport/detector.h"

@@ -3,7 +3,7 @@
 #ifndef TESTS_UNIT_JOURNAL_FAKE_DISK_H
 #define TESTS_UNIT_JOURNAL_FAKE_DISK_H
 
-#include "core/journal/disk.h"
+#include "core/base/disk.h"
 
 #define FAKE_FILES_MAX 1200
 #define FAKE_NAME_BYTES 120

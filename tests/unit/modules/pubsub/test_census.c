@@ -1,7 +1,7 @@
 /* test_census.c - frames of other nodes, written by hand; nothing is sent. */
 #include <criterion/criterion.h>
 
-#include "core/replica/codec/pack.h"
+#include "core/base/pack.h"
 #include "modules/pubsub/census.h"
 
 static struct broker broker;

@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/journal/disk.h"
+#include "core/base/disk.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/scratch.h"
 

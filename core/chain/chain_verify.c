@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/journal/chain.h"
+#include "core/chain/chain.h"
 
 static int verify_line(struct chain_reader *reader, struct slice line, struct error *error)
 {

@@ -9,8 +9,8 @@
  *
  * Thread: [any-thread]; nothing is shared.  modules/audit writes, loomctl verifies.
  */
-#ifndef CORE_JOURNAL_CHAIN_H
-#define CORE_JOURNAL_CHAIN_H
+#ifndef CORE_CHAIN_CHAIN_H
+#define CORE_CHAIN_CHAIN_H
 
 #include <limits.h>
 #include <stdio.h>

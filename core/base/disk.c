@@ -1,5 +1,5 @@
 /* disk.c - see disk.h: the machine's own file system, and what every disk has in common. */
-#include "core/journal/disk.h"
+#include "core/base/disk.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,5 +1,5 @@
 /* chain.c - lines and the names of files; see chain.h. */
-#include "core/journal/chain.h"
+#include "core/chain/chain.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -2,8 +2,8 @@
  *
  * Little-endian; a text is u8 bytes | bytes, without its zero.  Thread: [owner], pure.
  */
-#ifndef CORE_REPLICA_CODEC_PACK_H
-#define CORE_REPLICA_CODEC_PACK_H
+#ifndef CORE_BASE_PACK_H
+#define CORE_BASE_PACK_H
 
 #include <stddef.h>
 #include <string.h>

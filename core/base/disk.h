@@ -1,12 +1,12 @@
-/* disk.h - the few things the journal asks of a file system, through a table, so that a test can
+/* disk.h - the few things that a node asks of a file system, through a table, so that a test can
  * stand in for it: fail, shorten or forget the k-th call, or cut the power.
  *
  * Every function returns 0 (or a count, or a descriptor) or a negative errno: what went wrong must
  * reach the operator as the kernel said it.  Paths are whole.  Thread: [any-thread]; one
  * descriptor is used by one thread at a time.
  */
-#ifndef CORE_JOURNAL_DISK_H
-#define CORE_JOURNAL_DISK_H
+#ifndef CORE_BASE_DISK_H
+#define CORE_BASE_DISK_H
 
 #include <stdbool.h>
 #include <stddef.h>
