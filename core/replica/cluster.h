@@ -1,6 +1,6 @@
-/* cluster.h - several nodes, one cache: what core/server sees of the room's other half.
+/* cluster.h - several nodes, one cache: what the modules see of the room's other half.
  *
- *   mesh (sockets, core/server)  <->  cluster: peers, frames  <->  groups, under their locks
+ *   mesh (sockets, modules/cluster)  <->  cluster: peers, frames  <->  groups, under their locks
  *
  * The cluster knows bytes and time, no sockets: the simulator in tests/sim runs a dozen nodes in
  * one thread through the same functions.  One thread of the node is the cluster's, the mesh's; it
@@ -14,10 +14,10 @@
 #ifndef CORE_REPLICA_CLUSTER_H
 #define CORE_REPLICA_CLUSTER_H
 
+#include "core/command/broadcast.h"
 #include "core/replica/replica.h"
 #include "core/replica/transport/link.h"
 
-#define CLUSTER_NODES_MAX 64u
 #define CLUSTER_NAME_BYTES 128u    /* of a node's name or host, with its zero */
 #define CLUSTER_PORT_OFFSET 10000u /* peers' port less clients' port, where none is configured */
 
@@ -125,45 +125,21 @@ void cluster_done(void *cluster, struct request *request);
 
 /* ---- broadcasts: what modules tell all other nodes, past the logs ------------------------------
  *
- * LINK_BROADCAST, from protocol 2 on: the stream says the topic, the payload is the module's.  At
- * most once, and in order within a topic and a link.  A node without a link hears nothing.
+ * LINK_BROADCAST, from protocol 2 on: the stream says the topic, the payload is the module's.  What
+ * each function promises stands at its place in struct broadcast_ops.
  */
-enum broadcast_topic {
-    BROADCAST_MESSAGE,
-    BROADCAST_SCRIPT,
-    BROADCAST_EVENTS, /* this and the next ones: from protocol 3 on */
-    BROADCAST_TRACKING,
-    BROADCAST_WAIT,
-    BROADCAST_CENSUS,
-    BROADCAST_USERS, /* from protocol 4 on */
-    BROADCAST_TOPICS
-};
-
-/* cluster_listen - heard() runs on the cluster's thread with a borrowed payload; an error closes
- * the link.  [init] */
 void cluster_listen(struct cluster *cluster, enum broadcast_topic topic,
                     int (*heard)(void *arg, struct slice payload), void *arg);
-/* cluster_broadcast - one message of several parts.  Returns for how many nodes it was dropped: a
- * link over its watermark keeps the rest of its room for Raft.  [any-thread] */
 uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
                            const struct slice *parts, size_t n_parts);
-/* cluster_send - the same to one node.  false: dropped.  [any-thread] */
 bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
                   const struct slice *parts, size_t n_parts);
-/* cluster_relay - where the partition's group is led: the same to the nodes that are none of its
- * members.  Only while an entry of that group is applied. */
 void cluster_relay(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
                    const struct slice *parts, size_t n_parts);
-/* cluster_carries - do all members know the topic?  Until then nothing of it is sent.
- * cluster_self - this node's id.  cluster_leads - is this node the last leader that it knows of for
- * the partition's group?  [any-thread] */
 bool cluster_carries(const struct cluster *cluster, enum broadcast_topic topic);
 uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);
-/* cluster_fence_cleared - answers to other nodes may wait for the store's fence.  [any-thread] */
 void cluster_fence_cleared(struct cluster *cluster);
-/* cluster_broadcast_refusal - the error for a client whose message would not reach a node that is
- * believed alive; NULL: there is none such.  [any-thread] */
 const char *cluster_broadcast_refusal(struct cluster *cluster);
 
 /* ---- looking: [any-thread], for INFO, CLUSTER ..., health, metrics ------------------------- */

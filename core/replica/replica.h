@@ -5,7 +5,7 @@
  *     -> group: one entry in the shared log -> durable -> committed -> applied -> reply
  *
  * A single node and a cluster differ in what decides the order: state/sequencer.h.  This file
- * is what core/server sees of it; submit_queue.h and request.h are the path of a command.
+ * is what modules/durable sees of it; submit_queue.h and request.h are the path of a command.
  *
  * Order of locks: groups (ascending) -> partitions (ascending) -> log.
  */

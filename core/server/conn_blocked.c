@@ -96,10 +96,10 @@ static void on_blocked_timer(uv_timer_t *timer);
 
 static bool sees_changes(const struct blocked *b)
 {
-    const struct submit_queue *queue = b->conn->loop->queue;
+    const struct loop *loop = b->conn->loop;
 
-    for (uint32_t i = 0; queue != NULL && i < b->n_waiters; i++)
-        if (!submit_queue_applies(queue, b->waiters[i].partition)) return false;
+    for (uint32_t i = 0; loop->queue != NULL && i < b->n_waiters; i++)
+        if (!loop->server->log->applies(loop->queue, b->waiters[i].partition)) return false;
     return true;
 }
 
@@ -172,9 +172,6 @@ uint64_t blocked_ticket(struct conn *conn)
 void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t argc,
                     const struct slice *argv)
 {
-    struct session session = {.db = db, .proto = 2, .authenticated = true};
-    struct request *request = NULL;
-    struct reply unheard = {0};
     struct key_places places;
     char digits[24];
 
@@ -187,19 +184,7 @@ void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t arg
     words[0] = slice_of(BLOCKING_UNWAIT, sizeof BLOCKING_UNWAIT - 1);
     words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)ticket));
     for (uint32_t i = 0; i < places.n; i++) words[2 + i] = argv[key_places_at(&places, i)];
-    struct call call = {.command = command_find(words[0]),
-                        .executor = &loop->executor,
-                        .store = loop->server->store,
-                        .session = &session,
-                        .reply = &unheard,
-                        .argc = 2 + places.n,
-                        .argv = words,
-                        .now_ms = loop->now_ms};
-
-    reply_begin(&unheard, 2, 0);
-    submit_queue_propose(loop->queue, &call, NULL, &request);
-    if (request != NULL && request->done) request_free(request);
-    reply_free(&unheard);
+    requests_send(loop, db, 2 + places.n, words);
     mem_free(MEM_CONN, words);
 }
 

@@ -89,7 +89,7 @@ static void make_ready(struct conn_requests *t)
 
 void requests_look_again(struct conn *conn) { make_ready(conn->requests); }
 
-void requests_append(struct conn_requests *t, struct request *request)
+void requests_append(struct conn_requests *t, struct promise *request)
 {
     request->owner = t;
     request->after = NULL;
@@ -106,7 +106,7 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
     struct loop *loop = arg;
     struct conn_requests *t = requests_of(conn_of(call->session));
     size_t before = call->reply->bytes;
-    struct request *request;
+    struct promise *request;
     enum execute_way way;
 
     if (t == NULL) {
@@ -115,14 +115,14 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
     }
     if (call->command->flags & COMMAND_BLOCKS) call->ticket = blocked_ticket(t->conn);
     else if (waiters_expected(call->store)) turn_client_announce(t->conn, call, key);
-    way = submit_queue_propose(loop->queue, call, key, &request);
+    way = loop->server->log->propose(loop->queue, call, key, &request);
     if (t->conn->turn != NULL) turn_client_proposed(t->conn, request);
     if (way == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
     }
     if (way == EXECUTE_TAKEN && request != NULL && request->done) {
-        const struct reply reply = request_peek_reply(request);
+        const struct reply reply = promise_peek_reply(request);
 
         stats_count_refusal(call, &reply);
     }
@@ -182,17 +182,17 @@ static bool on_yield(void *arg, struct call *call, struct partition *p, struct w
     return conn->blocked == NULL && requests_of(conn) != NULL && turn_client_yield(conn, p, watch);
 }
 
-static bool is_notice(struct request *request)
+static bool is_notice(struct promise *request)
 {
     return request->command != NULL && (request->command->flags & COMMAND_BLOCKS) &&
-           request_says(request, BLOCKING_MARK);
+           promise_says(request, BLOCKING_MARK);
 }
 
 /* count_request - also when its client has gone meanwhile. */
-static void count_request(struct loop *loop, struct request *request)
+static void count_request(struct loop *loop, struct promise *request)
 {
     struct conn_requests *t = request->owner;
-    const struct reply reply = request_peek_reply(request);
+    const struct reply reply = promise_peek_reply(request);
     const struct call call = {.command = request->command,
                               .executor = &loop->executor,
                               .session = t != NULL ? &t->conn->session : NULL,
@@ -204,13 +204,17 @@ static void count_request(struct loop *loop, struct request *request)
     stats_count_reply(&call, request->transaction, &reply, request->took_ns);
 }
 
-static void on_done(void *arg, struct request *request)
+static void let_go(const struct loop *loop, struct promise *request)
 {
-    struct loop *loop = arg;
+    if (request->queue != NULL) loop->server->log->free(request);
+    else promise_free(request);
+}
 
+void requests_done(struct loop *loop, struct promise *request)
+{
     if (request->then != NULL) {
         request->then(request->owner, request);
-        request_free(request);
+        let_go(loop, request);
         return;
     }
     if (request->command != NULL && !is_notice(request)) count_request(loop, request);
@@ -220,21 +224,7 @@ static void on_done(void *arg, struct request *request)
     if (request->command != NULL && !(request->command->flags & COMMAND_READ))
         request->ticket = fence_ticket(store_fence(loop->server->store));
     if (request->owner != NULL) make_ready(request->owner);
-    else request_free(request);
-}
-
-static bool is_idle_thread(void *arg)
-{
-    const struct loop *loop = arg;
-
-    return METRIC_READ(loop->n_conns) == 1;
-}
-
-static void wake_for_queue(void *arg)
-{
-    struct loop *loop = arg;
-
-    waker_wake(&loop->queue_waker);
+    else let_go(loop, request);
 }
 
 /* ---- answering ------------------------------------------------------------------------------- */
@@ -245,7 +235,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     struct reply *reply = &conn->loop->reply;
 
     if (t == NULL || t->first == NULL || reply_waiting(reply) == 0 || reply->failed) return;
-    struct request *said = request_said(conn->loop->queue, reply, false);
+    struct promise *said = promise_said(reply, false);
 
     if (said == NULL) {
         conn_close(conn, "no memory to keep its replies in order");
@@ -274,20 +264,20 @@ void requests_follow(struct conn *conn, struct reply *pushes)
         reply_move_rest(&conn->loop->reply, pushes, 0);
         return;
     }
-    struct request *said = request_said(conn->loop->queue, pushes, false);
+    struct promise *said = promise_said(pushes, false);
 
     if (said != NULL) requests_append(conn->requests, said);
     else conn_close(conn, "no memory to keep its replies in order");
 }
 
 /* keeps_waiting - this reply is not for the client, whose command blocks. */
-static bool keeps_waiting(struct conn *conn, struct request *request, struct reply *reply)
+static bool keeps_waiting(struct conn *conn, struct promise *request, struct reply *reply)
 {
     bool notice = is_notice(request);
 
-    if (request->command == NULL && request->queue == NULL) return false; /* requests_fence() */
+    if (conn->loop->queue == NULL) return false; /* requests_fence() */
     if (!notice && conn->blocked == NULL) return false;
-    const struct reply said = request_peek_reply(request);
+    const struct reply said = promise_peek_reply(request);
 
     if (!notice)
         return blocked_goes_on(conn, slice_of(said.at + said.start, said.bytes - said.start));
@@ -299,17 +289,19 @@ static bool keeps_waiting(struct conn *conn, struct request *request, struct rep
 /* answer - the replies that are next in order.  true: nothing is under way any more. */
 static bool answer(struct conn_requests *t, struct reply *reply)
 {
+    const struct loop *loop = t->conn->loop;
+
     while (t->first != NULL && t->first->done && !stall_keeps_back(t, t->first)) {
-        struct request *request = t->first;
+        struct promise *request = t->first;
 
         t->first = request->after;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->bytes -= request->bytes;
         if (t->conn->turn != NULL) turn_client_answered(t->conn, request);
-        request_conclude(request, &t->conn->session);
-        if (!keeps_waiting(t->conn, request, reply)) request_reply(request, reply);
-        request_free(request);
+        if (request->queue != NULL) loop->server->log->conclude(request, &t->conn->session);
+        if (!keeps_waiting(t->conn, request, reply)) promise_reply(request, reply);
+        let_go(loop, request);
     }
     return t->first == NULL;
 }
@@ -363,7 +355,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
 
 static bool is_congested(const struct loop *loop)
 {
-    return loop->queue != NULL && submit_queue_congested(loop->queue);
+    return loop->queue != NULL && loop->server->log->congested(loop->queue);
 }
 
 static bool may_go_on(const struct conn_requests *t)
@@ -437,7 +429,7 @@ static void settle_ready(struct loop *loop)
 void requests_turn(struct loop *loop)
 {
     for (int i = 0; i < ROUNDS_MAX; i++) {
-        if (loop->queue != NULL) submit_queue_turn(loop->queue, loop->now_ms);
+        if (loop->queue != NULL) loop->server->log->turn(loop->queue, loop->now_ms);
         if (loop->ready == NULL) break;
         settle_ready(loop);
     }
@@ -450,14 +442,13 @@ static void on_queue_wake(void *arg)
     struct loop *loop = arg;
 
     loop_time(loop);
-    submit_queue_time(loop->queue, loop->now_ms);
-    submit_queue_run(loop->queue);
+    loop->server->log->run(loop->queue, loop->now_ms);
     requests_turn(loop);
 }
 
 bool requests_tick(struct loop *loop, uint32_t budget_us)
 {
-    bool behind = submit_queue_tick(loop->queue, loop->now_ms, budget_us);
+    bool behind = loop->server->log->tick(loop->queue, loop->now_ms, budget_us);
 
     requests_turn(loop);
     return behind;
@@ -465,12 +456,12 @@ bool requests_tick(struct loop *loop, uint32_t budget_us)
 
 /* ---- answers that come later ----------------------------------------------------------------- */
 
-struct request *requests_defer(const struct call *call)
+struct promise *requests_defer(const struct call *call)
 {
     struct conn *conn = conn_of(call->session);
     struct conn_requests *t = requests_of(conn);
     struct reply nothing = {0};
-    struct request *request = t != NULL ? request_said(conn->loop->queue, &nothing, true) : NULL;
+    struct promise *request = t != NULL ? promise_said(&nothing, true) : NULL;
 
     if (request == NULL) return NULL;
     request->done = false;
@@ -479,19 +470,20 @@ struct request *requests_defer(const struct call *call)
     return request;
 }
 
-void requests_answer(struct request *request, struct loop *loop, struct reply *reply)
+void requests_answer(struct promise *request, struct loop *loop, struct reply *reply)
 {
-    request_keep_reply(request, reply);
+    promise_keep_reply(request, reply);
     request->done = true;
-    on_done(loop, request);
+    requests_done(loop, request);
     requests_turn(loop);
 }
 
-int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
-                    void (*then)(void *arg, struct request *request), void *arg)
+/* propose_own - a command that no client has sent.  NULL: no memory. */
+static struct promise *propose_own(struct loop *loop, uint8_t db, uint32_t argc,
+                                   const struct slice *argv)
 {
-    struct session session = {.proto = 2, .authenticated = true};
-    struct request *request = NULL;
+    struct session session = {.db = db, .proto = 2, .authenticated = true};
+    struct promise *request = NULL;
     struct reply unheard = {0};
     struct call call = {.command = command_resolve(argc, argv),
                         .executor = &loop->executor,
@@ -503,12 +495,27 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
                         .now_ms = loop->now_ms};
 
     reply_begin(&unheard, 2, 0);
-    submit_queue_propose(loop->queue, &call, NULL, &request);
+    loop->server->log->propose(loop->queue, &call, NULL, &request);
     reply_free(&unheard);
+    return request;
+}
+
+void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv)
+{
+    struct promise *request = propose_own(loop, db, argc, argv);
+
+    if (request != NULL && request->done) let_go(loop, request);
+}
+
+int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
+                    void (*then)(void *arg, struct promise *request), void *arg)
+{
+    struct promise *request = propose_own(loop, 0, argc, argv);
+
     if (request == NULL) return LOOM_E_NOMEM;
     request->then = then;
     request->owner = arg;
-    if (request->done) on_done(loop, request);
+    if (request->done) requests_done(loop, request);
     requests_turn(loop);
     return 0;
 }
@@ -540,9 +547,9 @@ void requests_drop(struct conn *conn)
     blocked_end(conn);
     turn_client_end(conn);
     leave_lists(t);
-    for (struct request *request = t->first, *next; request != NULL; request = next) {
+    for (struct promise *request = t->first, *next; request != NULL; request = next) {
         next = request->after;
-        if (request->done) request_free(request);
+        if (request->done) let_go(conn->loop, request);
         else request->owner = NULL;
     }
     for (struct held *held = t->held_first, *next; held != NULL; held = next) {
@@ -556,22 +563,19 @@ void requests_drop(struct conn *conn)
 
 int requests_open(struct loop *loop, struct error *error)
 {
-    const struct submit_queue_hooks hooks = {
-        .wake = wake_for_queue, .done = on_done, .idle_thread = is_idle_thread, .arg = loop};
-
     loop->executor.hooks.hold = on_hold;
     loop->executor.hooks.judge = login_judge;
     loop->executor.hooks.block = on_block;
     loop->executor.hooks.attend = stall_attend;
     loop->executor.hooks.nested = stall_nested;
     loop->executor.hooks.yield = on_yield;
-    if (loop->server->replica == NULL) return 0;
+    if (loop->server->log == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "I/O thread %u: no wake-up: %s", loop->index,
                          uv_strerror(rc));
-    loop->queue = submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
+    loop->queue = loop->server->log->open(loop, error);
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
     loop->executor.propose_reads = loop->server->routes_reads;
@@ -581,12 +585,12 @@ int requests_open(struct loop *loop, struct error *error)
 void requests_close_handles(struct loop *loop)
 {
     if (loop->queue == NULL) return;
-    submit_queue_mute(loop->queue);
+    loop->server->log->mute(loop->queue);
     waker_close(&loop->queue_waker);
 }
 
 void requests_close(struct loop *loop)
 {
-    submit_queue_close(loop->queue);
+    if (loop->queue != NULL) loop->server->log->close(loop->queue);
     waker_free(&loop->queue_waker);
 }

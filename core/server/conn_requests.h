@@ -9,8 +9,8 @@
 #ifndef CORE_SERVER_CONN_REQUESTS_H
 #define CORE_SERVER_CONN_REQUESTS_H
 
-#include "core/replica/stream/submit_queue.h"
 #include "core/server/conn.h"
+#include "core/server/request_log.h"
 
 /* requests_open - give the loop's executor the hooks, and with a log its submit queue.  [init] */
 int requests_open(struct loop *loop, struct error *error);
@@ -61,13 +61,17 @@ bool requests_tick(struct loop *loop, uint32_t budget_us);
 /* requests_defer - the command that runs now is answered later: it writes no reply, what follows is
  * answered after it.  NULL: no memory.  requests_answer - with what reply holds (moved); the
  * connection may be gone, then the reply is dropped. */
-struct request *requests_defer(const struct call *call);
-void requests_answer(struct request *request, struct loop *loop, struct reply *reply);
+struct promise *requests_defer(const struct call *call);
+void requests_answer(struct promise *request, struct loop *loop, struct reply *reply);
 /* requests_submit - a command of the node's own, with COMMAND_SCRIPT, for the log or for a leader.
  * then() borrows it when it is done, on this thread; never, if the node stops before.
  * LOOM_E_NOMEM. */
 int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
-                    void (*then)(void *arg, struct request *request), void *arg);
+                    void (*then)(void *arg, struct promise *request), void *arg);
+/* requests_send - the same in this database, where no reply is wanted; with the next turn. */
+void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv);
+/* requests_done - the log hands a request back. */
+void requests_done(struct loop *loop, struct promise *request);
 /* requests_drop - the connection closes: no client waits for these any more. */
 void requests_drop(struct conn *conn);
 

@@ -106,7 +106,7 @@ bool requests_postpone(struct call *call)
 /* ---- replies that wait ----------------------------------------------------------------------- */
 
 /* Stalled before the last look, so that the thread is woken when it ends. */
-bool stall_keeps_back(struct conn_requests *t, const struct request *request)
+bool stall_keeps_back(struct conn_requests *t, const struct promise *request)
 {
     if (request->ticket == 0) return false;
     const struct fence *fence = store_fence(t->conn->loop->server->store);
@@ -128,7 +128,7 @@ void requests_fence(struct conn *conn)
 
     if (ticket == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
     struct conn_requests *t = requests_of(conn);
-    struct request *said = t != NULL ? request_said(NULL, &loop->reply, false) : NULL;
+    struct promise *said = t != NULL ? promise_said(&loop->reply, false) : NULL;
 
     if (said == NULL) {
         conn_close(conn, "no memory to keep its replies back");

@@ -10,7 +10,7 @@
 struct conn_requests {
     struct conn *conn;
     struct conn_requests *next_ready, *next_paused, *next_stalled;
-    struct request *first, **last;
+    struct promise *first, **last;
     struct held *held_first, **held_last;
     uint32_t n;
     size_t bytes;
@@ -24,13 +24,13 @@ struct conn_requests {
 
 /* requests_of - the connection's, made when there are none.  NULL: no memory. */
 struct conn_requests *requests_of(struct conn *conn);
-void requests_append(struct conn_requests *t, struct request *request);
+void requests_append(struct conn_requests *t, struct promise *request);
 
 /* The executor's hooks: modules are shown the command. */
 bool stall_attend(void *arg, struct call *call);
 void stall_nested(void *arg, const struct call *call);
 /* stall_keeps_back - must this reply still wait for the fence?  Then the connection is stalled. */
-bool stall_keeps_back(struct conn_requests *t, const struct request *request);
+bool stall_keeps_back(struct conn_requests *t, const struct promise *request);
 /* stall_let_go - a held command has been run or proposed.  stall_leave - the connection closes. */
 void stall_let_go(struct conn_requests *t);
 void stall_leave(struct conn_requests *t);

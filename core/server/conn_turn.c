@@ -8,7 +8,7 @@
 
 struct announcement {
     struct announcement *next;
-    const struct request *request; /* NULL: it is being proposed */
+    const struct promise *request; /* NULL: it is being proposed */
     struct partition *partition;
     struct watch *watch;
 };
@@ -136,7 +136,7 @@ void turn_client_announce(struct conn *conn, const struct call *call, const stru
     turn_each_supplied(call, key, announce_key, conn);
 }
 
-void turn_client_proposed(struct conn *conn, const struct request *request)
+void turn_client_proposed(struct conn *conn, const struct promise *request)
 {
     struct turn_client *c = conn->turn;
 
@@ -146,7 +146,7 @@ void turn_client_proposed(struct conn *conn, const struct request *request)
     c->fresh = NULL;
 }
 
-void turn_client_answered(struct conn *conn, const struct request *request)
+void turn_client_answered(struct conn *conn, const struct promise *request)
 {
     struct turn_client *c = conn->turn;
 

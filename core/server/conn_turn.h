@@ -7,7 +7,7 @@
 
 #include "core/server/conn.h"
 
-struct request;
+struct promise;
 
 /* turn_client_yield - for hooks.yield: the partition's lock is held. */
 bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *watch);
@@ -17,8 +17,8 @@ bool turn_clients_run(struct loop *loop);
 /* turn_client_announce - before the call is proposed; turn_client_proposed - after that, with its
  * request or NULL; turn_client_answered - for each request, in their order. */
 void turn_client_announce(struct conn *conn, const struct call *call, const struct store_key *key);
-void turn_client_proposed(struct conn *conn, const struct request *request);
-void turn_client_answered(struct conn *conn, const struct request *request);
+void turn_client_proposed(struct conn *conn, const struct promise *request);
+void turn_client_answered(struct conn *conn, const struct promise *request);
 
 void turn_client_end(struct conn *conn);
 

@@ -17,7 +17,6 @@
 
 struct conn;
 struct conn_requests; /* conn_requests.h */
-struct submit_queue;  /* core/replica/stream/submit_queue.h */
 
 struct loop_stats { /* written by the loop, read by any thread (METRIC_READ) */
     uint64_t bytes_in, bytes_out;
@@ -70,7 +69,7 @@ struct loop {
     struct loop_strangers strangers;
     struct loop_tls *tls; /* conn_tls.h; NULL: no connection has had any */
     struct loop_stats stats;
-    struct submit_queue *queue; /* NULL: a node without a log; the rest is conn_requests.c's */
+    struct submit_queue *queue; /* request_log.h, or NULL; the rest is conn_requests.c's */
     struct waker queue_waker;
     struct conn_requests *ready, *paused;
     struct conn_requests *stalled; /* wait for a module, or for the store's fence */

@@ -14,6 +14,7 @@
 #include <uv.h>
 
 #include "core/base/clock.h"
+#include "core/command/broadcast.h"
 #include "core/command/execute.h"
 #include "core/server/config.h"
 #include "core/store/store.h"
@@ -25,8 +26,6 @@
 
 struct loop;
 struct listeners;
-struct replica; /* core/replica/replica.h: the log, and what it brings back */
-struct cluster; /* core/replica/cluster.h: the other nodes */
 
 /* What hot code needs of the live configuration: relaxed atomics, written by the setters. */
 struct server_limits {
@@ -59,9 +58,11 @@ struct server {
     char run_id[41];
     struct listeners *listeners;       /* listen.h; NULL once the node stops */
     struct certificates *certificates; /* certificates.h */
-    struct replica *replica;           /* NULL: volatile, nothing is kept on disk */
-    struct cluster *cluster;           /* NULL: a standalone node */
-    bool routes_reads;                 /* they go to the submit queue too; set in MODULE_OPEN */
+    const struct request_log *log;     /* request_log.h; NULL: volatile, nothing is kept on disk */
+    const struct broadcast_ops *broadcast; /* in a cluster */
+    struct replica *replica;               /* what is behind the first of them; opaque here */
+    struct cluster *cluster;               /* likewise, the second; NULL: a standalone node */
+    bool routes_reads;                     /* they go to the submit queue too; set in MODULE_OPEN */
     void *module_states[SERVER_MODULES_MAX]; /* module.h */
     uint32_t n_modules;
     uint32_t n_loading;     /* modules that will call server_loaded(); counted in MODULE_OPEN */

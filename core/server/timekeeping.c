@@ -9,7 +9,6 @@
 
 #include "core/base/disk.h"
 #include "core/base/log.h"
-#include "core/replica/membership/cluster_time.h"
 
 #define CLOCK_FILE "clock"
 #define CLOCK_HEAD "loomcache clock 1 skew_s "
@@ -120,11 +119,13 @@ void timekeeping_tick(struct server *server)
              skew_s);
 }
 
-void timekeeping_agree(struct server *server, struct cluster *cluster)
+void timekeeping_agree(struct server *server, struct cluster *cluster,
+                       int64_t (*turn)(struct cluster *cluster, uint64_t steady_ms,
+                                       uint64_t boot_ms))
 {
     struct clock_steady *clock = &server->clocks[__atomic_load_n(&server->clock, __ATOMIC_ACQUIRE)];
     const struct moment now = moment_now();
-    int64_t by_ms = cluster_time_turn(cluster, clock_steady_ms(clock, now.loop_ms), now.boot_ms);
+    int64_t by_ms = turn(cluster, clock_steady_ms(clock, now.loop_ms), now.boot_ms);
 
     if (by_ms != 0) clock_steady_shift(clock, nearest_s(by_ms) * 1000);
 }

@@ -21,8 +21,10 @@ void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_m
 /* timekeeping_tick - slew; when the skew has changed, say it and wait for the disk to have it.
  * [the first I/O thread] */
 void timekeeping_tick(struct server *server);
-/* timekeeping_agree - with the other nodes: replica/membership/cluster_time.h.  [the mesh's
- * thread] */
-void timekeeping_agree(struct server *server, struct cluster *cluster);
+/* timekeeping_agree - with the other nodes: turn() is told both clocks at one moment, and says by
+ * how many milliseconds ours is to be moved.  [the mesh's thread] */
+void timekeeping_agree(struct server *server, struct cluster *cluster,
+                       int64_t (*turn)(struct cluster *cluster, uint64_t steady_ms,
+                                       uint64_t boot_ms));
 
 #endif

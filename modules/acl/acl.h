@@ -2,7 +2,6 @@
 #ifndef MODULES_ACL_ACL_H
 #define MODULES_ACL_ACL_H
 
-#include "core/replica/cluster.h"
 #include "core/server/login.h"
 #include "modules/acl/denials.h"
 #include "modules/acl/directory.h"
@@ -26,7 +25,7 @@ struct change {
     struct change *next;
     enum change_kind kind;
     struct loop *loop;
-    struct request *request; /* its client's, on that loop */
+    struct promise *request; /* its client's, on that loop */
     char user[USER_NAME_MAX + 1], from[64];
     uint64_t began_ns;  /* when its turn came; 0: not yet */
     uint64_t version;   /* that has it, once there is one */

@@ -132,7 +132,7 @@ int directory_set_password(struct directory *d, struct error *error)
     if (users_find(&d->own, USER_DEFAULT) != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
                        "the default user is defined in [users]: change it there");
-    else if (common != NULL && d->has_kept && d->server->replica != NULL)
+    else if (common != NULL && d->has_kept && d->server->log != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
                        "the default user is kept in the log: use ACL SETUSER default");
     if (rc == 0) rc = with_password(d, NULL, &builtin, error);

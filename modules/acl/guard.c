@@ -203,7 +203,7 @@ static bool goes_by_files(const struct acl *acl, bool is_about_data)
 
     if (!__atomic_load_n(&acl->ledger.is_provisional, __ATOMIC_ACQUIRE)) return false;
     return !is_about_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
-           !cluster_carries(cluster, BROADCAST_USERS);
+           !acl->server->broadcast->carries(cluster, BROADCAST_USERS);
 }
 
 static bool is_about_data(const struct call *call)

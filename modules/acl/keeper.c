@@ -106,9 +106,10 @@ static void keeper_tell(struct acl *acl)
     char at[16];
     struct pack p = pack_into(at, sizeof at);
 
-    pack_u64(&p, cluster_self(acl->server->cluster));
+    pack_u64(&p, acl->server->broadcast->self(acl->server->cluster));
     pack_u64(&p, acl->ledger.version);
-    cluster_broadcast(acl->server->cluster, BROADCAST_USERS, (struct slice[]){packed(&p)}, 1);
+    acl->server->broadcast->to_all(acl->server->cluster, BROADCAST_USERS,
+                                   (struct slice[]){packed(&p)}, 1);
     acl->keeper.told_version = acl->ledger.version;
 }
 
@@ -139,9 +140,9 @@ static void keeper_listen(struct acl *acl, uint64_t now_ns)
 /* others_have - has each said so since then, be it a member or one that was heard lately? */
 static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
 {
-    struct cluster_node members[CLUSTER_NODES_MAX];
+    struct broadcast_node members[CLUSTER_NODES_MAX];
     struct cluster *cluster = acl->server->cluster;
-    size_t n = cluster != NULL ? cluster_nodes(cluster, members, CLUSTER_NODES_MAX) : 0;
+    size_t n = cluster != NULL ? acl->server->broadcast->others(cluster, members) : 0;
     const struct node_version *nodes = acl->keeper.nodes, *end = nodes + CLUSTER_NODES_MAX, *at;
     bool all = true;
 
@@ -150,7 +151,7 @@ static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
         if (at->id != 0 && at->heard_ns + 2 * acl->ledger.lease_ns > since_ns)
             all &= at->version >= version && at->heard_ns >= since_ns;
     for (size_t i = 0; i < n; i++) {
-        if (members[i].self || (members[i].leaving && !members[i].linked)) continue;
+        if (members[i].leaving && !members[i].linked) continue;
         for (at = nodes; at < end && at->id != members[i].id;) at++;
         all &= at < end && at->version >= version && at->heard_ns >= since_ns;
     }
@@ -160,9 +161,9 @@ static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
 
 static bool others_are_linked(struct acl *acl)
 {
-    struct cluster_node members[CLUSTER_NODES_MAX];
+    struct broadcast_node members[CLUSTER_NODES_MAX];
     struct cluster *cluster = acl->server->cluster;
-    size_t n = cluster != NULL ? cluster_nodes(cluster, members, CLUSTER_NODES_MAX) : 0;
+    size_t n = cluster != NULL ? acl->server->broadcast->others(cluster, members) : 0;
 
     while (n > 0 && (members[n - 1].linked || members[n - 1].leaving)) n--;
     return n == 0;
@@ -188,7 +189,8 @@ static const char *current_obstacle(struct acl *acl, const struct change *change
     const struct ledger *ledger = &acl->ledger;
     const struct cluster *cluster = acl->server->cluster;
 
-    if (cluster != NULL && !cluster_carries(cluster, BROADCAST_USERS)) return COMMAND_TOO_NEW;
+    if (cluster != NULL && !acl->server->broadcast->carries(cluster, BROADCAST_USERS))
+        return COMMAND_TOO_NEW;
     if (!ledger_is_sure(ledger, now_ns) || ledger->doubted_ns != 0) return USERS_UNCONFIRMED;
     if (ledger->version != VERSION_ANNOUNCED || change->kind == CHANGE_SAVE) return NULL;
     return ledger->is_marked && others_have(acl, VERSION_ANNOUNCED, change->began_ns) ? NULL
@@ -327,7 +329,7 @@ void keeper_open(struct acl *acl)
     keeper->arrived_end = &keeper->arrived;
     keeper->is_open = true;
     if (acl->server->cluster != NULL)
-        cluster_listen(acl->server->cluster, BROADCAST_USERS, keeper_heard, acl);
+        acl->server->broadcast->listen(acl->server->cluster, BROADCAST_USERS, keeper_heard, acl);
 }
 
 void keeper_close(struct acl *acl)

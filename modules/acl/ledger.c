@@ -44,9 +44,9 @@ static void errand_hear(struct errand *errand, const struct reply *reply)
     if (errand->said.failed) text_free(&errand->said);
 }
 
-static void on_errand_done(void *errand, struct request *request)
+static void on_errand_done(void *errand, struct promise *request)
 {
-    const struct reply reply = request_peek_reply(request);
+    const struct reply reply = promise_peek_reply(request);
 
     errand_hear(errand, &reply);
     errand_end(errand);
@@ -215,7 +215,7 @@ bool ledger_step(struct acl *acl, uint64_t now_ns)
         ledger->doubted_ns = 0;
         ledger_trust(acl, now_ns);
     }
-    if (cluster == NULL || !cluster_carries(cluster, BROADCAST_USERS)) return false;
+    if (cluster == NULL || !acl->server->broadcast->carries(cluster, BROADCAST_USERS)) return false;
     bool is_renewed = errand_take(read) && ledger_hear(acl, read);
 
     if (is_renewed) ledger_trust(acl, read->sent_ns);
@@ -235,7 +235,8 @@ void ledger_tick(struct server *server, uint64_t every_ms)
     if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || server->cluster == NULL ||
         ledger_is_sure(ledger, clock_monotonic_ns()))
         return;
-    if (!METRIC_READ(ledger->is_provisional) || cluster_carries(server->cluster, BROADCAST_USERS))
+    if (!METRIC_READ(ledger->is_provisional) ||
+        server->broadcast->carries(server->cluster, BROADCAST_USERS))
         __atomic_fetch_add(&ledger->unsure_ns, every_ms * MS, __ATOMIC_RELAXED);
 }
 
@@ -307,7 +308,7 @@ int ledger_open(struct acl *acl, struct error *error)
     struct ledger *ledger = &acl->ledger;
     char path[PATH_MAX];
 
-    if (acl->server->replica == NULL) return 0;
+    if (acl->server->log == NULL) return 0;
     ledger->folder = config_find(config, "persistence.dir")->text;
     if (acl->server->cluster != NULL) {
         ledger->lease_ns = setting_ns(config, "cluster.election_timeout");
@@ -352,8 +353,8 @@ int ledger_load(struct acl *acl, struct error *error)
     bool has_users = ledger->is_marked || ledger->version != 0;
 
     /* A member without the mark: the log can have no users, for it would have had to agree. */
-    if (cluster == NULL ||
-        (!has_users && ledger->has_asked && cluster_carries(cluster, BROADCAST_USERS)))
+    if (cluster == NULL || (!has_users && ledger->has_asked &&
+                            acl->server->broadcast->carries(cluster, BROADCAST_USERS)))
         ledger_trust(acl, 0);
     else if (has_users) METRIC_SET(ledger->is_provisional, false);
     return 0;

@@ -91,7 +91,7 @@ static void run_error(struct call *call)
 
 static void run_reload(struct call *call)
 {
-    if (server_of(call)->replica != NULL)
+    if (server_of(call)->log != NULL)
         call_error(call, "DEBUG RELOAD is not supported: start the node again to load what is on "
                          "disk");
     else

@@ -36,6 +36,7 @@ struct clustering {                  /* the module's state */
 };
 
 extern const struct module cluster_module;
+extern const struct broadcast_ops clustering_broadcast;
 extern const struct fact_source cluster_facts[];
 extern const struct command command_rows_cluster[], command_rows_sentinel[], command_rows_wait[];
 

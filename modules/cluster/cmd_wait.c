@@ -14,7 +14,7 @@
 struct waiting {
     uv_timer_t timer;
     struct loop *loop;
-    struct request *request;
+    struct promise *request;
     uint64_t n_wanted; /* copies */
     uint64_t round;    /* copies.h; on a standalone node a position in the log */
     uint64_t began_ms, timeout_ms;

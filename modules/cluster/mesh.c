@@ -12,6 +12,7 @@
 #include "core/base/clock.h"
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "core/replica/membership/cluster_time.h"
 #include "core/server/login.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
@@ -140,7 +141,7 @@ static void turn_queue(struct mesh *mesh)
     uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&mesh->pace);
 
     pace_stepped(&mesh->pace, submit_queue_tick(mesh->queue, steady_ms, budget_us));
-    timekeeping_agree(server, mesh->cluster);
+    timekeeping_agree(server, mesh->cluster, cluster_time_turn);
     mesh->next_tick_ms = mesh->now_ms + (mesh->pace.behind ? PACE_BEHIND_MS : MESH_LOOK_MS);
 }
 

@@ -86,6 +86,7 @@ static int clustering_open(struct server *server, struct error *error)
     if (!cluster_config(config)->enabled) return 0;
     if (check_open_peers(config, error) != 0) return error->code;
     server->routes_reads = true;
+    server->broadcast = &clustering_broadcast;
     settings.certificates = server->certificates;
     settings.bind = config_cluster_bind(config);
     settings.has_secret = *cluster_config(config)->secret != '\0';

@@ -58,7 +58,7 @@ static void run_bgrewriteaof(struct call *call)
 struct saving {
     uv_timer_t timer;
     struct loop *loop;
-    struct request *request;
+    struct promise *request;
     uint64_t n_taken, n_failed; /* before it */
     uint8_t proto;
 };

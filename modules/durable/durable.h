@@ -26,6 +26,7 @@ struct durable { /* the module's state */
 };
 
 extern const struct module durable_module;
+extern const struct request_log durable_log;
 extern const struct fact_source durable_facts[];
 extern const struct command command_rows_persistence[], cmd_rows_backup[];
 

@@ -67,6 +67,7 @@ static int durable_open(struct server *server, struct error *error)
     durable_of(server)->sync = own->persistence.sync;
     if (!config->server.persistence_enabled) return 0;
     server->n_loading++;
+    server->log = &durable_log;
     int rc = replica_open(&settings, server->store, &server->replica, error);
 
     if (rc == 0) report_restore(server);

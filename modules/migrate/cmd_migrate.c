@@ -18,7 +18,7 @@
 struct migrator {
     struct migration migration;
     struct loop *loop;
-    struct request *request;
+    struct promise *request;
     pthread_t thread;
     uv_timer_t timer; /* keeps the loop from ending before the thread, which a stop cancels */
     bool ended;       /* atomic */

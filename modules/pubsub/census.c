@@ -33,7 +33,7 @@ static struct pack frame_begin(const struct census *c, char at[HEAD_BYTES_MAX],
     struct pack p = pack_into(at, HEAD_BYTES_MAX);
 
     pack_u8(&p, (uint8_t)what);
-    pack_u64(&p, cluster_self(c->cluster));
+    pack_u64(&p, c->broadcast->self(c->cluster));
     return p;
 }
 
@@ -44,8 +44,8 @@ static void count_tell(const struct census *c, const struct topic *topic)
 
     pack_u8(&p, (uint8_t)topic->kind);
     pack_u32(&p, topic->n_subscriptions);
-    cluster_broadcast(c->cluster, BROADCAST_CENSUS, (struct slice[]){packed(&p), topic_name(topic)},
-                      2);
+    c->broadcast->to_all(c->cluster, BROADCAST_CENSUS,
+                         (struct slice[]){packed(&p), topic_name(topic)}, 2);
 }
 
 static void on_counted(void *arg, const struct topic *topic, int by)
@@ -62,7 +62,7 @@ static void digest_tell(struct census *c, uint64_t now_ms)
     struct pack p = frame_begin(c, head, CENSUS_DIGEST);
 
     pack_u64(&p, c->digest);
-    cluster_broadcast(c->cluster, BROADCAST_CENSUS, (struct slice[]){packed(&p)}, 1);
+    c->broadcast->to_all(c->cluster, BROADCAST_CENSUS, (struct slice[]){packed(&p)}, 1);
     c->told_ms = now_ms;
 }
 
@@ -71,7 +71,7 @@ static void round_begin(struct census *c)
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, CENSUS_ROUND);
 
-    cluster_broadcast(c->cluster, BROADCAST_CENSUS, (struct slice[]){packed(&p)}, 1);
+    c->broadcast->to_all(c->cluster, BROADCAST_CENSUS, (struct slice[]){packed(&p)}, 1);
     c->in_round = true;
     c->round_kind = TOPIC_CHANNEL;
     c->broker->cursor = LIST_FIRST(&c->broker->all[TOPIC_CHANNEL]);
@@ -195,7 +195,7 @@ static int digest_heard(struct census *c, struct census_node *at, struct unpack 
     if (at->sweeps || digest == at->digest || c->cluster == NULL) return 0;
     struct pack p = frame_begin(c, head, CENSUS_ASK);
 
-    cluster_send(c->cluster, at->id, BROADCAST_CENSUS, (struct slice[]){packed(&p)}, 1);
+    c->broadcast->to_one(c->cluster, at->id, BROADCAST_CENSUS, (struct slice[]){packed(&p)}, 1);
     return 0;
 }
 
@@ -261,16 +261,18 @@ static int on_frame(void *census, struct slice payload)
     return census_heard(census, payload, clock_boot_ms());
 }
 
-void census_attach(struct census *c, struct broker *b, struct cluster *cluster)
+void census_attach(struct census *c, struct broker *b, const struct broadcast_ops *broadcast,
+                   struct cluster *cluster)
 {
     if (cluster == NULL) return;
     pthread_mutex_lock(&b->lock);
+    c->broadcast = broadcast;
     c->cluster = cluster;
     b->counted = on_counted;
     b->counted_arg = c;
     __atomic_store_n(&c->broker, b, __ATOMIC_RELEASE);
     pthread_mutex_unlock(&b->lock);
-    cluster_listen(cluster, BROADCAST_CENSUS, on_frame, c);
+    c->broadcast->listen(cluster, BROADCAST_CENSUS, on_frame, c);
 }
 
 void census_detach(struct census *c)

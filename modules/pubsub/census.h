@@ -12,7 +12,7 @@
 #ifndef MODULES_PUBSUB_CENSUS_H
 #define MODULES_PUBSUB_CENSUS_H
 
-#include "core/replica/cluster.h"
+#include "core/command/broadcast.h"
 #include "modules/pubsub/broker.h"
 
 #define CENSUS_FORGET_MS 3000u
@@ -36,6 +36,7 @@ struct census_node {
 
 struct census {
     struct broker *broker;
+    const struct broadcast_ops *broadcast;
     struct cluster *cluster; /* NULL: nothing is sent */
     uint64_t digest, told_ms;
     bool in_round;
@@ -44,7 +45,8 @@ struct census {
     struct census_node nodes[CLUSTER_NODES_MAX];
 };
 
-void census_attach(struct census *census, struct broker *b, struct cluster *cluster);
+void census_attach(struct census *census, struct broker *b, const struct broadcast_ops *broadcast,
+                   struct cluster *cluster);
 void census_detach(struct census *census);
 void census_free(struct census *census); /* once nothing is heard any more */
 void census_tick(struct census *census, uint64_t now_ms);

@@ -1,6 +1,5 @@
 /* cmd_publish.c - PUBLISH and SPUBLISH, here and to the other nodes; PUBSUB. */
 #include "core/base/glob.h"
-#include "core/replica/cluster.h"
 #include "core/server/cmd_rows.h"
 #include "modules/pubsub/pubsub.h"
 
@@ -39,13 +38,14 @@ static void publish_message(struct call *call, enum topic_kind kind)
     struct broker *b = broker_of(server);
 
     if (server->cluster != NULL) {
-        const char *refusal = call->applying ? NULL : cluster_broadcast_refusal(server->cluster);
+        const char *refusal = call->applying ? NULL : server->broadcast->refusal(server->cluster);
 
         if (refusal != NULL) {
             reply_error(call->reply, "%s", refusal);
             return;
         }
-        uint32_t n_dropped = cluster_broadcast(server->cluster, BROADCAST_MESSAGE, parts, 3);
+        uint32_t n_dropped =
+            server->broadcast->to_all(server->cluster, BROADCAST_MESSAGE, parts, 3);
 
         if (n_dropped > 0) __atomic_fetch_add(&b->n_dropped, n_dropped, __ATOMIC_RELAXED);
     }

@@ -5,7 +5,6 @@
 
 #include "core/base/mem.h"
 #include "core/base/pack.h"
-#include "core/replica/cluster.h"
 #include "modules/pubsub/broker.h"
 
 #define TELL_EVERY_MS 1000u
@@ -93,7 +92,7 @@ static void setting_tell(struct server *server)
     pack_u8(&p, KEYSPACE_SETTING);
     pack_u64(&p, __atomic_load_n(&k->stamp_us, __ATOMIC_ACQUIRE)); /* first: the flags are as new */
     pack_u32(&p, METRIC_READ(k->flags));
-    cluster_broadcast(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
+    server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
     METRIC_SET(k->told_ms, clock_boot_ms());
 }
 
@@ -182,8 +181,8 @@ static void on_event(void *arg, const struct key_event *event)
     if (is_miss && store_writer.replays) return; /* the node that answers tells all */
     event_publish(server, event->db, name, event->key);
     if (server->cluster == NULL) return;
-    if (is_miss) cluster_broadcast(server->cluster, BROADCAST_EVENTS, parts, 3);
-    else cluster_relay(server->cluster, event->partition, BROADCAST_EVENTS, parts, 3);
+    if (is_miss) server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, parts, 3);
+    else server->broadcast->relay(server->cluster, event->partition, BROADCAST_EVENTS, parts, 3);
 }
 
 static int keyspace_heard(void *arg, struct slice payload)
@@ -215,7 +214,7 @@ void keyspace_attach(struct server *server, const char *letters)
     observers->event_arg = server;
     METRIC_SET(keyspace_of(server)->flags, flags_parse(letters));
     if (server->cluster != NULL)
-        cluster_listen(server->cluster, BROADCAST_EVENTS, keyspace_heard, server);
+        server->broadcast->listen(server->cluster, BROADCAST_EVENTS, keyspace_heard, server);
 }
 
 int keyspace_serve(struct server *server, struct error *error)

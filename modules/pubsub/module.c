@@ -76,8 +76,8 @@ static int pubsub_attach(struct server *server, struct error *error)
 
     random_entropy(&b->seed, sizeof b->seed);
     if (server->cluster != NULL)
-        cluster_listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
-    census_attach(census_of(server), b, server->cluster);
+        server->broadcast->listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
+    census_attach(census_of(server), b, server->broadcast, server->cluster);
     keyspace_attach(server, pubsub_config(server)->keyspace_events);
     return pubsub_apply_limit(server, error);
 }

@@ -3,7 +3,6 @@
  * While a member of the cluster may run a release without catalogs, each subcommand becomes one
  * about this node's own scripts (known.h), where it arrives.
  */
-#include "core/replica/cluster.h"
 #include "core/server/cmd_rows.h"
 #include "modules/scripting/scripting.h"
 
@@ -42,7 +41,7 @@ static void own_tell(const struct call *call, enum known_news news, struct slice
     const struct slice parts[] = {slice_of(&(char){(char)news}, 1), body};
     struct cluster *cluster = server_of(call)->cluster;
 
-    if (cluster != NULL) cluster_broadcast(cluster, BROADCAST_SCRIPT, parts, 2);
+    if (cluster != NULL) server_of(call)->broadcast->to_all(cluster, BROADCAST_SCRIPT, parts, 2);
 }
 
 static void run_own_load(struct call *call)

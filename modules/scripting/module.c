@@ -1,7 +1,6 @@
 /* module.c - what the module "scripting" hands to the server. */
 #include "core/server/module.h"
 
-#include "core/replica/cluster.h"
 #include "modules/scripting/options.h"
 #include "modules/scripting/scripting.h"
 
@@ -15,7 +14,7 @@ struct known *known_of(const struct server *server)
 static int scripting_attach(struct server *server, struct error *error)
 {
     if (server->cluster != NULL)
-        cluster_listen(server->cluster, BROADCAST_SCRIPT, known_heard, known_of(server));
+        server->broadcast->listen(server->cluster, BROADCAST_SCRIPT, known_heard, known_of(server));
     return scripting_apply_options(server, error);
 }
 

@@ -211,7 +211,7 @@ static bool may_begin(struct tracking *t, struct call *call)
     struct cluster *cluster = t->server->cluster;
 
     if (cluster == NULL) return true;
-    if (!cluster_carries(cluster, BROADCAST_TRACKING)) {
+    if (!t->server->broadcast->carries(cluster, BROADCAST_TRACKING)) {
         reply_error(call->reply,
                     "TRYAGAIN this command needs a cluster that has formed, and all of "
                     "its nodes to be upgraded");

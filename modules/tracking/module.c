@@ -28,7 +28,8 @@ static void on_changed(void *arg, const struct partition *p, const struct slice 
     struct tracking *t = arg;
     struct cluster *cluster = t->server->cluster;
 
-    if (cluster != NULL && !store_writer.answers && !cluster_leads(cluster, p)) return;
+    if (cluster != NULL && !store_writer.answers && !t->server->broadcast->leads(cluster, p))
+        return;
     pthread_mutex_lock(&t->lock);
     table_invalidate(t, key, store_writer.node == 0 ? store_writer.client : 0);
     nodes_tell(t, key);
@@ -106,7 +107,7 @@ static int tracking_attach(struct server *server, struct error *error)
     observers->changed = on_changed;
     observers->changed_arg = t;
     if (server->cluster != NULL)
-        cluster_listen(server->cluster, BROADCAST_TRACKING, nodes_heard, t);
+        server->broadcast->listen(server->cluster, BROADCAST_TRACKING, nodes_heard, t);
     uv_timer_init(&server->uv, &t->timer);
     t->timer.data = t;
     uv_timer_start(&t->timer, on_timer, TICK_MS, TICK_MS);

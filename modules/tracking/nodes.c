@@ -29,15 +29,15 @@ static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], 
     struct pack p = pack_into(at, HEAD_BYTES);
 
     pack_u8(&p, what);
-    pack_u64(&p, cluster_self(t->server->cluster));
+    pack_u64(&p, t->server->broadcast->self(t->server->cluster));
     return p;
 }
 
 static void message_send(const struct tracking *t, const struct tracking_node *to,
                          const struct pack *head, struct slice rest)
 {
-    cluster_send(t->server->cluster, to->id, BROADCAST_TRACKING,
-                 (struct slice[]){packed(head), rest}, rest.bytes > 0 ? 2 : 1);
+    t->server->broadcast->to_one(t->server->cluster, to->id, BROADCAST_TRACKING,
+                                 (struct slice[]){packed(head), rest}, rest.bytes > 0 ? 2 : 1);
 }
 
 static struct tracking_node *node_find(struct tracking *t, uint64_t id)
@@ -183,22 +183,22 @@ static uint64_t node_until_ms(struct tracking *t, uint64_t id)
 {
     const struct tracking_node *node = node_find(t, id);
 
-    if (id == cluster_self(t->server->cluster)) return UINT64_MAX;
+    if (id == t->server->broadcast->self(t->server->cluster)) return UINT64_MAX;
     return node != NULL ? node->feed.until_ms : 0;
 }
 
 /* group_until_ms - its leader must be heard; and a majority of its voters, or they could have
  * another leader that this node knows nothing of. */
-static uint64_t group_until_ms(struct tracking *t, const struct cluster_group *group)
+static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group *group)
 {
     uint64_t majority_ms = 0, leader_ms = node_until_ms(t, group->leader);
 
     for (uint32_t i = 0; i < group->n_voters; i++) {
-        uint64_t ms = node_until_ms(t, group->members[i]);
+        uint64_t ms = node_until_ms(t, group->voters[i]);
         uint32_t n = 0;
 
         for (uint32_t k = 0; k < group->n_voters; k++)
-            n += node_until_ms(t, group->members[k]) >= ms;
+            n += node_until_ms(t, group->voters[k]) >= ms;
         if (n > group->n_voters / 2 && ms > majority_ms) majority_ms = ms;
     }
     return majority_ms < leader_ms ? majority_ms : leader_ms;
@@ -209,10 +209,10 @@ static uint64_t group_until_ms(struct tracking *t, const struct cluster_group *g
 static void nodes_judge(struct tracking *t)
 {
     uint64_t until_ms = UINT64_MAX, print = 0, leaders = 0;
-    struct cluster_group group = {0};
+    struct broadcast_group group = {0};
 
-    for (uint32_t i = 0; group.slot_last < HASH_SLOTS - 1; i++) {
-        if (!cluster_group(t->server->cluster, i, &group)) return;
+    for (uint32_t i = 0; !group.is_last; i++) {
+        if (!t->server->broadcast->group(t->server->cluster, i, &group)) return;
         pthread_mutex_lock(&t->lock);
         const struct tracking_node *leader = node_find(t, group.leader);
         uint64_t ms = group_until_ms(t, &group);
@@ -244,14 +244,17 @@ static void nodes_ask(struct tracking *t, uint64_t now_ms)
     t->asked_ms = now_ms;
     pack_u64(&p, now_ms);
     pack_u32(&p, (uint32_t)t->lease_ms);
-    cluster_broadcast(t->server->cluster, BROADCAST_TRACKING, (struct slice[]){packed(&p)}, 1);
+    t->server->broadcast->to_all(t->server->cluster, BROADCAST_TRACKING,
+                                 (struct slice[]){packed(&p)}, 1);
 }
 
 bool nodes_greet(struct tracking *t)
 {
     uint64_t now_ms = clock_boot_ms();
 
-    if (nodes_are_heard(t) || !cluster_carries(t->server->cluster, BROADCAST_TRACKING)) return true;
+    if (nodes_are_heard(t) ||
+        !t->server->broadcast->carries(t->server->cluster, BROADCAST_TRACKING))
+        return true;
     if (now_ms >= t->wanted_ms + 2 * t->lease_ms) t->wanted_ms = now_ms;
     nodes_ask(t, now_ms);
     return now_ms >= t->wanted_ms + t->lease_ms;

@@ -43,7 +43,7 @@ void fence_advance(struct tracking *t)
     if (cleared <= METRIC_READ(t->fence->cleared)) return;
     __atomic_store_n(&t->fence->cleared, cleared, __ATOMIC_SEQ_CST);
     requests_wake(t->server);
-    if (t->server->cluster != NULL) cluster_fence_cleared(t->server->cluster);
+    if (t->server->cluster != NULL) t->server->broadcast->fence_cleared(t->server->cluster);
 }
 
 /* A thread or a node that has stood still for so long writes its notices, or the one that names

@@ -14,7 +14,6 @@
 #include <sys/queue.h>
 
 #include "core/base/index.h"
-#include "core/replica/cluster.h"
 #include "core/server/conn.h"
 
 #define PREFIX_BYTES_MAX 1024u

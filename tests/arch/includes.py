@@ -3,6 +3,7 @@
 
 Calls go downstairs only: a room may include its own headers, those of lower floors and the public
 ones; rooms on one floor do not know each other. Plugins see <loomcache/...> and the system.
+Of the log and the cluster the server and the other modules know one table each.
 Says every arrow that is wrong, then "N passed, N failed" in files.
 """
 import pathlib
@@ -18,6 +19,8 @@ FLOORS = {  # room: floor; server, ctl and check are programs, nobody includes t
     "server": 5, "ctl": 5, "check": 5,
 }
 STANDS_ON = {("cluster", "durable")}  # other modules do not know each other
+BEHIND_DOORS = ("core/journal/", "core/replica/")  # the log and the cluster ...
+INSIDERS = BEHIND_DOORS + ("core/ctl/", "modules/durable/", "modules/cluster/")  # ... and their users
 LIBRARY = "collection"  # of the data types: no module, and known to any
 ONLY_IN = [  # (library header, where it may appear)
     (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
@@ -74,6 +77,8 @@ def wrong(root, path, quote, target):
     for header, owner in ONLY_IN:
         if header.fullmatch(target) and not path.startswith(owner):
             return f"only {owner} may know this library"
+    if target.startswith(BEHIND_DOORS) and not path.startswith(INSIDERS):
+        return "the log is known by core/server/request_log.h, the cluster by core/command/broadcast.h"
     if top == "core":
         return wrong_in_core(path, quote, target)
     if top == "modules":

@@ -99,36 +99,6 @@ struct request *request_said(struct submit_queue *queue, struct reply *reply, bo
     return request;
 }
 
-void request_keep_reply(struct request *request, struct reply *reply)
-{
-    size_t bytes = reply_waiting(reply);
-
-    if (request->silent && bytes == 0) return;
-    if (bytes <= REQUEST_SAID_BYTES && reply->n_blobs == 0 && !reply->failed) {
-        memcpy(request->said, reply->at + reply->start, bytes);
-        request->said_bytes = (uint8_t)bytes;
-        reply_begin(reply, reply->proto, reply->limit);
-        return;
-    }
-    request->long_reply = mem_zalloc(MEM_BUFFER, sizeof *request->long_reply);
-    if (request->long_reply == NULL) return; /* request_reply() says so */
-    reply_move_rest(request->long_reply, reply, 0);
-}
-
-struct reply request_peek_reply(struct request *request)
-{
-    if (request->long_reply != NULL) return *request->long_reply;
-    return (struct reply){.at = request->said, .bytes = request->said_bytes};
-}
-
-bool request_says(struct request *request, const char *prefix)
-{
-    const struct reply said = request_peek_reply(request);
-
-    return said.bytes - said.start >= strlen(prefix) &&
-           memcmp(said.at + said.start, prefix, strlen(prefix)) == 0;
-}
-
 void request_conclude(struct request *request, struct session *session)
 {
     static const char ok[] = "+OK\r\n";
@@ -148,27 +118,10 @@ void request_conclude(struct request *request, struct session *session)
     transaction_watch_answer(session, version);
 }
 
-void request_reply(struct request *request, struct reply *to)
-{
-    if (request->silent) return;
-    if (request->long_reply != NULL) reply_move_rest(to, request->long_reply, 0);
-    else if (request->said_bytes != 0) reply_raw(to, request->said, request->said_bytes);
-    else reply_error(to, "OOM the machine has no memory left for this reply");
-}
-
-static void drop_long_reply(struct request *request)
-{
-    if (request->long_reply == NULL) return;
-    reply_free(request->long_reply);
-    mem_free(MEM_BUFFER, request->long_reply);
-    request->long_reply = NULL;
-}
-
 void request_take_reply(struct request *request, struct reply *to)
 {
     request_reply(request, to);
-    drop_long_reply(request);
-    request->said_bytes = 0;
+    promise_drop_reply(&request->head);
 }
 
 void request_free(struct request *request)
@@ -177,10 +130,9 @@ void request_free(struct request *request)
     if (request->origin == REQUEST_OF_UPLOAD) upload_forget(request);
     if (request->origin == REQUEST_OF_PEER) forward_forget(request);
     if (request->rights != NULL) rights_drop(request->rights);
-    drop_long_reply(request);
     arguments_drop(request->argc, request->blobs);
     if (request->transaction != NULL) transaction_forget(request->transaction);
-    mem_free(MEM_CONN, request);
+    promise_free(&request->head);
 }
 
 void request_free_all(struct request *chain)

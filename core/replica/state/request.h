@@ -4,19 +4,15 @@
  *   -> applied, perhaps by another submit queue's thread -> back to its submit queue, done
  *
  * Thread: its submit queue's while it is gathered and once it is done; between the two, the one
- * that holds its group's lock.  owner, after and then are the owner's and never looked at here.
+ * that holds its group's lock.  Its head is all that its owner sees.
  */
 #ifndef CORE_REPLICA_STATE_REQUEST_H
 #define CORE_REPLICA_STATE_REQUEST_H
 
-#include "core/command/execute.h"
+#include "core/command/promise.h"
 
-struct submit_queue;
 struct record_buffer;
-struct transaction;
 
-#define REQUEST_SAID_BYTES 120 /* a reply up to this size is kept inside the request */
-#define REQUEST_NO_MEMORY "OOM the machine has no memory left for this command"
 #define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 
 /* Where a request comes from, and so what its owner points to. */
@@ -28,25 +24,21 @@ enum request_origin {
 };
 
 struct request {
+    union {
+        struct promise head;
+        struct {
+            PROMISE_FIELDS
+        };
+    };
     struct request *next;
-    struct request *after;
-    void *owner;
-    void (*then)(void *owner, struct request *request); /* not NULL: its owner is no client */
-    struct submit_queue *queue;
-    const struct command *command;
-    struct transaction *transaction; /* of an EXEC */
-    struct rights *rights;           /* held; NULL: its scripts may do everything */
-    uint32_t argc;
-    struct slice *argv;       /* copies, behind the request */
+    struct rights *rights;    /* held; NULL: its scripts may do everything */
     struct loom_blob **blobs; /* NULL: none; else held */
     struct store_key key;
-    size_t bytes;     /* of memory that it takes */
-    uint64_t took_ns; /* to run, wherever that was */
-    bool hashed;      /* key is made: a command with one key */
-    bool logged;      /* changes something; else a read that keeps its place in the order */
-    bool swaps;       /* exchanges databases, see swaps_under_way */
-    bool concludes;   /* its outcome changes its session: request_conclude() */
-    bool done, silent, no_touch;
+    bool hashed;    /* key is made: a command with one key */
+    bool logged;    /* changes something; else a read that keeps its place in the order */
+    bool swaps;     /* exchanges databases, see swaps_under_way */
+    bool concludes; /* its outcome changes its session: request_conclude() */
+    bool no_touch;
     bool tracks;          /* its session does: the node that runs it is told whose it is */
     bool follows;         /* in a cluster: its client has others under way, before it */
     uint8_t origin;       /* enum request_origin */
@@ -62,15 +54,10 @@ struct request {
     uint64_t order;       /* in a cluster: of those for its group on this node */
     uint64_t stream, number; /* as in record.h; stream 0: the cluster does not know them yet */
     uint64_t term;           /* of a peer: whose leader it is for */
-    uint64_t line_ticket;    /* in a cluster: call.ticket */
     uint64_t client;         /* session->id */
     uint64_t node;           /* of a peer: its id */
-    uint64_t ticket;         /* its owner's: the reply waits for this (fence_holds()) */
     uint32_t first_partition, n_partitions; /* in a cluster: its group's; see struct call */
-    uint8_t db, proto;
-    uint8_t said_bytes;
-    char said[REQUEST_SAID_BYTES];
-    struct reply *long_reply; /* instead of said */
+    uint8_t proto;
 };
 
 /* request_chunk - of one that is a chunk (upload.h): its bytes lie behind it. */
@@ -84,17 +71,15 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
                             const struct store_key *key);
 /* request_said - a request that is done already: with what reply holds (moved). */
 struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent);
-/* request_keep_reply - move what was said into the request. */
-void request_keep_reply(struct request *request, struct reply *reply);
-/* request_peek_reply - what was said, even if it is silent; borrowed, to be read. */
-struct reply request_peek_reply(struct request *request);
+#define request_keep_reply(request, reply) promise_keep_reply(&(request)->head, reply)
+#define request_peek_reply(request) promise_peek_reply(&(request)->head)
+#define request_says(request, prefix) promise_says(&(request)->head, prefix)
+#define request_reply(request, to) promise_reply(&(request)->head, to)
 /* request_conclude - its owner, before request_reply(): what the outcome means for the client's
  * session.  WATCH gives it a version; an EXEC that did not run takes back the SELECT that was in
  * it. */
 void request_conclude(struct request *request, struct session *session);
-/* request_reply - append its reply to another, and free what it held. */
-void request_reply(struct request *request, struct reply *to);
-/* request_take_reply - the same, so that it may keep another. */
+/* request_take_reply - append its reply to another, so that it may keep a new one. */
 void request_take_reply(struct request *request, struct reply *to);
 void request_free(struct request *request);
 
@@ -111,7 +96,6 @@ static inline bool request_is_numbered(const struct request *request)
  * struct record_number. */
 void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
                     struct record_buffer *to);
-bool request_says(struct request *request, const char *prefix); /* does its reply begin so? */
 
 struct request_list { /* empty: {NULL, &list.first} */
     struct request *first, **last;
