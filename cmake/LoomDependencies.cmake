@@ -8,27 +8,34 @@ pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4>=1.9)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
 pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto>=3.0)  # what nodes prove to each other
 pkg_check_modules(SSL REQUIRED IMPORTED_TARGET libssl>=3.0)
-pkg_search_module(LUA REQUIRED IMPORTED_TARGET lua5.1 lua-5.1 lua51)  # the language of scripts
 pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis>=0.14)  # only loomctl's
 
-add_library(loom_dependencies INTERFACE)
-target_link_libraries(loom_dependencies INTERFACE
+add_library(loom_libraries INTERFACE) # those that every build needs
+target_link_libraries(loom_libraries INTERFACE
     PkgConfig::LIBUV PkgConfig::INIH PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::SSL
-    PkgConfig::CRYPTO PkgConfig::LUA Threads::Threads ${CMAKE_DL_LIBS} m)
+    PkgConfig::CRYPTO Threads::Threads ${CMAKE_DL_LIBS} m)
 
 if(LOOM_JEMALLOC)
     pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc>=5.2)
     # Also into programs that never name malloc themselves: their libraries allocate too.
-    target_link_libraries(loom_dependencies INTERFACE
+    target_link_libraries(loom_libraries INTERFACE
         -Wl,--push-state,--no-as-needed PkgConfig::JEMALLOC -Wl,--pop-state)
-    target_compile_definitions(loom_dependencies INTERFACE LOOM_JEMALLOC=1)
+    target_compile_definitions(loom_libraries INTERFACE LOOM_JEMALLOC=1)
 endif()
 
-include(LoomRaft)
+add_library(loom_dependencies INTERFACE)
+target_link_libraries(loom_dependencies INTERFACE loom_libraries)
+if(NOT lua IN_LIST LOOM_WITHOUT)
+    pkg_search_module(LUA REQUIRED IMPORTED_TARGET lua5.1 lua-5.1 lua51)
+    target_link_libraries(loom_dependencies INTERFACE PkgConfig::LUA)
+endif()
+if(NOT durable IN_LIST LOOM_WITHOUT)
+    include(LoomRaft)
+endif()
 
 # Where an installed loomcache finds its plugins, seen from the folder of the program itself: the
 # installed tree may be moved or unpacked anywhere.
 file(RELATIVE_PATH LOOM_PLUGINS_FROM_BIN
      ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR}/loomcache/plugins)
-target_compile_definitions(loom_dependencies INTERFACE
+target_compile_definitions(loom_libraries INTERFACE
     LOOM_VERSION="${PROJECT_VERSION}" LOOM_PLUGINS_FROM_BIN="${LOOM_PLUGINS_FROM_BIN}")

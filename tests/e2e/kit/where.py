@@ -1,7 +1,9 @@
 """where.py - the folders and programs that the tests use."""
+import functools
 import os
 import pathlib
 import shutil
+import subprocess
 
 SOURCE = pathlib.Path(__file__).resolve().parents[3]
 E2E = SOURCE / "tests" / "e2e"
@@ -19,6 +21,12 @@ def build():
 
 def program():
     return _build / "loomcache"
+
+
+@functools.cache
+def has_log():
+    """False: the program was built without log and cluster (LOOM_WITHOUT)."""
+    return "**LASTSAVE**" in subprocess.check_output([program(), "--commands"], text=True, timeout=60)
 
 
 def work():

@@ -4,6 +4,7 @@ import time
 
 import redis
 
+from kit import where
 from kit.runner import lasting, long
 from kit.until import until
 
@@ -206,7 +207,7 @@ def test_admin(scene):
     assert r.object("encoding", "k") in (b"raw", b"embstr", b"int")
     assert r.command_count() == len(r.command()) > 80 and "get" in r.command()
     assert r.time()[0] > 1_600_000_000
-    assert r.wait(0, 0) == 0
+    assert not where.has_log() or r.wait(0, 0) == 0
 
 
 def test_dump_restore(scene):

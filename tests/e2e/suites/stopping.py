@@ -4,26 +4,29 @@ import signal
 import threading
 import time
 
+from kit import where
 from kit.until import until
 from kit.wire import Closed, command
 
 PHASES = ("stop accepting", "drain in-flight requests", "transfer leadership",
           "flush pending log entries", "close client connections", "stop Raft replication",
           "close peer connections", "final cleanup")
+OF_THE_CORE = (1, 2, 5, 8)  # all that a program without log and cluster has
 ASK_S = 0.09  # a little less than a node that stops gives its clients to ask once more
-LINE = re.compile(r"shutdown (\d)/8 ([^:]+): (\d+) ms(?:, (.*))?$")
+LINE = re.compile(r"shutdown (\d)/([48]) ([^:]+): (\d+) ms(?:, (.*))?$")
 
 
 def said(node):
-    """[(number, name, ms, outcome)] of the log."""
+    """[(number, of how many, name, ms, outcome)] of the log."""
     found = [LINE.search(line) for line in node.log().splitlines() if "shutdown " in line]
-    return [(int(m[1]), m[2], int(m[3]), m[4] or "") for m in found if m]
+    return [(int(m[1]), int(m[2]), m[3], int(m[4]), m[5] or "") for m in found if m]
 
 
 def check_phases(node):
-    lines = said(node)
-    assert [line[:2] for line in lines] == list(enumerate(PHASES, 1)), lines
-    return lines
+    """{number among the eight: (ms, outcome)}"""
+    lines, numbers = said(node), range(1, 9) if where.has_log() else OF_THE_CORE
+    assert [line[:3] for line in lines] == [(i, len(numbers), PHASES[n - 1]) for i, n in enumerate(numbers, 1)], lines
+    return {n: line[3:] for n, line in zip(numbers, lines)}
 
 
 def owe(wire, bytes_=16 << 20):
@@ -41,11 +44,13 @@ def test_eight_lines(scene):
             node.process.send_signal(how)
             assert node.ended() == 0, node.log()
         lines = check_phases(node)
-        assert lines[0][3] == "clients connected: 1" and lines[1][3] == "every reply is out", lines
-        assert all(lines[i][3] == "this node is the only voter" for i in (2, 5, 6)), lines
-        assert lines[3][3] == "nothing is kept on disk" and lines[4][3] == "clients left: 0", lines
+        assert lines[1][1] == "clients connected: 1" and lines[2][1] == "every reply is out", lines
+        assert lines[5][1] == "clients left: 0", lines
+        if where.has_log():
+            assert all(lines[n][1] == "this node is the only voter" for n in (3, 6, 7)), lines
+            assert lines[4][1] == "nothing is kept on disk", lines
         # The shortest of the bounds is 2 s; a busy machine needs some of that for no reason at all.
-        assert all(line[2] < 1500 for line in lines), f"nothing was owed, so nothing waits: {lines}"
+        assert all(ms < 1500 for ms, _ in lines.values()), f"nothing was owed, so nothing waits: {lines}"
 
 
 def test_command(scene):
@@ -59,7 +64,7 @@ def test_command(scene):
     node = scene.node()
     with node.wire() as wire:
         assert "persistence is off" in wire.ask("SHUTDOWN", "SAVE")
-        assert "in memory only" in node.log(), node.log()
+        assert "in memory only" in node.log() or not where.has_log(), node.log()
         assert wire.ask("SHUTDOWN", "ABORT") == "ERR No shutdown in progress."
         assert wire.ask("PING") == "PONG"
 
@@ -74,8 +79,8 @@ def test_drain_is_bounded(scene):
         assert node.ended() == 0, node.log()
         assert time.monotonic() - began < 10
         lines = check_phases(node)
-    assert 290 <= lines[1][2] < 3000 and lines[1][3] == "clients still waiting: 1", lines
-    assert lines[4][3] == "clients cut off: 1" and lines[4][2] < 3000, lines
+    assert 290 <= lines[2][0] < 3000 and lines[2][1] == "clients still waiting: 1", lines
+    assert lines[5][1] == "clients cut off: 1" and lines[5][0] < 3000, lines
 
 
 def test_drain_ends_when_replies_are_out(scene):
@@ -84,11 +89,11 @@ def test_drain_ends_when_replies_are_out(scene):
     with node.wire(receive_bytes=8192) as wire:
         owe(wire, 8 << 20)
         node.process.send_signal(signal.SIGTERM)
-        node.wait_log("shutdown 1/8 stop accepting")
+        node.wait_log("shutdown 1/")
         assert wire.file.read((8 << 20) + 2) == b"x" * (8 << 20) + b"\r\n"
         assert wire.is_closed()
     assert node.ended() == 0
-    assert check_phases(node)[1][3] == "every reply is out"
+    assert check_phases(node)[2][1] == "every reply is out"
 
 
 def test_nothing_answered_is_lost(scene):
@@ -154,7 +159,7 @@ def test_nobody_asks_in_vain(scene):
         if in_vain == 0 or took_s < ASK_S:  # otherwise the machine held the clients up for too long
             break
     assert in_vain == 0, f"{in_vain} of 64 clients, in {took_s:.3f} s"
-    assert check_phases(node)[1][3] == "every reply is out"
+    assert check_phases(node)[2][1] == "every reply is out"
 
 
 def test_second_signal_at_once(scene):
@@ -163,7 +168,7 @@ def test_second_signal_at_once(scene):
         with node.wire(receive_bytes=4096) as wire:
             owe(wire)
             node.process.send_signal(first)
-            node.wait_log("shutdown 1/8")
+            node.wait_log("shutdown 1/")
             node.process.send_signal(second)
             assert node.ended() == 130
         assert [line[0] for line in said(node)] == [1], node.log()
@@ -174,7 +179,7 @@ def test_signal_after_the_command(scene):
     with node.wire(receive_bytes=4096) as wire, node.wire() as other:
         owe(wire)
         other.send(command("SHUTDOWN"))
-        node.wait_log("shutdown 1/8")
+        node.wait_log("shutdown 1/")
         node.process.send_signal(signal.SIGTERM)
         assert node.ended() == 130
 
@@ -184,7 +189,7 @@ def test_new_clients_are_refused(scene):
     with node.wire(receive_bytes=4096) as wire:
         owe(wire)
         node.process.send_signal(signal.SIGTERM)
-        node.wait_log("shutdown 1/8")
+        node.wait_log("shutdown 1/")
         until(lambda: not node.listens(), "the client port to be closed")
         assert node.http("/readyz")[0] == 503 and node.http("/livez")[0] == 200
         assert node.metrics()["loomcache_connections"] == 1
