@@ -55,17 +55,11 @@ static void run_unwait(struct call *call)
 }
 
 const struct command command_rows_blocking[] = {
-    {.name = BLOCKING_UNWAIT,
-     .run = run_unwait,
-     .arity = -3,
-     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3,
-     .first_key = 2,
-     .last_key = -1,
-     .key_step = 1,
-     .group = "cluster",
-     .since = "1.0.0",
-     .syntax = "ticket key [key ...]",
-     .summary = "Sent by a node: its blocked client has left the lines of these keys."},
+    CMD_ROW(BLOCKING_UNWAIT, run_unwait, -3,
+            COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3, "cluster",
+            "1.0.0", "ticket key [key ...]",
+            "Sent by a node: its blocked client has left the lines of these keys.",
+            CMD_KEYS(2, -1, 1)),
     {.name = NULL},
 };
 

@@ -83,6 +83,17 @@ struct command {
     int (*normalize)(struct call *call, struct normalized *n);
     uint8_t set, epoch; /* it exists since this epoch of this set (epoch.h); 0: always */
 };
+/* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
+#define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
+    {.name = name_,                                                                                \
+     .run = run_,                                                                                  \
+     .arity = arity_,                                                                              \
+     .flags = flags_,                                                                              \
+     .group = group_,                                                                              \
+     .since = since_,                                                                              \
+     .syntax = syntax_,                                                                            \
+     .summary = __VA_ARGS__}
+#define CMD_KEYS(first, last, step) .first_key = first, .last_key = last, .key_step = step
 
 /* command_in_force - does it exist in these epochs?  They may be shared. */
 static inline bool command_in_force(const struct command *command, const struct epochs *epochs)
@@ -114,7 +125,6 @@ static inline uint32_t key_places_at(const struct key_places *places, uint32_t i
     return places->runs[run].first + i * places->step;
 }
 
-#define CALL_KEYS_INLINE 8
 struct session;  /* core/command/session.h */
 struct executor; /* core/command/execute.h */
 

@@ -138,29 +138,11 @@ static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(cal
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define EXPIRE_ROW(name_, run_, since_, unit_, summary_)                                           \
-    {.name = name_,                                                                                \
-     .run = run_,                                                                                  \
-     .arity = -3,                                                                                  \
-     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,                   \
-     .first_key = 1,                                                                               \
-     .last_key = 1,                                                                                \
-     .key_step = 1,                                                                                \
-     .group = "generic",                                                                           \
-     .since = since_,                                                                              \
-     .syntax = "key " unit_ " [NX | XX | GT | LT]",                                                \
-     .summary = summary_}
+    CMD_ROW(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
+            "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1))
 #define ASK_ROW(name_, run_, since_, summary_)                                                     \
-    {.name = name_,                                                                                \
-     .run = run_,                                                                                  \
-     .arity = 2,                                                                                   \
-     .flags = COMMAND_READ | COMMAND_FAST | COMMAND_BLIND,                                         \
-     .first_key = 1,                                                                               \
-     .last_key = 1,                                                                                \
-     .key_step = 1,                                                                                \
-     .group = "generic",                                                                           \
-     .since = since_,                                                                              \
-     .syntax = "key",                                                                              \
-     .summary = summary_}
+    CMD_ROW(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
+            summary_, CMD_KEYS(1, 1, 1))
 
 const struct command command_rows_expire[] = {
     EXPIRE_ROW("expire", run_expire, "1.0.0", "seconds", "Lets a key expire in so many seconds."),
@@ -170,17 +152,8 @@ const struct command command_rows_expire[] = {
                "Lets a key expire at a second of unix time."),
     EXPIRE_ROW("pexpireat", run_pexpireat, "2.6.0", "unix-time-milliseconds",
                "Lets a key expire at a millisecond of unix time."),
-    {.name = "persist",
-     .run = run_persist,
-     .arity = 2,
-     .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND,
-     .first_key = 1,
-     .last_key = 1,
-     .key_step = 1,
-     .group = "generic",
-     .since = "2.2.0",
-     .syntax = "key",
-     .summary = "Takes a key's expiry away."},
+    CMD_ROW("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
+            "2.2.0", "key", "Takes a key's expiry away.", CMD_KEYS(1, 1, 1)),
     ASK_ROW("ttl", run_ttl, "1.0.0", "Replies in how many seconds a key expires."),
     ASK_ROW("pttl", run_pttl, "2.6.0", "Replies in how many milliseconds a key expires."),
     ASK_ROW("expiretime", run_expiretime, "7.0.0",

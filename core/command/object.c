@@ -124,17 +124,8 @@ void command_memory_usage(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define OBJECT_ROW(name_, run_, since_, summary_)                                                  \
-    {.name = "object|" name_,                                                                      \
-     .run = run_,                                                                                  \
-     .arity = 3,                                                                                   \
-     .flags = COMMAND_READ,                                                                        \
-     .first_key = 2,                                                                               \
-     .last_key = 2,                                                                                \
-     .key_step = 1,                                                                                \
-     .group = "generic",                                                                           \
-     .since = since_,                                                                              \
-     .syntax = "key",                                                                              \
-     .summary = summary_}
+    CMD_ROW("object|" name_, run_, 3, COMMAND_READ, "generic", since_, "key", summary_,            \
+            CMD_KEYS(2, 2, 1))
 
 static const struct command object_children[] = {
     OBJECT_ROW("encoding", run_encoding, "2.2.3", "Replies how Redis would encode a value."),
@@ -143,26 +134,13 @@ static const struct command object_children[] = {
                "Replies the seconds since a key was used; needs storage.track_access."),
     OBJECT_ROW("freq", run_freq, "4.0.0",
                "Replies a count of the hits on a key; up to 15 without storage.track_access."),
-    {.name = "object|help",
-     .run = run_object_help,
-     .arity = 2,
-     .flags = COMMAND_LOADING,
-     .group = "generic",
-     .since = "6.2.0",
-     .syntax = "",
-     .summary = "Lists the subcommands."},
+    CMD_ROW("object|help", run_object_help, 2, COMMAND_LOADING, "generic", "6.2.0", "",
+            "Lists the subcommands."),
     {.name = NULL},
 };
 
 const struct command command_rows_object[] = {
-    {.name = "object",
-     .run = run_object,
-     .arity = -2,
-     .flags = COMMAND_READ | COMMAND_SUBCOMMANDS,
-     .group = "generic",
-     .since = "2.2.3",
-     .syntax = "subcommand [key]",
-     .summary = "Looks at one key from the inside.",
-     .children = object_children},
+    CMD_ROW("object", run_object, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
+            "subcommand [key]", "Looks at one key from the inside.", .children = object_children),
     {.name = NULL},
 };

@@ -4,15 +4,6 @@
 
 #include "core/command/command.h"
 
-#define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, summary_)                    \
-    {.name = name_,                                                                                \
-     .run = run_,                                                                                  \
-     .arity = arity_,                                                                              \
-     .flags = flags_,                                                                              \
-     .group = group_,                                                                              \
-     .since = since_,                                                                              \
-     .syntax = syntax_,                                                                            \
-     .summary = summary_}
 /* A command whose first argument chooses one of its children. */
 #define CMD_CONTAINER(name_, children_, group_, since_, summary_)                                  \
     {.name = name_,                                                                                \

@@ -222,15 +222,8 @@ static void run_genpass(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define ROW(name_, run_, arity_, flags_, syntax_, summary_)                                        \
-    {.name = "acl|" name_,                                                                         \
-     .run = run_,                                                                                  \
-     .arity = arity_,                                                                              \
-     .flags = COMMAND_NO_SCRIPT | (flags_),                                                        \
-     .epoch = ACL_EPOCH,                                                                           \
-     .group = "server",                                                                            \
-     .since = "6.0.0",                                                                             \
-     .syntax = syntax_,                                                                            \
-     .summary = summary_}
+    CMD_ROW("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
+            summary_, .epoch = ACL_EPOCH)
 /* Of those that every epoch has. */
 #define FIRST_ROW(name, run, arity, flags, syntax, summary)                                        \
     CMD_ROW("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \

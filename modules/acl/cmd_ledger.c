@@ -113,17 +113,10 @@ static int ledger_arrives(struct call *call, struct normalized *n)
 }
 
 #define ROW(name_, run_, arity_, access_, syntax_, summary_)                                       \
-    {.name = "loom.users|" name_,                                                                  \
-     .run = run_,                                                                                  \
-     .arity = arity_,                                                                              \
-     .flags = (access_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_ADMIN |  \
-              COMMAND_NO_SLOWLOG | COMMAND_NORMALIZED,                                             \
-     .normalize = ledger_arrives,                                                                  \
-     .epoch = ACL_EPOCH,                                                                           \
-     .group = "server",                                                                            \
-     .since = "1.0.0",                                                                             \
-     .syntax = syntax_,                                                                            \
-     .summary = summary_}
+    CMD_ROW("loom.users|" name_, run_, arity_,                                                     \
+            (access_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_ADMIN |    \
+                COMMAND_NO_SLOWLOG | COMMAND_NORMALIZED,                                           \
+            "server", "1.0.0", syntax_, summary_, .normalize = ledger_arrives, .epoch = ACL_EPOCH)
 
 static const struct command ledger_rows[] = {
     ROW("get", run_ledger_get, 3, COMMAND_READ, "print",
@@ -136,15 +129,8 @@ static const struct command ledger_rows[] = {
 };
 
 const struct command command_rows_ledger[] = {
-    {.name = "loom.users",
-     .run = cmd_help,
-     .arity = -2,
-     .flags = COMMAND_SUBCOMMANDS,
-     .epoch = ACL_EPOCH,
-     .group = "server",
-     .since = "1.0.0",
-     .syntax = "",
-     .summary = "How nodes keep the users in the log; clients use ACL.",
-     .children = ledger_rows},
+    CMD_ROW("loom.users", cmd_help, -2, COMMAND_SUBCOMMANDS, "server", "1.0.0", "",
+            "How nodes keep the users in the log; clients use ACL.", .epoch = ACL_EPOCH,
+            .children = ledger_rows),
     CMD_END,
 };

@@ -223,17 +223,8 @@ static void run_protocol(struct call *call)
     CMD_ROW("debug|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",        \
             "1.0.0", syntax, summary)
 #define KEY_ROW(name_, run_, arity_, last_, syntax_, summary_)                                     \
-    {.name = "debug|" name_,                                                                       \
-     .run = run_,                                                                                  \
-     .arity = arity_,                                                                              \
-     .flags = COMMAND_ADMIN,                                                                       \
-     .first_key = 2,                                                                               \
-     .last_key = last_,                                                                            \
-     .key_step = 1,                                                                                \
-     .group = "server",                                                                            \
-     .since = "1.0.0",                                                                             \
-     .syntax = syntax_,                                                                            \
-     .summary = summary_}
+    CMD_ROW("debug|" name_, run_, arity_, COMMAND_ADMIN, "server", "1.0.0", syntax_, summary_,     \
+            CMD_KEYS(2, last_, 1))
 
 const struct command cmd_rows_debug[] = {
     ROW("digest", run_digest, 2, COMMAND_OWN_LOCKS, "",

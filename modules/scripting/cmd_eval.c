@@ -177,19 +177,12 @@ static void run_fcall(struct call *call)
 }
 
 #define ROW(name_, run_, access_, flags_, normalize_, since_, first_, summary_)                    \
-    {.name = name_,                                                                                \
-     .run = run_,                                                                                  \
-     .arity = -3,                                                                                  \
-     .flags = (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,                    \
-     .first_key = 1,                                                                               \
-     .last_key = -1,                                                                               \
-     .key_step = 1,                                                                                \
-     .key_groups = (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},       \
-     .normalize = normalize_,                                                                      \
-     .group = "scripting",                                                                         \
-     .since = since_,                                                                              \
-     .syntax = first_ " numkeys [key [key ...]] [arg [arg ...]]",                                  \
-     .summary = summary_}
+    CMD_ROW(name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,     \
+            "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", summary_,      \
+            CMD_KEYS(1, -1, 1),                                                                    \
+            .key_groups =                                                                          \
+                (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},          \
+            .normalize = normalize_)
 #define WRITES (COMMAND_WRITE | COMMAND_GROWS)
 #define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
 #define FCALL COMMAND_PROTOCOL_3
