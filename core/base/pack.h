@@ -11,17 +11,20 @@
 #include "core/base/bytes.h"
 
 /* le_put, le_get - a number of so many bytes, where the caller has checked the bounds. */
-static inline char *le_put(char *at, uint64_t value, size_t bytes)
+static inline char *le_put(void *to, uint64_t value, size_t bytes)
 {
+    char *at = to;
+
     for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
     return at + bytes;
 }
 
-static inline uint64_t le_get(const char *at, size_t bytes)
+static inline uint64_t le_get(const void *from, size_t bytes)
 {
+    const uint8_t *at = from;
     uint64_t value = 0;
 
-    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(uint8_t)at[i] << (8 * i);
+    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)at[i] << (8 * i);
     return value;
 }
 

@@ -4,23 +4,11 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/pack.h"
 #include "core/store/waiter.h"
 
 #define HEAD_BYTES 21
 #define ELEMENT_MIN_BYTES 6 /* $0 CRLF CRLF */
-
-static void put_number(char *at, uint64_t value, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
-}
-
-static uint64_t get_number(const char *at, size_t bytes)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(uint8_t)at[i] << (8 * i);
-    return value;
-}
 
 static void keep_places(const struct call *call, const struct loom_wait *wait)
 {
@@ -70,9 +58,9 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
 
     waiters_expect(call->store);
     if (call->ticket != 0 && wait->line != 0) keep_places(call, wait);
-    put_number(head, wait->timeout_ms, 8);
-    put_number(head + 8, wait->line, 8);
-    put_number(head + 16, wait->n_keys, 4);
+    le_put(head, wait->timeout_ms, 8);
+    le_put(head + 8, wait->line, 8);
+    le_put(head + 16, wait->n_keys, 4);
     head[20] = (char)wait->on_removal;
     reply_head_only(call->reply, BLOCKING_MARK[0], argc + 2);
     reply_bulk(call->reply, head, sizeof head);
@@ -143,9 +131,9 @@ struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
         mem_free(MEM_CONN, notice);
         return NULL;
     }
-    notice->wait = (struct loom_wait){.timeout_ms = get_number(head.at, 8),
-                                      .line = get_number(head.at + 8, 8),
-                                      .n_keys = (uint32_t)get_number(head.at + 16, 4),
+    notice->wait = (struct loom_wait){.timeout_ms = le_get(head.at, 8),
+                                      .line = le_get(head.at + 8, 8),
+                                      .n_keys = (uint32_t)le_get(head.at + 16, 4),
                                       .on_removal = head.at[20] != 0,
                                       .argc = argc};
     notice->timeout_reply = rest;

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "core/base/pack.h"
+
 #define LZF_GROWTH_MAX 88u    /* three bytes stand for 264 at most */
 #define PACKED_DIGITS_MAX 11u /* "-2147483648" */
 
@@ -20,14 +22,6 @@ static size_t put_be(char *at, uint64_t value, size_t bytes)
 {
     for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * (bytes - 1 - i)));
     return bytes;
-}
-
-static uint64_t get_le(const char *at, size_t bytes)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < bytes; i++) value |= (uint64_t)(unsigned char)at[i] << (8 * i);
-    return value;
 }
 
 static uint64_t get_be(const char *at, size_t bytes)
@@ -104,8 +98,8 @@ static bool rdb_is_sound(struct slice payload, bool newer)
 
     if (payload.bytes < RDB_TAIL_BYTES) return false;
     tail = payload.at + payload.bytes - RDB_TAIL_BYTES;
-    if ((get_le(tail, 2) > RDB_VERSION_MAX) != newer) return false;
-    return get_le(tail + 2, 8) == rdb_crc64(0, payload.at, payload.bytes - 8);
+    if ((le_get(tail, 2) > RDB_VERSION_MAX) != newer) return false;
+    return le_get(tail + 2, 8) == rdb_crc64(0, payload.at, payload.bytes - 8);
 }
 
 bool rdb_verify(struct slice payload) { return rdb_is_sound(payload, false); }
@@ -144,7 +138,7 @@ static int parse_integer(struct slice *from, struct rdb_string *ret)
 
     if (rest.bytes < 1 + n) return LOOM_E_CORRUPT;
     *from = slice_of(rest.at + 1 + n, rest.bytes - 1 - n);
-    number = (int64_t)get_le(rest.at + 1, n);
+    number = (int64_t)le_get(rest.at + 1, n);
     if (n == 1) number = (int8_t)number;
     else if (n == 2) number = (int16_t)number;
     else number = (int32_t)number;

@@ -46,11 +46,11 @@ int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uin
     LOOM_ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
     *w = (struct archive_writer){.sink = *sink, .n_announced = n_members, .bytes_announced = bytes};
     memcpy(head, ARCHIVE_MARK, 8);
-    archive_put32(head + 8, ARCHIVE_VERSION);
-    archive_put32(head + 12, n_members);
-    archive_put64(head + 16, bytes);
+    le_put(head + 8, ARCHIVE_VERSION, 4);
+    le_put(head + 12, n_members, 4);
+    le_put(head + 16, bytes, 8);
     w->crc = crc32c(0, head, 24);
-    archive_put32(head + 24, w->crc);
+    le_put(head + 24, w->crc, 4);
     return put(w, head, sizeof head, error);
 }
 
@@ -64,12 +64,12 @@ int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, s
     if (!archive_name_good(slice_of(name, name_bytes)))
         return error_set(error, LOOM_E_INVALID, "\"%.100s\" is no name for a member of a backup",
                          name);
-    archive_put32(head, ARCHIVE_MEMBER_MARK);
-    archive_put32(head + 4, (uint32_t)name_bytes);
-    archive_put64(head + 8, bytes);
+    le_put(head, ARCHIVE_MEMBER_MARK, 4);
+    le_put(head + 4, (uint32_t)name_bytes, 4);
+    le_put(head + 8, bytes, 8);
     memcpy(head + ARCHIVE_MEMBER_HEAD_BYTES, name, name_bytes);
     w->crc = crc32c(w->crc, head, head_bytes);
-    archive_put32(head + head_bytes, w->crc);
+    le_put(head + head_bytes, w->crc, 4);
     w->n_members++;
     w->member_left = bytes;
     return put(w, head, head_bytes + 4, error);
@@ -80,9 +80,9 @@ static int put_piece(struct archive_writer *w, const void *at, uint32_t bytes, s
     uint8_t head[ARCHIVE_PIECE_HEAD_BYTES];
     int rc;
 
-    archive_put32(head, bytes);
+    le_put(head, bytes, 4);
     w->crc = crc32c(crc32c(w->crc, head, 4), at, bytes);
-    archive_put32(head + 4, w->crc);
+    le_put(head + 4, w->crc, 4);
     rc = put(w, head, sizeof head, error);
     if (rc == 0) rc = put(w, at, bytes, error);
     return rc;
@@ -113,11 +113,11 @@ int archive_end(struct archive_writer *w, struct archive_totals *ret, struct err
 
     LOOM_ASSERT(w->member_left == 0);
     LOOM_ASSERT(w->n_members == w->n_announced && w->bytes == w->bytes_announced);
-    archive_put32(end, ARCHIVE_END_MARK);
-    archive_put32(end + 4, w->n_members);
-    archive_put64(end + 8, w->bytes);
+    le_put(end, ARCHIVE_END_MARK, 4);
+    le_put(end + 4, w->n_members, 4);
+    le_put(end + 8, w->bytes, 8);
     w->crc = crc32c(w->crc, end, 16);
-    archive_put32(end + 16, w->crc);
+    le_put(end + 16, w->crc, 4);
     rc = put(w, end, sizeof end, error);
     if (rc != 0) return rc;
     *ret = (struct archive_totals){w->n_members, w->bytes, w->stream_bytes};

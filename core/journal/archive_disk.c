@@ -68,20 +68,20 @@ static int index_member(struct archive_disk *a, struct member *member, uint64_t 
     int rc = get(a, *at, head, sizeof head, error);
 
     if (rc != 0) return rc;
-    name_bytes = archive_get32(head + 4);
-    if (archive_get32(head) != ARCHIVE_MEMBER_MARK || name_bytes > ARCHIVE_NAME_BYTES)
+    name_bytes = le_get(head + 4, 4);
+    if (le_get(head, 4) != ARCHIVE_MEMBER_MARK || name_bytes > ARCHIVE_NAME_BYTES)
         return bad(a, *at, "there is no member's head", error);
     rc = get(a, *at + sizeof head, member->name, name_bytes, error);
     if (rc == 0 && !archive_name_good(slice_of(member->name, name_bytes)))
         rc = bad(a, *at, "a member's name is not acceptable", error);
-    member->bytes = archive_get64(head + 8);
+    member->bytes = le_get(head + 8, 8);
     member->first = a->n_pieces;
     *at += sizeof head + name_bytes + 4;
     for (uint64_t done = 0; done < member->bytes && rc == 0;) {
         struct piece piece = {done, *at + sizeof piece_head, 0};
         rc = get(a, *at, piece_head, sizeof piece_head, error);
         if (rc != 0) return rc;
-        piece.bytes = archive_get32(piece_head);
+        piece.bytes = le_get(piece_head, 4);
         if (piece.bytes == 0 || piece.bytes > ARCHIVE_PIECE_BYTES ||
             piece.bytes > member->bytes - done)
             return bad(a, *at, "a piece has a length that cannot be", error);
@@ -101,9 +101,9 @@ static int make_index(struct archive_disk *a, struct error *error)
     int rc = get(a, 0, head, sizeof head, error);
 
     if (rc != 0) return rc;
-    n = archive_get32(head + 12);
+    n = le_get(head + 12, 4);
     if (memcmp(head, ARCHIVE_MARK, 8) != 0) return bad(a, 0, "this is no backup", error);
-    if (archive_get32(head + 8) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
+    if (le_get(head + 8, 4) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
         return bad(a, 8, "a version that this program does not know", error);
     a->members = mem_zalloc(MEM_OTHER, (n + 1) * sizeof *a->members);
     if (a->members == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", a->name);

@@ -2,9 +2,9 @@
 #ifndef CORE_JOURNAL_ARCHIVE_PRIVATE_H
 #define CORE_JOURNAL_ARCHIVE_PRIVATE_H
 
-#include <endian.h>
 #include <string.h>
 
+#include "core/base/pack.h"
 #include "core/journal/archive.h"
 
 #define ARCHIVE_MARK "LOOMBACK"
@@ -15,30 +15,5 @@
 #define ARCHIVE_END_BYTES 20u           /* mark, members, bytes, crc */
 #define ARCHIVE_MEMBER_MARK 0x424d454du /* "MEMB" */
 #define ARCHIVE_END_MARK 0x4c494154u    /* "TAIL" */
-
-static inline void archive_put32(uint8_t *at, uint32_t value)
-{
-    value = htole32(value);
-    memcpy(at, &value, sizeof value);
-}
-static inline void archive_put64(uint8_t *at, uint64_t value)
-{
-    value = htole64(value);
-    memcpy(at, &value, sizeof value);
-}
-static inline uint32_t archive_get32(const uint8_t *at)
-{
-    uint32_t value;
-
-    memcpy(&value, at, sizeof value);
-    return le32toh(value);
-}
-static inline uint64_t archive_get64(const uint8_t *at)
-{
-    uint64_t value;
-
-    memcpy(&value, at, sizeof value);
-    return le64toh(value);
-}
 
 #endif

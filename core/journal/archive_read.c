@@ -55,12 +55,12 @@ static int take_head(struct reading *r)
     if (rc != 0) return rc;
     if (memcmp(head, ARCHIVE_MARK, 8) != 0)
         return corrupt(r, 0, "this is no backup (its first bytes are not " ARCHIVE_MARK ")");
-    if (!chain(r, head, 24, archive_get32(head + 24)))
+    if (!chain(r, head, 24, le_get(head + 24, 4)))
         return corrupt(r, 0, "the CRC of the head does not match");
-    if (archive_get32(head + 8) != ARCHIVE_VERSION)
+    if (le_get(head + 8, 4) != ARCHIVE_VERSION)
         return corrupt(r, 8, "another version of the format, a newer program wrote it");
-    r->n_announced = archive_get32(head + 12);
-    r->bytes_announced = archive_get64(head + 16);
+    r->n_announced = le_get(head + 12, 4);
+    r->bytes_announced = le_get(head + 16, 8);
     if (r->n_announced > ARCHIVE_MEMBERS_MAX) return corrupt(r, 12, "too many members");
     return 0;
 }
@@ -81,13 +81,13 @@ static int take_piece(struct reading *r, uint64_t left, uint32_t *ret_bytes)
     int rc = take(r, head, sizeof head);
 
     if (rc != 0) return rc;
-    bytes = archive_get32(head);
+    bytes = le_get(head, 4);
     if (bytes == 0 || bytes > ARCHIVE_PIECE_BYTES || bytes > left)
         return corrupt(r, at, "a piece of an impossible length");
     rc = take(r, r->piece, bytes);
     if (rc != 0) return rc;
     r->crc = crc32c(r->crc, head, 4);
-    if (!chain(r, r->piece, bytes, archive_get32(head + 4)))
+    if (!chain(r, r->piece, bytes, le_get(head + 4, 4)))
         return corrupt(r, at, "the CRC of a piece does not match");
     *ret_bytes = bytes;
     return 0;
@@ -123,13 +123,13 @@ static int take_member(struct reading *r, uint64_t at, const uint8_t mark[4])
     memcpy(head, mark, 4);
     rc = take(r, head + 4, ARCHIVE_MEMBER_HEAD_BYTES - 4);
     if (rc != 0) return rc;
-    name_bytes = archive_get32(head + 4);
-    bytes = archive_get64(head + 8);
+    name_bytes = le_get(head + 4, 4);
+    bytes = le_get(head + 8, 8);
     if (name_bytes > ARCHIVE_NAME_BYTES) return corrupt(r, at, "a name of an impossible length");
     head_bytes = ARCHIVE_MEMBER_HEAD_BYTES + name_bytes;
     rc = take(r, head + ARCHIVE_MEMBER_HEAD_BYTES, name_bytes + 4);
     if (rc != 0) return rc;
-    if (!chain(r, head, head_bytes, archive_get32(head + head_bytes)))
+    if (!chain(r, head, head_bytes, le_get(head + head_bytes, 4)))
         return corrupt(r, at, "the CRC of a member's head does not match");
     memcpy(name, head + ARCHIVE_MEMBER_HEAD_BYTES, name_bytes);
     name[name_bytes] = '\0';
@@ -152,9 +152,9 @@ static int take_end(struct reading *r, uint64_t at, const uint8_t mark[4])
     memcpy(end, mark, 4);
     rc = take(r, end + 4, sizeof end - 4);
     if (rc != 0) return rc;
-    if (!chain(r, end, 16, archive_get32(end + 16)))
+    if (!chain(r, end, 16, le_get(end + 16, 4)))
         return corrupt(r, at, "the CRC of the end does not match");
-    if (archive_get32(end + 4) != r->n_members || archive_get64(end + 8) != r->bytes ||
+    if (le_get(end + 4, 4) != r->n_members || le_get(end + 8, 8) != r->bytes ||
         r->n_members != r->n_announced || r->bytes != r->bytes_announced)
         return corrupt(r, at, "the end does not count what was read");
     return 0;
@@ -169,8 +169,8 @@ static int take_members(struct reading *r)
         int rc = take(r, mark, sizeof mark);
 
         if (rc != 0) return rc;
-        if (archive_get32(mark) == ARCHIVE_END_MARK) return take_end(r, at, mark);
-        if (archive_get32(mark) != ARCHIVE_MEMBER_MARK)
+        if (le_get(mark, 4) == ARCHIVE_END_MARK) return take_end(r, at, mark);
+        if (le_get(mark, 4) != ARCHIVE_MEMBER_MARK)
             return corrupt(r, at, "a member or the end was expected");
         rc = take_member(r, at, mark);
         if (rc != 0) return rc;

@@ -4,55 +4,27 @@
  * it is) to the foot.  So a block is right in its own place of its own file only, and the foot's
  * CRC stands for the whole file.
  */
-#include <endian.h>
 #include <lz4.h>
 #include <string.h>
 
 #include "core/base/crc32c.h"
+#include "core/base/pack.h"
 #include "core/journal/snapshot_private.h"
 
 static const char head_mark[8] = "LOOMSNAP", foot_mark[8] = "LOOMSEND", block_mark[4] = "LBLK";
 #define VERSION 1u
-
-static void put32(uint8_t *at, uint32_t value)
-{
-    value = htole32(value);
-    memcpy(at, &value, sizeof value);
-}
-
-static void put64(uint8_t *at, uint64_t value)
-{
-    value = htole64(value);
-    memcpy(at, &value, sizeof value);
-}
-
-static uint32_t get32(const uint8_t *at)
-{
-    uint32_t value;
-
-    memcpy(&value, at, sizeof value);
-    return le32toh(value);
-}
-
-static uint64_t get64(const uint8_t *at)
-{
-    uint64_t value;
-
-    memcpy(&value, at, sizeof value);
-    return le64toh(value);
-}
 
 uint32_t snapshot_head_encode(const struct snapshot_file *file, uint8_t ret[SNAPSHOT_HEAD_BYTES])
 {
     uint32_t crc;
 
     memcpy(ret, head_mark, 8);
-    put32(ret + 8, VERSION);
-    put32(ret + 12, file->group);
-    put64(ret + 16, file->sequence);
+    le_put(ret + 8, VERSION, 4);
+    le_put(ret + 12, file->group, 4);
+    le_put(ret + 16, file->sequence, 8);
     memcpy(ret + 24, file->node_uuid, 16);
     crc = crc32c(0, ret, 40);
-    put32(ret + 40, crc);
+    le_put(ret + 40, crc, 4);
     return crc;
 }
 
@@ -62,14 +34,15 @@ int snapshot_head_decode(const uint8_t at[SNAPSHOT_HEAD_BYTES], const struct sna
     *ret_why = NULL;
     if (memcmp(at, head_mark, 8) != 0)
         *ret_why = "this is no snapshot file (its first bytes are not LOOMSNAP)";
-    else if (crc32c(0, at, 40) != get32(at + 40)) *ret_why = "the CRC of the head does not match";
-    else if (get32(at + 8) != VERSION)
+    else if (crc32c(0, at, 40) != le_get(at + 40, 4))
+        *ret_why = "the CRC of the head does not match";
+    else if (le_get(at + 8, 4) != VERSION)
         *ret_why = "another version of the format, a newer program wrote it";
-    else if (get32(at + 12) != file->group || get64(at + 16) != file->sequence)
+    else if (le_get(at + 12, 4) != file->group || le_get(at + 16, 8) != file->sequence)
         *ret_why = "the file of another group or snapshot under this name";
     else if (memcmp(at + 24, file->node_uuid, 16) != 0) *ret_why = "the file of another node";
     if (*ret_why != NULL) return LOOM_E_CORRUPT;
-    *ret_crc = get32(at + 40);
+    *ret_crc = le_get(at + 40, 4);
     return 0;
 }
 
@@ -77,26 +50,26 @@ void snapshot_block_encode(struct snapshot_block *block, uint32_t seed, const vo
                            uint8_t ret[SNAPSHOT_BLOCK_HEAD_BYTES])
 {
     memcpy(ret, block_mark, 4);
-    put32(ret + 4, block->coding);
-    put32(ret + 8, block->stored_bytes);
-    put32(ret + 12, block->raw_bytes);
-    put64(ret + 16, block->rest_bytes);
-    put32(ret + 24, block->n_records);
+    le_put(ret + 4, block->coding, 4);
+    le_put(ret + 8, block->stored_bytes, 4);
+    le_put(ret + 12, block->raw_bytes, 4);
+    le_put(ret + 16, block->rest_bytes, 8);
+    le_put(ret + 24, block->n_records, 4);
     block->crc = crc32c(crc32c(seed, ret, 28), stored, block->stored_bytes);
-    put32(ret + 28, block->crc);
+    le_put(ret + 28, block->crc, 4);
 }
 
 int snapshot_block_decode(const uint8_t at[SNAPSHOT_BLOCK_HEAD_BYTES], struct snapshot_block *ret,
                           const char **ret_why)
 {
-    uint32_t coding = get32(at + 4);
+    uint32_t coding = le_get(at + 4, 4);
     struct snapshot_block block = {
         .coding = (enum snapshot_coding)coding,
-        .stored_bytes = get32(at + 8),
-        .raw_bytes = get32(at + 12),
-        .rest_bytes = get64(at + 16),
-        .n_records = get32(at + 24),
-        .crc = get32(at + 28),
+        .stored_bytes = le_get(at + 8, 4),
+        .raw_bytes = le_get(at + 12, 4),
+        .rest_bytes = le_get(at + 16, 8),
+        .n_records = le_get(at + 24, 4),
+        .crc = le_get(at + 28, 4),
     };
 
     *ret_why = NULL;
@@ -137,12 +110,12 @@ void snapshot_foot_encode(struct snapshot_foot *foot, uint32_t seed,
                           uint8_t ret[SNAPSHOT_FOOT_BYTES])
 {
     memcpy(ret, foot_mark, 8);
-    put64(ret + 8, foot->n_blocks);
-    put64(ret + 16, foot->n_records);
-    put64(ret + 24, foot->raw_bytes);
-    put64(ret + 32, foot->file_bytes);
+    le_put(ret + 8, foot->n_blocks, 8);
+    le_put(ret + 16, foot->n_records, 8);
+    le_put(ret + 24, foot->raw_bytes, 8);
+    le_put(ret + 32, foot->file_bytes, 8);
     foot->crc = crc32c(seed, ret, 40);
-    put32(ret + 40, foot->crc);
+    le_put(ret + 40, foot->crc, 4);
 }
 
 int snapshot_foot_decode(const uint8_t at[SNAPSHOT_FOOT_BYTES], uint32_t seed,
@@ -150,13 +123,13 @@ int snapshot_foot_decode(const uint8_t at[SNAPSHOT_FOOT_BYTES], uint32_t seed,
 {
     *ret_why = NULL;
     if (memcmp(at, foot_mark, 8) != 0) *ret_why = "the foot was expected (LOOMSEND)";
-    else if (crc32c(seed, at, 40) != get32(at + 40))
+    else if (crc32c(seed, at, 40) != le_get(at + 40, 4))
         *ret_why = "the CRC of the foot does not match";
     if (*ret_why != NULL) return LOOM_E_CORRUPT;
-    ret->n_blocks = get64(at + 8);
-    ret->n_records = get64(at + 16);
-    ret->raw_bytes = get64(at + 24);
-    ret->file_bytes = get64(at + 32);
-    ret->crc = get32(at + 40);
+    ret->n_blocks = le_get(at + 8, 8);
+    ret->n_records = le_get(at + 16, 8);
+    ret->raw_bytes = le_get(at + 24, 8);
+    ret->file_bytes = le_get(at + 32, 8);
+    ret->crc = le_get(at + 40, 4);
     return 0;
 }

@@ -65,7 +65,7 @@ static bool seal(const struct stream *s, uint32_t *crc, size_t pos, size_t bytes
 {
     if (pos > s->bytes || bytes > s->bytes - pos || crc_at + 4 > s->bytes) return false;
     *crc = crc32c(*crc, s->at + pos, bytes);
-    archive_put32(s->at + crc_at, *crc);
+    le_put(s->at + crc_at, *crc, 4);
     return true;
 }
 
@@ -77,10 +77,10 @@ static void make_right(struct stream *s)
 
     if (!seal(s, &crc, 0, 24, 24)) return;
     while (s->bytes - pos >= ARCHIVE_MEMBER_HEAD_BYTES) {
-        size_t head = ARCHIVE_MEMBER_HEAD_BYTES + archive_get32(s->at + pos + 4);
-        uint64_t left = archive_get64(s->at + pos + 8);
+        size_t head = ARCHIVE_MEMBER_HEAD_BYTES + le_get(s->at + pos + 4, 4);
+        uint64_t left = le_get(s->at + pos + 8, 8);
 
-        if (archive_get32(s->at + pos) == ARCHIVE_END_MARK) {
+        if (le_get(s->at + pos, 4) == ARCHIVE_END_MARK) {
             seal(s, &crc, pos, 16, pos + 16);
             return;
         }
@@ -89,7 +89,7 @@ static void make_right(struct stream *s)
             uint32_t bytes;
 
             if (s->bytes - pos < 8) return;
-            bytes = archive_get32(s->at + pos);
+            bytes = le_get(s->at + pos, 4);
             if (bytes == 0 || bytes > left || bytes > s->bytes - pos - 8) return;
             crc = crc32c(crc, s->at + pos, 4);
             if (!seal(s, &crc, pos + 8, bytes, pos + 4)) return;

@@ -245,7 +245,7 @@ static void forge(const void *at, size_t bytes)
 
     buffer_put(&buffer, at, bytes, NULL);
     forged_crc = crc32c(forged_crc, at, bytes);
-    archive_put32(crc, forged_crc);
+    le_put(crc, forged_crc, 4);
     buffer_put(&buffer, crc, 4, NULL);
 }
 
@@ -256,9 +256,9 @@ static void forge_head(uint32_t version, uint32_t n, uint64_t bytes)
     buffer.bytes = 0;
     buffer.chunk = 1000;
     forged_crc = 0;
-    archive_put32(head + 8, version);
-    archive_put32(head + 12, n);
-    archive_put64(head + 16, bytes);
+    le_put(head + 8, version, 4);
+    le_put(head + 12, n, 4);
+    le_put(head + 16, bytes, 8);
     forge(head, sizeof head);
 }
 
@@ -266,9 +266,9 @@ static void forge_member(const char *name, uint32_t name_bytes, uint64_t bytes)
 {
     uint8_t head[300] = {0};
 
-    archive_put32(head, ARCHIVE_MEMBER_MARK);
-    archive_put32(head + 4, name_bytes);
-    archive_put64(head + 8, bytes);
+    le_put(head, ARCHIVE_MEMBER_MARK, 4);
+    le_put(head + 4, name_bytes, 4);
+    le_put(head + 8, bytes, 8);
     strcpy((char *)head + 16, name);
     forge(head, 16 + strlen(name));
 }
@@ -278,9 +278,9 @@ static void forge_piece(uint32_t said, size_t bytes)
     static uint8_t piece[300000];
     uint8_t crc[4];
 
-    archive_put32(piece, said);
+    le_put(piece, said, 4);
     forged_crc = crc32c(crc32c(forged_crc, piece, 4), piece + 8, bytes);
-    archive_put32(crc, forged_crc);
+    le_put(crc, forged_crc, 4);
     memcpy(piece + 4, crc, 4);
     buffer_put(&buffer, piece, 8 + bytes, NULL);
 }
@@ -289,9 +289,9 @@ static void forge_end(uint32_t n, uint64_t bytes)
 {
     uint8_t end[16];
 
-    archive_put32(end, ARCHIVE_END_MARK);
-    archive_put32(end + 4, n);
-    archive_put64(end + 8, bytes);
+    le_put(end, ARCHIVE_END_MARK, 4);
+    le_put(end + 4, n, 4);
+    le_put(end + 8, bytes, 8);
     forge(end, sizeof end);
 }
 
