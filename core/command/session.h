@@ -78,10 +78,7 @@ void session_reset(struct session *session);
 
 /* ---- transaction.c, called by the executor -------------------------------------------------- */
 bool session_in_multi(const struct session *session);
-/* session_queued - commands that wait for EXEC, -1 outside MULTI; session_watched - keys.  For
- * CLIENT LIST. */
-int32_t session_queued(const struct session *session);
-uint32_t session_watched(const struct session *session);
+uint32_t session_watched(const struct session *session); /* keys */
 /* transaction_queue - copy a command into MULTI's queue; writes +QUEUED or an error. */
 void transaction_queue(struct call *call);
 /* transaction_spoil - an error while queueing: EXEC will answer EXECABORT. */

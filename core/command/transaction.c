@@ -68,11 +68,6 @@ bool session_in_multi(const struct session *session)
     return session->transaction != NULL && session->transaction->in_multi;
 }
 
-int32_t session_queued(const struct session *session)
-{
-    return session_in_multi(session) ? (int32_t)session->transaction->n_commands : -1;
-}
-
 uint32_t session_watched(const struct session *session)
 {
     return session->transaction != NULL ? session->transaction->watched.n : 0;

@@ -37,7 +37,6 @@
 
 #define LOG_GROUPS_MAX 257u        /* data groups and the one for metadata */
 #define LOG_PAYLOAD_MAX (1u << 30) /* of one frame */
-#define LOG_SEGMENT_BYTES_DEFAULT (64ull << 20)
 #define LOG_SEGMENT_BYTES_MIN (1ull << 20)
 
 enum log_sync { LOG_SYNC_ALWAYS, LOG_SYNC_INTERVAL, LOG_SYNC_NEVER };
@@ -98,7 +97,7 @@ struct log_stats {          /* read with METRIC_READ */
     uint64_t writes, syncs;
     uint64_t written_bytes;
     uint64_t sync_max_ns;
-    uint64_t segments, segments_sealed, segments_deleted;
+    uint64_t segments, segments_deleted;
     uint64_t disk_bytes;           /* of all segment files */
     uint64_t accepts;              /* 1, or 0 while there is no space */
     struct histogram sync_ns;      /* of each fdatasync */

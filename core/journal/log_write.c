@@ -70,7 +70,6 @@ static int seal(struct log *log, bool strict, struct error *error)
             disk_write_all(disk, log->fd, segment_offset(segment, segment->end), mark, sizeof mark);
         if (rc != 0) return segment_io(error, log->dir, segment->number, "cannot be written", rc);
         segment->sealed = true;
-        METRIC_ADD(log->stats.segments_sealed, 1);
     }
     if (!strict) return 0;
     rc = disk->ops->sync(disk, log->fd);

@@ -200,14 +200,13 @@ Test(transaction, its_commands_are_counted)
 
 Test(transaction, of_a_session)
 {
-    cr_assert_eq(session_queued(&f.session), -1);
+    cr_assert_not(session_in_multi(&f.session));
     cr_assert_eq(session_watched(&f.session), 0);
     FIXTURE_STEPS(&f, {"WATCH a b c a", OK});
     cr_assert_eq(session_watched(&f.session), 3);
     FIXTURE_STEPS(&f, {"MULTI", OK});
-    cr_assert_eq(session_queued(&f.session), 0);
+    cr_assert(session_in_multi(&f.session));
     FIXTURE_STEPS(&f, {"GET a", QUEUED}, {"GET a", QUEUED});
-    cr_assert_eq(session_queued(&f.session), 2);
     f.session.name = mem_strdup(MEM_CONN, "me");
     f.session.db = 3;
     session_reset(&f.session);
