@@ -85,7 +85,7 @@ struct request *group_put_back(struct group *group, struct entry *entry)
     return requests;
 }
 
-/* keep_for_resend - as other members do when they apply it; a client of this node has it at once. */
+/* keep_for_resend - as other members do; but a client of this node has its reply at once. */
 static void keep_for_resend(struct group *group, struct request *request)
 {
     const struct record_number numbered = {.stream = request->stream, .number = request->number};

@@ -54,10 +54,11 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
 {
     struct cluster *c = queue->replica->cluster;
     bool wants = c->settings.redirect || call->session->cluster_client;
-    const struct peer *peer = wants ? peer_of_id(c, route_way(group).id) : NULL;
+    const struct peer *peer = wants ? peer_of_id(c, leader_of(c, group->index)) : NULL;
     uint32_t few[1];
 
-    if (peer == NULL || command_keys(call->command, call->argc, call->argv, few, 1) < 1)
+    if (!peer_reachable(peer) || member_leads(group) ||
+        command_keys(call->command, call->argc, call->argv, few, 1) < 1)
         return false;
     struct slice key = call->argv[few[0]];
 

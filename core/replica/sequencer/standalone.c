@@ -1,9 +1,9 @@
 /* standalone.c - the sequencer of a node of its own: an entry gets the next index, and is committed
  * once it is durable, or at once where sync does not wait for the disk.
  *
- * Its log reads as that of a Raft group with one voter, so that the node can found a cluster.  Reads
- * that follow a write of their own connection are entries of index 0: they take their place in the
- * queue and nothing else.
+ * Its log reads as that of a Raft group with one voter, so that the node can found a cluster.
+ * Reads that follow a write of their own connection are entries of index 0: they take their place
+ * in the queue and nothing else.
  */
 #include "core/replica/sequencer/standalone.h"
 

@@ -6,8 +6,8 @@
  *      forgotten |  kept, whole   |  not applied
  *
  * Every member evaluates every entry, so every member has these, and any that comes to lead can
- * answer a command that is sent again.  Only a leader looks here, before it proposes: applying never
- * does.  So members may forget replies at different times, and none of this is compared.
+ * answer a command that is sent again.  Only a leader looks here, before it proposes: applying
+ * never does.  So members may forget replies at different times, and none of this is compared.
  *
  * Thread: the one that holds the group's lock, or recovers it; a copy is its owner's.
  * Memory: the replies, of which large values are held and not copied, and 16 bytes for each.

@@ -7,8 +7,8 @@
 
 /* ---- forward.c: with the group's lock held, but for the last two ----------------------------- */
 
-/* forward_follow - this node's commands go this way from now on: those that went another wait again,
- * to be repeated.  false: not yet. */
+/* forward_follow - this node's commands go this way from now on: those that went another wait
+ * again, to be repeated.  false: not yet. */
 bool forward_follow(struct group *group, struct way way, uint64_t now_ms);
 /* forward_send - one message, that way.  Returns the requests if it cannot be sent now. */
 struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms);

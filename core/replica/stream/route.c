@@ -21,12 +21,21 @@
 /* Of the replies that are kept for one node: above it, its next message waits. */
 #define WINDOW_BYTES (32u << 20)
 
-struct way route_way(const struct group *group)
+/* route_way - the group is locked.  A leader that says it takes nothing for the moment, as a new
+ * one does, keeps the way: it lets commands wait, or sends them back. */
+static struct way route_way(const struct group *group)
 {
+    const struct streams *all = &group->member->streams;
+
+    if (member_leads(group))
+        return (struct way){group->replica->self, adapter_term(group->adapter), 0};
     struct leader_hint hint = leader_now(cluster_of(group), group->index);
+
+    if (hint.id == 0 && hint.term == all->way.term) hint.id = all->way.id;
     const struct peer *peer = peer_of_id(cluster_of(group), hint.id);
 
-    if (!peer_reachable(peer)) return (struct way){0};
+    if (!peer_reachable(peer) || (hint.id == all->refused.id && hint.term == all->refused.term))
+        return (struct way){0};
     return (struct way){hint.id, hint.term, METRIC_READ(peer->epoch)};
 }
 
@@ -215,11 +224,8 @@ static bool route_step(struct submit_queue *queue, struct group *group, uint64_t
 
     step.taken.last = &step.taken.first;
     step.leads = member_leads(group);
-    struct way way = step.leads
-                         ? (struct way){queue->replica->self, adapter_term(group->adapter), 0}
-                         : route_way(group);
+    const struct way way = route_way(group);
 
-    if (way.id == all->refused.id && way.term == all->refused.term) way = (struct way){0};
     step.open = forward_follow(group, way, boot_ms) && way.id != 0 && boot_ms >= all->retry_ms;
     if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
     /* A different one first each time, so that none waits behind another's flood. */

@@ -11,7 +11,5 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
 /* route_turn - those that wait get another try, or are told that there is no leader; those that
  * are out are looked after.  The cluster's thread.  Returns when to come again, by boot time. */
 uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms);
-/* route_way - to another node that leads the group, if one is known and can be reached. */
-struct way route_way(const struct group *group);
 
 #endif

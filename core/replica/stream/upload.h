@@ -3,7 +3,7 @@
  * As one entry, a value of 60 MB would be copied, checked, sent and synced in one piece, with
  * heartbeats and all other commands behind it.  So the client's node takes the values out of the
  * request and sends them through the log one chunk at a time.  Each chunk is a request like any
- * other: proposed, forwarded or parked.  When all are staged (stage.h) the command follows, small
+ * other: proposed, forwarded or repeated.  When all are staged (stage.h) the command follows, small
  * now, and takes its place in the order.  Nothing has happened before that, so a chunk whose leader
  * was lost is simply sent again.  Later commands of the connection are held meanwhile.
  *

@@ -131,14 +131,18 @@ class Cluster:
                 self.stop(i)
 
 
-def kill_the_leader(cluster, go_on):
-    """The third node is made the leader, killed and started again; go_on() is called before and after its death."""
+def lead(cluster, i):
+    """Until node i leads the first group."""
     def leads():
         with cluster.nodes[0].wire() as wire:
-            wire.ask("LOOM.CLUSTER", "TRANSFER", 0, cluster.name(2))
-        return cluster.status(0)["leaders"][0] == cluster.name(2)
+            wire.ask("LOOM.CLUSTER", "TRANSFER", 0, cluster.name(i))
+        return cluster.status(0)["leaders"][0] == cluster.name(i)
+    until(leads, f"{cluster.name(i)} to lead", 60)
 
-    until(leads, "the third node to lead", 60)
+
+def kill_the_leader(cluster, go_on):
+    """The third node is made the leader, killed and started again; go_on() is called before and after its death."""
+    lead(cluster, 2)
     go_on()
     cluster.kill(2)
     go_on()

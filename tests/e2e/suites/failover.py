@@ -107,8 +107,8 @@ def queues(scene, n_kills):
             taken["given"] = [n_given]
             clients.pass_by(60)
             return
-        ask_well(wire, ("RPUSH", "list", n_given), ("RPUSH", "source", n_given), ("XADD", "stream", "*", "job", n_given),
-                 ("PUBLISH", "news", n_given))
+        ask_well(wire, ("RPUSH", "list", n_given), ("RPUSH", "source", n_given),
+                 ("XADD", "stream", "*", "job", n_given), ("PUBLISH", "news", n_given))
         taken["SUBSCRIBE"].append(int(listener.reply()[2]))
         n_given += 1
         clients.note(client, "-", "-", "ok", 0, 0)

@@ -4,11 +4,12 @@ import pathlib
 import subprocess
 
 from kit import where
-from kit.cluster import Clients, Cluster
+from kit.cluster import Clients, Cluster, kill_the_leader, lead
 from kit.runner import Skip, lasting, long
 from kit.until import until
+from suites.failover import Survivors, pipeline
 
-PREVIOUS = "Include Criterion's main header before its parameterized one"  # the last commit of peer protocol 3
+PREVIOUS = "Expect the leak of an LMDB environment that a fault has broken"  # the last commit of peer protocol 4
 LIBRARY = "#!lua name=kept\nredis.register_function('size', function(keys) return redis.call('HLEN', keys[1]) end)"
 
 
@@ -47,8 +48,14 @@ def test_node_by_node(scene):
             cluster.start(i, program=program or where.program(), cluster__scrub_interval=None if program else "1s")
             cluster.ready()
             clients.wait(500)
-            if i == 1:  # the last member could neither apply a change of users nor be told of it
-                assert cluster.nodes[i].wire().ask("ACL", "SETUSER", "app").startswith("TRYAGAIN")
+            if i < 2:  # a leader of either release dies among members of both
+                for victim, its_program in ((0, program or where.program()), (2, previous)):
+                    lead(cluster, victim)
+                    clients.wait(100)
+                    cluster.kill(victim)
+                    clients.wait(100)
+                    cluster.start(victim, program=its_program)
+                    cluster.ready()
     clients.check()
     for node in cluster.nodes:
         until(lambda node=node: "it is in force" in node.log(), "the new protocol to be in force")
@@ -59,5 +66,7 @@ def test_node_by_node(scene):
         assert wire.ask("ACL", "SETUSER", "app", "on", "nopass", "~kept", "+@all") == "OK"
     with cluster.nodes[2].wire() as wire:
         assert wire.ask("AUTH", "app", "x") == "OK" and wire.ask("FCALL", "size", 1, "kept") == 2
+    with Survivors(cluster, [pipeline] * 2) as clients:  # from now on a change outlives its leader
+        kill_the_leader(cluster, lambda: clients.wait(100))
     assert not any("quarantin" in node.log() for node in cluster.nodes)
     cluster.stop_all()

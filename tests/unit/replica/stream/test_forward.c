@@ -31,12 +31,11 @@ TestSuite(forward, .init = open_all, .fini = close_all, .timeout = 120);
  * client's node hears nothing of it. */
 static void unheard(void)
 {
-    uint64_t index = group_of(leader)->last_index + 1;
-
     submit_queue_turn(from->queue, clock_unix_ms());
-    while (group_of(leader)->last_index < index) kit_run(&kit, 1);
+    while (group_of(leader)->head == NULL) kit_run(&kit, 1);
+    cr_assert_not_null(group_of(leader)->head->requests);
     kit_cut(&kit, leader->index, from->index, true);
-    while (group_of(leader)->applied < index) kit_run(&kit, 1);
+    while (group_of(leader)->head != NULL) kit_run(&kit, 1);
 }
 
 static void failover(uint32_t n_answers)
