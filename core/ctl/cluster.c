@@ -188,11 +188,16 @@ static void print_groups(const redisReply *groups, const redisReply *members)
         puts("! no leader, or no majority, can be reached: keys of theirs cannot be used");
 }
 
-/* print_registry - who leads the group that keeps it, and who votes there.  An older node does not
- * say. */
-static void print_registry(const redisReply *list)
+/* registry_of - the group that keeps it.  NULL: an older node does not say. */
+static const redisReply *registry_of(const redisReply *status)
 {
-    const redisReply *group = list != NULL && list->elements > 0 ? list->element[0] : NULL;
+    const redisReply *list = list_of(status, "registry");
+
+    return list != NULL && list->elements > 0 ? list->element[0] : NULL;
+}
+
+static void print_registry(const redisReply *group)
+{
     const redisReply *voters = list_of(group, "voters");
     char name[NAME_CELL];
 
@@ -209,6 +214,29 @@ static void print_registry(const redisReply *list)
     putchar('\n');
 }
 
+/* print_plans - what leaders do next, or why they wait; groups with the same plan share a line. */
+static void print_plans(const redisReply *groups, const redisReply *registry)
+{
+    const char *title = "\nPLAN\n";
+    char text[256];
+
+    for (size_t i = 0; i < groups->elements; i++) {
+        struct slice plan = text_of(groups->element[i], "plan");
+        size_t k = 0;
+
+        while (!slice_equal(text_of(groups->element[k], "plan"), plan)) k++;
+        if (plan.bytes == 0 || k < i) continue;
+        printf("%sgroup %zu", title, i);
+        while (++k < groups->elements)
+            if (slice_equal(text_of(groups->element[k], "plan"), plan)) printf(",%zu", k);
+        print_plain(text, sizeof text, plan);
+        printf(" %s\n", text);
+        title = "";
+    }
+    print_plain(text, sizeof text, text_of(registry, "plan"));
+    if (*text != '\0') printf("%sthe registry %s\n", title, text);
+}
+
 static void print_summary(const redisReply *status)
 {
     bool formed = number_of(status, "formed") != 0, quorum = number_of(status, "quorum") != 0;
@@ -222,7 +250,7 @@ static void print_summary(const redisReply *status)
            : formed         ? "not every group has a leader: "
                             : "not formed: ",
            formed && quorum ? "" : text, "");
-    print_registry(list_of(status, "registry"));
+    print_registry(registry_of(status));
     printf("commands     %lld forwarded, %lld uncertain\n", number_of(status, "forwards"),
            number_of(status, "uncertain"));
     printf("reads        %lld confirmed by a majority, %lld by a lease\n",
@@ -259,6 +287,7 @@ static int print_status(const struct link *link, const redisReply *status, struc
         puts("\nUNDER WAY");
         print_lines(progress);
     }
+    print_plans(groups, registry_of(status));
     return 0;
 }
 

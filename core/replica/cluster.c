@@ -184,7 +184,7 @@ uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         struct peer *peer = &c->peers[i];
 
-        if (!peer_is_linked(peer) || METRIC_READ(peer->removed)) continue;
+        if (!peer_is_present(peer)) continue;
         n_dropped +=
             link_out_full(peer->out) || !peer_send(peer, LINK_BROADCAST, stream, parts, n_parts);
     }
@@ -225,8 +225,7 @@ void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_
         const struct peer *peer = &c->peers[i];
         uint64_t id = METRIC_READ(peer->id);
 
-        if (peer_is_linked(peer) && !METRIC_READ(peer->removed) &&
-            !is_member(group_of_partition(c->replica, p->index), id))
+        if (peer_is_present(peer) && !is_member(group_of_partition(c->replica, p->index), id))
             cluster_send(c, id, topic, parts, n_parts);
     }
 }

@@ -165,6 +165,8 @@ struct cluster_group {
     uint64_t members[8]; /* ids; voters first */
     uint32_t n_voters;
     uint16_t slot_first, slot_last;
+    const char *plan;   /* what its leader does next, or why it waits; empty: nothing, or unknown */
+    uint64_t plan_node; /* whom that is about; 0: no node */
 };
 struct cluster_view {
     bool formed;   /* it belongs to a cluster */

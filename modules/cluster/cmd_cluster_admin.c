@@ -62,14 +62,18 @@ static void reply_group(const struct topology *t, const struct cluster_group *gr
                         struct reply *reply)
 {
     uint32_t n = group->n_members < 8 ? group->n_members : 8;
+    const char *who = name_of(t, group->plan_node);
+    char plan[CLUSTER_NAME_BYTES + 100];
 
-    reply_map(reply, 8);
+    snprintf(plan, sizeof plan, "%s%s%s", group->plan, *who != '\0' ? ": " : "", who);
+    reply_map(reply, 9);
     reply_pair_int(reply, "group", group->group);
     reply_pair_text(reply, "leader", name_of(t, group->leader));
     reply_pair_int(reply, "term", group->term);
     reply_pair_int(reply, "commit", group->commit);
     reply_pair_int(reply, "first_slot", group->slot_first);
     reply_pair_int(reply, "last_slot", group->slot_last);
+    reply_pair_text(reply, "plan", plan);
     reply_text(reply, "voters");
     reply_array(reply, group->n_voters < n ? group->n_voters : n);
     for (uint32_t i = 0; i < n && i < group->n_voters; i++)

@@ -18,7 +18,7 @@ REPLICA = pathlib.Path(__file__).resolve().parents[2] / "core/replica"
 FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("raft", "adapter_config adapter_step adapter adapter_change adapter_receive adapter_snapshot"),
     ("codec", "message"),
-    ("placement", "ring members_code members"),
+    ("placement", "ring plan members_code members"),
     ("state", "dedup dedup_command stage replies node request delivery apply"),
     ("transport", "link link_in detector breaker vetted peer"),
     ("group", "cache metadata entry admission streams member_post reads member_ready follower member_advance "
@@ -29,7 +29,7 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("stream", "gather forward route batch upload scatter forward_in submit_queue"),
     ("sequencer", "multi_group standalone replicated"),
     ("membership", "roster agreement folder view targets gossip cluster_time log_loss registry join bootstrap hello "
-                   "barrier membership_change force_new_cluster operate reconciler"),
+                   "barrier membership_change force_new_cluster reconciler operate"),
     ("recovery", "remains identity history recover"),
     (".", "replica cluster"),
 ]

@@ -233,12 +233,6 @@ static bool has_more(struct log_end theirs, struct log_end ours)
     return theirs.term > ours.term || (theirs.term == ours.term && theirs.index > ours.index);
 }
 
-/* is_here - and belongs to the cluster: a removed node may be linked, to be told so. */
-static bool is_here(const struct peer *peer)
-{
-    return peer_is_linked(peer) && !METRIC_READ(peer->removed);
-}
-
 /* check_peer - does another survivor have what we do not? */
 static int check_peer(struct cluster *c, const struct peer *peer, struct error *error)
 {
@@ -297,7 +291,7 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {
         const struct adapter_member *member = &config.members[k];
         const struct peer *peer = peer_of_id(c, member->id);
-        bool self = member->id == c->replica->self, here = is_here(peer);
+        bool self = member->id == c->replica->self, here = peer_is_present(peer);
 
         if (member->role == ADAPTER_VOTER) n_voters++, n_here += self || here;
         if (self || (!here && member->role != ADAPTER_VOTER)) continue;
@@ -380,7 +374,7 @@ static bool list_missing_voters(struct cluster *c, char *ret, size_t room)
         const struct peer *peer = peer_of_id(c, registry.members[i]);
         const struct members_node *node;
 
-        if (registry.members[i] == c->replica->self || (is_here(peer))) {
+        if (registry.members[i] == c->replica->self || peer_is_present(peer)) {
             n_here++;
             continue;
         }
@@ -417,7 +411,7 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
     rc = check_registry(c, error);
     if (rc == 0) rc = check_groups(c, partial, error);
     for (uint32_t i = 0; rc == 0 && !partial && i < cluster_n_peers(c); i++)
-        if (is_here(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
+        if (peer_is_present(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
             rc = check_peer(c, &c->peers[i], error);
     return rc;
 }

@@ -5,7 +5,15 @@
 
 #include "core/base/clock.h"
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* operator_tell - a LINK_RECONCILE message to a node, which may be this one. */
+static void operator_tell(struct cluster *c, uint64_t id, const char *at, size_t bytes)
+{
+    struct unpack u = unpack_of(slice_of(at, bytes));
+
+    if (id == c->replica->self) reconciler_heard(c, NULL, &u, METRIC_READ(c->now_ms));
+    else peer_tell(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
+    cluster_wake(c);
+}
 
 /* node_named - its id; 0: there is none, error says so. */
 static uint64_t node_named(struct cluster *c, const char *name, struct error *error)
@@ -70,10 +78,12 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
     if (leader == 0 || !node_is_present(c, leader) || !node_is_present(c, to))
         return error_set(error, LOOM_E_STATE, "group %u has no leader, or '%s' cannot be reached",
                          group, name);
-    reconcile_tell(peer_of_id(c, to), RECONCILE_HOLD, group, NULL, 0);
-    if (leader == c->replica->self) METRIC_SET(c->reconciler->changes[group].wish, to);
-    else reconcile_tell(peer_of_id(c, leader), RECONCILE_TRANSFER, group, &to, 1);
-    cluster_wake(c);
+    char at[11] = {RECONCILE_HOLD};
+
+    le_put(le_put(at + 1, group, 2), to, 8);
+    operator_tell(c, to, at, 3);
+    at[0] = RECONCILE_TRANSFER;
+    operator_tell(c, leader, at, sizeof at);
     return 0;
 }
 
@@ -85,10 +95,7 @@ int cluster_drain(struct cluster *c, const char *name, bool on, struct error *er
     if (id == 0) return LOOM_E_INVALID;
     if (!node_is_present(c, id))
         return error_set(error, LOOM_E_STATE, "'%s' cannot be reached", name);
-    if (id == c->replica->self) METRIC_SET(c->reconciler->drained, on);
-    else peer_tell(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, sizeof at));
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
-    cluster_wake(c);
+    operator_tell(c, id, at, sizeof at);
     return 0;
 }
 
@@ -99,7 +106,6 @@ int cluster_rebalance(struct cluster *c, struct error *error)
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
         return error_set(error, LOOM_E_STATE, "there is no cluster yet");
     peers_tell_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
-    METRIC_SET(c->reconciler->rebalance, 1);
-    cluster_wake(c);
+    operator_tell(c, c->replica->self, at, sizeof at);
     return 0;
 }

@@ -9,9 +9,11 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
+#define TURN_EVERY_MS 200u
+#define REPORT_EVERY_MS 1000u
 #define REMOVED_EVERY_MS 10000u
 #define HOLD_MS 600000u
-#define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (12 + 8 * RECONCILE_MEMBERS_MAX))
+#define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (22 + 8 * RECONCILE_MEMBERS_MAX))
 
 int reconciler_open(struct cluster *c, struct error *error)
 {
@@ -49,11 +51,7 @@ static void place_groups(struct cluster *c)
         if (whole && members_ring(c->members, &s->ring, &error) == 0)
             n = members_place(c->members, c->replica->n_groups, s->metadata, RING_REPLICAS_MAX,
                               &error);
-        if (n > 0) {
-            ring_leaders(&s->ring, s->leaders);
-            s->n_metadata = (uint32_t)n;
-            s->placed_epoch = c->members->epoch;
-        }
+        if (n > 0) s->placed_epoch = c->members->epoch;
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -74,42 +72,70 @@ static bool is_fresh(struct cluster *c)
 static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 {
     uint64_t epoch = unpack_u64(u);
+    uint32_t n = unpack_u16(u);
+    struct unpack plans = *u;
 
+    for (uint32_t i = 0; i < n; i++) { /* they stand behind all groups */
+        unpack_slice(&plans, 11);
+        unpack_slice(&plans, 8u * unpack_u8(&plans));
+    }
     pthread_mutex_lock(&c->lock);
-    for (uint32_t n = unpack_u16(u); n > 0 && !u->bad; n--) {
+    for (; n > 0 && !u->bad; n--) {
         struct report report = {.heard_ms = now_ms, .epoch = epoch};
-        uint32_t group = unpack_u16(u);
+        uint32_t group = unpack_u16(u), step = unpack_u8(&plans);
 
         report.term = unpack_u64(u);
         report.done = unpack_u8(u) != 0;
         report.n = unpack_u8(u);
         if (report.n > RECONCILE_MEMBERS_MAX || group >= c->n_all) break;
         for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
+        report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(&plans)};
+        report.n_voters = unpack_u8(&plans);
         if (!u->bad && report.term >= c->reconciler->reports[group].term)
             c->reconciler->reports[group] = report;
     }
     pthread_mutex_unlock(&c->lock);
 }
 
+static void pack_report(const struct cluster *c, struct pack *p)
+{
+    const struct membership_change *changes = c->reconciler->changes;
+    uint16_t n = 0;
+
+    for (uint32_t i = 0; i < c->n_all; i++) n += changes[i].report.n > 0;
+    pack_u8(p, RECONCILE_REPORT);
+    pack_u64(p, c->reconciler->placed_epoch);
+    pack_u16(p, n);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        const struct report *report = &changes[i].report;
+
+        if (report->n == 0) continue;
+        pack_u16(p, (uint16_t)i);
+        pack_u64(p, report->term);
+        pack_u8(p, report->done);
+        pack_u8(p, (uint8_t)report->n);
+        for (uint32_t k = 0; k < report->n; k++) pack_u64(p, report->ids[k]);
+    }
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        if (changes[i].report.n == 0) continue;
+        pack_u8(p, (uint8_t)changes[i].report.plan.step);
+        pack_u64(p, changes[i].report.plan.id);
+        pack_u8(p, (uint8_t)changes[i].report.n_voters);
+    }
+}
+
 static void send_report(struct cluster *c, uint64_t now_ms)
 {
-    struct reconciler *s = c->reconciler;
-    char *at;
-    size_t bytes;
+    char *at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
 
-    if (now_ms < s->next_report_ms) return;
-    s->next_report_ms = now_ms + RECONCILE_REPORT_MS;
-    at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
     if (at == NULL) return;
-    at[0] = RECONCILE_REPORT;
-    bytes = membership_report(c, at + 1, REPORT_BYTES - 1);
-    if (bytes > 0) {
-        struct unpack u = unpack_of(slice_of(at + 1, bytes));
+    struct pack p = pack_into(at, REPORT_BYTES);
 
-        note_report(c, &u, now_ms);
-        peers_tell_all(c, LINK_RECONCILE, slice_of(at, 1 + bytes));
-    }
+    pack_report(c, &p);
+    note_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
+    peers_tell_all(c, LINK_RECONCILE, packed(&p));
     mem_free(MEM_BUFFER, at);
+    c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
 }
 
 /* check_file - what was read at the start may be of another cluster, if files were copied. */
@@ -139,14 +165,14 @@ void reconciler_turn(struct cluster *c, uint64_t now_ms)
     if (!s->checked) check_file(c);
     registry_turn(c, now_ms);
     if (now_ms < s->next_ms) return;
-    s->next_ms = now_ms + RECONCILE_EVERY_MS;
+    s->next_ms = now_ms + TURN_EVERY_MS;
     place_groups(c);
-    send_report(c, now_ms);
+    bool fresh = is_fresh(c);
+
+    if (membership_turn(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
+    if (fresh) membership_forget(c, now_ms);
     registry_save(c, now_ms);
     say_removed(c, now_ms);
-    if (!is_fresh(c)) return;
-    membership_turn(c, now_ms);
-    membership_forget(c, now_ms);
 }
 
 /* ---- what others say ------------------------------------------------------------------------- */
@@ -204,8 +230,10 @@ void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
     case RECONCILE_BARRIER_AT: barrier_heard(c, group, u); break;
     case RECONCILE_ASK: membership_asked(c, peer, group, unpack_u64(u)); break;
     case RECONCILE_GONE: membership_gone(c, group, unpack_u64(u), now_ms); break;
-    case RECONCILE_TRANSFER: METRIC_SET(c->reconciler->changes[group].wish, unpack_u64(u)); break;
-    case RECONCILE_HOLD: c->reconciler->changes[group].hold_until_ms = now_ms + HOLD_MS; break;
+    case RECONCILE_TRANSFER: METRIC_SET(c->reconciler->changes[group].asked, unpack_u64(u)); break;
+    case RECONCILE_HOLD:
+        METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
+        break;
     default: break; /* of a later version */
     }
 }

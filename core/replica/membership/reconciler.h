@@ -4,7 +4,9 @@
  *   LINK_RECONCILE  u8 kind, then
  *     PROPOSE    a command of members.h, for the metadata group's leader
  *     REPORT     u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
- *                from a leader, of the groups that it leads, every second, to all peers
+ *                | n x (u8 step | u64 id | u8 voters)     plan.h; not from older releases
+ *                from a leader, of the groups that it leads, to all peers: every second, and when
+ *                a plan changes
  *     ASK        u16 group | u64 when     am I still in it?
  *     GONE       u16 group | u64 when     no
  *     TRANSFER   u16 group | u64 id       hand it to this node
@@ -18,9 +20,8 @@
 #define CORE_REPLICA_MEMBERSHIP_RECONCILER_H
 
 #include "core/replica/membership/membership.h"
+#include "core/replica/placement/plan.h"
 
-#define RECONCILE_EVERY_MS 200u
-#define RECONCILE_REPORT_MS 1000u
 #define RECONCILE_FRESH_MS 5000u /* a report so old says nothing any more */
 #define RECONCILE_MEMBERS_MAX 16u
 
@@ -42,17 +43,19 @@ enum reconciler_kind {
 struct report {
     uint64_t heard_ms; /* 0: nothing */
     uint64_t term, epoch;
-    bool done; /* its members are those that the ring wants */
-    uint32_t n;
+    bool done;            /* its members are those that the ring wants */
+    uint32_t n, n_voters; /* n_voters 0: not said */
     uint64_t ids[RECONCILE_MEMBERS_MAX];
+    struct plan plan;
 };
 
 /* One group, as membership_change.c treats it. */
 struct membership_change {
-    uint64_t preferred_since_ms; /* since when the preferred node could lead; 0: it cannot */
-    uint64_t hold_until_ms;      /* an operator wants it where it is */
-    uint64_t asked_ms;           /* whether we are still in it */
-    uint64_t wish;               /* atomic: an operator wants this node to lead it; 0: none */
+    struct report report;   /* of the last turn; zeros: it was not led here */
+    uint64_t unsteady_ms;   /* when the preferred node was last unable to lead it */
+    uint64_t hold_until_ms; /* relaxed: an operator wants it where it is */
+    uint64_t asked;         /* atomic: an operator wants this node to lead it; 0: none */
+    uint64_t asked_ms;      /* whether we are still in it */
 };
 
 struct absence {
@@ -74,28 +77,25 @@ struct reconciler {
     /* Where groups belong, by the registry of this epoch. */
     uint64_t placed_epoch;
     struct ring ring;
-    uint64_t leaders[REPLICA_GROUPS_MAX];
     uint64_t metadata[RING_REPLICAS_MAX];
-    uint32_t n_metadata;
     struct report reports[CLUSTER_GROUPS_MAX]; /* cluster->lock */
     struct membership_change changes[CLUSTER_GROUPS_MAX];
     struct absence absences[CLUSTER_NODES_MAX];
     struct barrier barrier;
     uint32_t drained, rebalance; /* atomic */
     bool checked;                /* the file `members` was found to be of this cluster */
-    uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_transfer_ms;
-    uint64_t next_removed_ms;
+    uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_removed_ms;
     uint64_t saved_epoch, proposed_epoch;
     bool proposed;
 };
 
-/* reconciler_wants - where a group belongs; how many.  0: not known. */
+/* reconciler_wants - where a group belongs, its preferred leader first; how many.  0: not known. */
 uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret);
-/* reconciler_preferred_leader - the node that should lead it; 0: none. */
-uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group);
 /* reconcile_tell - a message about a group, with n numbers of 64 bits: at most three. */
 void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,
                     const uint64_t *numbers, size_t n);
+/* report_is_current - recent, and of the newest registry known here.  c->lock is held. */
+bool report_is_current(const struct cluster *c, const struct report *report);
 /* report_names - is the node a member, as that report says? */
 bool report_names(const struct report *report, uint64_t id);
 /* cluster_is_led - by a node that can be reached, as far as is known.  Takes the group's lock. */
@@ -107,10 +107,9 @@ void registry_turn(struct cluster *c, uint64_t now_ms);
 void registry_read(struct cluster *c);
 void registry_save(struct cluster *c, uint64_t now_ms);
 
-/* membership_turn - one step for groups led here. */
-void membership_turn(struct cluster *c, uint64_t now_ms);
-/* membership_report - write what we lead. */
-size_t membership_report(struct cluster *c, char *at, size_t room);
+/* membership_turn - one step for each group led here.  fresh: reconciler_wants() is up to date.
+ * Returns whether a plan has changed. */
+bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms);
 /* membership_forget - ask about groups that we seem not to be in any more.  membership_asked,
  * membership_gone - what another node asks, and what it answers. */
 void membership_forget(struct cluster *c, uint64_t now_ms);
@@ -126,6 +125,7 @@ void barrier_heard(struct cluster *c, uint32_t group, struct unpack *u);
 int reconciler_open(struct cluster *c, struct error *error);
 void reconciler_close(struct cluster *c);
 void reconciler_turn(struct cluster *c, uint64_t now_ms);
+/* reconciler_heard - LINK_RECONCILE.  What operators ask for: [any-thread], and without a peer. */
 void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
 int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
                              struct error *error); /* LINK_MEMBERS */

@@ -243,25 +243,22 @@ static bool replace_absent(struct cluster *c, uint64_t now_ms, struct members_co
 
 /* is_drained - no group has it as a member: every group's leader has said so lately, and knew that
  * it is to leave. */
-static bool is_drained(const struct cluster *c, uint64_t id, uint64_t now_ms)
+static bool is_drained(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
 
-        if (report->heard_ms == 0 || now_ms - report->heard_ms > RECONCILE_FRESH_MS ||
-            report->epoch != c->applied_members->epoch)
-            return false;
-        if (report_names(report, id)) return false;
+        if (!report_is_current(c, report) || report_names(report, id)) return false;
     }
     return true;
 }
 
-static bool remove_drained(struct cluster *c, uint64_t now_ms, struct members_command *ret)
+static bool remove_drained(struct cluster *c, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
 
     for (uint32_t i = 0; i < m->n; i++)
-        if (m->all[i].state == MEMBER_LEAVING && is_drained(c, m->all[i].id, now_ms)) {
+        if (m->all[i].state == MEMBER_LEAVING && is_drained(c, m->all[i].id)) {
             *ret = (struct members_command){.kind = MEMBERS_REMOVE, .id = m->all[i].id};
             return true;
         }
@@ -295,7 +292,7 @@ void registry_turn(struct cluster *c, uint64_t now_ms)
         s->next_registry_ms = now_ms + REFUSED_PAUSE_MS;
     due = !(s->proposed && s->proposed_epoch == c->applied_members->epoch) &&
           (register_founders(c, &command) || activate_joined(c, &command) ||
-           remove_drained(c, now_ms, &command) || update_address(c, &command) ||
+           remove_drained(c, &command) || update_address(c, &command) ||
            replace_absent(c, now_ms, &command));
     s->proposed = false;
     s->proposed_epoch = c->applied_members->epoch;

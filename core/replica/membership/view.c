@@ -16,16 +16,13 @@ uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_
 
     if (s->placed_epoch == 0) return 0;
     *ret = group == c->replica->n_groups ? s->metadata : s->ring.members[group];
-    return group == c->replica->n_groups ? s->n_metadata : s->ring.n_members;
+    return s->ring.n_members;
 }
 
-uint64_t reconciler_preferred_leader(const struct cluster *c, uint32_t group)
+bool report_is_current(const struct cluster *c, const struct report *report)
 {
-    const struct reconciler *s = c->reconciler;
-
-    if (s->placed_epoch == 0) return 0;
-    if (group < c->replica->n_groups) return s->leaders[group];
-    return s->n_metadata > 0 ? s->metadata[0] : 0;
+    return report->heard_ms != 0 && report->epoch == c->members->epoch &&
+           METRIC_READ(c->now_ms) <= report->heard_ms + RECONCILE_FRESH_MS;
 }
 
 bool report_names(const struct report *report, uint64_t id)
@@ -95,16 +92,21 @@ static void describe_members(const struct group *group, struct cluster_group *re
         ret->n_voters += config.members[i].role == ADAPTER_VOTER;
 }
 
-/* describe_reported - a group that this node is not in, or not any more (a removed member is not
- * always told): what its leader said last.  That does not tell learners from voters; while members
- * come and go there may be one too many. */
+/* describe_reported - the plan; and of a group that this node is not in, or not any more (a removed
+ * member is not always told), the members that its leader named last.  That does not tell learners
+ * from voters; while members come and go there may be one too many. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
     const struct report *report = &c->reconciler->reports[index];
 
     pthread_mutex_lock(&c->lock);
-    bool in_it = report_names(report, c->replica->self);
-    if (!ret->member || (report->n > 0 && report->term >= ret->term && !in_it)) {
+    bool left =
+        report->n > 0 && report->term >= ret->term && !report_names(report, c->replica->self);
+    struct plan plan = report_is_current(c, report) ? report->plan : (struct plan){PLAN_DONE, 0};
+
+    ret->plan = plan_text(plan.step);
+    ret->plan_node = plan.id;
+    if (!ret->leads && (!ret->member || left)) {
         ret->term = report->term;
         ret->n_members = report->n < 8 ? report->n : 8;
         memcpy(ret->members, report->ids, ret->n_members * sizeof ret->members[0]);
@@ -140,24 +142,21 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         describe_members(group, ret);
     }
     pthread_mutex_unlock(&group->lock);
-    if (!ret->leads) describe_reported(c, index, ret);
+    describe_reported(c, index, ret);
     return true;
 }
 
 void cluster_progress(struct cluster *c, struct cluster_progress *ret)
 {
-    uint64_t now_ms = METRIC_READ(c->now_ms);
-
     memset(ret, 0, sizeof *ret);
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
+        const uint64_t *ids;
 
-        if (report->heard_ms == 0 || now_ms - report->heard_ms > RECONCILE_FRESH_MS ||
-            report->epoch != c->members->epoch)
-            ret->n_unknown++;
+        if (!report_is_current(c, report)) ret->n_unknown++;
         else if (!report->done) ret->n_moving++;
-        ret->n_away += c->leaders[i].id != reconciler_preferred_leader(c, i);
+        ret->n_away += c->leaders[i].id != (reconciler_wants(c, i, &ids) > 0 ? ids[0] : 0);
     }
     for (uint32_t i = 0; i < c->members->n; i++) {
         ret->n_joining += c->members->all[i].state == MEMBER_JOINING;

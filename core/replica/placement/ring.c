@@ -320,8 +320,3 @@ int ring_walk(const struct ring_node *nodes, uint32_t n, uint32_t vnodes, uint64
     mem_free(MEM_OTHER, w.points);
     return (int)n;
 }
-
-void ring_leaders(const struct ring *ring, uint64_t *ret_ids)
-{
-    for (uint32_t g = 0; g < ring->n_groups; g++) ret_ids[g] = ring->members[g][0];
-}

@@ -41,7 +41,8 @@ struct ring { /* the answer; copies freely */
 };
 
 /* ring_place - all groups.  ret->members[g] has n_members = min(replicas, n) different ids; the
- * first should lead, the others follow in the order of the ring.  n: 0 is fine, and gives none.
+ * first should lead, the others follow in the order of the ring.  Leaders are as even as the
+ * members allow: as a rule floor(n_groups / n) or one more.  n: 0 is fine, and gives none.
  * LOOM_E_INVALID: too many, an id or name that is empty or there twice, settings out of range;
  * LOOM_E_NOMEM. */
 int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_settings *settings,
@@ -51,9 +52,5 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
  * after the point of key, loads not looked at.  How many (min(cap, n)), or an error as above. */
 int ring_walk(const struct ring_node *nodes, uint32_t n, uint32_t vnodes, uint64_t key,
               uint64_t *ret_ids, uint32_t cap, struct error *error);
-
-/* ring_leaders - ret_ids[g]: who should lead group g; 0: there are no nodes.  As even as the
- * members allow: as a rule each node floor(n_groups / n) or one more. */
-void ring_leaders(const struct ring *ring, uint64_t *ret_ids);
 
 #endif

@@ -68,6 +68,11 @@ static inline bool peer_is_linked(const struct peer *peer)
 {
     return peer != NULL && METRIC_READ(peer->link) == PEER_LINKED;
 }
+/* peer_is_present - and not only to be told that it was removed. */
+static inline bool peer_is_present(const struct peer *peer)
+{
+    return peer_is_linked(peer) && !METRIC_READ(peer->removed);
+}
 void peer_set_link(struct peer *peer, enum peer_link link);
 /* node_is_present - it is this node, or a peer that is linked. */
 bool node_is_present(struct cluster *c, uint64_t id);

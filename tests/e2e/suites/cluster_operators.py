@@ -38,6 +38,11 @@ def test_loomctl_cluster(scene):
     cluster.stop(0)
 
 
+def plans(node):
+    """The lines under PLAN."""
+    return ctl(node, "cluster", "status")[0].partition("\nPLAN\n")[2].splitlines()
+
+
 def look(nodes):
     seen = picture(nodes[0])
     assert list(seen) == ["node-1", "node-2", "node-3"], seen
@@ -81,6 +86,8 @@ def transfer_and_rebalance(nodes):
     until(lambda: picture(nodes[0])["node-2"][group] == "#", "node-2 to lead the group")
     until(lambda: "led by another node than the one they should" in ctl(nodes[0], "cluster", "status")[0],
           "the status to say so")
+    held = [f"group {group} stays where an operator put it, away from its preferred leader: node-1"]
+    until(lambda: all(plans(node) == held for node in nodes), "every node to say why")
     ctl(nodes[1], "cluster", "rebalance")
     until(lambda: picture(nodes[0]) == before, "the leader to go home")
     ctl(nodes[0], "cluster", "drain", "node-3")
@@ -88,6 +95,7 @@ def transfer_and_rebalance(nodes):
     ctl(nodes[0], "cluster", "drain", "node-3", "off")
     ctl(nodes[0], "cluster", "rebalance")
     until(lambda: picture(nodes[0]) == before, "the leaders to go home")
+    until(lambda: not plans(nodes[0]), "nothing to be planned")
 
 
 def outgrow_the_log(nodes, wire):
@@ -150,6 +158,8 @@ def sick(node):
     until(lambda: "stands" not in picture(node), "the others to lead what it led")
     seen = picture(node)
     assert set(seen["node-3"]) == {"o"}, seen
+    waits = r"group \d+(,\d+){3,} waits for its preferred leader, .*: node-3"
+    until(lambda: any(re.fullmatch(waits, line) for line in plans(node)), "the plan to name it")
     assert "warn  16 groups" in ctl(node, "cluster", "doctor", code=1)[0]
     state = {row["name"]: row["state"] for row in rows(node, "cluster", "members")}
     assert state == {"node-1": "this node", "node-2": "up", "node-3": "unreachable"}, state

@@ -134,10 +134,12 @@ Test(reconciler, a_group_is_led_by_whom_an_operator_wants)
     struct error error = {0};
 
     open_settled(&kit, 3, 0);
-    for (uint32_t i = 0; i < 3; i++) {
-        cr_assert_eq(cluster_transfer(kit.nodes[0].cluster, 2, kit.nodes[i].name, &error), 0, "%s", error.text);
+    for (uint32_t i = 0; i < 6; i++) { /* asked at the node itself, then at another one */
+        struct cluster *asked = kit.nodes[(i + i / 3) % 3].cluster;
+
+        cr_assert_eq(cluster_transfer(asked, 2, kit.nodes[i % 3].name, &error), 0, "%s", error.text);
         kit_run(&kit, 6000);
-        cr_assert_eq(leader_of(kit.nodes[2].cluster, 2), kit.nodes[i].replica->self);
+        cr_assert_eq(leader_of(kit.nodes[2].cluster, 2), kit.nodes[i % 3].replica->self);
     }
     cr_assert_eq(cluster_rebalance(kit.nodes[1].cluster, &error), 0);
     kit_until(&kit, kit_settled, 5000);

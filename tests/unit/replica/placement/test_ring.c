@@ -125,16 +125,13 @@ Test(ring, leaders_are_spread)
         for (uint32_t n = 3; n <= 10; n++)
             for (uint32_t k = 0; k < 3; k++) {
                 uint32_t n_groups = group_counts[k];
-                uint64_t leaders[RING_GROUPS_MAX];
 
                 name_nodes(n, set);
                 place(n, n_groups, 3, &before);
-                ring_leaders(&before, leaders);
-                for (uint32_t g = 0; g < n_groups; g++) MUST(leaders[g] == before.members[g][0]);
                 for (uint32_t i = 0; i < n; i++) {
                     uint32_t leads = 0, least = 0;
                     for (uint32_t g = 0; g < n_groups; g++) {
-                        leads += leaders[g] == nodes[i].id;
+                        leads += before.members[g][0] == nodes[i].id;
                         least += has(&before, g, nodes[i].id);
                     }
                     if (least > n_groups / n) least = n_groups / n;
