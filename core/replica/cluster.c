@@ -41,7 +41,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
-    if (rc == 0) rc = bootstrap_open(c, error);
+    if (rc == 0) rc = folder_open(c, error);
     if (rc != 0) {
         cluster_close(c);
         return rc;
@@ -57,7 +57,7 @@ void cluster_close(struct cluster *c)
         forward_drop(cluster_group_at(c, i));
         member_close(cluster_group_at(c, i));
     }
-    bootstrap_close(c);
+    folder_close(c);
     installs_close(c);
     checks_close(c);
     reconciler_close(c);
@@ -119,6 +119,8 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     barrier_turn(c, now_ms);
     next_ms = installs_turn(c, now_ms);
     next_ms = earlier_ms(next_ms, checks_turn(c, now_ms));
+    if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED)
+        next_ms = earlier_ms(next_ms, now_ms + RECONCILE_HURRY_MS);
     forward_answer(c);
     peer_gossip(c, now_ms);
     return next_ms;
@@ -341,11 +343,14 @@ static int raft_frame(struct cluster *c, struct peer *peer, uint16_t stream, str
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
 
-/* has_a_say - a removed node may have been down when that happened, as another one was: together
- * they could be a majority of what a group was then.  So neither side believes the other in
- * anything that groups are about; what its clients ask is carried out until it knows. */
+/* has_a_say - not a node of another cluster.  A removed node may have been down when that happened,
+ * as another one was: together they could be a majority of what a group was then.  So neither side
+ * believes the other in anything that groups are about; what its clients ask is carried out until
+ * it knows. */
 static bool has_a_say(const struct cluster *c, const struct peer *peer, uint8_t kind)
 {
+    if (!cluster_belongs(c) || (peer->bootstrap != BOOTSTRAP_NONE && !peer_is_ours(c, peer)))
+        return false;
     if (kind == LINK_REPLY) return true;
     return !cluster_is_removed(c) && (!peer->removed || kind == LINK_FORWARD);
 }
@@ -354,7 +359,8 @@ static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u
                            struct error *error)
 {
     switch (unpack_u8(&u)) {
-    case BOOTSTRAP_SAYS_VOTE: return bootstrap_vote_heard(c, peer, &u, now_ms, error);
+    case BOOTSTRAP_SAYS_ROSTER: bootstrap_roster_heard(c, peer, now_ms); return 0;
+    case BOOTSTRAP_SAYS_RELEASED: bootstrap_released(c, peer, unpack_rest(&u)); return 0;
     case BOOTSTRAP_SAYS_HAVE: return log_loss_heard(c, peer, &u, error);
     case BOOTSTRAP_SAYS_LOG_LOST: return log_loss_accused(c, peer, &u, error);
     case BOOTSTRAP_SAYS_SENTENCE: join_refused(c, peer, unpack_rest(&u)); return 0;
@@ -380,11 +386,11 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     switch (kind) {
     case LINK_GOSSIP: return peer_gossip_heard(c, peer, payload, now_ms, error);
     case LINK_BOOTSTRAP: return bootstrap_frame(c, peer, u, now_ms, error);
-    case LINK_JOIN: return join_heard(c, peer, payload, now_ms, error);
+    case LINK_JOIN: join_heard(c, peer, now_ms); return 0;
     case LINK_MEMBERS: return reconciler_members_heard(c, peer, payload, error);
     default: break;
     }
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || !has_a_say(c, peer, kind)) return 0;
+    if (!has_a_say(c, peer, kind)) return 0;
     switch (kind) {
     case LINK_RAFT: return raft_frame(c, peer, stream, payload, now_ms, error);
     case LINK_ECHO: return reads_heard(c, peer, payload, now_ms, error);

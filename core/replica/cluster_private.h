@@ -15,7 +15,8 @@
 
 #define CLUSTER_GROUPS_MAX (REPLICA_GROUPS_MAX + 1) /* data groups, and the metadata group */
 
-/* NONE: the node is in no cluster. */
+/* NONE: the node is in no cluster.  ACCEPTED: it has voted for one, or belongs to one that has not
+ * opened to clients yet. */
 enum bootstrap_state { BOOTSTRAP_NONE, BOOTSTRAP_ACCEPTED, BOOTSTRAP_FORMED };
 
 struct cluster {
@@ -39,11 +40,11 @@ struct cluster {
     /* folder.c: the file `cluster`, and what other threads may read of it */
     struct folder *folder;
     enum bootstrap_state formed; /* atomic: bootstrap_state() */
+    bool belongs;                /* atomic: cluster_belongs() */
     bool log_known;              /* what the log holds has been looked at */
     bool pristine;  /* relaxed: no cluster and an empty folder: it may found one, or join one */
-    uint8_t id[16]; /* zeros until formed */
+    uint8_t id[16]; /* zeros with BOOTSTRAP_NONE */
 
-    struct bootstrap *bootstrap;   /* bootstrap.c */
     struct reconciler *reconciler; /* reconciler.c */
     uint64_t recovered;            /* position in the log at the start */
     struct installs *installs;     /* install.c */
@@ -62,7 +63,8 @@ struct cluster {
     uint32_t next_nonce;
     uint64_t full_at;      /* where the log was when it stopped accepting; 0: it accepts */
     uint64_t next_join_ms; /* join.c */
-    struct force {         /* force_new_cluster.c */
+    uint64_t listen_until_ms, next_warning_ms; /* bootstrap.c */
+    struct force {                             /* force_new_cluster.c */
         enum force_state { FORCE_IDLE, FORCE_CHECKING, FORCE_GRANTED, FORCE_SAVED } state;
         uint64_t granted_ms, next_tell_ms;
         struct group_set groups; /* none: the whole cluster */
@@ -91,6 +93,18 @@ static inline uint32_t cluster_n_peers(const struct cluster *c)
 static inline enum bootstrap_state bootstrap_state(const struct cluster *c)
 {
     return __atomic_load_n(&c->formed, __ATOMIC_ACQUIRE);
+}
+/* cluster_belongs - this node takes part in the groups of a cluster, be that open to clients or
+ * not yet.  Its id stays from then on. */
+static inline bool cluster_belongs(const struct cluster *c)
+{
+    return __atomic_load_n(&c->belongs, __ATOMIC_ACQUIRE);
+}
+/* peer_is_ours - it has said that it belongs to our cluster, or has voted for it. */
+static inline bool peer_is_ours(const struct cluster *c, const struct peer *peer)
+{
+    return peer->bootstrap != BOOTSTRAP_NONE && bootstrap_state(c) != BOOTSTRAP_NONE &&
+           memcmp(peer->cluster_id, c->id, 16) == 0;
 }
 /* protocol_in_force - every member understands this version, and always will.  Nodes learn of it
  * one after the other: ask before sending or proposing, never when receiving or applying.

@@ -28,7 +28,7 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
                  "install trailing"),
     ("stream", "gather forward route batch upload scatter forward_in submit_queue"),
     ("sequencer", "multi_group standalone replicated"),
-    ("membership", "roster agreement folder view targets gossip cluster_time log_loss registry join bootstrap hello "
+    ("membership", "agreement folder view targets cluster_time log_loss registry join bootstrap gossip hello "
                    "barrier membership_change force_new_cluster reconciler operate"),
     ("recovery", "remains identity history recover"),
     (".", "replica cluster"),

@@ -285,7 +285,7 @@ void mixer_event(struct sim_node *node)
         return;
     }
     if (m->next == m->n) {
-        /* A cluster whose founder is lost as it forms speaks the oldest protocol until that is back. */
+        /* A cluster that loses a member as it opens speaks the oldest protocol until that is back. */
         m->has_versions = epochs_load(&node->replica->epochs).of[EPOCH_OWN_SET] > 0;
         mixer_plan(node->sim, m);
     }

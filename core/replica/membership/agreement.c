@@ -135,29 +135,26 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 {
     const struct peer *peer = peer_of_id(c, id);
 
-    if (id == c->replica->self || members_state(c->members, id) == MEMBER_REMOVED) return;
-    if (peer_is_linked(peer) &&
-        (c->members->epoch == 0 || peer->members_epoch <= c->members->epoch))
+    if (id == c->replica->self) return;
+    if (peer_is_linked(peer) && peer->members_epoch <= c->members->epoch)
         lower_epochs(a, peer->version, &peer->epochs.newest);
     else lower_epochs(a, PROTOCOL_OLDEST, &(struct epochs){{0}});
 }
 
-struct agreement agreement_now(struct cluster *c)
+struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
 {
-    const struct roster *roster = &c->folder->roster;
     struct agreement a = {PROTOCOL_NEWEST, *epochs_newest()};
     struct epochs in_force = epochs_load(&c->replica->epochs);
 
     pthread_mutex_lock(&c->lock);
+    if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* who they are is not known */
     for (uint32_t i = 0; i < c->members->n; i++) lower_to_member(c, c->members->all[i].id, &a);
-    for (uint32_t i = 0; i < roster->n; i++) /* the registry of a new cluster lacks some */
-        lower_to_member(c, roster->all[i].id, &a);
     pthread_mutex_unlock(&c->lock);
     raise_epochs(&a, METRIC_READ(c->protocol), &in_force);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
 
-        if (peer_is_linked(peer) && memcmp(peer->cluster_id, roster->id, sizeof roster->id) == 0)
+        if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0)
             raise_epochs(&a, peer->protocol, &peer->epochs.in_force);
     }
     a.epochs.of[EPOCH_OWN_SET] = (uint8_t)(a.protocol - 1);

@@ -26,10 +26,8 @@
 
 #include <stdio.h>
 
-#include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/base/random.h"
 #include "core/base/sm.h"
 
 #define SAY_EVERY_MS 1000u
@@ -61,65 +59,43 @@ bool force_is_sole_voter(const struct cluster *c, uint32_t group)
            (group < REPLICA_GROUPS_MAX && group_set_has(&c->folder->forced, group));
 }
 
-static int not_written(const struct cluster *c, struct error *error)
+static int force_write(struct cluster *c, enum folder_state state, const struct folder *next,
+                       struct error *error)
 {
+    if (folder_change(c, state, next)) return 0;
     return error_set(error, LOOM_E_IO, "%s/cluster cannot be written", c->replica->dir);
 }
 
 int force_new_cluster(struct cluster *c, struct error *error)
 {
-    struct folder *folder = c->folder, *was = mem_alloc(MEM_OTHER, sizeof *was);
-    struct roster *roster = &folder->roster;
-    bool member = folder->state != FOLDER_NOTHING;
-    uint32_t replicas = member ? roster->replicas : c->settings.replicas;
+    struct folder next = folder_anew(c);
 
-    if (was == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to write the file cluster");
-    *was = *folder;
-    if (!member) folder->single_until = c->recovered;
-    roster_init(c, roster);
-    roster->replicas = replicas;
-    random_entropy(roster->id, 16);
-    if (!folder_change(c, FOLDER_DETACHED)) *folder = *was;
-    mem_free(MEM_OTHER, was);
-    return force_is_new_cluster(c) ? 0 : not_written(c, error);
+    if (next.state == FOLDER_NOTHING) next.single_until = c->recovered;
+    return force_write(c, FOLDER_DETACHED, &next, error);
 }
 
 /* force_sole_voter - durably: the cluster stays, and in these groups this node is to be the only
  * member. */
 static int force_sole_voter(struct cluster *c, const struct group_set *groups, struct error *error)
 {
-    struct folder *folder = c->folder;
+    struct folder next = *c->folder;
 
-    folder->forced = *groups;
-    if (folder_change(c, folder->state)) return 0;
-    folder->forced = (struct group_set){0};
-    return not_written(c, error);
+    next.forced = *groups;
+    return force_write(c, FOLDER_STARTED, &next, error);
 }
 
 int force_done(struct cluster *c, struct error *error)
 {
-    struct folder *folder = c->folder;
-
-    folder->forced = (struct group_set){0};
-    return folder_change(c, force_is_new_cluster(c) ? FOLDER_STARTED : folder->state)
-               ? 0
-               : not_written(c, error);
+    return force_sole_voter(c, &(struct group_set){0}, error);
 }
 
 /* ---- what is said in the log ----------------------------------------------------------------- */
 
 int force_command(struct cluster *c, char *at, struct error *error)
 {
-    const struct roster *roster = &c->folder->roster;
-    struct members_command command;
+    struct members_command command = registry_command(c, MEMBERS_DETACH, NULL);
     uint32_t n_others = 0;
 
-    founder_command(&roster->all[0], &command);
-    command.kind = MEMBERS_DETACH;
-    command.n_groups = roster->n_groups;
-    command.replicas = roster->replicas;
-    command.at_ms = clock_unix_ms();
-    memcpy(command.cluster, roster->id, 16);
     pthread_mutex_lock(&c->lock);
     command.epoch = c->members->epoch;
     for (uint32_t i = 0; i < c->members->n; i++)
@@ -255,9 +231,7 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
                       struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_REMOVE, .id = member->id};
-    char bytes[MEMBERS_COMMAND_BYTES];
     enum member_state state = metadata_state(c, member->id);
-    int n;
 
     if (state == MEMBER_REMOVED) return 0;
     if (state != MEMBER_LEAVING)
@@ -266,8 +240,7 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
             "group %u waits for '%s': if that disk is lost, start the node with an empty "
             "folder, or have it removed (loomctl cluster remove); then ask again",
             i, member->address);
-    n = members_command_encode(&command, bytes, error);
-    if (n > 0) registry_propose(c, slice_of(bytes, (size_t)n));
+    registry_propose(c, &command, NULL);
     return error_set(
         error, LOOM_E_BUSY,
         "group %u: the disk that '%s' had is being struck off: ask again in a few seconds", i,

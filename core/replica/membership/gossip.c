@@ -1,10 +1,9 @@
 /* gossip.c - what nodes tell each other about themselves, and about the groups that they lead.
  *
- *   LINK_GOSSIP  u8 flags | u8 formed | cluster id[16] | u64 epoch of the registry | u16 n |
- *                n x (u16 group | u64 term)    that it leads, and is ready in
+ *   LINK_GOSSIP  u8 flags | u8 enum bootstrap_state | cluster id[16] | u64 epoch of the registry |
+ *                u16 n | n x (u16 group | u64 term)    that it leads, and is ready in
  *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force,
  *                8 PROTOCOL_3 is, 16 PROTOCOL_4 is, 32 PROTOCOL_5 is
- *   LINK_MEMBERS the registry, as members_encode() writes it
  *
  * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
  *
@@ -13,12 +12,10 @@
  */
 #include <inttypes.h>
 
-#include "core/base/mem.h"
 #include "core/replica/check/check.h"
 #include "core/replica/membership/reconciler.h"
 
-#define MEMBERS_EVERY_MS 1000u /* the registry to one peer */
-#define FAREWELL_MS 3000u      /* for a removed node to learn that it was */
+#define FAREWELL_MS 3000u /* for a removed node to learn that it was */
 #define FLAG_STOPPING 1u
 #define FLAG_EMPTY 2u
 #define FLAG_PROTOCOL(version) (1u << (version))
@@ -85,22 +82,6 @@ void peer_gossip(struct cluster *c, uint64_t now_ms)
     }
 }
 
-void peer_send_members(struct cluster *c, struct peer *peer, uint64_t now_ms)
-{
-    char *at;
-    struct slice part;
-
-    if (peer->members_sent_ms != 0 && now_ms - peer->members_sent_ms < MEMBERS_EVERY_MS) return;
-    at = mem_alloc(MEM_BUFFER, MEMBERS_BYTES_MAX);
-    if (at == NULL) return;
-    peer->members_sent_ms = now_ms;
-    pthread_mutex_lock(&c->lock);
-    part = slice_of(at, members_encode(c->members, at, MEMBERS_BYTES_MAX));
-    pthread_mutex_unlock(&c->lock);
-    peer_tell(peer, LINK_MEMBERS, part);
-    mem_free(MEM_BUFFER, at);
-}
-
 /* check_belongs - they may have become members of clusters, or been removed, since they met.  Who
  * was removed, be it while it was down, hears of it from us before the link ends. */
 static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, struct error *error)
@@ -108,13 +89,13 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     enum member_state state;
     uint64_t epoch;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return 0;
+    if (!cluster_belongs(c)) return 0;
     if (peer->version < c->protocol)
         return error_set(error, LOOM_E_INVALID,
                          "'%s' speaks version %u of the peer protocol, the cluster %u: update it",
                          peer->name, peer->version, c->protocol);
     if (agreement_check(c, peer->name, &peer->epochs, error) != 0) return LOOM_E_INVALID;
-    if (peer->bootstrap == BOOTSTRAP_FORMED && memcmp(peer->cluster_id, c->id, 16) != 0)
+    if (peer->bootstrap == BOOTSTRAP_FORMED && !peer_is_ours(c, peer))
         return error_set(error, LOOM_E_INVALID, "'%s' has become a member of another cluster",
                          peer->name);
     pthread_mutex_lock(&c->lock);
@@ -122,8 +103,7 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     epoch = c->members->epoch;
     pthread_mutex_unlock(&c->lock);
     METRIC_SET(peer->removed, state == MEMBER_REMOVED);
-    if (peer->bootstrap == BOOTSTRAP_FORMED && peer->members_epoch < epoch)
-        peer_send_members(c, peer, now_ms);
+    if (peer_is_ours(c, peer) && peer->members_epoch < epoch) registry_send(c, peer, now_ms);
     if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= FAREWELL_MS &&
         (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * FAREWELL_MS))
         return error_set(error, LOOM_E_INVALID,
@@ -156,8 +136,8 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
     METRIC_SET(peer->pristine, (flags & FLAG_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
-    if (bootstrap_state(c) == BOOTSTRAP_FORMED && bootstrap == BOOTSTRAP_FORMED && !peer->removed &&
-        memcmp(id, c->id, 16) == 0) {
+    bootstrap_vote_seen(c, peer);
+    if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
         it_leads(c, peer, &u, n);
         if (check_report_heard(c, peer, &u, error) != 0) return LOOM_E_INVALID;
     }

@@ -213,7 +213,7 @@ static int hello_check(struct cluster *c, const struct hello *h, struct error *e
                          "two nodes are called '%s': this one and the one at %s:%u; give one "
                          "another name",
                          h->name, h->host, h->peer_port);
-    if (bootstrap_state(c) == BOOTSTRAP_FORMED && h->bootstrap == BOOTSTRAP_FORMED &&
+    if (cluster_belongs(c) && h->bootstrap == BOOTSTRAP_FORMED &&
         memcmp(c->id, h->cluster_id, 16) != 0) {
         id_text(c->id, ours);
         id_text(h->cluster_id, theirs);
@@ -390,7 +390,8 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     peer_set_link(peer, PEER_LINKED);
     LOG_INFO("cluster", "'%s' (%016" PRIx64 ") is there, at %s:%u", peer->name, peer->id,
              peer->host, peer->peer_port);
-    bootstrap_link_up(c, peer);
+    log_loss_remember(c, peer);
+    if (c->log_known) log_loss_say(c, peer);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }

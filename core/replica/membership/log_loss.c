@@ -143,7 +143,7 @@ int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struc
 {
     uint32_t n = unpack_u16(u);
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || peer->acked == NULL) return 0;
+    if (!cluster_belongs(c) || peer->acked == NULL) return 0;
     if (n != c->n_all || unpack_left(u) < n * 16)
         return error_set(error, LOOM_E_INVALID, "'%s' speaks of %u groups, there are %u",
                          peer->name, n, c->n_all);
@@ -173,7 +173,7 @@ int log_loss_accused(struct cluster *c, const struct peer *peer, struct unpack *
     uint64_t index = unpack_u64(u);
     struct error why;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return 0;
+    if (!cluster_belongs(c)) return 0;
     if (u->bad || is_slander(c, peer, group, index))
         return error_set(error, LOOM_E_INVALID,
                          "'%s' says that this node has lost entry %" PRIu64

@@ -4,7 +4,7 @@
 #define CORE_REPLICA_MEMBERSHIP_MEMBERSHIP_H
 
 #include "core/replica/group/member.h"
-#include "core/replica/membership/roster.h"
+#include "core/replica/membership/folder.h"
 
 /* ---- hello.c, gossip.c, targets.c ------------------------------------------------------------ */
 
@@ -17,33 +17,31 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);
 int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
                       struct error *error);
 void peer_gossip(struct cluster *c, uint64_t now_ms); /* to all peers, when due */
-/* peer_send_members - our registry, unless it was sent a moment ago. */
-void peer_send_members(struct cluster *c, struct peer *peer, uint64_t now_ms);
-/* peer_most_are_here - are we connected with so many nodes that, with us, they are more than half
- * of those that discovery names? */
-bool peer_most_are_here(struct cluster *c, uint32_t *ret_here, uint32_t *ret_all);
+/* targets_n_nodes - how many there are: that discovery names, or that are linked, and this one. */
+uint32_t targets_n_nodes(struct cluster *c);
 
 /* ---- bootstrap.c, join.c --------------------------------------------------------------------- */
 
-int bootstrap_open(struct cluster *c, struct error *error); /* reads the folder */
-void bootstrap_close(struct cluster *c);
-/* bootstrap_link_up - tell the peer what it has to know. */
-void bootstrap_link_up(struct cluster *c, struct peer *peer);
 /* What a LINK_BOOTSTRAP message says, its first byte. */
 enum bootstrap_says {
     BOOTSTRAP_SAYS_PROOF = 1,
-    BOOTSTRAP_SAYS_VOTE,
+    BOOTSTRAP_SAYS_ROSTER, /* by which earlier releases founded a cluster */
     BOOTSTRAP_SAYS_SENTENCE,
     BOOTSTRAP_SAYS_HAVE,
-    BOOTSTRAP_SAYS_LOG_LOST
+    BOOTSTRAP_SAYS_LOG_LOST,
+    BOOTSTRAP_SAYS_RELEASED
 };
 void bootstrap_turn(struct cluster *c, uint64_t now_ms);
-int bootstrap_vote_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms,
-                         struct error *error);
-/* join_turn - nothing is known here, and there is a cluster: ask to become a member. */
+/* bootstrap_vote_seen - in its gossip: it is released if this node has given that id up. */
+void bootstrap_vote_seen(struct cluster *c, struct peer *peer);
+void bootstrap_released(struct cluster *c, const struct peer *peer, struct slice id);
+void bootstrap_roster_heard(struct cluster *c, const struct peer *peer, uint64_t now_ms);
+/* bootstrap_has_all - the nodes that a first start waits for have joined. */
+bool bootstrap_has_all(struct cluster *c);
+/* join_turn - where there is a cluster whose registry lacks this node: ask to become a member. */
 void join_turn(struct cluster *c, uint64_t now_ms);
-int join_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
-               struct error *error); /* LINK_JOIN */
+void join_pack(const struct cluster *c, struct pack *p); /* LINK_JOIN */
+void join_heard(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* join_refused - what a BOOTSTRAP_SAYS_SENTENCE says. */
 void join_refused(struct cluster *c, const struct peer *peer, struct slice sentence);
 
@@ -85,7 +83,7 @@ int agreement_meet(const struct cluster *c, const char *who, struct slice offer,
                    struct peer_epochs *ret, struct error *error);
 int agreement_check(const struct cluster *c, const char *who, const struct peer_epochs *peer,
                     struct error *error);
-/* agreement_now - what may be put in force. */
-struct agreement agreement_now(struct cluster *c);
+/* agreement_now - what may be put in force in the cluster of that id. */
+struct agreement agreement_now(struct cluster *c, const uint8_t id[16]);
 
 #endif

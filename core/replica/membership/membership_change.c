@@ -173,6 +173,7 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
     struct membership_change *changes = c->reconciler->changes;
     bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
     bool stopping = METRIC_READ(c->stopping), transferred = false, news = false;
+    bool hurry = bootstrap_state(c) != BOOTSTRAP_FORMED; /* no data to copy, no client to spare */
     uint32_t n_moving = 0;
     struct group_view view;
 
@@ -180,7 +181,8 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct membership_change *change = &changes[i];
         struct plan_wish wish = {.resign = stopping || reconciler_drained(c)};
-        struct plan before = change->report.plan, plan = {PLAN_DONE, 0};
+        struct plan plan = {PLAN_DONE, 0};
+        const struct report before = change->report;
 
         if (rebalance) METRIC_SET(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
@@ -190,9 +192,9 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
         if (view_group(cluster_group_at(c, i), &wish, now_ms, &view)) {
             wish.asked = __atomic_exchange_n(&change->asked, 0, __ATOMIC_RELAXED);
             wish.held = now_ms < METRIC_READ(change->hold_until_ms);
-            view.plan.steady = now_ms - change->unsteady_ms > STEADY_MS;
-            view.plan.may_add = n_moving < MOVING_MAX;
-            view.plan.may_transfer = !transferred;
+            view.plan.steady = hurry || now_ms - change->unsteady_ms > STEADY_MS;
+            view.plan.may_add = hurry || n_moving < MOVING_MAX;
+            view.plan.may_transfer = hurry || !transferred;
             plan = plan_group(&view.plan, &wish);
             take_step(cluster_group_at(c, i), &view, plan, now_ms);
             change->report = report_of(&view, &wish, plan, now_ms);
@@ -201,7 +203,8 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
             change->unsteady_ms = now_ms;
         n_moving += is_moving(change);
         transferred |= plan.step == PLAN_TRANSFER;
-        news |= plan.step != before.step || plan.id != before.id;
+        news |= plan.step != before.plan.step || plan.id != before.plan.id ||
+                change->report.term != before.term;
     }
     return news;
 }

@@ -29,19 +29,6 @@ static uint64_t node_named(struct cluster *c, const char *name, struct error *er
     return id;
 }
 
-static int operator_propose(struct cluster *c, const struct members_command *command,
-                            struct error *error)
-{
-    char bytes[MEMBERS_COMMAND_BYTES];
-    int n = members_command_encode(command, bytes, error);
-
-    if (n < 0) return n;
-    if (registry_propose(c, slice_of(bytes, (size_t)n)) == 0) return 0;
-    return error_set(error, LOOM_E_STATE,
-                     "the metadata group has no leader that can be reached: "
-                     "try again, or on another node");
-}
-
 int cluster_leave(struct cluster *c, const char *name, struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_LEAVE, .id = node_named(c, name, error)};
@@ -56,12 +43,12 @@ int cluster_leave(struct cluster *c, const char *name, struct error *error)
     if (n_left == 0)
         return error_set(error, LOOM_E_STATE, "'%s' is the last one: one node must hold the data",
                          name);
-    rc = operator_propose(c, &command, error);
+    rc = registry_propose(c, &command, error);
     if (rc != 0) return rc;
     command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
     snprintf(command.text, sizeof command.text, "remove %s, asked at %s", name,
              c->replica->node_id);
-    operator_propose(c, &command, &(struct error){0});
+    registry_propose(c, &command, &(struct error){0});
     return 0;
 }
 

@@ -31,40 +31,32 @@ void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 
 /* ---- where groups belong --------------------------------------------------------------------- */
 
-/* place_groups - once for each registry.  Not while it is being made: it names some of the founders
- * only, and the others would lose their groups. */
+/* place_groups - once for each registry. */
 static void place_groups(struct cluster *c)
 {
     struct reconciler *s = c->reconciler;
-    const struct roster *roster = bootstrap_roster(c);
-    struct error error;
-    bool whole = roster != NULL && roster->n > 0;
-    int n = 0;
+    uint32_t n_groups = c->replica->n_groups;
 
     pthread_mutex_lock(&c->lock);
     if (s->placed_epoch != c->members->epoch) {
-        s->placed_epoch = 0;
-        for (uint32_t i = 0; whole && i < roster->n; i++)
-            whole = members_state(c->members, roster->all[i].id) != MEMBER_UNKNOWN ||
-                    c->members->n_removed == MEMBERS_REMOVED_MAX;
-        whole = whole && c->members->n_groups == c->replica->n_groups;
-        if (whole && members_ring(c->members, &s->ring, &error) == 0)
-            n = members_place(c->members, c->replica->n_groups, s->metadata, RING_REPLICAS_MAX,
-                              &error);
-        if (n > 0) s->placed_epoch = c->members->epoch;
+        bool placed = c->members->n_groups == n_groups &&
+                      members_ring(c->members, &s->ring, NULL) == 0 &&
+                      members_place(c->members, n_groups, s->metadata, RING_REPLICAS_MAX, NULL) > 0;
+
+        s->placed_epoch = placed ? c->members->epoch : 0;
+        s->next_report_ms = 0;
     }
     pthread_mutex_unlock(&c->lock);
 }
 
-/* is_fresh - no linked peer knows a newer registry. */
+/* is_fresh - no linked peer knows a newer registry, and it is not still being made. */
 static bool is_fresh(struct cluster *c)
 {
-    uint32_t n = cluster_n_peers(c);
-
-    for (uint32_t i = 0; i < n; i++)
-        if (peer_is_linked(&c->peers[i]) && c->peers[i].members_epoch > c->reconciler->placed_epoch)
+    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+        if (peer_is_linked(peer) && peer_is_ours(c, peer) &&
+            peer->members_epoch > c->reconciler->placed_epoch)
             return false;
-    return c->reconciler->placed_epoch > 0;
+    return c->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
 }
 
 /* ---- the turn -------------------------------------------------------------------------------- */
@@ -161,11 +153,12 @@ void reconciler_turn(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return;
+    if (!cluster_belongs(c)) return;
     if (!s->checked) check_file(c);
     registry_turn(c, now_ms);
     if (now_ms < s->next_ms) return;
-    s->next_ms = now_ms + TURN_EVERY_MS;
+    s->next_ms =
+        now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TURN_EVERY_MS : RECONCILE_HURRY_MS);
     place_groups(c);
     bool fresh = is_fresh(c);
 
@@ -181,9 +174,9 @@ int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice 
                              struct error *error)
 {
     struct members *m = &c->reconciler->incoming;
-    const uint8_t *ours = bootstrap_state(c) == BOOTSTRAP_FORMED ? c->id : peer->cluster_id;
+    const uint8_t *ours = cluster_belongs(c) ? c->id : peer->cluster_id;
 
-    if (peer->bootstrap != BOOTSTRAP_FORMED) return 0;
+    if (peer->bootstrap == BOOTSTRAP_NONE) return 0;
     if (members_decode(payload, m, error) != 0) {
         error->code = LOOM_E_INVALID;
         return LOOM_E_INVALID;
@@ -210,12 +203,14 @@ static void set_drained(struct cluster *c, bool on)
 void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
     uint8_t kind = unpack_u8(u);
+    struct members_command command;
     uint32_t group;
 
     switch (kind) {
     case RECONCILE_PROPOSE: /* never passed on: two nodes may take each other for the leader */
-        if (leader_of(c, c->replica->n_groups) == c->replica->self)
-            registry_propose(c, unpack_rest(u));
+        if (leader_of(c, c->replica->n_groups) == c->replica->self &&
+            members_command_decode(unpack_rest(u), &command, NULL) == 0)
+            registry_propose(c, &command, NULL);
         return;
     case RECONCILE_REPORT: note_report(c, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;

@@ -22,6 +22,7 @@
 #include "core/replica/membership/membership.h"
 #include "core/replica/placement/plan.h"
 
+#define RECONCILE_HURRY_MS 10u   /* between two turns, until the cluster has opened */
 #define RECONCILE_FRESH_MS 5000u /* a report so old says nothing any more */
 #define RECONCILE_MEMBERS_MAX 16u
 
@@ -106,6 +107,8 @@ void registry_turn(struct cluster *c, uint64_t now_ms);
 /* registry_read, registry_save - the file `members`: what was known before a restart. */
 void registry_read(struct cluster *c);
 void registry_save(struct cluster *c, uint64_t now_ms);
+/* registry_send - ours, unless it was sent a moment ago. */
+void registry_send(struct cluster *c, struct peer *peer, uint64_t now_ms);
 
 /* membership_turn - one step for each group led here.  fresh: reconciler_wants() is up to date.
  * Returns whether a plan has changed. */
@@ -132,8 +135,12 @@ int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice 
 /* reconciler_drained - this node is to lead nothing: an operator wants it so, or its disk is
  * full. */
 bool reconciler_drained(const struct cluster *c);
-/* registry_propose - have a command of members.h proposed by the metadata group's leader, wherever
- * it is.  0: on its way. */
-int registry_propose(struct cluster *c, struct slice command);
+/* registry_command - with all that it may need of a node; NULL: of this one.  MEMBERS_DETACH, of
+ * the folder's cluster, still needs its text. */
+struct members_command registry_command(const struct cluster *c, enum members_kind kind,
+                                        const struct peer *peer);
+/* registry_propose - have it proposed by the metadata group's leader, wherever that is.  0: on its
+ * way.  LOOM_E_STATE: not now; LOOM_E_INVALID: it is no command. */
+int registry_propose(struct cluster *c, const struct members_command *command, struct error *error);
 
 #endif

@@ -1,10 +1,14 @@
 /* registry.c - changes of the registry (metadata.h): what the metadata group's leader proposes; and
- * the file `members`, from which a restart knows which nodes to look for. */
+ * the file `members`, from which a restart knows which nodes to look for.
+ *
+ *   LINK_MEMBERS  the registry, as members_encode() writes it
+ */
 #include "core/replica/membership/reconciler.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "core/base/clock.h"
 #include "core/base/crc32c.h"
 #include "core/base/disk.h"
 #include "core/base/log.h"
@@ -14,6 +18,7 @@
 #define FILE_MAGIC "LMEM"
 #define FILE_BYTES (MEMBERS_BYTES_MAX + 8)
 #define SAVE_EVERY_MS 1000u
+#define MEMBERS_EVERY_MS 1000u /* the registry to one peer; during a first start: at once */
 #define PROPOSE_EVERY_MS 20u
 #define REFUSED_PAUSE_MS 1000u /* what was proposed has changed nothing: do not fill the log */
 
@@ -70,10 +75,8 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     char *at;
     int rc;
 
-    if (epoch == s->saved_epoch || now_ms < s->next_save_ms ||
-        bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return;
-    s->next_save_ms = now_ms + SAVE_EVERY_MS;
+    if (epoch == s->saved_epoch || now_ms < s->next_save_ms) return;
+    if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
     at = mem_alloc(MEM_BUFFER, FILE_BYTES);
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
@@ -91,7 +94,47 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     mem_free(MEM_BUFFER, at);
 }
 
+void registry_send(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    char *at;
+    struct slice part;
+
+    if (peer->members_sent_ms != 0 && now_ms - peer->members_sent_ms < MEMBERS_EVERY_MS &&
+        peer->bootstrap != BOOTSTRAP_ACCEPTED)
+        return;
+    at = mem_alloc(MEM_BUFFER, MEMBERS_BYTES_MAX);
+    if (at == NULL) return;
+    peer->members_sent_ms = now_ms;
+    pthread_mutex_lock(&c->lock);
+    part = slice_of(at, members_encode(c->members, at, MEMBERS_BYTES_MAX));
+    pthread_mutex_unlock(&c->lock);
+    peer_tell(peer, LINK_MEMBERS, part);
+    mem_free(MEM_BUFFER, at);
+}
+
 /* ---- proposing ------------------------------------------------------------------------------- */
+
+struct members_command registry_command(const struct cluster *c, enum members_kind kind,
+                                        const struct peer *peer)
+{
+    const struct cluster_settings *s = &c->settings;
+    const char *host = peer != NULL ? peer->host : s->host;
+    uint16_t client_port = peer != NULL ? peer->client_port : s->client_port;
+    struct members_command command = {.kind = kind,
+                                      .id = peer != NULL ? peer->id : c->replica->self,
+                                      .n_groups = c->folder->n_groups,
+                                      .replicas = c->folder->replicas,
+                                      .at_ms = clock_unix_ms()};
+
+    memcpy(command.cluster, c->folder->id, 16);
+    memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
+    snprintf(command.name, sizeof command.name, "%s",
+             peer != NULL ? peer->name : c->replica->node_id);
+    peer_address(host, peer != NULL ? peer->peer_port : s->peer_port, command.peer,
+                 sizeof command.peer);
+    if (client_port != 0) peer_address(host, client_port, command.client, sizeof command.client);
+    return command;
+}
 
 /* propose_here - LOOM_E_STATE: we do not lead it. */
 static int propose_here(struct cluster *c, struct slice command)
@@ -114,33 +157,34 @@ static bool may_propose(struct cluster *c, const struct members_command *command
 {
     const struct members *m = c->applied_members;
     const struct peer *old = command->kind == MEMBERS_REPLACE ? peer_of_id(c, command->old) : NULL;
-    const struct roster *roster = bootstrap_roster(c);
 
-    if (roster == NULL || m->epoch == 0 || m->n_joined < roster->n)
-        return false; /* the founders come first */
-    if (command->kind == MEMBERS_FOUND || command->kind == MEMBERS_DETACH) return false;
+    if (m->epoch == 0 || command->kind == MEMBERS_FOUND || command->kind == MEMBERS_DETACH)
+        return false;
     if (command->kind != MEMBERS_REPLACE) return true;
     return command->old != c->replica->self &&
            (!peer_is_linked(old) || members_state(m, command->old) == MEMBER_LEAVING);
 }
 
-int registry_propose(struct cluster *c, struct slice command)
+int registry_propose(struct cluster *c, const struct members_command *command, struct error *error)
 {
-    struct members_command parsed;
-    struct error error;
-    const uint8_t kind = RECONCILE_PROPOSE;
-    const struct slice parts[] = {slice_of(&kind, 1), command};
+    char at[1 + MEMBERS_COMMAND_BYTES] = {RECONCILE_PROPOSE};
     uint64_t leader = leader_of(c, c->replica->n_groups);
-    struct peer *peer = peer_of_id(c, leader);
-    bool may;
+    int n = members_command_encode(command, at + 1, error);
+    bool sent;
 
-    if (members_command_decode(command, &parsed, &error) != 0) return LOOM_E_INVALID;
-    if (leader != c->replica->self)
-        return peer_send(peer, LINK_RECONCILE, LINK_STREAM_CONTROL, parts, 2) ? 0 : LOOM_E_STATE;
-    pthread_mutex_lock(&c->lock);
-    may = may_propose(c, &parsed);
-    pthread_mutex_unlock(&c->lock);
-    return may ? propose_here(c, command) : LOOM_E_STATE;
+    if (n < 0) return n;
+    if (leader == c->replica->self) {
+        pthread_mutex_lock(&c->lock);
+        bool may = may_propose(c, command);
+        pthread_mutex_unlock(&c->lock);
+        sent = may && propose_here(c, slice_of(at + 1, (size_t)n)) == 0;
+    } else {
+        sent = peer_tell(peer_of_id(c, leader), LINK_RECONCILE, slice_of(at, 1 + (size_t)n));
+    }
+    if (sent) return 0;
+    return error_set(error, LOOM_E_STATE,
+                     "the metadata group has no leader that can be reached: "
+                     "try again, or on another node");
 }
 
 /* ---- the leader's part ----------------------------------------------------------------------- */
@@ -163,24 +207,12 @@ static uint64_t absent_ms(struct cluster *c, uint64_t id, uint64_t now_ms)
     return 0;
 }
 
-static bool register_founders(struct cluster *c, struct members_command *ret)
+static bool register_founder(struct cluster *c, struct members_command *ret)
 {
-    const struct members *m = c->applied_members;
-    const struct roster *roster = bootstrap_roster(c);
-
-    if (roster == NULL) return false;
-    if (m->epoch == 0) {
-        *ret = (struct members_command){
-            .kind = MEMBERS_FOUND, .n_groups = roster->n_groups, .replicas = roster->replicas};
-        memcpy(ret->cluster, roster->id, 16);
-        return true;
-    }
-    for (uint32_t i = 0; m->n_joined < roster->n && i < roster->n; i++)
-        if (members_state(m, roster->all[i].id) == MEMBER_UNKNOWN) {
-            founder_command(&roster->all[i], ret);
-            return true;
-        }
-    return false;
+    if (c->applied_members->epoch != 0) return false;
+    *ret = registry_command(c, MEMBERS_DETACH, NULL);
+    snprintf(ret->text, sizeof ret->text, "'%s' has founded the cluster", ret->name);
+    return true;
 }
 
 static bool activate_joined(struct cluster *c, struct members_command *ret)
@@ -203,13 +235,9 @@ static bool update_address(struct cluster *c, struct members_command *ret)
     for (uint32_t i = 0; i < m->n; i++) {
         const struct members_node *node = &m->all[i];
         const struct peer *peer = peer_of_id(c, node->id);
-        bool self = node->id == c->replica->self;
 
-        if (!self && !peer_is_linked(peer)) continue;
-        const struct founder now = self ? founder_of_self(c) : founder_of_peer(peer);
-
-        founder_command(&now, ret);
-        ret->kind = MEMBERS_ADDRESS;
+        if (node->id != c->replica->self && !peer_is_linked(peer)) continue;
+        *ret = registry_command(c, MEMBERS_ADDRESS, peer);
         if (strcmp(ret->peer, node->peer) != 0 || strcmp(ret->client, node->client) != 0)
             return true;
     }
@@ -291,7 +319,7 @@ void registry_turn(struct cluster *c, uint64_t now_ms)
     if (s->proposed && s->proposed_epoch == c->applied_members->epoch)
         s->next_registry_ms = now_ms + REFUSED_PAUSE_MS;
     due = !(s->proposed && s->proposed_epoch == c->applied_members->epoch) &&
-          (register_founders(c, &command) || activate_joined(c, &command) ||
+          (register_founder(c, &command) || activate_joined(c, &command) ||
            remove_drained(c, &command) || update_address(c, &command) ||
            replace_absent(c, now_ms, &command));
     s->proposed = false;

@@ -36,7 +36,7 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
     return n[0] > n[1] ? n[0] : n[1];
 }
 
-bool peer_most_are_here(struct cluster *c, uint32_t *ret_here, uint32_t *ret_all)
+uint32_t targets_n_nodes(struct cluster *c)
 {
     uint32_t here = 1, all = 0;
     bool service = false; /* then our own address is one of its */
@@ -51,9 +51,7 @@ bool peer_most_are_here(struct cluster *c, uint32_t *ret_here, uint32_t *ret_all
     }
     pthread_mutex_unlock(&c->lock);
     all += !service;
-    *ret_here = here;
-    *ret_all = all > here ? all : here;
-    return 2 * here > *ret_all;
+    return all > here ? all : here;
 }
 
 struct targets {
@@ -122,16 +120,10 @@ static bool is_connected(const struct cluster *c, const struct cluster_target *t
 size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t room)
 {
     struct targets t = {.c = c, .all = ret, .room = room};
-    const struct roster *roster = bootstrap_roster(c);
 
     if (cluster_is_removed(c)) return 0;
     pthread_mutex_lock(&c->lock);
     add_members(&t);
-    /* The registry is not made yet, or not heard of. */
-    for (uint32_t i = 0; c->members->epoch == 0 && roster != NULL && i < roster->n; i++)
-        if (roster->all[i].id != c->replica->self)
-            add_target(&t, roster->all[i].name, roster->all[i].host, roster->all[i].peer_port,
-                       true);
     for (size_t i = 0; i < c->n_discovered; i++)
         add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
     add_met(&t, METRIC_READ(c->now_ms));

@@ -58,8 +58,9 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     if (!ret->formed)
         snprintf(ret->why, sizeof ret->why,
                  "the cluster has not formed yet: %u members are "
-                 "expected to see each other",
-                 c->settings.expect);
+                 "expected to %s",
+                 c->settings.expect,
+                 bootstrap_state(c) == BOOTSTRAP_NONE ? "see each other" : "join its founder");
     else if (cluster_is_removed(c)) snprintf(ret->why, sizeof ret->why, "%s", CLUSTER_REMOVED);
     else if (n > 0)
         snprintf(ret->why, sizeof ret->why,
@@ -165,15 +166,21 @@ void cluster_progress(struct cluster *c, struct cluster_progress *ret)
     pthread_mutex_unlock(&c->lock);
 }
 
-static void describe_node(struct founder node, struct cluster_node *ret)
+static void describe_node(uint64_t id, const uint8_t uuid[16], const char *name, const char *host,
+                          struct cluster_node *ret)
 {
-    ret->id = node.id;
-    id_text(node.uuid, ret->id_text);
+    ret->id = id;
+    id_text(uuid, ret->id_text);
     strcpy(ret->id_text + ID_TEXT_BYTES - 1, "00000000"); /* Redis has 40 digits, the uuid 32 */
-    memcpy(ret->name, node.name, sizeof ret->name);
-    memcpy(ret->host, node.host, sizeof ret->host);
-    ret->client_port = node.client_port;
-    ret->peer_port = node.peer_port;
+    snprintf(ret->name, sizeof ret->name, "%s", name);
+    snprintf(ret->host, sizeof ret->host, "%s", host);
+}
+
+static void describe_member(const struct members_node *node, struct cluster_node *ret)
+{
+    describe_node(node->id, node->uuid, node->name, "", ret);
+    peer_address_split(node->client, ret->host, sizeof ret->host, &ret->client_port);
+    peer_address_split(node->peer, ret->host, sizeof ret->host, &ret->peer_port);
 }
 
 /* measure_lag - no lock is held. */
@@ -208,11 +215,14 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
     if (room == 0) return 0;
     memset(ret, 0, room * sizeof *ret);
     pthread_mutex_lock(&c->lock);
-    describe_node(founder_of_self(c), &ret[n++]);
+    describe_node(c->replica->self, c->replica->uuid, c->replica->node_id, c->settings.host,
+                  &ret[n++]);
+    ret[0].client_port = c->settings.client_port;
+    ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
     for (uint32_t i = 0; i < c->members->n && n < room; i++)
         if (c->members->all[i].id != c->replica->self)
-            describe_node(founder_of_member(&c->members->all[i]), &ret[n++]);
+            describe_member(&c->members->all[i], &ret[n++]);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
         size_t at = 0;
@@ -220,7 +230,9 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
         while (at < n && ret[at].id != peer->id) at++;
         if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == room)))
             continue;
-        describe_node(founder_of_peer(peer), &ret[at]);
+        describe_node(peer->id, peer->uuid, peer->name, peer->host, &ret[at]);
+        ret[at].client_port = peer->client_port;
+        ret[at].peer_port = peer->peer_port;
         ret[at].linked = peer_is_linked(peer);
         ret[at].phi = detector_phi(&peer->detector, now_ms);
         ret[at].breaker = (uint32_t)METRIC_READ(peer->breaker.state);

@@ -35,7 +35,7 @@ struct peer {
     uint16_t protocol;   /* that is in force in its cluster, it says */
     struct peer_epochs epochs;
     uint8_t bootstrap;           /* enum bootstrap_state */
-    uint8_t cluster_id[16];      /* BOOTSTRAP_FORMED: its cluster's */
+    uint8_t cluster_id[16];      /* but for BOOTSTRAP_NONE: its cluster's */
     uint8_t nonce[16];           /* of its hello */
     uint32_t n_groups, replicas; /* as its folder and its configuration say */
     uint64_t members_epoch;      /* of its registry */

@@ -3,7 +3,7 @@
 #include <criterion/criterion.h>
 
 #include "core/replica/codec/message.h"
-#include "core/replica/membership/roster.h"
+#include "core/replica/membership/membership.h"
 #include "core/replica/snapshot/install_private.h"
 
 /* counting - after a first byte the numbers 1, 2, 3 ..., of as many bytes as the digits say. */
@@ -56,13 +56,14 @@ Test(layouts, an_offer_of_a_snapshot)
     for (size_t i = 0; i < sizeof found / sizeof *found; i++) cr_assert_eq(found[i], i + 2);
 }
 
-Test(layouts, a_node_in_a_roster)
+Test(layouts, a_node_that_asks_to_join)
 {
     static const char bytes[] = {1, [8] = 'u', [24] = 2, [26] = 3, [28] = 1, 'h', 1, 'n'};
-    struct unpack u = unpack_of(slice_of(bytes, sizeof bytes));
-    struct founder node;
+    static struct replica replica = {.self = 1, .uuid = {'u'}, .node_id = "n"};
+    static struct cluster c = {.replica = &replica, .settings = {.host = "h", .peer_port = 2, .client_port = 3}};
+    char at[64];
+    struct pack p = pack_into(at, sizeof at);
 
-    founder_unpack(&u, &node);
-    cr_assert(!u.bad && node.id == 1 && node.uuid[0] == 'u' && node.peer_port == 2 && node.client_port == 3);
-    cr_assert(strcmp(node.host, "h") == 0 && strcmp(node.name, "n") == 0);
+    join_pack(&c, &p);
+    cr_assert(slice_equal(packed(&p), slice_of(bytes, sizeof bytes)));
 }

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "core/base/crc32c.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/cluster_kit.h"
 #include "tests/unit/replica/replica_kit.h"
@@ -128,11 +129,11 @@ Test(bootstrap, a_write_that_may_have_happened_ends_the_node)
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
     disk_sim_fail(kit.nodes[0].disk, SIM_RENAME, 1, 1, -EIO);
-    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED));
+    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
     cr_assert_not(kit.nodes[0].dead);
-    cr_assert(folder_change(kit.nodes[0].cluster, FOLDER_STARTED));
+    cr_assert(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
     disk_sim_fail(kit.nodes[0].disk, SIM_SYNC_DIR, 1, 1, -EIO);
-    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED));
+    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
     cr_assert(kit.nodes[0].dead);
     cr_assert(strstr(kit.nodes[0].fatal, "/cluster: cannot be written") != NULL, "%s", kit.nodes[0].fatal);
     kit_close(&kit);
@@ -157,20 +158,48 @@ Test(bootstrap, one_is_a_cluster_where_one_is_expected)
 /* The power of one node goes at each change of its disk, and comes back. */
 Test(bootstrap, goes_on_after_a_crash_at_any_moment)
 {
-    for (uint64_t k = 1; k < 60; k += 3) {
-        uint32_t victim = (uint32_t)(k / 3 % 3);
+    for (uint64_t k = 1; k < 70; k++) {
+        uint32_t victim = k % 3 == 0 ? 1 + k % 2 : 0; /* the founder has most to write */
         struct kit kit;
 
         kit_open(&kit, 3, three);
         kit_start_all(&kit);
         disk_sim_cut(kit.nodes[victim].disk, k);
-        for (int i = 0; i < 100 && !disk_sim_dark(kit.nodes[victim].disk); i++) kit_run(&kit, 20);
+        for (int i = 0; i < 1000 && !disk_sim_dark(kit.nodes[victim].disk); i++) kit_run(&kit, 2);
         kit_crash(&kit, victim);
         kit_run(&kit, 300);
         kit_start(&kit, victim);
         kit_until(&kit, kit_settled, 20000);
         kit_same_cluster(&kit);
         check_active(&kit, 3);
+        kit_close(&kit);
+    }
+}
+
+static void run_until_in(struct kit *kit, uint32_t i, enum folder_state state)
+{
+    for (int n = 0; n < 2000 && kit->nodes[i].cluster->folder->state != state; n++) kit_run(kit, 2);
+    cr_assert_eq(kit->nodes[i].cluster->folder->state, state, "node %u", i);
+}
+
+/* A write that is answered is on more than the founder's disk, from the first one on. */
+Test(bootstrap, opens_when_all_have_joined_and_vote)
+{
+    for (uint32_t replicas = 1; replicas <= 3; replicas += 2) {
+        struct kit kit;
+
+        kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = replicas});
+        kit_start_all(&kit);
+        run_until_in(&kit, 2, replicas == 1 ? FOLDER_ACCEPTED : FOLDER_JOINED);
+        if (replicas == 1) kit_run(&kit, 2); /* its vote is on its way, and it never asks to join */
+        kit_crash(&kit, 2);
+        kit_run(&kit, 5000);
+        for (uint32_t i = 0; i < 2; i++) cr_assert_eq(kit.nodes[i].cluster->folder->state, FOLDER_JOINED);
+        kit_start(&kit, 2);
+        run_until_in(&kit, 0, FOLDER_STARTED);
+        if (replicas == 3) kit_crash(&kit, 0);
+        kit_until(&kit, kit_all_led, 5000);
+        cr_assert(kit_set(&kit, "key", "value"));
         kit_close(&kit);
     }
 }
@@ -196,69 +225,110 @@ Test(bootstrap, of_two_foundings_that_share_a_node_one_forms)
     kit_close(&kit);
 }
 
-/* Votes, one by one, on a node that is alone. */
-static struct roster roster_of(struct kit *kit, uint8_t id, const uint32_t *nodes, uint32_t n)
+/* split_votes - a sees c and d, b sees e and f, and each believes that those are most.  The first of each pair votes;
+ * the second is gone before it can. */
+static void split_votes(struct kit *kit)
 {
-    struct roster f = {.id = {id}, .n_groups = 4, .replicas = 3, .n = n};
-
-    for (uint32_t i = 0; i < n; i++) {
-        const struct kit_node *node = &kit->nodes[nodes[i]];
-
-        f.all[i].id = node->replica->self;
-        memcpy(f.all[i].uuid, node->replica->uuid, 16);
-        f.all[i].peer_port = 17654;
-        snprintf(f.all[i].name, sizeof f.all[i].name, "%s", node->name);
-        snprintf(f.all[i].host, sizeof f.all[i].host, "%s", node->name);
+    kit_open(kit, 6, three);
+    for (uint32_t a = 0; a < 6; a++)
+        for (uint32_t b = 0; b < a; b++) kit_cut(kit, a, b, b != a / 2 - 1 || a < 2);
+    kit_start_all(kit);
+    for (int n = 0; n < 1000 && state_of(kit, 0) == BOOTSTRAP_NONE; n++) kit_run(kit, 2);
+    kit_stop(kit, 3);
+    kit_stop(kit, 5);
+    kit_run(kit, 1000);
+    for (uint32_t i = 0; i < 2; i++) {
+        cr_assert_eq(kit->nodes[i].cluster->folder->state, FOLDER_ACCEPTED);
+        cr_assert_arr_eq(kit->nodes[2 + 2 * i].cluster->id, kit->nodes[i].cluster->id, 16);
     }
-    return f;
 }
 
-static void vote(struct kit *kit, uint32_t to, uint32_t from, uint8_t how, const struct roster *f)
+Test(bootstrap, a_vote_is_kept_until_its_founder_releases_it)
 {
-    static char at[ROSTER_BYTES_MAX];
-    struct cluster *c = kit->nodes[to].cluster;
-    struct pack p = pack_into(at, sizeof at);
-    struct error error = {0};
-
-    pack_u8(&p, BOOTSTRAP_SAYS_VOTE);
-    pack_u8(&p, how);
-    roster_pack(&p, f);
-    cr_assert_eq(cluster_frame(c, peer_of_id(c, kit->nodes[from].replica->self)->index, LINK_BOOTSTRAP,
-                               LINK_STREAM_CONTROL, packed(&p), kit->now_us / 1000, &error),
-                 0, "%s", error.text);
-}
-
-Test(bootstrap, what_was_refused_is_never_accepted)
-{
-    enum { ACCEPTED = 1, REFUSED };
-    const uint32_t abc[] = {0, 1, 2}, bcd[] = {1, 2, 3};
-    struct roster first, second;
     struct kit kit;
 
-    kit_open(&kit, 4, (struct kit_setup){.n_groups = 4, .expect = 4, .replicas = 3});
-    kit_start_all(&kit);
-    for (uint32_t a = 0; a < 4; a++) kit_cut(&kit, a, (a + 1) % 4, a == 0); /* nobody sees all */
-    kit_cut(&kit, 0, 2, true);
-    kit_cut(&kit, 0, 3, true);
-    kit_run(&kit, 1000);
-    for (uint32_t i = 0; i < 4; i++) cr_assert_eq(state_of(&kit, i), BOOTSTRAP_NONE);
-    first = roster_of(&kit, 1, abc, 3);
-    second = roster_of(&kit, 2, bcd, 3);
-    vote(&kit, 1, 2, ACCEPTED, &first);
-    cr_assert_eq(state_of(&kit, 1), BOOTSTRAP_ACCEPTED);
-    vote(&kit, 1, 3, ACCEPTED, &second); /* refused: it holds another */
-    cr_assert_eq(state_of(&kit, 1), BOOTSTRAP_ACCEPTED);
-    vote(&kit, 1, 2, REFUSED, &first); /* that one is dead */
-    cr_assert_eq(state_of(&kit, 1), BOOTSTRAP_NONE);
-    vote(&kit, 1, 3, ACCEPTED, &second);
-    cr_assert_eq(state_of(&kit, 1), BOOTSTRAP_NONE);
-    kit_crash(&kit, 1);
-    kit_start(&kit, 1);
-    kit_run(&kit, 500);
-    vote(&kit, 1, 3, ACCEPTED, &second);
-    vote(&kit, 1, 2, ACCEPTED, &first);
-    cr_assert_eq(state_of(&kit, 1), BOOTSTRAP_NONE, "nor after a restart");
+    split_votes(&kit);
+    uint32_t wins = memcmp(kit.nodes[0].cluster->id, kit.nodes[1].cluster->id, 16) > 0, loses = 1 - wins;
+    uint32_t voter = 2 + 2 * loses;
+
+    kit_cut(&kit, voter, loses, true);
+    kit_cut(&kit, voter, wins, false);
+    kit_crash(&kit, voter);
+    kit_start(&kit, voter);
+    kit_run(&kit, 5000);
+    cr_assert_arr_eq(kit.nodes[voter].cluster->id, kit.nodes[loses].cluster->id, 16);
+    cr_assert_eq(kit.nodes[wins].cluster->folder->state, FOLDER_ACCEPTED);
+    kit_cut(&kit, wins, loses, false);
+    kit_cut(&kit, voter, loses, false);
+    run_until_in(&kit, voter, FOLDER_NOTHING);
+    for (uint32_t i = 0; i < 6; i++) kit_isolate(&kit, i, false);
+    kit_until(&kit, kit_settled, 10000);
+    check_active(&kit, 4);
     kit_close(&kit);
+}
+
+Test(bootstrap, who_has_voted_for_a_founder_that_is_lost_joins_a_cluster_that_has_opened)
+{
+    struct kit kit;
+
+    split_votes(&kit);
+    kit_stop(&kit, 1);
+    kit_start(&kit, 3);
+    kit_cut(&kit, 2, 3, false);
+    run_until_in(&kit, 0, FOLDER_STARTED);
+    kit_isolate(&kit, 4, false);
+    kit_until(&kit, kit_settled, 30000);
+    check_active(&kit, 4);
+    kit_close(&kit);
+}
+
+/* Six nodes that know of each other, and two founders that do not see each other: three votes are not enough. */
+Test(bootstrap, half_of_the_votes_found_nothing)
+{
+    struct kit kit;
+
+    split_votes(&kit);
+    kit_start_all(&kit);
+    discover(&kit, 6, false);
+    kit_run(&kit, 5000);
+    for (uint32_t i = 0; i < 6; i++) cr_assert_eq(kit.nodes[i].cluster->folder->state, FOLDER_ACCEPTED);
+    for (uint32_t i = 0; i < 6; i++) kit_isolate(&kit, i, false);
+    kit_until(&kit, kit_settled, 30000);
+    check_active(&kit, 6);
+    kit_close(&kit);
+}
+
+/* An earlier release listed all founders.  One of them may have lost its power before it began its groups, or even
+ * before it heard that all had voted. */
+Test(bootstrap, a_first_start_of_an_earlier_release_is_finished)
+{
+    for (int formed = 0; formed < 2; formed++) {
+        char text[1000], id[ID_TEXT_BYTES];
+        struct kit kit;
+
+        kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 2, .replicas = 3});
+        kit_isolate(&kit, 2, true);
+        kit_start_all(&kit);
+        run_until_in(&kit, 0, FOLDER_STARTED);
+        id_text(kit.nodes[0].cluster->id, id);
+        int n = sprintf(text, "loomcache cluster 1\nstate %s\nid %s\ngroups 4\nreplicas 3\n",
+                        formed ? "formed" : "accepted", id);
+
+        for (int i = 1; i <= 3; i++) n += sprintf(text + n, "member %016x %s 17654 7654 host node-%d\n", i, id, i);
+        n += sprintf(text + n, "refused %s\n", id);
+        n += sprintf(text + n, "crc %08x\n", crc32c(0, text, (size_t)n));
+        kit_stop(&kit, 2);
+        cr_assert_eq(disk_replace(disk_sim_disk(kit.nodes[2].disk), kit.nodes[2].dir, "cluster", text, (size_t)n, NULL),
+                     0);
+        kit_start(&kit, 2);
+        kit_run(&kit, 2000);
+        cr_assert_eq(cluster_group_at(kit.nodes[2].cluster, 0)->last_index, 0, "it begins nothing by itself");
+        kit_isolate(&kit, 2, false);
+        kit_run(&kit, 2000);
+        kit_until(&kit, kit_settled, 30000);
+        check_active(&kit, 3);
+        kit_close(&kit);
+    }
 }
 
 Test(bootstrap, later_nodes_join_and_groups_move_to_them)
@@ -386,7 +456,6 @@ Test(bootstrap, a_node_with_data_of_its_own_becomes_a_cluster_of_one_and_others_
 Test(bootstrap, a_damaged_file_is_named)
 {
     struct kit kit;
-    struct folder folder;
     struct error error = {0};
     char path[600], *at;
     size_t bytes;
@@ -394,17 +463,14 @@ Test(bootstrap, a_damaged_file_is_named)
     kit_open(&kit, 1, (struct kit_setup){.n_groups = 2, .expect = 1, .replicas = 3});
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
-    kit_stop(&kit, 0);
-    cr_assert_eq(folder_read(disk_sim_disk(kit.nodes[0].disk), kit.nodes[0].dir, &folder, &error), 0);
-    cr_assert_eq(folder.state, FOLDER_STARTED);
-    cr_assert_eq(folder.roster.n, 1);
-    cr_assert_str_eq(folder.roster.all[0].name, "node-a");
     snprintf(path, sizeof path, "%s/cluster", kit.nodes[0].dir);
     at = disk_sim_data(kit.nodes[0].disk, path, &bytes);
+    cr_assert_not_null(memmem(at, bytes, " 17654 7654 node-a node-a\n", 26), "the release before needs a member");
     for (size_t i = 0; i + 1 < bytes; i++) { /* the last one ends the line */
         at[i] ^= 1;
-        cr_assert_eq(folder_read(disk_sim_disk(kit.nodes[0].disk), kit.nodes[0].dir, &folder, &error), LOOM_E_CORRUPT,
-                     "byte %zu", i);
+        folder_close(kit.nodes[0].cluster);
+        cr_assert_eq(folder_open(kit.nodes[0].cluster, &error), LOOM_E_CORRUPT, "byte %zu", i);
+        cr_assert_not_null(strstr(error.text, path), "%s", error.text);
         at[i] ^= 1;
     }
     kit_close(&kit);

@@ -75,7 +75,7 @@ Test(force_new_cluster, a_survivor_goes_on_and_new_nodes_join)
     check_keys(&kit, 0, N_KEYS);
     m = kit.nodes[0].cluster->members;
     cr_assert_eq(m->n, 1);
-    cr_assert(strstr(m->audits[0].text, "2 former members given up") != NULL, "%s", m->audits[0].text);
+    cr_assert(strstr(m->audits[1].text, "2 former members given up") != NULL, "%s", m->audits[1].text);
     set_keys(&kit, N_KEYS, N_KEYS + 5);
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 60000);

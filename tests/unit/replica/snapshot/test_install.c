@@ -11,7 +11,6 @@
 #include "core/base/random.h"
 #include "core/replica/check/check.h"
 #include "core/replica/membership/reconciler.h"
-#include "core/replica/membership/roster.h"
 #include "core/replica/placement/members.h"
 #include "core/replica/snapshot/install_private.h"
 #include "core/store/store_private.h"
@@ -49,14 +48,9 @@ static void no_wake(void *arg) { (void)arg; }
 /* belong - the folder is that of a member. */
 static void belong(struct cluster *c, struct error *error)
 {
-    struct replica *r = c->replica;
-    static struct folder folder;
-
-    folder =
-        (struct folder){.state = FOLDER_STARTED, .roster = {.id = {1}, .n_groups = r->n_groups, .replicas = 2, .n = 1}};
-    folder.roster.all[0] = (struct founder){.id = 1, .peer_port = 1, .name = "one", .host = "one"};
-    cr_assert_eq(folder_write(r->disk, r->dir, &folder, &(bool){false}, error), 0, "%s", error->text);
-    cr_assert_eq(bootstrap_open(c, error), 0, "%s", error->text);
+    cr_assert_eq(folder_open(c, error), 0, "%s", error->text);
+    c->folder->state = FOLDER_STARTED;
+    folder_publish(c);
 }
 
 static int opened(struct replica_kit *kit)
@@ -92,7 +86,7 @@ static void closing(struct replica_kit *kit)
     struct cluster *c = &node->cluster;
 
     for (uint32_t i = 0; i < c->n_all; i++) member_close(cluster_group_at(c, i));
-    bootstrap_close(c);
+    folder_close(c);
     installs_close(c);
     checks_close(c);
     link_out_free(c->peers[0].out);
