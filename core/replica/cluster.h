@@ -151,10 +151,10 @@ struct cluster_node {
     uint16_t client_port, peer_port;
     bool self, linked, joining, leaving;
     double phi;
-    uint32_t breaker;           /* 0 closed, 1 open, 2 half open */
-    uint32_t n_leads, n_member; /* groups */
-    uint64_t lag;               /* entries it is behind in the groups that we lead, the worst */
-    uint64_t forwarded;         /* commands sent to it */
+    uint32_t breaker;   /* 0 closed, 1 open, 2 half open */
+    uint32_t n_member;  /* groups */
+    uint64_t lag;       /* entries it is behind in the groups that we lead, the worst */
+    uint64_t forwarded; /* commands sent to it */
 };
 struct cluster_group {
     uint32_t group;

@@ -35,13 +35,11 @@ void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 static void place_groups(struct cluster *c)
 {
     struct reconciler *s = c->reconciler;
-    uint32_t n_groups = c->replica->n_groups;
 
     pthread_mutex_lock(&c->lock);
     if (s->placed_epoch != c->members->epoch) {
-        bool placed = c->members->n_groups == n_groups &&
-                      members_ring(c->members, &s->ring, NULL) == 0 &&
-                      members_place(c->members, n_groups, s->metadata, RING_REPLICAS_MAX, NULL) > 0;
+        bool placed = c->members->n_groups == c->replica->n_groups &&
+                      members_ring(c->members, &s->ring, NULL) == 0;
 
         s->placed_epoch = placed ? c->members->epoch : 0;
         s->next_report_ms = 0;

@@ -59,10 +59,6 @@ struct membership_change {
     uint64_t asked_ms;      /* whether we are still in it */
 };
 
-struct absence {
-    uint64_t id, since_ms;
-};
-
 struct barrier {              /* barrier.c */
     uint64_t wanted, reached; /* atomic: numbers of rounds */
     uint64_t running;         /* the cluster's thread's; it is over when it is reached */
@@ -78,15 +74,14 @@ struct reconciler {
     /* Where groups belong, by the registry of this epoch. */
     uint64_t placed_epoch;
     struct ring ring;
-    uint64_t metadata[RING_REPLICAS_MAX];
     struct report reports[CLUSTER_GROUPS_MAX]; /* cluster->lock */
     struct membership_change changes[CLUSTER_GROUPS_MAX];
-    struct absence absences[CLUSTER_NODES_MAX];
     struct barrier barrier;
     uint32_t drained, rebalance; /* atomic */
     bool checked;                /* the file `members` was found to be of this cluster */
     uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_removed_ms;
     uint64_t saved_epoch, proposed_epoch;
+    uint64_t watched_ms; /* since when this node has led the registry as it is */
     bool proposed;
 };
 

@@ -189,84 +189,25 @@ int registry_propose(struct cluster *c, const struct members_command *command, s
 
 /* ---- the leader's part ----------------------------------------------------------------------- */
 
-/* absent_ms - how long a member has not been seen from here. */
-static uint64_t absent_ms(struct cluster *c, uint64_t id, uint64_t now_ms)
-{
-    struct absence *free_at = NULL;
-
-    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
-        struct absence *at = &c->reconciler->absences[i];
-
-        if (at->id == id) {
-            if (node_is_present(c, id)) at->id = 0;
-            return at->id == 0 ? 0 : now_ms - at->since_ms;
-        }
-        if (at->id == 0) free_at = at;
-    }
-    if (free_at != NULL && !node_is_present(c, id)) *free_at = (struct absence){id, now_ms};
-    return 0;
-}
-
-static bool register_founder(struct cluster *c, struct members_command *ret)
-{
-    if (c->applied_members->epoch != 0) return false;
-    *ret = registry_command(c, MEMBERS_DETACH, NULL);
-    snprintf(ret->text, sizeof ret->text, "'%s' has founded the cluster", ret->name);
-    return true;
-}
-
-static bool activate_joined(struct cluster *c, struct members_command *ret)
+/* is_given_up - it has been away for too long, as seen from here, and another node can take its
+ * groups.  One at a time. */
+static bool is_given_up(struct cluster *c, const struct members_node *node, uint64_t now_ms)
 {
     const struct members *m = c->applied_members;
-
-    for (uint32_t i = 0; i < m->n; i++)
-        if (m->all[i].state == MEMBER_JOINING && node_is_present(c, m->all[i].id)) {
-            *ret = (struct members_command){.kind = MEMBERS_ACTIVATE, .id = m->all[i].id};
-            return true;
-        }
-    return false;
-}
-
-/* update_address - a member is at another address than the registry says. */
-static bool update_address(struct cluster *c, struct members_command *ret)
-{
-    const struct members *m = c->applied_members;
-
-    for (uint32_t i = 0; i < m->n; i++) {
-        const struct members_node *node = &m->all[i];
-        const struct peer *peer = peer_of_id(c, node->id);
-
-        if (node->id != c->replica->self && !peer_is_linked(peer)) continue;
-        *ret = registry_command(c, MEMBERS_ADDRESS, peer);
-        if (strcmp(ret->peer, node->peer) != 0 || strcmp(ret->client, node->client) != 0)
-            return true;
-    }
-    return false;
-}
-
-/* replace_absent - a member has been away for too long, and another node can take its groups. */
-static bool replace_absent(struct cluster *c, uint64_t now_ms, struct members_command *ret)
-{
-    const struct members *m = c->applied_members;
+    const struct peer *peer = peer_of_id(c, node->id);
+    uint64_t since_ms = c->reconciler->watched_ms, after_ms = c->settings.replace_after_ms;
     uint32_t n_here = 0;
-    bool found = false;
 
+    if (peer != NULL && peer->down_ms > since_ms) since_ms = peer->down_ms;
+    if (after_ms == 0 || now_ms < since_ms + after_ms) return false;
     for (uint32_t i = 0; i < m->n; i++) {
-        if (m->all[i].state == MEMBER_LEAVING) return false; /* one at a time */
+        if (m->all[i].state == MEMBER_LEAVING) return false;
         n_here += node_is_present(c, m->all[i].id);
     }
-    for (uint32_t i = 0; i < m->n; i++) {
-        uint64_t ms = absent_ms(c, m->all[i].id, now_ms);
-
-        if (c->settings.replace_after_ms == 0 || ms < c->settings.replace_after_ms || found ||
-            n_here < m->replicas)
-            continue;
-        *ret = (struct members_command){.kind = MEMBERS_LEAVE, .id = m->all[i].id};
-        LOG_WARN("cluster", "'%s' has been away for %" PRIu64 " s: its groups move to other nodes",
-                 m->all[i].name, ms / 1000);
-        found = true;
-    }
-    return found;
+    if (n_here < m->replicas) return false;
+    LOG_WARN("cluster", "'%s' has been away for %" PRIu64 " s: its groups move to other nodes",
+             node->name, (now_ms - since_ms) / 1000);
+    return true;
 }
 
 /* is_drained - no group has it as a member: every group's leader has said so lately, and knew that
@@ -281,15 +222,28 @@ static bool is_drained(const struct cluster *c, uint64_t id)
     return true;
 }
 
-static bool remove_drained(struct cluster *c, struct members_command *ret)
+/* find_due - c->lock is held.  false: the registry says what is so. */
+static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
 
-    for (uint32_t i = 0; i < m->n; i++)
-        if (m->all[i].state == MEMBER_LEAVING && is_drained(c, m->all[i].id)) {
-            *ret = (struct members_command){.kind = MEMBERS_REMOVE, .id = m->all[i].id};
-            return true;
-        }
+    if (m->epoch == 0) {
+        *ret = registry_command(c, MEMBERS_DETACH, NULL);
+        snprintf(ret->text, sizeof ret->text, "'%s' has founded the cluster", ret->name);
+        return true;
+    }
+    for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
+        bool present = node_is_present(c, node->id);
+
+        if (present) *ret = registry_command(c, MEMBERS_ADDRESS, peer_of_id(c, node->id));
+        ret->id = node->id;
+        if (node->state == MEMBER_LEAVING && is_drained(c, node->id)) ret->kind = MEMBERS_REMOVE;
+        else if (!present && is_given_up(c, node, now_ms)) ret->kind = MEMBERS_LEAVE;
+        else if (present && node->state == MEMBER_JOINING) ret->kind = MEMBERS_ACTIVATE;
+        else if (!present || (!strcmp(ret->peer, node->peer) && !strcmp(ret->client, node->client)))
+            continue;
+        return true;
+    }
     return false;
 }
 
@@ -307,26 +261,25 @@ static bool is_quiet(struct group *group)
 void registry_turn(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
+    struct group *group = metadata_group(c);
     struct members_command command;
     char bytes[MEMBERS_COMMAND_BYTES];
     struct error error;
-    bool due;
-    int n;
 
-    if (now_ms < s->next_registry_ms || !is_quiet(metadata_group(c))) return;
-    s->next_registry_ms = now_ms + PROPOSE_EVERY_MS;
+    if (group->member == NULL || !member_leads(group)) s->watched_ms = now_ms;
+    if (now_ms < s->next_registry_ms || !is_quiet(group)) return;
     pthread_mutex_lock(&c->lock);
-    if (s->proposed && s->proposed_epoch == c->applied_members->epoch)
-        s->next_registry_ms = now_ms + REFUSED_PAUSE_MS;
-    due = !(s->proposed && s->proposed_epoch == c->applied_members->epoch) &&
-          (register_founder(c, &command) || activate_joined(c, &command) ||
-           remove_drained(c, &command) || update_address(c, &command) ||
-           replace_absent(c, now_ms, &command));
+    bool same = s->proposed_epoch == c->applied_members->epoch, refused = s->proposed && same;
+
+    if (!same) s->watched_ms = now_ms;
+    s->next_registry_ms = now_ms + (refused ? REFUSED_PAUSE_MS : PROPOSE_EVERY_MS);
     s->proposed = false;
     s->proposed_epoch = c->applied_members->epoch;
+    bool due = !refused && find_due(c, now_ms, &command);
     pthread_mutex_unlock(&c->lock);
     if (!due) return;
-    n = members_command_encode(&command, bytes, &error);
+    int n = members_command_encode(&command, bytes, &error);
+
     if (n > 0) s->proposed = propose_here(c, slice_of(bytes, (size_t)n)) == 0;
     else LOG_WARN("cluster", "%s", error.text);
 }

@@ -12,11 +12,8 @@ bool reconciler_drained(const struct cluster *c)
 
 uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret)
 {
-    const struct reconciler *s = c->reconciler;
-
-    if (s->placed_epoch == 0) return 0;
-    *ret = group == c->replica->n_groups ? s->metadata : s->ring.members[group];
-    return s->ring.n_members;
+    *ret = c->reconciler->ring.members[group];
+    return c->reconciler->placed_epoch != 0 ? c->reconciler->ring.n_members : 0;
 }
 
 bool report_is_current(const struct cluster *c, const struct report *report)
@@ -183,28 +180,21 @@ static void describe_member(const struct members_node *node, struct cluster_node
     peer_address_split(node->peer, ret->host, sizeof ret->host, &ret->peer_port);
 }
 
-/* measure_lag - no lock is held. */
-static void measure_lag(struct cluster *c, struct cluster_node *all, size_t n)
+/* measure_lag - of other nodes, if the group is led here.  No lock is held. */
+static void measure_lag(struct group *group, struct cluster_node *others, size_t n)
 {
-    for (uint32_t i = 0; i < c->n_all; i++) {
-        struct group *group = cluster_group_at(c, i);
-        struct adapter_config config;
+    struct adapter_config config = {0};
 
-        if (group->member == NULL || !member_leads(group)) continue;
-        stall_lock(&group->lock);
-        if (group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER) {
-            adapter_config_now(group->adapter, &config);
-            for (uint32_t k = 0; k < config.n; k++)
-                for (size_t at = 0; at < n; at++) {
-                    uint64_t match = adapter_match(group->adapter, config.members[k].id);
-                    uint64_t lag = group->last_index > match ? group->last_index - match : 0;
+    if (group->member == NULL || !member_leads(group)) return;
+    stall_lock(&group->lock);
+    if (group->adapter != NULL && member_leads(group)) adapter_config_now(group->adapter, &config);
+    for (uint32_t k = 0; k < config.n; k++) {
+        uint64_t lag = group->last_index - adapter_match(group->adapter, config.members[k].id);
 
-                    if (!all[at].self && all[at].id == config.members[k].id && lag > all[at].lag)
-                        all[at].lag = lag;
-                }
-        }
-        pthread_mutex_unlock(&group->lock);
+        for (struct cluster_node *at = others; at < others + n; at++)
+            if (at->id == config.members[k].id && lag > at->lag) at->lag = lag;
     }
+    pthread_mutex_unlock(&group->lock);
 }
 
 size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
@@ -244,13 +234,11 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
 
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
-        for (uint32_t g = 0; g < c->n_all; g++) {
-            ret[i].n_leads += c->leaders[g].id == ret[i].id;
+        for (uint32_t g = 0; g < c->n_all; g++)
             ret[i].n_member += report_names(&c->reconciler->reports[g], ret[i].id);
-        }
     }
     pthread_mutex_unlock(&c->lock);
-    measure_lag(c, ret, n);
+    for (uint32_t g = 0; g < c->n_all; g++) measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
     return n;
 }
 

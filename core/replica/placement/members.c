@@ -4,23 +4,11 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "core/replica/cluster_private.h"
-
-/* Where the metadata group's point is: never moves, however many data groups there are. */
-#define METADATA_KEY UINT64_MAX
-
 /* ---- looking --------------------------------------------------------------------------------- */
 
 static bool is_on_ring(const struct members_node *member)
 {
     return member->state == MEMBER_JOINING || member->state == MEMBER_ACTIVE;
-}
-
-static struct members_node *members_lookup(struct members *members, uint64_t id)
-{
-    for (uint32_t i = 0; i < members->n; i++)
-        if (members->all[i].id == id) return &members->all[i];
-    return NULL;
 }
 
 const struct members_node *members_find(const struct members *members, uint64_t id)
@@ -62,6 +50,11 @@ static bool is_known(const uint8_t *uuid)
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
+
+static struct members_node *members_lookup(struct members *members, uint64_t id)
+{
+    return (void *)(uintptr_t)members_find(members, id);
+}
 
 static int unknown_member(const struct members *members, uint64_t id, struct error *error)
 {
@@ -166,21 +159,6 @@ static int do_replace(struct members *members, const struct members_command *c, 
     return 0;
 }
 
-static int do_activate(struct members *members, const struct members_command *c,
-                       struct error *error)
-{
-    struct members_node *member = members_lookup(members, c->id);
-
-    if (member == NULL) return unknown_member(members, c->id, error);
-    if (member->state == MEMBER_LEAVING)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is leaving", c->id,
-                         member->name);
-    if (member->state == MEMBER_ACTIVE) return 0;
-    member->state = MEMBER_ACTIVE;
-    members->epoch++;
-    return 0;
-}
-
 /* One node must be left to hold the data. */
 static int check_last(const struct members *members, const struct members_node *member,
                       struct error *error)
@@ -191,16 +169,15 @@ static int check_last(const struct members *members, const struct members_node *
                      member->name);
 }
 
-static int do_leave(struct members *members, const struct members_command *c, struct error *error)
+static int do_state(struct members *members, struct members_node *member, enum member_state state,
+                    struct error *error)
 {
-    struct members_node *member = members_lookup(members, c->id);
-    int rc;
-
-    if (member == NULL) return unknown_member(members, c->id, error);
-    if (member->state == MEMBER_LEAVING) return 0;
-    rc = check_last(members, member, error);
-    if (rc != 0) return rc;
-    member->state = MEMBER_LEAVING;
+    if (member->state == state) return 0;
+    if (member->state == MEMBER_LEAVING)
+        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is leaving", member->id,
+                         member->name);
+    if (state == MEMBER_LEAVING && check_last(members, member, error) != 0) return LOOM_E_STATE;
+    member->state = state;
     members->epoch++;
     return 0;
 }
@@ -213,32 +190,23 @@ static void remember_removed(struct members *members, uint64_t id)
     members->removed[members->n_removed++] = id;
 }
 
-static int do_remove(struct members *members, const struct members_command *c, struct error *error)
+static int do_remove(struct members *members, struct members_node *member, struct error *error)
 {
-    struct members_node *member = members_lookup(members, c->id), *end = members->all + members->n;
-    int rc;
-
-    if (member == NULL)
-        return was_removed(members, c->id) ? 0 : unknown_member(members, c->id, error);
     if (member->state == MEMBER_ACTIVE)
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " ('%s') is active: it must leave "
-                         "before it is removed",
-                         c->id, member->name);
-    rc = check_last(members, member, error);
-    if (rc != 0) return rc;
-    memmove(member, member + 1, (size_t)(end - member - 1) * sizeof *member);
-    memset(&members->all[--members->n], 0, sizeof *member);
-    remember_removed(members, c->id);
+                         "node %" PRIu64 " ('%s') is active: it must leave before it is removed",
+                         member->id, member->name);
+    if (check_last(members, member, error) != 0) return LOOM_E_STATE;
+    remember_removed(members, member->id);
+    memmove(member, member + 1, (size_t)(members->all + --members->n - member) * sizeof *member);
+    memset(&members->all[members->n], 0, sizeof *member);
     members->epoch++;
     return 0;
 }
 
-static int do_address(struct members *members, const struct members_command *c, struct error *error)
+static int do_address(struct members *members, struct members_node *member,
+                      const struct members_command *c)
 {
-    struct members_node *member = members_lookup(members, c->id);
-
-    if (member == NULL) return unknown_member(members, c->id, error);
     if (!strcmp(member->client, c->client) && !strcmp(member->peer, c->peer)) return 0;
     strcpy(member->client, c->client);
     strcpy(member->peer, c->peer);
@@ -293,59 +261,30 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     switch (c.kind) {
     case MEMBERS_FOUND: return do_found(members, &c, error);
     case MEMBERS_ADD: return do_add(members, &c, error);
-    case MEMBERS_ACTIVATE: return do_activate(members, &c, error);
-    case MEMBERS_LEAVE: return do_leave(members, &c, error);
-    case MEMBERS_REMOVE: return do_remove(members, &c, error);
-    case MEMBERS_ADDRESS: return do_address(members, &c, error);
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);
     case MEMBERS_DETACH: return do_detach(members, &c);
+    default: break; /* the others are about a member */
     }
-    return error_set(error, LOOM_E_CORRUPT, "a command of the cluster of an unknown kind");
-}
+    struct members_node *member = members_lookup(members, c.id);
 
-/* ---- places ---------------------------------------------------------------------------------- */
-
-static int nodes_on_ring(const struct members *members, struct ring_node *ret, uint32_t *ret_n,
-                         struct error *error)
-{
-    uint32_t n = 0;
-
-    if (members->epoch == 0) return error_set(error, LOOM_E_STATE, "there is no cluster yet");
-    for (uint32_t i = 0; i < members->n; i++)
-        if (is_on_ring(&members->all[i]))
-            ret[n++] = (struct ring_node){members->all[i].id, members->all[i].name};
-    *ret_n = n;
-    return 0;
+    if (c.kind == MEMBERS_REMOVE && was_removed(members, c.id)) return 0;
+    if (member == NULL) return unknown_member(members, c.id, error);
+    if (c.kind == MEMBERS_REMOVE) return do_remove(members, member, error);
+    if (c.kind == MEMBERS_ADDRESS) return do_address(members, member, &c);
+    return do_state(members, member, c.kind == MEMBERS_LEAVE ? MEMBER_LEAVING : MEMBER_ACTIVE,
+                    error);
 }
 
 int members_ring(const struct members *members, struct ring *ret, struct error *error)
 {
     struct ring_settings settings = {.n_groups = members->n_groups, .replicas = members->replicas};
     struct ring_node nodes[MEMBERS_MAX];
-    uint32_t n;
-    int rc = nodes_on_ring(members, nodes, &n, error);
+    uint32_t n = 0;
 
-    return rc != 0 ? rc : ring_place(nodes, n, &settings, ret, error);
-}
-
-int members_place(const struct members *members, uint32_t group, uint64_t *ret_ids, uint32_t cap,
-                  struct error *error)
-{
-    struct ring_node nodes[MEMBERS_MAX];
-    struct ring ring;
-    uint32_t n;
-    int rc = nodes_on_ring(members, nodes, &n, error);
-
-    if (rc != 0) return rc;
-    if (group > members->n_groups)
-        return error_set(error, LOOM_E_INVALID, "there is no group %u", group);
-    if (cap > members->replicas) cap = members->replicas;
-    if (group == members->n_groups)
-        return ring_walk(nodes, n, 0, METADATA_KEY, ret_ids, cap, error);
-    rc = members_ring(members, &ring, error);
-    if (rc != 0) return rc;
-    n = cap < ring.n_members ? cap : ring.n_members;
-    memcpy(ret_ids, ring.members[group], n * sizeof *ret_ids);
-    return (int)n;
+    if (members->epoch == 0) return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+    for (uint32_t i = 0; i < members->n; i++)
+        if (is_on_ring(&members->all[i]))
+            nodes[n++] = (struct ring_node){members->all[i].id, members->all[i].name};
+    return ring_place(nodes, n, &settings, ret, error);
 }

@@ -65,7 +65,7 @@ struct members { /* zeroed: no cluster yet.  About 80 KiB: not for a stack */
 
 /* The numbers are those of the log. */
 enum members_kind {
-    MEMBERS_FOUND = 1, /* cluster, n_groups, replicas: the first command of all */
+    MEMBERS_FOUND = 1, /* cluster, n_groups, replicas: with which earlier releases began */
     MEMBERS_ADD,       /* id, uuid, name, client, peer */
     MEMBERS_ACTIVATE,  /* id */
     MEMBERS_LEAVE,     /* id; not the last one on the ring */
@@ -74,7 +74,7 @@ enum members_kind {
     MEMBERS_REPLACE, /* old, id, uuid, client, peer: takes over the name; the old one is LEAVING */
     MEMBERS_AUDIT,   /* at_ms, text */
     MEMBERS_DETACH /* cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms, text:
-                    * this node goes on alone, as another cluster; all others are removed */
+                    * this node is a new cluster by itself; all others are removed */
 };
 struct members_command { /* what the kind does not list is not looked at */
     enum members_kind kind;
@@ -112,12 +112,7 @@ enum member_state members_state(const struct members *members, uint64_t id);
 const struct members_node *members_find(const struct members *members, uint64_t id);
 const struct members_node *members_named(const struct members *members, const char *name);
 
-/* members_ring - where all data groups belong.  LOOM_E_STATE: no cluster yet; LOOM_E_NOMEM. */
+/* members_ring - where all groups belong.  LOOM_E_STATE: no cluster yet; LOOM_E_NOMEM. */
 int members_ring(const struct members *members, struct ring *ret, struct error *error);
-/* members_place - where one group belongs, up to cap ids, the one that should lead first; how many.
- * The metadata group, number n_groups, lies where the ring says, whatever load there is.  Errors as
- * above, and LOOM_E_INVALID: there is no such group. */
-int members_place(const struct members *members, uint32_t group, uint64_t *ret_ids, uint32_t cap,
-                  struct error *error);
 
 #endif

@@ -10,6 +10,7 @@
 /* These make the ring what it is: a node that had others would place everything elsewhere. */
 #define NODE_SEED UINT64_C(0x6c6f6f6d2d6e6f64)  /* "loom-nod" */
 #define GROUP_SEED UINT64_C(0x6c6f6f6d2d677270) /* "loom-grp" */
+#define METADATA_KEY UINT64_MAX /* its point never moves, however many data groups there are */
 
 /* How far it is from the point of a group on to the next point of a node. */
 struct pair {
@@ -268,7 +269,7 @@ static void choose_leaders(struct work *w)
     }
 }
 
-/* ---- the doors ------------------------------------------------------------------------------- */
+/* ---- the whole ------------------------------------------------------------------------------- */
 
 static int place_all(struct work *w, struct error *error)
 {
@@ -297,26 +298,15 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
     rc = place_points(&w, settings->vnodes, error);
     if (rc == 0 && n > 0) rc = place_all(&w, error);
     if (rc == 0) {
+        struct pair nearest[RING_REPLICAS_MAX];
+
         *ret = (struct ring){.n_groups = w.n_groups, .n_members = w.n_members};
+        n = walk_points(&w, point_of(METADATA_KEY, 0, GROUP_SEED), nearest, w.n_members);
+        for (uint32_t i = 0; i < n; i++) ret->members[w.n_groups][i] = w.nodes[nearest[i].node].id;
         for (uint32_t g = 0; g < w.n_groups; g++)
             for (uint32_t i = 0; i < w.n_members; i++) ret->members[g][i] = w.nodes[w.of[g][i]].id;
     }
     mem_free(MEM_OTHER, w.pairs);
     mem_free(MEM_OTHER, w.points);
     return rc;
-}
-
-int ring_walk(const struct ring_node *nodes, uint32_t n, uint32_t vnodes, uint64_t key,
-              uint64_t *ret_ids, uint32_t cap, struct error *error)
-{
-    struct pair pairs[RING_NODES_MAX];
-    struct work w = {0};
-    int rc = take_nodes(&w, nodes, n, error);
-
-    if (rc == 0) rc = place_points(&w, vnodes, error);
-    if (rc != 0) return rc;
-    n = walk_points(&w, point_of(key, 0, GROUP_SEED), pairs, cap < w.n ? cap : w.n);
-    for (uint32_t i = 0; i < n; i++) ret_ids[i] = w.nodes[pairs[i].node].id;
-    mem_free(MEM_OTHER, w.points);
-    return (int)n;
 }

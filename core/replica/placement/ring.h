@@ -37,7 +37,8 @@ struct ring_settings {
 };
 struct ring { /* the answer; copies freely */
     uint32_t n_groups, n_members;
-    uint64_t members[RING_GROUPS_MAX][RING_REPLICAS_MAX];
+    /* Behind the data groups the metadata group, which lies where the ring says, at any load. */
+    uint64_t members[RING_GROUPS_MAX + 1][RING_REPLICAS_MAX];
 };
 
 /* ring_place - all groups.  ret->members[g] has n_members = min(replicas, n) different ids; the
@@ -47,10 +48,5 @@ struct ring { /* the answer; copies freely */
  * LOOM_E_NOMEM. */
 int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_settings *settings,
                struct ring *ret, struct error *error);
-
-/* ring_walk - where something that is no group belongs: up to cap ids in the order of the ring
- * after the point of key, loads not looked at.  How many (min(cap, n)), or an error as above. */
-int ring_walk(const struct ring_node *nodes, uint32_t n, uint32_t vnodes, uint64_t key,
-              uint64_t *ret_ids, uint32_t cap, struct error *error);
 
 #endif

@@ -185,7 +185,7 @@ Test(reconciler, the_registry_outlives_everybody)
 Test(reconciler, a_picture_of_the_nodes)
 {
     struct cluster_node nodes[8];
-    uint32_t n_leads = 0, n_member = 0;
+    uint32_t n_member = 0;
     struct kit kit;
 
     open_settled(&kit, 4, 0);
@@ -196,10 +196,8 @@ Test(reconciler, a_picture_of_the_nodes)
         cr_assert_eq(nodes[i].client_port, 7654);
         cr_assert_eq(nodes[i].peer_port, 17654);
         cr_assert_eq(strlen(nodes[i].id_text), 40);
-        n_leads += nodes[i].n_leads;
         n_member += nodes[i].n_member;
     }
-    cr_assert_eq(n_leads, 5);
     cr_assert_eq(n_member, 15);
     kit_stop(&kit, 0);
     cr_assert_eq(cluster_nodes(kit.nodes[2].cluster, nodes, 8), 4);

@@ -269,26 +269,20 @@ Test(members, audit)
 
 Test(members, places)
 {
-    uint64_t ids[8], meta[8];
-    struct ring ring;
+    struct ring ring, later;
 
     for (uint64_t id = 1; id <= 5; id++) done(add(id, (char[]){(char)('a' + id), '\0'}), 1);
     done(command(MEMBERS_ACTIVATE, 4), 1);
     done(command(MEMBERS_LEAVE, 5), 1);
     cr_assert_eq(members_ring(&members, &ring, &error), 0);
-    for (uint32_t g = 0; g < 16; g++) {
-        cr_assert_eq(members_place(&members, g, ids, 8, &error), 3);
-        for (uint32_t i = 0; i < 3; i++) {
-            cr_assert_eq(ids[i], ring.members[g][i]);
-            cr_assert_neq(ids[i], 5, "who leaves gets nothing");
-        }
-    }
-    cr_assert_eq(members_place(&members, 0, ids, 2, &error), 2);
-    cr_assert_eq(members_place(&members, 16, meta, 8, &error), 3);
-    for (int i = 0; i < 3; i++) cr_assert(meta[i] >= 1 && meta[i] <= 4);
-    cr_assert_eq(members_place(&members, 17, ids, 8, &error), LOOM_E_INVALID);
+    cr_assert_eq(ring.n_members, 3);
     done(replace(1, 9), 1);
-    cr_assert_eq(members_place(&members, 16, ids, 8, &error), 3);
-    for (int i = 0; i < 3; i++)
-        cr_assert_eq(ids[i], meta[i] == 1 ? 9 : meta[i], "an heir stands where the old one stood");
+    cr_assert_eq(members_ring(&members, &later, &error), 0);
+    for (uint32_t g = 0; g <= 16; g++)
+        for (uint32_t i = 0; i < 3; i++) {
+            uint64_t id = ring.members[g][i];
+
+            cr_assert(id >= 1 && id <= 4, "who leaves gets nothing");
+            cr_assert_eq(later.members[g][i], id == 1 ? 9 : id, "an heir stands where the old one stood");
+        }
 }

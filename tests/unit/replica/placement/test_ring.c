@@ -180,35 +180,31 @@ Test(ring, order_and_ids_do_not_matter)
 /* These must never change: a node that placed otherwise would look for data where none are. */
 Test(ring, is_the_same_in_every_version)
 {
-    static const uint8_t expected[16][3] = {{5, 2, 3}, {2, 1, 3}, {3, 1, 5}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1},
+    static const uint8_t expected[17][3] = {{5, 2, 3}, {2, 1, 3}, {3, 1, 5}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1},
                                             {5, 4, 1}, {3, 5, 4}, {1, 4, 5}, {4, 3, 2}, {1, 4, 5}, {2, 5, 4},
-                                            {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}};
+                                            {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}, {5, 3, 4}};
     struct ring_node five[] = {
         {1, "loomcache-0"}, {2, "loomcache-1"}, {3, "loomcache-2"}, {4, "loomcache-3"}, {5, "loomcache-4"}};
     struct ring_settings settings = {16, 3, 0};
 
     cr_assert_eq(ring_place(five, 5, &settings, &before, NULL), 0);
-    for (uint32_t g = 0; g < 16; g++)
+    for (uint32_t g = 0; g <= 16; g++)
         for (uint32_t i = 0; i < 3; i++)
             cr_assert_eq(before.members[g][i], expected[g][i], "group %u: %lu %lu %lu", g, before.members[g][0],
                          before.members[g][1], before.members[g][2]);
 }
 
-Test(ring, walks_without_looking_at_loads)
+Test(ring, places_the_metadata_group_without_looking_at_loads)
 {
-    uint64_t few[8], many[8];
-
-    name_nodes(8, 0);
-    for (uint64_t key = 0; key < 50; key++) {
-        cr_assert_eq(ring_walk(nodes, 7, 0, key, few, 3, NULL), 3);
-        cr_assert_eq(ring_walk(nodes, 8, 0, key, many, 8, NULL), 8);
-        for (uint32_t i = 0, k = 0; i < 3; i++, k++) { /* the eighth stands between, or does not */
-            if (many[k] == nodes[7].id) k++;
-            cr_assert_eq(few[i], many[k]);
+    for (uint32_t set = 0; set < SETS; set++) {
+        name_nodes(7, set);
+        place(6, 16, 3, &before);
+        place(7, 256, 7, &after);
+        for (uint32_t i = 0, k = 0; i < 3; i++, k++) { /* the seventh stands between, or does not */
+            if (after.members[256][k] == nodes[6].id) k++;
+            cr_assert_eq(before.members[16][i], after.members[256][k]);
         }
     }
-    cr_assert_eq(ring_walk(nodes, 2, 0, 1, few, 3, NULL), 2);
-    cr_assert_eq(ring_walk(nodes, 0, 0, 1, few, 3, NULL), 0);
 }
 
 Test(ring, says_what_it_cannot_place)
