@@ -25,6 +25,7 @@ struct ctl_command {
     bool offline;                       /* about files: there is no link, it is NULL */
     /* Prints to standard output.  0, or negative with a sentence. */
     int (*run)(struct link *link, const struct ctl_args *args, struct error *error);
+    const char *tell[2], *done; /* of one that only passes its operands on: before them; on OK */
 };
 extern const struct ctl_command ctl_commands[]; /* ends with a NULL name */
 

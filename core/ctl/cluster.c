@@ -35,14 +35,24 @@ static const redisReply *list_of(const redisReply *map, const char *name)
     return link_field(map, name, REDIS_REPLY_ARRAY);
 }
 
+/* ask_cluster - a subcommand that answers with a list or a map. */
+static int ask_cluster(struct link *link, const char *subcommand, redisReply **ret,
+                       struct error *error)
+{
+    const char *words[] = {"LOOM.CLUSTER", subcommand};
+    char both[32];
+    int rc = link_ask(link, 2, words, ret, error);
+
+    snprintf(both, sizeof both, "%s %s", words[0], subcommand);
+    return rc != 0 || (*ret)->type == REDIS_REPLY_ARRAY ? rc : link_unexpected(link, both, error);
+}
+
 static bool names(const redisReply *list, struct slice name)
 {
-    for (size_t i = 0; list != NULL && i < list->elements; i++) {
-        const redisReply *item = list->element[i];
-
-        if (item->type == REDIS_REPLY_STRING && slice_equal(slice_of(item->str, item->len), name))
+    for (size_t i = 0; list != NULL && i < list->elements; i++)
+        if (list->element[i]->type == REDIS_REPLY_STRING &&
+            slice_equal(bulk_of(list->element[i]), name))
             return true;
-    }
     return false;
 }
 
@@ -83,12 +93,9 @@ static int print_members(const redisReply *list, bool json, struct error *error)
 
 int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", "MEMBERS"};
     redisReply *list = NULL;
-    int rc = link_ask(link, 2, words, &list, error);
+    int rc = ask_cluster(link, "MEMBERS", &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY)
-        rc = link_unexpected(link, "LOOM.CLUSTER MEMBERS", error);
     if (rc == 0) rc = print_members(list, args->json, error);
     freeReplyObject(list);
     return rc;
@@ -293,63 +300,32 @@ static int print_status(const struct link *link, const redisReply *status, struc
 
 /* ---- the same as JSON: one object ---------------------------------------------------------- */
 
-static void json_value(const redisReply *value)
+/* json_value - RESP2 has no maps: a list in a list is one, as is the whole. */
+static void json_value(const redisReply *value, bool is_map)
 {
     if (value->type == REDIS_REPLY_INTEGER) {
         printf("%lld", value->integer);
     } else if (value->type == REDIS_REPLY_STRING) {
-        print_json_text(stdout, slice_of(value->str, value->len));
-    } else if (value->type == REDIS_REPLY_ARRAY) { /* of names */
-        putchar('[');
-        for (size_t i = 0; i < value->elements; i++) {
-            if (i > 0) putchar(',');
-            json_value(value->element[i]);
+        print_json_text(stdout, bulk_of(value));
+    } else if (value->type == REDIS_REPLY_ARRAY) {
+        putchar(is_map ? '{' : '[');
+        for (size_t i = 0; i < value->elements - (is_map ? value->elements % 2 : 0); i++) {
+            if (i > 0) putchar(is_map && i % 2 == 1 ? ':' : ',');
+            json_value(value->element[i], !is_map);
         }
-        putchar(']');
+        putchar(is_map ? '}' : ']');
     } else {
         fputs("null", stdout);
     }
 }
 
-static void json_map(const redisReply *map);
-
-static void json_maps(const redisReply *list)
-{
-    putchar('[');
-    for (size_t i = 0; i < list->elements; i++) {
-        if (i > 0) putchar(',');
-        json_map(list->element[i]);
-    }
-    putchar(']');
-}
-
-static void json_map(const redisReply *map)
-{
-    putchar('{');
-    for (size_t i = 0; map->type == REDIS_REPLY_ARRAY && i + 1 < map->elements; i += 2) {
-        const redisReply *key = map->element[i], *value = map->element[i + 1];
-        bool maps = key->type == REDIS_REPLY_STRING && value->type == REDIS_REPLY_ARRAY &&
-                    value->elements > 0 && value->element[0]->type == REDIS_REPLY_ARRAY;
-
-        if (i > 0) putchar(',');
-        json_value(key);
-        putchar(':');
-        if (maps) json_maps(value);
-        else json_value(value);
-    }
-    putchar('}');
-}
-
 int cluster_show_status(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", "STATUS"};
     redisReply *status = NULL;
-    int rc = link_ask(link, 2, words, &status, error);
+    int rc = ask_cluster(link, "STATUS", &status, error);
 
-    if (rc == 0 && status->type != REDIS_REPLY_ARRAY)
-        rc = link_unexpected(link, "LOOM.CLUSTER STATUS", error);
     if (rc == 0 && args->json) {
-        json_map(status);
+        json_value(status, true);
         putchar('\n');
     } else if (rc == 0) {
         rc = print_status(link, status, error);
@@ -383,12 +359,10 @@ static void print_finding(struct slice line, bool json)
 static int show_findings(struct link *link, const char *subcommand, const struct ctl_args *args,
                          struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", subcommand};
     redisReply *list = NULL;
     size_t n_bad = 0;
-    int rc = link_ask(link, 2, words, &list, error);
+    int rc = ask_cluster(link, subcommand, &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY) rc = link_unexpected(link, subcommand, error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         const redisReply *line = list->element[i];
 
@@ -415,31 +389,6 @@ int cluster_run_check(struct link *link, const struct ctl_args *args, struct err
 
 /* ---- what operators ask for ---------------------------------------------------------------- */
 
-static int done(const struct ctl_args *args, const char *text)
-{
-    if (args->json) puts("{\"ok\":true}");
-    else puts(text);
-    return 0;
-}
-
-int cluster_run_remove(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"LOOM.CLUSTER", "REMOVE", args->words[0]};
-    int rc = link_tell(link, 3, words, error);
-
-    return rc == 0 ? done(args, "OK; its groups go to others now: loomctl cluster status shows "
-                                "when it may be stopped")
-                   : rc;
-}
-
-int cluster_run_transfer(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"LOOM.CLUSTER", "TRANSFER", args->words[0], args->words[1]};
-    int rc = link_tell(link, 4, words, error);
-
-    return rc == 0 ? done(args, "OK; it stays there for a while: loomctl cluster status") : rc;
-}
-
 int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error)
 {
     bool off = args->n_words > 1;
@@ -449,34 +398,11 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
     if (off && strcmp(args->words[1], "off") != 0)
         return error_set(error, LOOM_E_CONFIG, "expected loomctl cluster drain NAME [off]");
     rc = link_tell(link, 4, words, error);
-    return rc == 0 ? done(args, off ? "OK"
+    return rc == 0 ? print_done(args->json,
+                                off ? "OK"
                                     : "OK; it leads nothing soon, until it is started again "
                                       "or: loomctl cluster drain NAME off")
                    : rc;
-}
-
-int cluster_run_rebalance(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"LOOM.CLUSTER", "REBALANCE"};
-    int rc = link_tell(link, 2, words, error);
-
-    return rc == 0 ? done(args, "OK; it goes on by itself: loomctl cluster status") : rc;
-}
-
-int cluster_run_scrub(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"LOOM.CLUSTER", "SCRUB"};
-    int rc = link_tell(link, 2, words, error);
-
-    return rc == 0 ? done(args, "OK; each node says what it found: loomctl cluster check") : rc;
-}
-
-int cluster_run_reinstall(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"LOOM.CLUSTER", "REINSTALL", args->words[0], args->words[1]};
-    int rc = link_tell(link, 4, words, error);
-
-    return rc == 0 ? done(args, "OK; it goes on by itself: loomctl cluster check") : rc;
 }
 
 /* confirm - the operator has read the warning. */
@@ -516,20 +442,18 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
     rc = confirm(link, args, error);
     if (rc == 0) rc = link_tell(link, args->partial ? 4 : 3, words, error);
     return rc == 0
-               ? done(args, "OK; the node ends now, and goes on alone when it is started again; "
+               ? print_done(args->json,
+                            "OK; the node ends now, and goes on alone when it is started again; "
                             "wipe the lost nodes' folders, and they join it")
                : rc;
 }
 
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", "MEMBERS"};
     redisReply *list = NULL;
     size_t n_joining = 0;
-    int rc = link_ask(link, 2, words, &list, error);
+    int rc = ask_cluster(link, "MEMBERS", &list, error);
 
-    if (rc == 0 && list->type != REDIS_REPLY_ARRAY)
-        rc = link_unexpected(link, "LOOM.CLUSTER MEMBERS", error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
         n_joining += slice_is(text_of(list->element[i], "state"), "joining");
     freeReplyObject(list);

@@ -8,16 +8,11 @@ int cluster_show_status(struct link *link, const struct ctl_args *args, struct e
 int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_run_add - nodes come by themselves: says how, and who is coming. */
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error);
-int cluster_run_remove(struct link *link, const struct ctl_args *args, struct error *error);
-int cluster_run_transfer(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error);
-int cluster_run_rebalance(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_run_doctor - LOOM_E_STATE when something is bad: the exit code says so, too. */
 int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_run_check - likewise, while a group of the node differs. */
 int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error);
-int cluster_run_scrub(struct link *link, const struct ctl_args *args, struct error *error);
-int cluster_run_reinstall(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error);
 
 #endif

@@ -13,45 +13,26 @@
 #include "core/ctl/link.h"
 #include "core/ctl/lists.h"
 #include "core/ctl/plugin.h"
+#include "core/ctl/print.h"
 #include "core/ctl/status.h"
 
-static int print_done(const struct ctl_args *args, const char *text)
+static int run_tell(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    if (args->json) puts("{\"ok\":true}");
-    else puts(text);
-    return 0;
-}
+    const struct ctl_command *command = args->command;
+    const char *words[2 + CTL_WORDS_MAX] = {command->tell[0], command->tell[1]};
+    int n = words[1] != NULL ? 2 : 1;
 
-static int run_ping(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"PING"};
-    int rc = link_tell(link, 1, words, error);
+    for (int i = 0; i < args->n_words; i++) words[n++] = args->words[i];
+    int rc = link_tell(link, n, words, error);
 
-    return rc == 0 ? print_done(args, "PONG") : rc;
-}
-
-static int run_config_set(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"CONFIG", "SET", args->words[0], args->words[1]};
-    int rc = link_tell(link, 4, words, error);
-
-    return rc == 0 ? print_done(args, "OK; until restart, unless you also say: config rewrite")
-                   : rc;
-}
-
-static int run_config_rewrite(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    const char *words[] = {"CONFIG", "REWRITE"};
-    int rc = link_tell(link, 2, words, error);
-
-    return rc == 0 ? print_done(args, "OK") : rc;
+    return rc == 0 ? print_done(args->json, command->done) : rc;
 }
 
 static int run_shutdown(struct link *link, const struct ctl_args *args, struct error *error)
 {
     int rc = link_shutdown(link, error);
 
-    return rc == 0 ? print_done(args, "OK; the node has hung up and is stopping") : rc;
+    return rc == 0 ? print_done(args->json, "OK; the node has hung up and is stopping") : rc;
 }
 
 static int run_import(struct link *link, const struct ctl_args *args, struct error *error)
@@ -63,23 +44,26 @@ static int run_import(struct link *link, const struct ctl_args *args, struct err
 }
 
 #define ONLINE(name, operands, help, n_min, n_max, run)                                            \
-    {name, operands, help, n_min, n_max, false, run}
+    {name, operands, help, n_min, n_max, false, run, {NULL}, NULL}
 #define OFFLINE(name, operands, help, n_min, n_max, run)                                           \
-    {name, operands, help, n_min, n_max, true, run}
+    {name, operands, help, n_min, n_max, true, run, {NULL}, NULL}
+#define TELL(name, operands, help, n, command, subcommand, done)                                   \
+    {name, operands, help, n, n, false, run_tell, {command, subcommand}, done}
 
 const struct ctl_command ctl_commands[] = {
     ONLINE("status", "", "node, memory, hit ratio, load on one screen", 0, 0, status_run),
     ONLINE("watch", "[SECONDS]", "status every 2 seconds, or SECONDS", 0, 1, status_watch),
-    ONLINE("ping", "", "whether the node answers", 0, 0, run_ping),
+    TELL("ping", "", "whether the node answers", 0, "PING", NULL, "PONG"),
     ONLINE("plugins", "", "the plugins that are loaded, their settings and counters", 0, 0,
            list_plugins),
     ONLINE("plugin swap", "KIND NAME", "another policy, discovery or exporter, node after node", 2,
            2, plugin_run_swap),
     ONLINE("config get", "PATTERN", "keys that match, such as 'storage.*'; passwords are not shown",
            1, 1, list_config),
-    ONLINE("config set", "KEY VALUE", "change a key while the node runs", 2, 2, run_config_set),
-    ONLINE("config rewrite", "", "write the node's configuration back to its file", 0, 0,
-           run_config_rewrite),
+    TELL("config set", "KEY VALUE", "change a key while the node runs", 2, "CONFIG", "SET",
+         "OK; until restart, unless you also say: config rewrite"),
+    TELL("config rewrite", "", "write the node's configuration back to its file", 0, "CONFIG",
+         "REWRITE", "OK"),
     ONLINE("slowlog", "[COUNT]", "the newest slow commands, 10 or COUNT", 0, 1, list_slowlog),
     ONLINE("clients", "", "who is connected", 0, 0, list_clients),
     ONLINE("cluster status", "", "nodes, groups, who leads what, what is under way", 0, 0,
@@ -87,21 +71,23 @@ const struct ctl_command ctl_commands[] = {
     ONLINE("cluster members", "", "the nodes", 0, 0, cluster_show_members),
     ONLINE("cluster add", "", "how a node joins, and whether one is joining", 0, 0,
            cluster_run_add),
-    ONLINE("cluster remove", "NAME", "let a member leave for good; before it is stopped", 1, 1,
-           cluster_run_remove),
-    ONLINE("cluster transfer", "GROUP NAME", "hand a group's leadership to a member", 2, 2,
-           cluster_run_transfer),
+    TELL("cluster remove", "NAME", "let a member leave for good; before it is stopped", 1,
+         "LOOM.CLUSTER", "REMOVE",
+         "OK; its groups go to others now: loomctl cluster status shows when it may be stopped"),
+    TELL("cluster transfer", "GROUP NAME", "hand a group's leadership to a member", 2,
+         "LOOM.CLUSTER", "TRANSFER", "OK; it stays there for a while: loomctl cluster status"),
     ONLINE("cluster drain", "NAME [off]", "let a member lead nothing, before it is restarted", 1, 2,
            cluster_run_drain),
-    ONLINE("cluster rebalance", "", "spread groups and leaders evenly", 0, 0,
-           cluster_run_rebalance),
+    TELL("cluster rebalance", "", "spread groups and leaders evenly", 0, "LOOM.CLUSTER",
+         "REBALANCE", "OK; it goes on by itself: loomctl cluster status"),
     ONLINE("cluster doctor", "", "what is wrong with the cluster; exit code 1 if something is", 0,
            0, cluster_run_doctor),
     ONLINE("cluster check", "", "whether the node's data differ from others', and the evidence", 0,
            0, cluster_run_check),
-    ONLINE("cluster scrub", "", "compare all data among the members now", 0, 0, cluster_run_scrub),
-    ONLINE("cluster reinstall", "GROUP NAME", "where no majority agrees: take that member's copy",
-           2, 2, cluster_run_reinstall),
+    TELL("cluster scrub", "", "compare all data among the members now", 0, "LOOM.CLUSTER", "SCRUB",
+         "OK; each node says what it found: loomctl cluster check"),
+    TELL("cluster reinstall", "GROUP NAME", "where no majority agrees: take that member's copy", 2,
+         "LOOM.CLUSTER", "REINSTALL", "OK; it goes on by itself: loomctl cluster check"),
     ONLINE("cluster recover", "--unsafe",
            "let one node go on alone when a majority is lost for good", 0, 0, cluster_run_recover),
     ONLINE("shutdown", "", "stop the node", 0, 0, run_shutdown),
@@ -123,5 +109,5 @@ const struct ctl_command ctl_commands[] = {
     OFFLINE("wal show", "[DIR]", "the log's frames, one per line", 0, 1, files_show),
     OFFLINE("wal repair", "DIR --truncate-at SEGMENT:OFFSET",
             "drop the log from there on; the node must be stopped", 1, 1, files_repair),
-    {NULL, NULL, NULL, 0, 0, false, NULL},
+    {0},
 };

@@ -62,6 +62,12 @@ size_t print_plain(char *at, size_t room, struct slice text)
     return used;
 }
 
+int print_done(bool json, const char *text)
+{
+    puts(json ? "{\"ok\":true}" : text);
+    return 0;
+}
+
 char *print_bytes(char *at, size_t room, uint64_t bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
