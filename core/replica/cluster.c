@@ -379,9 +379,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
         return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
                          peer->name);
-    if (proof)
-        return hello_proof_heard(c, peer, slice_of(payload.at + 1, payload.bytes - 1), now_ms,
-                                 error);
+    if (proof) return hello_proof_heard(c, peer, payload, now_ms, error);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     switch (kind) {
     case LINK_GOSSIP: return peer_gossip_heard(c, peer, payload, now_ms, error);

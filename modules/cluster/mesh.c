@@ -235,7 +235,7 @@ static void on_timer(uv_timer_t *timer) { (void)timer; /* a turn comes next */ }
 static void turn(void *arg)
 {
     struct mesh *mesh = arg;
-    uint64_t began_ns = clock_monotonic_ns(), next_ms, ns;
+    uint64_t next_ms;
 
     mesh->now_ms = clock_boot_ms();
     turn_queue(mesh);
@@ -247,8 +247,6 @@ static void turn(void *arg)
     if (mesh->pace.behind) next_ms = min_of(next_ms, mesh->next_tick_ms);
     next_ms = next_ms > mesh->now_ms ? min_of(next_ms - mesh->now_ms, MESH_LOOK_MS) : 1;
     uv_timer_start(&mesh->timer, on_timer, next_ms, 0);
-    ns = clock_monotonic_ns() - began_ns;
-    if (ns > mesh->stats.turn_max_ns) METRIC_SET(mesh->stats.turn_max_ns, ns);
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */

@@ -55,13 +55,10 @@ struct mesh_settings {
     const struct mesh_calls *calls;
 };
 
-struct mesh_stats { /* written by the mesh's thread, read by any thread (METRIC_READ) */
-    uint64_t bytes_in, bytes_out;
+struct mesh_stats {             /* written by the mesh's thread, read by any thread (METRIC_READ) */
     uint64_t dialled, accepted; /* attempts; connections */
     uint64_t refused;           /* by us: strangers, and too many of them */
-    uint64_t links, links_lost; /* ever */
-    uint64_t turn_max_ns;
-    uint32_t n_links; /* now */
+    uint32_t n_links;           /* now */
 };
 
 struct mesh;

@@ -87,7 +87,6 @@ void mesh_conn_close(struct mesh_conn *conn, const char *why)
         LOOM_ASSERT(mesh->links[conn->peer] == conn);
         mesh->links[conn->peer] = NULL;
         METRIC_SET(mesh->stats.n_links, mesh->stats.n_links - 1);
-        METRIC_ADD(mesh->stats.links_lost, 1);
         mesh->calls->link_down(mesh->cluster, conn->peer, mesh->now_ms);
         mesh->next_look_ms = 0;
     }
@@ -129,7 +128,6 @@ static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
     conn->since_ms = conn->heard_ms = mesh->now_ms;
     mesh->links[peer] = conn;
     METRIC_SET(mesh->stats.n_links, mesh->stats.n_links + 1);
-    METRIC_ADD(mesh->stats.links, 1);
     mesh->calls->link_up(mesh->cluster, peer, mesh->now_ms);
     mesh->next_look_ms = 0;
     /* Whose link it is the cluster says. */
@@ -225,7 +223,6 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         return;
     }
     conn->heard_ms = conn->mesh->now_ms;
-    METRIC_ADD(conn->mesh->stats.bytes_in, (uint64_t)n);
     if (take_bytes(conn, slice_of(buffer->base, (size_t)n), &error) != 0)
         mesh_conn_close(conn, error.text[0] != '\0' ? error.text : NULL);
 }
@@ -275,7 +272,6 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
     uv_buf_t buffer = uv_buf_init(write->at, (unsigned)n);
     int taken = UV_EAGAIN, rc;
 
-    METRIC_ADD(conn->mesh->stats.bytes_out, n);
     if (conn->n_writes == 0) taken = uv_try_write((uv_stream_t *)&conn->tcp, &buffer, 1);
     if (taken == (int)n) {
         write_put(conn->mesh, write);

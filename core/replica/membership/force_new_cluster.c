@@ -158,69 +158,65 @@ void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_
     pthread_mutex_lock(&c->lock);
     if (peer->log_ends == NULL)
         peer->log_ends = mem_alloc(MEM_OTHER, c->n_all * sizeof *peer->log_ends);
+    peer->log_ends_ms = peer->log_ends != NULL ? now_ms : 0;
     for (uint32_t i = 0; peer->log_ends != NULL && i < c->n_all; i++) {
         peer->log_ends[i].term = unpack_u64(u);
         peer->log_ends[i].index = unpack_u64(u);
+        if (peer->log_ends[i].index == LOG_END_LOADING) peer->log_ends_ms = 0;
     }
-    peer->log_ends_ms = now_ms;
     pthread_mutex_unlock(&c->lock);
 }
 
-/* ---- with a new id --------------------------------------------------------------------------- */
-
-/* check_groups - what this node has nothing of would be lost whole. */
-static int check_groups(struct cluster *c, bool partial, struct error *error)
+/* compare_logs - of group i; *ret is 1 if another survivor has more than this node, 0 if as much,
+ * else -1.  LOOM_E_BUSY: it has not said so lately, or not yet. */
+static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, int *ret,
+                        struct error *error)
 {
-    uint32_t n = 0, first = 0;
-
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        if (log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0) first = i;
-    if (n == 0 || partial) return 0;
-    return error_set(error, LOOM_E_STATE,
-                     "this node has nothing of %u groups, the first is %u: their keys would be "
-                     "gone; ask another survivor, or add --partial to go on without them",
-                     n, first);
-}
-
-/* heard_log_ends - what another survivor has; false: it has not said so lately, or not yet. */
-static bool heard_log_ends(struct cluster *c, const struct peer *peer, struct log_end *ret)
-{
-    bool said;
+    struct log_end ours = log_end_of(cluster_group_at(c, i));
 
     pthread_mutex_lock(&c->lock);
-    said =
-        peer->log_ends != NULL && METRIC_READ(c->now_ms) - peer->log_ends_ms <= RECONCILE_FRESH_MS;
-    if (said) memcpy(ret, peer->log_ends, c->n_all * sizeof *ret);
+    bool said =
+        peer->log_ends_ms != 0 && METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
+    struct log_end theirs = said ? peer->log_ends[i] : ours;
     pthread_mutex_unlock(&c->lock);
-    for (uint32_t i = 0; said && i < c->n_all; i++) said = ret[i].index != LOG_END_LOADING;
-    return said;
-}
-
-static int not_said(const struct peer *peer, struct error *error)
-{
+    if (theirs.term != ours.term) *ret = theirs.term > ours.term ? 1 : -1;
+    else *ret = (theirs.index > ours.index) - (theirs.index < ours.index);
+    if (said) return 0;
     return error_set(
         error, LOOM_E_BUSY,
         "'%s' is there too, and has not said yet what it has: try again in a few seconds",
         peer->name);
 }
 
-static bool has_more(struct log_end theirs, struct log_end ours)
+/* ---- with a new id --------------------------------------------------------------------------- */
+
+/* check_groups - what this node has nothing of would be lost whole. */
+static int check_groups(struct cluster *c, struct error *error)
 {
-    return theirs.term > ours.term || (theirs.term == ours.term && theirs.index > ours.index);
+    uint32_t n = 0, first = 0;
+
+    for (uint32_t i = 0; i < c->replica->n_groups; i++)
+        if (log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0) first = i;
+    if (n == 0) return 0;
+    return error_set(error, LOOM_E_STATE,
+                     "this node has nothing of %u groups, the first is %u: their keys would be "
+                     "gone; ask another survivor, or add --partial to go on without them",
+                     n, first);
 }
 
 /* check_peer - does another survivor have what we do not? */
 static int check_peer(struct cluster *c, const struct peer *peer, struct error *error)
 {
-    struct log_end all[CLUSTER_GROUPS_MAX];
+    int more;
 
-    if (!heard_log_ends(c, peer, all)) return not_said(peer, error);
-    for (uint32_t i = 0; i < c->n_all; i++)
-        if (has_more(all[i], log_end_of(cluster_group_at(c, i))))
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        if (compare_logs(c, peer, i, &more, error) != 0) return LOOM_E_BUSY;
+        if (more > 0)
             return error_set(error, LOOM_E_STATE,
                              "'%s' is there too, and has more of group %u than this node: ask that "
                              "one, or add --partial to go on with what is here",
                              peer->name, i);
+    }
     return 0;
 }
 
@@ -253,10 +249,9 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
 static int check_forced_group(struct cluster *c, uint32_t i, struct error *error)
 {
     struct group *group = cluster_group_at(c, i);
-    struct log_end all[CLUSTER_GROUPS_MAX], ours = log_end_of(group);
     uint32_t n_voters = 0, n_here = 0;
     struct adapter_config config;
-    int rc = 0;
+    int rc = 0, more = -1;
 
     stall_lock(&group->lock);
     adapter_config_now(group->adapter, &config);
@@ -268,10 +263,8 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
 
         if (member->role == ADAPTER_VOTER) n_voters++, n_here += self || here;
         if (self || (!here && member->role != ADAPTER_VOTER)) continue;
-        if (!here) rc = check_lost(c, i, member, error);
-        else if (!heard_log_ends(c, peer, all)) rc = not_said(peer, error);
-        else if (has_more(all[i], ours) ||
-                 (!has_more(ours, all[i]) && member->id < c->replica->self))
+        rc = here ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
+        if (rc == 0 && here && (more > 0 || (more == 0 && member->id < c->replica->self)))
             rc = error_set(error, LOOM_E_STATE, "'%s' is to go on with group %u: ask that one",
                            peer->name, i);
     }
@@ -333,45 +326,31 @@ static int check_self(struct cluster *c, struct error *error)
     return 0;
 }
 
-/* list_missing_voters - of the registry's voters those that cannot be reached, as a text.  Returns
- * whether the others are a majority. */
-static bool list_missing_voters(struct cluster *c, char *ret, size_t room)
-{
-    struct cluster_group registry;
-    uint32_t n_here = 0;
-    size_t n = 0;
-
-    *ret = '\0';
-    cluster_group(c, c->replica->n_groups, &registry);
-    for (uint32_t i = 0; i < registry.n_voters && i < registry.n_members; i++) {
-        const struct peer *peer = peer_of_id(c, registry.members[i]);
-        const struct members_node *node;
-
-        if (registry.members[i] == c->replica->self || peer_is_present(peer)) {
-            n_here++;
-            continue;
-        }
-        pthread_mutex_lock(&c->lock);
-        node = members_find(c->members, registry.members[i]);
-        if (n < room)
-            n += (size_t)snprintf(ret + n, room - n, "%s'%s'", n > 0 ? ", " : "",
-                                  node != NULL ? node->name : "one that was removed");
-        pthread_mutex_unlock(&c->lock);
-    }
-    return 2 * n_here > registry.n_voters;
-}
-
 /* check_registry - is its majority lost?  Only then the cluster is. */
 static int check_registry(struct cluster *c, struct error *error)
 {
-    char who[256];
-    bool majority = list_missing_voters(c, who, sizeof who);
+    struct cluster_group registry;
+    char missing[256] = "";
+    uint32_t n_here = 0;
 
-    if (!majority && is_over(c, METRIC_READ(c->force.headless_ms))) return 0;
+    cluster_group(c, c->replica->n_groups, &registry);
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < registry.n_voters && i < registry.n_members; i++) {
+        uint64_t id = registry.members[i];
+        const struct members_node *node = members_find(c->members, id);
+        size_t n = strlen(missing);
+
+        if (id == c->replica->self || peer_is_present(peer_of_id(c, id))) n_here++;
+        else
+            snprintf(missing + n, sizeof missing - n, "%s'%s'", n > 0 ? ", " : "; it misses ",
+                     node != NULL ? node->name : "one that was removed");
+    }
+    pthread_mutex_unlock(&c->lock);
+    if (2 * n_here <= registry.n_voters && is_over(c, METRIC_READ(c->force.headless_ms))) return 0;
     return error_set(error, LOOM_E_BUSY,
-                     "the group that keeps the registry has no leader, and may elect one%s%s: ask "
+                     "the group that keeps the registry has no leader, and may elect one%s: ask "
                      "again in a few seconds",
-                     *who != '\0' ? "; it misses " : "", who);
+                     missing);
 }
 
 /* check_all - may this node go on alone, and in which groups?  None: in all, as a new cluster. */
@@ -382,8 +361,9 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
     if (rc != 0) return rc;
     if (cluster_is_led(c, c->replica->n_groups)) return choose_forced_groups(c, ret, error);
     rc = check_registry(c, error);
-    if (rc == 0) rc = check_groups(c, partial, error);
-    for (uint32_t i = 0; rc == 0 && !partial && i < cluster_n_peers(c); i++)
+    if (rc != 0 || partial) return rc;
+    rc = check_groups(c, error);
+    for (uint32_t i = 0; rc == 0 && i < cluster_n_peers(c); i++)
         if (peer_is_present(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
             rc = check_peer(c, &c->peers[i], error);
     return rc;

@@ -196,11 +196,14 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
     return 0;
 }
 
-static int hello_check(struct cluster *c, const struct hello *h, struct error *error)
+/* hello_check - parse it, and judge it. */
+static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
+                       struct error *error)
 {
     char ours[ID_TEXT_BYTES], theirs[ID_TEXT_BYTES];
-    int rc;
+    int rc = hello_parse(c, payload, h, error);
 
+    if (rc != 0) return rc;
     if (h->id == c->replica->self)
         return error_set(error, LOOM_E_INVALID,
                          memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
@@ -228,7 +231,12 @@ static int hello_check(struct cluster *c, const struct hello *h, struct error *e
     pthread_mutex_lock(&c->lock);
     rc = check_name(c, h, error);
     pthread_mutex_unlock(&c->lock);
-    return rc;
+    return rc != 0 ? rc : agreement_meet(c, h->name, h->plugins, &h->epochs, error);
+}
+
+int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
+{
+    return hello_check(c, payload, &(struct hello){0}, error);
 }
 
 /* ---- two connections ------------------------------------------------------------------------- */
@@ -276,9 +284,7 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
     struct hello h;
     struct peer *peer;
 
-    if (hello_parse(c, payload, &h, error) != 0 || hello_check(c, &h, error) != 0 ||
-        agreement_meet(c, h.name, h.plugins, &h.epochs, error) != 0)
-        return CLUSTER_MEET_REFUSED;
+    if (hello_check(c, payload, &h, error) != 0) return CLUSTER_MEET_REFUSED;
     peer = peer_place(c, h.id, now_ms);
     if (peer == NULL) {
         error_set(error, LOOM_E_LIMIT, "'%s' is one node too many: the limit is %u", h.name,
@@ -294,46 +300,49 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
 
 /* ---- the secret ------------------------------------------------------------------------------ */
 
-static void compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
+/* compute_proof - false: the library has no memory, or no SHA-256.  Then no peer is believed. */
+static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
                           const uint8_t nonce[16], uint8_t ret[PROOF_BYTES])
 {
     const char *secret = c->settings.secret;
     char text[sizeof PROOF_LABEL + 32];
     struct pack p = pack_into(text, sizeof text);
-    unsigned n = 0;
 
     pack_bytes(&p, PROOF_LABEL, sizeof PROOF_LABEL);
     pack_u64(&p, from);
     pack_u64(&p, to);
     pack_bytes(&p, nonce, 16);
-    /* NULL: the library has no memory, or no SHA-256.  Then no peer is believed. */
-    if (HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
-             packed(&p).bytes, ret, &n) == NULL)
-        memset(ret, 0, PROOF_BYTES);
+    return HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
+                packed(&p).bytes, ret, NULL) != NULL;
+}
+
+/* is_proof - the message is that node's answer to our nonce. */
+static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
+                     struct slice message)
+{
+    uint8_t right[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+
+    return compute_proof(c, from, c->replica->self, nonce, right + 1) &&
+           bytes_equal_secret(message, slice_of(right, sizeof right));
 }
 
 void hello_prove(struct cluster *c, struct peer *peer)
 {
-    uint8_t proof[PROOF_BYTES];
-    const uint8_t what = BOOTSTRAP_SAYS_PROOF;
-    const struct slice parts[] = {slice_of(&what, 1), slice_of(proof, sizeof proof)};
+    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    const struct slice message = slice_of(proof, sizeof proof);
 
-    compute_proof(c, c->replica->self, peer->id, peer->nonce, proof);
-    link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
+    compute_proof(c, c->replica->self, peer->id, peer->nonce, proof + 1);
+    link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &message, 1);
 }
 
-int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, uint64_t now_ms,
+int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
                       struct error *error)
 {
-    static const uint8_t spent[16], none[PROOF_BYTES];
-    uint8_t right[PROOF_BYTES];
+    static const uint8_t spent[16];
 
     if (c->settings.secret == NULL || peer_is_linked(peer)) return 0;
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
-        if (memcmp(c->nonces[i], spent, 16) == 0) continue;
-        compute_proof(c, peer->id, c->replica->self, c->nonces[i], right);
-        if (!bytes_equal_secret(proof, slice_of(right, sizeof right)) ||
-            memcmp(right, none, sizeof none) == 0)
+        if (memcmp(c->nonces[i], spent, 16) == 0 || !is_proof(c, peer->id, c->nonces[i], message))
             continue;
         memset(c->nonces[i], 0, 16);
         hello_accept(c, peer, now_ms);
@@ -342,29 +351,16 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, 
     return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
 }
 
-int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
-{
-    struct hello h;
-
-    if (hello_parse(c, payload, &h, error) != 0 || hello_check(c, &h, error) != 0)
-        return LOOM_E_INVALID;
-    return agreement_meet(c, h.name, h.plugins, &h.epochs, error);
-}
-
 int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16], uint8_t kind,
                       struct slice payload, struct error *error)
 {
-    static const uint8_t none[PROOF_BYTES];
-    uint8_t right[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
     struct hello h;
 
     if (hello_parse(c, hello, &h, error) != 0) return LOOM_E_INVALID;
     if (kind != LINK_BOOTSTRAP)
         return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
                          h.name);
-    compute_proof(c, h.id, c->replica->self, nonce, right + 1);
-    if (!bytes_equal_secret(payload, slice_of(right, sizeof right)) ||
-        memcmp(right + 1, none, sizeof none) == 0)
+    if (!is_proof(c, h.id, nonce, payload))
         return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", h.name);
     /* The hellos to a crowd of strangers may have pushed it out. */
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
@@ -384,7 +380,7 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     detector_heartbeat(&peer->detector, now_ms);
     pthread_mutex_unlock(&c->lock);
     pthread_mutex_lock(&peer->forward_lock);
-    breaker_init(&peer->breaker, &(struct breaker_settings){0});
+    peer->breaker = (struct breaker){0};
     pthread_mutex_unlock(&peer->forward_lock);
     METRIC_SET(peer->suspected, false);
     peer_set_link(peer, PEER_LINKED);

@@ -10,7 +10,7 @@
 
 /* hello_prove - say that we know the secret.  hello_proof_heard - so it says. */
 void hello_prove(struct cluster *c, struct peer *peer);
-int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice proof, uint64_t now_ms,
+int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
                       struct error *error);
 /* hello_accept - it may be talked to from now on. */
 void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);

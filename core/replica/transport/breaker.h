@@ -22,23 +22,13 @@
 
 enum breaker_state { BREAKER_CLOSED, BREAKER_OPEN, BREAKER_HALF_OPEN }; /* as the metric has them */
 
-struct breaker_settings {     /* 0: the default */
-    uint32_t failures;        /* 5 in a row open it */
-    uint32_t probes;          /* 3 in a row close it */
-    uint32_t recovery_ms;     /* 1000 before the first probe */
-    uint32_t recovery_max_ms; /* 30000: what that is doubled up to */
-};
-struct breaker {
-    struct breaker_settings settings;
+struct breaker { /* zeroed: closed */
     enum breaker_state state;
     uint32_t n_failures, n_successes, n_probes; /* in a row; let through in HALF OPEN */
     uint32_t recovery_ms;                       /* now */
     uint64_t since_ms;                          /* opened, or the last probe was let through */
-    uint64_t n_opened;                          /* ever, for a metric */
 };
 
-/* breaker_init - settings NULL: the defaults. */
-void breaker_init(struct breaker *breaker, const struct breaker_settings *settings);
 /* breaker_allows - may a request be sent?  Each that was allowed and sent ends with one of the next
  * two, as a rule. */
 bool breaker_allows(struct breaker *breaker, uint64_t now_ms);
@@ -46,6 +36,5 @@ bool breaker_allows(struct breaker *breaker, uint64_t now_ms);
  * late, and changes nothing. */
 void breaker_success(struct breaker *breaker, uint64_t now_ms);
 void breaker_failure(struct breaker *breaker, uint64_t now_ms);
-enum breaker_state breaker_state(const struct breaker *breaker);
 
 #endif

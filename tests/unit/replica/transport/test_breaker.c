@@ -7,11 +7,7 @@ TestSuite(breaker);
 
 static struct breaker breaker;
 
-static void begin(void)
-{
-    struct breaker_settings defaults = {0};
-    breaker_init(&breaker, &defaults);
-}
+static void begin(void) { breaker = (struct breaker){0}; }
 
 static void fail(int n, uint64_t now_ms)
 {
@@ -34,8 +30,7 @@ Test(breaker, closed_while_all_is_well)
         cr_assert(breaker_allows(&breaker, now_ms));
         breaker_success(&breaker, now_ms);
     }
-    cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED);
-    cr_assert_eq(breaker.n_opened, 0);
+    cr_assert_eq(breaker.state, BREAKER_CLOSED);
 }
 
 Test(breaker, opens_after_failures_in_a_row)
@@ -43,16 +38,15 @@ Test(breaker, opens_after_failures_in_a_row)
     begin();
     for (int i = 0; i < 10; i++) {
         fail(4, 0);
-        cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED);
+        cr_assert_eq(breaker.state, BREAKER_CLOSED);
         breaker_success(&breaker, 0);
     }
     fail(4, 0);
     cr_assert(breaker_allows(&breaker, 0));
     fail(1, 50);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_OPEN);
-    cr_assert_eq(breaker.n_opened, 1);
+    cr_assert_eq(breaker.state, BREAKER_OPEN);
     cr_assert_eq(shut_ms(50), 1000);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_OPEN);
+    cr_assert_eq(breaker.state, BREAKER_OPEN);
 }
 
 Test(breaker, what_comes_late_does_not_count)
@@ -61,7 +55,7 @@ Test(breaker, what_comes_late_does_not_count)
     fail(5, 0);
     fail(50, 900);
     for (int i = 0; i < 10; i++) breaker_success(&breaker, 900);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_OPEN);
+    cr_assert_eq(breaker.state, BREAKER_OPEN);
     cr_assert_eq(shut_ms(0), 1000);
 }
 
@@ -70,16 +64,16 @@ Test(breaker, lets_a_few_probes_through_and_closes)
     begin();
     fail(5, 0);
     for (int i = 0; i < 3; i++) cr_assert(breaker_allows(&breaker, 1000));
-    cr_assert_eq(breaker_state(&breaker), BREAKER_HALF_OPEN);
+    cr_assert_eq(breaker.state, BREAKER_HALF_OPEN);
     cr_assert(!breaker_allows(&breaker, 1000), "three are on their way");
     breaker_success(&breaker, 1010);
     breaker_success(&breaker, 1010);
     cr_assert(!breaker_allows(&breaker, 1010), "the third is still missing");
-    cr_assert_eq(breaker_state(&breaker), BREAKER_HALF_OPEN);
+    cr_assert_eq(breaker.state, BREAKER_HALF_OPEN);
     breaker_success(&breaker, 1020);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED);
+    cr_assert_eq(breaker.state, BREAKER_CLOSED);
     fail(4, 1030);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED, "counting begins anew");
+    cr_assert_eq(breaker.state, BREAKER_CLOSED, "counting begins anew");
 }
 
 Test(breaker, waits_twice_as_long_after_each_failed_probe)
@@ -96,17 +90,16 @@ Test(breaker, waits_twice_as_long_after_each_failed_probe)
         cr_assert(breaker_allows(&breaker, now_ms));
         breaker_success(&breaker, now_ms);
         breaker_failure(&breaker, now_ms);
-        cr_assert_eq(breaker_state(&breaker), BREAKER_OPEN);
+        cr_assert_eq(breaker.state, BREAKER_OPEN);
     }
     now_ms += 30000;
     for (int i = 0; i < 3; i++) {
         cr_assert(breaker_allows(&breaker, now_ms));
         breaker_success(&breaker, now_ms);
     }
-    cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED);
+    cr_assert_eq(breaker.state, BREAKER_CLOSED);
     fail(5, now_ms);
     cr_assert_eq(shut_ms(now_ms), 1000, "after a recovery it begins anew");
-    cr_assert_eq(breaker.n_opened, 10);
 }
 
 Test(breaker, lost_probes_do_not_block_it)
@@ -118,7 +111,7 @@ Test(breaker, lost_probes_do_not_block_it)
     for (int i = 0; i < 3; i++) cr_assert(breaker_allows(&breaker, 2000));
     cr_assert(!breaker_allows(&breaker, 2000));
     for (int i = 0; i < 3; i++) breaker_success(&breaker, 2001);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED);
+    cr_assert_eq(breaker.state, BREAKER_CLOSED);
 }
 
 Test(breaker, bears_a_clock_that_goes_back)
@@ -128,20 +121,4 @@ Test(breaker, bears_a_clock_that_goes_back)
     cr_assert(!breaker_allows(&breaker, 0));
     cr_assert(!breaker_allows(&breaker, 5999));
     cr_assert(breaker_allows(&breaker, 6000));
-}
-
-Test(breaker, takes_settings)
-{
-    struct breaker_settings settings = {1, 1, 50, 10};
-
-    breaker_init(&breaker, &settings);
-    fail(1, 0);
-    cr_assert_eq(shut_ms(0), 50);
-    cr_assert(breaker_allows(&breaker, 50));
-    cr_assert(!breaker_allows(&breaker, 50));
-    fail(1, 60);
-    cr_assert_eq(shut_ms(60), 50, "no less than the first");
-    cr_assert(breaker_allows(&breaker, 110));
-    breaker_success(&breaker, 111);
-    cr_assert_eq(breaker_state(&breaker), BREAKER_CLOSED);
 }
