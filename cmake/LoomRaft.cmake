@@ -1,5 +1,5 @@
-# The consensus engine, libraft, into loom_dependencies: exactly the version that
-# core/replica/raft/adapter_private.h was proven with.  Its core calls only the C library.
+# The earlier consensus engine, libraft, into loom_dependencies: exactly the version that
+# core/replica/raft/libraft/ was proven with.  Its core calls only the C library.
 #
 # Always the packaged static archive (the shared one hides raft_version_number(), and its successors
 # changed who owns memory under the same names), unless LOOM_RAFT_SOURCE names its unpacked sources.

@@ -16,7 +16,9 @@ import sys
 REPLICA = pathlib.Path(__file__).resolve().parents[2] / "core/replica"
 
 FLOORS = [  # from the bottom up: (room, its files from the bottom up)
-    ("raft", "adapter_config adapter_step adapter adapter_change adapter_receive adapter_snapshot"),
+    ("raft", "adapter_config valid engine_log engine_state engine_replication engine_election engine_membership "
+             "engine"),
+    ("raft/libraft", "adapter_history adapter_step adapter adapter_change adapter_receive adapter_snapshot switch"),
     ("codec", "message"),
     ("placement", "ring plan members_code members"),
     ("state", "dedup dedup_command stage replies node request delivery apply"),

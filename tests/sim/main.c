@@ -1,5 +1,6 @@
 /* main.c - sim [FROM [TO]] [-v]: the simulations of these seeds, 1 to 100 by default.  Says what is
- * wrong and with which seed; that seed alone repeats it.  The last line is "N passed, N failed". */
+ * wrong and with which seed; that seed alone repeats it.  The last lines are the simulated seconds of
+ * the seeds that passed, and "N passed, N failed".  LOOM_RAFT_ENGINE=libraft or mixed: other engines. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -59,7 +60,7 @@ static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_r
 int main(int argc, char **argv)
 {
     static struct sim_result result, again;
-    uint64_t from = 1, to = 100, n_bad = 0, numbers = 0;
+    uint64_t from = 1, to = 100, n_bad = 0, numbers = 0, held_ms = 0;
     bool verbose = false;
 
     for (int i = 1; i < argc; i++) {
@@ -82,7 +83,9 @@ int main(int argc, char **argv)
         }
         say(seed, &setup, &result);
         n_bad += result.wrong[0] != 0;
+        if (result.wrong[0] == 0) held_ms += result.now_ms;
     }
+    printf("%" PRIu64 " simulated seconds\n", held_ms / 1000);
     printf("%" PRIu64 " passed, %" PRIu64 " failed\n", to - from + 1 - n_bad, n_bad);
     return n_bad != 0;
 }

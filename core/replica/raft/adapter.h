@@ -1,12 +1,12 @@
-/* adapter.h - the one door to the consensus engine: libraft 0.22.1, driven through raft_step().
+/* adapter.h - the one door to the consensus engine: Raft, for one member of one group.
  *
  * The engine is a pure function of events: it reads no clock, no disk and no socket.  What happened
  * goes in (an entry is proposed, a message came, something is durable now, time has passed), what
- * is to be done comes out (struct adapter_update).  Nothing else includes raft.h.
+ * is to be done comes out (struct adapter_update).
  *
- * The packaged engine is built without its assertions, and legal but late messages can crash or
- * corrupt it.  The adapter checks everything before the engine sees it, and corrects what the
- * engine says; each guard is described where it stands, in adapter_*.c.
+ * Two engines stand behind it: ours (engine.h), and the packaged one that came before, for as long
+ * as it stays selectable (libraft/switch.c).  They send the same messages and write the same
+ * entries: a group may have members of both kinds, and a folder opens with either.
  *
  * Entry payloads never enter the engine: it stores terms only, apart from configurations.
  *
@@ -134,10 +134,10 @@ struct adapter_update {
     bool state;      /* adapter_state() changed */
     bool config;     /* another configuration is committed: adapter_config_committed() */
     uint64_t commit; /* commit index: never goes back, never moves while a snapshot is installed */
-    uint64_t deadline_ms; /* call adapter_tick() then; UINT64_MAX: nothing to wait for */
+    uint64_t deadline_ms; /* adapter_tick() then, or at once if it is past; UINT64_MAX: never */
 };
 
-/* How often a guard stepped in. */
+/* How often a guard around libraft stepped in; with our engine all are 0. */
 struct adapter_counts {
     uint64_t dropped; /* messages that came too late, or from a second leader */
     uint64_t trimmed; /* appends that began before the snapshot */

@@ -388,7 +388,7 @@ static bool some_chunks(void) { return nodes[0].n_frames[INSTALL_CHUNK] >= 3; }
 
 Test(install, goes_on_where_a_lost_link_left_it)
 {
-    uint64_t size, bytes;
+    uint64_t size, bytes, n_begun;
 
     lag(1000, 3000);
     size = 0;
@@ -400,6 +400,7 @@ Test(install, goes_on_where_a_lost_link_left_it)
             size += nodes[1].cluster.installs->arriving[i]->offer.file.file_bytes;
     cut_link();
     bytes = nodes[0].bytes;
+    n_begun = nodes[0].n_frames[INSTALL_BEGIN]; /* the registry's, too, if its heartbeat came first */
     cr_assert_gt(bytes, 0);
     cr_assert_lt(bytes, size);
     cr_assert_eq(n_parts(&nodes[1]), 1);
@@ -408,7 +409,7 @@ Test(install, goes_on_where_a_lost_link_left_it)
     join_link();
     cr_assert(pass(20000, applied));
     same();
-    cr_assert_eq(nodes[0].n_frames[INSTALL_BEGIN], 4);
+    cr_assert_eq(nodes[0].n_frames[INSTALL_BEGIN], n_begun + 3);
     for (size_t i = 0; i < 2; i++) size += file_bytes(&nodes[0], (uint32_t)i);
     cr_assert_lt(nodes[0].bytes, size + 5000, "nothing was sent twice");
     cut_link();

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/replica/raft/adapter_private.h"
+#include "core/replica/raft/libraft/adapter_private.h"
 
 /* What batch points to on the way in.  The engine wants it not NULL; of entries that we submit it
  * never frees it, and the payload it never reads. */

@@ -6,7 +6,7 @@
  */
 #include <string.h>
 
-#include "core/replica/raft/adapter_private.h"
+#include "core/replica/raft/libraft/adapter_private.h"
 
 #define VOTERS_MIN 3u
 #define PROMOTE_LAG 256u /* entries that a standby may lack when it becomes a voter */

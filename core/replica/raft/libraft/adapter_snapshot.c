@@ -1,7 +1,7 @@
 /* adapter_snapshot.c - snapshots: one taken here lets the engine forget the log before it; one that
  * came from the leader takes the place of the log.  The engine sees neither: it gets index, term
  * and configuration, and a token for the data. */
-#include "core/replica/raft/adapter_private.h"
+#include "core/replica/raft/libraft/adapter_private.h"
 
 /* Without it: the engine's table of terms is corrupt after a snapshot of an index that is not in
  * the log, or is the one of the last snapshot.  A snapshot takes long: by the time it is on disk,
@@ -63,26 +63,6 @@ int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_
 
 /* ---- from the leader ---------------------------------------------------------------------- */
 
-static const char *bad_snapshot(const struct raft_adapter *adapter,
-                                const struct adapter_message *message)
-{
-    const struct adapter_snapshot *snapshot = &message->install;
-    struct adapter_config config;
-    const char *why = adapter_no_sender(adapter, message);
-
-    if (why == NULL) why = adapter_bad_term(adapter, message->term);
-    if (why != NULL) return why;
-    if (message->kind != ADAPTER_INSTALL) return "is no snapshot";
-    if (snapshot->last_index == 0 || snapshot->last_index > UINT64_MAX / 2 ||
-        snapshot->last_term == 0 || snapshot->last_term > message->term)
-        return "has a last entry that cannot be";
-    if (snapshot->config_index == 0 || snapshot->config_index > snapshot->last_index)
-        return "has a configuration of an index that is not in the snapshot";
-    if (adapter_config_decode(snapshot->config, &config, NULL) != 0)
-        return "has a configuration that is unusable";
-    return NULL;
-}
-
 /* Without it: the engine loses the memory of a second one while the first is being installed. */
 static bool install_is_late(const struct raft_adapter *adapter)
 {
@@ -117,7 +97,7 @@ static int offer_snapshot(struct raft_adapter *adapter, const struct adapter_mes
 int adapter_install(struct raft_adapter *adapter, const struct adapter_message *message,
                     uint64_t now_ms, struct adapter_update *ret, struct error *error)
 {
-    const char *why = bad_snapshot(adapter, message);
+    const char *why = valid_snapshot(message, adapter_receiver(adapter));
     int rc = adapter_begin(adapter, now_ms, error);
 
     LOOM_ASSERT(adapter->started);

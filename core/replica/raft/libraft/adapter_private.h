@@ -1,8 +1,12 @@
-/* adapter_private.h - what the files of the adapter share.  No other file includes it, or raft.h.
+/* adapter_private.h - adapter.h by libraft 0.22.1.  No file outside this folder includes raft.h.
+ *
+ * The packaged engine is built without its assertions, and legal but late messages can crash or
+ * corrupt it.  The adapter checks everything before the engine sees it, and corrects what the
+ * engine says; each guard is described where it stands.
  *
  *   adapter.c           open, start, submit, persisted, tick, and what can be asked
  *   adapter_change.c    members join, are promoted and leave; leadership is handed over
- *   adapter_config.c    configurations: their bytes, and which one held at which index
+ *   adapter_history.c   configurations: which one held at which index
  *   adapter_receive.c   messages: what is believed, and how it reaches the engine
  *   adapter_snapshot.c  snapshots taken here, snapshots that come from the leader
  *   adapter_step.c      one event through the engine, and what comes out of it
@@ -11,16 +15,18 @@
  * engine says what is to be done per step, and forgets it at the next; the adapter gathers all of
  * it into one update.
  */
-#ifndef CORE_REPLICA_RAFT_ADAPTER_PRIVATE_H
-#define CORE_REPLICA_RAFT_ADAPTER_PRIVATE_H
+#ifndef CORE_REPLICA_RAFT_LIBRAFT_ADAPTER_PRIVATE_H
+#define CORE_REPLICA_RAFT_LIBRAFT_ADAPTER_PRIVATE_H
 
 #include <raft.h>
 
-#include "core/replica/raft/adapter.h"
+#define ENGINE(name) libraft_##name
+#include "core/replica/raft/libraft/names.h"
+#include "core/replica/raft/valid.h"
 
 #if RAFT_VERSION_NUMBER != 2201
 #error                                                                                             \
-    "gate*.c is written for libraft 0.22.1 and no other: every guard depends on how that version \
+    "this folder is written for libraft 0.22.1 and no other: each guard rests on how that version \
 behaves and on who frees what in it. Install libraft-dev 0.22.1, or go through each guard again."
 #endif
 #define ADAPTER_RAFT_VERSION 2201
@@ -110,11 +116,12 @@ static inline uint64_t adapter_last(const struct raft_adapter *adapter)
 {
     return raft_last_index((struct raft *)&adapter->raft);
 }
-/* adapter_no_sender, adapter_bad_term - why no member says so, or NULL; adapter_second_leader - we
- * lead in this very term: it is forged, or two nodes have one id. */
-const char *adapter_no_sender(const struct raft_adapter *adapter,
-                              const struct adapter_message *message);
-const char *adapter_bad_term(const struct raft_adapter *adapter, uint64_t term);
+static inline struct receiver adapter_receiver(const struct raft_adapter *adapter)
+{
+    return (struct receiver){adapter->settings.self, adapter->raft.current_term,
+                             adapter->raft.trail.snapshot.index, adapter->raft.trail.snapshot.term};
+}
+/* adapter_second_leader - we lead in this very term: it is forged, or two nodes have one id. */
 bool adapter_second_leader(const struct raft_adapter *adapter,
                            const struct adapter_message *message);
 

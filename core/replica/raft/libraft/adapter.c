@@ -2,7 +2,7 @@
  * what is durable and what time it is.  The engine itself is only called in adapter_step.c. */
 
 #include "core/base/mem.h"
-#include "core/replica/raft/adapter_private.h"
+#include "core/replica/raft/libraft/adapter_private.h"
 
 int adapter_open(const struct adapter_settings *settings, struct raft_adapter **ret,
                  struct error *error)
@@ -50,113 +50,6 @@ void adapter_close(struct raft_adapter *adapter)
 }
 
 /* ---- start -------------------------------------------------------------------------------- */
-
-static uint64_t last_index(const struct adapter_boot *boot)
-{
-    return boot->n_entries > 0 ? boot->entries[boot->n_entries - 1].index : boot->snapshot_index;
-}
-
-static uint64_t last_term(const struct adapter_boot *boot)
-{
-    return boot->n_entries > 0 ? boot->entries[boot->n_entries - 1].term : boot->snapshot_term;
-}
-
-int adapter_boot_config(const struct adapter_boot *boot, struct adapter_config *ret,
-                        struct error *error)
-{
-    for (uint64_t i = boot->n_entries; i > 0; i--)
-        if (boot->entries[i - 1].type == ADAPTER_CONFIG)
-            return adapter_config_decode(boot->entries[i - 1].payload, ret, error);
-    if (boot->snapshot_index > 0) return adapter_config_decode(boot->config, ret, error);
-    *ret = (struct adapter_config){0};
-    return 0;
-}
-
-bool adapter_is_sole_voter(const struct adapter_config *config, uint64_t self)
-{
-    bool sole_voter = false;
-
-    for (uint32_t i = 0; i < config->n; i++) {
-        if (config->members[i].role != ADAPTER_VOTER) continue;
-        if (config->members[i].id != self) return false;
-        sole_voter = true;
-    }
-    return sole_voter;
-}
-
-/* Why the snapshot cannot be, or NULL. */
-static const char *check_snapshot(const struct adapter_boot *boot)
-{
-    struct adapter_config config;
-
-    if (boot->snapshot_index == 0) return NULL;
-    if (boot->snapshot_term == 0 || boot->snapshot_term > boot->current_term)
-        return "the term of the snapshot is 0, or after the current one";
-    if (boot->config_index == 0 || boot->config_index > boot->snapshot_index)
-        return "the snapshot's configuration is not of an index in it";
-    return adapter_config_decode(boot->config, &config, NULL)
-               ? "the snapshot's configuration is unusable"
-               : NULL;
-}
-
-/* Why this entry cannot follow the one before, of which the term is given; or NULL. */
-static const char *check_entry(const struct adapter_boot *boot, uint64_t i, uint64_t before)
-{
-    const struct adapter_entry *entry = &boot->entries[i];
-    struct adapter_config config;
-
-    if (entry->index != boot->entries[0].index + i) return "there is a gap in the log";
-    if (entry->term < before || entry->term == 0 || entry->term > boot->current_term)
-        return "the terms in the log do not rise, or pass the current one";
-    if (entry->index == boot->snapshot_index && entry->term != boot->snapshot_term)
-        return "log and snapshot disagree about a term";
-    if (entry->type < ADAPTER_COMMAND || entry->type > ADAPTER_CONFIG)
-        return "an entry of unknown type";
-    if (entry->type != ADAPTER_CONFIG) return NULL;
-    if (entry->index > boot->config_index && entry->index <= boot->snapshot_index)
-        return "the snapshot lacks a configuration that the log holds";
-    return adapter_config_decode(entry->payload, &config, NULL) ? "a configuration is unusable"
-                                                                : NULL;
-}
-
-/* Without it: the engine takes any log, and works on with indexes that point nowhere. */
-static const char *check_boot(const struct adapter_boot *boot)
-{
-    const char *why = check_snapshot(boot);
-    uint64_t term = 0;
-
-    if (why != NULL) return why;
-    if (boot->n_entries > UINT32_MAX / 2) return "too many entries; take snapshots more often";
-    if (boot->current_term == 0 && (boot->vote != 0 || boot->n_entries > 0))
-        return "there is a vote or a log, but no term";
-    if (boot->n_entries == 0) return NULL;
-    if (boot->entries[0].index == 0 || boot->entries[0].index > boot->snapshot_index + 1)
-        return "the beginning of the log is missing";
-    if (last_index(boot) < boot->snapshot_index) return "the log ends before the snapshot";
-    if (boot->snapshot_index == 0 && boot->entries[0].type != ADAPTER_CONFIG)
-        return "the first entry is no configuration";
-    for (uint64_t i = 0; i < boot->n_entries; i++) {
-        why = check_entry(boot, i, term);
-        if (why != NULL) return why;
-        term = boot->entries[i].term;
-    }
-    return NULL;
-}
-
-/* Without it: the engine lets a sole voter lead again in the term it led before the crash, and the
- * entries it writes then have (index, term) of others that a standby may hold. */
-static const char *check_sole_voter(const struct raft_adapter *adapter,
-                                    const struct adapter_boot *boot)
-{
-    struct adapter_config config;
-
-    if (adapter_boot_config(boot, &config, NULL) != 0) return "a configuration is unusable";
-    if (!adapter_is_sole_voter(&config, adapter->settings.self)) return NULL;
-    if (boot->n_entries == 1 && boot->entries[0].index == 1) return NULL; /* just bootstrapped */
-    return last_term(boot) < boot->current_term
-               ? NULL
-               : "the only voter must raise its term, durably, before it starts again";
-}
 
 static int remember_configs(struct raft_adapter *adapter, const struct adapter_boot *boot)
 {
@@ -227,13 +120,12 @@ static int start_engine(struct raft_adapter *adapter, const struct adapter_boot 
 int adapter_start(struct raft_adapter *adapter, const struct adapter_boot *boot, uint64_t now_ms,
                   struct adapter_update *ret, struct error *error)
 {
-    const char *why = check_boot(boot);
+    const char *why = valid_boot(boot, adapter->settings.self);
     int rc;
 
     LOOM_ASSERT(!adapter->started);
-    if (why == NULL) why = check_sole_voter(adapter, boot);
     if (why != NULL)
-        return error_set(error, LOOM_E_CORRUPT, "group %u cannot start: %s",
+        return error_set(error, LOOM_E_CORRUPT, "group %u cannot start: its disk %s",
                          adapter->settings.group, why);
     rc = adapter_begin(adapter, now_ms, error);
     if (rc != 0) return rc;

@@ -6,120 +6,11 @@
  *
  * Members are trusted to follow the protocol: Raft does not survive those who lie.
  */
-#include "core/replica/raft/adapter_private.h"
-
-#define TERM_MAX (UINT64_C(1) << 56)
-#define TERM_JUMP (UINT64_C(1) << 32) /* at once; more is no election, it is a broken number */
+#include "core/replica/raft/libraft/adapter_private.h"
 
 /* Without it: a replayed grant of a pre-vote counts as a real vote, and a node leads without a
  * majority.  The engine asks for the version to tell old members' results, which do not say. */
 #define VOTE_VERSION 2
-
-/* ---- what no member says: why not, or NULL ------------------------------------------------ */
-
-const char *adapter_no_sender(const struct raft_adapter *adapter,
-                              const struct adapter_message *message)
-{
-    if (message->peer == 0) return "has no sender";
-    if (message->peer == adapter->settings.self) return "comes from this node's own id";
-    return NULL;
-}
-
-const char *adapter_bad_term(const struct raft_adapter *adapter, uint64_t term)
-{
-    if (term == 0) return "has term 0";
-    if (term > TERM_MAX || term > adapter->raft.current_term + TERM_JUMP)
-        return "has a term that no election reaches";
-    return NULL;
-}
-
-/* Without it: the engine takes entries of term 0, and terms that fall. */
-static const char *bad_entry(const struct adapter_entry *entry, uint64_t index, uint64_t before,
-                             uint64_t term)
-{
-    struct adapter_config config;
-
-    if (entry->index != index) return "has an entry of another index";
-    if (entry->term == 0 || entry->term < before || entry->term > term)
-        return "has entries with terms out of order";
-    if (entry->type < ADAPTER_COMMAND || entry->type > ADAPTER_CONFIG)
-        return "has an entry of no type";
-    /* The engine's own decoder reads beyond the end, and fails half-way: fatal for the group. */
-    if (entry->type == ADAPTER_CONFIG && adapter_config_decode(entry->payload, &config, NULL) != 0)
-        return "has a configuration that is unusable";
-    return NULL;
-}
-
-static const char *bad_append(const struct adapter_append *append, uint64_t term)
-{
-    uint64_t before = append->prev_term;
-
-    if ((append->prev_index == 0) != (append->prev_term == 0))
-        return "follows an index without a term, or a term without an index";
-    if (append->prev_term > term) return "follows an entry of a later term";
-    if (append->n > ADAPTER_ENTRIES_MAX) return "has too many entries";
-    if (append->prev_index > UINT64_MAX / 2) return "follows an index that no log reaches";
-    for (uint32_t i = 0; i < append->n; i++) {
-        const char *why = bad_entry(&append->entries[i], append->prev_index + 1 + i, before, term);
-
-        if (why != NULL) return why;
-        before = append->entries[i].term;
-    }
-    if (append->prev_index == 0 && append->n > 0 && append->entries[0].type != ADAPTER_CONFIG)
-        return "begins a log without a configuration";
-    return NULL;
-}
-
-/* Without it: trim_compacted() would put these entries behind the snapshot, and terms would fall.
- * A leader that is not stale has all that is committed. */
-static const char *bad_sequel(const struct raft_adapter *adapter,
-                              const struct adapter_message *message)
-{
-    const struct adapter_append *append = &message->append;
-    uint64_t snapshot = adapter->raft.trail.snapshot.index;
-
-    if (message->term < adapter->raft.current_term || append->prev_index >= snapshot ||
-        snapshot - append->prev_index >= append->n ||
-        append->entries[snapshot - append->prev_index].term >= adapter->raft.trail.snapshot.term)
-        return NULL;
-    return "has entries of a term before that of the snapshot which they follow";
-}
-
-static const char *bad_vote(const struct adapter_vote *vote, uint64_t term)
-{
-    if (vote->disrupt > 1 || vote->pre_vote > 1) return "has a flag that is neither 0 nor 1";
-    if ((vote->last_index == 0) != (vote->last_term == 0) || vote->last_term > term)
-        return "has a last entry that cannot be";
-    return NULL;
-}
-
-static const char *bad_vote_result(const struct raft_adapter *adapter,
-                                   const struct adapter_vote_result *result, uint64_t term)
-{
-    if (result->granted > 1 || result->pre_vote > 1) return "has a flag that is neither 0 nor 1";
-    /* We ask for the term we are in, durably, or, before a vote, for the next. */
-    if (result->granted && term > adapter->raft.current_term + 1) return "grants what nobody asked";
-    return NULL;
-}
-
-static const char *no_member_says(const struct raft_adapter *adapter,
-                                  const struct adapter_message *message)
-{
-    const char *why = adapter_no_sender(adapter, message);
-
-    if (why == NULL) why = adapter_bad_term(adapter, message->term);
-    if (why != NULL) return why;
-    switch (message->kind) {
-    case ADAPTER_APPEND:
-        why = bad_append(&message->append, message->term);
-        return why != NULL ? why : bad_sequel(adapter, message);
-    case ADAPTER_VOTE: return bad_vote(&message->vote, message->term);
-    case ADAPTER_VOTE_RESULT: return bad_vote_result(adapter, &message->vote_result, message->term);
-    case ADAPTER_APPEND_RESULT:
-    case ADAPTER_TIMEOUT_NOW: return NULL;
-    default: return "is of a kind that is not received here";
-    }
-}
 
 /* ---- what is late: dropped, or put right -------------------------------------------------- */
 
@@ -369,7 +260,7 @@ static int receive_timeout_now(struct raft_adapter *adapter, const struct adapte
 int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *message,
                     uint64_t now_ms, struct adapter_update *ret, struct error *error)
 {
-    const char *why = no_member_says(adapter, message);
+    const char *why = valid_message(message, adapter_receiver(adapter));
     int rc = adapter_begin(adapter, now_ms, error);
 
     LOOM_ASSERT(adapter->started);

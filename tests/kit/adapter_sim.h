@@ -1,0 +1,28 @@
+/* adapter_sim.h - a group of one to five members over adapters, in one thread and in virtual time.
+ *
+ * Faults: a network that delays, reorders, repeats, loses and divides messages, and is cut in both directions or
+ * one; disks that stall, keep any beginning of what was not synced, or are lost for good; crashes of one node or
+ * all; nodes that stand still; clocks that drift; leaders struck right after an election or a change.  Meanwhile
+ * snapshots are taken and installed, members come and go, leadership is handed over.
+ *
+ * Checked all the time: Raft's five safety properties and the rules they rest on (adapter_sim_rules.c), and what
+ * adapter.h promises of an update.  After the faults every member must catch up.  The first thing that is wrong ends
+ * the run.
+ */
+#ifndef TESTS_KIT_ADAPTER_SIM_H
+#define TESTS_KIT_ADAPTER_SIM_H
+
+#include "core/replica/raft/adapter.h"
+
+struct adapter_sim_result {
+    char wrong[300]; /* "": nothing */
+    uint64_t committed, elections, crashes, snapshots, installs, changes, promotions, transfers, truncated;
+    uint64_t pauses, stalls, lost_disks;
+    uint64_t recovery_ms;         /* from the end of the faults until every member had caught up */
+    struct adapter_counts counts; /* of all adapters */
+};
+/* adapter_sim_run - ms with faults, a minute at most, and then the recovery. */
+void adapter_sim_run(uint64_t seed, uint64_t ms, struct adapter_sim_result *ret);
+void adapter_sim_add(struct adapter_sim_result *sum, const struct adapter_sim_result *one);
+
+#endif

@@ -1,0 +1,160 @@
+/* adapter_sim_private.h - what the files of the engine's simulation share.
+ *
+ *   adapter_sim.c         nodes, network and disks
+ *   adapter_sim_rules.c   what must hold
+ *   adapter_sim_faults.c  a run: clients, operators and faults
+ */
+#ifndef TESTS_KIT_ADAPTER_SIM_PRIVATE_H
+#define TESTS_KIT_ADAPTER_SIM_PRIVATE_H
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/random.h"
+#include "tests/kit/adapter_sim.h"
+
+#define NODES 5
+#define ELECTION_MS 150
+#define HEARTBEAT 40
+#define COMMITS_MAX 65536
+#define TERMS_MAX 8192
+
+/* A payload lives as long as the run: nothing here frees one. */
+struct entry {
+    uint64_t term;
+    enum adapter_type type;
+    struct slice payload;
+};
+struct entries { /* of indexes first to first + n - 1 */
+    uint64_t first;
+    size_t n, room;
+    struct entry *at;
+};
+struct snapshot {
+    uint64_t index, term, config_index, hash;
+    struct slice config;
+};
+enum op_kind { OP_META, OP_APPEND, OP_INSTALL, OP_TAKE };
+struct op { /* on its way to the disk; done in order */
+    enum op_kind kind;
+    uint64_t id, term, vote;
+    struct entries entries;
+    uint64_t report; /* the last of them that is still what it was */
+    struct snapshot snapshot;
+};
+struct letter {
+    struct adapter_message message; /* peer: the sender */
+    uint64_t to;
+    uint64_t need; /* held until this op is done */
+    struct adapter_entry *entries;
+    struct snapshot snapshot;
+};
+struct node {
+    uint64_t id; /* a lost disk is followed by a node with another */
+    int index;
+    bool up;
+    uint64_t life; /* counts starts */
+    double drift;
+    struct raft_adapter *adapter;
+    uint64_t granted_term, granted_to; /* the last vote that left it */
+    /* on disk */
+    uint64_t term, vote;
+    struct snapshot disk_snapshot;
+    struct entries disk;
+    /* in memory */
+    struct entries log;
+    uint64_t commit, applied, hash, op_last, op_done, op_meta, disk_free, led_term;
+    uint64_t timer, armed; /* when it wants its tick; when the next EV_TIMER comes, 0: none */
+    uint64_t paused_until;
+    uint64_t heard_term, heard_ms; /* of its leader, by its own clock */
+    bool installing, taking;
+    struct op *ops[4096];
+    unsigned ops_from, ops_to;
+    struct letter *held[4096];
+    unsigned n_held;
+    uint64_t sent_snapshot[NODES]; /* when, to each */
+};
+enum event_kind { EV_LETTER, EV_DISK, EV_TIMER, EV_CLIENT, EV_CONTROL, EV_FAULT, EV_STRIKE, EV_HEAL };
+struct event {
+    uint64_t at, order;
+    enum event_kind kind;
+    int node;
+    uint64_t life;
+    struct letter *letter;
+};
+
+struct sim {
+    struct random random;
+    uint64_t now, order, command;
+    uint64_t pace_ms; /* between two faults, at most */
+    uint32_t voters_min;
+    bool quiet; /* the faults are over */
+    struct node nodes[NODES];
+    struct event *heap;
+    size_t n_heap, heap_room;
+    bool cut[NODES][NODES];
+    uint64_t drop; /* of 10000 */
+    struct {
+        uint64_t term, hash, in_term;
+    } *commits;
+    struct adapter_config members; /* the newest that is committed */
+    uint64_t n_commits, commits_when_quiet;
+    struct reign {
+        uint64_t leader, first, term_before; /* of its first entry, and of the one before that */
+    } reigns[TERMS_MAX];
+    struct blob {
+        struct blob *next;
+        char bytes[];
+    } *blobs;
+    struct adapter_sim_result *result;
+};
+
+static inline uint64_t below(struct sim *sim, uint64_t n) { return random_below(&sim->random, n); }
+
+static inline uint64_t last_of(const struct entries *log) { return log->first + log->n - 1; }
+
+static inline struct entry *entry_at(const struct entries *log, uint64_t index)
+{
+    return index < log->first || index > last_of(log) ? NULL : &log->at[index - log->first];
+}
+
+static inline uint64_t clock_of(struct sim *sim, struct node *node)
+{
+    return 1000 * node->id + (uint64_t)((double)sim->now * node->drift);
+}
+
+static inline int index_of(uint64_t id) { return (int)((id - 1) % NODES); }
+
+/* Of an entry in memory; 0: there is none. */
+static inline uint64_t term_at(const struct node *node, uint64_t index)
+{
+    const struct entry *entry = entry_at(&node->log, index);
+
+    if (entry != NULL) return entry->term;
+    return index == node->disk_snapshot.index ? node->disk_snapshot.term : 0;
+}
+
+void engine_sim_wrong(struct sim *sim, const char *format, ...) LOOM_PRINTF(2, 3);
+struct slice engine_sim_keep(struct sim *sim, const void *at, size_t bytes);
+void engine_sim_push(struct entries *log, struct entry entry);
+void engine_sim_later(struct sim *sim, uint64_t delay, struct event event);
+struct event engine_sim_next(struct sim *sim);
+void engine_sim_letter_free(struct letter *letter);
+struct op *engine_sim_to_disk(struct sim *sim, struct node *node, enum op_kind kind);
+void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct adapter_update *update,
+                       const struct error *error);
+void engine_sim_start(struct sim *sim, struct node *node);
+void engine_sim_crash(struct sim *sim, struct node *node);
+void engine_sim_happen(struct sim *sim, const struct event *event); /* a letter, a disk or a timer */
+
+void rules_elected(struct sim *sim, struct node *node);
+void rules_appended(struct sim *sim, struct node *node, const struct adapter_entry *entry); /* before it is */
+void rules_committed(struct sim *sim, struct node *node);                                   /* and applies it */
+void rules_sent(struct sim *sim, struct node *node, const struct letter *letter);
+bool rules_has_leader(struct sim *sim, struct node *node);
+void rules_received(struct sim *sim, struct node *node, const struct adapter_message *message, bool had_leader,
+                    const struct adapter_update *update);
+
+#endif

@@ -1,0 +1,124 @@
+/* adapter_sim_rules.c - Raft's safety properties (figure 3.2 of Ongaro's dissertation), and the rules that
+ * they rest on: a broken rule shows long before the rare run in which it costs an entry. */
+#include "tests/kit/adapter_sim_private.h"
+
+/* Election Safety; Leader Completeness: it has the last entry that was committed in an earlier term. */
+void rules_elected(struct sim *sim, struct node *node)
+{
+    uint64_t term = node->led_term, index = sim->n_commits, last = last_of(&node->log);
+
+    sim->result->elections++;
+    if (term >= TERMS_MAX || sim->reigns[term].leader != 0) {
+        engine_sim_wrong(sim, "two lead in term %llu, or terms run away", (unsigned long long)term);
+        return;
+    }
+    sim->reigns[term] = (struct reign){node->id, last + 1, term_at(node, last)};
+    while (index > 0 && sim->commits[index].in_term >= term) index--;
+    if (index > node->disk_snapshot.index && term_at(node, index) != sim->commits[index].term)
+        engine_sim_wrong(sim, "node %d leads without committed entry %llu", (int)node->id, (unsigned long long)index);
+}
+
+/* Log Matching, by induction: an entry follows the one that it followed at the leader that made it. */
+void rules_appended(struct sim *sim, struct node *node, const struct adapter_entry *entry)
+{
+    const struct reign *reign = &sim->reigns[entry->term % TERMS_MAX];
+    uint64_t before = entry->index == reign->first ? reign->term_before : entry->term;
+
+    if (entry->index > 1 && (entry->index < reign->first || term_at(node, entry->index - 1) != before))
+        engine_sim_wrong(sim, "node %d has entry %llu after another than its leader had", (int)node->id,
+                         (unsigned long long)entry->index);
+}
+
+static bool is_on_disk(const struct sim *sim, uint64_t id, uint64_t index, uint64_t term)
+{
+    const struct node *node = &sim->nodes[index_of(id)];
+    const struct entry *entry = entry_at(&node->disk, index);
+
+    if (node->id != id) return true; /* it may have been */
+    return index <= node->disk_snapshot.index || (entry != NULL && entry->term == term);
+}
+
+/* What is committed first, is so by a leader, in its term, and on the disks of a majority. */
+static void check_first_commit(struct sim *sim, struct node *node)
+{
+    uint64_t term = term_at(node, node->commit);
+    struct adapter_config config;
+    int margin = 0;
+
+    adapter_config_now(node->adapter, &config);
+    for (uint32_t i = 0; i < config.n; i++)
+        if (config.members[i].role == ADAPTER_VOTER)
+            margin += is_on_disk(sim, config.members[i].id, node->commit, term) ? 1 : -1;
+    if (adapter_state(node->adapter) != ADAPTER_LEADER)
+        engine_sim_wrong(sim, "node %d commits without leading", (int)node->id);
+    if (margin <= 0) engine_sim_wrong(sim, "node %d commits what no majority has on disk", (int)node->id);
+    if (term != adapter_term(node->adapter) && !adapter_is_sole_voter(&config, node->id))
+        engine_sim_wrong(sim, "node %d commits an entry of an earlier term by counting", (int)node->id);
+}
+
+/* State Machine Safety: what one node applies at an index, no node applies differently. */
+void rules_committed(struct sim *sim, struct node *node)
+{
+    if (node->commit > sim->n_commits && node->commit > 1) check_first_commit(sim, node);
+    while (!node->installing && node->applied < node->commit) {
+        uint64_t index = node->applied + 1;
+        struct entry *entry = entry_at(&node->log, index);
+
+        if (entry == NULL || index >= COMMITS_MAX) {
+            engine_sim_wrong(sim, "node %d has no entry %llu to apply", (int)node->id, (unsigned long long)index);
+            return;
+        }
+        for (size_t i = 0; i < entry->payload.bytes; i++)
+            node->hash = (node->hash ^ (unsigned char)entry->payload.at[i]) * 1099511628211u;
+        node->hash = node->hash * 31 + entry->type;
+        node->applied = index;
+        if (index > sim->n_commits) {
+            sim->n_commits = index;
+            sim->commits[index].term = entry->term;
+            sim->commits[index].hash = node->hash;
+            sim->commits[index].in_term = adapter_term(node->adapter);
+            if (entry->type == ADAPTER_CONFIG) adapter_config_decode(entry->payload, &sim->members, NULL);
+        } else if (sim->commits[index].term != entry->term || sim->commits[index].hash != node->hash)
+            engine_sim_wrong(sim, "node %d commits something else at %llu", (int)node->id, (unsigned long long)index);
+    }
+}
+
+/* One vote in a term, over restarts too; nothing is said in a term that is not durable. */
+void rules_sent(struct sim *sim, struct node *node, const struct letter *letter)
+{
+    const struct adapter_message *message = &letter->message;
+    bool asks = message->kind == ADAPTER_VOTE, answers = message->kind == ADAPTER_VOTE_RESULT;
+    uint64_t to = asks ? node->id : letter->to;
+
+    if ((asks && message->vote.pre_vote) || (answers && message->vote_result.pre_vote)) return;
+    if (message->term > node->term)
+        engine_sim_wrong(sim, "node %d speaks in a term that is not durable", (int)node->id);
+    if (!asks && !(answers && message->vote_result.granted)) return;
+    if (message->term == node->term && node->vote != to)
+        engine_sim_wrong(sim, "a vote of node %d is not durable", (int)node->id);
+    if (message->term < node->granted_term || (message->term == node->granted_term && to != node->granted_to))
+        engine_sim_wrong(sim, "node %d votes twice in term %llu", (int)node->id, (unsigned long long)message->term);
+    node->granted_term = message->term;
+    node->granted_to = to;
+}
+
+bool rules_has_leader(struct sim *sim, struct node *node)
+{
+    enum adapter_state state = adapter_state(node->adapter);
+
+    return state == ADAPTER_LEADER || (state == ADAPTER_FOLLOWER && node->heard_term == adapter_term(node->adapter) &&
+                                       clock_of(sim, node) < node->heard_ms + ELECTION_MS);
+}
+
+/* What leases rest on: a member that has just heard its leader elects no other, unless that leader asked for it. */
+void rules_received(struct sim *sim, struct node *node, const struct adapter_message *message, bool had_leader,
+                    const struct adapter_update *update)
+{
+    if (message->kind == ADAPTER_APPEND && message->term == update->term) {
+        node->heard_term = message->term;
+        node->heard_ms = clock_of(sim, node);
+    }
+    if (message->kind == ADAPTER_VOTE && !message->vote.disrupt && had_leader &&
+        (update->meta || update->messages[0].vote_result.granted))
+        engine_sim_wrong(sim, "node %d deserts a leader that it has just heard", (int)node->id);
+}

@@ -1,0 +1,36 @@
+/* sim_engine FROM [TO] - the consensus engine alone (tests/kit/adapter_sim.h), a minute of faults for each seed.
+ * Speaks as tests/sim does, so tests/sim/seeds runs it too; LOOM_RAFT_ENGINE chooses the engine.  Seconds count only
+ * while there are faults, and only of seeds that passed. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tests/kit/adapter_sim.h"
+
+#define SECONDS 60
+
+int main(int argc, char **argv)
+{
+    struct adapter_sim_result sum = {0}, one;
+    uint64_t n_passed = 0, n_failed = 0;
+
+    if (argc < 2 || argc > 3) {
+        fputs("expected: sim_engine FROM [TO]\n", stderr);
+        return 2;
+    }
+    for (uint64_t seed = strtoull(argv[1], NULL, 10); seed <= strtoull(argv[argc - 1], NULL, 10); seed++) {
+        adapter_sim_run(seed, SECONDS * 1000, &one);
+        adapter_sim_add(&sum, &one);
+        if (one.wrong[0] == 0) printf("ok     seed %" PRIu64 "\n", seed), n_passed++;
+        else printf("not ok seed %" PRIu64 "\n       %s\n", seed, one.wrong), n_failed++;
+        fflush(stdout);
+    }
+    printf("%" PRIu64 " committed, %" PRIu64 " elections, %" PRIu64 " truncations, %" PRIu64 " installs, %" PRIu64
+           " changes, %" PRIu64 " transfers; %" PRIu64 " crashes, %" PRIu64 " pauses, %" PRIu64 " stalls, %" PRIu64
+           " lost disks; recovered in %" PRIu64 " ms on average\n",
+           sum.committed, sum.elections, sum.truncated, sum.installs, sum.changes, sum.transfers, sum.crashes,
+           sum.pauses, sum.stalls, sum.lost_disks, sum.recovery_ms / (n_passed ? n_passed : 1));
+    printf("%" PRIu64 " simulated seconds\n%" PRIu64 " passed, %" PRIu64 " failed\n", n_passed * SECONDS, n_passed,
+           n_failed);
+    return n_failed != 0 || n_passed == 0;
+}
