@@ -364,6 +364,8 @@ static int take_count(struct record_reader *r, uint32_t *ret, struct error *erro
     return 0;
 }
 
+#define NUMBER_MAX (UINT64_C(1) << 62) /* so that the step to any of them can be written again */
+
 /* take_number - a NUMBER, and the STREAM before it if there is one. */
 static bool take_number(struct record_reader *r)
 {
@@ -377,7 +379,7 @@ static bool take_number(struct record_reader *r)
         if (!take_varint(r, &n->acknowledged) || r->at == r->end) return false;
     }
     if (*r->at++ != RECORD_NUMBER || n->stream == 0 || !take_varint(r, &step) || r->at == r->end ||
-        n->number + step / 2 <= n->number)
+        step < 2 || step / 2 >= NUMBER_MAX - n->number)
         return false;
     n->number += step / 2;
     n->proto3 = step % 2;

@@ -136,6 +136,8 @@ uint32_t transaction_flags(const struct session *session)
     return session_in_multi(session) ? session->transaction->flags : 0;
 }
 
+uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }
+
 bool transaction_swaps(const struct transaction *t)
 {
     for (const struct queued *q = t->wide ? t->first : NULL; q != NULL; q = q->next)
@@ -183,9 +185,9 @@ void transaction_encode_whole(const struct transaction *t, bool for_log, struct 
     for (const struct queued *q = t->first; q != NULL; q = q->next) n++;
     record_commands(b, n);
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        /* A script that only reads has no budget: an endless one would stop every replica. */
-        bool left_out = for_log && !q->said &&
-                        (q->command->flags & (COMMAND_SCRIPT | COMMAND_WRITE)) == COMMAND_SCRIPT;
+        /* Reads that have no bound, such as KEYS or an endless script, would stop every replica. */
+        bool left_out = for_log && !q->said && !(q->command->flags & COMMAND_WRITE) &&
+                        (q->command->flags & (COMMAND_SCRIPT | COMMAND_OWN_LOCKS));
         const struct slice said[2] = {
             slice_of("", 0), left_out ? slice_of(not_run, sizeof not_run - 1) : q->argv[0]};
 

@@ -57,5 +57,6 @@ void transaction_forget(struct transaction *t);
 
 /* transaction_flags - of all commands that the session has queued, together. */
 uint32_t transaction_flags(const struct session *session);
+uint32_t transaction_flags_of(const struct transaction *t);
 
 #endif

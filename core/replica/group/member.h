@@ -117,6 +117,9 @@ int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id
 /* member_recall - what was proposed here and the reads that wait go back into their streams, to be
  * repeated.  Entries that are committed all the same are applied from their bytes. */
 void member_recall(struct group *group);
+/* member_step_down - member_recall(), of a node that leads no more.  false: not yet, for it alone
+ * can finish some of them; the next leader's log will soon say whether they are committed. */
+bool member_step_down(struct group *group);
 /* member_forget - this node is no member of the group any more: its data and its log are dropped.
  */
 int member_forget(struct submit_queue *queue, struct group *group, struct error *error);

@@ -157,7 +157,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
         follower_run(queue, group);
         follower_tell_commit(group);
     }
-    if (!adapter_ready(group->adapter)) member_recall(group);
+    if (!adapter_ready(group->adapter)) member_step_down(group);
     write_hint(group);
     cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
     member_publish(group);

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
+#include "core/command/transaction_log.h"
 #include "core/replica/group/member.h"
 
 #define FRAMES_AT_ONCE 64u /* in one bundle of the log */
@@ -86,6 +87,26 @@ void member_recall(struct group *group)
     }
     group->tail = &group->head;
     recall_requests(group, reads_take(group), blind);
+}
+
+/* needs_proposer - another leader cannot finish it: without a number it cannot be asked for, and
+ * messages are published only by the node that answers. */
+static bool needs_proposer(const struct request *t)
+{
+    uint32_t flags = t->transaction != NULL ? transaction_flags_of(t->transaction)
+                     : t->command != NULL   ? t->command->flags
+                                            : 0;
+
+    return t->once && (t->stream == 0 || (flags & (COMMAND_PUBLISHES | COMMAND_SCRIPT)));
+}
+
+bool member_step_down(struct group *group)
+{
+    for (const struct entry *e = group->head; e != NULL; e = e->next)
+        for (const struct request *t = e->requests; t != NULL; t = t->next)
+            if (needs_proposer(t) && clock_boot_ms() <= t->until_ms) return false;
+    member_recall(group);
+    return true;
 }
 
 static void take_entries(struct group *group, const struct adapter_update *update)

@@ -41,7 +41,6 @@ struct streams { /* zeroed is empty */
     /* forward.c: what is out at another node, oldest first */
     struct forward_batch *batches, *last_batch;
     uint32_t n_batches;         /* atomic reads */
-    uint64_t acknowledged;      /* as that node was told last */
     uint64_t look_ms, sweep_ms; /* the cluster's thread's: route_turn() */
 };
 

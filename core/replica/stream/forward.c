@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 
 #define BATCHES_MAX 1024u /* that are out */
+#define LATE_MS 10u       /* without an answer: it may wait for the window */
 
 /* What was sent and waits for its answer. */
 struct forward_batch {
@@ -97,9 +98,9 @@ bool forward_follow(struct group *group, struct way way, uint64_t now_ms)
     for (const struct forward_batch *b = all->batches; b != NULL; b = b->next)
         if (b->blind && way_peer(group) != NULL && now_ms <= b->sent_ms + c->settings.wait_ms)
             return false;
+    if (way.id != 0 && way.id != c->replica->self && !member_step_down(group)) return false;
     recall_batches(group, peer_is_linked(old) ? NULL : old, now_ms);
     streams_put_back(group, follower_take(&group->member->follower), true);
-    if (way.id != 0 && way.id != c->replica->self) member_recall(group);
     all->way = way;
     return true;
 }
@@ -149,6 +150,15 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
     return sent;
 }
 
+/* first_kept - whose reply the leader keeps, or else the first.  A read that is repeated may be
+ * older than changes that have been answered, and must not hold their replies in the window. */
+static const struct request *first_kept(const struct request *requests)
+{
+    for (const struct request *t = requests; t != NULL; t = t->next)
+        if (t->once) return t;
+    return requests;
+}
+
 struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms)
 {
     struct cluster *c = cluster_of(group);
@@ -165,7 +175,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
         .id =
             __atomic_add_fetch(&c->next_batch, REPLICA_GROUPS_MAX, __ATOMIC_RELAXED) + group->index,
         .sent_ms = now_ms,
-        .acknowledged = requests->number > 0 ? requests->number - 1 : 0,
+        .acknowledged = first_kept(requests)->number - 1,
         .n = n};
     for (struct request *request = requests; request != NULL; request = request->next) {
         batch->requests[batch->n_left++] = request;
@@ -182,7 +192,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
 }
 
 /* Commands acknowledge as they go.  But if the leader lets the oldest batch wait because its window
- * is full, none may follow. */
+ * is full, none may follow.  Said at each look, since a leader that is not ready drops it. */
 static void acknowledge(struct group *group, struct peer *peer)
 {
     struct streams *all = &group->member->streams;
@@ -191,9 +201,8 @@ static void acknowledge(struct group *group, struct peer *peer)
     const struct slice message = slice_of(at, sizeof at);
 
     le_put(le_put(le_put(at, cluster_of(group)->stream, 8), number, 8), 0, 4);
-    if (number != all->acknowledged && protocol_in_force(cluster_of(group), PROTOCOL_5) &&
-        peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_STREAM_FORWARD + group->index), &message, 1))
-        all->acknowledged = number;
+    if (protocol_in_force(cluster_of(group), PROTOCOL_5))
+        peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_STREAM_FORWARD + group->index), &message, 1);
 }
 
 void forward_look(struct group *group, uint64_t now_ms)
@@ -205,7 +214,9 @@ void forward_look(struct group *group, uint64_t now_ms)
     if (all->batches == NULL || peer == NULL) return;
     if (now_ms > all->batches->sent_ms + (wait_ms > STREAM_ANSWER_MS ? wait_ms : STREAM_ANSWER_MS))
         recall_batches(group, peer, now_ms);
-    else if (memcmp(&all->way, &all->refused, sizeof all->way) != 0) acknowledge(group, peer);
+    else if (now_ms >= all->batches->sent_ms + LATE_MS &&
+             memcmp(&all->way, &all->refused, sizeof all->way) != 0)
+        acknowledge(group, peer);
 }
 
 /* ---- what came back -------------------------------------------------------------------------- */

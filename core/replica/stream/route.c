@@ -93,8 +93,9 @@ static enum verdict route_verdict(const struct step *step, const struct stream *
             return VERDICT_BACK;
     }
     if (step->boot_ms > request->until_ms) return VERDICT_LOST;
-    if (!step->open) return VERDICT_WAIT;
+    if (request->from == STREAM_OWN && !step->open) return VERDICT_WAIT;
     if (request->from == STREAM_OWN && !step->leads) return VERDICT_GO;
+    if (step->boot_ms < step->group->member->streams.retry_ms) return VERDICT_WAIT;
     if (!step->leads || request->term > adapter_term(step->group->adapter)) return VERDICT_WAIT;
     return leader_verdict(step->group, stream, request);
 }

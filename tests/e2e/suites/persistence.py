@@ -189,7 +189,7 @@ def test_data_come_back(scene):
         assert wire.is_closed()
     assert node.ended() == 0
     lines = check_phases(node)
-    assert lines[3][3] == "everything is on disk" and lines[5][3] == "1 group", lines
+    assert lines[4][1] == "everything is on disk" and lines[6][1] == "1 group", lines
     node = durable(scene)
     with node.wire() as wire:
         assert wire.ask("DBSIZE") == 1001 and wire.ask("GET", "late") == b"v"
@@ -280,7 +280,7 @@ def test_stop_while_recovering(scene):
     lines = check_phases(node)
     assert health["percent"] < 75, f"it was nearly done, nothing is proven: {health}"
     assert "recovered in" not in node.log() and "ready:" not in node.log(), "it was not given up"
-    assert "nothing was written" in lines[3][3] and "never in use" in lines[5][3], lines
+    assert "nothing was written" in lines[4][1] and "never in use" in lines[6][1], lines
     node = durable(scene)
     with node.wire() as wire:
         assert wire.ask("DBSIZE") == 1000

@@ -235,7 +235,7 @@ Test(record, sentences)
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
         CASE("", "byte 0 of 0: too short for its head"),
         CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: too short for its head"),
-        CASE("\x05\0\0\0\0\0\0\0\0", "version 5, this program knows 4"),
+        CASE("\x06\0\0\0\0\0\0\0\0", "version 6, this program knows 5"),
         CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: too short for its head"),
         CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin reaches over the end"),
         CASE(HEAD "\x06", "byte 9 of 10: a kind of record this program does not know"),

@@ -102,7 +102,12 @@ int openat(int dir_fd, const char *name, int flags, ...)
 
 int unlinkat(int dir_fd, const char *name, int flags)
 {
-    if (fails(NULL) || syscall(SYS_unlinkat, dir_fd, name, flags) != 0) return -1;
+    if (fails(NULL)) return -1;
+    int fd = (int)syscall(SYS_openat, dir_fd, name, O_PATH);
+
+    mark(fd, false); /* the next file may get its inode */
+    if (fd >= 0) syscall(SYS_close, fd);
+    if (syscall(SYS_unlinkat, dir_fd, name, flags) != 0) return -1;
     mark(dir_fd, true);
     return 0;
 }

@@ -13,6 +13,7 @@
 #include "core/replica/membership/reconciler.h"
 #include "core/replica/placement/members.h"
 #include "core/replica/snapshot/install_private.h"
+#include "core/replica/state/sequencer.h"
 #include "core/store/store_private.h"
 #include "tests/kit/replica_kit.h"
 
@@ -61,6 +62,7 @@ static int opened(struct replica_kit *kit)
     memset(c, 0, sizeof *c);
     c->replica = kit->replica;
     c->replica->cluster = c;
+    c->replica->sequencer = &sequencer_replicated;
     c->n_all = kit->replica->n_groups + 1;
     c->settings = (struct cluster_settings){.election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
     cr_assert_eq(reconciler_open(c, &kit->error), 0);
@@ -92,6 +94,7 @@ static void closing(struct replica_kit *kit)
     link_out_free(c->peers[0].out);
     reconciler_close(c);
     c->replica->cluster = NULL;
+    c->replica->sequencer = &sequencer_standalone;
 }
 
 static void start(struct node *node)

@@ -165,6 +165,20 @@ Test(forward, a_leader_that_is_deposed_repeats_its_own)
     cr_assert_str_eq(asked.said, ":1\r\n");
 }
 
+Test(forward, a_leader_that_is_deposed_answers_what_cannot_be_repeated)
+{
+    leader->cluster->protocol = PROTOCOL_4;
+    kit_cut(&kit, leader->index, from->index, true);
+    ask(leader, &asked, "INCR key");
+    while (group_of(third)->last_index < group_of(leader)->last_index) kit_run(&kit, 1);
+    kit_isolate(&kit, leader->index, true);
+    kit_run(&kit, 1500);
+    cr_assert_eq(asked.n, 0, "%s", asked.said);
+    kit_isolate(&kit, leader->index, false);
+    until_answered(&kit, &asked, 1);
+    cr_assert_str_eq(asked.said, ":1\r\n");
+}
+
 Test(forward, what_was_refused_unheard_is_not_done_behind_later_commands)
 {
     struct asked later;
