@@ -26,9 +26,10 @@ from report import at_least, median, table, verdict
 from servers import Server
 
 # connections, pipeline: ops/s at least, p99 at most so much of the better peer's
-ALWAYS_TARGETS = {(1, 1): (1.1, None), (50, 1): (1.2, .8), (256, 1): (1.2, .8), (50, 16): (2, None)}
+ALWAYS_TARGETS = {(1, 1): (1.3, None), (50, 1): (1.3, .8), (256, 1): (1.3, .8), (50, 16): (2, None)}
+ALWAYS_CPU_TARGET = .9
 INTERVAL_TARGETS = {1: 1.25, 16: 1.8}
-RECOVERY_TARGET, STALL_TARGET, PAUSE_TARGET_MS = .5, 2, 2
+RECOVERY_TARGET, STALL_TARGET, PAUSE_TARGET_MS = .5, 2, 1
 REPLAY_TARGET, LOAD_TARGET = 1, 500  # M entries a second and core; MB a second
 PAUSES = "lock_hold", "loop_turn"
 RECORD_BYTES = 100
@@ -103,14 +104,16 @@ def always_row(case, got, peers, targets):
     peer = better_peer(got, peers, "rps", max)
     row = [case, f"{median([r['rps'] for r in ours]):.0f}"]
     if not peer:
-        return row + ["none", *[""] * 7]
+        return row + ["none", *[""] * 10]
     faster = median(ratios(got, "loomcache", peer, "rps"))
     quick = better_peer(got, peers, "p99", min)
     slower = median(ratios(got, "loomcache", quick, "p99"))
+    cpu = median(ratios(got, "loomcache", better_peer(got, peers, "cpu", min), "cpu"))
     return row + [f"{peer} {median([r['rps'] for r in got[peer]]):.0f}", f"{faster:.2f}"] \
         + at_least(faster, at_least_rps) \
         + [f"{median([r['p99'] for r in ours]):.0f}", f"{slower:.2f}"] \
-        + (verdict(slower, most_p99) if most_p99 else ["", ""])
+        + (verdict(slower, most_p99) if most_p99 else ["", ""]) \
+        + [f"{cpu:.2f}", *verdict(cpu, ALWAYS_CPU_TARGET)]
 
 
 def always_detail(got):
@@ -142,7 +145,7 @@ def always(bench):
     for server in measured:
         discard(server)
     head = ["SET 64 B", "loomcache per s", "best peer", "x best peer", "target", "met",
-            "loomcache p99 us", "x best p99", "target", "met"]
+            "loomcache p99 us", "x best p99", "target", "met", "x best CPU", "target", "met"]
     return (f"### sync = always\n\n{o.rounds} rounds of {o.seconds} s; the disk's own rate is that of "
             f"{RECORD_BYTES}-byte writes, one at a time, each made durable; peers: appendonly yes, "
             "appendfsync always.\n\n" + table(head, rows) + details)

@@ -460,7 +460,8 @@ void engine_sim_start(struct sim *sim, struct node *node)
                                 node->disk_snapshot.config,
                                 node->disk_snapshot.config_index,
                                 0,
-                                NULL};
+                                NULL,
+                                0};
     struct adapter_entry *entries = calloc(node->disk.n + 1, sizeof *entries);
     struct adapter_config config;
     struct adapter_update update;

@@ -62,6 +62,7 @@ static struct member *member_new(struct group *group, struct error *error)
 int member_open(struct group *group, const struct member_boot *boot, struct error *error)
 {
     struct member *m = group->member != NULL ? group->member : member_new(group, error);
+    struct adapter_boot known = boot->boot;
     struct adapter_update update;
     int rc;
 
@@ -80,9 +81,11 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     group->applied_term = boot->applied_term;
     m->election.vote = boot->boot.vote;
     m->lease.started_ms = clock_boot_ms();
-    rc = open_adapter(group, &boot->boot, &update, error);
+    /* Without it: a snapshot of what is applied gets the configuration of an earlier index. */
+    known.commit = boot->applied;
+    rc = open_adapter(group, &known, &update, error);
     if (rc != 0) return rc;
-    group->commit = boot->applied > update.commit ? boot->applied : update.commit;
+    group->commit = update.commit;
     m->hinted = group->commit;
     member_read_config(group);
     member_handle_ready(group, &update);

@@ -201,7 +201,10 @@ static void post_append(struct group *group, const struct peer *peer,
     do {
         uint32_t n = left > 0 ? piece_of(cache, index + 1, left) : 0;
 
-        if (!post_piece(group, message, index, term, n)) sent->epoch = 0; /* not even that */
+        if (!post_piece(group, message, index, term, n)) { /* the rest would be refused there */
+            sent->epoch = 0;
+            return;
+        }
         index += n;
         left -= n;
         if (left > 0) term = cache_at(cache, index)->term;

@@ -226,12 +226,17 @@ bool bootstrap_has_all(struct cluster *c)
     return all;
 }
 
-/* may_open - every group has its copies, and has moved as far as it can. */
+/* may_open - every group has its copies, and has moved as far as it can.  Every member is there,
+ * for one that is not keeps the cluster at the oldest protocol (agreement.c); only the founder is not waited for, which may have opened already. */
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
 
     pthread_mutex_lock(&c->lock);
+    for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
+         node++)
+        may &= node->state == MEMBER_LEAVING || node->id == founder_of(c->id) ||
+               node_is_present(c, node->id);
     for (uint32_t i = 0; may && i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
 
@@ -264,7 +269,10 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
     }
     bool founds = c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
 
-    if (!founds && (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE)) join_turn(c, now_ms);
+    /* A folder that is FORMED has data, or soon will: it asks no other cluster to take it. */
+    if (!founds && c->folder->state != FOLDER_FORMED &&
+        (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
+        join_turn(c, now_ms);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
     const struct survey s = survey_peers(c, now_ms);
 
@@ -274,7 +282,8 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
             cast_vote(c, s.founder, now_ms);
     } else if (founds) {
         if (s.formed || s.rival) take_vote_back(c);
-        else if (are_enough(c, s.n_votes, now_ms)) folder_change(c, FOLDER_FORMED, NULL);
+        else if (now_ms >= c->listen_until_ms && are_enough(c, s.n_votes, now_ms))
+            folder_change(c, FOLDER_FORMED, NULL);
     } else if (c->folder->state == FOLDER_JOINED && (s.ours_formed || may_open(c))) {
         open_cluster(c);
     }

@@ -132,6 +132,7 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     unpack_text(&u, ret->host, sizeof ret->host);
     for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
         if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
+    for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80; /* as the registry */
     ret->plugins = unpack_rest(&u);
     if (newest >= PROTOCOL_3 && ret->plugins.bytes == 0) u.bad = true;
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&

@@ -271,7 +271,8 @@ void registry_turn(struct cluster *c, uint64_t now_ms)
     pthread_mutex_lock(&c->lock);
     bool same = s->proposed_epoch == c->applied_members->epoch, refused = s->proposed && same;
 
-    if (!same) s->watched_ms = now_ms;
+    if (s->watched_n_joined != c->applied_members->n_joined) s->watched_ms = now_ms;
+    s->watched_n_joined = c->applied_members->n_joined;
     s->next_registry_ms = now_ms + (refused ? REFUSED_PAUSE_MS : PROPOSE_EVERY_MS);
     s->proposed = false;
     s->proposed_epoch = c->applied_members->epoch;

@@ -1,5 +1,6 @@
 /* view.c - what this node knows of the cluster, for the reconciler and for operators. */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "core/replica/check/check.h"
 #include "core/replica/membership/reconciler.h"
@@ -197,6 +198,11 @@ static void measure_lag(struct group *group, struct cluster_node *others, size_t
     pthread_mutex_unlock(&group->lock);
 }
 
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const struct cluster_node *)a)->name, ((const struct cluster_node *)b)->name);
+}
+
 size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
 {
     uint64_t now_ms = METRIC_READ(c->now_ms);
@@ -213,6 +219,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
     for (uint32_t i = 0; i < c->members->n && n < room; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
+    qsort(ret + 1, n - 1, sizeof *ret, by_name); /* the order in which they joined is chance */
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
         size_t at = 0;

@@ -73,6 +73,7 @@ struct adapter_boot {
     uint64_t config_index;
     uint64_t n_entries;                  /* after the snapshot, contiguous */
     const struct adapter_entry *entries; /* payloads needed for ADAPTER_CONFIG only */
+    uint64_t commit; /* known to be committed, and applied by the recovery; 0: nothing is known */
 };
 
 /* What members say to each other.  Links carry them in order, per peer and group; what an earlier
@@ -186,7 +187,8 @@ int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *
                     uint64_t now_ms, struct adapter_update *ret, struct error *error);
 /* adapter_snapshot_taken - a snapshot up to (index, term), applied and durable, is safe on disk;
  * the engine forgets what is more than trailing entries before it, see adapter_first_index().
- * Discarded (0) when it is not newer than the last one or our log does not hold that entry. */
+ * Discarded (0) when it is not newer than the last one or our log does not hold that entry; of
+ * the last one said again, our engine still heeds trailing. */
 int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_t term,
                            uint64_t trailing, struct slice config, uint64_t config_index,
                            uint64_t now_ms, struct adapter_update *ret, struct error *error);

@@ -60,7 +60,8 @@ int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, ui
     }
     raft->current_term = boot->current_term;
     raft->voted_for = boot->vote;
-    engine_commit(raft, greater(raft->log.snapshot, lesser(raft->log.last, 1)));
+    engine_commit(raft,
+                  greater(raft->log.snapshot, lesser(raft->log.last, greater(boot->commit, 1))));
     engine_load_config(raft);
     engine_become(raft, FOLLOWER);
     if (engine_majority_answered(raft)) { /* it is the only voter: no log can differ from its own */

@@ -286,6 +286,7 @@ int adapter_snapshot_taken(struct raft_adapter *raft, uint64_t index, uint64_t t
     struct engine_log *log = &raft->log;
     const struct adapter_entry *right = marks_at(&log->configs, index);
 
+    if (index == log->snapshot) engine_log_compact(log, index, trailing);
     if (!engine_begin(raft, now_ms) || index <= log->snapshot ||
         index > lesser(log->persisted, raft->commit_index) || engine_log_term(log, index) != term)
         raft->update.discarded = true;

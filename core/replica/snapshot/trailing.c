@@ -10,7 +10,7 @@
 #define TRAILING_SHARES 16u      /* at most: with more groups no share is smaller */
 #define KEPT_MAX (1u << 20)      /* for a member that is sent a snapshot; 40 MiB of places */
 /* A group in which nothing happens keeps the log from being released, for it takes a new entry to
- * make a snapshot of it news to the engine.  Its leader adds one when the log has grown by that
+ * make a snapshot of it news to libraft.  Its leader adds one when the log has grown by that
  * much; others stop waiting for that when it has grown by so many times as much. */
 #define IDLE_TIMES 16
 

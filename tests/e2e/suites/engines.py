@@ -18,6 +18,5 @@ def test_each_node_changes_its_engine_under_load(scene):
 
 
 def test_an_unknown_engine_is_refused(scene):
-    node = scene.node(wait=False, server__persistence_enabled="true", persistence__dir=scene.folder / "data",
-                      env={"LOOM_RAFT_ENGINE": "paxos"})
+    node = Cluster(scene).start(0, env={"LOOM_RAFT_ENGINE": "paxos"})
     assert node.ended() != 0 and "LOOM_RAFT_ENGINE=paxos: expected own or libraft" in node.log(), node.log()

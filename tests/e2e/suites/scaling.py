@@ -43,7 +43,7 @@ def moved(before, after):
 def copies(cluster):
     """How many nodes have joined a group of data, by what its leaders say."""
     return sum(int(group) < GROUPS for node in cluster.scene.nodes
-               for group in re.findall(r" joins group (\d+)$", node.log(), re.MULTILINE))
+               for group in re.findall(r"group (\d+) adds a standby", node.log()))
 
 
 def is_whole(cluster, lost):

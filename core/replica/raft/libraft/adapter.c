@@ -130,6 +130,7 @@ int adapter_start(struct raft_adapter *adapter, const struct adapter_boot *boot,
     rc = adapter_begin(adapter, now_ms, error);
     if (rc != 0) return rc;
     adapter->started = true;
+    adapter->commit = boot->commit;
     rc = start_engine(adapter, boot, error);
     if (rc != 0) return rc;
     return adapter_finish(adapter, ret, error);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "core/base/crc32c.h"
+#include "core/replica/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/replica/cluster_kit.h"
 #include "tests/unit/replica/replica_kit.h"
@@ -38,6 +39,28 @@ Test(bootstrap, three_empty_nodes_found_a_cluster)
     cr_assert(kit_set(&kit, "key", "value"));
     kit_run(&kit, 500);
     for (uint32_t i = 0; i < 3; i++) cr_assert(kit_has(&kit, i, "key"));
+    kit_close(&kit);
+}
+
+/* Its log begins with itself as the only voter, and it applies beyond that without a leader. */
+Test(bootstrap, a_snapshot_after_a_restart_has_the_members_of_its_index)
+{
+    struct kit kit;
+
+    kit_open(&kit, 3, (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3});
+    kit_start_all(&kit);
+    kit_until(&kit, kit_settled, 10000);
+    for (int i = 0; i < 1100; i++) cr_assert(kit_set(&kit, "key", "value")); /* up to a LOG_COMMIT */
+    for (uint32_t i = 0; i < 3; i++) kit_stop(&kit, i);
+    for (uint32_t i = 0; i < 3; i++) {
+        kit_start(&kit, i);
+        kit_run(&kit, 100);
+        cr_assert(snapshotter_want(kit.nodes[i].replica) && replica_snapshot_step(kit.nodes[i].replica));
+        kit_stop(&kit, i);
+        kit_start(&kit, i);
+        cr_assert_eq(cluster_group_at(kit.nodes[i].cluster, 0)->member->voters.n_others, 2);
+        kit_stop(&kit, i);
+    }
     kit_close(&kit);
 }
 

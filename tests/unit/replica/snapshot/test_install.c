@@ -564,7 +564,7 @@ Test(install, shows_what_is_under_way)
     end();
 }
 
-/* The log is released, also where a group idles: its leader stirs it. */
+/* The log is released, also where a group idles: libraft needs a new entry for that. */
 Test(install, lets_the_log_go)
 {
     struct group *idle;
@@ -585,7 +585,6 @@ Test(install, lets_the_log_go)
         fill(1, 10000 + 1000 * i, 600, 3000);
         snapshot(&nodes[0]);
     }
-    cr_assert_geq(idle->last_index, index + 1);
     cr_assert_leq(idle->last_index, index + 4);
     pass(100, NULL);
     cr_assert_gt(log_oldest(nodes[0].kit.replica->log), oldest + (4u << 20));
