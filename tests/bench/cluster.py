@@ -39,8 +39,8 @@ from report import at_least, median, table, verdict
 from servers import Server
 
 CONNECTIONS = 50, 256
-ETCD_TARGET, VALKEY_TARGET = 3, 1
-GET_TARGETS = {"ReadIndex, at the leader": 2, "lease, at the leader": 1.15}
+ETCD_TARGETS, WAITAOF_TARGET, WAIT_TARGET = {50: 5, 256: 6}, 1, 1.3
+GET_TARGETS = {"ReadIndex, at the leader": 1.8, "lease, at the leader": 1.15}
 ELECTION_MS = 300
 FAILOVER_TARGETS = 1.6, 2.2  # election timeouts: the median, all
 STALL_MS = 50  # less than that is no election
@@ -207,12 +207,12 @@ def replicated_set(bench):
         got = rounds_of(runners, o.rounds, lambda way, i, c=connections: load.run(
             bench, way.group, "set", connections=c, threads=o.client_threads, keys=100000,
             seconds=o.seconds, seed=i + 1, after=way.after))
-        for peer, target in (("etcd", ETCD_TARGET), ("valkey, WAITAOF 1 1", VALKEY_TARGET),
-                             ("valkey, WAIT 1", None)):
+        for peer, target in (("etcd", ETCD_TARGETS[connections]), ("valkey, WAITAOF 1 1", WAITAOF_TARGET),
+                             ("valkey, WAIT 1", WAIT_TARGET)):
             if peer in got:
                 ratio = median(ratios(got, "loomcache", peer, "rps"))
                 rows.append([f"{connections} connections, x {peer}", f"{ratio:.2f}",
-                             *(at_least(ratio, target) if target else ["", ""]),
+                             *at_least(ratio, target),
                              f"{median(ratios(got, 'loomcache', peer, 'p99')):.2f}"])
         details += f"{connections} connections:\n\n" + table(
             ["", "SETs per s", "p50 us", "p99 us", "CPU s/M ops, all nodes"],

@@ -463,7 +463,8 @@ void client_event(struct sim *sim, const struct sim_event *event)
 
     if (event->life != client->number) return; /* that is over */
     if (client->first != NULL && sim->now_us >= client->since_us + patience_of(sim)) {
-        if (can)
+        /* A leader whose majority answers, but has no room, lets changes wait for their answer. */
+        if (can && client->since_us >= sim->full_until_us)
             sim_wrong(sim, "client %u at %s has waited for %u s: %s", client->index, node->name,
                       patience_of(sim) / 1000000, client->first->line);
         hang_up(client);

@@ -153,6 +153,7 @@ static void fault(struct sim *sim, enum fault what)
     if (what == CUT || what == ONE_WAY || what == ISOLATE || what == PAUSE || what == FULL) {
         sim->result->cuts += what != PAUSE && what != FULL;
         heal_later(sim, what, a, b, what == PAUSE ? 2000000 : 5000000);
+        if (what == FULL) sim->full_until_us = sim->now_us + 5000000;
         /* Connections that say nothing for long are given up. */
     }
 }

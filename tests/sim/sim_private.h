@@ -104,6 +104,7 @@ struct sim {
     struct sim_result *result;
     struct random random, entropy;
     uint64_t now_us, order, end_us, calm_us;
+    uint64_t full_until_us; /* by then every disk has room again */
     bool calm;
     struct sim_event *heap;
     size_t n_heap, heap_room;

@@ -227,7 +227,8 @@ bool bootstrap_has_all(struct cluster *c)
 }
 
 /* may_open - every group has its copies, and has moved as far as it can.  Every member is there,
- * for one that is not keeps the cluster at the oldest protocol (agreement.c); only the founder is not waited for, which may have opened already. */
+ * for one that is not keeps the cluster at the oldest protocol (agreement.c); only the founder is
+ * not waited for, which may have opened already. */
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);

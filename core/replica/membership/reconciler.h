@@ -81,7 +81,7 @@ struct reconciler {
     bool checked;                /* the file `members` was found to be of this cluster */
     uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_removed_ms;
     uint64_t saved_epoch, proposed_epoch;
-    uint64_t watched_ms; /* since when this node has led the registry, and nobody has joined */
+    uint64_t watched_ms; /* since when this node has led the registry, and no node has joined */
     uint64_t watched_n_joined;
     bool proposed;
 };

@@ -33,7 +33,7 @@ struct engine_log {
     struct marks configs; /* with copies of their payloads, from the snapshot's on */
 };
 
-/* A member of the newest configuration in the log, which is in force at once (4.1); this one too. */
+/* A member of the log's newest configuration, which is in force at once (4.1); this one too. */
 struct progress {
     uint64_t id;
     bool voter;

@@ -61,7 +61,7 @@ struct progress *engine_server(const struct raft_adapter *raft, uint64_t id)
 /* The log has another newest configuration.  Members that stay keep what is known of them. */
 void engine_load_config(struct raft_adapter *raft)
 {
-    struct progress servers[ADAPTER_MEMBERS_MAX];
+    struct progress servers[ADAPTER_MEMBERS_MAX] = {{0}};
     struct adapter_config config;
 
     adapter_config_now(raft, &config);

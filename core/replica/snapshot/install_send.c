@@ -19,8 +19,8 @@
 #define SILENCE_MS 30000u /* of the other side, while it is its turn */
 #define CHECK_MS 600000u  /* it checks all of it, or loads it */
 #define AGAIN_MS 1000u
-#define FULL_AGAIN_MS 10000u
-#define KEEP_MS 30000u /* entries behind a snapshot that has been installed */
+#define FULL_AGAIN_MS 2000u /* short: without that member the group may commit nothing */
+#define KEEP_MS 30000u      /* entries behind a snapshot that has been installed */
 #define LEASE_MS 60000u
 #define CHUNKS_A_TURN 8u
 #define LOOK_MS 50u
