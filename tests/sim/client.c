@@ -18,7 +18,8 @@
 #define THINK_US 20000
 #define PAUSE_US 200000 /* between two bursts of a pipeline, at most */
 #define BURST_US 1500   /* between two commands of a pipeline, at most */
-#define PATIENCE_US 5000000
+/* Until a link that carries nothing one way is given up, and cluster.wait for the next leader. */
+#define PATIENCE_US (5000000 + SIM_WAIT_MS * 1000)
 #define LOST_US 4000000 /* so long after an answer the same is asked again, at most */
 #define PIPE_MAX 5
 #define KEYS_MAX 3
