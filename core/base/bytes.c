@@ -121,6 +121,22 @@ size_t bytes_from_i64(char *at, int64_t value)
     return 1 + bytes_from_u64(at + 1, 0 - (uint64_t)value);
 }
 
+size_t bytes_utf8_length(struct slice s)
+{
+    const unsigned char *at = (const unsigned char *)s.at;
+    unsigned char low = 0x80, high = 0xbf, c = at[0];
+    size_t n = c < 0x80 ? 1 : c < 0xc2 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : c < 0xf5 ? 4 : 0;
+
+    if (n == 0 || n > s.bytes) return 0;
+    if (c == 0xe0) low = 0xa0;  /* not overlong */
+    if (c == 0xed) high = 0x9f; /* no surrogates */
+    if (c == 0xf0) low = 0x90;
+    if (c == 0xf4) high = 0x8f; /* not beyond U+10FFFF */
+    for (size_t i = 1; i < n; i++, low = 0x80, high = 0xbf)
+        if (at[i] < low || at[i] > high) return 0;
+    return n;
+}
+
 bool bytes_equal_secret(struct slice a, struct slice b)
 {
     volatile unsigned char differ = a.bytes != b.bytes;

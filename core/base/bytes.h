@@ -32,6 +32,10 @@ bool bytes_to_long_double(struct slice s, long double *ret);
 size_t bytes_from_u64(char *at, uint64_t value);
 size_t bytes_from_i64(char *at, int64_t value);
 
+/* bytes_utf8_length - of the well-formed UTF-8 sequence (Unicode 15, table 3-7) that s, not empty,
+ * begins with; 0: none starts here. */
+size_t bytes_utf8_length(struct slice s);
+
 /* bytes_equal_secret - equality in a time that depends on the lengths only. */
 bool bytes_equal_secret(struct slice a, struct slice b);
 

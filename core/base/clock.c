@@ -14,49 +14,28 @@ void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
     pretence = (struct pretence){us, arg, unix_ahead_us};
 }
 
-static struct timespec now(clockid_t which)
+static uint64_t now_ns(clockid_t which)
 {
     struct timespec t;
 
     if (__builtin_expect(pretence.us != NULL, 0)) {
         uint64_t us = pretence.us(pretence.arg);
 
-        if (which == CLOCK_REALTIME) us += pretence.unix_ahead_us;
-        return (struct timespec){(time_t)(us / 1000000u), (long)(us % 1000000u) * 1000};
+        return (which == CLOCK_REALTIME ? us + pretence.unix_ahead_us : us) * 1000u;
     }
     clock_gettime(which, &t); /* cannot fail for these clocks */
-    return t;
+    return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;
 }
 
-uint64_t clock_unix_us(void)
-{
-    struct timespec t = now(CLOCK_REALTIME);
-
-    return (uint64_t)t.tv_sec * 1000000u + (uint64_t)t.tv_nsec / 1000u;
-}
+uint64_t clock_unix_us(void) { return now_ns(CLOCK_REALTIME) / 1000u; }
 
 uint64_t clock_unix_ms(void) { return clock_unix_us() / 1000u; }
 
-uint64_t clock_monotonic_ns(void)
-{
-    struct timespec t = now(CLOCK_MONOTONIC);
+uint64_t clock_monotonic_ns(void) { return now_ns(CLOCK_MONOTONIC); }
 
-    return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;
-}
+uint64_t clock_boot_ms(void) { return now_ns(CLOCK_BOOTTIME) / 1000000u; }
 
-uint64_t clock_boot_ms(void)
-{
-    struct timespec t = now(CLOCK_BOOTTIME);
-
-    return (uint64_t)t.tv_sec * 1000u + (uint64_t)t.tv_nsec / 1000000u;
-}
-
-uint64_t clock_thread_ns(void)
-{
-    struct timespec t = now(CLOCK_THREAD_CPUTIME_ID);
-
-    return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;
-}
+uint64_t clock_thread_ns(void) { return now_ns(CLOCK_THREAD_CPUTIME_ID); }
 
 /* ---- the steady clock ------------------------------------------------------------------------ */
 

@@ -1,7 +1,6 @@
 /* crc32c.c - see crc32c.h.  Little-endian machines only, as all of LoomCache. */
 #include "core/base/crc32c.h"
 
-#include <pthread.h>
 #include <string.h>
 #if defined(__aarch64__)
 #include <arm_acle.h>
@@ -11,8 +10,7 @@
 #define POLYNOMIAL 0x82f63b78u /* Castagnoli's, bits reversed */
 
 static uint32_t table[8][256];
-static uint32_t (*compute)(uint32_t crc, const void *at, size_t bytes);
-static pthread_once_t once = PTHREAD_ONCE_INIT;
+static bool is_in_hardware;
 
 static void table_fill(void)
 {
@@ -26,7 +24,7 @@ static void table_fill(void)
             table[slice][i] = (table[slice - 1][i] >> 8) ^ table[0][table[slice - 1][i] & 0xff];
 }
 
-static uint32_t in_software(uint32_t crc, const void *at, size_t bytes)
+uint32_t crc32c_table(uint32_t crc, const void *at, size_t bytes)
 {
     const unsigned char *from = at;
 
@@ -59,7 +57,11 @@ __attribute__((target("sse4.2"))) static uint32_t in_hardware(uint32_t crc, cons
     return ~(uint32_t)state;
 }
 
-static bool has_instruction(void) { return __builtin_cpu_supports("sse4.2"); }
+static bool has_instruction(void)
+{
+    __builtin_cpu_init(); /* its own constructor may come after ours */
+    return __builtin_cpu_supports("sse4.2");
+}
 #elif defined(__aarch64__)
 __attribute__((target("+crc"))) static uint32_t in_hardware(uint32_t crc, const void *at,
                                                             size_t bytes)
@@ -80,38 +82,21 @@ static bool has_instruction(void) { return (getauxval(AT_HWCAP) & HWCAP_CRC32) !
 #else
 static uint32_t in_hardware(uint32_t crc, const void *at, size_t bytes)
 {
-    return in_software(crc, at, bytes);
+    return crc32c_table(crc, at, bytes);
 }
 
 static bool has_instruction(void) { return false; }
 #endif
 
-static void choose(void)
+__attribute__((constructor)) static void choose(void)
 {
     table_fill();
-    __atomic_store_n(&compute, has_instruction() ? in_hardware : in_software, __ATOMIC_RELEASE);
+    is_in_hardware = has_instruction();
 }
 
 uint32_t crc32c(uint32_t crc, const void *at, size_t bytes)
 {
-    uint32_t (*chosen)(uint32_t, const void *, size_t) =
-        __atomic_load_n(&compute, __ATOMIC_ACQUIRE);
-
-    if (__builtin_expect(chosen == NULL, 0)) {
-        pthread_once(&once, choose);
-        chosen = compute;
-    }
-    return chosen(crc, at, bytes);
+    return is_in_hardware ? in_hardware(crc, at, bytes) : crc32c_table(crc, at, bytes);
 }
 
-uint32_t crc32c_table(uint32_t crc, const void *at, size_t bytes)
-{
-    pthread_once(&once, choose);
-    return in_software(crc, at, bytes);
-}
-
-bool crc32c_in_hardware(void)
-{
-    pthread_once(&once, choose);
-    return compute == in_hardware && has_instruction();
-}
+bool crc32c_in_hardware(void) { return is_in_hardware; }

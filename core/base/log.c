@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/base/bytes.h"
 #include "core/base/clock.h"
 
 #define MESSAGE_BYTES 1024 /* before escaping; what is longer ends in "..." */
@@ -96,27 +97,13 @@ static bool may_write(struct log_place *place, uint64_t second, uint32_t *ret_mi
     return false;
 }
 
-/* The length of the well-formed UTF-8 character at p (RFC 3629), 0 when there is none. */
-static size_t utf8_bytes(const unsigned char *p)
-{
-    size_t n = p[0] < 0x80 ? 1 : p[0] < 0xc2 ? 0 : p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : 4;
-
-    if (p[0] > 0xf4) return 0;
-    for (size_t i = 1; i < n; i++) /* the NUL at the end stops this too */
-        if ((p[i] & 0xc0) != 0x80) return 0;
-    if ((p[0] == 0xe0 && p[1] < 0xa0) || (p[0] == 0xed && p[1] > 0x9f) ||
-        (p[0] == 0xf0 && p[1] < 0x90) || (p[0] == 0xf4 && p[1] > 0x8f))
-        return 0;
-    return n;
-}
-
 /* Copy text (NUL-terminated) to at: at most 6 bytes for each of its.  Returns the end. */
 static char *escaped(char *at, const char *text, bool json)
 {
     static const char hex[] = "0123456789abcdef";
 
     for (const unsigned char *p = (const unsigned char *)text; *p != '\0';) {
-        size_t n = utf8_bytes(p);
+        size_t n = bytes_utf8_length(slice_of(p, strnlen((const char *)p, 4)));
         if (*p == '\n' || *p == '\r' || *p == '\t') {
             *at++ = '\\';
             *at++ = *p == '\n' ? 'n' : *p == '\r' ? 'r' : 't';

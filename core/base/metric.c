@@ -42,18 +42,10 @@ void histogram_merge(struct histogram *into, const struct histogram *from)
     if (max > METRIC_READ(into->max)) METRIC_SET(into->max, max);
 }
 
-/* Counted over the buckets, not taken from count: a writer may be between the two. */
-static uint64_t total(const struct histogram *histogram)
-{
-    uint64_t n = 0;
-
-    for (unsigned i = 0; i < HISTOGRAM_BUCKETS; i++) n += METRIC_READ(histogram->buckets[i]);
-    return n;
-}
-
 uint64_t histogram_quantile(const struct histogram *histogram, double q)
 {
-    uint64_t n = total(histogram), seen = 0;
+    /* Counted over the buckets, not taken from count: a writer may be between the two. */
+    uint64_t n = histogram_up_to(histogram, UINT64_MAX), seen = 0;
     double want = (q < 0 ? 0 : q > 1 ? 1 : q) * (double)n;
 
     if (n == 0) return 0;

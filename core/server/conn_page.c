@@ -3,16 +3,10 @@
 #include "core/server/module.h"
 #include "core/wire/http.h"
 
-static int sink_write(void *to, const void *at, size_t bytes)
-{
-    reply_raw(to, at, bytes);
-    return ((struct reply *)to)->failed ? LOOM_E_NOMEM : 0;
-}
-
 void conn_write_page(struct conn *conn, struct slice line)
 {
     struct reply *reply = &conn->loop->reply, body = {0};
-    const struct loom_sink sink = {sink_write, &body};
+    const struct loom_sink sink = {reply_sink_write, &body};
     struct http_request request = {0};
     char whole[HTTP_LINE_BYTES + 8], head[HTTP_HEAD_BYTES] = "";
     const char *type = "text/plain";

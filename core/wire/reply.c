@@ -103,16 +103,27 @@ void reply_free(struct reply *reply)
     *reply = (struct reply){0};
 }
 
-void reply_simple(struct reply *reply, const char *text)
+int reply_sink_write(void *reply, const void *bytes, size_t n)
 {
-    size_t n = strlen(text);
+    if (n > 0) reply_raw(reply, bytes, n);
+    return ((struct reply *)reply)->failed ? LOOM_E_NOMEM : 0;
+}
+
+/* What has a mark, its bytes, and an end: + simple string, the comma of a double, ( big number. */
+static inline void reply_line(struct reply *reply, char mark, const char *text, size_t n)
+{
     char *at = reply_reserve(reply, n + 3);
 
     if (at == NULL) return;
-    *at = '+';
+    *at = mark;
     memcpy(at + 1, text, n);
     memcpy(at + 1 + n, "\r\n", 2);
     reply->bytes += n + 3;
+}
+
+void reply_simple(struct reply *reply, const char *text)
+{
+    reply_line(reply, '+', text, strlen(text));
 }
 
 void reply_bulk_int(struct reply *reply, int64_t value)
@@ -139,32 +150,14 @@ void reply_double(struct reply *reply, double value)
             if (strtod(text, NULL) == value) break;
         }
     }
-    if (reply->proto == 3) {
-        char *at = reply_reserve(reply, (size_t)n + 3);
-        if (at == NULL) return;
-        *at = ',';
-        memcpy(at + 1, text, (size_t)n);
-        memcpy(at + 1 + n, "\r\n", 2);
-        reply->bytes += (size_t)n + 3;
-    } else {
-        reply_bulk(reply, text, (size_t)n);
-    }
+    if (reply->proto == 3) reply_line(reply, ',', text, (size_t)n);
+    else reply_bulk(reply, text, (size_t)n);
 }
 
 void reply_big_number(struct reply *reply, struct slice digits)
 {
-    char *at;
-
-    if (reply->proto != 3) {
-        reply_bulk(reply, digits.at, digits.bytes);
-        return;
-    }
-    at = reply_reserve(reply, digits.bytes + 3);
-    if (at == NULL) return;
-    *at = '(';
-    memcpy(at + 1, digits.at, digits.bytes);
-    memcpy(at + 1 + digits.bytes, "\r\n", 2);
-    reply->bytes += digits.bytes + 3;
+    if (reply->proto == 3) reply_line(reply, '(', digits.at, digits.bytes);
+    else reply_bulk(reply, digits.at, digits.bytes);
 }
 
 void reply_verbatim(struct reply *reply, const char *kind, struct slice text)

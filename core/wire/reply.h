@@ -90,6 +90,9 @@ static inline void reply_raw(struct reply *reply, const void *bytes, size_t n)
     memcpy(at, bytes, n);
     reply->bytes += n;
 }
+/* reply_sink_write - reply_raw() as the function of a struct loom_sink.  LOOM_E_NOMEM: failed. */
+int reply_sink_write(void *reply, const void *bytes, size_t n);
+
 static inline void reply_head_only(struct reply *reply, char mark, uint64_t n)
 {
     char *at = reply_reserve(reply, REPLY_HEAD_BYTES);

@@ -105,21 +105,13 @@ static struct httpd_page *page_find(const struct httpd_listener *listener, struc
     return NULL;
 }
 
-static int page_write(void *to, const void *at, size_t bytes)
-{
-    struct reply *body = to;
-
-    if (bytes > 0) reply_raw(body, at, bytes);
-    return body->failed ? LOOM_E_NOMEM : 0;
-}
-
 /* A crowd shares one rendering for a moment: the metrics take milliseconds, on the thread that also
  * accepts clients and answers probes.  false: there is no body to send. */
 static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
 {
     if (uv_hrtime() >= page->shared_until_ns) {
         bool crowd = listener->n_clients >= CROWD_CLIENTS || listener->n_burst >= CROWD_CLIENTS;
-        struct loom_sink sink = {page_write, &page->body};
+        struct loom_sink sink = {reply_sink_write, &page->body};
 
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
         SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
