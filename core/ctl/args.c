@@ -1,119 +1,70 @@
 /* args.c - options may stand before and behind the command; "--" ends them. */
 #include "core/ctl/args.h"
 
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "core/base/bytes.h"
+#include "core/base/pack.h"
 #include "core/base/secret.h"
 
 #define PASSWORD_MAX 512 /* as server.requirepass */
 #define PORT_PRESET 7654
 #define SHOW_MAX 1000000 /* frames that wal show prints at most */
 
-enum what {
-    WHAT_HOST,
-    WHAT_PORT,
-    WHAT_USER,
-    WHAT_PASSWORD,
-    WHAT_TLS,
-    WHAT_CACERT,
-    WHAT_CERT,
-    WHAT_KEY,
-    WHAT_SNI,
-    WHAT_JSON,
-    WHAT_COUNT,
-    WHAT_TRUNCATE_AT,
-    WHAT_YES,
-    WHAT_GROUP,
-    WHAT_FROM,
-    WHAT_LIMIT,
-    WHAT_UNSAFE,
-    WHAT_PARTIAL,
-    WHAT_KEY_FILE,
-    WHAT_ANCHOR,
-    WHAT_HELP,
-    WHAT_VERSION,
-    WHATS
-};
+#define INTO(member)                                                                               \
+    .offset = offsetof(struct ctl_args, member), .bytes = sizeof((struct ctl_args *)NULL)->member
 static const struct flag {
-    const char *name, *brief, *value, *help; /* value NULL: takes none */
-    enum what what;
+    const char *name, *value, *help; /* value NULL: takes none, and sets a bool */
+    size_t offset, bytes;            /* of its member of struct ctl_args */
+    const char *brief;
+    uint64_t min, max;       /* of a number; max 0: the value is a text */
+    bool means_tls;          /* it says --tls too */
     const char *commands[4]; /* that it is for; none: any */
 } flags[] = {
-    {"--host",
-     "-h",
-     "HOST",
-     "the node's name or address (127.0.0.1), or /path of its socket",
-     WHAT_HOST,
-     {NULL}},
-    {"--port", "-p", "PORT", "its port for clients (7654)", WHAT_PORT, {NULL}},
-    {"--user",
-     NULL,
-     "NAME",
-     "log in as this user, or as LOOMCTL_USER (default)",
-     WHAT_USER,
-     {NULL}},
-    {"--password",
-     "-a",
-     "PASSWORD",
-     "instead of LOOMCTL_PASSWORD in the environment",
-     WHAT_PASSWORD,
-     {NULL}},
-    {"--tls", NULL, NULL, "use TLS; the next four say so too", WHAT_TLS, {NULL}},
-    {"--cacert",
-     NULL,
-     "FILE",
-     "who signs the node's certificate (the system's list)",
-     WHAT_CACERT,
-     {NULL}},
-    {"--cert", NULL, "FILE", "a certificate to show to the node", WHAT_CERT, {NULL}},
-    {"--key", NULL, "FILE", "its private key, if that is not in the same file", WHAT_KEY, {NULL}},
-    {"--sni", NULL, "NAME", "what the node's certificate is for, if not HOST", WHAT_SNI, {NULL}},
-    {"--json", NULL, NULL, "print JSON: one value per line", WHAT_JSON, {NULL}},
-    {"--count", NULL, "N", "watch: stop after N times", WHAT_COUNT, {"watch"}},
-    {"--truncate-at",
-     NULL,
-     "SEGMENT:OFFSET",
-     "wal repair: the first byte to drop",
-     WHAT_TRUNCATE_AT,
-     {"wal repair"}},
-    {"--yes",
-     NULL,
-     NULL,
-     "wal repair, cluster recover: do not ask; import --from: the node may have keys",
-     WHAT_YES,
-     {"wal repair", "cluster recover", "import"}},
-    {"--group", NULL, "N", "wal show: frames of this group only", WHAT_GROUP, {"wal show"}},
-    {"--from",
-     NULL,
-     "POSITION | HOST:PORT",
-     "wal show: from this position on; import: follow this Redis or Valkey",
-     WHAT_FROM,
-     {"wal show", "import"}},
-    {"--limit", NULL, "N", "wal show: at most N frames (100)", WHAT_LIMIT, {"wal show"}},
-    {"--unsafe",
-     NULL,
-     NULL,
-     "cluster recover: give up what only the lost nodes have",
-     WHAT_UNSAFE,
-     {"cluster recover"}},
-    {"--partial",
-     NULL,
-     NULL,
+    {"--host", "HOST", "the node's name or address (127.0.0.1), or /path of its socket", INTO(host),
+     .brief = "-h"},
+    {"--port", "PORT", "its port for clients (7654)", INTO(port), .brief = "-p", .min = 1,
+     .max = UINT16_MAX},
+    {"--user", "NAME", "log in as this user, or as LOOMCTL_USER (default)", INTO(user)},
+    {"--password", "PASSWORD", "instead of LOOMCTL_PASSWORD in the environment", INTO(password),
+     .brief = "-a"},
+    {"--tls", NULL, "use TLS; the next four say so too", INTO(tls.on)},
+    {"--cacert", "FILE", "who signs the node's certificate (the system's list)", INTO(tls.cacert),
+     .means_tls = true},
+    {"--cert", "FILE", "a certificate to show to the node", INTO(tls.cert), .means_tls = true},
+    {"--key", "FILE", "its private key, if that is not in the same file", INTO(tls.key),
+     .means_tls = true},
+    {"--sni", "NAME", "what the node's certificate is for, if not HOST", INTO(tls.sni),
+     .means_tls = true},
+    {"--json", NULL, "print JSON: one value per line", INTO(json)},
+    {"--count", "N", "watch: stop after N times", INTO(count), .min = 1, .max = UINT32_MAX,
+     .commands = {"watch"}},
+    {"--truncate-at", "SEGMENT:OFFSET", "wal repair: the first byte to drop", INTO(truncate_at),
+     .commands = {"wal repair"}},
+    {"--yes", NULL,
+     "wal repair, cluster recover: do not ask; import --from: the node may have keys", INTO(yes),
+     .commands = {"wal repair", "cluster recover", "import"}},
+    {"--group", "N", "wal show: frames of this group only", INTO(group), .min = 0,
+     .max = UINT16_MAX, .commands = {"wal show"}},
+    {"--from", "POSITION | HOST:PORT",
+     "wal show: from this position on; import: follow this Redis or Valkey", INTO(source),
+     .commands = {"wal show", "import"}},
+    {"--limit", "N", "wal show: at most N frames (100)", INTO(limit), .min = 1, .max = SHOW_MAX,
+     .commands = {"wal show"}},
+    {"--unsafe", NULL, "cluster recover: give up what only the lost nodes have", INTO(unsafe),
+     .commands = {"cluster recover"}},
+    {"--partial", NULL,
      "backup, cluster recover: content with the groups the node has; import: with what it can "
      "hold; audit verify: older files were taken away",
-     WHAT_PARTIAL,
-     {"backup", "cluster recover", "import", "audit verify"}},
-    {"--key-file", NULL, "FILE", "audit verify: holds audit.key", WHAT_KEY_FILE, {"audit verify"}},
-    {"--anchor",
-     NULL,
-     "LIST",
-     "audit verify: what INFO, or an earlier run, has said of the last lines",
-     WHAT_ANCHOR,
-     {"audit verify"}},
-    {"--help", NULL, NULL, "print this", WHAT_HELP, {NULL}},
-    {"--version", NULL, NULL, "print the version", WHAT_VERSION, {NULL}},
+     INTO(partial), .commands = {"backup", "cluster recover", "import", "audit verify"}},
+    {"--key-file", "FILE", "audit verify: holds audit.key", INTO(key_file),
+     .commands = {"audit verify"}},
+    {"--anchor", "LIST", "audit verify: what INFO, or an earlier run, has said of the last lines",
+     INTO(anchor), .commands = {"audit verify"}},
+    {"--help", NULL, "print this", INTO(help)},
+    {"--version", NULL, "print the version", INTO(version)},
 };
 #define FLAGS (sizeof flags / sizeof flags[0])
 
@@ -162,14 +113,14 @@ static int usage(struct error *error, const char *what, const char *name)
     return error_set(error, LOOM_E_CONFIG, "%s%.60s; see loomctl --help", what, name);
 }
 
-static int take_number(const struct flag *flag, const char *value, uint64_t min, uint64_t max,
+static int take_number(const char *name, const char *value, uint64_t min, uint64_t max,
                        uint64_t *ret, struct error *error)
 {
     uint64_t n;
 
     if (!bytes_to_u64(slice_of(value, strlen(value)), &n) || n < min || n > max)
         return error_set(error, LOOM_E_CONFIG,
-                         "%s: expected a whole number from %llu to %llu, not %.40s", flag->name,
+                         "%s: expected a whole number from %llu to %llu, not %.40s", name,
                          (unsigned long long)min, (unsigned long long)max, value);
     *ret = n;
     return 0;
@@ -202,44 +153,17 @@ static int take_password_file(struct ctl_args *args, struct error *error)
 static int take_flag(struct ctl_args *args, const struct flag *flag, char *value,
                      struct error *error)
 {
+    void *member = (char *)args + flag->offset;
     uint64_t n = 0;
-    int rc = 0;
 
-    if (flag->what >= WHAT_TLS && flag->what <= WHAT_SNI) args->tls.on = true;
-    switch (flag->what) {
-    case WHAT_HOST: args->host = value; break;
-    case WHAT_USER: args->user = value; break;
-    case WHAT_PORT:
-        rc = take_number(flag, value, 1, UINT16_MAX, &n, error);
-        args->port = (uint16_t)n;
-        break;
-    case WHAT_PASSWORD: return take_password(args, value, error);
-    case WHAT_TLS: break;
-    case WHAT_CACERT: args->tls.cacert = value; break;
-    case WHAT_CERT: args->tls.cert = value; break;
-    case WHAT_KEY: args->tls.key = value; break;
-    case WHAT_SNI: args->tls.sni = value; break;
-    case WHAT_JSON: args->json = true; break;
-    case WHAT_COUNT:
-        rc = take_number(flag, value, 1, UINT32_MAX, &n, error);
-        args->count = (uint32_t)n;
-        break;
-    case WHAT_TRUNCATE_AT: args->truncate_at = value; break;
-    case WHAT_YES: args->yes = true; break;
-    case WHAT_GROUP:
-        rc = take_number(flag, value, 0, UINT16_MAX, &n, error);
-        args->group = (int32_t)n;
-        break;
-    case WHAT_FROM: args->source = value; break;
-    case WHAT_LIMIT: return take_number(flag, value, 1, SHOW_MAX, &args->limit, error);
-    case WHAT_UNSAFE: args->unsafe = true; break;
-    case WHAT_PARTIAL: args->partial = true; break;
-    case WHAT_KEY_FILE: args->key_file = value; break;
-    case WHAT_ANCHOR: args->anchor = value; break;
-    case WHAT_HELP: args->help = true; break;
-    default: args->version = true; break;
-    }
-    return rc;
+    if (flag->means_tls) args->tls.on = true;
+    if (member == &args->password) return take_password(args, value, error);
+    if (flag->value == NULL) *(bool *)member = true;
+    else if (flag->max == 0) *(const char **)member = value;
+    else if (take_number(flag->name, value, flag->min, flag->max, &n, error) != 0)
+        return LOOM_E_CONFIG;
+    else le_put(member, n, flag->bytes);
+    return 0;
 }
 
 static bool is_for(const struct flag *flag, const char *command)
@@ -253,7 +177,7 @@ static bool is_for(const struct flag *flag, const char *command)
 static int check_flags(const struct ctl_args *args, const bool *given, struct error *error)
 {
     for (size_t i = 0; i < FLAGS; i++)
-        if (given[flags[i].what] && !is_for(&flags[i], args->command->name))
+        if (given[i] && !is_for(&flags[i], args->command->name))
             return error_set(error, LOOM_E_CONFIG, "%s is for loomctl %s, not for loomctl %s",
                              flags[i].name, flags[i].commands[0], args->command->name);
     return 0;
@@ -304,7 +228,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
                             .user = getenv("LOOMCTL_USER"),
                             .password = getenv("LOOMCTL_PASSWORD"),
                             .group = -1};
-    bool given[WHATS] = {false};
+    bool given[FLAGS] = {false};
     size_t n_words = 0;
     bool options = true;
     int rc = 0;
@@ -329,7 +253,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
             return usage(error, flag->name, " takes no value");
         if (flag->value != NULL && value == NULL && ++i < argc) value = argv[i];
         if (flag->value != NULL && value == NULL) return usage(error, flag->name, " needs a value");
-        given[flag->what] = true;
+        given[flag - flags] = true;
         rc = take_flag(&args, flag, (char *)(uintptr_t)value, error);
     }
     if (rc != 0) return rc;
@@ -338,8 +262,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
         if (rc == 0) rc = check_flags(&args, given, error);
         if (rc == 0) rc = take_password_file(&args, error);
         if (rc == 0 && args.source != NULL && args.command->offline)
-            rc = take_number(find_flag("--from", &(const char *){NULL}), args.source, 0, UINT64_MAX,
-                             &args.from, error);
+            rc = take_number("--from", args.source, 0, UINT64_MAX, &args.from, error);
     }
     if (rc == 0) *ret = args;
     return rc;
