@@ -7,7 +7,6 @@
 #include "core/ctl/backup.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -24,17 +23,12 @@
 #define POLL_MS 100
 #define STUCK_MS 600000 /* the snapshot's percentage did not move for so long */
 
-struct backup_file {
-    const char *name; /* borrowed from the reply */
-    uint64_t bytes;
-};
 struct backup {
     struct link *link;
     bool partial;
     struct meter meter;
-    redisReply *begun; /* what BEGIN said in the end */
-    struct backup_file *files;
-    uint32_t n_files;
+    redisReply *begun;       /* what BEGIN said in the end */
+    const redisReply *files; /* in that: pairs of name and bytes */
     uint64_t all_bytes, done_bytes;
     struct part_file file;
     struct archive_writer writer;
@@ -45,42 +39,29 @@ struct backup {
 
 static int unexpected(const struct backup *backup, struct error *error)
 {
-    return error_set(error, LOOM_E_INVALID,
-                     "%s: the reply to LOOM.BACKUP is not as expected; are "
-                     "loomctl and the node of the same version?",
-                     backup->link->where);
+    return link_unexpected(backup->link, "LOOM.BACKUP", error);
 }
 
-/* NULL: not there, or of another type. */
 /* A name becomes part of an archive that others unpack: what they would refuse is refused here. */
 static int take_files(struct backup *backup, const redisReply *list, struct error *error)
 {
-    backup->files = calloc(list->elements + 1, sizeof *backup->files);
-    if (backup->files == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    if (list == NULL || list->elements == 0 || list->elements > ARCHIVE_MEMBERS_MAX)
+        return unexpected(backup, error);
     for (size_t i = 0; i < list->elements; i++) {
         const redisReply *pair = list->element[i];
         const redisReply *name, *bytes;
+
         if (pair->type != REDIS_REPLY_ARRAY || pair->elements != 2)
             return unexpected(backup, error);
         name = pair->element[0];
         bytes = pair->element[1];
         if (name->type != REDIS_REPLY_STRING || bytes->type != REDIS_REPLY_INTEGER ||
-            bytes->integer < 0 || !archive_name_good(slice_of(name->str, (size_t)name->len)))
+            bytes->integer < 0 || !archive_name_good(bulk_of(name)))
             return unexpected(backup, error);
-        backup->files[i] = (struct backup_file){name->str, (uint64_t)bytes->integer};
         backup->all_bytes += (uint64_t)bytes->integer;
     }
-    backup->n_files = (uint32_t)list->elements;
+    backup->files = list;
     return 0;
-}
-
-static int take_ready(struct backup *backup, const redisReply *map, struct error *error)
-{
-    const redisReply *files = link_field(map, "files", REDIS_REPLY_ARRAY);
-
-    if (files == NULL || files->elements == 0 || files->elements > ARCHIVE_MEMBERS_MAX)
-        return unexpected(backup, error);
-    return take_files(backup, files, error);
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
@@ -99,7 +80,7 @@ static int poll_once(struct backup *backup, int64_t *ret_percent, struct error *
     if (state != NULL && strcmp(state->str, "ready") == 0) {
         backup->begun = reply;
         *ret_percent = -1;
-        return take_ready(backup, reply, error);
+        return take_files(backup, link_field(reply, "files", REDIS_REPLY_ARRAY), error);
     }
     if (state == NULL || percent == NULL || percent->integer < 0) rc = unexpected(backup, error);
     else *ret_percent = percent->integer;
@@ -133,38 +114,26 @@ static int wait_ready(struct backup *backup, struct error *error)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static int fetch_piece(struct backup *backup, const struct backup_file *file, uint64_t at,
-                       uint64_t *ret_n, struct error *error)
+static int fetch_file(struct backup *backup, const char *name, uint64_t bytes, struct error *error)
 {
     char offset[24];
-    const char *words[] = {"LOOM.BACKUP", "READ", file->name, offset, READ_BYTES};
-    redisReply *reply = NULL;
-    int rc;
+    const char *words[] = {"LOOM.BACKUP", "READ", name, offset, READ_BYTES};
+    int rc = archive_member(&backup->writer, name, bytes, error);
 
-    snprintf(offset, sizeof offset, "%" PRIu64, at);
-    rc = link_ask(backup->link, 5, words, &reply, error);
-    if (rc != 0) return rc;
-    if (reply->type != REDIS_REPLY_STRING || reply->len == 0 ||
-        (uint64_t)reply->len > file->bytes - at)
-        rc = unexpected(backup, error);
-    if (rc == 0) rc = archive_data(&backup->writer, reply->str, (size_t)reply->len, error);
-    if (rc == 0) *ret_n = (uint64_t)reply->len;
-    freeReplyObject(reply);
-    return rc;
-}
+    for (uint64_t at = 0; rc == 0 && at < bytes;) {
+        redisReply *piece = NULL;
 
-static int fetch_file(struct backup *backup, const struct backup_file *file, struct error *error)
-{
-    uint64_t at = 0, n = 0;
-    int rc = archive_member(&backup->writer, file->name, file->bytes, error);
-
-    while (rc == 0 && at < file->bytes) {
+        snprintf(offset, sizeof offset, "%" PRIu64, at);
         rc = interrupt_check(error);
-        if (rc == 0) rc = fetch_piece(backup, file, at, &n, error);
+        if (rc == 0) rc = link_ask(backup->link, 5, words, &piece, error);
         if (rc != 0) break;
-        at += n;
-        backup->done_bytes += n;
-        meter_show(&backup->meter, backup->done_bytes, backup->all_bytes);
+        if (piece->type != REDIS_REPLY_STRING || piece->len == 0 || piece->len > bytes - at)
+            rc = unexpected(backup, error);
+        else rc = archive_data(&backup->writer, piece->str, piece->len, error);
+        at += piece->len;
+        backup->done_bytes += piece->len;
+        freeReplyObject(piece);
+        if (rc == 0) meter_show(&backup->meter, backup->done_bytes, backup->all_bytes);
     }
     return rc;
 }
@@ -173,11 +142,14 @@ static int fetch(struct backup *backup, struct error *error)
 {
     struct archive_fd to = {.fd = backup->file.fd, .name = backup->file.part};
     int rc = archive_begin(&backup->writer, &(struct archive_sink){archive_fd_put, &to},
-                           backup->n_files, backup->all_bytes, error);
+                           (uint32_t)backup->files->elements, backup->all_bytes, error);
 
     meter_begin(&backup->meter, "fetching");
-    for (uint32_t i = 0; i < backup->n_files && rc == 0; i++)
-        rc = fetch_file(backup, &backup->files[i], error);
+    for (size_t i = 0; i < backup->files->elements && rc == 0; i++) {
+        redisReply *const *pair = backup->files->element[i]->element;
+
+        rc = fetch_file(backup, pair[0]->str, (uint64_t)pair[1]->integer, error);
+    }
     if (rc == 0) rc = archive_end(&backup->writer, &backup->totals, error);
     meter_clear(&backup->meter);
     return rc;
@@ -224,7 +196,6 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0) rc = part_file_commit(&backup.file, error);
     part_file_close(&backup.file);
     freeReplyObject(backup.begun);
-    free(backup.files);
     if (rc == 0) report(&backup, &found, args->json);
     if (checked) snapshot_forget(&found);
     return rc;

@@ -10,62 +10,52 @@
 #include "core/journal/archive.h"
 #include "core/journal/archive_disk.h"
 
-struct check {
-    struct archive_fd from;
-    struct meter meter;
-    struct error bad; /* why a manifest does not read well */
-};
-
-static void on_progress(void *arg, uint64_t done, uint64_t all)
+ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error)
 {
-    struct check *check = arg;
-
-    meter_show(&check->meter, done, all);
-}
-
-static ssize_t get(void *arg, void *to, size_t bytes, struct error *error)
-{
-    struct check *check = arg;
     int rc = interrupt_check(error);
 
-    return rc != 0 ? rc : archive_fd_get(&check->from, to, bytes, error);
+    return rc != 0 ? rc : archive_fd_get(from, to, bytes, error);
 }
 
-static int check_archive(struct check *check, struct error *error)
+static int check_archive(int fd, const char *name, struct error *error)
 {
-    const struct archive_visitor visitor = {.progress = on_progress, .arg = check};
+    struct archive_fd from = {.fd = fd, .name = name};
+    struct meter meter;
+    const struct archive_visitor visitor = {.progress = meter_progress, .arg = &meter};
     struct archive_totals totals;
     int rc;
 
-    if (lseek(check->from.fd, 0, SEEK_SET) != 0)
-        return error_set(error, LOOM_E_IO, "%s: cannot be read from its start: %s",
-                         check->from.name, strerror(errno));
-    meter_begin(&check->meter, "reading back");
-    rc = archive_read(&(struct archive_source){get, check}, &visitor, true, &totals, error);
-    meter_clear(&check->meter);
-    return rc == 0 ? 0 : error_wrap(error, "%s", check->from.name);
+    if (lseek(fd, 0, SEEK_SET) != 0)
+        return error_set(error, LOOM_E_IO, "%s: cannot be read from its start: %s", name,
+                         strerror(errno));
+    meter_begin(&meter, "reading back");
+    rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, true, &totals, error);
+    meter_clear(&meter);
+    return rc == 0 ? 0 : error_wrap(error, "%s", name);
 }
 
-static void on_bad(void *arg, const char *sentence)
+static void on_bad(void *bad, const char *sentence)
 {
-    error_set(&((struct check *)arg)->bad, LOOM_E_CORRUPT, "%s", sentence);
+    error_set(bad, LOOM_E_CORRUPT, "%s", sentence);
 }
 
-static int check_snapshot(struct check *check, struct disk *disk, struct snapshot_found *ret,
+static int check_snapshot(struct disk *disk, const char *name, struct snapshot_found *ret,
                           struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    struct error bad = {0}; /* why a manifest does not read well */
+    struct meter meter;
     size_t n = 0;
-    int rc = snapshot_list(disk, check->from.name, found, &n, on_bad, check, error);
+    int rc = snapshot_list(disk, name, found, &n, on_bad, &bad, error);
 
     if (rc == 0 && n != 1)
         rc = error_set(error, LOOM_E_CORRUPT,
                        "%.160s holds %zu snapshots and not one: it is no "
                        "backup made by loomctl%s%.200s",
-                       check->from.name, n, *check->bad.text ? ": " : "", check->bad.text);
-    meter_begin(&check->meter, "checking");
-    if (rc == 0) rc = snapshot_verify(disk, check->from.name, &found[0], on_progress, check, error);
-    meter_clear(&check->meter);
+                       name, n, *bad.text ? ": " : "", bad.text);
+    meter_begin(&meter, "checking");
+    if (rc == 0) rc = snapshot_verify(disk, name, &found[0], meter_progress, &meter, error);
+    meter_clear(&meter);
     if (rc == 0) rc = interrupt_check(error);
     for (size_t i = rc == 0 ? 1 : 0; i < n; i++) snapshot_forget(&found[i]);
     if (rc == 0) *ret = found[0];
@@ -74,12 +64,11 @@ static int check_snapshot(struct check *check, struct disk *disk, struct snapsho
 
 int backup_check(int fd, const char *name, struct snapshot_found *ret, struct error *error)
 {
-    struct check check = {.from = {.fd = fd, .name = name}};
     struct archive_disk *archive = NULL;
-    int rc = check_archive(&check, error);
+    int rc = check_archive(fd, name, error);
 
     if (rc == 0) rc = archive_disk_open(fd, name, &archive, error);
-    if (rc == 0) rc = check_snapshot(&check, archive_disk_of(archive), ret, error);
+    if (rc == 0) rc = check_snapshot(archive_disk_of(archive), name, ret, error);
     archive_disk_close(archive);
     return rc;
 }

@@ -10,5 +10,7 @@
  * snapshot_forget().  name: of the file, for sentences.  LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM,
  * LOOM_E_CANCELLED (interrupt.h). */
 int backup_check(int fd, const char *name, struct snapshot_found *ret, struct error *error);
+/* backup_get - archive_fd_get(), unless control-C has come. */
+ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error);
 
 #endif

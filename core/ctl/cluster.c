@@ -4,24 +4,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/ctl/grid.h"
 #include "core/ctl/link.h"
 #include "core/ctl/print.h"
 
-#define COLUMNS(columns) (columns), sizeof(columns) / sizeof((columns)[0])
 #define NAME_CELL 24
 #define GROUPS_IN_LINE 64
 
 /* ---- replies ------------------------------------------------------------------------------- */
-
-static struct slice text_of(const redisReply *map, const char *name)
-{
-    const redisReply *value = link_field(map, name, REDIS_REPLY_STRING);
-
-    return value != NULL ? slice_of(value->str, value->len) : slice_of("", 0);
-}
 
 static long long number_of(const redisReply *map, const char *name)
 {
@@ -40,11 +31,8 @@ static int ask_cluster(struct link *link, const char *subcommand, redisReply **r
                        struct error *error)
 {
     const char *words[] = {"LOOM.CLUSTER", subcommand};
-    char both[32];
-    int rc = link_ask(link, 2, words, ret, error);
 
-    snprintf(both, sizeof both, "%s %s", words[0], subcommand);
-    return rc != 0 || (*ret)->type == REDIS_REPLY_ARRAY ? rc : link_unexpected(link, both, error);
+    return link_ask_for(link, REDIS_REPLY_ARRAY, 2, words, ret, error);
 }
 
 static bool names(const redisReply *list, struct slice name)
@@ -58,37 +46,18 @@ static bool names(const redisReply *list, struct slice name)
 
 /* ---- members ------------------------------------------------------------------------------- */
 
-static int add_member(struct grid *grid, const redisReply *member, struct error *error)
-{
-    struct grid_cell *row = grid_row(grid, error);
-
-    if (row == NULL) return error->code;
-    row[0].text = text_of(member, "name");
-    row[1].text = text_of(member, "host");
-    row[2].number = number_of(member, "port");
-    row[3].text = text_of(member, "state");
-    row[4].number = number_of(member, "leads");
-    row[5].number = number_of(member, "groups");
-    row[6].number = number_of(member, "lag");
-    row[7].text = text_of(member, "phi");
-    row[8].text = text_of(member, "breaker");
-    return 0;
-}
-
 static int print_members(const redisReply *list, bool json, struct error *error)
 {
     static const struct grid_column columns[] = {
-        {"name", GRID_TEXT},     {"host", GRID_TEXT},    {"port", GRID_NUMBER},
-        {"state", GRID_TEXT},    {"leads", GRID_NUMBER}, {"groups", GRID_NUMBER},
-        {"behind", GRID_NUMBER}, {"phi", GRID_TEXT},     {"breaker", GRID_TEXT}};
-    struct grid grid = {COLUMNS(columns), NULL, 0, 0};
+        {"name", GRID_TEXT, NULL},      {"host", GRID_TEXT, NULL},    {"port", GRID_NUMBER, NULL},
+        {"state", GRID_TEXT, NULL},     {"leads", GRID_NUMBER, NULL}, {"groups", GRID_NUMBER, NULL},
+        {"behind", GRID_NUMBER, "lag"}, {"phi", GRID_TEXT, NULL},     {"breaker", GRID_TEXT, NULL}};
+    struct grid grid = GRID_OF(columns);
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && list != NULL && i < list->elements; i++)
-        rc = add_member(&grid, list->element[i], error);
-    if (rc == 0) grid_print(&grid, json);
-    grid_free(&grid);
-    return rc;
+        rc = grid_add_map(&grid, list->element[i], error);
+    return grid_end(&grid, rc, json);
 }
 
 int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error)
@@ -108,10 +77,10 @@ int cluster_show_members(struct link *link, const struct ctl_args *args, struct 
 /* mark - what a node is in a group. */
 static char mark(const redisReply *group, const redisReply *member)
 {
-    struct slice name = text_of(member, "name");
+    struct slice name = link_text(member, "name");
 
-    if (name.bytes > 0 && slice_equal(text_of(group, "leader"), name))
-        return slice_is(text_of(member, "state"), "unreachable") ? 'x' : '#';
+    if (name.bytes > 0 && slice_equal(link_text(group, "leader"), name))
+        return slice_is(link_text(member, "state"), "unreachable") ? 'x' : '#';
     if (names(list_of(group, "voters"), name)) return 'o';
     return names(list_of(group, "learners"), name) ? '+' : '.';
 }
@@ -126,9 +95,9 @@ static bool works(const redisReply *group, const redisReply *members)
     for (size_t i = 0; i < members->elements; i++) {
         const redisReply *member = members->element[i];
 
-        if (slice_is(text_of(member, "state"), "unreachable")) continue;
+        if (slice_is(link_text(member, "state"), "unreachable")) continue;
         led |= mark(group, member) == '#';
-        n_there += names(voters, text_of(member, "name"));
+        n_there += names(voters, link_text(member, "name"));
     }
     return led && (voters == NULL || voters->elements == 0 || n_there > voters->elements / 2);
 }
@@ -152,7 +121,7 @@ static int widest(const redisReply *members)
     size_t most = sizeof NOT_WORKING - 1;
 
     for (size_t i = 0; i < members->elements; i++) {
-        size_t n = text_of(members->element[i], "name").bytes;
+        size_t n = link_text(members->element[i], "name").bytes;
 
         if (n > most) most = n;
     }
@@ -170,7 +139,7 @@ static size_t print_block(const redisReply *groups, size_t from, size_t n,
     printf("%-*s", width, "GROUPS");
     for (size_t i = 0; i < n; i += 8) printf(i + 8 < n ? "  %-8zu" : "  %zu\n", from + i);
     for (size_t i = 0; i < members->elements; i++) {
-        print_plain(name, sizeof name, text_of(members->element[i], "name"));
+        print_plain(name, sizeof name, link_text(members->element[i], "name"));
         printf("%-*s", width, name);
         print_marks(groups, from, n, members, members->element[i]);
     }
@@ -209,7 +178,7 @@ static void print_registry(const redisReply *group)
     char name[NAME_CELL];
 
     if (group == NULL) return;
-    print_plain(name, sizeof name, text_of(group, "leader"));
+    print_plain(name, sizeof name, link_text(group, "leader"));
     printf("registry     led by %s; voters:", *name != '\0' ? name : "nobody");
     for (size_t i = 0; voters != NULL && i < voters->elements; i++) {
         const redisReply *voter = voters->element[i];
@@ -228,19 +197,19 @@ static void print_plans(const redisReply *groups, const redisReply *registry)
     char text[256];
 
     for (size_t i = 0; i < groups->elements; i++) {
-        struct slice plan = text_of(groups->element[i], "plan");
+        struct slice plan = link_text(groups->element[i], "plan");
         size_t k = 0;
 
-        while (!slice_equal(text_of(groups->element[k], "plan"), plan)) k++;
+        while (!slice_equal(link_text(groups->element[k], "plan"), plan)) k++;
         if (plan.bytes == 0 || k < i) continue;
         printf("%sgroup %zu", title, i);
         while (++k < groups->elements)
-            if (slice_equal(text_of(groups->element[k], "plan"), plan)) printf(",%zu", k);
+            if (slice_equal(link_text(groups->element[k], "plan"), plan)) printf(",%zu", k);
         print_plain(text, sizeof text, plan);
         printf(" %s\n", text);
         title = "";
     }
-    print_plain(text, sizeof text, text_of(registry, "plan"));
+    print_plain(text, sizeof text, link_text(registry, "plan"));
     if (*text != '\0') printf("%sthe registry %s\n", title, text);
 }
 
@@ -249,14 +218,14 @@ static void print_summary(const redisReply *status)
     bool formed = number_of(status, "formed") != 0, quorum = number_of(status, "quorum") != 0;
     char text[256];
 
-    print_plain(text, sizeof text, text_of(status, "cluster"));
+    print_plain(text, sizeof text, link_text(status, "cluster"));
     printf("cluster      %s\n", *text != '\0' ? text : "-");
-    print_plain(text, sizeof text, text_of(status, "why"));
-    printf("state        %s%s%s\n",
+    print_plain(text, sizeof text, link_text(status, "why"));
+    printf("state        %s%s\n",
            formed && quorum ? "every group has a leader"
            : formed         ? "not every group has a leader: "
                             : "not formed: ",
-           formed && quorum ? "" : text, "");
+           formed && quorum ? "" : text);
     print_registry(registry_of(status));
     printf("commands     %lld forwarded, %lld uncertain\n", number_of(status, "forwards"),
            number_of(status, "uncertain"));
@@ -280,7 +249,7 @@ static void print_lines(struct slice text)
 static int print_status(const struct link *link, const redisReply *status, struct error *error)
 {
     const redisReply *members = list_of(status, "nodes"), *groups = list_of(status, "groups");
-    struct slice progress = text_of(status, "progress");
+    struct slice progress = link_text(status, "progress");
     int rc;
 
     if (members == NULL || groups == NULL)
@@ -408,8 +377,6 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
 /* confirm - the operator has read the warning. */
 static int confirm(const struct link *link, const struct ctl_args *args, struct error *error)
 {
-    char answer[16] = "";
-
     if (args->yes) return 0;
     fprintf(
         stderr,
@@ -421,13 +388,7 @@ static int confirm(const struct link *link, const struct ctl_args *args, struct 
         "  - if the others are alive and only cannot be reached from here, there are two\n"
         "    clusters from then on, each with writes that the other lacks.\n",
         link->where);
-    if (!isatty(STDIN_FILENO))
-        return error_set(error, LOOM_E_CANCELLED,
-                         "nothing was changed: there is nobody to ask; if that is what you want, "
-                         "say --yes");
-    fputs("to go on, type: alone\n", stderr);
-    if (fgets(answer, sizeof answer, stdin) != NULL && strcmp(answer, "alone\n") == 0) return 0;
-    return error_set(error, LOOM_E_CANCELLED, "nothing was changed");
+    return print_question("to go on, type: alone\n", "alone\n", error);
 }
 
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error)
@@ -455,7 +416,7 @@ int cluster_run_add(struct link *link, const struct ctl_args *args, struct error
     int rc = ask_cluster(link, "MEMBERS", &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
-        n_joining += slice_is(text_of(list->element[i], "state"), "joining");
+        n_joining += slice_is(link_text(list->element[i], "state"), "joining");
     freeReplyObject(list);
     if (rc != 0) return rc;
     if (args->json) {

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
+#include "core/base/pack.h"
 #include "core/command/rdb.h"
 #include "core/ctl/interrupt.h"
 #include "core/ctl/part_file.h"
@@ -35,15 +37,10 @@ struct export
 
 static int write_at(struct export *e, struct slice bytes, uint64_t offset)
 {
-    for (size_t done = 0; done < bytes.bytes;) {
-        ssize_t n = pwrite(e->file.fd, bytes.at + done, bytes.bytes - done, (off_t)(offset + done));
+    int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.at, bytes.bytes);
 
-        if (n < 0 && errno != EINTR)
-            return error_set(e->error, LOOM_E_IO, "%s: cannot be written: %s", e->file.part,
-                             strerror(errno));
-        if (n > 0) done += (size_t)n;
-    }
-    return 0;
+    if (rc == 0) return 0;
+    return error_set(e->error, LOOM_E_IO, "%s: cannot be written: %s", e->file.part, strerror(-rc));
 }
 
 static int write_pending(struct export *e)
@@ -60,7 +57,7 @@ static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
 {
     char *at = ctl_buffer_extend(&e->pending, bytes);
 
-    for (size_t i = 0; at != NULL && i < bytes; i++) at[i] = (char)(value >> (8 * i));
+    if (at != NULL) le_put(at, value, bytes);
 }
 
 /* ---- keys that came before ------------------------------------------------------------------- */
@@ -148,8 +145,7 @@ static int export_key(void *arg, const struct walk_key *key)
         return error_set(e->error, LOOM_E_CORRUPT, "the node sent a damaged key or value");
     /* A key is spelled as a string's value is. */
     struct slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
-    const unsigned char *tail = (const unsigned char *)payload.at + payload.bytes - RDB_TAIL_BYTES;
-    unsigned version = tail[0] | (unsigned)tail[1] << 8;
+    unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
 
     if (key->db != e->db) begin_database(e, key->db);
     int rc = find_written(e, stored, &slot);

@@ -193,16 +193,14 @@ int feed_send(struct feed *feed, const struct feed_commands *commands)
 
 int feed_libraries(struct feed *feed, struct slice payload, const char *place)
 {
-    char head[80];
+    const struct slice words[] = {word_of("FUNCTION"), word_of("RESTORE"), payload,
+                                  word_of("REPLACE")};
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
     struct change change = {.db = feed->db, .n_replies = 1, .at = feed->wire.bytes};
 
     if (rc != 0) return rc;
-    snprintf(head, sizeof head, "*4\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n$%zu\r\n", payload.bytes);
-    ctl_buffer_append(&feed->wire, word_of(head));
-    ctl_buffer_append(&feed->wire, payload);
-    ctl_buffer_append(&feed->wire, word_of("\r\n$7\r\nREPLACE\r\n"));
+    ctl_buffer_command(&feed->wire, 4, words);
     rc = add_change(feed, &change, place);
     if (rc == 0) rc = feed_flush(feed);
     feed->n_done = n_keys;

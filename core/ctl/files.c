@@ -32,17 +32,9 @@ const char *files_dir(const struct ctl_args *args)
 /* Digits of a segment's number, as in its file's name: hexadecimal. */
 static bool take_segment(const char *text, size_t bytes, uint64_t *ret)
 {
-    uint64_t n = 0;
-
     if (bytes > 4 && memcmp(text + bytes - 4, ".dat", 4) == 0) bytes -= 4;
-    if (bytes == 0 || bytes > 16) return false;
-    for (size_t i = 0; i < bytes; i++) {
-        static const char digits[] = "0123456789abcdef";
-        const char *digit = text[i] != '\0' ? strchr(digits, text[i]) : NULL;
-        if (digit == NULL) return false;
-        n = n << 4 | (uint64_t)(digit - digits);
-    }
-    *ret = n;
+    if (bytes == 0 || bytes > 16 || strspn(text, "0123456789abcdef") != bytes) return false;
+    *ret = strtoull(text, NULL, 16);
     return true;
 }
 

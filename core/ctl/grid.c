@@ -8,10 +8,10 @@
 #include <time.h>
 
 #include "core/base/mem.h"
+#include "core/ctl/link.h"
 #include "core/ctl/print.h"
 
 #define CELL_BYTES 128 /* the longest a cell is shown; JSON has all of it */
-#define COLUMNS_MAX 16
 
 /* --- cells ------------------------------------------------------------------------------------ */
 
@@ -23,50 +23,41 @@ static struct slice cell_text(const redisReply *reply)
     return is_text ? slice_of(reply->str, (size_t)reply->len) : slice_of("", 0);
 }
 
-struct grid_cell grid_text(const redisReply *reply)
+struct grid_cell grid_cell_of(const redisReply *reply)
 {
-    return (struct grid_cell){.text = cell_text(reply)};
+    struct grid_cell cell = {.text = cell_text(reply)};
+
+    if (reply != NULL && reply->type == REDIS_REPLY_INTEGER) cell.number = reply->integer;
+    if (reply != NULL && reply->type == REDIS_REPLY_ARRAY) cell.list = reply;
+    return cell;
 }
 
-struct grid_cell grid_number(const redisReply *reply)
+int grid_add(struct grid *grid, const struct grid_cell *row, struct error *error)
 {
-    bool is_number = reply != NULL && reply->type == REDIS_REPLY_INTEGER;
-
-    return (struct grid_cell){.number = is_number ? reply->integer : 0};
-}
-
-struct grid_cell grid_list(const redisReply *reply)
-{
-    bool is_list = reply != NULL && reply->type == REDIS_REPLY_ARRAY;
-
-    return (struct grid_cell){.list = is_list ? reply : NULL};
-}
-
-struct grid_cell *grid_row(struct grid *grid, struct error *error)
-{
-    struct grid_cell *row;
-
-    LOOM_ASSERT(grid->n_columns <= COLUMNS_MAX);
+    LOOM_ASSERT(grid->n_columns <= GRID_COLUMNS_MAX);
     if (grid->n_rows == grid->rows_room) {
         size_t room = grid->rows_room ? 2 * grid->rows_room : 16;
         void *at = mem_realloc(MEM_OTHER, grid->cells, room * grid->n_columns * sizeof *row);
-        if (at == NULL) {
-            error_set(error, LOOM_E_NOMEM, "out of memory for a table of %zu rows", room);
-            return NULL;
-        }
+
+        if (at == NULL)
+            return error_set(error, LOOM_E_NOMEM, "out of memory for a table of %zu rows", room);
         grid->cells = at;
         grid->rows_room = room;
     }
-    row = grid->cells + grid->n_rows++ * grid->n_columns;
-    memset(row, 0, grid->n_columns * sizeof *row);
-    return row;
+    memcpy(grid->cells + grid->n_rows++ * grid->n_columns, row, grid->n_columns * sizeof *row);
+    return 0;
 }
 
-void grid_free(struct grid *grid)
+int grid_add_map(struct grid *grid, const redisReply *map, struct error *error)
 {
-    mem_free(MEM_OTHER, grid->cells);
-    grid->cells = NULL;
-    grid->n_rows = grid->rows_room = 0;
+    struct grid_cell row[GRID_COLUMNS_MAX];
+
+    for (size_t i = 0; i < grid->n_columns; i++) {
+        const struct grid_column *column = &grid->columns[i];
+
+        row[i] = grid_cell_of(link_field(map, column->field ? column->field : column->name, 0));
+    }
+    return grid_add(grid, row, error);
 }
 
 /* --- JSON ------------------------------------------------------------------------------------- */
@@ -160,7 +151,7 @@ static void print_cell(const struct grid *grid, size_t column, const char *text,
 
 static void print_table(const struct grid *grid)
 {
-    size_t widths[COLUMNS_MAX];
+    size_t widths[GRID_COLUMNS_MAX];
     char text[CELL_BYTES];
 
     for (size_t i = 0; i < grid->n_columns; i++) {
@@ -189,8 +180,10 @@ static void print_table(const struct grid *grid)
     }
 }
 
-void grid_print(const struct grid *grid, bool json)
+int grid_end(struct grid *grid, int rc, bool json)
 {
-    if (json) print_json(grid);
-    else print_table(grid);
+    if (rc == 0 && json) print_json(grid);
+    else if (rc == 0) print_table(grid);
+    mem_free(MEM_OTHER, grid->cells);
+    return rc;
 }

@@ -11,6 +11,8 @@
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
+#define GRID_COLUMNS_MAX 16
+
 enum grid_form {
     GRID_TEXT,
     GRID_NUMBER,
@@ -22,6 +24,7 @@ enum grid_form {
 struct grid_column {
     const char *name; /* JSON; in capitals it heads the table */
     enum grid_form form;
+    const char *field; /* for grid_add_map(), where the node has another name for it */
 };
 struct grid_cell {
     struct slice text;      /* GRID_TEXT */
@@ -35,16 +38,16 @@ struct grid {
     struct grid_cell *cells; /* row after row */
     size_t n_rows, rows_room;
 };
+#define GRID_OF(all) {.columns = (all), .n_columns = sizeof(all) / sizeof *(all)}
 
-/* grid_row - a new row of empty cells, NULL: out of memory (then *error says so).  The address is
- * good until the next call. */
-struct grid_cell *grid_row(struct grid *grid, struct error *error);
-void grid_print(const struct grid *grid, bool json);
-void grid_free(struct grid *grid);
+/* grid_add - one more row: a cell for each column, copied.  LOOM_E_NOMEM.
+ * grid_add_map - the same, of the fields of a reply that is a map. */
+int grid_add(struct grid *grid, const struct grid_cell *row, struct error *error);
+int grid_add_map(struct grid *grid, const redisReply *map, struct error *error);
+/* grid_end - print it if rc is 0, and free it.  Returns rc. */
+int grid_end(struct grid *grid, int rc, bool json);
 
-/* Cells from replies; one of another type becomes an empty text or 0. */
-struct grid_cell grid_text(const redisReply *reply);
-struct grid_cell grid_number(const redisReply *reply);
-struct grid_cell grid_list(const redisReply *reply);
+/* grid_cell_of - a reply (may be NULL); in a column of another type it is an empty text or 0. */
+struct grid_cell grid_cell_of(const redisReply *reply);
 
 #endif

@@ -116,28 +116,24 @@ int link_refused(const struct link *link, const redisReply *reply, struct error 
     return rc;
 }
 
-static int take_reply(const struct link *link, redisReply *reply, redisReply **ret,
-                      struct error *error)
-{
-    int rc;
-
-    if (reply == NULL) return broken(link, errno, error);
-    if (reply->type != REDIS_REPLY_ERROR) {
-        *ret = reply;
-        return 0;
-    }
-    rc = link_refused(link, reply, error);
-    freeReplyObject(reply);
-    return rc;
-}
-
 int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
              struct error *error)
 {
-    redisReply *reply =
-        redisCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words, NULL);
+    if (redisAppendCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words, NULL) !=
+        REDIS_OK)
+        return broken(link, errno, error);
+    return link_receive(link, ret, error);
+}
 
-    return take_reply(link, reply, ret, error);
+int link_ask_for(struct link *link, int type, int n_words, const char *const *words,
+                 redisReply **ret, struct error *error)
+{
+    char command[32];
+    int rc = link_ask(link, n_words, words, ret, error);
+
+    if (rc != 0 || (*ret)->type == type) return rc;
+    snprintf(command, sizeof command, "%s %s", words[0], words[1]);
+    return link_unexpected(link, command, error);
 }
 
 int link_send(struct link *link, int n_words, const struct slice *words, struct error *error)
@@ -156,10 +152,13 @@ int link_send(struct link *link, int n_words, const struct slice *words, struct 
 
 int link_receive(struct link *link, redisReply **ret, struct error *error)
 {
-    void *reply = NULL;
+    redisReply *reply = NULL;
+    int rc = link_receive_any(link, &reply, error);
 
-    if (redisGetReply(link->redis, &reply) != REDIS_OK) return broken(link, errno, error);
-    return take_reply(link, reply, ret, error);
+    if (reply != NULL && reply->type == REDIS_REPLY_ERROR) rc = link_refused(link, reply, error);
+    if (rc == 0) *ret = reply;
+    else freeReplyObject(reply);
+    return rc;
 }
 
 int link_send_raw(struct link *link, struct slice commands, struct error *error)
@@ -231,6 +230,29 @@ const redisReply *link_field(const redisReply *map, const char *name, int type)
             return type == 0 || value->type == type ? value : NULL;
     }
     return NULL;
+}
+
+struct slice link_text(const redisReply *map, const char *name)
+{
+    const redisReply *value = link_field(map, name, REDIS_REPLY_STRING);
+
+    return value != NULL ? bulk_of(value) : slice_of("", 0);
+}
+
+struct slice link_value_in(struct slice text, const char *name, char equals, char between)
+{
+    const char *at = text.at, *end = text.at + text.bytes;
+    size_t n = strlen(name);
+
+    while (at < end) {
+        const char *stop = memchr(at, between, (size_t)(end - at));
+        size_t bytes = (size_t)((stop ? stop : end) - at);
+
+        if (bytes > n && memcmp(at, name, n) == 0 && at[n] == equals)
+            return slice_of(at + n + 1, bytes - n - 1);
+        at += bytes + 1;
+    }
+    return slice_of("", 0);
 }
 
 int link_unexpected(const struct link *link, const char *command, struct error *error)

@@ -43,6 +43,10 @@ void link_close(struct link *link);
  * those are returned as LOOM_E_INVALID with the node's words. */
 int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
              struct error *error);
+/* link_ask_for - the same of a subcommand whose reply must be of this type (REDIS_REPLY_*); another
+ * is link_unexpected(), and the caller's too. */
+int link_ask_for(struct link *link, int type, int n_words, const char *const *words,
+                 redisReply **ret, struct error *error);
 /* A pipeline.  link_send - one more command, of at most LINK_WORDS_MAX words of any bytes (copied).
  * link_receive - the reply to the oldest one, as link_ask() gives it. */
 int link_send(struct link *link, int n_words, const struct slice *words, struct error *error);
@@ -64,6 +68,9 @@ int link_shutdown(struct link *link, struct error *error);
 /* link_field - the value of one name in a reply that is a map; NULL: not there, or not of that
  * type (REDIS_REPLY_*; 0: any). */
 const redisReply *link_field(const redisReply *map, const char *name, int type);
+struct slice link_text(const redisReply *map, const char *name); /* empty: no such string */
+/* link_value_in - of one name in a text like "a=1 b=2", with these two marks; empty: not there. */
+struct slice link_value_in(struct slice text, const char *name, char equals, char between);
 /* link_unexpected - LOOM_E_INVALID: the reply to a command has another shape than it should. */
 int link_unexpected(const struct link *link, const char *command, struct error *error);
 

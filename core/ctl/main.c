@@ -15,19 +15,15 @@ static int print_failure(const struct error *error)
 static int run(const struct ctl_args *args)
 {
     struct error error = {0};
-    struct link link = {.tls = args->tls};
+    struct link link = {.tls = args->tls, .user = args->user};
+    bool offline = args->command->offline;
     int code = CTL_OK;
 
-    if (args->command->offline) {
-        if (args->command->run(NULL, args, &error) != 0) code = print_failure(&error);
-        return code;
-    }
-    link.user = args->user;
-    if (link_open(&link, args->host, args->port, args->password, &error) != 0) {
+    if (!offline && link_open(&link, args->host, args->port, args->password, &error) != 0) {
         print_failure(&error);
         return CTL_FAILED;
     }
-    if (args->command->run(&link, args, &error) != 0) code = print_failure(&error);
+    if (args->command->run(offline ? NULL : &link, args, &error) != 0) code = print_failure(&error);
     link_close(&link);
     return code;
 }

@@ -1,6 +1,7 @@
 /* meter.c - see meter.h. */
 #include "core/ctl/meter.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -18,7 +19,7 @@ void meter_begin(struct meter *meter, const char *what)
     const char *term = getenv("TERM");
     uint64_t now_ns = clock_monotonic_ns();
 
-    *meter = (struct meter){.what = what, .out = stderr, .began_ns = now_ns, .shown_ns = now_ns};
+    *meter = (struct meter){.what = what, .began_ns = now_ns, .shown_ns = now_ns};
     meter->terminal = isatty(STDERR_FILENO) && term != NULL && strcmp(term, "dumb") != 0;
 }
 
@@ -65,9 +66,9 @@ static bool is_due(struct meter *meter, uint64_t now_ns)
 
 static void draw(struct meter *meter, const char *line)
 {
-    if (meter->terminal) fprintf(meter->out, "\r\033[K%s", line);
-    else fprintf(meter->out, "%s\n", line);
-    fflush(meter->out);
+    if (meter->terminal) fprintf(stderr, "\r\033[K%s", line);
+    else fprintf(stderr, "%s\n", line);
+    fflush(stderr);
     meter->drawn = meter->terminal;
 }
 
@@ -79,6 +80,8 @@ void meter_show(struct meter *meter, uint64_t done, uint64_t all)
     if (!is_due(meter, now_ns)) return;
     draw(meter, meter_line(line, sizeof line, meter->what, done, all, now_ns - meter->began_ns));
 }
+
+void meter_progress(void *meter, uint64_t done, uint64_t all) { meter_show(meter, done, all); }
 
 void meter_percent(struct meter *meter, unsigned percent)
 {
@@ -97,7 +100,7 @@ void meter_say(struct meter *meter, const char *line)
 void meter_clear(struct meter *meter)
 {
     if (!meter->drawn) return;
-    fputs("\r\033[K", meter->out);
-    fflush(meter->out);
+    fputs("\r\033[K", stderr);
+    fflush(stderr);
     meter->drawn = false;
 }

@@ -7,12 +7,11 @@
 #define CORE_CTL_METER_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
-#include <stdio.h>
 
 struct meter {
     const char *what; /* a verb: "verifying"; a string that stays */
-    FILE *out;
     bool terminal, drawn;
     uint64_t began_ns, shown_ns;
 };
@@ -20,6 +19,7 @@ struct meter {
 void meter_begin(struct meter *meter, const char *what);
 /* meter_show - done of all bytes; cheap to call often.  all 0: not known yet. */
 void meter_show(struct meter *meter, uint64_t done, uint64_t all);
+void meter_progress(void *meter, uint64_t done, uint64_t all); /* the same, as a callback */
 /* meter_percent - the same of a job that is not about bytes. */
 void meter_percent(struct meter *meter, unsigned percent);
 /* meter_say - the same of a job that has no end: any line. */

@@ -4,22 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
-
-/* The length of a well-formed UTF-8 sequence (Unicode 15, table 3-7); 0: none starts here. */
-static size_t utf8_length(const unsigned char *at, size_t bytes)
-{
-    unsigned char low = 0x80, high = 0xbf, c = at[0];
-    size_t n = c < 0x80 ? 1 : c < 0xc2 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : c < 0xf5 ? 4 : 0;
-
-    if (n == 0 || n > bytes) return 0;
-    if (c == 0xe0) low = 0xa0;  /* not overlong */
-    if (c == 0xed) high = 0x9f; /* no surrogates */
-    if (c == 0xf0) low = 0x90;
-    if (c == 0xf4) high = 0x8f; /* not beyond U+10FFFF */
-    for (size_t i = 1; i < n; i++, low = 0x80, high = 0xbf)
-        if (at[i] < low || at[i] > high) return 0;
-    return n;
-}
+#include <unistd.h>
 
 void print_json_text(FILE *out, struct slice text)
 {
@@ -27,7 +12,7 @@ void print_json_text(FILE *out, struct slice text)
 
     putc('"', out);
     while (at < end) {
-        size_t n = utf8_length(at, (size_t)(end - at));
+        size_t n = bytes_utf8_length(slice_of(at, (size_t)(end - at)));
         if (n == 0) {
             fputs("\\ufffd", out);
             at++;
@@ -66,6 +51,19 @@ int print_done(bool json, const char *text)
 {
     puts(json ? "{\"ok\":true}" : text);
     return 0;
+}
+
+int print_question(const char *question, const char *wanted, struct error *error)
+{
+    char answer[16] = "";
+
+    if (!isatty(STDIN_FILENO))
+        return error_set(error, LOOM_E_CANCELLED,
+                         "nothing was changed: there is nobody to ask; if that is what you want, "
+                         "say --yes");
+    fputs(question, stderr);
+    if (fgets(answer, sizeof answer, stdin) != NULL && strcmp(answer, wanted) == 0) return 0;
+    return error_set(error, LOOM_E_CANCELLED, "nothing was changed");
 }
 
 char *print_bytes(char *at, size_t room, uint64_t bytes)

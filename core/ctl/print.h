@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/base/bytes.h"
+#include "core/base/error.h"
 
 /* print_json_text - a JSON string; bytes that are not UTF-8 become U+FFFD. */
 void print_json_text(FILE *out, struct slice text);
@@ -13,6 +14,8 @@ void print_json_text(FILE *out, struct slice text);
 size_t print_plain(char *at, size_t room, struct slice text);
 /* print_done - that a command has worked: in words, or as JSON.  Returns 0. */
 int print_done(bool json, const char *text);
+/* print_question - on standard error; LOOM_E_CANCELLED unless a terminal answers with this line. */
+int print_question(const char *question, const char *wanted, struct error *error);
 /* print_bytes - 1536 as "1.5 KiB".  Returns at. */
 char *print_bytes(char *at, size_t room, uint64_t bytes);
 /* print_time - unix ms as "2026-11-22T17:20:04Z".  Returns at. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/pack.h"
 #include "core/command/rdb.h"
 #include "core/ctl/print.h"
 #include "core/store/store.h"
@@ -46,12 +47,8 @@ static void pass_bytes(struct rdb_file *f, uint64_t bytes)
 
 static uint64_t read_little_endian(struct rdb_file *f, size_t bytes)
 {
-    uint64_t value = 0;
-
     pass_bytes(f, bytes);
-    for (size_t i = 1; f->rc == 0 && i <= bytes; i++)
-        value = value << 8 | (unsigned char)f->raw.at[f->raw.bytes - i];
-    return value;
+    return f->rc == 0 ? le_get(f->raw.at + f->raw.bytes - bytes, bytes) : 0;
 }
 
 static unsigned read_byte(struct rdb_file *f) { return (unsigned)read_little_endian(f, 1); }

@@ -7,7 +7,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/base/mem.h"
 #include "core/ctl/files.h"
@@ -142,20 +141,6 @@ static void print_loss(const struct repair *repair)
     fflush(stdout);
 }
 
-static int ask(const struct repair *repair, struct error *error)
-{
-    char answer[16] = "";
-
-    if (repair->yes) return 0;
-    if (!isatty(STDIN_FILENO))
-        return error_set(error, LOOM_E_CANCELLED,
-                         "nothing was changed: there is nobody to ask; if "
-                         "that is what you want, say --yes");
-    fputs("go on? [yes/no] ", stderr);
-    if (fgets(answer, sizeof answer, stdin) != NULL && strcmp(answer, "yes\n") == 0) return 0;
-    return error_set(error, LOOM_E_CANCELLED, "nothing was changed");
-}
-
 /* ---- doing it -------------------------------------------------------------------------------- */
 
 /* The newest first: wherever this is interrupted, no number is missing in between. */
@@ -198,7 +183,7 @@ static int do_repair(struct repair *repair, struct error *error)
     if (rc == 0) rc = count_loss(repair, error);
     if (rc != 0) return rc;
     print_loss(repair);
-    rc = ask(repair, error);
+    if (!repair->yes) rc = print_question("go on? [yes/no] ", "yes\n", error);
     if (rc != 0) return rc;
     rc = repair->whole ? set_aside(repair, error)
                        : log_cut(repair->disk, repair->dir, repair->segment, repair->offset, error);

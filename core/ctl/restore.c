@@ -48,18 +48,6 @@ static int check_empty(const char *dir, struct error *error)
     return rc == 0 ? 0 : failed(dir, "cannot be read", -rc, error);
 }
 
-static void on_restore_progress(void *arg, uint64_t done, uint64_t all)
-{
-    meter_show(arg, done, all);
-}
-
-static ssize_t read_archive(void *arg, void *to, size_t bytes, struct error *error)
-{
-    int rc = interrupt_check(error);
-
-    return rc != 0 ? rc : archive_fd_get(arg, to, bytes, error);
-}
-
 static int unpack(int fd, const char *file, const char *dir, struct error *error)
 {
     struct archive_fd from = {.fd = fd, .name = file};
@@ -69,8 +57,8 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
 
     if (lseek(fd, 0, SEEK_SET) != 0) return failed(file, "cannot be read again", errno, error);
     meter_begin(&meter, "restoring");
-    rc = archive_unpack(&(struct archive_source){read_archive, &from}, true, disk_real(), dir,
-                        on_restore_progress, &meter, &totals, error);
+    rc = archive_unpack(&(struct archive_source){backup_get, &from}, true, disk_real(), dir,
+                        meter_progress, &meter, &totals, error);
     meter_clear(&meter);
     return rc;
 }

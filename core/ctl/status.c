@@ -29,20 +29,10 @@ struct status {
 /* "name:value\r\n" in INFO; empty: not there. */
 static struct slice info_field(struct slice info, const char *name)
 {
-    const char *at = info.at, *end = info.at + info.bytes;
-    size_t n = strlen(name);
+    struct slice value = link_value_in(info, name, ':', '\n');
 
-    while (at < end) {
-        const char *stop = memchr(at, '\n', (size_t)(end - at));
-        size_t bytes = (size_t)((stop ? stop : end) - at);
-        if (bytes > n && memcmp(at, name, n) == 0 && at[n] == ':') {
-            struct slice value = slice_of(at + n + 1, bytes - n - 1);
-            if (value.bytes > 0 && value.at[value.bytes - 1] == '\r') value.bytes--;
-            return value;
-        }
-        at += bytes + 1;
-    }
-    return slice_of("", 0);
+    if (value.bytes > 0 && value.at[value.bytes - 1] == '\r') value.bytes--;
+    return value;
 }
 
 static uint64_t number(struct slice info, const char *name)
@@ -59,77 +49,48 @@ static uint64_t items_of(struct slice info)
     char name[16];
 
     for (int db = 0; db < 16; db++) {
-        struct slice value;
-        const char *comma;
         snprintf(name, sizeof name, "db%d", db);
-        value = info_field(info, name);
-        if (value.bytes < 5 || memcmp(value.at, "keys=", 5) != 0) continue;
-        comma = memchr(value.at, ',', value.bytes);
-        value = slice_of(value.at + 5, (comma ? (size_t)(comma - value.at) : value.bytes) - 5);
-        if (bytes_to_u64(value, &n)) sum += n;
+        if (bytes_to_u64(link_value_in(info_field(info, name), "keys", '=', ','), &n)) sum += n;
     }
     return sum;
 }
 
-static struct slice pair_of(const redisReply *list, const char *name)
-{
-    for (size_t i = 0; i + 1 < list->elements; i += 2) {
-        const redisReply *key = list->element[i], *value = list->element[i + 1];
-        if (key->type == REDIS_REPLY_STRING && value->type == REDIS_REPLY_STRING &&
-            slice_is(slice_of(key->str, (size_t)key->len), name))
-            return slice_of(value->str, (size_t)value->len);
-    }
-    return slice_of("", 0);
-}
-
-static void status_free(struct status *status)
-{
-    freeReplyObject(status->info);
-    freeReplyObject(status->config);
-}
-
-static int status_read(struct link *link, struct status *ret, struct error *error)
+/* The two replies are the caller's, also after a failure. */
+static int status_read(struct link *link, struct status *s, struct error *error)
 {
     const char *info_words[] = {"INFO"};
     const char *config_words[] = {"CONFIG", "GET", "node.id", "eviction.policy"};
-    struct status s = {0};
     struct slice info;
-    int rc = link_ask(link, 1, info_words, &s.info, error);
+    int rc = link_ask(link, 1, info_words, &s->info, error);
 
-    if (rc == 0) rc = link_ask(link, 4, config_words, &s.config, error);
-    if (rc != 0) goto out;
-    info = slice_of(s.info->str, (size_t)s.info->len);
-    if (s.info->type != REDIS_REPLY_STRING || s.config->type != REDIS_REPLY_ARRAY ||
-        info_field(info, "loomcache_version").bytes == 0) {
-        rc = error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
-                       link->where);
-        goto out;
-    }
-    s.node = pair_of(s.config, "node.id");
-    s.policy = pair_of(s.config, "eviction.policy");
-    s.version = info_field(info, "loomcache_version");
-    s.uptime_s = number(info, "uptime_in_seconds");
-    s.items = items_of(info);
-    s.used_bytes = number(info, "used_memory_dataset");
-    s.limit_bytes = number(info, "maxmemory");
-    s.rss_bytes = number(info, "used_memory_rss");
-    s.hits = number(info, "keyspace_hits");
-    s.misses = number(info, "keyspace_misses");
-    s.ops_per_s = number(info, "instantaneous_ops_per_sec");
-    s.clients = number(info, "connected_clients");
-    s.max_clients = number(info, "maxclients");
-    s.evictions = number(info, "evicted_keys");
-    s.expired = number(info, "expired_keys");
-    s.sync = info_field(info, "wal_sync");
-    s.refusal = info_field(info, "wal_refusal");
-    s.recovery_ms = number(info, "recovery_ms");
-    s.loaded = info_field(info, "loading_loaded_perc");
-    s.snapshot_failed = slice_is(info_field(info, "rdb_last_bgsave_status"), "err");
-    *ret = s;
+    if (rc == 0) rc = link_ask(link, 4, config_words, &s->config, error);
+    if (rc != 0) return rc;
+    info = bulk_of(s->info);
+    if (s->info->type != REDIS_REPLY_STRING || s->config->type != REDIS_REPLY_ARRAY ||
+        info_field(info, "loomcache_version").bytes == 0)
+        return error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
+                         link->where);
+    s->node = link_text(s->config, "node.id");
+    s->policy = link_text(s->config, "eviction.policy");
+    s->version = info_field(info, "loomcache_version");
+    s->uptime_s = number(info, "uptime_in_seconds");
+    s->items = items_of(info);
+    s->used_bytes = number(info, "used_memory_dataset");
+    s->limit_bytes = number(info, "maxmemory");
+    s->rss_bytes = number(info, "used_memory_rss");
+    s->hits = number(info, "keyspace_hits");
+    s->misses = number(info, "keyspace_misses");
+    s->ops_per_s = number(info, "instantaneous_ops_per_sec");
+    s->clients = number(info, "connected_clients");
+    s->max_clients = number(info, "maxclients");
+    s->evictions = number(info, "evicted_keys");
+    s->expired = number(info, "expired_keys");
+    s->sync = info_field(info, "wal_sync");
+    s->refusal = info_field(info, "wal_refusal");
+    s->recovery_ms = number(info, "recovery_ms");
+    s->loaded = info_field(info, "loading_loaded_perc");
+    s->snapshot_failed = slice_is(info_field(info, "rdb_last_bgsave_status"), "err");
     return 0;
-out:
-    status_free(&s);
-    return rc;
 }
 
 /* --- showing it ------------------------------------------------------------------------------- */
@@ -244,11 +205,11 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
     struct status status = {0};
     int rc = status_read(link, &status, error);
 
-    if (rc != 0) return rc;
-    if (args->json) print_status_json(&status);
-    else print_status_text(&status);
-    status_free(&status);
-    return 0;
+    if (rc == 0 && args->json) print_status_json(&status);
+    else if (rc == 0) print_status_text(&status);
+    freeReplyObject(status.info);
+    freeReplyObject(status.config);
+    return rc;
 }
 
 /* --- again and again -------------------------------------------------------------------------- */
