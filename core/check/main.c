@@ -58,7 +58,7 @@ static bool parse_arguments(char **argv, struct arguments *ret)
 }
 
 /* gather_settings - a key that the plugin lacks may be another offer's. */
-static size_t gather_settings(const struct plugin *plugin, const char *section, char **given,
+static size_t gather_settings(const struct plugin *plugin, char **given,
                               struct option_setting ret[OPTIONS_MAX])
 {
     char variable[256];
@@ -67,7 +67,7 @@ static size_t gather_settings(const struct plugin *plugin, const char *section, 
     for (size_t i = 0; i < options_count(plugin->options); i++) {
         const struct loom_option *option = &plugin->options[i];
         const char *value =
-            getenv(option_env_name(section, option->key, variable, sizeof variable));
+            getenv(option_env_name(plugin->section, option->key, variable, sizeof variable));
         size_t bytes = strlen(option->key);
 
         for (char **word = given; *word != NULL; word++)
@@ -173,13 +173,11 @@ static void run_trials(const struct plugin *plugin, const struct arguments *args
         [PLUGIN_COMMAND] = trials_of_commands};
     const struct trial *const lists[] = {trials_of_instance, of_kind[plugin->kind], NULL};
     struct option_setting settings[OPTIONS_MAX];
-    char section[2 * OPTION_KEY_MAX], said[1024];
+    char said[1024];
 
-    snprintf(section, sizeof section, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
-    if (args->only != NULL && strcmp(args->only, section) != 0) return;
-    const struct subject subject = {plugin, settings,
-                                    gather_settings(plugin, section, args->settings, settings),
-                                    args->n_steps};
+    if (args->only != NULL && strcmp(args->only, plugin->section) != 0) return;
+    const struct subject subject = {
+        plugin, settings, gather_settings(plugin, args->settings, settings), args->n_steps};
 
     for (size_t i = 0; lists[i] != NULL; i++)
         for (const struct trial *trial = lists[i]; trial->title != NULL; trial++) {
@@ -188,8 +186,8 @@ static void run_trials(const struct plugin *plugin, const struct arguments *args
                 run_trial(trial, &subject, args->is_quick ? QUICK_CPU_S : CPU_S, said, sizeof said);
 
             tally->n_failed += !good;
-            printf("%sok %u - %s %s%s%s\n", good ? "" : "not ", ++tally->n, section, trial->title,
-                   *said != '\0' ? ": " : "", said);
+            printf("%sok %u - %s %s%s%s\n", good ? "" : "not ", ++tally->n, plugin->section,
+                   trial->title, *said != '\0' ? ": " : "", said);
         }
 }
 

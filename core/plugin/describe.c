@@ -105,13 +105,11 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     struct option_setting examples[OPTIONS_MAX];
     size_t n = options_count(table);
     struct plugin_instance *instance;
-    char section[OPTION_KEY_MAX * 2];
 
     describe_head(out, format, plugin);
-    snprintf(section, sizeof section, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
     for (size_t i = 0; i < n; i++) {
         describe_option(out, format,
-                        &(struct describe_option){.section = section,
+                        &(struct describe_option){.section = plugin->section,
                                                   .option = &table[i],
                                                   .live = (table[i].flags & LOOM_LIVE) != 0});
         examples[i] = (struct option_setting){table[i].key, table[i].preset, "default"};

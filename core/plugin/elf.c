@@ -8,6 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
+
 #define PROGRAM_HEADERS_MAX 64 /* a shared object has about ten */
 
 /* Our own header, placed by the linker: what class, byte order and machine are we? */
@@ -15,15 +17,11 @@ extern const ElfW(Ehdr) __ehdr_start __attribute__((visibility("hidden")));
 
 static int read_at(int fd, void *at, size_t bytes, uint64_t offset, struct error *error)
 {
-    size_t used = 0;
+    ssize_t n = disk_read_all(disk_real(), fd, offset, at, bytes);
 
-    while (used < bytes) {
-        ssize_t n = pread(fd, (char *)at + used, bytes - used, (off_t)(offset + used));
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return error_set(error, LOOM_E_IO, "cannot be read: %s", strerror(errno));
-        if (n == 0) return error_set(error, LOOM_E_CONFIG, "is truncated: it became shorter");
-        used += (size_t)n;
-    }
+    if (n < 0) return error_set(error, LOOM_E_IO, "cannot be read: %s", strerror((int)-n));
+    if ((size_t)n < bytes)
+        return error_set(error, LOOM_E_CONFIG, "is truncated: it became shorter");
     return 0;
 }
 

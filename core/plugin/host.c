@@ -31,7 +31,7 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    log_line(&instance->places[level], level, instance->from, "%s", line);
+    log_line(&instance->places[level], level, instance->plugin->section, "%s", line);
 }
 
 static int host_fail(const struct loom_host *host, int code, const char *key, const char *format,
@@ -206,7 +206,7 @@ static int say_why(const struct plugin_instance *instance, int code, struct erro
 
     option_load(option, instance->self, &value);
     error_set(error, code, "%.400s", why);
-    option_wrap(error, place != NULL ? place : "default", instance->from, option->key,
+    option_wrap(error, place != NULL ? place : "default", plugin->section, option->key,
                 option_shown(option, option_format(&value, text, sizeof text)));
     return code;
 }
@@ -222,14 +222,12 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     if (instance == NULL) goto no_memory;
     instance->plugin = plugin;
     instance->env = *env;
-    snprintf(instance->from, sizeof instance->from, "%s.%s", plugin_kind_name(plugin->kind),
-             plugin->name);
     fill_host(instance);
     link_in(instance);
     instance->self = host_alloc(&instance->host, plugin->instance_bytes);
     if (instance->self == NULL) goto no_memory;
-    rc =
-        options_apply(plugin->options, instance->from, settings, n_settings, instance->self, error);
+    rc = options_apply(plugin->options, plugin->section, settings, n_settings, instance->self,
+                       error);
     if (rc == 0) rc = own_strings(instance, settings, n_settings);
     if (rc == LOOM_E_NOMEM) goto no_memory;
     if (rc == 0 && plugin_head(plugin)->check != NULL &&
@@ -282,7 +280,7 @@ void plugin_instance_destroy(struct plugin_instance *instance)
     link_out(instance);
     host_free(&instance->host, instance->self, instance->plugin->instance_bytes);
     if (instance->used_bytes != 0 && !instance->env.quiet)
-        LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->from,
+        LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->plugin->section,
                  (long long)instance->used_bytes);
     for (size_t i = 0; i < OPTIONS_MAX; i++) {
         free_string(instance->strings[i]);

@@ -59,7 +59,6 @@ struct plugin_instance {
     char why_key[OPTION_KEY_MAX];  /* ... and of which option; "": of none */
     uint64_t n_faults;             /* answers that the core has refused; atomic */
     int64_t used_bytes;            /* self, and what the host gave or was told; METRIC_READ() */
-    char from[OPTION_KEY_MAX * 2]; /* "eviction.sieve": section, and who speaks in the log */
     struct log_place places[4];    /* one per level */
     char *strings[OPTIONS_MAX];    /* copies behind STR options, by row */
     char *places_set[OPTIONS_MAX]; /* where each was set; NULL: it has its preset */

@@ -1,6 +1,7 @@
 /* offer.c - see offer.h.  One row per kind says what its table of functions must hold. */
 #include "core/plugin/offer.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include <loomcache/command.h>
@@ -213,6 +214,7 @@ static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, st
     struct plugin_head *head = (struct plugin_head *)(options + OPTIONS_MAX + 2);
 
     plugin->name = offer->name;
+    snprintf(plugin->section, sizeof plugin->section, "%s.%s", kind->name, offer->name);
     plugin->about = offer->about ? offer->about : "";
     plugin->ops = head;
     if (copy_ops(kind, offer->ops, head, error) != 0)

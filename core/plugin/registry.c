@@ -63,20 +63,15 @@ int registry_create(const char *path, struct registry **ret, struct error *error
     pthread_mutex_init(&registry->instances.lock, NULL);
     registry->path = mem_strdup(MEM_CONFIG, path);
     registry->split = mem_strdup(MEM_CONFIG, path);
-    if (registry->path == NULL || registry->split == NULL) {
-        rc = no_memory(error);
-        goto out;
-    }
-    for (folder = strtok_r(registry->split, ":", &rest); folder != NULL;
-         folder = strtok_r(NULL, ":", &rest)) {
-        if (registry->n_folders == REGISTRY_FOLDERS_MAX) {
+    if (registry->path == NULL || registry->split == NULL) rc = no_memory(error);
+    for (rest = registry->split; rc == 0 && (folder = strsep(&rest, ":")) != NULL;) {
+        if (*folder == '\0') continue;
+        if (registry->n_folders < REGISTRY_FOLDERS_MAX)
+            registry->folders[registry->n_folders++] = folder;
+        else
             rc = error_set(error, LOOM_E_CONFIG, "more than %d folders to look for plugins in",
                            REGISTRY_FOLDERS_MAX);
-            goto out;
-        }
-        registry->folders[registry->n_folders++] = folder;
     }
-out:
     if (rc != 0) registry_destroy(registry);
     else *ret = registry;
     return rc;
@@ -285,20 +280,15 @@ void registry_default_path(char *ret, size_t bytes)
     if (realpath(installed, real) != NULL) snprintf(ret, bytes, "%s", real);
 }
 
-static bool in_folder(const struct registry *registry, size_t i, const char *file, char *ret,
-                      size_t bytes)
-{
-    struct stat st;
-    int n = snprintf(ret, bytes, "%s/%s", registry->folders[i], file);
-
-    return n > 0 && (size_t)n < bytes && stat(ret, &st) == 0;
-}
-
 static bool in_search_path(const struct registry *registry, const char *file, char *ret,
                            size_t bytes)
 {
-    for (size_t i = 0; i < registry->n_folders; i++)
-        if (in_folder(registry, i, file, ret, bytes)) return true;
+    for (size_t i = 0; i < registry->n_folders; i++) {
+        int n = snprintf(ret, bytes, "%s/%s", registry->folders[i], file);
+        struct stat st;
+
+        if (n > 0 && (size_t)n < bytes && stat(ret, &st) == 0) return true;
+    }
     return false;
 }
 
@@ -330,14 +320,6 @@ static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char *
         return true;
     }
     return false;
-}
-
-static int is_plugin_file(const struct dirent *entry)
-{
-    char name[OPTION_KEY_MAX];
-    enum plugin_kind kind;
-
-    return parse_file_name(entry->d_name, &kind, name, sizeof name);
 }
 
 /* What there is of a kind, for a sentence: loaded or lying in a folder. */
@@ -425,12 +407,12 @@ static int load_folder(struct registry *registry, const char *folder, struct err
     struct dirent **entries = NULL;
     char path[PATH_MAX], name[OPTION_KEY_MAX];
     enum plugin_kind kind;
-    int rc = 0, n = scandir(folder, &entries, is_plugin_file, alphasort);
+    int rc = 0, n = scandir(folder, &entries, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
-        bool known = parse_file_name(entries[i]->d_name, &kind, name, sizeof name) &&
-                     find_loaded(registry, kind, name) != NULL; /* the first folder wins */
-        if (rc == 0 && !known) {
+        bool is_new = parse_file_name(entries[i]->d_name, &kind, name, sizeof name) &&
+                      find_loaded(registry, kind, name) == NULL; /* the first folder wins */
+        if (rc == 0 && is_new) {
             snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);
             rc = load_path(registry, path, error);
         }

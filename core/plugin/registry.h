@@ -19,6 +19,7 @@
 #include <loomcache/plugin.h>
 
 #include "core/base/error.h"
+#include "core/plugin/options.h"
 
 enum plugin_kind {
     PLUGIN_EVICTION = 0,
@@ -46,7 +47,8 @@ struct __attribute__((may_alias)) plugin_head {
 struct plugin {
     struct registry *registry;
     enum plugin_kind kind;
-    const char *name, *about; /* the offer's */
+    const char *name, *about;         /* the offer's */
+    char section[2 * OPTION_KEY_MAX]; /* "eviction.sieve": of its keys, and who speaks in the log */
     /* Copies, as large as this host knows them; what the plugin's lack is 0. */
     const void *ops;                   /* struct loom_<kind>_ops */
     const struct loom_option *options; /* NULL: none */

@@ -16,8 +16,9 @@
 static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,
                      const struct loom_option *option, struct error *error)
 {
-    const struct config_row row = {
-        .section = own->section, .option = *option, .secret = (option->flags & LOOM_SECRET) != 0};
+    const struct config_row row = {.section = plugin->section,
+                                   .option = *option,
+                                   .secret = (option->flags & LOOM_SECRET) != 0};
     struct config_key *key = config_insert_key(config->state, config->state->n_keys, &row);
 
     if (key == NULL)
@@ -43,7 +44,6 @@ int config_adopt_plugins(struct config *config, struct error *error)
         if (own == NULL) {
             own = mem_zalloc(MEM_CONFIG, sizeof *own + n * sizeof *own->settings);
             if ((state->plugins[i] = own) == NULL) return config_no_memory(error);
-            config_plugin_section(plugin, own->section);
             own->first_key = state->n_keys;
         }
         while (rc == 0 && own->n_keys < n)
@@ -67,7 +67,7 @@ const struct option_setting *config_settings(const struct config *config, enum p
     for (size_t i = 0; own != NULL && i < own->n_keys; i++) {
         const struct config_key *key = &state->keys[own->first_key + i];
         const struct ini_entry *entry =
-            ini_find(&state->sources, own->section, key->row.option.key);
+            ini_find(&state->sources, key->row.section, key->row.option.key);
 
         if (key->origin == CONFIG_FROM_DEFAULT) continue;
         own->settings[(*ret_n)++] = (struct option_setting){

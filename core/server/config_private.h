@@ -13,7 +13,6 @@
 
 /* What the configuration keeps for a plugin that is loaded. */
 struct config_plugin {
-    char section[2 * OPTION_KEY_MAX];
     size_t first_key, n_keys;
     struct option_setting settings[]; /* config_settings() */
 };
@@ -113,7 +112,5 @@ const char *config_source_text(const struct ini *sources, const struct config_ro
                                enum config_origin *ret_origin);
 /* config_section_plugin - of "eviction.s3fifo" the name and the kind.  NULL: not a plugin's. */
 const char *config_section_plugin(const char *section, enum plugin_kind *ret_kind);
-/* config_plugin_section - "eviction.s3fifo".  Returns ret. */
-char *config_plugin_section(const struct plugin *plugin, char ret[2 * OPTION_KEY_MAX]);
 
 #endif

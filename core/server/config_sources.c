@@ -8,12 +8,6 @@
 #define PREFIX "LOOMCACHE_"
 #define STARTS(text, literal) (strncmp(text, literal, sizeof literal - 1) == 0)
 
-char *config_plugin_section(const struct plugin *plugin, char ret[2 * OPTION_KEY_MAX])
-{
-    snprintf(ret, 2 * OPTION_KEY_MAX, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
-    return ret;
-}
-
 const char *config_source_text(const struct ini *sources, const struct config_row *row,
                                enum config_origin *ret_origin)
 {
@@ -91,7 +85,7 @@ static int variable_add(struct config *config, const struct variable *var, const
 
 static void variable_warn_unknown(struct config *config, const char *unknown)
 {
-    char section[2 * OPTION_KEY_MAX], name[CONFIG_NAME_MAX], near[CONFIG_NAME_MAX] = "";
+    char name[CONFIG_NAME_MAX], near[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < config->state->n_rows; i++) {
         const struct config_row *row = &config->state->keys[i].row;
@@ -100,9 +94,9 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
     }
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
-        config_plugin_section(plugin, section);
         for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++)
-            config_suggest(unknown, option_env_name(section, o->key, name, sizeof name), near);
+            config_suggest(unknown, option_env_name(plugin->section, o->key, name, sizeof name),
+                           near);
     }
     config_suggest(unknown, PREFIX "NODES", near);
     config_suggest(unknown, PREFIX "SEEDS", near);
@@ -115,7 +109,7 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
 static int variable_add_for_plugin(struct config *config, const struct variable *var,
                                    struct error *error)
 {
-    char lower[CONFIG_NAME_MAX] = "", section[2 * OPTION_KEY_MAX], *name = lower + strlen(PREFIX);
+    char lower[CONFIG_NAME_MAX] = "", *name = lower + strlen(PREFIX);
     const struct plugin *plugin;
     enum plugin_kind kind;
 
@@ -132,9 +126,8 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
                 error_wrap(error, "%s", var->place);
                 return rc;
             }
-            config_plugin_section(plugin, section);
             if (options_find(plugin->options, key) != NULL || config_names_secret_file(plugin, key))
-                return variable_add(config, var, section, key, error);
+                return variable_add(config, var, plugin->section, key, error);
         }
         name[end] = '_';
     }

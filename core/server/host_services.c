@@ -94,7 +94,7 @@ uint32_t host_services_digest(const struct host_services *services)
     config_lock(config);
     for (size_t i = 0; i < options_count(options); i++) {
         if (options[i].flags & LOOM_LIVE) continue;
-        snprintf(name, sizeof name, "%s.%s", services->instance->from, options[i].key);
+        snprintf(name, sizeof name, "%s.%s", services->instance->plugin->section, options[i].key);
         const char *text = config_find(config, name)->text;
 
         crc = crc32c(crc, text, strlen(text) + 1);
@@ -119,7 +119,7 @@ void host_services_update(struct host_services *services)
         const struct loom_option *option = &instance->plugin->options[i];
 
         if (!(option->flags & LOOM_LIVE)) continue;
-        snprintf(name, sizeof name, "%s.%s", instance->from, option->key);
+        snprintf(name, sizeof name, "%s.%s", instance->plugin->section, option->key);
         config_lock(config); /* not while changed() runs, which may ask for the metrics */
         snprintf(text, sizeof text, "%s", config_find(config, name)->text);
         config_unlock(config);

@@ -78,11 +78,11 @@ static int say_verdict(const struct plugin *plugin, const char *said, struct err
 int trial_run(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
               struct error *error)
 {
-    char program[PATH_MAX], section[2 * OPTION_KEY_MAX], said[SAID_BYTES];
+    char program[PATH_MAX], said[SAID_BYTES];
     char *environment[OPTIONS_MAX + 1] = {NULL}; /* not arguments: a setting may be a secret */
-    const char *argv[] = {program,      "--quick", "--only",
-                          section,      "--path",  registry_path(plugin->registry),
-                          plugin->file, NULL};
+    const char *argv[] = {program,         "--quick", "--only",
+                          plugin->section, "--path",  registry_path(plugin->registry),
+                          plugin->file,    NULL};
     pid_t pid = 0;
     int fd = -1;
 
@@ -94,9 +94,9 @@ int trial_run(const struct plugin *plugin, const struct option_setting *settings
     char(*variables)[VARIABLE_BYTES] = mem_alloc(MEM_CONFIG, (n_settings + 1) * VARIABLE_BYTES);
 
     if (variables == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a trial");
-    snprintf(section, sizeof section, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
     for (size_t i = 0; i < n_settings; i++) {
-        size_t n = strlen(option_env_name(section, settings[i].key, variables[i], VARIABLE_BYTES));
+        size_t n =
+            strlen(option_env_name(plugin->section, settings[i].key, variables[i], VARIABLE_BYTES));
 
         snprintf(variables[i] + n, VARIABLE_BYTES - n, "=%s", settings[i].value);
         environment[i] = variables[i];

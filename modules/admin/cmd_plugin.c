@@ -79,8 +79,7 @@ static void reply_options(struct reply *reply, const struct config *config,
     for (size_t i = 0; i < options_count(plugin->options); i++) {
         const struct loom_option *option = &plugin->options[i];
 
-        snprintf(name, sizeof name, "%s.%s.%s", plugin_kind_name(plugin->kind), plugin->name,
-                 option->key);
+        snprintf(name, sizeof name, "%s.%s", plugin->section, option->key);
         const struct config_key *key = config_find(config, name);
 
         reply_pair_text(reply, option->key, option_shown(option, key ? key->text : option->preset));
@@ -127,11 +126,7 @@ static void run_list(struct call *call)
 /* "sieve" or "eviction.sieve". */
 static bool is_named(const struct plugin *plugin, struct slice name)
 {
-    char full[2 * OPTION_KEY_MAX];
-
-    if (slice_is(name, plugin->name)) return true;
-    snprintf(full, sizeof full, "%s.%s", plugin_kind_name(plugin->kind), plugin->name);
-    return slice_is(name, full);
+    return slice_is(name, plugin->name) || slice_is(name, plugin->section);
 }
 
 static void run_plugin_info(struct call *call)
@@ -203,7 +198,7 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
 
     config_unlock(config);
     for (uint32_t i = 4; rc == 0 && i < call->argc; i += 2, n++) {
-        snprintf(keys[n], sizeof keys[n], "%s.%s.%.*s", plugin_kind_name(kind), plugin->name,
+        snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
                  CMD_SHOWN(call->argv[i], OPTION_KEY_MAX));
         pairs[n] = (struct config_pair){slice_of(keys[n], strlen(keys[n])), call->argv[i + 1]};
     }

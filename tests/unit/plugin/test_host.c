@@ -77,7 +77,7 @@ Test(host, fills_the_instance_and_serves_it)
     uint64_t plugin_bytes = mem_used(MEM_PLUGIN);
 
     name[0] = 'X';
-    cr_expect(eq(str, instance->from, "eviction.toy"));
+    cr_expect(eq(str, (char *)instance->plugin->section, "eviction.toy"));
     cr_expect(eq(u32, instance->host.partition, 5));
     cr_expect(instance->host.now_ms == &now_ms);
     cr_expect(plugin_host_arg(&instance->host) == &heard);

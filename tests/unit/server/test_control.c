@@ -133,16 +133,19 @@ static const struct loom_discovery_ops ops_d = {
 
 static struct plugin toy_plugin(enum plugin_kind kind, const char *name, const void *ops)
 {
-    return (struct plugin){.registry = kit.server.config->registry,
-                           .kind = kind,
-                           .name = name,
-                           .about = "a toy",
-                           .ops = ops,
-                           .instance_bytes = sizeof(struct toy),
-                           .vendor = "",
-                           .version = "",
-                           .license = "",
-                           .file = "toy.so"};
+    struct plugin toy = {.registry = kit.server.config->registry,
+                         .kind = kind,
+                         .name = name,
+                         .about = "a toy",
+                         .ops = ops,
+                         .instance_bytes = sizeof(struct toy),
+                         .vendor = "",
+                         .version = "",
+                         .license = "",
+                         .file = "toy.so"};
+
+    snprintf(toy.section, sizeof toy.section, "%s.%s", plugin_kind_name(kind), name);
+    return toy;
 }
 
 static struct plugin plugin_a, plugin_b, plugin_d;
