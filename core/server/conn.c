@@ -75,8 +75,7 @@ static void on_closed(uv_handle_t *handle)
     output_free(conn);
     if (conn->tls != NULL) conn_tls_free(conn);
     mem_free(MEM_CONN, conn);
-    __atomic_fetch_sub(&loop->n_conns, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_sub(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
+    loop_count_client(loop, -1);
 }
 
 static void start_reading(struct conn *conn);
@@ -463,22 +462,16 @@ void conn_resume_reading(struct conn *conn)
     if (conn->closing == CONN_OPEN) start_reading(conn);
 }
 
-static void abandon_socket(struct loop *loop, int fd, struct conn *conn)
-{
-    close(fd);
-    mem_free(MEM_CONN, conn);
-    __atomic_fetch_sub(&loop->n_conns, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_sub(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
-}
-
-void conn_open(struct loop *loop, int fd)
+struct conn *conn_open(struct loop *loop, int fd)
 {
     struct server *server = loop->server;
     struct conn *conn = mem_zalloc(MEM_CONN, sizeof *conn);
 
     if (conn == NULL || uv_tcp_init(&loop->uv, &conn->tcp) != 0) {
-        abandon_socket(loop, fd, conn);
-        return;
+        close(fd);
+        mem_free(MEM_CONN, conn);
+        loop_count_client(loop, -1);
+        return NULL;
     }
     listen_set_options(server, fd);
     conn->loop = loop;
@@ -493,8 +486,9 @@ void conn_open(struct loop *loop, int fd)
     if (uv_tcp_open(&conn->tcp, fd) != 0) {
         conn_close(conn, "cannot be watched");
         close(fd);
-        return;
+        return NULL;
     }
     if (conn_tls_open(conn)) start_reading(conn);
     else conn_close(conn, "its port is closed, or there is no memory for TLS");
+    return conn->closing != CONN_CLOSED ? conn : NULL;
 }

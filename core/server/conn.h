@@ -35,7 +35,7 @@ struct conn_login {      /* login.h; user and name are set under the loop's conn
     uint32_t generation; /* of the users, when that one was looked up */
     bool is_proved;      /* else it was let in by users that may have been out of date */
     bool is_own;         /* it is one of this node's configuration */
-    bool is_unnamed;     /* login_as() found no user, but the node was not sure of its users */
+    bool is_unnamed;     /* logins->as() found no user, but the node was not sure of its users */
     bool is_trusted;     /* conn_open_trusted() */
 };
 
@@ -68,8 +68,8 @@ static inline struct conn *conn_of(struct session *session)
     return (struct conn *)(void *)session;
 }
 
-/* conn_open - take over an accepted socket. */
-void conn_open(struct loop *loop, int fd);
+/* conn_open - take over an accepted socket, which is counted.  NULL: it is closed already. */
+struct conn *conn_open(struct loop *loop, int fd);
 /* conn_open_trusted - the same for one end of a socket pair, by which this process is a client of
  * itself: it needs no password, and gets a place beyond server.max_clients. */
 void conn_open_trusted(struct loop *loop, int fd);

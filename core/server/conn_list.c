@@ -10,19 +10,12 @@
 
 static void address(const struct sockaddr_storage *from, char *at, size_t room)
 {
+    const struct sockaddr_in6 *six = (const void *)from; /* the port is where IPv4 has it */
     char text[INET6_ADDRSTRLEN] = "?";
 
-    if (from->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *six = (const void *)from;
-
-        inet_ntop(AF_INET6, &six->sin6_addr, text, sizeof text);
-        snprintf(at, room, "[%s]:%u", text, ntohs(six->sin6_port));
-    } else {
-        const struct sockaddr_in *four = (const void *)from;
-
-        inet_ntop(AF_INET, &four->sin_addr, text, sizeof text);
-        snprintf(at, room, "%s:%u", text, ntohs(four->sin_port));
-    }
+    uv_ip_name((const struct sockaddr *)from, text, sizeof text);
+    snprintf(at, room, from->ss_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
+             ntohs(six->sin6_port));
 }
 
 static void address_of_process(int fd, char *at, size_t room)

@@ -48,7 +48,8 @@ static size_t stalled_answer(struct conn *conn, struct slice input, struct reply
                             .argc = command.argc,
                             .argv = command.argv};
 
-        if (call.command == NULL || !login_permits(&call) || !answer(&call)) break;
+        if (call.command == NULL || !conn->loop->server->logins->permits(&call) || !answer(&call))
+            break;
         bytes = input.bytes - rest.bytes;
     }
     resp_forget(&pending);

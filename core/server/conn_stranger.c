@@ -99,12 +99,10 @@ bool stranger_displace(struct loop *loop, const char *last_words)
 
 void conn_open_trusted(struct loop *loop, int fd)
 {
-    struct conn *newest = loop->conns;
+    loop_count_client(loop, 1);
+    struct conn *conn = conn_open(loop, fd);
 
-    __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
-    conn_open(loop, fd);
-    if (loop->conns == newest || loop->conns == NULL || loop->conns->fd != fd) return; /* failed */
-    loop->conns->session.authenticated = loop->conns->login.is_trusted = true;
-    stranger_remove(loop->conns);
+    if (conn == NULL) return;
+    conn->session.authenticated = conn->login.is_trusted = true;
+    stranger_remove(conn);
 }

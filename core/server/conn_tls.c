@@ -98,19 +98,16 @@ bool conn_tls_may_come(const struct server *server, int fd)
 
 bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
 {
-    const struct conn *newest = loop->conns;
     enum tls_mode mode = mode_of_socket(loop->server, fd);
 
     if ((mode != TLS_ON && mode != TLS_EITHER) || loop_tls_of(loop) == NULL ||
         loop->tls->n_refused >= REFUSED_MAX)
         return false;
-    __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
-    conn_open(loop, fd);
-    struct conn *conn = loop->conns;
+    loop_count_client(loop, 1);
+    struct conn *conn = conn_open(loop, fd);
 
-    if (conn == newest) return true; /* failed, and closed */
-    if (conn->tls == NULL) {         /* the mode has changed */
+    if (conn == NULL) return true; /* failed, and closed */
+    if (conn->tls == NULL) {       /* the mode has changed */
         conn_close(conn, "it has no place");
         return true;
     }
@@ -394,7 +391,7 @@ void conn_tls_log_in(struct conn *conn)
 
     if (certificates_log_in(conn->loop->server->certificates) &&
         tls_common_name(conn->tls->session, name))
-        login_as(conn, slice_of(name, strlen(name)));
+        conn->loop->server->logins->as(conn, slice_of(name, strlen(name)));
 }
 
 static void begin_serving_session(struct conn *conn)

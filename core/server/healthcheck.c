@@ -1,7 +1,6 @@
 /* healthcheck.c - one bounded HTTP request, with plain sockets: no loop is running here. */
 #include "core/server/healthcheck.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
@@ -11,6 +10,7 @@
 
 #include "core/base/clock.h"
 #include "core/server/config.h"
+#include "core/server/listen.h"
 #include "core/tls/relay.h"
 
 #define REQUEST "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
@@ -34,22 +34,12 @@ static int failed(const struct probe *probe, struct error *error, const char *wh
 static socklen_t address_of(const struct config_address *at, uint32_t port,
                             struct sockaddr_storage *ret)
 {
-    const char *text = at->text;
-    struct sockaddr_in *four = (struct sockaddr_in *)ret;
-    struct sockaddr_in6 *six = (struct sockaddr_in6 *)ret;
+    static const struct config_address four = {.text = "127.0.0.1", .family = AF_INET};
+    static const struct config_address six = {.text = "::1", .family = AF_INET6};
 
-    memset(ret, 0, sizeof *ret);
-    if (at->family == AF_INET || at->dual) {
-        if (at->dual || strcmp(text, "0.0.0.0") == 0) text = "127.0.0.1";
-        four->sin_family = AF_INET;
-        four->sin_port = htons((uint16_t)port);
-        inet_pton(AF_INET, text, &four->sin_addr);
-        return sizeof *four;
-    }
-    six->sin6_family = AF_INET6;
-    six->sin6_port = htons((uint16_t)port);
-    inet_pton(AF_INET6, strcmp(text, "::") == 0 ? "::1" : text, &six->sin6_addr);
-    return sizeof *six;
+    if (at->dual || strcmp(at->text, "0.0.0.0") == 0) at = &four;
+    else if (strcmp(at->text, "::") == 0) at = &six;
+    return listen_sockaddr(at, port, ret);
 }
 
 /* 0, or an errno. */

@@ -5,7 +5,6 @@
  */
 #include "core/server/listen.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -25,8 +24,6 @@
 #define NEWCOMERS_MAX 8 /* on their way to a loop: each has a descriptor beyond the limit */
 #define NEWCOMER_TURNS 4
 #define NEWCOMER_WAIT_US 100 /* for that loop; the listener stays readable and would spin */
-
-static const char no_place[] = "-ERR max number of clients reached\r\n";
 
 struct listener {
     uv_poll_t poll;
@@ -56,7 +53,7 @@ void listen_set_options(const struct server *server, int fd)
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
 }
 
-static void refuse_client(struct server *server, int fd, const char *sentence)
+void listen_refuse(struct server *server, int fd, const char *sentence)
 {
     if (!conn_tls_may_come(server, fd))
         (void)send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -110,7 +107,7 @@ static bool newcomer_place(struct loop *loop)
                                         __ATOMIC_RELAXED))
             return true;
     conn_serve_turn(loop); /* a connection whose command has been read is no stranger */
-    if (!stranger_displace(loop, no_place)) return false;
+    if (!stranger_displace(loop, LISTEN_NO_PLACE)) return false;
     __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&server->n_clients, 1, __ATOMIC_RELAXED);
     return true;
@@ -128,10 +125,10 @@ static void newcomer_arrives(struct loop *loop, void *arg)
     } else if (++newcomer->n_turns < NEWCOMER_TURNS && !METRIC_READ(loop->server->stopping) &&
                loop_post(loop, newcomer_arrives, newcomer) == 0) {
         return;
-    } else if (conn_tls_refuse(loop, newcomer->fd, no_place)) {
+    } else if (conn_tls_refuse(loop, newcomer->fd, LISTEN_NO_PLACE)) {
         __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     } else {
-        refuse_client(loop->server, newcomer->fd, no_place);
+        listen_refuse(loop->server, newcomer->fd, LISTEN_NO_PLACE);
     }
     mem_free(MEM_CONN, newcomer);
     __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
@@ -148,7 +145,7 @@ static void newcomer_send(struct loop *loop, int fd)
         __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
     }
     mem_free(MEM_CONN, newcomer);
-    refuse_client(loop->server, fd, no_place);
+    listen_refuse(loop->server, fd, LISTEN_NO_PLACE);
 }
 
 static int accept_reserved(struct listeners *all, int listening)
@@ -161,7 +158,7 @@ static int accept_reserved(struct listeners *all, int listening)
         LOG_WARN("server",
                  "out of file descriptors: a client was refused; raise the limit (ulimit -n) "
                  "or lower server.max_clients");
-        refuse_client(all->server, fd,
+        listen_refuse(all->server, fd,
                       "-ERR max number of clients reached: out of file descriptors\r\n");
     }
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -205,29 +202,18 @@ static void on_listener_ready(uv_poll_t *poll, int status, int events)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-static socklen_t sockaddr_of(const struct config_address *address, uint32_t port,
-                             struct sockaddr_storage *ret)
+socklen_t listen_sockaddr(const struct config_address *address, uint32_t port,
+                          struct sockaddr_storage *ret)
 {
-    struct sockaddr_in *four = (void *)ret;
-    struct sockaddr_in6 *six = (void *)ret;
-
-    memset(ret, 0, sizeof *ret);
-    if (address->family == AF_INET6) {
-        six->sin6_family = AF_INET6;
-        six->sin6_port = htons((uint16_t)port);
-        inet_pton(AF_INET6, address->text, &six->sin6_addr);
-        return sizeof *six;
-    }
-    four->sin_family = AF_INET;
-    four->sin_port = htons((uint16_t)port);
-    inet_pton(AF_INET, address->text, &four->sin_addr);
-    return sizeof *four;
+    if (address->family == AF_INET6) uv_ip6_addr(address->text, (int)port, (void *)ret);
+    else uv_ip4_addr(address->text, (int)port, (void *)ret);
+    return address->family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
 }
 
 static int bind_to(const struct config_address *address, uint32_t port)
 {
     struct sockaddr_storage at;
-    socklen_t bytes = sockaddr_of(address, port, &at);
+    socklen_t bytes = listen_sockaddr(address, port, &at);
     int fd = socket(address->family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), on = 1;
     int only_six = !address->dual, saved;
 

@@ -14,6 +14,13 @@ int listeners_start(struct listeners *listeners, struct error *error);
 /* listeners_close - accept no more; handles close in the loop's next turns.  NULL is fine. */
 void listeners_close(struct listeners *listeners);
 
+/* listen_refuse - tell an accepted socket why, close it, count it.  [any-thread] */
+#define LISTEN_NO_PLACE "-ERR max number of clients reached\r\n"
+void listen_refuse(struct server *server, int fd, const char *sentence);
+
+/* listen_sockaddr - as bind() and connect() take it; returns its length. */
+socklen_t listen_sockaddr(const struct config_address *address, uint32_t port,
+                          struct sockaddr_storage *ret);
 /* listen_bind - a socket bound to the address, or -1 with errno; not listening yet.  Where there is
  * no IPv6, "*" is IPv4's, and *address says so. */
 int listen_bind(struct config_address *address, uint32_t port);

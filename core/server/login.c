@@ -27,24 +27,9 @@ void login_end(struct conn *conn)
     if (conn->login.user != NULL) conn->loop->server->logins->end(conn);
 }
 
-bool login_as(struct conn *conn, struct slice name)
-{
-    return conn->loop->server->logins->as(conn, name);
-}
-
-bool login_by_password(struct call *call, struct slice name, struct slice password)
-{
-    return server_of(call)->logins->by_password(call, name, password);
-}
-
 const char *login_name(const struct conn *conn)
 {
     return conn->login.name != NULL ? conn->login.name : "default";
-}
-
-bool login_exists(struct server *server, struct slice name)
-{
-    return server->logins->exists(server, name);
 }
 
 enum execute_way login_judge(void *loop, struct call *call)
@@ -52,8 +37,6 @@ enum execute_way login_judge(void *loop, struct call *call)
     (void)loop;
     return server_of(call)->logins->judge(call);
 }
-
-bool login_permits(const struct call *call) { return server_of(call)->logins->permits(call); }
 
 void login_script_refused(const struct call *script, const struct refusal *refusal)
 {

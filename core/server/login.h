@@ -12,9 +12,14 @@
 #include "core/server/conn.h"
 
 struct login_ops {
+    /* Without a password, for one who has proved the name otherwise, as by a certificate.
+     * false: there is no such user, or it is off; the connection stays what it was. */
     bool (*as)(struct conn *conn, struct slice name);
+    /* false: the reply has been written, or the command will run again later. */
     bool (*by_password)(struct call *call, struct slice name, struct slice password);
     enum execute_way (*judge)(struct call *call); /* the executor's hook */
+    /* The same question for a call that passes by the executor; false may also mean "not now", and
+     * nothing is replied or counted. */
     bool (*permits)(const struct call *call);
     void (*script_refused)(const struct call *script, const struct refusal *refusal);
     void (*end)(struct conn *conn);
@@ -33,20 +38,12 @@ bool login_hash(struct slice password, char ret[LOGIN_HASH_BYTES]);
  * login_end - before it is reset or closed. */
 void login_begin(struct conn *conn);
 void login_end(struct conn *conn);
-/* login_as - without a password, for one who has proved the name otherwise, as by a certificate.
- * false: there is no such user, or it is off; the connection stays what it was. */
-bool login_as(struct conn *conn, struct slice name);
-/* login_by_password - false: the reply has been written, or the command will run again later. */
-bool login_by_password(struct call *call, struct slice name, struct slice password);
 /* login_name - "default" until it has logged in as another.  Good until its next command; from any
  * thread while the loop's conns_lock is held. */
 const char *login_name(const struct conn *conn);
-bool login_exists(struct server *server, struct slice name); /* [any-thread] */
 
-/* login_judge - execute_hooks.judge.  login_permits - the same question for a call that passes by
- * the executor; false may also mean "not now", and nothing is replied or counted. */
+/* login_judge - execute_hooks.judge. */
 enum execute_way login_judge(void *loop, struct call *call);
-bool login_permits(const struct call *call);
 /* login_script_refused - a command of this script was, on a thread that answers for it. */
 void login_script_refused(const struct call *script, const struct refusal *refusal);
 

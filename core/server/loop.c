@@ -80,21 +80,20 @@ void loop_before_sleep(struct loop *loop)
         uv_prepare_start(&loop->before_sleep, on_before_sleep);
 }
 
-static void adopt(struct loop *loop, void *arg)
+void loop_count_client(struct loop *loop, int change)
 {
-    int fd = (int)(intptr_t)arg;
-
-    conn_open(loop, fd);
+    __atomic_fetch_add(&loop->n_conns, (uint32_t)change, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&loop->server->n_clients, (uint32_t)change, __ATOMIC_RELAXED);
 }
+
+static void adopt(struct loop *loop, void *fd) { conn_open(loop, (int)(intptr_t)fd); }
 
 void loop_adopt(struct loop *loop, int fd)
 {
-    __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
+    loop_count_client(loop, 1);
     if (loop_post(loop, adopt, (void *)(intptr_t)fd) == 0) return;
     close(fd);
-    __atomic_fetch_sub(&loop->n_conns, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_sub(&loop->server->n_clients, 1, __ATOMIC_RELAXED);
+    loop_count_client(loop, -1);
 }
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
@@ -303,13 +302,18 @@ static void drain_here(struct loop *loop, void *arg)
 
 void loop_drain(struct loop *loop) { loop_post(loop, drain_here, NULL); }
 
-static void stop_here(struct loop *loop, void *arg)
+void loop_cut_off(struct loop *loop, void *arg)
 {
     (void)arg;
     for (struct conn *conn = loop->conns, *next; conn != NULL; conn = next) {
         next = conn->next;
         conn_close(conn, "the server stops");
     }
+}
+
+static void stop_here(struct loop *loop, void *arg)
+{
+    loop_cut_off(loop, arg);
     conn_tls_stop(loop);
     requests_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);

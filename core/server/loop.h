@@ -87,6 +87,8 @@ void loop_set_tick(struct loop *loop, void *arg);
 void loop_leave(struct loop *loop);
 /* loop_drain - close each connection as soon as its replies are out.  [any-thread] */
 void loop_drain(struct loop *loop);
+/* loop_cut_off - a request for loop_post(): close each connection now. */
+void loop_cut_off(struct loop *loop, void *arg);
 /* loop_join - close what is left, end the thread.  Others may still post and wake until
  * loop_release(), which frees the loop. */
 void loop_join(struct loop *loop);
@@ -103,6 +105,8 @@ static inline void loop_time(struct loop *loop)
 void loop_before_sleep(struct loop *loop);
 /* loop_post - run a function on the loop's thread soon.  [any-thread] */
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg);
+/* loop_count_client - one more (1) or fewer (-1), of this loop and of the node.  [any-thread] */
+void loop_count_client(struct loop *loop, int change);
 /* loop_adopt - hand an accepted socket to this loop.  [any-thread]; on failure fd is closed. */
 void loop_adopt(struct loop *loop, int fd);
 

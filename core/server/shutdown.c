@@ -103,15 +103,6 @@ static void end_housekeeping(struct loop *loop, void *arg)
     __atomic_fetch_sub(&s->n_busy_loops, 1, __ATOMIC_RELEASE);
 }
 
-static void cut_off(struct loop *loop, void *arg)
-{
-    (void)arg;
-    for (struct conn *conn = loop->conns, *next; conn != NULL; conn = next) {
-        next = conn->next;
-        conn_close(conn, "the server stops");
-    }
-}
-
 /* Flushing the log may have answered some clients: they get a moment to take it. */
 static uint32_t close_clients(struct shutdown *s)
 {
@@ -138,7 +129,7 @@ static bool clients_closed(struct shutdown *s, bool late)
     if (late) exit_late(s);
     if (n_clients == 0 || !grace_ends(s)) return false;
     shutdown_say(s, "clients cut off: %u", n_clients);
-    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], cut_off, NULL);
+    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], loop_cut_off, NULL);
     return false;
 }
 

@@ -90,15 +90,14 @@ static void run_id(struct call *call) { reply_int(call->reply, (int64_t)call->se
 static void run_info(struct call *call)
 {
     struct conn *conn = conn_of(call->session);
-    struct text text = {0};
     char line[CLIENT_LINE_BYTES];
     size_t n;
 
     pthread_mutex_lock(&conn->loop->conns_lock);
     n = conn_describe(conn, line, sizeof line);
     pthread_mutex_unlock(&conn->loop->conns_lock);
-    text_add(&text, "%.*s\n", (int)n, line);
-    text_reply(call, &text);
+    line[n] = '\n'; /* in the place of its NUL */
+    reply_verbatim(call->reply, "txt", slice_of(line, n + 1));
 }
 
 /* ---- switches -------------------------------------------------------------------------------- */

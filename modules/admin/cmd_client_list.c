@@ -116,7 +116,7 @@ static bool parse_value(struct call *call, enum filter_kind kind, struct filter 
 
     if (kind == FILTER_TYPE && !is_type(text))
         call_error(call, "Unknown client type '%.*s'", CMD_SHOWN(text, 128));
-    else if (kind == FILTER_USER && !login_exists(server_of(call), text))
+    else if (kind == FILTER_USER && !server_of(call)->logins->exists(server_of(call), text))
         call_error(call, "No such user '%.*s'", CMD_SHOWN(text, 128));
     else if (kind == FILTER_DB && (!is_number || filter->number >= STORE_DBS))
         call_error(call, "DB number should be between 0 and %u", STORE_DBS - 1);

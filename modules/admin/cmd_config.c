@@ -61,14 +61,12 @@ static void run_get(struct call *call)
 
 static void reply_refused(struct call *call, struct slice name, int code, const struct error *error)
 {
-    int n = (int)(name.bytes < 128 ? name.bytes : 128);
-
     if (code == LOOM_E_UNSUPPORTED)
-        call_error(call, "Unknown option or number of arguments for CONFIG SET - '%.*s'", n,
-                   name.at);
+        call_error(call, "Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                   CMD_SHOWN(name, 128));
     else
-        call_error(call, "CONFIG SET failed (possibly related to argument '%.*s') - %s", n, name.at,
-                   error->text);
+        call_error(call, "CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                   CMD_SHOWN(name, 128), error->text);
 }
 
 static void run_set(struct call *call)

@@ -71,7 +71,8 @@ static void run_auth(struct call *call)
     }
     struct slice user = call->argc == 3 ? call->argv[1] : slice_of("default", 7);
 
-    if (login_by_password(call, user, call->argv[call->argc - 1])) reply_ok(call->reply);
+    if (server_of(call)->logins->by_password(call, user, call->argv[call->argc - 1]))
+        reply_ok(call->reply);
 }
 
 /* ---- HELLO ----------------------------------------------------------------------------------- */
@@ -149,7 +150,9 @@ static void run_hello(struct call *call)
     struct hello hello;
 
     if (!parse_hello(call, &hello)) return;
-    if (hello.auth != NULL && !login_by_password(call, hello.auth[0], hello.auth[1])) return;
+    if (hello.auth != NULL &&
+        !server_of(call)->logins->by_password(call, hello.auth[0], hello.auth[1]))
+        return;
     if (!session->authenticated) {
         reply_error(call->reply,
                     "NOAUTH HELLO must be called with the client already authenticated, otherwise "

@@ -5,6 +5,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 
@@ -27,7 +28,6 @@ static struct admin_socket *admin_socket_of(const struct server *server)
 
 static void on_client(uv_poll_t *poll, int status, int events)
 {
-    static const char no_place[] = "-ERR max number of clients reached\r\n";
     struct server *server = poll->data;
     /* cppcheck-suppress nullPointer ; the address is not wanted */
     int fd = accept4(admin_socket_of(server)->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -36,13 +36,9 @@ static void on_client(uv_poll_t *poll, int status, int events)
     if (fd < 0 && (errno == EMFILE || errno == ENFILE)) usleep(PAUSE_US);
     if (fd < 0) return;
     METRIC_ADD(server->stats.connections_received, 1);
-    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + SPARE_PLACES) {
+    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + SPARE_PLACES)
         loop_adopt(server->loops[0], fd);
-        return;
-    }
-    (void)send(fd, no_place, sizeof no_place - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
-    close(fd);
-    __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
+    else listen_refuse(server, fd, LISTEN_NO_PLACE);
 }
 
 /* remove_stale - what a node that was killed has left; never a file, or a running node's socket. */
