@@ -29,7 +29,7 @@ static int check_archive(int fd, const char *name, struct error *error)
         return error_set(error, LOOM_E_IO, "%s: cannot be read from its start: %s", name,
                          strerror(errno));
     meter_begin(&meter, "reading back");
-    rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, true, &totals, error);
+    rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, &totals, error);
     meter_clear(&meter);
     return rc == 0 ? 0 : error_wrap(error, "%s", name);
 }

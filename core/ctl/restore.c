@@ -57,7 +57,7 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
 
     if (lseek(fd, 0, SEEK_SET) != 0) return failed(file, "cannot be read again", errno, error);
     meter_begin(&meter, "restoring");
-    rc = archive_unpack(&(struct archive_source){backup_get, &from}, true, disk_real(), dir,
+    rc = archive_unpack(&(struct archive_source){backup_get, &from}, disk_real(), dir,
                         meter_progress, &meter, &totals, error);
     meter_clear(&meter);
     return rc;

@@ -10,8 +10,8 @@
  * made, nothing of it lands outside of the folder it is unpacked into.
  *
  * Thread: a writer or a reading belongs to one thread.  Errors: LOOM_E_CORRUPT with the offset in
- * the stream, LOOM_E_IO, LOOM_E_NOSPACE, LOOM_E_NOMEM, LOOM_E_TIMEOUT, or what a callback returned;
- * always with a sentence.
+ * the stream, LOOM_E_IO, LOOM_E_NOSPACE, LOOM_E_NOMEM, or what a callback returned; always with a
+ * sentence.
  */
 #ifndef CORE_JOURNAL_ARCHIVE_H
 #define CORE_JOURNAL_ARCHIVE_H
@@ -47,12 +47,10 @@ struct archive_source {
     void *arg;
 };
 
-/* archive_fd_put, archive_fd_get - both for a descriptor, blocking or not, of a file, a pipe or a
- * socket; arg is a struct archive_fd.  The process ignores SIGPIPE. */
+/* archive_fd_put, archive_fd_get - for a descriptor that blocks; arg is a struct archive_fd. */
 struct archive_fd {
     int fd;
-    const char *name; /* for sentences: "backup.loom", "10.0.0.1:6379" */
-    uint32_t idle_ms; /* LOOM_E_TIMEOUT when nothing moves for so long; 0: wait for ever */
+    const char *name; /* for sentences: "backup.loom" */
 };
 int archive_fd_put(void *arg, const void *at, size_t bytes, struct error *error);
 ssize_t archive_fd_get(void *arg, void *to, size_t bytes, struct error *error);
@@ -89,16 +87,16 @@ struct archive_visitor {
     void *arg;
 };
 /* archive_read - the whole stream, in memory of one piece.  With visitor NULL it only checks.
- *   to_end   the stream must end with the archive (a file); else it stops there (a socket).
- * Only when it returned 0 was the archive whole: what was visited before is worth nothing. */
+ * The stream must end with the archive.  Only when it returned 0 was the archive whole: what was
+ * visited before is worth nothing. */
 int archive_read(const struct archive_source *source, const struct archive_visitor *visitor,
-                 bool to_end, struct archive_totals *ret, struct error *error);
+                 struct archive_totals *ret, struct error *error);
 /* archive_unpack - into dir, which must be empty but for lock and lost+found (LOOM_E_BUSY; it is
  * made when it is not there). Members are written as <name>.part and renamed when the whole archive
  * has checked out, manifests last: a folder is complete or not a data folder.  Removed again when
  * it fails. */
-int archive_unpack(const struct archive_source *source, bool to_end, struct disk *disk,
-                   const char *dir, void (*progress)(void *arg, uint64_t done, uint64_t all),
-                   void *arg, struct archive_totals *ret, struct error *error);
+int archive_unpack(const struct archive_source *source, struct disk *disk, const char *dir,
+                   void (*progress)(void *arg, uint64_t done, uint64_t all), void *arg,
+                   struct archive_totals *ret, struct error *error);
 
 #endif

@@ -186,7 +186,7 @@ static int take_nothing(struct reading *r)
 }
 
 int archive_read(const struct archive_source *source, const struct archive_visitor *visitor,
-                 bool to_end, struct archive_totals *ret, struct error *error)
+                 struct archive_totals *ret, struct error *error)
 {
     static const struct archive_visitor nobody = {0};
     struct reading r = {.source = source, .visitor = visitor ? visitor : &nobody, .error = error};
@@ -196,7 +196,7 @@ int archive_read(const struct archive_source *source, const struct archive_visit
     if (r.piece == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to read the backup");
     rc = take_head(&r);
     if (rc == 0) rc = take_members(&r);
-    if (rc == 0 && to_end) rc = take_nothing(&r);
+    if (rc == 0) rc = take_nothing(&r);
     if (rc == 0) {
         tell(&r, true);
         *ret = (struct archive_totals){r.n_members, r.bytes, r.at};

@@ -155,8 +155,7 @@ static int folder_make(struct unpacking *u, struct error *error)
     return 0;
 }
 
-int archive_unpack(const struct archive_source *source, bool to_end, struct disk *disk,
-                   const char *dir,
+int archive_unpack(const struct archive_source *source, struct disk *disk, const char *dir,
                    void (*progress_or_null)(void *arg, uint64_t done, uint64_t all), void *arg,
                    struct archive_totals *ret, struct error *error)
 {
@@ -166,7 +165,7 @@ int archive_unpack(const struct archive_source *source, bool to_end, struct disk
     struct archive_totals totals;
     int rc = folder_make(&u, error);
 
-    if (rc == 0) rc = archive_read(source, &visitor, to_end, &totals, error);
+    if (rc == 0) rc = archive_read(source, &visitor, &totals, error);
     if (u.fd >= 0) disk->ops->close(disk, u.fd);
     u.at = 0;
     if (rc == 0) rc = rename_all(&u, false, error);

@@ -115,7 +115,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     must(s.at != NULL);
     memcpy(s.at, data + 1, s.bytes);
     if (data[0] & 1) make_right(&s);
-    rc = archive_read(&source, &visitor, true, &totals, &error);
+    rc = archive_read(&source, &visitor, &totals, &error);
     must(rc == 0 || (rc == LOOM_E_CORRUPT && strstr(error.text, "offset ") != NULL));
     must(rc != 0 || (totals.n_members == s.n_members && totals.bytes == s.all_bytes && totals.stream_bytes == s.bytes));
     free(s.at);

@@ -114,7 +114,7 @@ static int check_buffer(struct error *error)
     struct archive_totals totals;
 
     buffer.taken = 0;
-    return archive_read(&from_buffer, NULL, true, &totals, error);
+    return archive_read(&from_buffer, NULL, &totals, error);
 }
 
 Test(archive, names)
@@ -185,14 +185,14 @@ static void see_progress(void *arg, uint64_t done, uint64_t all)
     s->done = done;
 }
 
-static void check_source(const struct archive_source *source, bool to_end)
+static void check_source(const struct archive_source *source)
 {
     struct seen seen = {0};
     struct archive_visitor visitor = {see_member, see_data, see_end, see_progress, &seen};
     struct archive_totals totals = {0};
     struct error error;
 
-    cr_assert_eq(archive_read(source, &visitor, to_end, &totals, &error), 0, "%s", error.text);
+    cr_assert_eq(archive_read(source, &visitor, &totals, &error), 0, "%s", error.text);
     cr_assert_eq(seen.n, N_MEMBERS);
     cr_assert_eq(seen.done, all_bytes());
     cr_assert_eq(totals.bytes, all_bytes());
@@ -205,7 +205,7 @@ Test(archive, comes_back_whatever_the_chunks)
     make_buffer();
     for (buffer.chunk = 1; buffer.chunk < 2000000; buffer.chunk = buffer.chunk * 7 + 3) {
         buffer.taken = 0;
-        check_source(&from_buffer, true);
+        check_source(&from_buffer);
     }
 }
 
@@ -230,9 +230,6 @@ Test(archive, every_bit_and_every_length)
     buffer.bytes = bytes + 1;
     cr_assert_eq(check_buffer(&error), LOOM_E_CORRUPT);
     cr_assert(strstr(error.text, "follows"), "%s", error.text);
-    buffer.taken = 0;
-    check_source(&from_buffer, false); /* on a socket something may follow */
-    cr_assert_eq(buffer.taken, bytes);
 }
 
 /* ---- forged ----------------------------------------------------------------------------------- */
@@ -361,32 +358,29 @@ static void *write_to_fd(void *arg)
     struct archive_totals totals;
 
     if (write_archive(&sink, &totals, NULL) != 0) abort();
+    close(fd->fd);
     return NULL;
 }
 
-/* A socket that does not block, with small buffers: both ends have to wait for each other. */
+/* A socket with small buffers: reads come back short. */
 Test(archive, through_a_socket)
 {
     int ends[2], small = 4096;
-    struct archive_fd out = {.name = "out", .idle_ms = 30000}, in = {.name = "in", .idle_ms = 30000};
+    struct archive_fd out = {.name = "out"}, in = {.name = "in"};
     struct archive_source source = {archive_fd_get, &in};
     struct archive_totals totals;
     struct error error;
     pthread_t thread;
 
     members[1].bytes = 3000000;
-    cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends), 0);
+    cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM, 0, ends), 0);
     setsockopt(ends[0], SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
     out.fd = ends[0];
     in.fd = ends[1];
     cr_assert_eq(pthread_create(&thread, NULL, write_to_fd, &out), 0);
-    check_source(&source, false);
+    check_source(&source);
     pthread_join(thread, NULL);
-    in.idle_ms = 1;
-    cr_assert_eq(archive_read(&source, NULL, false, &totals, &error), LOOM_E_TIMEOUT);
-    cr_assert_str_eq(error.text, "in: nothing moved for 1 ms");
-    close(ends[0]);
-    cr_assert_eq(archive_read(&source, NULL, false, &totals, &error), LOOM_E_CORRUPT);
+    cr_assert_eq(archive_read(&source, NULL, &totals, &error), LOOM_E_CORRUPT);
     close(ends[1]);
 }
 
@@ -410,7 +404,7 @@ static int unpack(struct disk *disk, const char *dir, struct error *error)
     struct archive_totals totals;
 
     buffer.taken = 0;
-    return archive_unpack(&from_buffer, true, disk, dir, NULL, NULL, &totals, error);
+    return archive_unpack(&from_buffer, disk, dir, NULL, NULL, &totals, error);
 }
 
 Test(archive, into_a_real_folder_and_out_of_it)
@@ -429,7 +423,7 @@ Test(archive, into_a_real_folder_and_out_of_it)
     for (size_t i = 0; i < N_MEMBERS; i++) archive_add_file(&writer, dir, members[i].name, members[i].bytes);
     cr_assert_eq(archive_end(&writer, &totals, NULL), 0);
     again.chunk = 100000;
-    check_source(&(struct archive_source){buffer_get, &again}, true);
+    check_source(&(struct archive_source){buffer_get, &again});
     cr_assert_eq(unpack(disk_real(), dir, &error), LOOM_E_BUSY);
     cr_assert(strstr(error.text, "not empty"), "%s", error.text);
     for (size_t i = 0; i < N_MEMBERS; i++) {
