@@ -34,39 +34,25 @@ static int candidate(void *arg, const char *name)
     return 0;
 }
 
-/* A whole manifest, on the heap. */
-static int manifest_text(struct disk *disk, const char *path, struct slice *ret,
-                         struct error *error)
+/* All of a manifest that is open. */
+static int manifest_take(struct disk *disk, int fd, const char *path, uint64_t sequence,
+                         struct snapshot_found *ret, struct error *error)
 {
-    int fd = disk->ops->open(disk, path, DISK_READ), rc = 0;
-    char *text = NULL;
-    int64_t size;
-    ssize_t n;
+    int64_t size = disk->ops->size(disk, fd);
 
-    if (fd == -ENOENT)
-        return error_set(error, LOOM_E_CORRUPT, "%s: offset 0: the file is missing", path);
-    if (fd < 0) return snapshot_disk_failed(error, path, 0, "open", fd);
-    size = disk->ops->size(disk, fd);
-    if (size < 0) {
-        rc = snapshot_disk_failed(error, path, 0, "ask the size", (int)size);
-        goto out;
-    }
-    if (size > SNAPSHOT_MANIFEST_MAX) {
-        rc = error_set(error, LOOM_E_CORRUPT, "%s: offset %u: too long for a manifest", path,
-                       SNAPSHOT_MANIFEST_MAX);
-        goto out;
-    }
-    text = mem_alloc(MEM_OTHER, (size_t)size);
-    if (text == NULL) {
-        rc = error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
-        goto out;
-    }
-    n = disk_read_all(disk, fd, 0, text, (size_t)size);
-    if (n < 0) rc = snapshot_disk_failed(error, path, 0, "read", (int)n);
-    else *ret = slice_of(text, (size_t)n);
-out:
-    if (rc != 0) mem_free(MEM_OTHER, text);
-    disk->ops->close(disk, fd);
+    if (size < 0) return snapshot_disk_failed(error, path, 0, "ask the size", (int)size);
+    if (size > SNAPSHOT_MANIFEST_MAX)
+        return error_set(error, LOOM_E_CORRUPT, "%s: offset %u: too long for a manifest", path,
+                         SNAPSHOT_MANIFEST_MAX);
+    char *text = mem_alloc(MEM_OTHER, (size_t)size);
+
+    if (text == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
+    ssize_t n = disk_read_all(disk, fd, 0, text, (size_t)size);
+    int rc = n < 0
+                 ? snapshot_disk_failed(error, path, 0, "read", (int)n)
+                 : snapshot_manifest_decode(slice_of(text, (size_t)n), path, sequence, ret, error);
+
+    mem_free(MEM_OTHER, text);
     return rc;
 }
 
@@ -74,14 +60,15 @@ static int manifest_read(struct disk *disk, const char *dir, uint64_t sequence,
                          struct snapshot_found *ret, struct error *error)
 {
     char path[SNAPSHOT_PATH_BYTES];
-    struct slice text;
-    int rc;
+    int fd, rc;
 
     snapshot_path(dir, SNAPSHOT_NAME_MANIFEST, sequence, 0, path);
-    rc = manifest_text(disk, path, &text, error);
-    if (rc != 0) return rc;
-    rc = snapshot_manifest_decode(text, path, sequence, ret, error);
-    mem_free(MEM_OTHER, (void *)text.at);
+    fd = disk->ops->open(disk, path, DISK_READ);
+    if (fd == -ENOENT)
+        return error_set(error, LOOM_E_CORRUPT, "%s: offset 0: the file is missing", path);
+    if (fd < 0) return snapshot_disk_failed(error, path, 0, "open", fd);
+    rc = manifest_take(disk, fd, path, sequence, ret, error);
+    disk->ops->close(disk, fd);
     return rc;
 }
 

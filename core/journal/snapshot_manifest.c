@@ -12,101 +12,73 @@
 #include "core/base/mem.h"
 #include "core/journal/snapshot_private.h"
 
+#define TEXT_BYTES 512u     /* more than the head, the end, or a group without its configuration */
 #define LAST_LINE_BYTES 16u /* "crc32c 01234567\n" */
 static const char first_line[] = "loomcache snapshot 1\n";
 static const char hex[] = "0123456789abcdef";
 
 /* ---- encoding -------------------------------------------------------------------------------- */
 
+/* It has room for all of the manifest from the start. */
 struct text {
     char *at;
     size_t bytes, room;
 };
 
-static int text_room(struct text *text, size_t more)
-{
-    size_t room = text->room ? text->room : 4096;
-    char *at;
-
-    if (text->room - text->bytes >= more) return 0;
-    while (room - text->bytes < more) room *= 2;
-    at = mem_realloc(MEM_OTHER, text->at, room);
-    if (at == NULL) return LOOM_E_NOMEM;
-    text->at = at;
-    text->room = room;
-    return 0;
-}
-
-static int text_add(struct text *text, const char *format, ...) LOOM_PRINTF(2, 3);
-static int text_add(struct text *text, const char *format, ...)
+static void LOOM_PRINTF(2, 3) text_add(struct text *text, const char *format, ...)
 {
     va_list args;
-    int rc = text_room(text, 512); /* longer than any of ours */
 
-    if (rc != 0) return rc;
     va_start(args, format);
-    text->bytes += (size_t)vsnprintf(text->at + text->bytes, 512, format, args);
+    text->bytes +=
+        (size_t)vsnprintf(text->at + text->bytes, text->room - text->bytes, format, args);
     va_end(args);
-    return 0;
+    LOOM_ASSERT(text->bytes < text->room);
 }
 
-static int text_hex(struct text *text, const void *from, size_t bytes)
+static void text_hex(struct text *text, const void *from, size_t bytes)
 {
-    const uint8_t *at = from;
-    int rc = text_room(text, 2 * bytes);
-
-    if (rc != 0) return rc;
-    for (size_t i = 0; i < bytes; i++) {
-        text->at[text->bytes++] = hex[at[i] >> 4];
-        text->at[text->bytes++] = hex[at[i] & 15];
-    }
-    return 0;
+    for (size_t i = 0; i < bytes; i++) text_add(text, "%02x", ((const uint8_t *)from)[i]);
 }
 
-static int add_group(struct text *text, const struct snapshot_group *g,
-                     const struct snapshot_file *file)
+static void add_group(struct text *text, const struct snapshot_group *g,
+                      const struct snapshot_file *file)
 {
-    int rc =
-        text_add(text,
-                 "group %u index %" PRIu64 " term %" PRIu64 " current_term %" PRIu64
-                 " vote %" PRIu64 " records %" PRIu64 " raw_bytes %" PRIu64 " file_bytes %" PRIu64
-                 " file_crc %08" PRIx32 " config_index %" PRIu64 " config ",
-                 g->group, g->index, g->term, g->current_term, g->vote, file->n_records,
-                 file->raw_bytes, file->file_bytes, file->crc, g->config_index);
-
-    if (rc == 0)
-        rc = g->config.bytes ? text_hex(text, g->config.at, g->config.bytes) : text_add(text, "-");
-    return rc != 0 ? rc : text_add(text, "\n");
+    text_add(text,
+             "group %u index %" PRIu64 " term %" PRIu64 " current_term %" PRIu64 " vote %" PRIu64
+             " records %" PRIu64 " raw_bytes %" PRIu64 " file_bytes %" PRIu64 " file_crc %08" PRIx32
+             " config_index %" PRIu64 " config ",
+             g->group, g->index, g->term, g->current_term, g->vote, file->n_records,
+             file->raw_bytes, file->file_bytes, file->crc, g->config_index);
+    text_hex(text, g->config.at, g->config.bytes);
+    text_add(text, g->config.bytes > 0 ? "\n" : "-\n");
 }
 
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
                              uint64_t taken_ms, struct slice *ret)
 {
-    struct text text = {0};
+    struct text text = {.room = 2 * TEXT_BYTES};
     struct snapshot_totals totals = {0};
-    int rc = text_add(&text, "%ssequence %" PRIu64 "\nnode ", first_line, cut->sequence);
 
-    if (rc == 0) rc = text_hex(&text, cut->node_uuid, sizeof cut->node_uuid);
-    if (rc == 0)
-        rc = text_add(&text,
-                      "\nposition %" PRIu64 "\nstamp_ms %" PRIu64 "\ntaken_ms %" PRIu64
-                      "\ngroups %" PRIu32 "\n",
-                      cut->position, cut->stamp_ms, taken_ms, cut->n_groups);
-    for (uint32_t i = 0; i < cut->n_groups && rc == 0; i++) {
-        rc = add_group(&text, &cut->groups[i], &files[i]);
+    for (uint32_t i = 0; i < cut->n_groups; i++)
+        text.room += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
+    text.at = mem_alloc(MEM_OTHER, text.room);
+    if (text.at == NULL) return LOOM_E_NOMEM;
+    text_add(&text, "%ssequence %" PRIu64 "\nnode ", first_line, cut->sequence);
+    text_hex(&text, cut->node_uuid, sizeof cut->node_uuid);
+    text_add(&text,
+             "\nposition %" PRIu64 "\nstamp_ms %" PRIu64 "\ntaken_ms %" PRIu64 "\ngroups %" PRIu32
+             "\n",
+             cut->position, cut->stamp_ms, taken_ms, cut->n_groups);
+    for (uint32_t i = 0; i < cut->n_groups; i++) {
+        add_group(&text, &cut->groups[i], &files[i]);
         totals.n_records += files[i].n_records;
         totals.raw_bytes += files[i].raw_bytes;
         totals.disk_bytes += files[i].file_bytes;
     }
-    if (rc == 0)
-        rc = text_add(&text,
-                      "totals records %" PRIu64 " raw_bytes %" PRIu64 " disk_bytes %" PRIu64 "\n",
-                      totals.n_records, totals.raw_bytes, totals.disk_bytes);
-    if (rc == 0) rc = text_add(&text, "crc32c %08" PRIx32 "\n", crc32c(0, text.at, text.bytes));
-    if (rc != 0) {
-        mem_free(MEM_OTHER, text.at);
-        return rc;
-    }
+    text_add(&text, "totals records %" PRIu64 " raw_bytes %" PRIu64 " disk_bytes %" PRIu64 "\n",
+             totals.n_records, totals.raw_bytes, totals.disk_bytes);
+    text_add(&text, "crc32c %08" PRIx32 "\n", crc32c(0, text.at, text.bytes));
     *ret = slice_of(text.at, text.bytes);
     return 0;
 }
@@ -194,7 +166,7 @@ static size_t take_hex(struct cursor *c, const char *word, void *to, size_t max)
 
 static void take_exact_hex(struct cursor *c, const char *word, void *to, size_t bytes)
 {
-    if (take_hex(c, word, to, bytes) != bytes && c->rc == 0)
+    if (take_hex(c, word, to, bytes) != bytes)
         wrong(c, "%zu hexadecimal digits (0-9 a-f) were expected", 2 * bytes);
 }
 

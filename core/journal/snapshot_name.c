@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/journal/snapshot_private.h"
@@ -25,33 +26,16 @@ void snapshot_file_name(const struct snapshot_file *file, char ret[SNAPSHOT_FILE
     snapshot_name(SNAPSHOT_NAME_SNAP, file->sequence, file->group, ret);
 }
 
-/* Digits at *at, no more than 20; moves *at behind them.  Leading zeros are looked at by the
- * caller, who writes the whole name again and compares. */
-static bool take_number(const char **at, uint64_t *ret)
-{
-    uint64_t value = 0;
-    size_t n = 0;
-
-    for (; **at >= '0' && **at <= '9'; (*at)++, n++)
-        if (__builtin_mul_overflow(value, 10u, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(**at - '0'), &value))
-            return false;
-    *ret = value;
-    return n > 0;
-}
-
+/* Whatever strtoull() lets pass is found out when the name is written again and compared. */
 int snapshot_name_parse(const char *name, uint64_t *ret_sequence, uint16_t *ret_group)
 {
     static const char start[] = "snapshot-";
-    const char *at = name + strlen(start);
     uint64_t sequence, group = 0;
-    char again[SNAPSHOT_NAME_BYTES];
+    char again[SNAPSHOT_NAME_BYTES], *end;
 
-    if (strncmp(name, start, strlen(start)) != 0 || !take_number(&at, &sequence)) return 0;
-    if (at[0] == '-' && at[1] == 'g') {
-        at += 2;
-        if (!take_number(&at, &group) || group > UINT16_MAX) return 0;
-    }
+    if (strncmp(name, start, strlen(start)) != 0) return 0;
+    sequence = strtoull(name + strlen(start), &end, 10);
+    if (end[0] == '-' && end[1] == 'g') group = strtoull(end + 2, NULL, 10);
     for (int what = SNAPSHOT_NAME_PART; what <= SNAPSHOT_NAME_MANIFEST_PART; what++) {
         snapshot_name((enum snapshot_name)what, sequence, (uint16_t)group, again);
         if (strcmp(again, name) != 0) continue;

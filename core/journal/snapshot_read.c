@@ -11,11 +11,10 @@
 #define READ_BYTES (1u << 20) /* at once, ahead of need */
 #define LZ4_RATIO_MAX 255u    /* no LZ4 block unpacks to more than so many times its size */
 
-struct reader {
+struct snapshot_reader {
     struct disk *disk;
-    const char *path;
-    const struct snapshot_file *file;
-    const struct snapshot_visitor *visitor;
+    struct snapshot_file file;
+    struct snapshot_visitor visitor;
     struct error *error;
     int fd;
     uint8_t *buffer; /* from offset on; filled of its room are there, used of those are done */
@@ -26,18 +25,19 @@ struct reader {
     uint64_t gathered_bytes, gathered_room, rest_bytes;
     uint32_t crc;             /* of the chain, so far */
     struct snapshot_foot sum; /* counted so far */
+    char path[];
 };
 
-static uint64_t at(const struct reader *r) { return r->offset + r->used; }
+static uint64_t at(const struct snapshot_reader *r) { return r->offset + r->used; }
 
-static int snapshot_corrupt(struct reader *r, const char *why)
+static int snapshot_corrupt(struct snapshot_reader *r, const char *why)
 {
     return error_set(r->error, LOOM_E_CORRUPT,
                      "%s: offset %" PRIu64 ": %s; this snapshot cannot be used", r->path, at(r),
                      why);
 }
 
-static int reader_no_memory(struct reader *r, uint64_t bytes)
+static int reader_no_memory(struct snapshot_reader *r, uint64_t bytes)
 {
     return error_set(r->error, LOOM_E_NOMEM,
                      "%s: offset %" PRIu64 ": no memory for %" PRIu64 " bytes", r->path, at(r),
@@ -45,9 +45,9 @@ static int reader_no_memory(struct reader *r, uint64_t bytes)
 }
 
 /* The next bytes lie in one piece at buffer + used; bytes is at most a block with its head. */
-static int need_snapshot_bytes(struct reader *r, size_t bytes)
+static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
 {
-    uint64_t left = r->file->file_bytes - at(r);
+    uint64_t left = r->file.file_bytes - at(r);
     size_t want;
     ssize_t n;
 
@@ -63,11 +63,11 @@ static int need_snapshot_bytes(struct reader *r, size_t bytes)
     if (n < 0)
         return snapshot_disk_failed(r->error, r->path, r->offset + r->filled, "read", (int)n);
     r->filled += (size_t)n;
-    if (r->visitor->progress != NULL) r->visitor->progress(r->visitor->arg, (uint64_t)n);
+    if (r->visitor.progress != NULL) r->visitor.progress(r->visitor.arg, (uint64_t)n);
     return (size_t)n == want ? 0 : snapshot_corrupt(r, "the file ended while it was read");
 }
 
-static int open_group_file(struct reader *r)
+static int open_group_file(struct snapshot_reader *r)
 {
     int64_t size;
 
@@ -79,21 +79,21 @@ static int open_group_file(struct reader *r)
     if (r->fd < 0) return snapshot_disk_failed(r->error, r->path, 0, "open", r->fd);
     size = r->disk->ops->size(r->disk, r->fd);
     if (size < 0) return snapshot_disk_failed(r->error, r->path, 0, "ask the size", (int)size);
-    if ((uint64_t)size != r->file->file_bytes)
+    if ((uint64_t)size != r->file.file_bytes)
         return error_set(r->error, LOOM_E_CORRUPT,
                          "%s: offset %" PRIi64 ": the file ends here, it should have %" PRIu64
                          " bytes; this snapshot cannot be used",
-                         r->path, size, r->file->file_bytes);
-    r->room = r->file->file_bytes < READ_BYTES ? (size_t)r->file->file_bytes : READ_BYTES;
+                         r->path, size, r->file.file_bytes);
+    r->room = r->file.file_bytes < READ_BYTES ? (size_t)r->file.file_bytes : READ_BYTES;
     r->buffer = mem_alloc(MEM_OTHER, r->room);
     return r->buffer != NULL ? 0 : reader_no_memory(r, r->room);
 }
 
-static int hand_on(struct reader *r, const void *records, uint64_t bytes, uint32_t n)
+static int hand_on(struct snapshot_reader *r, const void *records, uint64_t bytes, uint32_t n)
 {
-    if (r->visitor->each == NULL) return 0;
+    if (r->visitor.each == NULL) return 0;
     struct slice lent = loan_begin(slice_of(records, bytes));
-    int rc = r->visitor->each(r->visitor->arg, r->file->group, lent, n, r->error);
+    int rc = r->visitor.each(r->visitor.arg, r->file.group, lent, n, r->error);
 
     loan_return(lent, slice_of(records, bytes));
     return rc;
@@ -101,25 +101,24 @@ static int hand_on(struct reader *r, const void *records, uint64_t bytes, uint32
 
 /* Room for all that was added together with this block.  What a head says is believed as far as the
  * bytes that follow could hold it. */
-static int gather_begin(struct reader *r, const struct snapshot_block *block)
+static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *block)
 {
     uint64_t bytes = block->raw_bytes + block->rest_bytes;
-    uint8_t *room;
 
-    if (bytes / LZ4_RATIO_MAX > r->file->file_bytes - at(r))
+    if (bytes / LZ4_RATIO_MAX > r->file.file_bytes - at(r))
         return snapshot_corrupt(r, "a rest that is longer than the file could hold");
     r->gathered_bytes = 0;
-    if (r->visitor->each == NULL || bytes <= r->gathered_room) return 0;
+    if (r->visitor.each == NULL || bytes <= r->gathered_room) return 0;
     mem_free(MEM_OTHER, r->gathered);
     r->gathered_room = 0;
-    r->gathered = room = mem_alloc(MEM_OTHER, bytes);
-    if (room == NULL) return reader_no_memory(r, bytes);
+    r->gathered = mem_alloc(MEM_OTHER, bytes);
+    if (r->gathered == NULL) return reader_no_memory(r, bytes);
     r->gathered_room = bytes;
     return 0;
 }
 
 /* A block of several: into its place, and all of them on when this is the last. */
-static int gather(struct reader *r, const struct snapshot_block *block, const void *stored)
+static int gather(struct snapshot_reader *r, const struct snapshot_block *block, const void *stored)
 {
     uint8_t *to = r->unpacked;
     int rc;
@@ -130,7 +129,7 @@ static int gather(struct reader *r, const struct snapshot_block *block, const vo
     } else if (block->raw_bytes + block->rest_bytes != r->rest_bytes) {
         return snapshot_corrupt(r, "a block that does not continue the one before it");
     }
-    if (r->visitor->each != NULL) to = r->gathered + r->gathered_bytes;
+    if (r->visitor.each != NULL) to = r->gathered + r->gathered_bytes;
     if (!snapshot_block_unpack(block, stored, to))
         return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
     r->gathered_bytes += block->raw_bytes;
@@ -145,7 +144,8 @@ static int gather(struct reader *r, const struct snapshot_block *block, const vo
     return rc;
 }
 
-static int block_take(struct reader *r, const struct snapshot_block *block, const void *stored)
+static int block_take(struct snapshot_reader *r, const struct snapshot_block *block,
+                      const void *stored)
 {
     if (r->unpacked == NULL) {
         r->unpacked = mem_alloc(MEM_OTHER, SNAPSHOT_BLOCK_BYTES);
@@ -159,19 +159,19 @@ static int block_take(struct reader *r, const struct snapshot_block *block, cons
     return hand_on(r, r->unpacked, block->raw_bytes, block->n_records);
 }
 
-static int head_take(struct reader *r)
+static int head_take(struct snapshot_reader *r)
 {
     const char *why;
     int rc = need_snapshot_bytes(r, SNAPSHOT_HEAD_BYTES);
 
     if (rc != 0) return rc;
-    rc = snapshot_head_decode(r->buffer + r->used, r->file, &r->crc, &why);
+    rc = snapshot_head_decode(r->buffer + r->used, &r->file, &r->crc, &why);
     if (rc != 0) return snapshot_corrupt(r, why);
     r->used += SNAPSHOT_HEAD_BYTES;
     return 0;
 }
 
-static int block_next(struct reader *r)
+static int block_next(struct snapshot_reader *r)
 {
     struct snapshot_block block;
     const uint8_t *head;
@@ -196,9 +196,9 @@ static int block_next(struct reader *r)
     return 0;
 }
 
-static int foot_take(struct reader *r)
+static int foot_take(struct snapshot_reader *r)
 {
-    const struct snapshot_file *file = r->file;
+    const struct snapshot_file *file = &r->file;
     struct snapshot_foot foot;
     const char *why;
     int rc = need_snapshot_bytes(r, SNAPSHOT_FOOT_BYTES);
@@ -217,92 +217,61 @@ static int foot_take(struct reader *r)
     return 0;
 }
 
-/* step - head, a block, or the foot: *more is false then. */
-static int step(struct reader *r, bool *more)
-{
-    if (at(r) == 0) return head_take(r);
-    if (r->file->file_bytes - at(r) > SNAPSHOT_FOOT_BYTES) return block_next(r);
-    *more = false;
-    return foot_take(r);
-}
-
-static int open_whole(struct reader *r)
-{
-    int rc = open_group_file(r);
-
-    if (rc == 0 && r->file->file_bytes < SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOT_BYTES)
-        rc = snapshot_corrupt(r, "too short for a head and a foot");
-    return rc;
-}
-
-static void reader_end(struct reader *r)
-{
-    if (r->fd >= 0) r->disk->ops->close(r->disk, r->fd);
-    mem_free(MEM_OTHER, r->gathered);
-    mem_free(MEM_OTHER, r->unpacked);
-    mem_free(MEM_OTHER, r->buffer);
-}
-
-int snapshot_file_read(struct disk *disk, const char *path, const struct snapshot_file *file,
-                       const struct snapshot_visitor *visitor, struct error *error)
-{
-    struct reader r = {
-        .disk = disk, .path = path, .file = file, .visitor = visitor, .error = error, .fd = -1};
-    bool more = true;
-    int rc = open_whole(&r);
-
-    while (rc == 0 && more) rc = step(&r, &more);
-    reader_end(&r);
-    return rc;
-}
-
-/* ---- in steps -------------------------------------------------------------------------------- */
-
-struct snapshot_reader {
-    struct reader reader;
-    struct snapshot_file file;
-    struct snapshot_visitor visitor;
-    char path[];
-};
+/* ---- in steps, or all at once ---------------------------------------------------------------- */
 
 int snapshot_reader_open(struct disk *disk, const char *path, const struct snapshot_file *file,
                          int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
                                      struct error *error),
                          void *arg, struct snapshot_reader **ret, struct error *error)
 {
-    struct snapshot_reader *s = mem_zalloc(MEM_OTHER, sizeof *s + strlen(path) + 1);
+    struct snapshot_reader *r = mem_alloc(MEM_OTHER, sizeof *r + strlen(path) + 1);
     int rc;
 
-    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
-    strcpy(s->path, path);
-    s->file = *file;
-    s->visitor = (struct snapshot_visitor){.each = each, .arg = arg};
-    s->reader = (struct reader){.disk = disk,
-                                .path = s->path,
-                                .file = &s->file,
-                                .visitor = &s->visitor,
-                                .error = error,
-                                .fd = -1};
-    rc = open_whole(&s->reader);
-    if (rc != 0) snapshot_reader_close(s);
-    else *ret = s;
+    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
+    *r = (struct snapshot_reader){disk, *file, {.each = each, .arg = arg}, error, .fd = -1};
+    strcpy(r->path, path);
+    rc = open_group_file(r);
+    if (rc == 0 && file->file_bytes < SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOT_BYTES)
+        rc = snapshot_corrupt(r, "too short for a head and a foot");
+    if (rc != 0) snapshot_reader_close(r);
+    else *ret = r;
     return rc;
 }
 
-int snapshot_reader_step(struct snapshot_reader *s, bool *ret_more, struct error *error)
+/* The head, a block, or the foot: *ret_more is false then. */
+int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error *error)
 {
     *ret_more = true;
-    s->reader.error = error;
-    return step(&s->reader, ret_more);
+    r->error = error;
+    if (at(r) == 0) return head_take(r);
+    if (r->file.file_bytes - at(r) > SNAPSHOT_FOOT_BYTES) return block_next(r);
+    *ret_more = false;
+    return foot_take(r);
 }
 
-uint64_t snapshot_reader_at(const struct snapshot_reader *s) { return at(&s->reader); }
+uint64_t snapshot_reader_at(const struct snapshot_reader *r) { return at(r); }
 
-void snapshot_reader_close(struct snapshot_reader *s)
+void snapshot_reader_close(struct snapshot_reader *r)
 {
-    if (s == NULL) return;
-    reader_end(&s->reader);
-    mem_free(MEM_OTHER, s);
+    if (r == NULL) return;
+    if (r->fd >= 0) r->disk->ops->close(r->disk, r->fd);
+    mem_free(MEM_OTHER, r->gathered);
+    mem_free(MEM_OTHER, r->unpacked);
+    mem_free(MEM_OTHER, r->buffer);
+    mem_free(MEM_OTHER, r);
+}
+
+int snapshot_file_read(struct disk *disk, const char *path, const struct snapshot_file *file,
+                       const struct snapshot_visitor *visitor, struct error *error)
+{
+    struct snapshot_reader *r = NULL;
+    bool more = true;
+    int rc = snapshot_reader_open(disk, path, file, visitor->each, visitor->arg, &r, error);
+
+    if (rc == 0) r->visitor.progress = visitor->progress;
+    while (rc == 0 && more) rc = snapshot_reader_step(r, &more, error);
+    snapshot_reader_close(r);
+    return rc;
 }
 
 /* ---- of a snapshot that was found ------------------------------------------------------------ */

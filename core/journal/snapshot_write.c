@@ -151,17 +151,14 @@ out:
 int snapshot_begin(struct disk *disk, const char *dir, const struct snapshot_cut *cut,
                    struct snapshot_writer **ret, struct error *error)
 {
-    struct snapshot_writer *w;
     int rc;
 
     LOOM_ASSERT(cut->n_groups > 0 && cut->n_groups <= LOG_GROUPS_MAX);
     rc = snapshot_clear(disk, dir, cut->sequence, error);
     if (rc != 0) return rc;
-    if (writer_make(disk, dir, cut, &w) != 0)
-        return error_set(error, LOOM_E_NOMEM, "snapshot %" PRIu64 ": no memory to begin it",
-                         cut->sequence);
-    *ret = w;
-    return 0;
+    if (writer_make(disk, dir, cut, ret) == 0) return 0;
+    return error_set(error, LOOM_E_NOMEM, "snapshot %" PRIu64 ": no memory to begin it",
+                     cut->sequence);
 }
 
 /* Unlinks what there may be of ours; what does not go is left to snapshot_sweep(). */
