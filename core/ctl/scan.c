@@ -13,8 +13,6 @@ struct scan {
     const struct scan_visitor *visitor;
     struct reader reader;
     uint64_t done, all;
-    char *scratch; /* of unpacked payloads */
-    size_t room;
 };
 
 static uint64_t stamp_of(const struct log_frame *frame)
@@ -28,21 +26,19 @@ static uint64_t stamp_of(const struct log_frame *frame)
     return stamp_ms;
 }
 
-static int scan_frame(struct scan *scan, uint64_t *offset, struct error *error)
+static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct error *error)
 {
     struct scan_frame found = {.segment = scan->reader.segment.number, .offset = *offset};
-    struct frame_head head;
-    const char *payload = reader_frame(&scan->reader, *offset, &head);
-    bool no_memory = false;
+    int rc = reader_frame(&scan->reader, offset, &found.frame);
 
-    if (!frame_unpack(&head, payload, &scan->scratch, &scan->room, &found.frame, &no_memory))
-        return no_memory ? error_set(error, LOOM_E_NOMEM, "no memory for a frame")
-                         : error_set(error, LOOM_E_CORRUPT, "a payload that does not unpack");
-    found.position = segment_position(&scan->reader.segment, *offset);
-    found.bytes = frame_bytes(head.stored_bytes);
-    found.last = head.flags & FRAME_LAST;
+    if (rc != 0)
+        return error_set(error, rc,
+                         rc == LOOM_E_NOMEM ? "no memory for a frame"
+                                            : "a payload that does not unpack");
+    found.position = found.frame.position;
+    found.bytes = *offset - found.offset;
+    found.last = *offset == end;
     found.stamp_ms = stamp_of(&found.frame);
-    *offset += found.bytes;
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 
@@ -52,7 +48,7 @@ static int scan_bundle(struct scan *scan, uint64_t offset, const struct bundle *
     uint64_t end = offset + bundle->bytes;
     int rc = 0;
 
-    while (offset < end && rc == 0) rc = scan_frame(scan, &offset, error);
+    while (offset < end && rc == 0) rc = scan_frame(scan, &offset, end, error);
     return rc;
 }
 
@@ -147,7 +143,6 @@ int scan_log(struct disk *disk, const char *dir, uint64_t segment, uint64_t offs
 
     if (rc == 0) rc = scan_numbers(&scan, numbers, n, segment, offset, error);
     mem_free(MEM_BUFFER, numbers);
-    mem_free(MEM_BUFFER, scan.scratch);
     return rc;
 }
 

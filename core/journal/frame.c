@@ -2,25 +2,12 @@
 #include "core/journal/frame.h"
 
 #include <lz4.h>
-#include <string.h>
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "frames are copied as they are");
-
-/* The head as it lies in the file. */
-struct raw {
-    uint32_t crc;
-    uint32_t payload_crc;
-    uint32_t stored_bytes;
-    uint32_t unsynced_bytes;
-    uint8_t kind, type;
-    uint16_t group;
-    uint8_t flags, zero[3];
-    uint64_t index, term;
-};
-_Static_assert(sizeof(struct raw) == FRAME_HEAD_BYTES, "a frame's head has no holes");
+_Static_assert(sizeof(struct frame_head) == FRAME_HEAD_BYTES, "a frame's head has no holes");
 
 size_t frame_pack_room(struct slice payload)
 {
@@ -51,60 +38,44 @@ uint64_t frame_put(char *at, const struct log_frame *frame, const struct frame_p
                    bool last)
 {
     uint64_t bytes = frame_bytes(packed->stored.bytes);
-    struct raw raw = {.payload_crc = packed->crc,
-                      .stored_bytes = (uint32_t)packed->stored.bytes,
-                      .kind = frame->kind,
-                      .type = frame->type,
-                      .group = frame->group,
-                      .flags = (uint8_t)(packed->flags | (last ? FRAME_LAST : 0)),
-                      .index = frame->index,
-                      .term = frame->term};
+    struct frame_head head = {.payload_crc = packed->crc,
+                              .stored_bytes = (uint32_t)packed->stored.bytes,
+                              .kind = frame->kind,
+                              .type = frame->type,
+                              .group = frame->group,
+                              .flags = (uint8_t)(packed->flags | (last ? FRAME_LAST : 0)),
+                              .index = frame->index,
+                              .term = frame->term};
 
     memset(at + bytes - 8, 0, 8);
-    memcpy(at, &raw, sizeof raw);
-    if (packed->stored.bytes > 0) memcpy(at + sizeof raw, packed->stored.at, packed->stored.bytes);
+    memcpy(at, &head, sizeof head);
+    if (packed->stored.bytes > 0) memcpy(at + sizeof head, packed->stored.at, packed->stored.bytes);
     return bytes;
 }
 
 void frame_put_mark(char *at, enum frame_kind kind, uint64_t index, uint64_t term)
 {
-    struct raw raw = {.kind = (uint8_t)kind, .flags = FRAME_LAST, .index = index, .term = term};
+    struct frame_head head = {
+        .kind = (uint8_t)kind, .flags = FRAME_LAST, .index = index, .term = term};
 
-    memcpy(at, &raw, sizeof raw);
+    memcpy(at, &head, sizeof head);
 }
 
-/* What a head's checksum begins with: where the frame is. */
-static uint32_t seed_at(uint32_t seed, uint64_t position)
+/* A head's checksum: of where the frame is, then of all that follows it in the head. */
+static uint32_t head_crc(const struct frame_head *head, uint32_t seed, uint64_t position)
 {
-    return crc32c(seed, &position, sizeof position);
+    return crc32c(crc32c(seed, &position, sizeof position), (const char *)head + sizeof head->crc,
+                  sizeof *head - sizeof head->crc);
 }
 
 void frame_finish(char *at, uint32_t seed, uint64_t position, uint64_t synced)
 {
-    struct raw raw;
+    struct frame_head head = frame_head_peek(at);
     uint64_t unsynced = position - synced;
 
-    memcpy(&raw, at, sizeof raw);
-    raw.unsynced_bytes = unsynced > UINT32_MAX ? UINT32_MAX : (uint32_t)unsynced;
-    raw.crc =
-        crc32c(seed_at(seed, position), (char *)&raw + sizeof raw.crc, sizeof raw - sizeof raw.crc);
-    memcpy(at, &raw, sizeof raw);
-}
-
-uint32_t frame_stored_bytes(const char *at)
-{
-    struct raw raw;
-
-    memcpy(&raw, at, sizeof raw);
-    return raw.stored_bytes;
-}
-
-bool frame_is_last(const char *at)
-{
-    struct raw raw;
-
-    memcpy(&raw, at, sizeof raw);
-    return (raw.flags & FRAME_LAST) != 0;
+    head.unsynced_bytes = unsynced > UINT32_MAX ? UINT32_MAX : (uint32_t)unsynced;
+    head.crc = head_crc(&head, seed, position);
+    memcpy(at, &head, sizeof head);
 }
 
 static bool kind_known(uint8_t kind)
@@ -114,42 +85,16 @@ static bool kind_known(uint8_t kind)
 
 bool frame_head_get(const char *at, uint32_t seed, uint64_t position, struct frame_head *ret)
 {
-    struct raw raw;
+    struct frame_head head = frame_head_peek(at);
 
-    memcpy(&raw, at, sizeof raw);
     /* What cannot be is sorted out before the checksum: a search looks at every eighth byte. */
-    if (!kind_known(raw.kind) || raw.zero[0] | raw.zero[1] | raw.zero[2] ||
-        raw.group >= LOG_GROUPS_MAX || raw.stored_bytes > LOG_PAYLOAD_MAX ||
-        raw.flags > (FRAME_LAST | FRAME_LZ4))
+    if (!kind_known(head.kind) || head.zero[0] | head.zero[1] | head.zero[2] ||
+        head.group >= LOG_GROUPS_MAX || head.stored_bytes > LOG_PAYLOAD_MAX ||
+        head.flags > (FRAME_LAST | FRAME_LZ4))
         return false;
-    if (raw.crc !=
-        crc32c(seed_at(seed, position), at + sizeof raw.crc, sizeof raw - sizeof raw.crc))
-        return false;
-    *ret = (struct frame_head){.payload_crc = raw.payload_crc,
-                               .stored_bytes = raw.stored_bytes,
-                               .unsynced_bytes = raw.unsynced_bytes,
-                               .kind = raw.kind,
-                               .type = raw.type,
-                               .flags = raw.flags,
-                               .group = raw.group,
-                               .index = raw.index,
-                               .term = raw.term};
+    if (head.crc != head_crc(&head, seed, position)) return false;
+    *ret = head;
     return true;
-}
-
-void frame_head_peek(const char *at, struct frame_head *ret)
-{
-    struct raw raw;
-
-    memcpy(&raw, at, sizeof raw);
-    *ret = (struct frame_head){.payload_crc = raw.payload_crc,
-                               .stored_bytes = raw.stored_bytes,
-                               .kind = raw.kind,
-                               .type = raw.type,
-                               .flags = raw.flags,
-                               .group = raw.group,
-                               .index = raw.index,
-                               .term = raw.term};
 }
 
 bool frame_is_mark(const struct frame_head *head)
@@ -162,32 +107,31 @@ bool frame_payload_good(const struct frame_head *head, const char *payload)
     return crc32c(0, payload, head->stored_bytes) == head->payload_crc;
 }
 
-bool frame_unpack(const struct frame_head *head, const char *payload, char **scratch, size_t *room,
-                  struct log_frame *ret, bool *ret_nomem)
+int frame_unpack(const struct frame_head *head, const char *payload, char **scratch, size_t *room,
+                 struct log_frame *ret)
 {
     uint32_t raw_bytes = 0, packed_bytes = head->stored_bytes - (uint32_t)sizeof raw_bytes;
 
-    *ret_nomem = false;
     *ret = (struct log_frame){.kind = head->kind,
                               .type = head->type,
                               .group = head->group,
                               .index = head->index,
                               .term = head->term,
                               .payload = slice_of(payload, head->stored_bytes)};
-    if (!(head->flags & FRAME_LZ4)) return true;
-    if (head->stored_bytes < sizeof raw_bytes) return false;
+    if (!(head->flags & FRAME_LZ4)) return 0;
+    if (head->stored_bytes < sizeof raw_bytes) return LOOM_E_CORRUPT;
     memcpy(&raw_bytes, payload, sizeof raw_bytes);
-    if (raw_bytes > FRAME_LZ4_MAX || raw_bytes / FRAME_LZ4_RATIO_MAX > packed_bytes) return false;
+    if (raw_bytes > FRAME_LZ4_MAX || raw_bytes / FRAME_LZ4_RATIO_MAX > packed_bytes)
+        return LOOM_E_CORRUPT;
     if (*room < raw_bytes) {
         char *grown = mem_realloc(MEM_BUFFER, *scratch, raw_bytes);
-        *ret_nomem = grown == NULL;
-        if (grown == NULL) return false;
+        if (grown == NULL) return LOOM_E_NOMEM;
         *scratch = grown;
         *room = raw_bytes;
     }
     if (LZ4_decompress_safe(payload + sizeof raw_bytes, *scratch, (int)packed_bytes,
                             (int)raw_bytes) != (int)raw_bytes)
-        return false;
+        return LOOM_E_CORRUPT;
     ret->payload = slice_of(*scratch, raw_bytes);
-    return true;
+    return 0;
 }

@@ -9,6 +9,8 @@
 #ifndef CORE_JOURNAL_FRAME_H
 #define CORE_JOURNAL_FRAME_H
 
+#include <string.h>
+
 #include "core/journal/log.h"
 
 #define FRAME_HEAD_BYTES 40u
@@ -28,11 +30,14 @@ enum frame_flag {
     FRAME_LZ4 = 2   /* the payload is u32 length and an LZ4 block of it */
 };
 
+/* The head as it lies in the file. */
 struct frame_head {
+    uint32_t crc;
     uint32_t payload_crc, stored_bytes;
     uint32_t unsynced_bytes; /* this many bytes before it were not on disk when it was written */
-    uint8_t kind, type, flags;
+    uint8_t kind, type;
     uint16_t group;
+    uint8_t flags, zero[3];
     uint64_t index, term;
 };
 
@@ -61,9 +66,14 @@ void frame_put_mark(char *at, enum frame_kind kind, uint64_t index, uint64_t ter
 /* frame_finish - seed: of the segment; synced: everything before that position is on disk. */
 void frame_finish(char *at, uint32_t seed, uint64_t position, uint64_t synced);
 
-/* frame_stored - of a frame in memory that was put there by frame_put(). */
-uint32_t frame_stored_bytes(const char *at);
-bool frame_is_last(const char *at);
+/* frame_head_peek - unchecked: of a frame in memory that was put there by frame_put(). */
+static inline struct frame_head frame_head_peek(const char *at)
+{
+    struct frame_head head;
+
+    memcpy(&head, at, sizeof head);
+    return head;
+}
 
 /* frame_head_get - FRAME_HEAD_BYTES at at: does the head check out in this place? */
 bool frame_head_get(const char *at, uint32_t seed, uint64_t position, struct frame_head *ret);
@@ -73,16 +83,13 @@ static inline uint64_t frame_synced(const struct frame_head *head, uint64_t posi
 {
     return position - (head->unsynced_bytes < position ? head->unsynced_bytes : position);
 }
-/* frame_head_peek - of a frame in memory that was put there by frame_put(), and not finished yet.
- */
-void frame_head_peek(const char *at, struct frame_head *ret);
 bool frame_is_mark(const struct frame_head *head);
 /* frame_payload_good - stored_bytes of them at payload. */
 bool frame_payload_good(const struct frame_head *head, const char *payload);
 /* frame_unpack - the frame as it was appended; the payload is unpacked into *scratch (grown with
- * mem_realloc(MEM_BUFFER), its size in *room), or points to where it is.  false: LZ4 says no, or no
- * memory (*ret_nomem). */
-bool frame_unpack(const struct frame_head *head, const char *payload, char **scratch, size_t *room,
-                  struct log_frame *ret, bool *ret_nomem);
+ * mem_realloc(MEM_BUFFER), its size in *room), or points to where it is.  LOOM_E_CORRUPT: LZ4 says
+ * no; LOOM_E_NOMEM. */
+int frame_unpack(const struct frame_head *head, const char *payload, char **scratch, size_t *room,
+                 struct log_frame *ret);
 
 #endif

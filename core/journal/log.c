@@ -104,7 +104,6 @@ static int resume(struct log *log, struct recovered *recovered, struct error *er
     for (size_t i = 0; i < log->n_segments; i++)
         METRIC_ADD(log->stats.disk_bytes, log->segments[i].bytes);
     METRIC_SET(log->stats.segments, log->n_segments);
-    METRIC_SET(log->stats.accepts, 1);
     log->appended = log->written = log->durable = recovered->end;
     log->checked_position = UINT64_MAX; /* never */
     log->clean_to = recovered->last.closed ? recovered->end : 0;
@@ -312,17 +311,9 @@ void log_sync_soon(struct log *log)
     pthread_mutex_unlock(&log->lock);
 }
 
-static struct timespec deadline_after(uint64_t timeout_ms)
-{
-    uint64_t at_ms = log_now_ms() + timeout_ms;
-
-    return (struct timespec){.tv_sec = (time_t)(at_ms / 1000),
-                             .tv_nsec = (long)(at_ms % 1000) * 1000000};
-}
-
 int log_flush(struct log *log, uint64_t timeout_ms)
 {
-    struct timespec deadline = deadline_after(timeout_ms);
+    struct timespec deadline = log_timespec(log_now_ms() + timeout_ms);
     uint64_t target;
     int rc = 0;
 

@@ -84,7 +84,7 @@ struct log_settings {
 
 /* What log_open() found. */
 struct log_report {
-    uint64_t n_segments, n_frames, n_bytes;
+    uint64_t n_segments;
     uint64_t torn_bytes;    /* cut from the tail: a write that power or kill interrupted */
     uint32_t n_quarantined; /* files of a folder copied while in use, moved to quarantine/ */
     char note[400];         /* a sentence for the log when anything above is not 0; or "" */
@@ -95,11 +95,9 @@ struct log_report {
 struct log_stats {          /* read with METRIC_READ */
     uint64_t frames, bytes; /* appended */
     uint64_t writes, syncs;
-    uint64_t written_bytes;
     uint64_t sync_max_ns;
     uint64_t segments, segments_deleted;
     uint64_t disk_bytes;           /* of all segment files */
-    uint64_t accepts;              /* 1, or 0 while there is no space */
     struct histogram sync_ns;      /* of each fdatasync */
     struct histogram batch_frames; /* frames per fdatasync (as if they were ns) */
 };
@@ -181,7 +179,7 @@ const struct log_stats *log_stats(const struct log *log);
 struct log_reading {
     struct log_frame frame; /* the one read last; its payload is good until the next call */
     struct disk *disk;
-    uint64_t segment, first, bytes; /* of the open file: its number, its first position, its size */
+    uint64_t segment, first; /* of the open file: its number, its first position */
     uint32_t seed;
     int fd;
     bool open;

@@ -24,7 +24,6 @@
 struct log_buffer {
     char *at;
     size_t used, room;
-    uint64_t n_frames;
 };
 
 struct log {
@@ -102,6 +101,10 @@ static inline bool log_failed(const struct log *log) { return log_flag(&log->fai
 /* log_fail - from now on everything is refused.  Tells once.  No lock is held. */
 void log_fail(struct log *log, const struct error *why);
 uint64_t log_now_ms(void);
+static inline struct timespec log_timespec(uint64_t ms)
+{
+    return (struct timespec){.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
+}
 
 /* ---- log_write.c */
 

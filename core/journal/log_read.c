@@ -40,11 +40,9 @@ static int reading_no_memory(struct error *error)
 static int unpack(struct log_reading *reading, const char *at, const struct frame_head *head,
                   uint64_t position, struct error *error)
 {
-    bool nomem;
-
     if (!frame_payload_good(head, at + FRAME_HEAD_BYTES) ||
-        !frame_unpack(head, at + FRAME_HEAD_BYTES, &reading->unpacked, &reading->unpacked_room,
-                      &reading->frame, &nomem))
+        frame_unpack(head, at + FRAME_HEAD_BYTES, &reading->unpacked, &reading->unpacked_room,
+                     &reading->frame) != 0)
         return error_set(error, LOOM_E_CORRUPT,
                          "the log at position %" PRIu64 ": the payload does not check out",
                          position);
@@ -57,7 +55,7 @@ static int unpack(struct log_reading *reading, const char *at, const struct fram
 /* copy_frame - [lock, writing] it begins at offset of a buffer. */
 static int copy_frame(struct log_reading *reading, const struct log_buffer *buffer, size_t offset)
 {
-    uint64_t bytes = frame_bytes(frame_stored_bytes(buffer->at + offset));
+    uint64_t bytes = frame_bytes(frame_head_peek(buffer->at + offset).stored_bytes);
 
     reading->n = 0; /* what was read ahead is overwritten */
     if (reserve_reading(reading, bytes) != 0) return LOOM_E_NOMEM;
@@ -110,7 +108,6 @@ static int open_segment(struct log *log, const struct segment *segment, struct l
     reading->open = true;
     reading->segment = opened.number;
     reading->first = opened.first;
-    reading->bytes = opened.bytes;
     reading->seed = opened.seed;
     return 0;
 }
@@ -180,6 +177,6 @@ int log_read(struct log *log, uint64_t position, struct log_reading *reading, st
     if (rc == LOOM_E_NOMEM) return reading_no_memory(error);
     if (rc < 0) return rc;
     if (rc == 0) return from_file(reading, position, written, error);
-    frame_head_peek(reading->at, &head);
+    head = frame_head_peek(reading->at);
     return unpack(reading, reading->at, &head, position, error);
 }

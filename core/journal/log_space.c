@@ -28,7 +28,6 @@ void log_accepts_update(struct log *log)
                    !(prepare_short(&log->prepare, NULL) && room_is_low(log));
 
     log_flag_set(&log->accepts, accepts);
-    METRIC_SET(log->stats.accepts, accepts ? 1 : 0);
 }
 
 /* The reason may be over by now: then it is the last one that there was. */

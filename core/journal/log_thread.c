@@ -80,8 +80,7 @@ static struct work work_of(struct log *log, uint64_t now_ms, uint64_t *ret_at_ms
 
 static void wait_until(struct log *log, uint64_t at_ms)
 {
-    struct timespec at = {.tv_sec = (time_t)(at_ms / 1000),
-                          .tv_nsec = (long)(at_ms % 1000) * 1000000};
+    struct timespec at = log_timespec(at_ms);
 
     log->idle = true;
     log_store(&log->wakes_ms, at_ms);

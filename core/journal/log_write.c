@@ -146,12 +146,12 @@ int log_begin_first(struct log *log, struct error *error)
 static uint64_t bundle_bytes(const struct log_buffer *buffer, size_t at)
 {
     size_t start = at;
-    bool last;
+    struct frame_head head;
 
     do {
-        last = frame_is_last(buffer->at + at);
-        at += frame_bytes(frame_stored_bytes(buffer->at + at));
-    } while (!last);
+        head = frame_head_peek(buffer->at + at);
+        at += frame_bytes(head.stored_bytes);
+    } while (!(head.flags & FRAME_LAST));
     return at - start;
 }
 
@@ -162,7 +162,7 @@ static uint64_t finish_frames(struct log *log, size_t from, size_t to, uint64_t 
 
     for (size_t at = from; at < to; n++) {
         frame_finish(log->write.at + at, current(log)->seed, position + (at - from), synced);
-        at += frame_bytes(frame_stored_bytes(log->write.at + at));
+        at += frame_bytes(frame_head_peek(log->write.at + at).stored_bytes);
     }
     return n;
 }
@@ -198,7 +198,6 @@ static int write_run(struct log *log, size_t bytes, struct error *error)
     log->frames_written += n;
     log_store(&log->written, segment->end);
     METRIC_ADD(log->stats.writes, 1);
-    METRIC_ADD(log->stats.written_bytes, bytes);
     return 0;
 }
 
@@ -209,7 +208,6 @@ static bool swap(struct log *log)
 
     if (empty.room > LOG_BUFFER_KEEP_BYTES && empty.used < empty.room / 4) log_buffer_free(&empty);
     empty.used = 0;
-    empty.n_frames = 0;
     pthread_mutex_lock(&log->lock);
     log->write = log->append;
     log->append = empty;

@@ -22,8 +22,9 @@ void reader_close(struct reader *reader)
     if (reader->fd >= 0) reader->disk->ops->close(reader->disk, reader->fd);
     reader->fd = -1;
     mem_free(MEM_BUFFER, reader->at);
-    reader->at = NULL;
-    reader->n = reader->room = 0;
+    mem_free(MEM_BUFFER, reader->unpacked);
+    reader->at = reader->unpacked = NULL;
+    reader->n = reader->room = reader->unpacked_room = 0;
 }
 
 /* Make bytes [offset, offset + bytes) available at *ret, as far as the file goes; returns how many,
@@ -73,6 +74,14 @@ static bool all_zero(const char *at, uint64_t bytes)
     return bytes == 0 || (at[0] == 0 && memcmp(at, at + 1, bytes - 1) == 0);
 }
 
+/* The bytes at at are those of this offset: does a head check out there? */
+static bool is_head(const struct reader *reader, const char *at, uint64_t offset,
+                    struct frame_head *ret)
+{
+    return frame_head_get(at, reader->segment.seed, segment_position(&reader->segment, offset),
+                          ret);
+}
+
 int reader_bundle(struct reader *reader, uint64_t offset, struct bundle *ret, struct error *error)
 {
     uint64_t done = 0;
@@ -90,8 +99,7 @@ int reader_bundle(struct reader *reader, uint64_t offset, struct bundle *ret, st
             ret->fault = "the file ends in the middle of a frame";
             break;
         }
-        if (!frame_head_get(at + done, reader->segment.seed,
-                            segment_position(&reader->segment, offset + done), &head)) {
+        if (!is_head(reader, at + done, offset + done, &head)) {
             ret->fault = all_zero(at + done, FRAME_HEAD_BYTES)
                              ? "there are zeros where a frame should be"
                              : "the checksum of a frame's head does not match";
@@ -125,14 +133,19 @@ int reader_bundle(struct reader *reader, uint64_t offset, struct bundle *ret, st
     return 0;
 }
 
-const char *reader_frame(struct reader *reader, uint64_t offset, struct frame_head *ret)
+int reader_frame(struct reader *reader, uint64_t *offset, struct log_frame *ret)
 {
-    const char *at = reader->at + (offset - reader->from);
+    const char *at = reader->at + (*offset - reader->from);
+    struct frame_head head;
 
-    LOOM_ASSERT(offset >= reader->from && offset + FRAME_HEAD_BYTES <= reader->from + reader->n);
-    LOOM_ASSERT(
-        frame_head_get(at, reader->segment.seed, segment_position(&reader->segment, offset), ret));
-    return at + FRAME_HEAD_BYTES;
+    LOOM_ASSERT(*offset >= reader->from && *offset + FRAME_HEAD_BYTES <= reader->from + reader->n);
+    LOOM_ASSERT(is_head(reader, at, *offset, &head));
+    int rc =
+        frame_unpack(&head, at + FRAME_HEAD_BYTES, &reader->unpacked, &reader->unpacked_room, ret);
+
+    ret->position = segment_position(&reader->segment, *offset);
+    if (rc == 0) *offset += frame_bytes(head.stored_bytes);
+    return rc;
 }
 
 /* A head that checks out at offset: does its payload?  Then the search goes on behind it. */
@@ -170,9 +183,7 @@ int reader_rest(struct reader *reader, uint64_t offset, struct rest *ret, struct
         while (n >= 4096 && all_zero(at, 4096)) at += 4096, offset += 4096, n -= 4096;
         while (n >= 8 && all_zero(at, 8)) at += 8, offset += 8, n -= 8;
         if (n == 0) continue;
-        if (n >= FRAME_HEAD_BYTES &&
-            frame_head_get(at, reader->segment.seed, segment_position(&reader->segment, offset),
-                           &head)) {
+        if (n >= FRAME_HEAD_BYTES && is_head(reader, at, offset, &head)) {
             int rc = rest_frame(reader, offset, &head, offset == start, ret, &step, error);
             if (rc != 0) return rc;
             if (ret->synced > base && ret->synced_offset == 0) ret->synced_offset = offset;
@@ -195,10 +206,7 @@ int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct e
     *ret = false;
     if (n < 0) return (int)n;
     /* A close mark from before may still be there. */
-    if (n >= FRAME_HEAD_BYTES &&
-        frame_head_get(at, reader->segment.seed, segment_position(&reader->segment, offset),
-                       &head) &&
-        frame_is_mark(&head))
+    if (n >= FRAME_HEAD_BYTES && is_head(reader, at, offset, &head) && frame_is_mark(&head))
         return reader_unwritten(reader, offset + FRAME_HEAD_BYTES, ret, error);
     border = offset / SECTOR_BYTES * SECTOR_BYTES + SECTOR_BYTES;
     bytes = border - offset < FRAME_HEAD_BYTES ? border - offset : FRAME_HEAD_BYTES;
@@ -206,9 +214,7 @@ int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct e
         *ret = true;
         return 0;
     }
-    if (n < FRAME_HEAD_BYTES || !frame_head_get(at, reader->segment.seed,
-                                                segment_position(&reader->segment, offset), &head))
-        return 0;
+    if (n < FRAME_HEAD_BYTES || !is_head(reader, at, offset, &head)) return 0;
     /* The head was written, but of the payload not all. */
     bytes = frame_bytes(head.stored_bytes);
     n = view(reader, offset, bytes, &at, error);

@@ -16,6 +16,8 @@ struct reader {
     size_t n, room;
     uint64_t from;
     uint64_t read_bytes; /* so far, for progress */
+    char *unpacked;      /* the last payload that was compressed */
+    size_t unpacked_room;
 };
 
 /* reader_open - LOOM_E_IO, LOOM_E_CORRUPT, with a sentence. */
@@ -35,8 +37,9 @@ struct bundle {
 /* reader_bundle - the bundle that begins at offset.  LOOM_E_IO, LOOM_E_NOMEM; a bundle that does
  * not check out is no error. */
 int reader_bundle(struct reader *reader, uint64_t offset, struct bundle *ret, struct error *error);
-/* reader_frame - a frame of a bundle that reader_bundle() has just found.  Returns its payload. */
-const char *reader_frame(struct reader *reader, uint64_t offset, struct frame_head *ret);
+/* reader_frame - the frame at *offset, which moves behind it, of a bundle that reader_bundle() has
+ * just found; good until the next call.  LOOM_E_CORRUPT: it does not unpack; LOOM_E_NOMEM. */
+int reader_frame(struct reader *reader, uint64_t *offset, struct log_frame *ret);
 
 /* What lies behind the last good frame. */
 struct rest {

@@ -115,7 +115,7 @@ int recover_judge(struct reader *reader, uint64_t offset, const struct bundle *b
 {
     uint64_t end = segment_position(&reader->segment, offset);
     bool seal = bundle->mark && bundle->head.kind == FRAME_SEAL;
-    struct reader next = {.fd = -1};
+    struct segment next;
     int rc;
 
     *ret = (struct recover_verdict){.end = END_SEALED,
@@ -123,27 +123,18 @@ int recover_judge(struct reader *reader, uint64_t offset, const struct bundle *b
                                     .used_end = offset,
                                     .bad_offset = bundle->end_offset,
                                     .fault = bundle->fault};
-    if (n > 0) {
-        rc = reader_open(&next, reader->disk, reader->dir, numbers[0], DISK_READ, error);
-        if (rc != 0) return rc;
-        reader_close(&next);
-        if (numbers[0] != reader->segment.number + 1) {
-            ret->end = END_DAMAGED;
-            ret->fault = "the segment that follows this one is missing";
-            ret->bad_offset = offset;
-            return 0;
-        }
-        if (next.segment.first == end) return 0;
-        if (seal || next.segment.first < end) {
-            ret->end = END_DAMAGED;
-            ret->fault = "the segment that follows does not go on where this one ends";
-            ret->bad_offset = offset;
-            return 0;
-        }
-    } else if (seal) {
-        return 0;
-    }
-    return judge_hole(reader, offset, bundle, numbers, n, ret, error);
+    if (n == 0) return seal ? 0 : judge_hole(reader, offset, bundle, numbers, n, ret, error);
+    rc = segment_look(reader->disk, reader->dir, numbers[0], &next, error);
+    if (rc != 0) return rc;
+    if (numbers[0] != reader->segment.number + 1)
+        ret->fault = "the segment that follows this one is missing";
+    else if (next.first == end) return 0;
+    else if (seal || next.first < end)
+        ret->fault = "the segment that follows does not go on where this one ends";
+    else return judge_hole(reader, offset, bundle, numbers, n, ret, error);
+    ret->end = END_DAMAGED;
+    ret->bad_offset = offset;
+    return 0;
 }
 
 /* ---- what is done about it ------------------------------------------------------------------- */

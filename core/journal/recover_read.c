@@ -17,8 +17,6 @@ struct reading {
     struct recovered *into;
     struct log_report *report;
     struct error *error;
-    char *unpacked; /* payloads that were compressed */
-    size_t room;
     uint64_t done_bytes, all_bytes, told_ns;
 };
 
@@ -45,19 +43,13 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
     if (segment_position(&reader->segment, offset) < from)
         return recover_damaged(reader, offset, "the log is needed from the middle of a frame on",
                                reading->error);
-    for (uint64_t i = 0; offset < end; i++) {
-        struct frame_head head;
+    while (offset < end) {
         struct log_frame frame;
-        const char *payload = reader_frame(reader, offset, &head);
-        bool nomem;
-        int rc;
+        int rc = reader_frame(reader, &offset, &frame);
 
-        if (!frame_unpack(&head, payload, &reading->unpacked, &reading->room, &frame, &nomem)) {
-            if (nomem) return error_set(reading->error, LOOM_E_NOMEM, "no memory for a payload");
+        if (rc == LOOM_E_NOMEM) return error_set(reading->error, rc, "no memory for a payload");
+        if (rc != 0)
             return recover_damaged(reader, offset, "a payload does not unpack", reading->error);
-        }
-        frame.position = segment_position(&reader->segment, offset);
-        offset += frame_bytes(head.stored_bytes);
         const struct slice read = frame.payload;
 
         frame.payload = loan_begin(read);
@@ -67,8 +59,6 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
         loan_return(frame.payload, read);
         if (rc != 0) return rc;
     }
-    reading->report->n_frames += bundle->n_frames;
-    reading->report->n_bytes += bundle->bytes;
     return 0;
 }
 
@@ -120,10 +110,9 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
     *ret_start = n;
     for (size_t i = 0; i < n; i++) {
         struct segment *segment = &into->segments[i];
-        int fd, rc = segment_open(settings->disk, settings->dir, numbers[i], DISK_READ, segment,
-                                  &fd, error);
+        int rc = segment_look(settings->disk, settings->dir, numbers[i], segment, error);
+
         if (rc != 0) return rc;
-        settings->disk->ops->close(settings->disk, fd);
         if (memcmp(segment->node_uuid, settings->node_uuid, sizeof segment->node_uuid) != 0)
             return error_set(error, LOOM_E_CORRUPT,
                              "%s/%016" PRIx64 ".dat: offset 32: this segment belongs to the log of "
@@ -210,7 +199,7 @@ static void begin_at(struct recovered *into, uint64_t from, const char *dir,
 int recover_read(const struct log_settings *settings, const struct log_recovery *recovery,
                  struct recovered *ret, struct log_report *report, struct error *error)
 {
-    struct reading reading = {settings, recovery, ret, report, error, NULL, 0, 0, 0, 0};
+    struct reading reading = {settings, recovery, ret, report, .error = error};
     uint64_t *numbers = NULL;
     size_t n = 0, start = 0;
     int rc = segment_list(settings->disk, settings->dir, &numbers, &n, error);
@@ -231,7 +220,6 @@ int recover_read(const struct log_settings *settings, const struct log_recovery 
     if (rc == 0 && recovery->from > ret->end)
         rc = recover_short(settings->dir, numbers[n - 1], ret->end, recovery->from, error);
 out:
-    mem_free(MEM_BUFFER, reading.unpacked);
     mem_free(MEM_BUFFER, numbers);
     if (rc != 0) recover_free(ret);
     return rc;

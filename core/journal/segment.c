@@ -130,6 +130,15 @@ int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_
     return 0;
 }
 
+int segment_look(struct disk *disk, const char *dir, uint64_t number, struct segment *ret,
+                 struct error *error)
+{
+    int fd, rc = segment_open(disk, dir, number, DISK_READ, ret, &fd, error);
+
+    if (rc == 0) disk->ops->close(disk, fd);
+    return rc;
+}
+
 /* ---- the folder ------------------------------------------------------------------------------ */
 
 struct listing {
@@ -140,15 +149,11 @@ struct listing {
 /* The number in a segment's name; 0: this is the name of something else. */
 static uint64_t number_of(const char *name)
 {
-    uint64_t number = 0;
+    uint64_t number = strtoull(name, NULL, 16);
+    char again[SEGMENT_NAME_BYTES];
 
-    if (strlen(name) != SEGMENT_NAME_BYTES - 1 || strcmp(name + 16, ".dat") != 0) return 0;
-    for (int i = 0; i < 16; i++) {
-        const char *digits = "0123456789abcdef", *digit = strchr(digits, name[i]);
-        if (digit == NULL) return 0;
-        number = number << 4 | (uint64_t)(digit - digits);
-    }
-    return number;
+    segment_name(again, number);
+    return strcmp(again, name) == 0 ? number : 0;
 }
 
 static int list_one(void *arg, const char *name)

@@ -54,6 +54,9 @@ int segment_begin(struct disk *disk, int fd, struct segment *segment);
 /* segment_open - read and check the header of segment number.  LOOM_E_IO; LOOM_E_CORRUPT. */
 int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_how how,
                  struct segment *ret, int *ret_fd, struct error *error);
+/* segment_look - the same, and the file is closed again. */
+int segment_look(struct disk *disk, const char *dir, uint64_t number, struct segment *ret,
+                 struct error *error);
 /* segment_list - the numbers of the segments in a folder, ascending; free with
  * mem_free(MEM_BUFFER). LOOM_E_IO, LOOM_E_NOMEM. */
 int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, size_t *ret_n,

@@ -69,46 +69,24 @@ static void told(struct verifying *v, uint64_t bytes)
     v->progress(v->arg, bytes, v->all_bytes);
 }
 
-/* Do the payloads of a bundle unpack?  offset of the first that does not; 0: all do. */
-static uint64_t unpack_bundle(struct reader *reader, uint64_t offset, const struct bundle *bundle,
-                              char **scratch, size_t *room, bool *nomem)
-{
-    uint64_t end = offset + bundle->bytes;
-
-    while (offset < end) {
-        struct frame_head head;
-        struct log_frame frame;
-        const char *payload = reader_frame(reader, offset, &head);
-        if (!frame_unpack(&head, payload, scratch, room, &frame, nomem)) return offset;
-        offset += frame_bytes(head.stored_bytes);
-    }
-    return 0;
-}
-
 static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, struct bundle *bundle,
                 struct error *error)
 {
-    char *scratch = NULL;
-    size_t room = 0;
-    int rc;
-
     for (;;) {
-        bool nomem = false;
-        uint64_t bad;
-        rc = reader_bundle(reader, *offset, bundle, error);
-        if (rc != 0 || bundle->bytes == 0) break;
-        bad = unpack_bundle(reader, *offset, bundle, &scratch, &room, &nomem);
-        if (nomem) rc = error_set(error, LOOM_E_NOMEM, "no memory for a payload");
-        if (nomem) break;
+        uint64_t at = *offset; /* stays at the first payload that does not unpack */
+        struct log_frame frame;
+        int rc = reader_bundle(reader, at, bundle, error);
+
+        if (rc != 0 || bundle->bytes == 0) return rc;
+        while (rc == 0 && at < bundle->end_offset) rc = reader_frame(reader, &at, &frame);
+        if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for a payload");
         *offset += bundle->bytes;
-        if (bad != 0 && segment_position(&reader->segment, *offset) <= v->from)
-            covered(v, reader->segment.number, bad, "a payload does not unpack");
-        else if (bad != 0) fault(v, reader->segment.number, bad, "a payload does not unpack", 0);
+        if (rc != 0 && segment_position(&reader->segment, *offset) <= v->from)
+            covered(v, reader->segment.number, at, "a payload does not unpack");
+        else if (rc != 0) fault(v, reader->segment.number, at, "a payload does not unpack", 0);
         reader->segment.n_frames += bundle->n_frames;
         told(v, v->done_bytes + *offset);
     }
-    mem_free(MEM_BUFFER, scratch);
-    return rc;
 }
 
 /* All frames that can be had, as a start has them. */
@@ -205,10 +183,8 @@ static void look_ahead(struct verifying *v)
 
     for (size_t i = 0; i < v->n; i++) {
         struct segment segment;
-        int fd;
-        if (segment_open(v->disk, v->dir, v->numbers[i], DISK_READ, &segment, &fd, NULL) != 0)
-            continue;
-        v->disk->ops->close(v->disk, fd);
+
+        if (segment_look(v->disk, v->dir, v->numbers[i], &segment, NULL) != 0) continue;
         v->all_bytes += segment.bytes;
         if (segment.first <= v->from && segment.first > first) v->start = i;
         first = segment.first;

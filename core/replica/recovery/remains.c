@@ -41,15 +41,11 @@ static int log_is_whole(struct disk *disk, const char *dir, bool *ret, struct er
     struct segment segment = {0};
     uint64_t *numbers = NULL;
     size_t n = 0;
-    int fd, rc = segment_list(disk, dir, &numbers, &n, error);
+    int rc = segment_list(disk, dir, &numbers, &n, error);
 
     if (rc != 0) return rc;
-    *ret = false;
-    if (n > 0) rc = segment_open(disk, dir, numbers[0], DISK_READ, &segment, &fd, error);
-    if (n > 0 && rc == 0) {
-        disk->ops->close(disk, fd);
-        *ret = segment.first == 0;
-    }
+    if (n > 0) rc = segment_look(disk, dir, numbers[0], &segment, error);
+    *ret = n > 0 && rc == 0 && segment.first == 0;
     mem_free(MEM_BUFFER, numbers);
     return rc;
 }

@@ -48,14 +48,13 @@ Test(frame, comes_back_as_it_was)
         for (int noise = 0; noise < 2; noise++) {
             struct frame_head head;
             struct log_frame frame;
-            bool nomem;
             for (size_t i = 0; i < bytes; i++) payload[i] = noise ? (char)rand() : (char)('a' + i % 5);
             size_t stored = make(at, slice_of(payload, bytes), 9, 800, 0);
             cr_assert_eq(stored % 8, 0);
             cr_assert(frame_head_get(at, 9, 800, &head));
             cr_assert_eq(frame_bytes(head.stored_bytes), stored);
             cr_assert(frame_payload_good(&head, at + FRAME_HEAD_BYTES));
-            cr_assert(frame_unpack(&head, at + FRAME_HEAD_BYTES, &scratch, &room, &frame, &nomem));
+            cr_assert_eq(frame_unpack(&head, at + FRAME_HEAD_BYTES, &scratch, &room, &frame), 0);
             cr_assert_eq(frame.payload.bytes, bytes);
             cr_assert_eq(memcmp(frame.payload.at, payload, bytes), 0);
             cr_assert_eq(frame.group, 256);
@@ -104,7 +103,6 @@ Test(frame, lies_about_a_payload_are_found)
     struct frame_head head = {.kind = LOG_ENTRY, .flags = FRAME_LZ4 | FRAME_LAST};
     struct log_frame frame;
     size_t room = 0;
-    bool nomem;
     uint32_t lies[] = {0, 1, 100, 1000, 14000, 15000, FRAME_LZ4_MAX, UINT32_MAX};
 
     for (size_t i = 0; i < sizeof lies / sizeof *lies; i++) {
@@ -112,8 +110,7 @@ Test(frame, lies_about_a_payload_are_found)
             memset(payload, 0xff, sizeof payload);
             memcpy(payload, &lies[i], sizeof lies[i]);
             head.stored_bytes = bytes;
-            cr_assert_not(frame_unpack(&head, payload, &scratch, &room, &frame, &nomem));
-            cr_assert_not(nomem);
+            cr_assert_eq(frame_unpack(&head, payload, &scratch, &room, &frame), LOOM_E_CORRUPT);
             cr_assert_leq(room, 64 * FRAME_LZ4_RATIO_MAX + FRAME_LZ4_RATIO_MAX);
         }
     }

@@ -54,7 +54,7 @@ static void full_and_free_again(enum log_sync sync)
     kit_until(told(&kit.n_refused) == 1);
     cr_assert(strstr(kit.why_refused.text, "no space") != NULL, "%s", kit.why_refused.text);
     cr_assert(strstr(kit.why_refused.text, "persistence.reserve") != NULL, "%s", kit.why_refused.text);
-    cr_assert_eq(METRIC_READ(log_stats(kit.log)->accepts), 0);
+    cr_assert_not(log_accepts(kit.log));
     /* What was under way is still taken. */
     for (int i = 0; i < 5; i++) kit_append_sized(&kit, ++n, 491);
     cr_assert_eq(log_flush(kit.log, KIT_DEADLINE_MS), 0);
