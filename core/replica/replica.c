@@ -108,8 +108,6 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     pthread_mutex_unlock(lock);
     ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
     ret->n_groups = r->n_groups;
-    for (uint32_t i = 0; i < __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE); i++)
-        ret->proposed += METRIC_READ(r->queues[i]->n_proposed);
     ret->applied = METRIC_READ(r->applied);
     ret->replayed_entries = METRIC_READ(r->replayed);
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
@@ -124,14 +122,12 @@ void replica_group_status(const struct replica *r, uint32_t group, struct replic
     struct group *g = &r->groups[group];
 
     memset(ret, 0, sizeof *ret);
-    ret->group = group;
     if (!replica_ready(r)) return;
     pthread_mutex_lock(&g->lock);
     ret->term = g->adapter != NULL ? adapter_term(g->adapter) : g->applied_term;
     ret->commit = g->commit;
     ret->applied = g->applied;
     ret->last = g->last_index;
-    ret->leader = g->adapter == NULL || adapter_state(g->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&g->lock);
 }
 

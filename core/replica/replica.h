@@ -61,10 +61,10 @@ struct replica_status {
     uint64_t torn_bytes, quarantined;
     uint64_t restored_ms; /* first start on a restored backup: when that was taken; else 0 */
     uint32_t n_groups;
-    uint64_t proposed, applied; /* requests */
-    uint64_t in_flight_bytes;   /* appended, not yet durable */
-    bool accepts_writes;        /* the disk has room */
-    char refusal[256];          /* why not */
+    uint64_t applied;         /* requests */
+    uint64_t in_flight_bytes; /* appended, not yet durable */
+    bool accepts_writes;      /* the disk has room */
+    char refusal[256];        /* why not */
     /* snapshots */
     bool snapshot_running;
     uint64_t snapshot_running_ms; /* for so long */
@@ -80,9 +80,7 @@ struct replica_status {
     uint64_t entries_since_snapshot; /* writes since then */
 };
 struct replica_group_status {
-    uint32_t group;
     uint64_t term, commit, applied, last;
-    bool leader;
 };
 
 struct replica;

@@ -50,12 +50,9 @@ static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *par
 
     if (h == NULL) return false; /* it counts as lost on its way */
     *h = (struct held_message){.peer = peer, .bytes = bytes};
-    char *at = h->at;
+    struct pack p = pack_into(h->at, bytes);
 
-    for (size_t i = 0; i < n; i++) {
-        if (parts[i].bytes > 0) memcpy(at, parts[i].at, parts[i].bytes);
-        at += parts[i].bytes;
-    }
+    for (size_t i = 0; i < n; i++) pack_bytes(&p, parts[i].at, parts[i].bytes);
     *m->outbox.held_last = h;
     m->outbox.held_last = &h->next;
     m->outbox.n_held++;

@@ -377,7 +377,7 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     peer->members_epoch = peer->members_sent_ms = 0;
     METRIC_SET(peer->removed, members_state(c->members, peer->id) == MEMBER_REMOVED);
     METRIC_SET(peer->stopping, false);
-    detector_init(&peer->detector, &(struct detector_settings){0});
+    peer->detector = (struct detector){0};
     detector_heartbeat(&peer->detector, now_ms);
     pthread_mutex_unlock(&c->lock);
     pthread_mutex_lock(&peer->forward_lock);

@@ -80,14 +80,6 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
 
 /* ---- a folder without the file --------------------------------------------------------------- */
 
-static void bad_manifest(void *arg, const char *sentence)
-{
-    struct error *why = arg;
-
-    LOG_WARN("replica", "snapshot passed over: %s", sentence);
-    if (why->text[0] == '\0') error_set(why, LOOM_E_CORRUPT, "%s", sentence);
-}
-
 static int read_registry(void *arg, uint16_t group, struct slice records, uint64_t n,
                          struct error *error)
 {
@@ -143,7 +135,7 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     struct error why = {0};
     uint32_t n_groups;
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, bad_manifest, &why, error);
+    int rc = snapshot_list(r->disk, r->dir, found, &n, remains_pass_over, &why, error);
 
     if (rc != 0) return rc;
     if (n == 0) return remains_check(r->disk, r->dir, &why, error);

@@ -23,7 +23,7 @@
 /* What is known of a group while its log is read. */
 struct past {
     uint64_t index, term; /* of the newest entry applied, or of the snapshot */
-    uint64_t current_term, vote;
+    uint64_t current_term;
     uint64_t skip; /* entries up to here are in the snapshot */
     bool config;   /* has its first configuration */
 };
@@ -148,7 +148,6 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
         *past = (struct past){.index = g->index,
                               .term = g->term,
                               .current_term = g->current_term,
-                              .vote = g->vote,
                               .skip = g->index,
                               .config = g->index > 0};
         if (rc == 0 && recovery->history != NULL && g->index > 0)
@@ -163,15 +162,6 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
     r->status.snapshot_last_ok = true;
     pthread_mutex_unlock(&r->status_lock);
     return rc;
-}
-
-static void pass_over(void *arg, const char *sentence)
-{
-    struct recovery *recovery = arg;
-
-    LOG_WARN("replica", "snapshot passed over: %s", sentence);
-    if (recovery->unfit.text[0] == '\0')
-        error_set(&recovery->unfit, LOOM_E_CORRUPT, "%s", sentence);
 }
 
 static int check_groups(const struct replica *r, const struct snapshot_found *found,
@@ -205,7 +195,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
         return 0;
     }
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
-    pass_over(recovery, why.text);
+    remains_pass_over(&recovery->unfit, why.text);
     for (uint32_t i = 0; i < r->n_groups; i++) group_clear(&r->groups[i]);
     return 0;
 }
@@ -217,7 +207,7 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     struct replica *r = recovery->r;
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, pass_over, recovery, error);
+    int rc = snapshot_list(r->disk, r->dir, found, &n, remains_pass_over, &recovery->unfit, error);
 
     for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
         if (found[i].cut.sequence > recovery->sequence) recovery->sequence = found[i].cut.sequence;
@@ -278,10 +268,7 @@ static int replay_frame(void *arg, const struct log_frame *frame, uint64_t posit
         return history_frame(recovery->history, frame, last, &recovery->stamp_ms, error);
     switch (frame->kind) {
     case LOG_ENTRY: return replay_entry(recovery, frame, error);
-    case LOG_META:
-        past->current_term = frame->term;
-        past->vote = frame->index;
-        return 0;
+    case LOG_META: past->current_term = frame->term; return 0;
     case LOG_COMMIT: return 0;
     default:
         return error_set(error, LOOM_E_CORRUPT,

@@ -6,13 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/journal/segment.h"
 #include "core/journal/snapshot.h"
 
 #define START "snapshot-"
 #define MANIFEST ".manifest"
-#define QUARANTINE "quarantine"
 #define PATH_BYTES 4096
 #define NAME_BYTES 64
 #define NAMES_MAX 512u       /* moved in one reading of the folder */
@@ -24,6 +24,12 @@ static int remains_error(struct error *error, const char *path, const char *what
 }
 
 /* ---- may it be started? ---------------------------------------------------------------------- */
+
+void remains_pass_over(void *why, const char *sentence)
+{
+    LOG_WARN("replica", "snapshot passed over: %s", sentence);
+    if (((struct error *)why)->text[0] == '\0') error_set(why, LOOM_E_CORRUPT, "%s", sentence);
+}
 
 /* Also what an interrupted restore left, whose names end differently. */
 static int note_first(void *arg, const char *name)
@@ -105,14 +111,14 @@ static int move_aside(struct disk *disk, const char *dir, const char *name, stru
         char more[8] = "";
 
         if (i > 0) snprintf(more, sizeof more, ".%d", i);
-        snprintf(to, sizeof to, "%s/" QUARANTINE "/%s%s", dir, name, more);
+        snprintf(to, sizeof to, "%s/" SEGMENT_QUARANTINE "/%s%s", dir, name, more);
         fd = disk->ops->open(disk, to, DISK_CREATE); /* an unused name: ours now */
     }
     if (fd < 0) return remains_error(error, to, "made", fd);
     disk->ops->close(disk, fd);
     rc = disk->ops->rename(disk, from, to);
     if (rc != 0) disk->ops->unlink(disk, to);
-    return rc == 0 ? 0 : remains_error(error, from, "moved to " QUARANTINE, rc);
+    return rc == 0 ? 0 : remains_error(error, from, "moved to " SEGMENT_QUARANTINE, rc);
 }
 
 static int sync_both(struct disk *disk, const char *dir, const char *aside, struct error *error)
@@ -129,7 +135,7 @@ static int move_all(struct disk *disk, const char *dir, struct names *names, uin
     char aside[PATH_BYTES];
     int rc = 0;
 
-    snprintf(aside, sizeof aside, "%s/" QUARANTINE, dir);
+    snprintf(aside, sizeof aside, "%s/" SEGMENT_QUARANTINE, dir);
     do {
         names->n = 0;
         rc = disk->ops->list(disk, dir, collect_name, names);

@@ -10,6 +10,8 @@
 #include "core/base/disk.h"
 #include "core/base/error.h"
 
+/* remains_pass_over - log why a snapshot cannot be used; why, a struct error, keeps the first. */
+void remains_pass_over(void *why, const char *sentence);
 /* remains_check - no snapshot of this folder can be used: may it be started all the same?  0: yes,
  * it has no file of a snapshot, or the log begins with its very first entry and says it all.
  * LOOM_E_CORRUPT, with a sentence: no, it would start without its data.  LOOM_E_IO, LOOM_E_NOMEM.

@@ -551,17 +551,15 @@ int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, u
     return rc;
 }
 
-bool snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms)
+void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
     uint64_t now_ms = clock_boot_ms();
-    int rc;
 
-    if (s == NULL) return false;
+    if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
-    rc = pins_hold(&s->pins, owner, sequence, now_ms + lease_ms, now_ms);
+    pins_hold(&s->pins, owner, sequence, now_ms + lease_ms, now_ms);
     pthread_mutex_unlock(&s->lock);
-    return rc == 0;
 }
 
 void replica_snapshot_unpin(struct replica *r, uint64_t owner)

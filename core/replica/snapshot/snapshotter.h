@@ -11,9 +11,9 @@ void snapshotter_free(struct replica *r);
 void snapshotter_due(struct replica *r); /* perhaps begin one */
 /* snapshotter_want - begin one now.  false: one is under way, or the last one failed just now.
  * snapshotter_idle - none is under way, nor wanted.  snapshotter_pin - any that is in the folder,
- * as replica_snapshot_pin(); false: too many pins.  [any-thread] */
+ * as replica_snapshot_pin(), unless there are too many.  [any-thread] */
 bool snapshotter_want(struct replica *r);
 bool snapshotter_idle(struct replica *r);
-bool snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms);
+void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms);
 
 #endif

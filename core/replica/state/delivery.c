@@ -5,7 +5,6 @@ void submit_queue_count(struct submit_queue *queue, const struct request *reques
 {
     METRIC_ADD(queue->n_under_way, 1);
     queue->bytes_under_way += request->bytes;
-    METRIC_ADD(queue->n_proposed, 1);
 }
 
 void submit_queue_wake(struct submit_queue *queue)

@@ -17,7 +17,6 @@ struct submit_queue {
     struct request_list batches[REPLICA_GROUPS_MAX], done;
     uint64_t batch_bytes[REPLICA_GROUPS_MAX];
     uint64_t n_under_way, bytes_under_way; /* requests not yet delivered */
-    uint64_t n_proposed;                   /* requests, ever */
     uint64_t n_reads_lease;                /* reads without a round, ever */
     pthread_mutex_t inbox_lock;
     bool open;                 /* under inbox_lock: the I/O thread still runs, and may be woken */

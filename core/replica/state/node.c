@@ -70,14 +70,13 @@ uint64_t group_stamp(struct group *group, uint64_t now_ms)
 
 int group_load_section(struct group *group, struct slice section, struct error *error)
 {
-    if (stage_is_section(section)) return stage_load(&group->stage, section, error);
-    if (section.bytes > 0 && section.at[0] == VERSIONS_TAG)
-        return versions_load(&group->versions, section, error);
-    if (section.bytes > 0 && section.at[0] == CATALOG_TAG)
-        return catalog_load(&group->catalog, section, error);
-    if (section.bytes > 0 && section.at[0] == REPLIES_TAG)
-        return replies_load(&group->replies, section, error);
-    return dedup_load(&group->dedup, section, error);
+    switch (section.bytes > 0 ? section.at[0] : 0) {
+    case STAGE_TAG: return stage_load(&group->stage, section, error);
+    case VERSIONS_TAG: return versions_load(&group->versions, section, error);
+    case CATALOG_TAG: return catalog_load(&group->catalog, section, error);
+    case REPLIES_TAG: return replies_load(&group->replies, section, error);
+    default: return dedup_load(&group->dedup, section, error);
+    }
 }
 
 void group_clear_sections(struct group *group)

@@ -9,7 +9,6 @@
 #include "core/store/checkpoint.h"
 
 #define PIECE_HEAD_BYTES 12u
-#define SECTION_TAG 'S'
 #define SECTION_VERSION 1
 #define SECTION_HEAD_BYTES 10u
 #define SECTION_BYTES (256u << 10)
@@ -288,7 +287,7 @@ int stage_save(struct stage *copy, struct staged_cursor *cursor, struct checkpoi
     struct pack p = pack_into(head, sizeof head);
 
     if (chunk == NULL) return LOOM_E_NOMEM;
-    pack_u8(&p, SECTION_TAG);
+    pack_u8(&p, STAGE_TAG);
     pack_u8(&p, SECTION_VERSION);
     pack_u64(&p, copy->first->stamp_ms);
     size_t bytes = staged_chunk(copy->first, cursor, chunk, SECTION_BYTES);
@@ -302,11 +301,6 @@ int stage_save(struct stage *copy, struct staged_cursor *cursor, struct checkpoi
     return rc;
 }
 
-bool stage_is_section(struct slice section)
-{
-    return section.bytes > 0 && section.at[0] == SECTION_TAG;
-}
-
 int stage_load(struct stage *stage, struct slice section, struct error *error)
 {
     struct unpack u = unpack_of(section);
@@ -314,7 +308,7 @@ int stage_load(struct stage *stage, struct slice section, struct error *error)
     uint64_t stamp_ms = unpack_u64(&u);
     int rc;
 
-    if (tag != SECTION_TAG || version != SECTION_VERSION)
+    if (tag != STAGE_TAG || version != SECTION_VERSION)
         return error_set(error, LOOM_E_CORRUPT,
                          "a staged value: its version is not known to this release");
     rc = stage_put(stage, unpack_rest(&u), stamp_ms);

@@ -96,15 +96,15 @@ int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call);
 
 /* ---- for snapshots ----------------------------------------------------------------------------
  *
- *   section:  u8 'S' | u8 version (1) | u64 stamp_ms | chunk
+ *   section:  u8 STAGE_TAG | u8 version (1) | u64 stamp_ms | chunk
  */
+#define STAGE_TAG 'S'
 /* stage_copy - into an empty one; blobs are held, not copied.  LOOM_E_NOMEM: clear it. */
 int stage_copy(const struct stage *stage, struct stage *ret);
 /* stage_save - append the next section of a copy, which is used up when first is NULL.
  * LOOM_E_NOMEM. */
 int stage_save(struct stage *copy, struct staged_cursor *cursor,
                struct checkpoint_records *records);
-bool stage_is_section(struct slice section);
 /* stage_load - sections, in their order.  LOOM_E_CORRUPT, LOOM_E_NOMEM. */
 int stage_load(struct stage *stage, struct slice section, struct error *error);
 

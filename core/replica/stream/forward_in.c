@@ -95,9 +95,7 @@ static void replace_oversized_reply(struct submit_queue *queue, struct request *
 {
     size_t bytes = reply_bytes(request);
 
-    reply_free(request->long_reply);
-    mem_free(MEM_BUFFER, request->long_reply);
-    request->long_reply = NULL;
+    promise_drop_reply(&request->head);
     reply_begin(&queue->reply, request->proto, 0);
     reply_error(&queue->reply,
                 "ERR done, but its answer of %zu bytes is more than a node can tell another: ask "

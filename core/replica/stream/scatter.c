@@ -13,7 +13,6 @@
 /* Of a cluster's SCAN: see core/command/scan.c. */
 #define CURSOR_PLACE_SHIFT 40
 #define CURSOR_BITS 53
-#define SLOTS 16384u
 #define PLACES 256u
 #define COUNT_PRESET 10
 #define PAGE_BYTES (1u << 20)
@@ -375,7 +374,7 @@ static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
 static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
 {
     uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
-    uint32_t group = group_of_slot(r, (uint16_t)(place * (SLOTS / PLACES)))->index;
+    uint32_t group = group_of_slot(r, (uint16_t)(place * (HASH_SLOTS / PLACES)))->index;
 
     while (group < r->n_groups && !group_set_has(scope, group)) group++;
     return group;

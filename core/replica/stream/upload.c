@@ -15,7 +15,7 @@ struct upload {
     struct request *request;
     uint32_t group;
     struct staged values;
-    struct staged_cursor from, to; /* of the chunk that is under way */
+    struct staged_cursor sent; /* behind the chunk that is under way */
 };
 
 size_t upload_chunk_bytes(const struct cluster *c)
@@ -98,9 +98,8 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
         refuse_upload(queue, upload, REQUEST_NO_MEMORY);
         return;
     }
-    upload->to = upload->from;
     chunk->chunk_bytes =
-        (uint32_t)staged_chunk(&upload->values, &upload->to, (char *)(chunk + 1), room);
+        (uint32_t)staged_chunk(&upload->values, &upload->sent, (char *)(chunk + 1), room);
     chunk->origin = REQUEST_OF_UPLOAD;
     chunk->owner = upload;
     chunk->client = upload->request->client; /* a change behind its reads */
@@ -149,14 +148,13 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
     request_reply(chunk, &queue->reply);
     chunk->origin = REQUEST_OF_CLIENT;
     request_free(chunk);
-    upload->from = upload->to;
     if (lost) {
         refuse_upload(queue, upload, "TRYAGAIN the leader was lost while a large value was sent");
     } else if (!staged) { /* the chunk's error is the command's */
         request_keep_reply(upload->request, &queue->reply);
         submit_queue_count(queue, upload->request);
         request_deliver(queue, end_upload(upload));
-    } else if (upload->from.offset < upload->values.bytes) {
+    } else if (upload->sent.offset < upload->values.bytes) {
         upload_chunk(queue, upload);
     } else {
         submit_queue_continue(queue, end_upload(upload), group);

@@ -2,21 +2,12 @@
 #include "core/replica/transport/detector.h"
 
 #include <math.h>
-#include <string.h>
 
+#define SUSPECT_PHI 8.0         /* suspected from this on */
+#define FIRST_MS 500u           /* taken for usual until intervals have been seen */
+#define DEVIATION_MIN_MS 50u    /* the standard deviation is at least that */
+#define PAUSE_MS 300u           /* a peer may be late by that much for no reason */
 #define INTERVAL_MAX_MS 600000u /* 200 squares of it fit easily */
-
-void detector_init(struct detector *detector, const struct detector_settings *settings)
-{
-    struct detector_settings *own = &detector->settings;
-
-    memset(detector, 0, sizeof *detector);
-    if (settings != NULL) *own = *settings;
-    if (!(own->threshold > 0)) own->threshold = 8; /* and when it is not a number */
-    if (own->first_ms == 0) own->first_ms = 500;
-    if (own->deviation_ms == 0) own->deviation_ms = 50;
-    if (own->pause_ms == 0) own->pause_ms = 300;
-}
 
 static void detector_learn(struct detector *detector, uint64_t interval_ms)
 {
@@ -46,18 +37,15 @@ static double deviation_ms(const struct detector *detector)
     uint64_t spread = detector->n * detector->sum_squares - detector->sum * detector->sum;
     double deviation = sqrt((double)spread) / detector->n;
 
-    return deviation > detector->settings.deviation_ms ? deviation
-                                                       : detector->settings.deviation_ms;
+    return deviation > DEVIATION_MIN_MS ? deviation : DEVIATION_MIN_MS;
 }
 
 void detector_heartbeat(struct detector *detector, uint64_t now_ms)
 {
     if (!detector->heard) { /* as Akka does: two that make the mean, and a quarter of it around */
-        uint32_t first_ms = detector->settings.first_ms;
-
         detector->heard = true;
-        detector_learn(detector, first_ms - first_ms / 4);
-        detector_learn(detector, first_ms + first_ms / 4);
+        detector_learn(detector, FIRST_MS - FIRST_MS / 4);
+        detector_learn(detector, FIRST_MS + FIRST_MS / 4);
     } else {
         if (now_ms <= detector->last_ms) return;
         uint64_t interval_ms = now_ms - detector->last_ms;
@@ -75,7 +63,7 @@ double detector_phi(const struct detector *detector, uint64_t now_ms)
 {
     if (!detector->heard || now_ms <= detector->last_ms) return 0;
 
-    double usual_ms = detector_mean_ms(detector) + detector->settings.pause_ms;
+    double usual_ms = detector_mean_ms(detector) + PAUSE_MS;
     double y = ((double)(now_ms - detector->last_ms) - usual_ms) / deviation_ms(detector);
     /* P(later) = 1 / (1 + e^x), so phi = -log10 P(later) = log10(1 + e^x). */
     double x = y * (1.5976 + 0.070566 * y * y);
@@ -86,5 +74,5 @@ double detector_phi(const struct detector *detector, uint64_t now_ms)
 
 bool detector_suspects(const struct detector *detector, uint64_t now_ms)
 {
-    return detector_phi(detector, now_ms) >= detector->settings.threshold;
+    return detector_phi(detector, now_ms) >= SUSPECT_PHI;
 }

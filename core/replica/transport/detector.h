@@ -20,14 +20,7 @@
 #define DETECTOR_WINDOW 200
 #define DETECTOR_PHI_MAX 1000.0 /* more certainty is of no use */
 
-struct detector_settings { /* 0: the default */
-    double threshold;      /* 8: suspected from this phi on; 10 to 12 between data centres */
-    uint32_t first_ms;     /* 500: taken for usual until intervals have been seen */
-    uint32_t deviation_ms; /* 50: the standard deviation is at least that */
-    uint32_t pause_ms;     /* 300: a peer may be late by that much for no reason */
-};
-struct detector {
-    struct detector_settings settings;
+struct detector { /* zeroed: nothing has been heard */
     bool heard;
     uint64_t last_ms;
     uint32_t n, next;          /* intervals in the window; where the next one goes */
@@ -35,8 +28,6 @@ struct detector {
     uint32_t intervals_ms[DETECTOR_WINDOW];
 };
 
-/* detector_init - settings NULL: the defaults. */
-void detector_init(struct detector *detector, const struct detector_settings *settings);
 /* detector_heartbeat - something came from the peer.  Whatever comes in the same millisecond is one
  * heartbeat.  A silence that raised suspicion counts as twice the usual interval: an outage teaches
  * little, a link that has become slow is learned in a few steps. */

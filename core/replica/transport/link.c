@@ -146,13 +146,12 @@ static bool buffer_reserve(struct buffer *buffer, size_t bytes)
     return true;
 }
 
-static char *copy_parts(char *to, const struct slice *parts, size_t n_parts)
+static void copy_parts(char *to, const struct slice *parts, size_t n_parts)
 {
     for (size_t i = 0; i < n_parts; i++) {
         if (parts[i].bytes > 0) memcpy(to, parts[i].at, parts[i].bytes);
         to += parts[i].bytes;
     }
-    return to;
 }
 
 /* A frame of its own, if its stream is not active.  Returns whether that is the end of it; *ret

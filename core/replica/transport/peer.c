@@ -64,7 +64,7 @@ struct peer *peer_place(struct cluster *c, uint64_t id, uint64_t now_ms)
     if (peer != NULL && peer->out != NULL) {
         peer->members_epoch = peer->members_sent_ms = 0;
         peer->down_ms = now_ms;
-        detector_init(&peer->detector, &(struct detector_settings){0});
+        peer->detector = (struct detector){0};
         peer->breaker = (struct breaker){0};
         __atomic_store_n(&peer->id, id, __ATOMIC_RELEASE);
         if (peer->index >= c->n_peers)

@@ -132,7 +132,6 @@ Test(queue, one_entry_a_turn)
     cr_assert_eq(after.last, before.last + 1);
     cr_assert_eq(after.applied, after.last);
     cr_assert_eq(after.commit, after.last);
-    cr_assert(after.leader);
     same_after_restart();
     replica_kit_free(&kit);
 }
@@ -145,7 +144,6 @@ Test(queue, what_is_counted)
     for (int i = 0; i < 10; i++) says(0, "INCR n", i < 9 ? (char[]){':', (char)('1' + i), '\r', '\n', 0} : ":10\r\n");
     says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
     replica_status(kit.replica, &status);
-    cr_assert_eq(status.proposed, 11);
     cr_assert_eq(status.applied, 11);
     cr_assert_eq(status.in_flight_bytes, 0);
     cr_assert(status.accepts_writes);

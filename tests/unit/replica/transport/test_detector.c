@@ -15,11 +15,7 @@ TestSuite(detector);
 
 static struct detector detector;
 
-static void begin(double threshold, uint32_t first_ms, uint32_t deviation_ms, uint32_t pause_ms)
-{
-    struct detector_settings settings = {threshold, first_ms, deviation_ms, pause_ms};
-    detector_init(&detector, &settings);
-}
+static void begin(void) { detector = (struct detector){0}; }
 
 /* Milliseconds of silence after which it suspects. */
 static uint64_t patience_ms(uint64_t last_ms)
@@ -39,7 +35,7 @@ static uint64_t beat(uint64_t now_ms, int n, uint32_t interval_ms)
 
 Test(detector, knows_nothing_at_first)
 {
-    begin(0, 0, 0, 0);
+    begin();
     cr_assert_eq(detector_phi(&detector, 0), 0);
     cr_assert_eq(detector_phi(&detector, UINT64_MAX), 0);
     cr_assert(!detector_suspects(&detector, UINT64_MAX));
@@ -48,7 +44,7 @@ Test(detector, knows_nothing_at_first)
 
 Test(detector, estimates_after_the_first_heartbeat)
 {
-    begin(0, 500, 50, 300);
+    begin();
     detector_heartbeat(&detector, 1000);
     cr_assert_eq(detector_mean_ms(&detector), 500);
     uint64_t patience = patience_ms(1000);
@@ -57,7 +53,7 @@ Test(detector, estimates_after_the_first_heartbeat)
 
 Test(detector, suspects_a_regular_peer_that_stopped)
 {
-    begin(0, 0, 0, 0);
+    begin();
     uint64_t now_ms = beat(0, 1000, 100);
 
     cr_assert_eq(detector_mean_ms(&detector), 100);
@@ -70,18 +66,18 @@ Test(detector, suspects_a_regular_peer_that_stopped)
 /* The definition: phi = -log10 of the probability that it comes later still. */
 Test(detector, is_the_tail_of_the_normal_distribution)
 {
-    begin(0, 0, 50, 1);
-    uint64_t now_ms = beat(0, 1000, 99);
+    begin();
+    uint64_t now_ms = beat(0, 1000, 100);
 
-    for (uint64_t silence_ms = 50; silence_ms <= 250; silence_ms += 10) {
-        double later = 0.5 * erfc(((double)silence_ms - 100) / 50 / sqrt(2));
+    for (uint64_t silence_ms = 350; silence_ms <= 550; silence_ms += 10) {
+        double later = 0.5 * erfc(((double)silence_ms - 400) / 50 / sqrt(2));
         cr_assert_float_eq(detector_phi(&detector, now_ms + silence_ms), -log10(later), 0.05, "after %lu", silence_ms);
     }
 }
 
 Test(detector, grows_while_nothing_comes)
 {
-    begin(0, 0, 0, 0);
+    begin();
     uint64_t now_ms = beat(0, 50, 100);
     double last = 0;
 
@@ -98,7 +94,7 @@ Test(detector, is_more_patient_with_a_jittery_peer)
     struct random random;
 
     random_seed(&random, 7);
-    begin(0, 0, 0, 0);
+    begin();
     uint64_t now_ms = 0;
     for (int i = 0; i < 1000; i++) {
         uint64_t interval_ms = 20 + random_below(&random, 400);
@@ -111,7 +107,7 @@ Test(detector, is_more_patient_with_a_jittery_peer)
 
 Test(detector, forgets_what_has_left_the_window)
 {
-    begin(0, 0, 0, 0);
+    begin();
     uint64_t now_ms = beat(0, 3 * DETECTOR_WINDOW, 1000);
 
     cr_assert_eq(detector_mean_ms(&detector), 1000);
@@ -123,7 +119,7 @@ Test(detector, forgets_what_has_left_the_window)
 
 Test(detector, learns_little_from_an_outage_and_all_of_a_slow_link)
 {
-    begin(0, 0, 0, 0);
+    begin();
     uint64_t now_ms = beat(0, 300, 100);
 
     detector_heartbeat(&detector, now_ms += 3600000);
@@ -137,7 +133,7 @@ Test(detector, learns_little_from_an_outage_and_all_of_a_slow_link)
 
 Test(detector, bears_a_clock_that_stands_still_or_goes_back)
 {
-    begin(0, 0, 0, 0);
+    begin();
     uint64_t now_ms = beat(0, 100, 100);
     double mean_ms = detector_mean_ms(&detector);
 
@@ -156,9 +152,7 @@ Test(detector, is_always_a_number)
 
     random_seed(&random, 11);
     for (int round = 0; round < 200; round++) {
-        static const uint32_t sizes[] = {0, 1, 50, 100000, UINT32_MAX};
-        begin(round % 7 == 0 ? (double)NAN : round % 20, sizes[random_below(&random, 5)],
-              sizes[random_below(&random, 5)], sizes[random_below(&random, 5)]);
+        begin();
         for (int i = 0; i < 500; i++) {
             uint64_t now_ms = random_next(&random) >> random_below(&random, 64);
             double phi = detector_phi(&detector, now_ms);
