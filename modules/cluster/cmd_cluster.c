@@ -5,7 +5,6 @@
 #include <string.h>
 
 #define STEPS_PER_LOCK 256u
-#define SLOTS 16384
 
 bool clustered(struct call *call)
 {
@@ -145,7 +144,7 @@ static bool parse_slot(struct call *call, uint16_t *ret)
 {
     int64_t slot;
 
-    if (bytes_to_i64(call->argv[2], &slot) && slot >= 0 && slot < SLOTS) {
+    if (bytes_to_i64(call->argv[2], &slot) && slot >= 0 && slot < HASH_SLOTS) {
         *ret = (uint16_t)slot;
         return true;
     }

@@ -326,10 +326,7 @@ static void run_doctor(struct call *call)
 
 static const char *text_of(struct slice from, char at[CLUSTER_NAME_BYTES])
 {
-    size_t n = from.bytes < CLUSTER_NAME_BYTES - 1 ? from.bytes : CLUSTER_NAME_BYTES - 1;
-
-    memcpy(at, from.at, n);
-    at[n] = '\0';
+    snprintf(at, CLUSTER_NAME_BYTES, "%.*s", CMD_SHOWN(from, CLUSTER_NAME_BYTES));
     return at;
 }
 

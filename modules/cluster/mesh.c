@@ -210,7 +210,7 @@ static bool turn_stop(struct mesh *mesh)
         for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next)
             mesh_conn_close(conn, NULL);
     }
-    return mesh->n_open == 0;
+    return mesh->conns == NULL;
 }
 
 static uint64_t min_of(uint64_t a, uint64_t b) { return a < b ? a : b; }

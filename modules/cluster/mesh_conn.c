@@ -33,7 +33,6 @@ struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial)
     conn->next = mesh->conns;
     if (conn->next != NULL) conn->next->prev = conn;
     mesh->conns = conn;
-    mesh->n_open++;
     conn->stranger = dial == NULL;
     mesh->n_strangers += conn->stranger;
     return conn;
@@ -52,7 +51,6 @@ static void on_closed(uv_handle_t *handle)
     if (conn->prev != NULL) conn->prev->next = conn->next;
     else mesh->conns = conn->next;
     if (conn->next != NULL) conn->next->prev = conn->prev;
-    mesh->n_open--;
     link_in_free(conn->in);
     mesh_vet_forget(conn);
     tls_session_close(conn->tls);

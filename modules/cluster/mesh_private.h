@@ -113,9 +113,9 @@ struct mesh {
     uint32_t n_listeners;
     uint16_t port;
 
-    struct mesh_conn *conns;
+    struct mesh_conn *conns; /* all that are not yet freed */
     struct mesh_conn *links[CLUSTER_NODES_MAX];
-    uint32_t n_strangers, n_open; /* n_open: connections not yet freed */
+    uint32_t n_strangers;
     struct mesh_dial *dials;
     uint32_t n_dials;
     struct cluster_target targets[MESH_DIALS_MAX];

@@ -3,15 +3,15 @@
 
 #include <string.h>
 
+#include "core/replica/cluster.h"
 #include "core/server/config_tls.h"
 #include "modules/durable/options.h"
 
-#define PORT_OFFSET 10000u /* CLUSTER_PORT_OFFSET */
 #define NODES "LOOMCACHE_NODES"
 
 uint32_t config_cluster_port(const struct config *config)
 {
-    uint32_t port = config_client_port(config) + PORT_OFFSET;
+    uint32_t port = config_client_port(config) + CLUSTER_PORT_OFFSET;
 
     if (cluster_config(config)->port != 0) return cluster_config(config)->port;
     return config_client_port(config) != 0 && port <= 65535 ? port : 0;

@@ -104,9 +104,6 @@ void topology_write_node(const struct topology *t, const struct cluster_node *no
                          struct text *out)
 {
     const struct cluster_node *master = topology_master(t, node);
-    struct range range;
-    uint32_t at = 0;
-    int32_t first = -1, last = -1; /* of slots that are not written yet */
 
     text_add(out, "%s %s:%u@%u", node->id_text, node->host, node->client_port, node->peer_port);
     text_add(out, ",%s ", is_name(node->host) ? node->host : "");
@@ -116,17 +113,15 @@ void topology_write_node(const struct topology *t, const struct cluster_node *no
     text_add(out, " %s 0 0 %" PRIu64 " %s", master != NULL ? master->id_text : "-",
              epoch_of(t, master != NULL ? master : node),
              node_is_reachable(node) ? "connected" : "disconnected");
-    while (range_next(t, &at, &range)) {
-        if (range.leader != node) continue;
-        if (first >= 0 && range.first == last + 1) {
-            last = range.last;
-            continue;
-        }
-        if (first >= 0) text_add(out, first == last ? " %d" : " %d-%d", first, last);
-        first = range.first;
-        last = range.last;
+    for (uint32_t i = 0; i < t->n_groups; i++) {
+        int first = t->groups[i].slot_first, last = t->groups[i].slot_last;
+
+        if (t->asked[i] != node->id) continue;
+        while (i + 1 < t->n_groups && t->asked[i + 1] == node->id &&
+               t->groups[i + 1].slot_first == last + 1)
+            last = t->groups[++i].slot_last;
+        text_add(out, first == last ? " %d" : " %d-%d", first, last);
     }
-    if (first >= 0) text_add(out, first == last ? " %d" : " %d-%d", first, last);
 }
 
 void topology_write_nodes(const struct topology *t, struct text *out)

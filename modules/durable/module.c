@@ -14,11 +14,6 @@
 #define SNAPSHOT_MS 60000 /* of SHUTDOWN SAVE, before the flush */
 #define REPLICATION_MS 10000
 
-_Static_assert((int)CONFIG_SYNC_ALWAYS == LOG_SYNC_ALWAYS &&
-                   (int)CONFIG_SYNC_INTERVAL == LOG_SYNC_INTERVAL &&
-                   (int)CONFIG_SYNC_NEVER == LOG_SYNC_NEVER,
-               "persistence.sync is passed on as it is");
-
 /* ---- opening --------------------------------------------------------------------------------- */
 
 /* The node cannot go on.  Most often the log cannot be written any more: what the kernel kept of it

@@ -8,7 +8,10 @@
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* the default of snapshot.entries */
 
-static const char *const sync_choices[] = {"always", "interval", "never", NULL};
+static const char *const sync_choices[] = {[LOG_SYNC_ALWAYS] = "always",
+                                           [LOG_SYNC_INTERVAL] = "interval",
+                                           [LOG_SYNC_NEVER] = "never",
+                                           NULL};
 static const char *const sync_in_redis[] = {"always", "everysec", "no"};
 
 static int verify_dir(const struct option_value *value, struct error *error)
@@ -81,10 +84,10 @@ static void get_appendfsync(const struct config *config, const struct config_key
 
 static int set_appendfsync(const char *value, struct config_translation *ret, struct error *error)
 {
-    for (int i = CONFIG_SYNC_ALWAYS; i <= CONFIG_SYNC_NEVER; i++) {
+    for (int i = LOG_SYNC_ALWAYS; i <= LOG_SYNC_NEVER; i++) {
         if (strcasecmp(sync_in_redis[i], value) != 0) continue;
         strcpy(ret->text, sync_choices[i]);
-        if (i == CONFIG_SYNC_INTERVAL)
+        if (i == LOG_SYNC_INTERVAL)
             ret->also = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}};
         return 0;
     }

@@ -2,14 +2,13 @@
 #ifndef MODULES_DURABLE_OPTIONS_H
 #define MODULES_DURABLE_OPTIONS_H
 
+#include "core/journal/log.h"
 #include "core/server/config_table.h"
-
-enum config_sync { CONFIG_SYNC_ALWAYS = 0, CONFIG_SYNC_INTERVAL, CONFIG_SYNC_NEVER };
 
 struct durable_config {
     struct { /* of no effect unless server.persistence_enabled */
         const char *dir;
-        uint32_t sync;        /* * enum config_sync */
+        uint32_t sync;        /* * enum log_sync */
         uint32_t interval_ms; /* * */
         uint64_t segment_bytes;
         uint64_t reserve_bytes; /* free space to leave on the disk */

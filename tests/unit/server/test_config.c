@@ -31,7 +31,7 @@ Test(config, defaults)
     cr_expect(c->storage.compress == CONFIG_COMPRESS_NONE && c->storage.inline_max_bytes == 16384);
     cr_expect(observe_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
     cr_expect(c->server.persistence_enabled == false);
-    cr_expect(durable_config(c)->persistence.sync == CONFIG_SYNC_ALWAYS);
+    cr_expect(durable_config(c)->persistence.sync == LOG_SYNC_ALWAYS);
     cr_expect(eq(str, (char *)durable_config(c)->persistence.dir, "./data"));
     cr_expect(durable_config(c)->persistence.interval_ms == 1000 &&
               durable_config(c)->persistence.segment_bytes == 64u << 20);

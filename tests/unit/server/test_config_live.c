@@ -250,8 +250,7 @@ Test(config_live, redis_names_of_the_disk)
     cr_expect(set(c, "appendfsync", "interval") == LOOM_E_CONFIG);
     cr_expect(set(c, "save", "10") == LOOM_E_CONFIG && set(c, "save", "0 5") == LOOM_E_CONFIG);
     cr_expect(set(c, "dir", "/elsewhere") == LOOM_E_CONFIG);
-    cr_expect(durable_config(c)->snapshot.entries == 500 &&
-              durable_config(c)->persistence.sync == CONFIG_SYNC_INTERVAL);
+    cr_expect(durable_config(c)->snapshot.entries == 500 && durable_config(c)->persistence.sync == LOG_SYNC_INTERVAL);
     config_free(c);
 }
 
