@@ -1,12 +1,7 @@
 /* archive.c - writing an archive, and what its members may be called. */
 #include "core/journal/archive.h"
 
-#include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "core/base/crc32c.h"
-#include "core/base/mem.h"
 #include "core/journal/archive_private.h"
 
 bool archive_name_good(struct slice name)

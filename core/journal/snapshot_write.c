@@ -5,7 +5,6 @@
  * more. The disk: every file is synced by itself after PUSH_BYTES, and the one that has most when
  * all of them together have PUSH_ALL_BYTES, so that the log's fdatasync never queues behind much.
  */
-#include <errno.h>
 #include <inttypes.h>
 #include <lz4.h>
 #include <stdio.h>

@@ -2,7 +2,6 @@
  * when the data are there: until then a peer is refused by the kernel, and comes again. */
 #include <arpa/inet.h>
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -1,7 +1,6 @@
 /* peers.c - see peers.h. */
 #include "modules/cluster/peers.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* topology_redis.c - the forms of Redis; see topology.h. */
 #include <arpa/inet.h>
 #include <inttypes.h>
-#include <string.h>
 
 #include "modules/cluster/topology.h"
 

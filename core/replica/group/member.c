@@ -12,7 +12,6 @@
 #include <stdio.h>
 
 #include "core/base/clock.h"
-#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/replica/check/check.h"

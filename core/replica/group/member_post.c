@@ -1,7 +1,6 @@
 /* member_post.c - what a group's engine wants its other members to be told: entries out of the
  * cache, and nothing before the term and the vote it speaks of are on disk. */
 #include <inttypes.h>
-#include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"

@@ -1,7 +1,6 @@
 /* install.c - what sending and receiving snapshots share; see install.h. */
 #include "core/replica/snapshot/install_private.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 

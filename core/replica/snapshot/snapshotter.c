@@ -9,7 +9,6 @@
  */
 #include <inttypes.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/sm.h"
 
