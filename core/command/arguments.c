@@ -3,17 +3,14 @@
 
 #include <string.h>
 
-static struct loom_blob *blob_of(const struct call *call, uint32_t i)
-{
-    return call->blobs != NULL ? call->blobs[i] : NULL;
-}
+#include "core/command/call.h"
 
 struct arguments_size arguments_size(const struct call *call)
 {
     struct arguments_size size = {.bytes = call->argc * sizeof(struct slice)};
 
     for (uint32_t i = 0; i < call->argc; i++) {
-        if (blob_of(call, i) != NULL) {
+        if (call_blob(call, i) != NULL) {
             size.has_blobs = true;
             size.blob_bytes += call->argv[i].bytes;
         } else {
@@ -24,24 +21,17 @@ struct arguments_size arguments_size(const struct call *call)
     return size;
 }
 
-static bool any_blob(const struct call *call)
-{
-    for (uint32_t i = 0; call->blobs != NULL && i < call->argc; i++)
-        if (call->blobs[i] != NULL) return true;
-    return false;
-}
-
 struct loom_blob **arguments_copy(const struct call *call, struct slice *argv)
 {
     char *at = (char *)(argv + call->argc);
     struct loom_blob **blobs = NULL;
 
-    if (any_blob(call)) {
+    if (call->blobs != NULL && arguments_size(call).has_blobs) {
         blobs = (struct loom_blob **)(void *)at;
         at += call->argc * sizeof *blobs;
     }
     for (uint32_t i = 0; i < call->argc; i++) {
-        struct loom_blob *blob = blob_of(call, i);
+        struct loom_blob *blob = call_blob(call, i);
 
         argv[i] = call->argv[i];
         if (blobs != NULL) blobs[i] = blob != NULL ? loom_blob_hold(blob) : NULL;

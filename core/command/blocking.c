@@ -93,28 +93,15 @@ static bool notice_bulk(struct slice *rest, struct slice *ret)
     return true;
 }
 
-static struct slice copy_reply(const struct reply *reply, size_t offset, char *to, size_t bytes)
-{
-    struct iovec piece;
-    size_t at = 0;
-
-    while (at < bytes && reply_iovecs(reply, offset + at, &piece, 1) == 1) {
-        size_t n = piece.iov_len < bytes - at ? piece.iov_len : bytes - at;
-
-        memcpy(to + at, piece.iov_base, n);
-        at += n;
-    }
-    return slice_of(to, at);
-}
-
 struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
 {
     size_t bytes = reply_waiting(reply) - offset;
     char first[REPLY_HEAD_BYTES];
-    struct slice rest = copy_reply(reply, offset, first, sizeof first), head;
+    struct slice rest = slice_of(first, bytes < sizeof first ? bytes : sizeof first), head;
     struct blocking_notice *notice;
     uint64_t n;
 
+    reply_flatten(reply, offset, first, rest.bytes);
     if (reply->failed || !notice_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
         n > bytes / ELEMENT_MIN_BYTES)
         return NULL;
@@ -122,7 +109,8 @@ struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
     if (notice == NULL) return NULL;
     uint32_t argc = (uint32_t)(n - 2);
 
-    rest = copy_reply(reply, offset, (char *)(notice->argv + argc), bytes);
+    rest = slice_of(notice->argv + argc, bytes);
+    reply_flatten(reply, offset, (char *)(notice->argv + argc), bytes);
     bool sound = notice_count(&rest, BLOCKING_MARK[0], &n) && notice_bulk(&rest, &head) &&
                  head.bytes == HEAD_BYTES;
 

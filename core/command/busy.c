@@ -96,8 +96,7 @@ void busy_describe(struct reply *reply)
         reply_text(reply, "command");
         reply_array(reply, n);
         for (uint32_t i = 0; i < n; i++) busy_reply_word(reply, b->call->argv[i]);
-        reply_text(reply, "duration_ms");
-        reply_int(reply, (int64_t)(clock_boot_ms() - b->since_ms));
+        reply_pair_int(reply, "duration_ms", (int64_t)(clock_boot_ms() - b->since_ms));
     } else {
         reply_null(reply);
     }

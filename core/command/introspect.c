@@ -104,16 +104,16 @@ static void run_list(struct call *call)
 static const struct command *keys_of(struct call *call, struct key_places *ret)
 {
     const struct command *row = command_find(call->argv[2]);
-    int64_t argc = (int64_t)call->argc - 2;
+    uint32_t argc = call->argc - 2;
 
     if (row != NULL && row->children != NULL && argc > 1) row = command_child(row, call->argv[3]);
     if (row == NULL) {
         call_error(call, "Invalid command specified");
     } else if (row->first_key <= 0) {
         call_error(call, "The command has no key arguments");
-    } else if (row->arity > 0 ? argc != row->arity : argc < -row->arity) {
+    } else if (!command_takes(row, argc)) {
         call_error(call, "Invalid number of arguments specified for command");
-    } else if (!command_key_places(row, (uint32_t)argc, call->argv + 2, ret) ||
+    } else if (!command_key_places(row, argc, call->argv + 2, ret) ||
                (ret->n == 0 && command_is_of_type(row))) {
         call_error(call, "Invalid arguments specified for command");
     } else {

@@ -8,12 +8,6 @@
 
 /* ---- COMMAND DOCS ---------------------------------------------------------------------------- */
 
-static void reply_fact(struct reply *reply, const char *name, const char *text)
-{
-    reply_text(reply, name);
-    reply_text(reply, text);
-}
-
 /* An argument's type follows from its name. */
 static const char *argument_type(enum syntax_kind kind, const char *name)
 {
@@ -56,12 +50,9 @@ static void reply_arguments(struct reply *reply, struct syntax_node parent)
         bool key = strcmp(type, "key") == 0, flags = node.optional || node.multiple;
 
         reply_map(reply, 2u + key + (node.token.bytes != 0) + flags + (node.children.bytes != 0));
-        reply_fact(reply, "name", name);
-        reply_fact(reply, "type", type);
-        if (key) {
-            reply_text(reply, "key_spec_index");
-            reply_int(reply, 0);
-        }
+        reply_pair_text(reply, "name", name);
+        reply_pair_text(reply, "type", type);
+        if (key) reply_pair_int(reply, "key_spec_index", 0);
         if (node.token.bytes != 0) {
             reply_text(reply, "token");
             reply_bulk(reply, node.token.at, node.token.bytes);
@@ -85,9 +76,9 @@ void introspect_reply_docs(struct reply *reply, const struct command *row)
 
     reply_text(reply, row->name);
     reply_map(reply, 3u + arguments + (n_children != 0));
-    reply_fact(reply, "summary", row->summary);
-    reply_fact(reply, "since", row->since);
-    reply_fact(reply, "group", row->group);
+    reply_pair_text(reply, "summary", row->summary);
+    reply_pair_text(reply, "since", row->since);
+    reply_pair_text(reply, "group", row->group);
     if (arguments) reply_arguments(reply, all);
     if (n_children != 0) {
         reply_text(reply, "subcommands");

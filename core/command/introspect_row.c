@@ -71,18 +71,11 @@ void introspect_reply_access(struct reply *reply, const struct command *row)
     else reply_words(reply, reads, 2);
 }
 
-static void reply_field(struct reply *reply, const char *name, int64_t value)
-{
-    reply_text(reply, name);
-    reply_int(reply, value);
-}
-
 /* The head of a {type, spec} map; the spec's fields follow. */
 static void reply_spec(struct reply *reply, const char *type, uint64_t n_fields)
 {
     reply_map(reply, 2);
-    reply_text(reply, "type");
-    reply_text(reply, type);
+    reply_pair_text(reply, "type", type);
     reply_text(reply, "spec");
     reply_map(reply, n_fields);
 }
@@ -98,22 +91,23 @@ static void reply_key_spec(struct reply *reply, const struct command *row,
     if (group->after != NULL) {
         reply_spec(reply, "keyword", 2);
         reply_pair_text(reply, "keyword", group->after);
-        reply_field(reply, "startfrom", group->search_from > 0 ? group->search_from : 1);
+        reply_pair_int(reply, "startfrom", group->search_from > 0 ? group->search_from : 1);
     } else {
         reply_spec(reply, "index", 1);
-        reply_field(reply, "index", group->count_at != 0 ? group->count_at : group->first);
+        reply_pair_int(reply, "index", group->count_at != 0 ? group->count_at : group->first);
     }
     reply_text(reply, "find_keys");
     if (group->count_at != 0) {
         reply_spec(reply, "keynum", 3);
-        reply_field(reply, "keynumidx", 0);
-        reply_field(reply, "firstkey", group->first - group->count_at);
-        reply_field(reply, "keystep", row->key_step);
+        reply_pair_int(reply, "keynumidx", 0);
+        reply_pair_int(reply, "firstkey", group->first - group->count_at);
+        reply_pair_int(reply, "keystep", row->key_step);
     } else {
         reply_spec(reply, "range", 3);
-        reply_field(reply, "lastkey", group->last < 0 ? group->last : group->last - group->first);
-        reply_field(reply, "keystep", row->key_step);
-        reply_field(reply, "limit", group->half ? 2 : 0);
+        reply_pair_int(reply, "lastkey",
+                       group->last < 0 ? group->last : group->last - group->first);
+        reply_pair_int(reply, "keystep", row->key_step);
+        reply_pair_int(reply, "limit", group->half ? 2 : 0);
     }
 }
 

@@ -5,6 +5,7 @@
 
 #include "core/base/loan.h"
 #include "core/base/mem.h"
+#include "core/base/pack.h"
 
 #define KEEP_BYTES (256u << 10)
 #define FIRST_BYTES 4096u
@@ -37,10 +38,11 @@ static char *put_varint(char *at, uint64_t n)
     return at;
 }
 
-static char *put_u64(char *at, uint64_t n)
+static char *put_slice(char *at, struct slice s)
 {
-    for (int i = 0; i < 8; i++) *at++ = (char)(n >> (8 * i));
-    return at;
+    at = put_varint(at, s.bytes);
+    if (s.bytes != 0) memcpy(at, s.at, s.bytes);
+    return at + s.bytes;
 }
 
 void record_begin(struct record_buffer *b, uint64_t stamp_ms)
@@ -53,7 +55,7 @@ void record_begin(struct record_buffer *b, uint64_t stamp_ms)
 
     if (at == NULL) return;
     *at++ = RECORD_VERSION;
-    put_u64(at, stamp_ms);
+    le_put(at, stamp_ms, 8);
     b->bytes += RECORD_HEAD_BYTES;
 }
 
@@ -67,13 +69,11 @@ void record_epochs(struct record_buffer *b, const struct epochs *epochs)
     *n_at = 0;
     at = n_at + 1;
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++) {
-        size_t bytes = strlen(epoch_set_at(i)->name);
+        const char *name = epoch_set_at(i)->name;
 
         if (epochs->of[i] == 0) continue;
         ++*n_at;
-        at = put_varint(at, bytes);
-        memcpy(at, epoch_set_at(i)->name, bytes);
-        at += bytes;
+        at = put_slice(at, slice_of(name, strlen(name)));
         *at++ = (char)epochs->of[i];
     }
     b->bytes = (size_t)(at - b->at);
@@ -97,11 +97,7 @@ static void put_argv(struct record_buffer *b, int kind, uint8_t db, uint32_t arg
     if (kind != 0) *at++ = (char)kind;
     *at++ = (char)db;
     at = put_varint(at, argc);
-    for (uint32_t i = 0; i < argc; i++) {
-        at = put_varint(at, argv[i].bytes);
-        if (argv[i].bytes != 0) memcpy(at, argv[i].at, argv[i].bytes);
-        at += argv[i].bytes;
-    }
+    for (uint32_t i = 0; i < argc; i++) at = put_slice(at, argv[i]);
     b->bytes = (size_t)(at - b->at);
 }
 
@@ -122,9 +118,7 @@ static void put_key(struct record_buffer *b, int kind, uint8_t db, struct slice 
     if (at == NULL) return;
     if (kind != 0) *at++ = (char)kind;
     *at++ = (char)db;
-    at = put_varint(at, key.bytes);
-    if (key.bytes != 0) memcpy(at, key.at, key.bytes);
-    b->bytes = (size_t)(at + key.bytes - b->at);
+    b->bytes = (size_t)(put_slice(at, key) - b->at);
 }
 
 void record_key(struct record_buffer *b, enum record_kind kind, uint8_t db, struct slice key)
@@ -139,7 +133,7 @@ void record_expiring_victim(struct record_buffer *b, uint8_t db, struct slice ke
     put_key(b, RECORD_EVICT, is_known ? db | RECORD_IF_EXPIRING : db, key);
 }
 
-static void put_count(struct record_buffer *b, int kind, uint32_t n)
+static void put_number(struct record_buffer *b, int kind, uint64_t n)
 {
     char *at = room(b, 1 + VARINT_BYTES);
 
@@ -150,10 +144,10 @@ static void put_count(struct record_buffer *b, int kind, uint32_t n)
 
 void record_exec(struct record_buffer *b, uint32_t n_watched)
 {
-    put_count(b, RECORD_EXEC, n_watched);
+    put_number(b, RECORD_EXEC, n_watched);
 }
 
-void record_commands(struct record_buffer *b, uint32_t n_commands) { put_count(b, 0, n_commands); }
+void record_commands(struct record_buffer *b, uint32_t n_commands) { put_number(b, 0, n_commands); }
 
 void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t print)
 {
@@ -161,7 +155,7 @@ void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint6
     char *at = room(b, 8);
 
     if (at == NULL) return;
-    b->bytes = (size_t)(put_u64(at, print) - b->at);
+    b->bytes = (size_t)(le_put(at, print, 8) - b->at);
 }
 
 void record_part(struct record_buffer *b, uint16_t group)
@@ -170,8 +164,7 @@ void record_part(struct record_buffer *b, uint16_t group)
 
     if (at == NULL) return;
     *at++ = RECORD_PART;
-    *at++ = (char)(group & 0xff);
-    *at = (char)(group >> 8);
+    le_put(at, group, 2);
     b->bytes += 3;
 }
 
@@ -181,9 +174,7 @@ static void put_bytes(struct record_buffer *b, int kind, struct slice chunk)
 
     if (at == NULL) return;
     *at++ = (char)kind;
-    at = put_varint(at, chunk.bytes);
-    memcpy(at, chunk.at, chunk.bytes);
-    b->bytes = (size_t)(at + chunk.bytes - b->at);
+    b->bytes = (size_t)(put_slice(at, chunk) - b->at);
 }
 
 void record_chunk(struct record_buffer *b, struct slice chunk)
@@ -195,17 +186,14 @@ void record_rights(struct record_buffer *b, struct slice text)
     put_bytes(b, RECORD_RIGHTS, text);
 }
 
-static void put_id(struct record_buffer *b, int kind, uint64_t id)
+void record_upload(struct record_buffer *b, uint64_t upload)
 {
-    char *at = room(b, 1 + VARINT_BYTES);
-
-    if (at == NULL) return;
-    *at++ = (char)kind;
-    b->bytes = (size_t)(put_varint(at, id) - b->at);
+    put_number(b, RECORD_UPLOAD, upload);
 }
-
-void record_upload(struct record_buffer *b, uint64_t upload) { put_id(b, RECORD_UPLOAD, upload); }
-void record_ticket(struct record_buffer *b, uint64_t ticket) { put_id(b, RECORD_TICKET, ticket); }
+void record_ticket(struct record_buffer *b, uint64_t ticket)
+{
+    put_number(b, RECORD_TICKET, ticket);
+}
 
 void record_number(struct record_buffer *b, const struct record_number *n)
 {
@@ -214,7 +202,7 @@ void record_number(struct record_buffer *b, const struct record_number *n)
     if (at == NULL) return;
     if (n->stream != b->stream || n->number <= b->number) {
         *at++ = RECORD_STREAM;
-        at = put_varint(put_u64(at, n->stream), n->acknowledged);
+        at = put_varint(le_put(at, n->stream, 8), n->acknowledged);
         b->stream = n->stream;
         b->number = 0;
     }
@@ -225,7 +213,7 @@ void record_number(struct record_buffer *b, const struct record_number *n)
 
 void record_allowance(struct record_buffer *b, uint64_t bytes)
 {
-    if (bytes != 0) put_id(b, RECORD_ALLOWANCE, bytes);
+    if (bytes != 0) put_number(b, RECORD_ALLOWANCE, bytes);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -252,14 +240,6 @@ static bool take_varint(struct record_reader *r, uint64_t *ret)
     return false;
 }
 
-static uint64_t get_u64(const char *at)
-{
-    uint64_t n = 0;
-
-    for (int i = 7; i >= 0; i--) n = n << 8 | (uint8_t)at[i];
-    return n;
-}
-
 static bool take_slice(struct record_reader *r, struct slice *ret)
 {
     uint64_t bytes;
@@ -281,7 +261,7 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
                          "log entry of version %u, this program knows %u: was the folder written "
                          "by a newer LoomCache?",
                          r->version, EPOCH_OWN + 1);
-    r->stamp_ms = get_u64(payload.at + 1);
+    r->stamp_ms = le_get(payload.at + 1, 8);
     r->allowance_bytes = r->numbered.stream = 0;
     r->at += RECORD_HEAD_BYTES;
     r->epochs = slice_of(r->at, 0);
@@ -319,7 +299,7 @@ int record_read_epochs(const struct record_reader *r, struct epochs *ret, struct
     return 0;
 }
 
-static int take_argv(struct record_reader *r, struct record *ret, struct error *error)
+int record_read_inner(struct record_reader *r, struct record *ret, struct error *error)
 {
     uint64_t argc;
 
@@ -354,7 +334,7 @@ static int take_key(struct record_reader *r, uint8_t *ret_db, struct slice *ret_
     return 0;
 }
 
-static int take_count(struct record_reader *r, uint32_t *ret, struct error *error)
+int record_read_count(struct record_reader *r, uint32_t *ret, struct error *error)
 {
     uint64_t n;
 
@@ -374,7 +354,7 @@ static bool take_number(struct record_reader *r)
 
     if (*r->at == RECORD_STREAM) {
         if (r->end - r->at < 1 + 8) return false;
-        *n = (struct record_number){.stream = get_u64(r->at + 1)};
+        *n = (struct record_number){.stream = le_get(r->at + 1, 8)};
         r->at += 1 + 8;
         if (!take_varint(r, &n->acknowledged) || r->at == r->end) return false;
     }
@@ -420,19 +400,18 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     if (rc != 0) return rc;
     ret->kind = (enum record_kind)(uint8_t)*r->at++;
     switch (ret->kind) {
-    case RECORD_COMMAND: rc = take_argv(r, ret, error); break;
+    case RECORD_COMMAND: rc = record_read_inner(r, ret, error); break;
     case RECORD_EVICT:
         rc = take_key(r, &ret->db, &ret->key, error);
         ret->if_expiring = r->version >= RECORD_VERSION_EPOCHS && (ret->db & RECORD_IF_EXPIRING);
         if (ret->if_expiring) ret->db ^= RECORD_IF_EXPIRING;
         break;
     case RECORD_EXPIRE: rc = take_key(r, &ret->db, &ret->key, error); break;
-    case RECORD_EXEC: rc = take_count(r, &ret->n_watched, error); break;
+    case RECORD_EXEC: rc = record_read_count(r, &ret->n_watched, error); break;
     case RECORD_PART:
         if (r->end - r->at < 2) return corrupt(r, "a part without its group", error);
-        ret->group = (uint16_t)((uint8_t)r->at[0] | (uint8_t)r->at[1] << 8);
+        ret->group = (uint16_t)le_get(r->at, 2);
         r->at += 2;
-        rc = 0;
         break;
     case RECORD_CHUNK:
         if (take_slice(r, &ret->chunk) && ret->chunk.bytes > 0) return 1;
@@ -452,19 +431,9 @@ int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct slice *
 
     if (rc != 0) return rc;
     if (r->end - r->at < 8) return corrupt(r, "a watched key without its print", error);
-    *ret_print = get_u64(r->at);
+    *ret_print = le_get(r->at, 8);
     r->at += 8;
     return 0;
-}
-
-int record_read_count(struct record_reader *r, uint32_t *ret, struct error *error)
-{
-    return take_count(r, ret, error);
-}
-
-int record_read_inner(struct record_reader *r, struct record *ret, struct error *error)
-{
-    return take_argv(r, ret, error);
 }
 
 void record_reader_free(struct record_reader *r)

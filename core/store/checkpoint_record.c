@@ -6,6 +6,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/pack.h"
 #include "core/store/tier_private.h"
 
 #define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
@@ -52,19 +53,6 @@ static const char *length_get(const uint8_t **at, const uint8_t *end, uint64_t m
     return bad;
 }
 
-static void u64_put(char *at, uint64_t value)
-{
-    for (int i = 0; i < 8; i++) at[i] = (char)(value >> (8 * i));
-}
-
-static uint64_t u64_get(const uint8_t *at)
-{
-    uint64_t value = 0;
-
-    for (int i = 0; i < 8; i++) value |= (uint64_t)at[i] << (8 * i);
-    return value;
-}
-
 size_t checkpoint_record_bytes(const struct checkpoint_record *record)
 {
     size_t type_bytes = record->type != NULL ? 2 + strlen(record->type->name) : 0;
@@ -74,7 +62,9 @@ size_t checkpoint_record_bytes(const struct checkpoint_record *record)
            (record->expires_ms != 0 ? 8 : 0) + record->key.bytes + record->value.bytes;
 }
 
-size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
+/* checkpoint_record_pack - into at, perhaps without its value; how many bytes that took. */
+static size_t checkpoint_record_pack(const struct checkpoint_record *record, bool with_value,
+                                     char *at)
 {
     size_t n = 3;
 
@@ -84,7 +74,7 @@ size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
     n += varint_put(at + n, record->key.bytes);
     n += varint_put(at + n, record->value.bytes);
     if (record->expires_ms != 0) {
-        u64_put(at + n, record->expires_ms);
+        le_put(at + n, record->expires_ms, 8);
         n += 8;
     }
     if (record->type != NULL) {
@@ -96,13 +86,16 @@ size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at)
         at[n++] = (char)record->type->version;
     }
     if (record->kind == CHECKPOINT_OBJECT) {
-        u64_put(at + n, record->generation);
-        u64_put(at + n + 8, record->ends_ms);
-        u64_put(at + n + 16, record->key_expires_ms);
+        le_put(at + n, record->generation, 8);
+        le_put(at + n + 8, record->ends_ms, 8);
+        le_put(at + n + 16, record->key_expires_ms, 8);
         n += OBJECT_HEAD;
     }
     memcpy(at + n, record->key.at, record->key.bytes);
-    return n + record->key.bytes;
+    n += record->key.bytes;
+    if (!with_value || record->value.bytes == 0) return n;
+    memcpy(at + n, record->value.at, record->value.bytes);
+    return n + record->value.bytes;
 }
 
 static const char *check_lz4(struct slice value)
@@ -129,9 +122,9 @@ static const char *type_get(const uint8_t **at, const uint8_t *end, struct check
         return "its type, or that version of it, is not known to this release";
     *at += bytes;
     if (ret->kind != CHECKPOINT_OBJECT) return NULL;
-    ret->generation = u64_get(*at - OBJECT_HEAD);
-    ret->ends_ms = u64_get(*at - OBJECT_HEAD + 8);
-    ret->key_expires_ms = u64_get(*at - OBJECT_HEAD + 16);
+    ret->generation = le_get(*at - OBJECT_HEAD, 8);
+    ret->ends_ms = le_get(*at - OBJECT_HEAD + 8, 8);
+    ret->key_expires_ms = le_get(*at - OBJECT_HEAD + 16, 8);
     return NULL;
 }
 
@@ -157,7 +150,7 @@ const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *r
     if (why != NULL) return why;
     if ((size_t)(end - at) < (expires ? 8 : 0) + key_bytes + value_bytes) return cut_off;
     if (expires) {
-        ret->expires_ms = u64_get(at);
+        ret->expires_ms = le_get(at, 8);
         if (ret->expires_ms == 0) return "it expires at a time that means never";
         at += 8;
     }
@@ -216,10 +209,7 @@ int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes)
 void checkpoint_records_add(struct checkpoint_records *records,
                             const struct checkpoint_record *record)
 {
-    records->bytes += checkpoint_record_pack(record, records->at + records->bytes);
-    if (record->value.bytes != 0)
-        memcpy(records->at + records->bytes, record->value.at, record->value.bytes);
-    records->bytes += record->value.bytes;
+    records->bytes += checkpoint_record_pack(record, true, records->at + records->bytes);
     records->n++;
 }
 
@@ -287,15 +277,9 @@ bool checkpoint_chunk_add(struct checkpoint_chunk *chunk, const struct checkpoin
     size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
 
     if (chunk->blob != NULL || bytes > chunk->room - chunk->bytes) return false;
-    chunk->bytes += checkpoint_record_pack(record, chunk->at + chunk->bytes);
+    chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);
     chunk->n++;
-    if (blob != NULL) {
-        chunk->blob = loom_blob_hold(blob);
-        return true;
-    }
-    if (record->value.bytes != 0)
-        memcpy(chunk->at + chunk->bytes, record->value.at, record->value.bytes);
-    chunk->bytes += record->value.bytes;
+    if (blob != NULL) chunk->blob = loom_blob_hold(blob);
     return true;
 }
 

@@ -23,8 +23,6 @@ struct checkpoint_record {
 };
 /* checkpoint_record_bytes - how long it is, packed. */
 size_t checkpoint_record_bytes(const struct checkpoint_record *record);
-/* checkpoint_record_pack - all of it but the value, into at; how many bytes that took. */
-size_t checkpoint_record_pack(const struct checkpoint_record *record, char *at);
 /* checkpoint_record_parse - the record that in begins with; key and value point into it.
  * *ret_bytes is its length.  NULL, or what is wrong: the rest of a sentence. */
 const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *ret,

@@ -1,4 +1,7 @@
-/* limit.c - the memory and item limits: one pool, a quota per partition.  The idea: store.h. */
+/* limit.c - the memory and item limits: one pool, a quota per partition.  The idea: store.h.
+ *
+ * The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
+ * writes. */
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -8,12 +11,6 @@
 #define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
 
 #define REBALANCE_CALL_VICTIMS 8192 /* of one store_rebalance(): a few milliseconds */
-
-static int64_t pool_load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
-
-/* The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
- * writes. */
-static void pool_set(int64_t *at, int64_t value) { __atomic_store_n(at, value, __ATOMIC_RELAXED); }
 
 /* What a partition takes from the pool at once, so that the pool's line is seldom fought over. */
 static int64_t chunk_of(int64_t max, uint32_t n_partitions)
@@ -29,13 +26,13 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
     int64_t lacking = q->used + need - q->allowance, chunk = chunk_of(max, p->store->n_partitions);
 
     if (max == 0 || lacking <= 0 || need <= 0) return 0;
-    for (int64_t have = pool_load(pool); have >= lacking;) {
+    for (int64_t have = METRIC_READ(*pool); have >= lacking;) {
         int64_t take = lacking > chunk ? lacking : chunk;
 
         if (take > have) take = have;
         if (__atomic_compare_exchange_n(pool, &have, have - take, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED)) {
-            pool_set(&q->allowance, q->allowance + take);
+            METRIC_SET(q->allowance, q->allowance + take);
             return 0;
         }
     }
@@ -44,7 +41,7 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
 
 static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
 {
-    pool_set(&q->allowance, q->allowance + lacking);
+    METRIC_SET(q->allowance, q->allowance + lacking);
     __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
@@ -96,7 +93,7 @@ static bool evict_one(struct partition *p, struct loom_room *room)
 
 bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode)
 {
-    int64_t max = pool_load(&p->store->max_memory);
+    int64_t max = METRIC_READ(p->store->max_memory);
 
     return max == 0 || bytes <= max || mode == ROOM_BORROW || p->logged;
 }
@@ -111,7 +108,7 @@ int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_m
                   struct loom_room *room)
 {
     struct store *store = p->store;
-    int64_t max_bytes = pool_load(&store->max_memory), max_items = pool_load(&store->max_items);
+    int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
 
     if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
     if (p->borrows) mode = ROOM_BORROW;
@@ -142,39 +139,37 @@ no_space:
     return LOOM_E_NOSPACE;
 }
 
-static void give_back(struct partition *p, struct quota *q, int64_t *pool, int64_t max,
-                      int64_t keep)
+static void give_back(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
 {
     int64_t slack = q->allowance - (q->used > 0 ? q->used : 0);
 
-    (void)p;
     if (max == 0 || slack <= keep) return;
-    pool_set(&q->allowance, q->allowance - slack);
+    METRIC_SET(q->allowance, q->allowance - slack);
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
 
 void room_return(struct partition *p)
 {
     struct store *store = p->store;
-    int64_t max_bytes = pool_load(&store->max_memory), max_items = pool_load(&store->max_items);
+    int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
     uint32_t n = store->n_partitions;
 
-    give_back(p, &p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
-    give_back(p, &p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
+    give_back(&p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
+    give_back(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
 }
 
 void room_return_all(struct partition *p)
 {
     struct store *store = p->store;
 
-    give_back(p, &p->bytes, &store->pool_bytes, pool_load(&store->max_memory), 0);
-    give_back(p, &p->items, &store->pool_items, pool_load(&store->max_items), 0);
+    give_back(&p->bytes, &store->pool_bytes, METRIC_READ(store->max_memory), 0);
+    give_back(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
 }
 
 void room_use(struct partition *p, int64_t bytes, int64_t items)
 {
-    pool_set(&p->bytes.used, p->bytes.used + bytes);
-    pool_set(&p->items.used, p->items.used + items);
+    METRIC_SET(p->bytes.used, p->bytes.used + bytes);
+    METRIC_SET(p->items.used, p->items.used + items);
     METRIC_SET(p->stats.used_bytes, (uint64_t)p->bytes.used);
     if (bytes < 0 && p->store->n_partitions > 1) room_return(p);
 }
@@ -202,9 +197,9 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
 
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
-        int64_t has = evenly     ? pool_load(&p->items.used) - pool_load(&p->claimed_items)
-                      : by_bytes ? pool_load(&p->bytes.allowance) - pool_load(&p->claimed_bytes)
-                                 : pool_load(&p->items.allowance) - pool_load(&p->claimed_items);
+        int64_t has = evenly     ? METRIC_READ(p->items.used) - METRIC_READ(p->claimed_items)
+                      : by_bytes ? METRIC_READ(p->bytes.allowance) - METRIC_READ(p->claimed_bytes)
+                                 : METRIC_READ(p->items.allowance) - METRIC_READ(p->claimed_items);
 
         if (has <= most || (empty->bits[i / 64] >> (i % 64) & 1) != 0) continue;
         best = p;
@@ -217,14 +212,14 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
 
 static bool owes_bytes(const struct store *store, int64_t wanted_bytes)
 {
-    return pool_load(&store->max_memory) != 0 && pool_load(&store->pool_bytes) < wanted_bytes &&
+    return METRIC_READ(store->max_memory) != 0 && METRIC_READ(store->pool_bytes) < wanted_bytes &&
            !METRIC_READ(store->is_covered);
 }
 
 static bool owes(const struct store *store, int64_t wanted_bytes)
 {
     return owes_bytes(store, wanted_bytes) ||
-           (pool_load(&store->max_items) != 0 && pool_load(&store->pool_items) < 0);
+           (METRIC_READ(store->max_items) != 0 && METRIC_READ(store->pool_items) < 0);
 }
 
 /* room_collect - evict until the pool holds wanted_bytes, or so many victims have gone. */
@@ -325,14 +320,14 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 
-        pool_set(&p->bytes.allowance, p->bytes.used);
-        pool_set(&p->items.allowance, p->items.used);
+        METRIC_SET(p->bytes.allowance, p->bytes.used);
+        METRIC_SET(p->items.allowance, p->items.used);
         bytes -= p->bytes.used;
         items -= p->items.used;
         policy_resize(p);
     }
     METRIC_SET(store->spared.until_ms, 0); /* they fitted the old limit */
-    pool_set(&store->pool_bytes, bytes);
-    pool_set(&store->pool_items, items);
+    METRIC_SET(store->pool_bytes, bytes);
+    METRIC_SET(store->pool_items, items);
     partition_set_unlock(&all, store);
 }

@@ -17,8 +17,6 @@
 #define SURPLUS_VICTIMS_MAX 128  /* under one hold of a lock */
 #define SPREAD_VICTIMS_MAX 65536 /* of one write; housekeeping finds the rest */
 
-static int64_t counter_load(const int64_t *at) { return __atomic_load_n(at, __ATOMIC_RELAXED); }
-
 static void counter_add(int64_t *at, int64_t n) { __atomic_fetch_add(at, n, __ATOMIC_RELAXED); }
 
 void store_set_logged(struct store *store)
@@ -206,20 +204,20 @@ struct side {
 
 static struct side side_bytes(struct store *store)
 {
-    return (struct side){tier_covers(store) ? 0 : counter_load(&store->max_memory),
+    return (struct side){tier_covers(store) ? 0 : METRIC_READ(store->max_memory),
                          &store->pool_bytes, &store->flight_bytes};
 }
 
 static struct side side_items(struct store *store)
 {
-    return (struct side){counter_load(&store->max_items), &store->pool_items, &store->flight_items};
+    return (struct side){METRIC_READ(store->max_items), &store->pool_items, &store->flight_items};
 }
 
 static int64_t owed(const struct side *side)
 {
     if (side->max == 0) return 0;
-    return counter_load(&side->flight->reserved) - counter_load(&side->flight->claimed) -
-           counter_load(side->pool);
+    return METRIC_READ(side->flight->reserved) - METRIC_READ(side->flight->claimed) -
+           METRIC_READ(*side->pool);
 }
 
 static void name_claimed(struct partition *p, const loom_entry *e,
@@ -338,7 +336,7 @@ void logged_settled(struct store *store, struct logged_reservation *reservation)
 
 static int64_t slack(const struct quota *quota)
 {
-    int64_t n = counter_load(&quota->allowance) - counter_load(&quota->used);
+    int64_t n = METRIC_READ(quota->allowance) - METRIC_READ(quota->used);
 
     return n > 0 ? n : 0;
 }

@@ -196,18 +196,9 @@ static int read_own(const struct directory *d, const struct ini *sources, struct
     return rc;
 }
 
-static bool is_the_same(struct user *a, struct user *b)
+static bool is_the_same(const struct user *a, const struct user *b)
 {
-    struct text texts[2] = {{0}};
-
-    users_write(&(struct users){&a, 1, 1}, &texts[0]);
-    users_write(&(struct users){&b, 1, 1}, &texts[1]);
-    bool is = texts[0].used > 0 && slice_equal(slice_of(texts[0].at, texts[0].used),
-                                               slice_of(texts[1].at, texts[1].used));
-
-    text_free(&texts[0]);
-    text_free(&texts[1]);
-    return is;
+    return a->born == b->born && slice_equal(a->line, b->line);
 }
 
 /* report_own - what a SIGHUP has made of [users]. */

@@ -326,10 +326,8 @@ static void run_function_stats(struct call *call)
     reply_map(reply, 1);
     reply_text(reply, "LUA");
     reply_map(reply, 2);
-    reply_text(reply, "libraries_count");
-    reply_int(reply, (int64_t)count.n[CATALOG_LIBRARY]);
-    reply_text(reply, "functions_count");
-    reply_int(reply, (int64_t)count.n[CATALOG_FUNCTION]);
+    reply_pair_int(reply, "libraries_count", (int64_t)count.n[CATALOG_LIBRARY]);
+    reply_pair_int(reply, "functions_count", (int64_t)count.n[CATALOG_FUNCTION]);
 }
 
 #define ROW(name, run, arity, flags, syntax, summary)                                              \

@@ -20,7 +20,7 @@ struct source {
 
     /* the rest is private */
     struct reply elements, said;
-    const char *next; /* in elements */
+    struct loom_span next; /* in elements */
     struct value_view view;
     char *name; /* STORE_KEY_MAX bytes, when a pattern has needed them */
 };

@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/execute.h"
+#include "core/command/script.h"
 #include "core/command/session.h"
 #include "core/store/logged.h"
 #include "core/store/types.h"
@@ -76,27 +77,13 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     return source_fail(s, to->at + 1);
 }
 
-/* take_length - of a bulk or an array in a reply that this node has just written; -1: null. */
-static int64_t take_length(const char **at)
-{
-    const char *digits = *at + 1, *end = digits;
-    int64_t n = -1;
-
-    while (*end != '\r') end++;
-    bytes_to_i64(slice_of(digits, (size_t)(end - digits)), &n);
-    *at = end + 2;
-    return n;
-}
-
 /* take_bulk - of a reply in RESP2; at NULL: null. */
-static struct slice take_bulk(const char **at)
+static struct slice take_bulk(struct loom_span *rest)
 {
-    int64_t bytes = take_length(at);
-    const char *text = *at;
+    struct loom_element bulk;
 
-    if (bytes < 0) return slice_of(NULL, 0);
-    *at += bytes + 2;
-    return slice_of(text, (size_t)bytes);
+    script_take(rest, &bulk);
+    return bulk.kind == LOOM_NULL ? slice_of(NULL, 0) : slice_of(bulk.text.at, bulk.text.bytes);
 }
 
 bool source_open(struct source *s, struct call *call)
@@ -108,6 +95,7 @@ bool source_open(struct source *s, struct call *call)
     } readers[] = {[SOURCE_LIST] = {"list", WORD("lrange"), 4},
                    [SOURCE_SET] = {"set", WORD("smembers"), 2},
                    [SOURCE_SORTED_SET] = {"zset", WORD("zrange"), 4}};
+    struct loom_element array;
     struct store_key key;
 
     *s = (struct source){.call = call, .reply_start = call->reply->bytes};
@@ -121,8 +109,9 @@ bool source_open(struct source *s, struct call *call)
     const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
 
     if (!source_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
-    s->next = s->elements.at;
-    s->n_elements = (uint64_t)take_length(&s->next);
+    s->next = (struct loom_span){s->elements.at, s->elements.bytes};
+    script_take(&s->next, &array);
+    s->n_elements = (uint64_t)array.n;
     return true;
 }
 
@@ -155,9 +144,7 @@ static bool source_read(struct source *s, struct slice name, struct slice field,
     }
     if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->said))
         return false;
-    const char *at = s->said.at;
-
-    *ret = take_bulk(&at);
+    *ret = take_bulk(&(struct loom_span){s->said.at, s->said.bytes});
     return true;
 }
 
