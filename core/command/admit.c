@@ -48,25 +48,12 @@ static void admit_queued(void *dry, const struct call *call)
     if (call->command->flags & COMMAND_GROWS) execute_dry_run(call, dry);
 }
 
-/* admit_is_doomed - a watched key has changed: the transaction will not run. */
-static bool admit_is_doomed(const struct call *exec, const struct transaction *t)
-{
-    struct partition_set set = {{0}};
-
-    watched_partitions(&t->watched, &set);
-    partition_set_lock(&set, exec->store, exec->now_ms);
-    bool changed = watched_changed(&t->watched, exec->now_ms);
-
-    partition_set_unlock(&set, exec->store);
-    return changed;
-}
-
 int admit_transaction(const struct call *exec, const struct transaction *t)
 {
     struct dry_run dry;
 
     if (!(t->flags & COMMAND_GROWS) || store_max_memory(exec->store) == 0 ||
-        admit_is_doomed(exec, t))
+        watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* then it will not run */
         return 0;
     dry_run_init(&dry);
     admit_each_write(exec, t, admit_queued, &dry);

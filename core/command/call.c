@@ -25,6 +25,14 @@ void call_wrong_args(struct call *call)
     call_error(call, "wrong number of arguments for '%s' command", call->command->name);
 }
 
+void call_bad_subcommand(struct call *call, const char *command)
+{
+    struct slice name = call->argv[1];
+
+    call_error(call, "unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
+               (int)(name.bytes < 128 ? name.bytes : 128), name.at, command);
+}
+
 void call_syntax_error(struct call *call) { call_error(call, "syntax error"); }
 
 void call_failed(struct call *call, int code)

@@ -12,6 +12,8 @@ static inline bool call_is_string(const loom_entry *e)
     return loom_entry_type(e) <= LOOM_TYPE_STRING_LZ4;
 }
 
+/* call_bad_subcommand - its arguments are none that it takes.  command: in upper case. */
+void call_bad_subcommand(struct call *call, const char *command);
 /* call_blob - the blob that an argument was received in; NULL: it has none. */
 static inline struct loom_blob *call_blob(const struct call *call, uint32_t arg)
 {

@@ -2,12 +2,14 @@
  *
  * Walking over all keys is scan.c; how long they live is expire.c.
  */
+#include "core/base/mem.h"
 #include "core/command/allowance.h"
 #include "core/command/call.h"
-#include "core/command/keys_carry.h"
 #include "core/command/session.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
+
+#define CARRY_SMALL_BYTES 256
 
 /* ---- being there ---------------------------------------------------------------------------- */
 
@@ -49,18 +51,45 @@ static void run_type(struct call *call)
 
 /* ---- other names, other databases ----------------------------------------------------------- */
 
+/* carry - e's value, with its expiry, takes the place of what another key holds: RENAME, COPY,
+ * MOVE.  borrow as in struct store_put.  Errors as value_read() and partition_put().
+ *
+ * What an entry holds may move or leave as soon as anything is put into its partition, so a small
+ * value is copied.  A large one (a blob, an object) is held and travels without a copy. */
+static int carry(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
+{
+    char small[CARRY_SMALL_BYTES], *copy = small;
+    struct value_view view;
+    int rc = value_read(p, e, &view);
+
+    if (rc != 0) return rc;
+    struct store_put put = {.value = {view.at, view.bytes},
+                            .blob = view.blob != NULL ? loom_blob_hold(view.blob) : NULL,
+                            .expires_ms = loom_entry_expires_ms(e),
+                            .borrow = borrow,
+                            .kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e)};
+
+    if (view.blob == NULL && view.unpacked == NULL) { /* it lies in the entry */
+        if (view.bytes > sizeof small) copy = mem_alloc(MEM_OTHER, view.bytes);
+        if (copy == NULL) return LOOM_E_NOMEM;
+        put.value.at = memcpy(copy, view.at, view.bytes);
+    }
+    put.old = partition_find(to, STORE_PEEK);
+    rc = partition_put(to, &put, NULL);
+    value_release(&view);
+    loom_blob_drop(put.blob);
+    if (copy != small) mem_free(MEM_OTHER, copy);
+    return rc;
+}
+
 /* Take e away from one key and put it at another.  For a moment it is there twice, over this
  * partition's limit if need be: the node holds no more afterwards, so nothing is pushed out for it.
  * On failure nothing has changed.  events: the names of what happens to the two. */
 static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
                       const char *const events[2])
 {
-    struct carried carried;
-    int rc = carry_take(from->partition, e, &carried);
+    int rc = carry(from->partition, e, to, true);
 
-    if (rc != 0) return rc;
-    rc = carry_put(&carried, to, partition_find(to, STORE_PEEK), true);
-    carry_drop(&carried);
     if (rc != 0) return rc;
     e = partition_find(from, STORE_PEEK);
     if (e != NULL) partition_remove(from, e);
@@ -100,16 +129,15 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
 {
     int64_t n;
 
-    if (not_a_number != NULL && !bytes_to_i64(call->argv[arg], &n)) {
+    if (not_a_number != NULL &&
+        (!bytes_to_i64(call->argv[arg], &n) || n < INT32_MIN || n > INT32_MAX)) {
         call_error(call, "%s", not_a_number);
         return false;
     }
     if (!call_i64(call, arg, &n)) return false;
     if (n < INT32_MIN || n > INT32_MAX) {
-        if (not_a_number != NULL) call_error(call, "%s", not_a_number);
-        else
-            call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
-                       INT32_MAX);
+        call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
+                   INT32_MAX);
         return false;
     }
     if (n < 0 || n >= (int64_t)STORE_DBS) {
@@ -131,21 +159,18 @@ static bool one_db(struct call *call, const char *what)
 
 static bool parse_copy(struct call *call, uint8_t *ret_db, bool *ret_replace)
 {
-    uint8_t db = call->session->db;
-    bool replace = false;
-
+    *ret_db = call->session->db;
+    *ret_replace = false;
     for (uint32_t i = 3; i < call->argc; i++) {
         if (slice_is(call->argv[i], "replace")) {
-            replace = true;
+            *ret_replace = true;
         } else if (slice_is(call->argv[i], "db") && i + 1 < call->argc) {
-            if (!parse_db(call, ++i, NULL, &db)) return false;
+            if (!parse_db(call, ++i, NULL, ret_db)) return false;
         } else {
             call_syntax_error(call);
             return false;
         }
     }
-    *ret_db = db;
-    *ret_replace = replace;
     return true;
 }
 
@@ -156,9 +181,8 @@ static void same_objects(struct call *call)
 
 static void run_copy(struct call *call)
 {
-    struct carried carried;
     struct store_key to;
-    loom_entry *e, *old;
+    loom_entry *e;
     bool replace;
     uint8_t db;
     int rc;
@@ -179,12 +203,7 @@ static void run_copy(struct call *call)
     /* A string's copy becomes a whole one at its first change; an object's shares the rest. */
     if (call_is_string(e) && !allowance_admits(call)) return;
     if (call_is_string(e)) allowance_spend(call, value_bytes(call->keys[0].partition, e));
-    rc = carry_take(call->keys[0].partition, e, &carried);
-    if (rc == 0) {
-        old = partition_find(&to, STORE_PEEK);
-        rc = carry_put(&carried, &to, old, false);
-        carry_drop(&carried);
-    }
+    rc = carry(call->keys[0].partition, e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);

@@ -97,9 +97,6 @@ static void run_object_help(struct call *call)
     for (size_t i = 0; i < n; i++) reply_simple(call->reply, lines[i]);
 }
 
-/* The container's own row is never run: one word is too few, two choose a child. */
-static void run_object(struct call *call) { call_wrong_args(call); }
-
 void command_memory_usage(struct call *call)
 {
     loom_entry *e;
@@ -139,8 +136,9 @@ static const struct command object_children[] = {
     {.name = NULL},
 };
 
+/* The container's own row is never run: one word is too few, two choose a child. */
 const struct command command_rows_object[] = {
-    CMD_ROW("object", run_object, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
+    CMD_ROW("object", call_wrong_args, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
             "subcommand [key]", "Looks at one key from the inside.", .children = object_children),
     {.name = NULL},
 };

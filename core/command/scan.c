@@ -63,8 +63,9 @@ struct scan {
     struct glob *glob;
     struct partition *walked;
     uint8_t db;
-    uint32_t n_visited, n_steps, n_found;
-    struct reply keys;
+    uint32_t n_visited, n_steps;
+    uint64_t n_found;
+    struct reply *keys; /* where they are written */
 };
 
 /* place_width - how many places a partition has: of a cluster's cursor only. */
@@ -145,7 +146,7 @@ static void scan_each(void *arg, loom_entry *e)
     if (loom_entry_db(e) != scan->db) return;
     if (scan->type.at != NULL && !slice_is(scan->type, value_type_name(scan->walked, e))) return;
     if (!glob_match(scan->glob, key_of(e))) return;
-    reply_bulk(&scan->keys, loom_entry_key(e), e->key_bytes);
+    reply_bulk(scan->keys, loom_entry_key(e), e->key_bytes);
     scan->n_found++;
 }
 
@@ -156,7 +157,7 @@ static bool scan_enough(const struct scan *scan)
     if (max_steps < SCAN_STEPS_MIN) max_steps = SCAN_STEPS_MIN;
     if (max_steps > SCAN_STEPS_MAX) max_steps = SCAN_STEPS_MAX;
     return scan->n_visited >= scan->count || scan->n_steps >= max_steps ||
-           reply_waiting(&scan->keys) >= SCAN_OUTPUT_BYTES || scan->keys.failed;
+           reply_waiting(scan->keys) >= SCAN_OUTPUT_BYTES || scan->keys->failed;
 }
 
 /* Steps in one partition; the cursor where to go on, 0 when through with it. */
@@ -189,52 +190,35 @@ static void walk(struct call *call, struct scan *scan)
 
 static void run_scan(struct call *call)
 {
-    struct scan scan = {.count = 10, .pattern = {"*", 1}};
+    struct reply keys = {0};
+    struct scan scan = {.count = 10, .pattern = {"*", 1}, .keys = &keys};
     char digits[20];
 
     if (!parse_scan(call, &scan)) return;
-    reply_begin(&scan.keys, call->reply->proto, 0);
+    reply_begin(&keys, call->reply->proto, 0);
     scan.glob = glob_compile(scan.pattern, STORE_KEY_MAX, false);
     if (scan.glob != NULL) walk(call, &scan);
-    if (scan.glob == NULL || scan.keys.failed) {
+    if (scan.glob == NULL || keys.failed) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
         reply_array(call->reply, 2);
         reply_bulk(call->reply, digits, bytes_from_u64(digits, cursor_of(call, &scan)));
         reply_array(call->reply, scan.n_found);
-        if (scan.n_found > 0)
-            reply_raw(call->reply, scan.keys.at + scan.keys.start, reply_waiting(&scan.keys));
+        if (scan.n_found > 0) reply_raw(call->reply, keys.at + keys.start, reply_waiting(&keys));
     }
-    reply_free(&scan.keys);
+    reply_free(&keys);
     glob_free(scan.glob);
 }
 
 /* ---- KEYS ----------------------------------------------------------------------------------- */
 
-struct list {
-    struct reply *reply;
-    struct glob *glob;
-    uint8_t db;
-    uint64_t n;
-};
-
-static void list_each(void *arg, loom_entry *e)
-{
-    struct list *list = arg;
-
-    if (loom_entry_db(e) != list->db) return;
-    if (!glob_match(list->glob, key_of(e))) return;
-    reply_bulk(list->reply, loom_entry_key(e), e->key_bytes);
-    list->n++;
-}
-
 /* Each partition is listed under one hold of its lock, so no key comes twice. */
 static void run_keys(struct call *call)
 {
-    struct list list = {.reply = call->reply,
+    struct scan scan = {.keys = call->reply,
                         .glob = glob_compile(call->argv[1], STORE_KEY_MAX, false)};
 
-    if (list.glob == NULL) {
+    if (scan.glob == NULL) {
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
@@ -247,13 +231,13 @@ static void run_keys(struct call *call)
         if (METRIC_READ(p->stats.n_items) == 0) continue;
         if (call->reply->failed) break; /* the reply's limit: the connection is as good as closed */
         call_lock(call, p);
-        list.db = physical_db(call);
-        do cursor = partition_scan(p, cursor, list_each, &list);
+        scan.db = physical_db(call);
+        do cursor = partition_scan(p, cursor, scan_each, &scan);
         while (cursor != 0 && !call->reply->failed);
         call_unlock(call, p);
     }
-    reply_array_at(call->reply, place, list.n);
-    glob_free(list.glob);
+    reply_array_at(call->reply, place, scan.n_found);
+    glob_free(scan.glob);
 }
 
 /* ---- RANDOMKEY ------------------------------------------------------------------------------ */

@@ -33,7 +33,6 @@ static void forget_queue(struct transaction *t)
     for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);
     scratch_reset(&t->scratch, 0);
     mem_free(MEM_CONN, t->keys);
-    mem_free(MEM_CONN, t->indexes);
     *t = (struct transaction){.watched = t->watched};
 }
 
@@ -89,16 +88,13 @@ void transaction_spoil(struct session *session)
 static int reserve_keys(struct transaction *t, uint32_t n)
 {
     uint32_t room = t->keys_room != 0 ? t->keys_room : KEYS_ROOM_MIN;
-    void *keys, *indexes;
+    void *keys;
 
     if (n <= t->keys_room) return 0;
     while (room < n) room *= 2;
     keys = mem_realloc(MEM_CONN, t->keys, room * sizeof *t->keys);
     if (keys == NULL) return LOOM_E_NOMEM;
     t->keys = keys;
-    indexes = mem_realloc(MEM_CONN, t->indexes, room * sizeof *t->indexes);
-    if (indexes == NULL) return LOOM_E_NOMEM;
-    t->indexes = indexes;
     t->keys_room = room;
     return 0;
 }
@@ -107,18 +103,18 @@ static int reserve_keys(struct transaction *t, uint32_t n)
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
     const struct command *command = call->command;
-    int n = command_keys(command, call->argc, call->argv, NULL, 0);
+    struct key_places places;
 
     if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) {
         t->wide = true;
         if ((command->flags & COMMAND_ROUTED) && !(command->flags & COMMAND_SCRIPT))
             t->wide_data = true;
     }
-    if (n <= 0) return 0; /* ill-formed: it will answer so when it is run */
-    if (reserve_keys(t, (uint32_t)n) != 0) return LOOM_E_NOMEM;
-    command_keys(command, call->argc, call->argv, t->indexes, t->keys_room);
-    for (int i = 0; i < n; i++) {
-        struct slice name = call->argv[t->indexes[i]];
+    /* Ill-formed: it has no keys, and will answer so when it is run. */
+    command_key_places(command, call->argc, call->argv, &places);
+    if (reserve_keys(t, places.n) != 0) return LOOM_E_NOMEM;
+    for (uint32_t i = 0; i < places.n; i++) {
+        struct slice name = call->argv[key_places_at(&places, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);
 
         if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
@@ -164,18 +160,12 @@ int transaction_add(struct transaction *t, const struct call *call)
 void transaction_queue(struct call *call)
 {
     struct transaction *t = call->session->transaction;
-    int rc = LOOM_E_UNSUPPORTED;
+    int rc = 0;
 
-    if (call->command->flags & COMMAND_NO_MULTI) {
-        call_error(call, "Command not allowed inside a transaction");
-        goto out;
-    }
-    if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store)) {
-        call_failed(call, LOOM_E_NOSPACE);
-        goto out;
-    }
     /* Spoiled: nothing of it will run, so nothing more is kept. */
-    rc = t->spoiled ? 0 : over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
+    if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store))
+        rc = LOOM_E_NOSPACE;
+    else if (!t->spoiled) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
     if (rc == LOOM_E_LIMIT)
         call_error(call, "transaction is too large (the limits are %u commands and %u bytes)",
                    TRANSACTION_COMMANDS_MAX, TRANSACTION_BYTES_MAX);
@@ -183,7 +173,6 @@ void transaction_queue(struct call *call)
         call_error(call, "key is too long (the limit is %u bytes)", STORE_KEY_MAX);
     else if (rc != 0) call_failed(call, rc);
     else reply_simple(call->reply, "QUEUED");
-out:
     if (rc != 0) transaction_spoil(call->session);
 }
 
@@ -206,26 +195,26 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
                         .locked = true,
                         .applying = exec->applying,
                         .detached = exec->detached};
-    int n = 0;
+    struct key_places places;
 
     if (q->said) {
         reply_raw(call.reply, q->argv[0].at, q->argv[0].bytes);
         return;
     }
     if (exec->applying) exec->session->db = q->db;
-    n = command_keys(q->command, q->argc, q->argv, t->indexes, t->keys_room);
-    if (n < 0) {
+    if (!command_key_places(q->command, q->argc, q->argv, &places)) {
         call_syntax_error(&call);
         return;
     }
-    call.n_keys = (uint32_t)n;
-    for (int i = 0; i < n; i++)
-        store_key_make(call.store, call.argv[t->indexes[i]], call.session->db, &t->keys[i]);
+    call.n_keys = places.n;
+    for (uint32_t i = 0; i < places.n; i++)
+        store_key_make(call.store, call.argv[key_places_at(&places, i)], call.session->db,
+                       &t->keys[i]);
     bool freeze = exec->applying && !(q->command->flags & COMMAND_WRITE);
 
-    for (int i = 0; freeze && i < n; i++) partition_freeze(t->keys[i].partition, true);
+    for (uint32_t i = 0; freeze && i < places.n; i++) partition_freeze(t->keys[i].partition, true);
     execute_locked(call.executor, &call);
-    for (int i = 0; freeze && i < n; i++) partition_freeze(t->keys[i].partition, false);
+    for (uint32_t i = 0; freeze && i < places.n; i++) partition_freeze(t->keys[i].partition, false);
 }
 
 void transaction_run(struct call *exec, struct transaction *t)
@@ -278,15 +267,9 @@ int transaction_answer(struct transaction *t, struct queued *q, const char *erro
 /* run_unlocked - CONFIG, unless a watched key has changed by now. */
 static int run_unlocked(struct call *exec, struct transaction *t)
 {
-    struct partition_set set = {{0}};
     int rc = 0;
 
-    watched_partitions(&t->watched, &set);
-    partition_set_lock(&set, exec->store, exec->now_ms);
-    bool changed = watched_changed(&t->watched, exec->now_ms);
-
-    partition_set_unlock(&set, exec->store);
-    if (changed) return LOOM_E_CANCELLED;
+    if (watched_changed_now(&t->watched, exec->store, exec->now_ms)) return LOOM_E_CANCELLED;
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next)
         if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_side(exec, t, q);
     return rc;

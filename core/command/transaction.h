@@ -74,7 +74,6 @@ struct transaction {
     struct partition_set partitions; /* of all keys of all commands */
     /* Room for the keys of the widest command, so that EXEC allocates nothing. */
     struct store_key *keys;
-    uint32_t *indexes;
     uint32_t keys_room;
     struct watched_set watched;
     /* Once it is on its way through the log: in place of watched. */
@@ -112,6 +111,8 @@ void transaction_free(struct session *session);
  * the log does?  Their partitions are locked. */
 bool watched_changed(const struct watched_set *set, uint64_t now_ms);
 void watched_partitions(const struct watched_set *set, struct partition_set *ret);
+/* watched_changed_now - the same as watched_changed(), but it locks their partitions itself. */
+bool watched_changed_now(const struct watched_set *set, struct store *store, uint64_t now_ms);
 /* watched_clear - forget all; locked: the partitions are, else they are locked one by one. */
 void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked);
 

@@ -179,11 +179,9 @@ void transaction_encode(const struct transaction *t, struct record_buffer *b)
 void transaction_encode_whole(const struct transaction *t, bool for_log, struct record_buffer *b)
 {
     static const char not_run[] = "-TRYAGAIN the leader was lost before it answered this read\r\n";
-    uint32_t n = 0;
 
     encode_watched(t, b);
-    for (const struct queued *q = t->first; q != NULL; q = q->next) n++;
-    record_commands(b, n);
+    record_commands(b, t->n_commands);
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
         /* Reads that have no bound, such as KEYS or an endless script, would stop every replica. */
         bool left_out = for_log && !q->said && !(q->command->flags & COMMAND_WRITE) &&

@@ -84,6 +84,18 @@ void watched_partitions(const struct watched_set *set, struct partition_set *ret
         if (set->places[i].watch != NULL) partition_set_add(ret, set->places[i].partition->index);
 }
 
+bool watched_changed_now(const struct watched_set *set, struct store *store, uint64_t now_ms)
+{
+    struct partition_set partitions = {{0}};
+
+    watched_partitions(set, &partitions);
+    partition_set_lock(&partitions, store, now_ms);
+    bool changed = watched_changed(set, now_ms);
+
+    partition_set_unlock(&partitions, store);
+    return changed;
+}
+
 void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked)
 {
     for (uint32_t i = 0; i < set->room; i++) {

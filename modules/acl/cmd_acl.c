@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "core/base/random.h"
+#include "core/command/call.h"
 #include "core/server/cmd_rows.h"
 #include "modules/acl/acl.h"
 
@@ -11,12 +12,6 @@
 static struct directory *directory_of(const struct call *call)
 {
     return &acl_of(server_of(call))->directory;
-}
-
-static void reply_bad_subcommand(struct call *call)
-{
-    call_error(call, "unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
-               CMD_SHOWN(call->argv[1], 128));
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -163,7 +158,7 @@ static void run_cat(struct call *call)
     enum category category = call->argc == 3 ? category_find(call->argv[2]) : 0;
 
     if (call->argc > 3) {
-        reply_bad_subcommand(call);
+        call_bad_subcommand(call, "ACL");
     } else if (call->argc == 2) {
         reply_array(call->reply, CATEGORIES);
         for (; category < CATEGORIES; category++)
@@ -186,7 +181,7 @@ static void run_log(struct call *call)
     int64_t n = 10;
 
     if (call->argc > 3) {
-        reply_bad_subcommand(call);
+        call_bad_subcommand(call, "ACL");
     } else if (call->argc == 3 && slice_is(call->argv[2], "reset")) {
         denials_clear(denials);
         reply_ok(call->reply);
@@ -201,7 +196,7 @@ static void run_genpass(struct call *call)
     int64_t bits = GENPASS_BITS;
 
     if (call->argc > 3) {
-        reply_bad_subcommand(call);
+        call_bad_subcommand(call, "ACL");
         return;
     }
     if (call->argc == 3 && !call_i64(call, 2, &bits)) return;

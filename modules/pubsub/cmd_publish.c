@@ -1,5 +1,6 @@
 /* cmd_publish.c - PUBLISH and SPUBLISH, here and to the other nodes; PUBSUB. */
 #include "core/base/glob.h"
+#include "core/command/call.h"
 #include "core/server/cmd_rows.h"
 #include "modules/pubsub/pubsub.h"
 
@@ -67,9 +68,7 @@ static void topics_list(struct call *call, enum topic_kind kind)
     uint64_t n = 0;
 
     if (call->argc > 3) {
-        call_error(call,
-                   "unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
-                   CMD_SHOWN(call->argv[1], 128));
+        call_bad_subcommand(call, "PUBSUB");
         return;
     }
     if (call->argc == 3 && (glob = glob_compile(call->argv[2], BROKER_NAME_MAX, false)) == NULL) {

@@ -7,6 +7,7 @@
 
 #include "core/base/glob.h"
 #include "core/base/mem.h"
+#include "core/command/call.h"
 #include "core/command/rdb.h"
 #include "core/server/cmd_rows.h"
 #include "modules/scripting/functions.h"
@@ -23,13 +24,6 @@ struct arrival {
 static struct catalog_item *first_library(const struct catalog *c)
 {
     return c->queues[CATALOG_LIBRARY].oldest;
-}
-
-static void function_wrong_args(struct call *call)
-{
-    call_error(call,
-               "unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.",
-               CMD_SHOWN(call->argv[1], 128));
 }
 
 /* ---- libraries that arrive: functions that return false or not 0 have said why --------------- */
@@ -163,7 +157,7 @@ static void run_function_restore(struct call *call)
                                                               : FUNCTION_APPEND};
     bool good = false;
 
-    if (call->argc > 4) function_wrong_args(call);
+    if (call->argc > 4) call_bad_subcommand(call, "FUNCTION");
     else if (a.policy == FUNCTION_APPEND && !slice_is(word, "append"))
         call_error(call,
                    "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
@@ -203,7 +197,7 @@ static int function_clear(struct catalog *c, void *arg)
 
 static void run_function_flush(struct call *call)
 {
-    if (call->argc > 3) function_wrong_args(call);
+    if (call->argc > 3) call_bad_subcommand(call, "FUNCTION");
     else if (call->argc == 3 && !slice_is(call->argv[2], "sync") &&
              !slice_is(call->argv[2], "async"))
         call_error(call, "FUNCTION FLUSH only supports SYNC|ASYNC option");
