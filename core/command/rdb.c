@@ -12,18 +12,6 @@ enum { LENGTH_6 = 0, LENGTH_14 = 1, LENGTH_LONG = 2, PACKED = 3 };
 enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81 };
 enum { INT_8 = 0xc0, INT_16 = 0xc1, INT_32 = 0xc2, LZF = 0xc3 };
 
-static size_t put_le(char *at, uint64_t value, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * i));
-    return bytes;
-}
-
-static size_t put_be(char *at, uint64_t value, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++) at[i] = (char)(value >> (8 * (bytes - 1 - i)));
-    return bytes;
-}
-
 static uint64_t get_be(const char *at, size_t bytes)
 {
     uint64_t value = 0;
@@ -32,19 +20,13 @@ static uint64_t get_be(const char *at, size_t bytes)
     return value;
 }
 
-static size_t put_length(char *at, uint64_t bytes)
+size_t rdb_put_length(char *at, uint64_t length)
 {
-    if (bytes < 1u << 6) {
-        at[0] = (char)bytes;
-        return 1;
-    }
-    if (bytes < 1u << 14) return put_be(at, (uint64_t)LENGTH_14 << 14 | bytes, 2);
-    if (bytes <= UINT32_MAX) {
-        at[0] = (char)LENGTH_32;
-        return 1 + put_be(at + 1, bytes, 4);
-    }
-    at[0] = (char)LENGTH_64;
-    return 1 + put_be(at + 1, bytes, 8);
+    size_t more = length < 1u << 6 ? 0 : length < 1u << 14 ? 1 : length <= UINT32_MAX ? 4 : 8;
+
+    for (size_t i = more; i > 0; i--, length >>= 8) at[i] = (char)length;
+    at[0] = (char)(more == 8 ? LENGTH_64 : more == 4 ? LENGTH_32 : more << 6 | length);
+    return 1 + more;
 }
 
 /* A number of at most 32 bits, spelled the one way it can be: kept as a number.  0: it is none. */
@@ -53,19 +35,12 @@ static size_t put_integer(char *at, struct slice value)
     int64_t number;
 
     if (value.bytes > PACKED_DIGITS_MAX || !bytes_to_i64(value, &number)) return 0;
-    if (number >= INT8_MIN && number <= INT8_MAX) {
-        at[0] = (char)INT_8;
-        return 1 + put_le(at + 1, (uint64_t)number, 1);
-    }
-    if (number >= INT16_MIN && number <= INT16_MAX) {
-        at[0] = (char)INT_16;
-        return 1 + put_le(at + 1, (uint64_t)number, 2);
-    }
-    if (number >= INT32_MIN && number <= INT32_MAX) {
-        at[0] = (char)INT_32;
-        return 1 + put_le(at + 1, (uint64_t)number, 4);
-    }
-    return 0;
+    if (number != (int32_t)number) return 0;
+    size_t bytes = number == (int8_t)number ? 1 : number == (int16_t)number ? 2 : 4;
+
+    at[0] = (char)(bytes == 1 ? INT_8 : bytes == 2 ? INT_16 : INT_32);
+    le_put(at + 1, (uint64_t)number, bytes);
+    return 1 + bytes;
 }
 
 size_t rdb_dump_bytes(struct slice value) { return RDB_HEAD_MAX + value.bytes + RDB_TAIL_BYTES; }
@@ -78,7 +53,7 @@ size_t rdb_dump(char *at, struct slice value)
     packed = put_integer(at + n, value);
     n += packed;
     if (packed == 0) {
-        n += put_length(at + n, value.bytes);
+        n += rdb_put_length(at + n, value.bytes);
         if (value.bytes > 0) memcpy(at + n, value.at, value.bytes);
         n += value.bytes;
     }
@@ -87,9 +62,9 @@ size_t rdb_dump(char *at, struct slice value)
 
 size_t rdb_seal(char *at, size_t n, uint16_t least_version)
 {
-    n += put_le(at + n, least_version > RDB_VERSION_WRITTEN ? least_version : RDB_VERSION_WRITTEN,
-                2);
-    return n + put_le(at + n, rdb_crc64(0, at, n), 8);
+    le_put(at + n, least_version > RDB_VERSION_WRITTEN ? least_version : RDB_VERSION_WRITTEN, 2);
+    le_put(at + n + 2, rdb_crc64(0, at, n + 2), 8);
+    return n + RDB_TAIL_BYTES;
 }
 
 static bool rdb_is_sound(struct slice payload, bool newer)

@@ -34,6 +34,8 @@ uint64_t rdb_crc64(uint64_t crc, const void *at, size_t bytes);
 size_t rdb_dump_bytes(struct slice value);
 size_t rdb_dump(char *at, struct slice value);
 
+/* rdb_put_length - a plain one, in at most 9 bytes; how many. */
+size_t rdb_put_length(char *at, uint64_t length);
 /* rdb_seal - a version and the checksum behind n bytes; the length with them. */
 size_t rdb_seal(char *at, size_t n, uint16_t least_version);
 /* rdb_is_newer - of a version above RDB_VERSION_MAX, with the right checksum? */

@@ -6,7 +6,7 @@
 #include "modules/bitmaps/bits.h"
 #include "modules/collection/argument.h"
 
-bool bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64_t *ret)
+int bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64_t *ret)
 {
     struct loom_span text = call->argv[arg];
     int64_t offset, unit = 1;
@@ -15,13 +15,11 @@ bool bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64
         text = span_of(text.at + 1, text.bytes - 1);
         unit = n_bits;
     }
-    if (span_to_int(text, &offset) && !__builtin_mul_overflow(offset, unit, &offset) &&
-        offset >= 0 && (uint64_t)offset / 8 < LOOM_STRING_MAX_BYTES) {
-        *ret = (uint64_t)offset;
-        return true;
-    }
-    loom_reply_error(call, "ERR bit offset is not an integer or out of range");
-    return false;
+    if (!span_to_int(text, &offset) || __builtin_mul_overflow(offset, unit, &offset) ||
+        offset < 0 || (uint64_t)offset / 8 >= LOOM_STRING_MAX_BYTES)
+        return loom_reply_error(call, "ERR bit offset is not an integer or out of range");
+    *ret = (uint64_t)offset;
+    return 0;
 }
 
 static void run_setbit(struct loom_call *call)
@@ -31,7 +29,7 @@ static void run_setbit(struct loom_call *call)
     struct loom_found found;
     char *at;
 
-    if (!bitmap_offset(call, 2, 0, &offset)) return;
+    if (bitmap_offset(call, 2, 0, &offset) != 0) return;
     if (!span_to_int(call->argv[3], &bit) || (bit != 0 && bit != 1)) {
         loom_reply_error(call, "ERR bit is not an integer or out of range");
         return;
@@ -53,7 +51,7 @@ static void run_getbit(struct loom_call *call)
     struct loom_span value;
     uint64_t offset;
 
-    if (!bitmap_offset(call, 2, 0, &offset)) return;
+    if (bitmap_offset(call, 2, 0, &offset) != 0) return;
     if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
     loom_reply_int(call, (int64_t)bits_read(value.at, value.bytes, offset, 1));
 }
@@ -67,28 +65,15 @@ struct range_args {
 };
 
 /* [start [end [BYTE | BIT]]] from argument i on. */
-static bool range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
+static int range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
 {
-    struct range_args range = {.start = 0, .end = -1, .open = true};
-
-    if (call->argc > i + 3) {
-        argument_syntax_error(call);
-        return false;
-    }
-    if (call->argc > i && argument_int(call, i, &range.start) != 0) return false;
-    if (call->argc > i + 1) {
-        if (argument_int(call, i + 1, &range.end) != 0) return false;
-        range.open = false;
-    }
-    if (call->argc > i + 2) {
-        range.in_bits = span_is(call->argv[i + 2], "bit");
-        if (!range.in_bits && !span_is(call->argv[i + 2], "byte")) {
-            argument_syntax_error(call);
-            return false;
-        }
-    }
-    *ret = range;
-    return true;
+    *ret = (struct range_args){.start = 0, .end = -1, .open = call->argc <= i + 1};
+    if (call->argc > i + 3) return argument_syntax_error(call);
+    if (call->argc > i && argument_int(call, i, &ret->start) != 0) return LOOM_E_INVALID;
+    if (!ret->open && argument_int(call, i + 1, &ret->end) != 0) return LOOM_E_INVALID;
+    if (call->argc <= i + 2) return 0;
+    ret->in_bits = span_is(call->argv[i + 2], "bit");
+    return ret->in_bits || span_is(call->argv[i + 2], "byte") ? 0 : argument_syntax_error(call);
 }
 
 /* The bits it means in a value of this length; false: none. */
@@ -114,7 +99,7 @@ static void run_bitcount(struct loom_call *call)
         argument_syntax_error(call);
         return;
     }
-    if (!range_parse(call, 2, &range)) return;
+    if (range_parse(call, 2, &range) != 0) return;
     if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
     if (!argument_reversed(range.start, range.end) &&
         range_bits(&range, value.bytes, &first, &last))
@@ -134,7 +119,7 @@ static void run_bitpos(struct loom_call *call)
         loom_reply_error(call, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (!range_parse(call, 3, &range)) return;
+    if (range_parse(call, 3, &range) != 0) return;
     if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
     if (value.at == NULL) {
         at = bit ? -1 : 0; /* an absent key is zeros without end */

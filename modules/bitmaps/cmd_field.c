@@ -26,7 +26,7 @@ struct walk {
 };
 
 /* "i1" to "i64", "u1" to "u63". */
-static bool type_parse(struct loom_call *call, uint32_t arg, struct operation *op)
+static int type_parse(struct loom_call *call, uint32_t arg, struct operation *op)
 {
     struct loom_span text = call->argv[arg];
     int64_t bits;
@@ -36,59 +36,47 @@ static bool type_parse(struct loom_call *call, uint32_t arg, struct operation *o
         bits <= (text.at[0] == 'i' ? 64 : 63)) {
         op->is_signed = text.at[0] == 'i';
         op->n_bits = (unsigned)bits;
-        return true;
+        return 0;
     }
-    loom_reply_error(call,
-                     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not "
-                     "supported but i64 is.");
-    return false;
+    return loom_reply_error(
+        call, "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not "
+              "supported but i64 is.");
 }
 
-static bool overflow_parse(struct loom_call *call, struct loom_span word, enum overflow *ret)
+static int overflow_parse(struct loom_call *call, struct loom_span word, enum overflow *ret)
 {
     if (span_is(word, "wrap")) *ret = OVERFLOW_WRAP;
     else if (span_is(word, "sat")) *ret = OVERFLOW_SAT;
     else if (span_is(word, "fail")) *ret = OVERFLOW_FAIL;
-    else {
-        loom_reply_error(call, "ERR Invalid OVERFLOW type specified");
-        return false;
-    }
-    return true;
+    else return loom_reply_error(call, "ERR Invalid OVERFLOW type specified");
+    return 0;
 }
 
-enum step { STEP_OPERATION, STEP_END, STEP_ERROR };
-
-/* The next operation; OVERFLOW is none of its own, but holds for those after it. */
-static enum step walk_next(struct loom_call *call, struct walk *walk, struct operation *ret)
+/* The next operation; OVERFLOW is none of its own, but holds for those after it.
+ * 1: there is one; 0: no more; LOOM_E_INVALID after an error reply. */
+static int walk_next(struct loom_call *call, struct walk *walk, struct operation *ret)
 {
-    struct operation op = {0};
     uint32_t left;
-    struct loom_span word;
 
     while ((left = call->argc - walk->arg) >= 2 && span_is(call->argv[walk->arg], "overflow")) {
-        if (!overflow_parse(call, call->argv[walk->arg + 1], &walk->overflow)) return STEP_ERROR;
+        if (overflow_parse(call, call->argv[walk->arg + 1], &walk->overflow) != 0)
+            return LOOM_E_INVALID;
         walk->arg += 2;
     }
-    if (left == 0) return STEP_END;
-    word = call->argv[walk->arg];
-    if (span_is(word, "get") && left >= 3) {
-        op.verb = VERB_GET;
-    } else if (span_is(word, "set") && left >= 4) {
-        op.verb = VERB_SET;
-    } else if (span_is(word, "incrby") && left >= 4) {
-        op.verb = VERB_INCRBY;
-    } else {
-        argument_syntax_error(call);
-        return STEP_ERROR;
-    }
-    op.overflow = walk->overflow;
-    if (!type_parse(call, walk->arg + 1, &op)) return STEP_ERROR;
-    if (!bitmap_offset(call, walk->arg + 2, op.n_bits, &op.offset)) return STEP_ERROR;
-    if (op.verb != VERB_GET && argument_int(call, walk->arg + 3, &op.number) != 0)
-        return STEP_ERROR;
-    walk->arg += op.verb == VERB_GET ? 3 : 4;
-    *ret = op;
-    return STEP_OPERATION;
+    if (left == 0) return 0;
+    struct loom_span word = call->argv[walk->arg];
+
+    *ret = (struct operation){.overflow = walk->overflow};
+    if (span_is(word, "get") && left >= 3) ret->verb = VERB_GET;
+    else if (span_is(word, "set") && left >= 4) ret->verb = VERB_SET;
+    else if (span_is(word, "incrby") && left >= 4) ret->verb = VERB_INCRBY;
+    else return argument_syntax_error(call);
+    if (type_parse(call, walk->arg + 1, ret) != 0 ||
+        bitmap_offset(call, walk->arg + 2, ret->n_bits, &ret->offset) != 0 ||
+        (ret->verb != VERB_GET && argument_int(call, walk->arg + 3, &ret->number) != 0))
+        return LOOM_E_INVALID;
+    walk->arg += ret->verb == VERB_GET ? 3 : 4;
+    return 1;
 }
 
 static __int128 field_read(const struct operation *op, const char *at, uint64_t bytes)
@@ -150,8 +138,7 @@ static void operate_all(struct loom_call *call, uint64_t n_operations, char *at,
     struct operation op;
 
     loom_reply_array(call, n_operations);
-    while (walk_next(call, &walk, &op) == STEP_OPERATION)
-        changed |= operate(call, &op, at, bytes, grown);
+    while (walk_next(call, &walk, &op) > 0) changed |= operate(call, &op, at, bytes, grown);
     if (changed) loom_notify(call, 0, LOOM_EVENT_STRING, "setbit");
 }
 
@@ -159,18 +146,18 @@ static void bitfield(struct loom_call *call, bool read_only)
 {
     struct walk walk = {2, OVERFLOW_WRAP};
     struct operation op;
-    enum step step;
+    int rc;
     uint64_t n = 0, needed = 0;
     struct loom_found found;
     struct loom_span value;
     char *at;
 
-    while ((step = walk_next(call, &walk, &op)) == STEP_OPERATION) {
+    while ((rc = walk_next(call, &walk, &op)) > 0) {
         uint64_t end = (op.offset + op.n_bits + 7) / 8;
         if (op.verb != VERB_GET && end > needed) needed = end;
         n++;
     }
-    if (step == STEP_ERROR) return;
+    if (rc != 0) return;
     if (needed != 0 && read_only) {
         loom_reply_error(call, "ERR BITFIELD_RO only supports the GET subcommand");
         return;

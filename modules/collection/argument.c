@@ -146,6 +146,36 @@ int argument_timeout(struct loom_call *call, uint32_t arg, bool seconds, uint64_
     return 0;
 }
 
+int argument_mpop(struct loom_call *call, uint32_t arg, const char *first, const char *last,
+                  bool *ret_is_last, int64_t *ret_count)
+{
+    int64_t n_keys;
+
+    if (argument_range(call, arg, 1, INT64_MAX, "numkeys should be greater than 0", &n_keys) != 0)
+        return LOOM_E_INVALID;
+    if (n_keys >= call->argc - arg - 1) return argument_syntax_error(call);
+    arg += (uint32_t)n_keys + 1;
+    *ret_is_last = span_is(call->argv[arg], last);
+    *ret_count = 1;
+    if (!*ret_is_last && !span_is(call->argv[arg], first)) return argument_syntax_error(call);
+    if (++arg + 1 < call->argc && span_is(call->argv[arg], "count")) {
+        if (argument_range(call, arg + 1, 1, INT64_MAX, "count should be greater than 0",
+                           ret_count))
+            return LOOM_E_INVALID;
+        arg += 2;
+    }
+    return arg == call->argc ? 0 : argument_syntax_error(call);
+}
+
+int argument_draws(struct loom_call *call, const char *word, int64_t *ret_count)
+{
+    if (argument_range(call, 2, -INT64_MAX, INT64_MAX, NULL, ret_count) != 0) return LOOM_E_INVALID;
+    if (call->argc == 3) return 0;
+    if (call->argc > 4 || !span_is(call->argv[3], word)) return argument_syntax_error(call);
+    return argument_range(call, 2, -INT64_MAX / 2, INT64_MAX / 2, "value is out of range",
+                          ret_count);
+}
+
 uint64_t argument_ranks(int64_t start, int64_t end, uint64_t n, uint64_t *ret_first)
 {
     if (start < 0) start += (int64_t)n;

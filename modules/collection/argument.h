@@ -34,6 +34,12 @@ int argument_range(struct loom_call *call, uint32_t arg, int64_t least, int64_t 
 int argument_double(struct loom_call *call, uint32_t arg, double *ret);
 /* argument_timeout - of a blocking command: seconds with a fraction, or whole milliseconds. */
 int argument_timeout(struct loom_call *call, uint32_t arg, bool seconds, uint64_t *ret_ms);
+/* argument_mpop - numkeys key [key ...] end [COUNT count], from arg on.  The end is one of these
+ * two words: *ret_is_last says which. */
+int argument_mpop(struct loom_call *call, uint32_t arg, const char *first, const char *last,
+                  bool *ret_is_last, int64_t *ret_count);
+/* argument_draws - count [word], behind the key of HRANDFIELD or ZRANDMEMBER. */
+int argument_draws(struct loom_call *call, const char *word, int64_t *ret_count);
 /* argument_ranks - start and end, both included, negative ones from the end, in n elements.
  * Returns how many lie between them. */
 uint64_t argument_ranks(int64_t start, int64_t end, uint64_t n, uint64_t *ret_first);

@@ -119,6 +119,7 @@ int64_t collection_draws(struct loom_call *call, int64_t count, uint64_t n,
 /* collection_sample - k different ranks below n, 0 < k <= n, by loom_random(): ascending, in the
  * call's scratch.  NULL: the error has been written. */
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n);
+int collection_compare_ranks(const void *a, const void *b); /* for qsort() */
 
 /* collection_hash - an order for names that need none.  32 bits, the same everywhere and for ever;
  * names that collide cost comparisons, not the tree's balance. */

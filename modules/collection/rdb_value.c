@@ -1,27 +1,31 @@
 /* rdb_value.c - see rdb_value.h.  core/command/rdb.h has the forms of lengths and strings. */
 #include "modules/collection/rdb_value.h"
 
+#include "core/base/pack.h"
 #include "core/command/rdb.h"
 
-#define STRING_MAX_BYTES (512u << 20)
-#define LZF_GROWTH_MAX 88u /* three bytes stand for 264 at most */
 #define UNKNOWN UINT64_MAX
 #define END 0xff
 
-enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81, INT_8 = 0xc0, INT_32 = 0xc2, LZF = 0xc3 };
+enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81 };
 
 /* ---- writing -------------------------------------------------------------------------------- */
 
 void rdb_write_byte(struct loom_writer *to, uint8_t byte) { to->write(to, &byte, 1); }
 
+void rdb_write_little(struct loom_writer *to, uint64_t number, size_t bytes)
+{
+    char little[8];
+
+    le_put(little, number, bytes);
+    to->write(to, little, bytes);
+}
+
 void rdb_write_length(struct loom_writer *to, uint64_t length)
 {
-    size_t more = length < 1u << 6 ? 0 : length < 1u << 14 ? 1 : length <= UINT32_MAX ? 4 : 8;
-    uint8_t bytes[9];
+    char bytes[RDB_HEAD_MAX];
 
-    for (size_t i = more; i > 0; i--, length >>= 8) bytes[i] = (uint8_t)length;
-    bytes[0] = more == 8 ? LENGTH_64 : more == 4 ? LENGTH_32 : (uint8_t)(more << 6 | length);
-    to->write(to, bytes, 1 + more);
+    to->write(to, bytes, rdb_put_length(bytes, length));
 }
 
 void rdb_write_string(struct loom_writer *to, struct loom_span text)
@@ -47,18 +51,16 @@ struct loom_span rdb_read_bytes(struct rdb_reader *r, size_t bytes)
     return span_of(at, bytes);
 }
 
-static uint64_t read_little(struct rdb_reader *r, size_t bytes)
+uint64_t rdb_read_little(struct rdb_reader *r, size_t bytes)
 {
     struct loom_span span = rdb_read_bytes(r, bytes);
-    uint64_t value = 0;
 
-    for (size_t i = span.bytes; i-- > 0;) value = value << 8 | (uint8_t)span.at[i];
-    return value;
+    return le_get(span.at, span.bytes);
 }
 
 static uint64_t read_big(struct rdb_reader *r, size_t bytes)
 {
-    return __builtin_bswap64(read_little(r, bytes)) >> (64 - 8 * bytes);
+    return __builtin_bswap64(rdb_read_little(r, bytes)) >> (64 - 8 * bytes);
 }
 
 static int64_t signed_of(uint64_t value, size_t bits)
@@ -70,10 +72,10 @@ static int64_t signed_of(uint64_t value, size_t bits)
 
 static struct loom_span read_digits(struct rdb_reader *r, size_t bytes, char *digits)
 {
-    return span_from_int(digits, signed_of(read_little(r, bytes), 8 * bytes));
+    return span_from_int(digits, signed_of(rdb_read_little(r, bytes), 8 * bytes));
 }
 
-uint8_t rdb_read_byte(struct rdb_reader *r) { return (uint8_t)read_little(r, 1); }
+uint8_t rdb_read_byte(struct rdb_reader *r) { return (uint8_t)rdb_read_little(r, 1); }
 
 static uint64_t length_after(struct rdb_reader *r, uint8_t first)
 {
@@ -90,39 +92,24 @@ uint64_t rdb_read_length(struct rdb_reader *r)
     return r->rc == 0 ? length : 0;
 }
 
-static char *reader_scratch(struct rdb_reader *r, size_t bytes)
-{
-    char *at = r->rc == 0 ? loom_scratch(r->call, bytes) : NULL;
-
-    if (at == NULL && r->rc == 0) r->rc = LOOM_E_NOMEM;
-    return at;
-}
-
-static struct loom_span read_lzf(struct rdb_reader *r)
-{
-    uint64_t packed_bytes = rdb_read_length(r), bytes = rdb_read_length(r);
-    struct loom_span packed = rdb_read_bytes(r, packed_bytes);
-
-    /* Memory is set aside for what the payload claims: believe only what LZF can do. */
-    if (bytes == 0 || bytes > STRING_MAX_BYTES || bytes / LZF_GROWTH_MAX > packed.bytes)
-        return corrupt(r);
-    char *at = reader_scratch(r, bytes);
-    if (at == NULL || lzf_unpack(slice_of(packed.at, packed.bytes), at, bytes) != 0)
-        return corrupt(r);
-    return span_of(at, bytes);
-}
-
 /* digits NULL: an integer's are put into scratch. */
 static struct loom_span read_string(struct rdb_reader *r, char *digits)
 {
-    uint8_t first = rdb_read_byte(r);
+    struct slice rest = slice_of(r->rest.at, r->rest.bytes);
+    struct rdb_string string;
 
-    if (first == LZF) return read_lzf(r);
-    if (first < INT_8 || first > INT_32) return rdb_read_bytes(r, length_after(r, first));
-    if (digits == NULL) digits = reader_scratch(r, SPAN_DIGITS_BYTES);
-    if (digits == NULL) return corrupt(r);
-    struct loom_span text = read_digits(r, 1u << (first - INT_8), digits);
-    return r->rc == 0 ? text : corrupt(r);
+    if (r->rc != 0 || rdb_take(&rest, LOOM_STRING_MAX_BYTES, &string) != 0) return corrupt(r);
+    r->rest = span_of(rest.at, rest.bytes);
+    bool is_integer = string.stored.at == string.digits;
+
+    if (!is_integer && !string.packed) return span_of(string.stored.at, string.bytes);
+    char *at = is_integer ? digits : NULL;
+
+    if (at == NULL) at = loom_scratch(r->call, is_integer ? SPAN_DIGITS_BYTES : string.bytes);
+    if (at == NULL) r->rc = LOOM_E_NOMEM;
+    else if (is_integer) memcpy(at, string.digits, string.bytes);
+    else r->rc = rdb_unpack(&string, at);
+    return r->rc == 0 ? span_of(at, string.bytes) : span_of(NULL, 0);
 }
 
 struct loom_span rdb_read_string(struct rdb_reader *r) { return read_string(r, NULL); }
@@ -148,17 +135,18 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
 
     *items = (struct rdb_items){.reader = r, .kind = kind, .inside = {r->call, all, r->rc}};
     if (kind == RDB_INTSET) {
-        items->width = (uint32_t)read_little(in, 4);
-        items->promised = read_little(in, 4);
+        items->width = (uint32_t)rdb_read_little(in, 4);
+        items->promised = rdb_read_little(in, 4);
         if (items->width != 2 && items->width != 4 && items->width != 8) corrupt(in);
     } else if (kind == RDB_ZIPMAP) {
         uint64_t pairs = rdb_read_byte(in);
 
         items->promised = pairs < 254 ? 2 * pairs : UNKNOWN;
     } else {
-        if (read_little(in, 4) != all.bytes) corrupt(in);
-        if (kind == RDB_ZIPLIST && read_little(in, 4) >= all.bytes) corrupt(in); /* its last item */
-        items->promised = read_little(in, 2);
+        if (rdb_read_little(in, 4) != all.bytes) corrupt(in);
+        if (kind == RDB_ZIPLIST && rdb_read_little(in, 4) >= all.bytes)
+            corrupt(in); /* its last item */
+        items->promised = rdb_read_little(in, 2);
         if (items->promised == UINT16_MAX) items->promised = UNKNOWN;
     }
     if (in->rc != 0) corrupt(r);
@@ -177,7 +165,7 @@ static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
     else if (form < 0xe0)
         item = span_from_int(digits, signed_of((form & 0x1f) << 8 | rdb_read_byte(in), 13));
     else if (form < 0xf0) item = rdb_read_bytes(in, (form & 0x0f) << 8 | rdb_read_byte(in));
-    else if (form == 0xf0) item = rdb_read_bytes(in, read_little(in, 4));
+    else if (form == 0xf0) item = rdb_read_bytes(in, rdb_read_little(in, 4));
     else if (form <= 0xf4) item = read_digits(in, number_bytes[form - 0xf1], digits);
     else return corrupt(in);
 
@@ -195,7 +183,7 @@ static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
     uint64_t previous = rdb_read_byte(in);
     struct loom_span item;
 
-    if (previous == 254) previous = read_little(in, 4);
+    if (previous == 254) previous = rdb_read_little(in, 4);
     if (previous != items->width) return corrupt(in);
     uint8_t form = rdb_read_byte(in);
     if (form <= LENGTH_32) item = rdb_read_bytes(in, length_after(in, form));
@@ -213,7 +201,7 @@ static struct loom_span zipmap_item(struct rdb_reader *in, bool is_value)
 {
     uint64_t bytes = rdb_read_byte(in);
 
-    if (bytes == 254) bytes = read_little(in, 4);
+    if (bytes == 254) bytes = rdb_read_little(in, 4);
     uint8_t unused = is_value ? rdb_read_byte(in) : 0;
     struct loom_span item = rdb_read_bytes(in, bytes);
     rdb_read_bytes(in, unused);
@@ -222,7 +210,7 @@ static struct loom_span zipmap_item(struct rdb_reader *in, bool is_value)
 
 static struct loom_span intset_item(struct rdb_items *items, char *digits)
 {
-    int64_t number = signed_of(read_little(&items->inside, items->width), 8 * items->width);
+    int64_t number = signed_of(rdb_read_little(&items->inside, items->width), 8 * items->width);
 
     if (items->count > 0 && number <= items->last) return corrupt(&items->inside);
     items->last = number;

@@ -9,6 +9,7 @@
 #include "modules/collection/argument.h"
 
 void rdb_write_byte(struct loom_writer *to, uint8_t byte);
+void rdb_write_little(struct loom_writer *to, uint64_t number, size_t bytes); /* little-endian */
 void rdb_write_length(struct loom_writer *to, uint64_t length);
 void rdb_write_string(struct loom_writer *to, struct loom_span text);
 
@@ -19,6 +20,7 @@ struct rdb_reader {
 };
 struct loom_span rdb_read_bytes(struct rdb_reader *r, size_t bytes); /* at NULL: failed */
 uint8_t rdb_read_byte(struct rdb_reader *r);
+uint64_t rdb_read_little(struct rdb_reader *r, size_t bytes); /* a number, little-endian */
 uint64_t rdb_read_length(struct rdb_reader *r);
 struct loom_span rdb_read_string(struct rdb_reader *r); /* plain, an integer, or LZF */
 int rdb_read_end(struct rdb_reader *r);                 /* rc; bytes that are left are corrupt */

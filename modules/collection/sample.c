@@ -3,7 +3,7 @@
 
 #include "modules/collection/collection.h"
 
-static int compare_ranks(const void *a, const void *b)
+int collection_compare_ranks(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
 
@@ -22,7 +22,7 @@ const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n
     }
     while (have < k) { /* few are drawn twice, and are drawn again */
         while (have < k) ranks[have++] = loom_random(call) % n;
-        qsort(ranks, k, sizeof *ranks, compare_ranks);
+        qsort(ranks, k, sizeof *ranks, collection_compare_ranks);
         have = 1;
         for (uint64_t i = 1; i < k; i++)
             if (ranks[i] != ranks[have - 1]) ranks[have++] = ranks[i];

@@ -85,13 +85,6 @@ struct gaps {
     uint64_t *ranks, n;
 };
 
-static int compare_gaps(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
 static int find_gaps(struct hash *hash, struct gaps *ret)
 {
     struct cursor queued, at;
@@ -107,7 +100,7 @@ static int find_gaps(struct hash *hash, struct gaps *ret)
         collection_find(&hash->all, HASH_VALUES, collection_hash(name), name, &at);
         ret->ranks[i] = at.rank;
     }
-    qsort(ret->ranks, ret->n, sizeof *ret->ranks, compare_gaps);
+    qsort(ret->ranks, ret->n, sizeof *ret->ranks, collection_compare_ranks);
     return 0;
 }
 
@@ -145,23 +138,14 @@ static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t cou
     }
 }
 
-static int parse_random(struct loom_call *call, int64_t *ret_count)
-{
-    if (argument_range(call, 2, -INT64_MAX, INT64_MAX, NULL, ret_count) != 0) return LOOM_E_INVALID;
-    if (call->argc == 3) return 0;
-    if (call->argc > 4 || !span_is(call->argv[3], "withvalues")) return argument_syntax_error(call);
-    return argument_range(call, 2, -INT64_MAX / 2, INT64_MAX / 2, "value is out of range",
-                          ret_count);
-}
-
 static void run_hrandfield(struct loom_call *call)
 {
     struct hash hash;
     struct gaps gaps;
     int64_t count = 0;
 
-    if ((call->argc > 2 && parse_random(call, &count) != 0) || hashes_open(&hash, call) != 0 ||
-        find_gaps(&hash, &gaps) != 0)
+    if ((call->argc > 2 && argument_draws(call, "withvalues", &count) != 0) ||
+        hashes_open(&hash, call) != 0 || find_gaps(&hash, &gaps) != 0)
         return;
     uint64_t size = hashes_count(&hash);
     if (call->argc > 2) reply_random(&hash, &gaps, count, call->argc == 4 ? BOTH : NAMES);

@@ -26,14 +26,6 @@ static const char *hashes_encoding(struct loom_call *call)
                                                                             : "hashtable";
 }
 
-static void write_time(struct loom_writer *to, uint64_t ms)
-{
-    uint8_t bytes[8];
-
-    for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (uint8_t)(ms >> 8 * i);
-    to->write(to, bytes, sizeof bytes);
-}
-
 static int hashes_dump(struct loom_call *call, struct loom_writer *to)
 {
     struct hash hash;
@@ -50,7 +42,7 @@ static int hashes_dump(struct loom_call *call, struct loom_writer *to)
         if (ms != 0 && ms <= call->now_ms) continue;
         rdb_write_string(to, at.element.name);
         rdb_write_string(to, at.element.value);
-        if (with_times) write_time(to, ms != 0 ? ms : RDB_NO_TIME);
+        if (with_times) rdb_write_little(to, ms != 0 ? ms : RDB_NO_TIME, 8);
     }
     return with_times ? RDB_VERSION_VALKEY_9 : 1;
 }
@@ -62,14 +54,7 @@ struct restoring {
     uint64_t n_read;
 };
 
-static uint64_t read_time(struct rdb_reader *r)
-{
-    struct loom_span bytes = rdb_read_bytes(r, 8);
-    uint64_t ms = 0;
-
-    for (size_t i = bytes.bytes; i-- > 0;) ms = ms << 8 | (uint8_t)bytes.at[i];
-    return ms;
-}
+static uint64_t read_time(struct rdb_reader *r) { return rdb_read_little(r, 8); }
 
 /* One whose time has come is left out. */
 static void restore_field(struct restoring *s, struct loom_span name, struct loom_span value,

@@ -140,45 +140,20 @@ static void pop_or_wait(struct loom_call *call, enum end end)
 static void run_blpop(struct loom_call *call) { pop_or_wait(call, LEFT); }
 static void run_brpop(struct loom_call *call) { pop_or_wait(call, RIGHT); }
 
-/* numkeys key [key ...] LEFT|RIGHT [COUNT count], from argument `at` on. */
-static int parse_mpop(struct loom_call *call, uint32_t at, enum end *ret_end, int64_t *ret_count)
-{
-    int64_t n_keys;
-
-    *ret_end = LEFT;
-    *ret_count = 1;
-    if (argument_range(call, at, 1, INT64_MAX, "numkeys should be greater than 0", &n_keys) != 0)
-        return LOOM_E_INVALID;
-    if (n_keys >= call->argc - at - 1) return argument_syntax_error(call);
-    at += (uint32_t)n_keys + 1;
-    if (parse_end(call, at++, ret_end) != 0) return LOOM_E_INVALID;
-    if (at + 1 < call->argc && span_is(call->argv[at], "count")) {
-        if (argument_range(call, at + 1, 1, INT64_MAX, "count should be greater than 0",
-                           ret_count) != 0)
-            return LOOM_E_INVALID;
-        at += 2;
-    }
-    return at == call->argc ? 0 : argument_syntax_error(call);
-}
-
-static void run_lmpop(struct loom_call *call)
-{
-    enum end end;
-    int64_t count;
-
-    if (parse_mpop(call, 1, &end, &count) == 0) pop_first(call, 2, end, (uint64_t)count, NULL);
-}
-
-static void run_blmpop(struct loom_call *call)
+static void pop_many(struct loom_call *call, bool blocks)
 {
     struct loom_wait wait = {.line = LINE};
-    enum end end;
+    uint32_t count_at = blocks ? 2 : 1;
     int64_t count;
+    bool right;
 
-    if (parse_mpop(call, 2, &end, &count) == 0 &&
-        argument_timeout(call, 1, true, &wait.timeout_ms) == 0)
-        pop_first(call, 3, end, (uint64_t)count, &wait);
+    if (argument_mpop(call, count_at, "left", "right", &right, &count) != 0) return;
+    if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms) != 0) return;
+    pop_first(call, count_at + 1, right ? RIGHT : LEFT, (uint64_t)count, blocks ? &wait : NULL);
 }
+
+static void run_lmpop(struct loom_call *call) { pop_many(call, false); }
+static void run_blmpop(struct loom_call *call) { pop_many(call, true); }
 
 /* ---- move ----------------------------------------------------------------------------------- */
 

@@ -137,22 +137,14 @@ static void reply_at_rank(struct collection *set, uint64_t rank, enum member_for
     member_reply(set->call, member_at(&at), form);
 }
 
-static int parse_sample(struct loom_call *call, int64_t *ret)
-{
-    if (argument_range(call, 2, -INT64_MAX, INT64_MAX, NULL, ret)) return LOOM_E_INVALID;
-    if (call->argc > 4 || (call->argc == 4 && !span_is(call->argv[3], "withscores")))
-        return argument_syntax_error(call);
-    if (call->argc == 4 && llabs(*ret) > INT64_MAX / 2)
-        return loom_reply_error(call, "ERR value is out of range");
-    return 0;
-}
-
 static void run_zrandmember(struct loom_call *call)
 {
     enum member_form form = member_form_of(call, call->argc == 4);
     struct collection set;
     int64_t n = 1;
-    if ((call->argc > 2 && parse_sample(call, &n)) || sorted_set_open(&set, call, 0)) return;
+    if ((call->argc > 2 && argument_draws(call, "withscores", &n)) ||
+        sorted_set_open(&set, call, 0))
+        return;
     uint64_t count = sorted_set_count(&set);
     if (call->argc == 2) {
         if (count) reply_at_rank(&set, loom_random(call) % count, form);

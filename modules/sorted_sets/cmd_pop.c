@@ -58,32 +58,14 @@ static void pop_one_or_wait(struct loom_call *call, bool highest)
     sorted_set_cut(&set, key, rank, 1, highest ? "zpopmax" : "zpopmin");
 }
 
-/* numkeys key [key ...] MIN|MAX [COUNT count], from arg on. */
-static int parse_many(struct loom_call *call, uint32_t arg, bool *ret_highest, int64_t *ret_most)
-{
-    int64_t n_keys;
-    if (argument_range(call, arg, 1, INT64_MAX, "numkeys should be greater than 0", &n_keys))
-        return LOOM_E_INVALID;
-    if (n_keys >= call->argc - arg - 1) return argument_syntax_error(call);
-    arg += (uint32_t)n_keys + 1;
-    *ret_highest = span_is(call->argv[arg], "max");
-    if (!*ret_highest && !span_is(call->argv[arg], "min")) return argument_syntax_error(call);
-    if (++arg + 1 < call->argc && span_is(call->argv[arg], "count")) {
-        if (argument_range(call, arg + 1, 1, INT64_MAX, "count should be greater than 0", ret_most))
-            return LOOM_E_INVALID;
-        arg += 2;
-    }
-    return arg < call->argc ? argument_syntax_error(call) : 0;
-}
-
 static void pop_many(struct loom_call *call, bool blocks)
 {
     struct loom_wait wait = {.line = POP_LINE};
     struct collection set;
     uint32_t count_at = blocks ? 2 : 1, key;
-    int64_t most = 1;
-    bool highest = false;
-    if (parse_many(call, count_at, &highest, &most)) return;
+    int64_t most;
+    bool highest;
+    if (argument_mpop(call, count_at, "min", "max", &highest, &most)) return;
     if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms)) return;
     if (!open_first(call, blocks ? &wait : NULL, &set, &key)) return;
     struct loom_span name = call->argv[count_at + 1 + key];

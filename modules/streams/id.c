@@ -3,8 +3,6 @@
 
 #include <string.h>
 
-#include "core/base/bytes.h"
-
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are swapped, records copied");
 
 struct loom_span stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id)
@@ -22,11 +20,20 @@ struct stream_id stream_id_from_raw(struct loom_span raw)
     return (struct stream_id){__builtin_bswap64(swapped[0]), __builtin_bswap64(swapped[1])};
 }
 
+/* Returns where they begin. */
+static size_t put_digits_before(char *at, size_t end, uint64_t number)
+{
+    do at[--end] = (char)('0' + number % 10);
+    while (number /= 10);
+    return end;
+}
+
 struct loom_span stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id)
 {
-    size_t n = bytes_from_u64(at, id.ms);
-    at[n++] = '-';
-    return span_of(at, n + bytes_from_u64(at + n, id.seq));
+    size_t begin = put_digits_before(at, ID_TEXT_BYTES, id.seq);
+    at[--begin] = '-';
+    begin = put_digits_before(at, begin, id.ms);
+    return span_of(at + begin, ID_TEXT_BYTES - begin);
 }
 
 void stream_id_reply(struct loom_call *call, struct stream_id id)

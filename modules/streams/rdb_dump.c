@@ -72,12 +72,10 @@ static void dump_chunk(struct loom_writer *to, const struct chunk *chunk)
     struct listpack pack = {.bytes = LISTPACK_FRAME_BYTES};
     char raw[ID_RAW_BYTES];
     put_chunk(&pack, chunk);
-    uint32_t bytes = (uint32_t)pack.bytes;
-    uint16_t n_items = pack.n_items < UINT16_MAX ? (uint16_t)pack.n_items : UINT16_MAX;
     rdb_write_string(to, stream_id_to_raw(raw, chunk->id));
     rdb_write_length(to, pack.bytes);
-    to->write(to, &bytes, sizeof bytes);
-    to->write(to, &n_items, sizeof n_items);
+    rdb_write_little(to, pack.bytes, 4);
+    rdb_write_little(to, pack.n_items < UINT16_MAX ? pack.n_items : UINT16_MAX, 2);
     put_chunk(&(struct listpack){.to = to}, chunk);
     rdb_write_byte(to, 0xff);
 }

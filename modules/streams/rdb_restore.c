@@ -101,17 +101,10 @@ static struct stream_id read_id(struct restoring *r)
 
 static struct stream_id read_raw_id(struct restoring *r)
 {
-    struct loom_span raw = rdb_read_bytes(&r->reader, ID_RAW_BYTES);
-    return raw.at ? stream_id_from_raw(raw) : ID_ZERO;
+    return stream_id_from_raw(rdb_read_bytes(&r->reader, ID_RAW_BYTES));
 }
 
-static int64_t read_time(struct restoring *r)
-{
-    int64_t time_ms = 0;
-    struct loom_span bytes = rdb_read_bytes(&r->reader, sizeof time_ms);
-    if (bytes.at) memcpy(&time_ms, bytes.at, sizeof time_ms);
-    return time_ms;
-}
+static int64_t read_time(struct restoring *r) { return (int64_t)rdb_read_little(&r->reader, 8); }
 
 /* Returns how many pending entries it has become the owner of. */
 static uint64_t restore_consumer(struct restoring *r, const struct group *group)
