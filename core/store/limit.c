@@ -201,7 +201,7 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
                       : by_bytes ? METRIC_READ(p->bytes.allowance) - METRIC_READ(p->claimed_bytes)
                                  : METRIC_READ(p->items.allowance) - METRIC_READ(p->claimed_items);
 
-        if (has <= most || (empty->bits[i / 64] >> (i % 64) & 1) != 0) continue;
+        if (has <= most || partition_set_has(empty, i)) continue;
         best = p;
         most = has;
     }

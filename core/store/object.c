@@ -263,10 +263,8 @@ void object_recharge(struct partition *p, struct object *object)
     int64_t grown = (int64_t)(object->heap_bytes - object->charge);
 
     if (grown == 0) return;
-    if (grown > 0) room_make(p, grown, 0, ROOM_BORROW);
     object->charge = object->heap_bytes;
-    p->entry_bytes += grown;
-    room_use(p, grown, 0);
+    partition_recharge(p, grown);
 }
 
 void partition_settle(struct partition *p, struct object *object)

@@ -92,6 +92,12 @@ static void use_entry(struct partition *p, int64_t bytes, int64_t items)
     room_use(p, bytes, items);
 }
 
+void partition_recharge(struct partition *p, int64_t bytes)
+{
+    if (bytes > 0) room_make(p, bytes, 0, ROOM_BORROW);
+    use_entry(p, bytes, 0);
+}
+
 static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     int64_t charged = (int64_t)entry_charge(e);

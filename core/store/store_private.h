@@ -58,6 +58,11 @@ struct store {
 void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
                              struct store_key *ret);
 
+static inline bool partition_set_has(const struct partition_set *set, uint32_t i)
+{
+    return (set->bits[i / 64] >> (i % 64) & 1) != 0;
+}
+
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum room_mode {
@@ -121,6 +126,8 @@ void expiry_sample_end(const struct expiry_sample *sample, struct partition *p);
 
 /* partition_free_entries - all at once; no policy or observer is told, nothing is counted. */
 void partition_free_entries(struct partition *p);
+/* partition_recharge - its residents weigh so much more, or less; over the limit if need be. */
+void partition_recharge(struct partition *p, int64_t bytes);
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it
  * is still claimed. */
@@ -161,7 +168,6 @@ struct value_packed {
     struct loom_value value;
     void *buffer;
     struct loom_blob *made;
-    uint64_t raw_bytes; /* of a compressed value; 0: not compressed */
 };
 int value_pack(const struct store *store, const struct store_put *put, struct value_packed *ret);
 void value_packed_free(struct value_packed *packed);

@@ -120,11 +120,6 @@ bool tier_is_pressed(const struct store *store)
     return store_max_items(store) != 0 || shortfall_bytes(store) > 4 * tier_headroom_bytes(store);
 }
 
-static bool is_in(const struct partition_set *set, uint32_t i)
-{
-    return (set->bits[i / 64] >> (i % 64) & 1) != 0;
-}
-
 struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
                                const struct partition_set *empty)
 {
@@ -134,7 +129,7 @@ struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
     for (uint32_t i = first; i < first + n; i++) {
         int64_t has = METRIC_READ(store->partitions[i].tier.n_cold);
 
-        if (has <= most || is_in(empty, i)) continue;
+        if (has <= most || partition_set_has(empty, i)) continue;
         best = &store->partitions[i];
         most = has;
     }
@@ -151,7 +146,7 @@ static struct partition *hottest(struct store *store, const struct partition_set
         int64_t has = METRIC_READ(p->bytes.used) - METRIC_READ(p->tier.cold_bytes) -
                       METRIC_READ(p->tier.writing_bytes);
 
-        if (has <= most || is_in(empty, i)) continue;
+        if (has <= most || partition_set_has(empty, i)) continue;
         best = p;
         most = has;
     }

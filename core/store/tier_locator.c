@@ -5,13 +5,6 @@
 #include "core/store/access.h"
 #include "core/store/tier_private.h"
 
-static void recharge(struct partition *p, int64_t bytes)
-{
-    if (bytes > 0) room_make(p, bytes, 0, ROOM_BORROW);
-    p->entry_bytes += bytes;
-    room_use(p, bytes, 0);
-}
-
 /* Nothing changes that a client, a checkpoint or a digest could see: the marks go along. */
 loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
                             uint64_t expires_ms)
@@ -33,7 +26,7 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
     if (e == p->refused) METRIC_SET(p->refused, to);
     key_index_replace(&p->keys, e, to, key.hash);
     arena_free(&p->arena, e, loom_entry_bytes(e)); /* its blob, if it had one, is the locator's */
-    recharge(p, (int64_t)entry_charge(to) - was);
+    partition_recharge(p, (int64_t)entry_charge(to) - was);
     return to;
 }
 
@@ -46,7 +39,7 @@ void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
     locator->blob = blob;
     grown += (int64_t)entry_charge(e);
     if (e->size_flags & LOOM_ENTRY_CLAIMED) METRIC_ADD(p->claimed_bytes, grown);
-    recharge(p, grown);
+    partition_recharge(p, grown);
 }
 
 int locator_load(struct partition *p, loom_entry *e)

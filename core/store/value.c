@@ -38,7 +38,6 @@ static void try_lz4(const struct store *store, const struct store_put *put,
     }
     memcpy(buffer, &raw, LZ4_HEAD);
     ret->buffer = buffer;
-    ret->raw_bytes = raw;
     ret->value.at = buffer;
     ret->value.bytes = (uint64_t)n + LZ4_HEAD;
     ret->value.type = LOOM_TYPE_STRING_LZ4;
