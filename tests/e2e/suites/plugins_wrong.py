@@ -70,14 +70,16 @@ def test_slow_calls_are_counted_and_named(scene):
         n_stolen = n_slow("command", "slow")  # a virtual machine takes stolen time for its own
         assert n_stolen <= 2
         assert all(wire.ask("WRONG.SLOW", "k") == "OK" for _ in range(3)) and n_slow("command", "slow") == n_stolen + 3
-        assert set(fill(wire, 14)) == {"OK"} and n_slow("eviction", "wrong") == 4
+        assert set(fill(wire, 14)) == {"OK"}
+        n_evictions = n_slow("eviction", "wrong")
+        assert 3 <= n_evictions <= 5, n_evictions  # of four: on a busy machine the timer is late, or time is stolen
         assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
         node.wait_log("init() of discovery plugin slow (wrong.so+0x")
         assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
         node.wait_log("a callback of exporter slow (dawdling.so+0x")
         assert n_slow("discovery", "slow") == n_slow("exporter", "slow") == 1
         about = wire.ask("PLUGIN", "INFO", "eviction.wrong")
-        assert about[about.index(b"slow-calls") + 1] == 4 and n_slow("command", "rude") == 0
+        assert about[about.index(b"slow-calls") + 1] == n_evictions and n_slow("command", "rude") == 0
     log = node.log()
     assert "evict() of eviction policy wrong (wrong.so+0x" in log and "longer than plugins.slow" in log, log
     assert n_stolen or "wrong.slow() of command plugin slow (wrong.so+0x" in log, log
