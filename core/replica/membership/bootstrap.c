@@ -34,8 +34,6 @@
 #define WARN_EVERY_MS 30000u
 #define LISTEN_MS 1000u /* after the start: members of a cluster that is there call sooner */
 
-static uint64_t founder_of(const uint8_t id[16]) { return le_get((const char *)id, 8); }
-
 static bool may_warn(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->next_warning_ms) return false;

@@ -18,6 +18,7 @@
 #ifndef CORE_REPLICA_MEMBERSHIP_FOLDER_H
 #define CORE_REPLICA_MEMBERSHIP_FOLDER_H
 
+#include "core/base/pack.h"
 #include "core/replica/cluster_private.h"
 
 enum folder_state {
@@ -49,5 +50,8 @@ bool folder_change(struct cluster *c, enum folder_state state, const struct fold
 void folder_publish(struct cluster *c); /* other threads see what it says */
 /* protocol_turn - put a newer version of protocol.h in force, once all members speak it. */
 void protocol_turn(struct cluster *c, uint64_t now_ms);
+
+/* founder_of - a cluster's id begins with its founder's, if it was founded by votes. */
+static inline uint64_t founder_of(const uint8_t id[16]) { return le_get(id, 8); }
 
 #endif

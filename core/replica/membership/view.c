@@ -232,7 +232,9 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
         ret[at].peer_port = peer->peer_port;
         ret[at].linked = peer_is_linked(peer);
         ret[at].phi = detector_phi(&peer->detector, now_ms);
-        ret[at].breaker = (uint32_t)METRIC_READ(peer->breaker.state);
+        pthread_mutex_lock(&c->peers[i].forward_lock);
+        ret[at].breaker = peer->breaker.state;
+        pthread_mutex_unlock(&c->peers[i].forward_lock);
         ret[at].forwarded = METRIC_READ(peer->n_forwarded);
         if (at == n) n++;
     }

@@ -223,6 +223,7 @@ Test(bootstrap, opens_when_all_have_joined_and_vote)
         if (replicas == 3) kit_crash(&kit, 0);
         kit_until(&kit, kit_all_led, 5000);
         cr_assert(kit_set(&kit, "key", "value"));
+        cr_assert_geq(kit.nodes[1].cluster->protocol, PROTOCOL_5, "also without its founder");
         kit_close(&kit);
     }
 }
