@@ -430,13 +430,16 @@ Test(queue, a_failed_fsync_is_the_end)
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     disk_sim_fail(kit.sim, SIM_SYNC, 1, 100, -EIO);
-    cr_assert_null(replica_kit_say(&kit, 0, "SET a 2"));
+    /* The log's thread may meet the fault first, in the next segment that it prepares. */
+    const char *answer = replica_kit_say(&kit, 0, "SET a 2");
+    cr_assert(answer == NULL || answer[0] == '-', "%s", answer);
     replica_kit_send(&kit, 0, "SET b 2");
     cr_assert_null(replica_kit_wait(&kit, 0) == NULL ? NULL : strstr(kit.queues[0].said, "+OK"));
     replica_kit_turn(&kit, 0);
     replica_kit_tick(&kit, 0);
     cr_assert_eq(kit.n_fatal, 1, "said once");
-    cr_assert(strstr(kit.fatal.text, "cannot be synced") != NULL, "%s", kit.fatal.text);
+    cr_assert(strstr(kit.fatal.text, "cannot be synced") != NULL || strstr(kit.fatal.text, "prepared.tmp") != NULL,
+              "%s", kit.fatal.text);
     replica_kit_stop(&kit);
     cr_assert_eq(kit.n_fatal, 1, "said once");
     disk_sim_fail(kit.sim, SIM_SYNC, 0, 0, 0);
