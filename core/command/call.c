@@ -7,9 +7,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "core/command/execute.h"
+#include "core/command/promise.h"
 
-void call_error(struct call *call, const char *format, ...)
+bool call_error(struct call *call, const char *format, ...)
 {
     char text[512];
     va_list args;
@@ -18,6 +18,7 @@ void call_error(struct call *call, const char *format, ...)
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
     reply_error(call->reply, "ERR %s", text);
+    return false;
 }
 
 void call_wrong_args(struct call *call)
@@ -27,48 +28,37 @@ void call_wrong_args(struct call *call)
 
 void call_bad_subcommand(struct call *call, const char *command)
 {
-    struct slice name = call->argv[1];
-
     call_error(call, "unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
-               (int)(name.bytes < 128 ? name.bytes : 128), name.at, command);
+               CMD_SHOWN(call->argv[1], 128), command);
 }
 
-void call_syntax_error(struct call *call) { call_error(call, "syntax error"); }
+bool call_syntax_error(struct call *call) { return call_error(call, "syntax error"); }
 
-void call_failed(struct call *call, int code)
+bool call_failed(struct call *call, int code)
 {
-    switch (code) {
-    case LOOM_E_NOSPACE:
+    if (code == LOOM_E_NOMEM && call->executor != NULL) call->executor->n_nomem++;
+    if (code == LOOM_E_NOMEM) reply_error(call->reply, REQUEST_NO_MEMORY);
+    else if (code == LOOM_E_NOSPACE)
         reply_error(call->reply, "OOM command not allowed when used memory > 'maxmemory'.");
-        return;
-    case LOOM_E_NOMEM:
-        if (call->executor != NULL) call->executor->n_nomem++;
-        reply_error(call->reply, "OOM the machine has no memory left for this command");
-        return;
-    case LOOM_E_IO: reply_error(call->reply, CALL_IOERR); return;
-    case LOOM_E_LIMIT:
+    else if (code == LOOM_E_IO) reply_error(call->reply, CALL_IOERR);
+    else if (code == LOOM_E_LIMIT)
         call_error(call, "string exceeds maximum allowed size (proto-max-bulk-len)");
-        return;
-    default: call_error(call, "%s", error_name(code)); return;
-    }
+    else call_error(call, "%s", error_name(code));
+    return false;
 }
 
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret)
 {
-    if (bytes_to_i64(call->argv[arg], ret)) return true;
-    call_error(call, "value is not an integer or out of range");
-    return false;
+    return bytes_to_i64(call->argv[arg], ret) ||
+           call_error(call, "value is not an integer or out of range");
 }
 
 bool call_timeout(struct call *call, uint32_t arg, int64_t *ret)
 {
-    const char *error = NULL;
-
-    if (!bytes_to_i64(call->argv[arg], ret)) error = "not an integer or out of range";
-    else if (*ret < 0) error = "negative";
-    else if (*ret > INT64_MAX - (int64_t)call->now_ms) error = "out of range";
-    if (error != NULL) call_error(call, "timeout is %s", error);
-    return error == NULL;
+    if (!bytes_to_i64(call->argv[arg], ret))
+        return call_error(call, "timeout is not an integer or out of range");
+    if (*ret < 0) return call_error(call, "timeout is negative");
+    return *ret <= INT64_MAX - (int64_t)call->now_ms || call_error(call, "timeout is out of range");
 }
 
 #define SPARE_MIN_BYTES (1u << 20)

@@ -243,12 +243,15 @@ static inline void call_notify(const struct call *call, uint32_t i, enum loom_ev
     observer_event(&call->keys[i], event_class, name);
 }
 
-/* call_error - "-ERR " and the text; reply_error() is for errors with another code. */
-void call_error(struct call *call, const char *format, ...) LOOM_PRINTF(2, 3);
-void call_wrong_args(struct call *call); /* ERR wrong number of arguments for 'x' command */
-void call_syntax_error(struct call *call);
+/* call_error - "-ERR " and the text; reply_error() is for errors with another code.  It returns
+ * false, as the next two do: what a function returns that has had to write an error. */
+bool call_error(struct call *call, const char *format, ...) LOOM_PRINTF(2, 3);
+bool call_syntax_error(struct call *call);
 /* call_failed - reply for a negative LOOM_E_*: -OOM ... for NOSPACE and NOMEM. */
-void call_failed(struct call *call, int code);
+bool call_failed(struct call *call, int code);
+void call_wrong_args(struct call *call); /* ERR wrong number of arguments for 'x' command */
+/* For "%.*s" in an error: at most so many bytes of what a client has sent. */
+#define CMD_SHOWN(slice, max) (int)((slice).bytes < (max) ? (slice).bytes : (max)), (slice).at
 /* call_i64 - parse an argument; on failure the reply has been written and false is returned. */
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret);
 /* call_timeout - milliseconds, not negative. */

@@ -73,10 +73,7 @@ __attribute__((noinline)) static bool reply_found(struct door_call *door, uint64
     }
     int rc = value_read(call->keys[door->found_key].partition, door->found, &view);
 
-    if (rc != 0) {
-        call_failed(call, rc);
-        return false;
-    }
+    if (rc != 0) return call_failed(call, rc);
     if (from > view.bytes) from = view.bytes;
     if (bytes > view.bytes - from) bytes = view.bytes - from;
     if (view.blob != NULL && bytes > COPY_MAX_BYTES && bytes >= view.bytes / LEND_PART)

@@ -80,14 +80,9 @@ static bool parse_usage(struct call *call, uint32_t arg, bool idle, struct acces
     int64_t value;
 
     if (!call_i64(call, arg, &value)) return false;
-    if (idle && value < 0) {
-        call_error(call, "Invalid IDLETIME value, must be >= 0");
-        return false;
-    }
-    if (!idle && (value < 0 || value > 255)) {
-        call_error(call, "Invalid FREQ value, must be >= 0 and <= 255");
-        return false;
-    }
+    if (idle && value < 0) return call_error(call, "Invalid IDLETIME value, must be >= 0");
+    if (!idle && (value < 0 || value > 255))
+        return call_error(call, "Invalid FREQ value, must be >= 0 and <= 255");
     if (idle) ret->idle_s = (uint64_t)value;
     else ret->count = (uint8_t)value;
     return true;
@@ -112,8 +107,7 @@ static bool parse_options(struct call *call, struct restore *ret)
             if (!parse_usage(call, ++i, false, &ret->access)) return false;
             frequency = true;
         } else {
-            call_syntax_error(call);
-            return false;
+            return call_syntax_error(call);
         }
     }
     return true;
@@ -124,10 +118,7 @@ static bool parse_ttl(struct call *call, struct restore *ret)
     int64_t ttl;
 
     if (!call_i64(call, 2, &ttl)) return false;
-    if (ttl < 0) {
-        call_error(call, "Invalid TTL value, must be >= 0");
-        return false;
-    }
+    if (ttl < 0) return call_error(call, "Invalid TTL value, must be >= 0");
     ret->expires_ms = (uint64_t)ttl;
     if (ttl == 0 || ret->absolute) return true;
     ret->expires_ms += call->now_ms;

@@ -58,8 +58,8 @@ static bool one_key(const struct command *command, uint32_t argc)
 static bool key_fits(struct call *call, struct slice name)
 {
     if (__builtin_expect(name.bytes <= STORE_KEY_MAX, 1)) return true;
-    call_error(call, "key is too long: %zu bytes, the limit is %u", name.bytes, STORE_KEY_MAX);
-    return false;
+    return call_error(call, "key is too long: %zu bytes, the limit is %u", name.bytes,
+                      STORE_KEY_MAX);
 }
 
 /* keys_make - hash every key of the call into the executor's scratch; false: replied why not. */
@@ -68,17 +68,12 @@ static bool keys_make(struct executor *x, struct call *call)
     struct key_places places;
 
     call->n_keys = 0;
-    if (!command_key_places(call->command, call->argc, call->argv, &places)) {
-        call_syntax_error(call);
-        return false;
-    }
+    if (!command_key_places(call->command, call->argc, call->argv, &places))
+        return call_syntax_error(call);
     if (places.n > x->keys_room) {
         void *to = mem_realloc(MEM_BUFFER, x->keys, places.n * sizeof *x->keys);
 
-        if (to == NULL) {
-            call_failed(call, LOOM_E_NOMEM);
-            return false;
-        }
+        if (to == NULL) return call_failed(call, LOOM_E_NOMEM);
         x->keys = to;
         x->keys_room = places.n;
     }
@@ -251,13 +246,12 @@ static bool checked(struct call *call)
         return false;
     }
     if (__builtin_expect(session_only_listens(call->session), 0) &&
-        !(command->flags & COMMAND_SUBSCRIBED)) {
-        call_error(call,
-                   "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
-                   "RESET are allowed in this context",
-                   command->name);
-        return false;
-    }
+        !(command->flags & COMMAND_SUBSCRIBED))
+        return call_error(
+            call,
+            "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
+            "RESET are allowed in this context",
+            command->name);
     if (__builtin_expect(METRIC_READ(call->executor->loading), 0) &&
         !(command->flags & COMMAND_LOADING)) {
         reply_error(call->reply, "LOADING LoomCache is loading the dataset in memory");

@@ -18,20 +18,12 @@ static bool parse_conditions(struct call *call, unsigned *ret)
         else if (slice_is(word, "xx")) when |= ONLY_IF_SOME;
         else if (slice_is(word, "gt")) when |= ONLY_LATER;
         else if (slice_is(word, "lt")) when |= ONLY_SOONER;
-        else {
-            call_error(call, "Unsupported option %.*s", (int)(word.bytes < 128 ? word.bytes : 128),
-                       word.at);
-            return false;
-        }
+        else return call_error(call, "Unsupported option %.*s", CMD_SHOWN(word, 128));
     }
-    if ((when & ONLY_IF_NONE) && when != ONLY_IF_NONE) {
-        call_error(call, "NX and XX, GT or LT options at the same time are not compatible");
-        return false;
-    }
-    if ((when & ONLY_LATER) && (when & ONLY_SOONER)) {
-        call_error(call, "GT and LT options at the same time are not compatible");
-        return false;
-    }
+    if ((when & ONLY_IF_NONE) && when != ONLY_IF_NONE)
+        return call_error(call, "NX and XX, GT or LT options at the same time are not compatible");
+    if ((when & ONLY_LATER) && (when & ONLY_SOONER))
+        return call_error(call, "GT and LT options at the same time are not compatible");
     *ret = when;
     return true;
 }
@@ -43,10 +35,8 @@ static bool parse_when(struct call *call, int64_t unit_ms, uint64_t from_ms, int
 
     if (!call_i64(call, 2, &when)) return false;
     if (__builtin_mul_overflow(when, unit_ms, &when) ||
-        __builtin_add_overflow(when, (int64_t)from_ms, &when)) {
-        call_error(call, "invalid expire time in '%s' command", call->command->name);
-        return false;
-    }
+        __builtin_add_overflow(when, (int64_t)from_ms, &when))
+        return call_error(call, "invalid expire time in '%s' command", call->command->name);
     *ret = when;
     return true;
 }
@@ -66,9 +56,9 @@ static bool wanted(unsigned conditions, uint64_t now_set_ms, int64_t when)
 static void expire(struct call *call, int64_t unit_ms, uint64_t from_ms)
 {
     const struct store_key *key = &call->keys[0];
-    unsigned conditions;
+    unsigned conditions = 0;
     loom_entry *e;
-    int64_t when;
+    int64_t when = 0;
     int rc = 0;
 
     if (!parse_conditions(call, &conditions)) return;

@@ -130,20 +130,13 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     int64_t n;
 
     if (not_a_number != NULL &&
-        (!bytes_to_i64(call->argv[arg], &n) || n < INT32_MIN || n > INT32_MAX)) {
-        call_error(call, "%s", not_a_number);
-        return false;
-    }
+        (!bytes_to_i64(call->argv[arg], &n) || n < INT32_MIN || n > INT32_MAX))
+        return call_error(call, "%s", not_a_number);
     if (!call_i64(call, arg, &n)) return false;
-    if (n < INT32_MIN || n > INT32_MAX) {
-        call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
-                   INT32_MAX);
-        return false;
-    }
-    if (n < 0 || n >= (int64_t)STORE_DBS) {
-        call_error(call, "DB index is out of range");
-        return false;
-    }
+    if (n < INT32_MIN || n > INT32_MAX)
+        return call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
+                          INT32_MAX);
+    if (n < 0 || n >= (int64_t)STORE_DBS) return call_error(call, "DB index is out of range");
     *ret = (uint8_t)n;
     return true;
 }
@@ -167,8 +160,7 @@ static bool parse_copy(struct call *call, uint8_t *ret_db, bool *ret_replace)
         } else if (slice_is(call->argv[i], "db") && i + 1 < call->argc) {
             if (!parse_db(call, ++i, NULL, ret_db)) return false;
         } else {
-            call_syntax_error(call);
-            return false;
+            return call_syntax_error(call);
         }
     }
     return true;

@@ -218,8 +218,7 @@ const char *refusal_text(const struct refusal *refusal, const struct rights *rig
         snprintf(ret, REFUSAL_TEXT_BYTES, "No permissions to access %s", form[2]);
     else
         snprintf(ret, REFUSAL_TEXT_BYTES, "User %.*s has no permissions to %s%.*s%s",
-                 (int)(user.bytes < 128 ? user.bytes : 128), user.at, form[0],
-                 (int)(object.bytes < 256 ? object.bytes : 256), object.at, form[1]);
+                 CMD_SHOWN(user, 128), form[0], CMD_SHOWN(object, 256), form[1]);
     return ret;
 }
 

@@ -112,30 +112,24 @@ static bool parse_scan(struct call *call, struct scan *scan)
 {
     int64_t count;
 
-    if (!parse_cursor(call, scan)) {
-        call_error(call, "invalid cursor");
-        return false;
-    }
+    if (!parse_cursor(call, scan)) return call_error(call, "invalid cursor");
     for (uint32_t i = 2; i < call->argc; i += 2) {
         struct slice name = call->argv[i];
         bool has_value = i + 1 < call->argc;
 
         if (has_value && slice_is(name, "count")) {
             if (!call_i64(call, i + 1, &count)) return false;
-            if (count < 1) goto syntax;
+            if (count < 1) return call_syntax_error(call);
             scan->count = count < SCAN_KEYS_MAX ? (uint32_t)count : SCAN_KEYS_MAX;
         } else if (has_value && slice_is(name, "match")) {
             scan->pattern = call->argv[i + 1];
         } else if (has_value && slice_is(name, "type")) {
             scan->type = call->argv[i + 1];
         } else {
-            goto syntax;
+            return call_syntax_error(call);
         }
     }
     return true;
-syntax:
-    call_syntax_error(call);
-    return false;
 }
 
 static void scan_each(void *arg, loom_entry *e)

@@ -195,10 +195,8 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct
     struct executor *x = call->executor;
 
     if (!terms.only_compiles && !budget_admits(call, &terms)) return false;
-    if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL) {
-        call_failed(call, LOOM_E_NOMEM);
-        return false;
-    }
+    if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL)
+        return call_failed(call, LOOM_E_NOMEM);
     memset(run, 0, offsetof(struct script_run, refusal));
     run->public = (struct loom_script){.struct_size = sizeof run->public,
                                        .is_restricted = client->rights != NULL,

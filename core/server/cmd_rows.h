@@ -17,9 +17,6 @@
      .children = children_}
 #define CMD_END {.name = NULL}
 
-/* For "%.*s" in an error: at most so many bytes of what a client has sent. */
-#define CMD_SHOWN(slice, max) (int)((slice).bytes < (max) ? (slice).bytes : (max)), (slice).at
-
 /* cmd_help - HELP of any container, from its rows. */
 void cmd_help(struct call *call);
 

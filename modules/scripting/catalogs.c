@@ -27,8 +27,7 @@ bool catalogs_are_all_locked(struct call *call)
 {
     if (!call->locked || call_end(call) - call_first(call) == store_n_partitions(call->store))
         return true;
-    call_error(call, "this command is for all Raft groups, and a transaction runs in one");
-    return false;
+    return call_error(call, "this command is for all Raft groups, and a transaction runs in one");
 }
 
 struct catalogs_count catalogs_count(const struct store *store)

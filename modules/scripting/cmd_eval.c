@@ -50,17 +50,13 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
     int64_t n;
 
     if (!call_i64(call, FIRST_KEY - 1, &n)) return false;
-    if (n < 0 || n > call->argc - FIRST_KEY) {
-        call_error(call, n < 0 ? "Number of keys can't be negative"
-                               : "Number of keys can't be greater than number of args");
-        return false;
-    }
+    if (n < 0 || n > call->argc - FIRST_KEY)
+        return call_error(call, n < 0 ? "Number of keys can't be negative"
+                                      : "Number of keys can't be greater than number of args");
     for (uint32_t i = FIRST_KEY; i < FIRST_KEY + n; i++)
-        if (call->argv[i].bytes > STORE_KEY_MAX) {
-            call_error(call, "key is too long: %zu bytes, the limit is %u", call->argv[i].bytes,
-                       STORE_KEY_MAX);
-            return false;
-        }
+        if (call->argv[i].bytes > STORE_KEY_MAX)
+            return call_error(call, "key is too long: %zu bytes, the limit is %u",
+                              call->argv[i].bytes, STORE_KEY_MAX);
     *ret = (uint32_t)n;
     return true;
 }
@@ -92,11 +88,10 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     /* The leader has renamed the command, not its row: the longer names are LOOM.*_FULL. */
     terms->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
     if (declares_writes && !eval_is_write(call))
-        call_error(call, "Can not execute a script with write flag using *_ro command.");
-    else if (declares_writes && terms->is_full && !terms->allows_oom)
-        call_failed(call, LOOM_E_NOSPACE);
-    else return language_run(script->language, call, source, *terms);
-    return false;
+        return call_error(call, "Can not execute a script with write flag using *_ro command.");
+    if (declares_writes && terms->is_full && !terms->allows_oom)
+        return call_failed(call, LOOM_E_NOSPACE);
+    return language_run(script->language, call, source, *terms);
 }
 
 static void eval_learn(struct call *call, size_t reply_start)

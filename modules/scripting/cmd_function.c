@@ -42,10 +42,8 @@ static bool arrival_add(struct arrival *a, struct slice body, const struct catal
 
     if (!script_parse_library(a->call, body, 0, &script, &name)) return false;
     if (catalog_find(&a->libraries, CATALOG_LIBRARY, name) != NULL ||
-        (taken != NULL && catalog_find(taken, CATALOG_LIBRARY, name) != NULL)) {
-        call_error(a->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
-        return false;
-    }
+        (taken != NULL && catalog_find(taken, CATALOG_LIBRARY, name) != NULL))
+        return call_error(a->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
     return arrival_failed(a->call, catalog_add(&a->libraries, CATALOG_LIBRARY, name, body)) == 0 &&
            functions_compile(a->call, &script, &a->libraries);
 }
@@ -91,8 +89,7 @@ static int arrival_settle(struct catalog *c, void *arg)
 static bool arrival_may_begin(struct call *call)
 {
     if (call->applying || !store_is_full(call->store)) return catalogs_are_all_locked(call);
-    call_failed(call, LOOM_E_NOSPACE);
-    return false;
+    return call_failed(call, LOOM_E_NOSPACE);
 }
 
 static void arrival_end(struct arrival *a)
@@ -129,11 +126,10 @@ static bool arrival_take(struct arrival *a, struct slice *rest)
     bool good = false;
 
     *rest = slice_of(rest->at + 1, rest->bytes - 1);
-    if (type != RDB_TYPE_LIBRARY) {
-        call_error(a->call, type == RDB_TYPE_LIBRARY + 1 ? "Pre-GA function format not supported"
-                                                         : "given type is not a function");
-        return false;
-    }
+    if (type != RDB_TYPE_LIBRARY)
+        return call_error(a->call, type == RDB_TYPE_LIBRARY + 1
+                                       ? "Pre-GA function format not supported"
+                                       : "given type is not a function");
     int rc = rdb_take(rest, CATALOG_BYTES_MAX, &code);
 
     if (rc == 0 && !code.packed) return arrival_add(a, code.stored, NULL);

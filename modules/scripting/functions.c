@@ -84,8 +84,7 @@ bool functions_compile(struct call *call, const struct script *library, struct c
     if (!language_run(library->language, call, &c.source,
                       (struct script_terms){.only_compiles = true}))
         return false;
-    if (to->n[CATALOG_FUNCTION] == n_before) call_error(call, "No functions registered");
-    return to->n[CATALOG_FUNCTION] > n_before;
+    return to->n[CATALOG_FUNCTION] > n_before || call_error(call, "No functions registered");
 }
 
 void functions_failed(struct call *call, int rc)

@@ -27,8 +27,8 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
             script->terms.allows_oom = true;
         } else if (!slice_is(flag, "allow-stale") && !slice_is(flag, "allow-cross-slot-keys") &&
                    !slice_is(flag, "no-cluster")) {
-            call_error(call, "Unexpected flag in script shebang: %.*s", CMD_SHOWN(flag, 128));
-            return false;
+            return call_error(call, "Unexpected flag in script shebang: %.*s",
+                              CMD_SHOWN(flag, 128));
         }
     }
     return true;
@@ -51,24 +51,17 @@ bool script_parse(struct call *call, struct slice body, uint64_t hash, struct sc
     bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
     const char *end = has_shebang ? memchr(body.at, '\n', body.bytes) : body.at;
 
-    if (has_shebang && end == NULL) {
-        call_error(call, "Invalid script shebang");
-        return false;
-    }
+    if (has_shebang && end == NULL) return call_error(call, "Invalid script shebang");
     struct slice line = slice_of(body.at, (size_t)(end - body.at));
     struct slice word = has_shebang ? shebang_word(&line, blanks) : slice_of("#!lua", 5);
 
     *ret = script_make(body, end, hash);
     ret->language = language_find(slice_of(word.at + 2, word.bytes - 2), call->executor->epochs);
-    if (ret->language == NULL) {
-        call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
-        return false;
-    }
+    if (ret->language == NULL)
+        return call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
     while (has_shebang && (word = shebang_word(&line, blanks)).bytes > 0) {
-        if (word.bytes < n || memcmp(word.at, option, n) != 0) {
-            call_error(call, "Unknown lua shebang option: %.*s", CMD_SHOWN(word, 128));
-            return false;
-        }
+        if (word.bytes < n || memcmp(word.at, option, n) != 0)
+            return call_error(call, "Unknown lua shebang option: %.*s", CMD_SHOWN(word, 128));
         if (!shebang_flags(call, slice_of(word.at + n, word.bytes - n), ret)) return false;
     }
     return true;
@@ -81,23 +74,18 @@ static bool shebang_name(struct call *call, struct slice line, struct slice *ret
 
     *ret = slice_of(NULL, 0);
     for (struct slice word; (word = shebang_word(&line, blanks)).bytes > 0;) {
-        if (word.bytes < n || !slice_is(slice_of(word.at, n), option)) {
-            call_error(call, "Invalid metadata value given: %.*s", CMD_SHOWN(word, 128));
-            return false;
-        }
-        if (ret->at != NULL) {
-            call_error(call, "Invalid metadata value, name argument was given multiple times");
-            return false;
-        }
+        if (word.bytes < n || !slice_is(slice_of(word.at, n), option))
+            return call_error(call, "Invalid metadata value given: %.*s", CMD_SHOWN(word, 128));
+        if (ret->at != NULL)
+            return call_error(call,
+                              "Invalid metadata value, name argument was given multiple times");
         *ret = slice_of(word.at + n, word.bytes - n);
     }
     if (ret->bytes >= 2 && (*ret->at == '"' || *ret->at == '\'') &&
         ret->at[ret->bytes - 1] == *ret->at)
         *ret = slice_of(ret->at + 1, ret->bytes - 2);
-    if (ret->at == NULL) call_error(call, "Library name was not given");
-    else if (!functions_is_name(*ret)) call_error(call, FUNCTIONS_BAD_NAME);
-    else return true;
-    return false;
+    if (ret->at == NULL) return call_error(call, "Library name was not given");
+    return functions_is_name(*ret) || call_error(call, FUNCTIONS_BAD_NAME);
 }
 
 struct slice script_language_of(struct slice library)
@@ -111,10 +99,9 @@ bool script_parse_library(struct call *call, struct slice body, uint64_t hash, s
     bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
     const char *end = has_shebang ? memchr(body.at, '\n', body.bytes) : NULL;
 
-    if (end == NULL) {
-        call_error(call, has_shebang ? "Invalid library metadata" : "Missing library metadata");
-        return false;
-    }
+    if (end == NULL)
+        return call_error(call,
+                          has_shebang ? "Invalid library metadata" : "Missing library metadata");
     struct slice line = slice_of(body.at, (size_t)(end - body.at));
     struct slice engine = shebang_word(&line, blanks);
 
@@ -124,6 +111,5 @@ bool script_parse_library(struct call *call, struct slice body, uint64_t hash, s
     engine = slice_of(engine.at + 2, engine.bytes - 2);
     ret->language = language_find(engine, call->executor->epochs);
     if (ret->language != NULL) return true;
-    call_error(call, "Engine '%.*s' not found", CMD_SHOWN(engine, 128));
-    return false;
+    return call_error(call, "Engine '%.*s' not found", CMD_SHOWN(engine, 128));
 }

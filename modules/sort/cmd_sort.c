@@ -51,10 +51,7 @@ static bool sort_parse(struct call *call, struct sort *s)
         struct slice word = call->argv[i];
 
         width = sort_option_width(call, i);
-        if (width == 0) {
-            call_syntax_error(call);
-            return false;
-        }
+        if (width == 0) return call_syntax_error(call);
         if (slice_is(word, "limit")) {
             if (!call_i64(call, i + 1, &s->offset) || !call_i64(call, i + 2, &s->count))
                 return false;
@@ -86,8 +83,7 @@ static bool sort_has_room(struct sort *s, const struct object_buffer *buffer)
     if (buffer->failed) return source_fail(&s->source, NULL);
     if (max_bytes != 0 && buffer->bytes > max_bytes) {
         if (p->dry_run != NULL) dry_run_overflow(p);
-        call_failed(call, LOOM_E_NOSPACE);
-        return false;
+        return call_failed(call, LOOM_E_NOSPACE);
     }
     return buffer->bytes <= STORE_VALUE_MAX || source_fail(&s->source, TOO_LARGE);
 }

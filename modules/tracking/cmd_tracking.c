@@ -78,27 +78,23 @@ static bool parse_redirect(struct call *call, uint32_t arg, struct wish *wish)
     struct search search = {tracking_of(server_of(call)), .rc = LOOM_E_INVALID};
     int64_t id;
 
-    if (wish->redirect != 0) {
-        call_error(call, "A client can only redirect to a single other client");
-        return false;
-    }
+    if (wish->redirect != 0)
+        return call_error(call, "A client can only redirect to a single other client");
     if (!call_i64(call, arg, &id)) return false;
     wish->redirect = search.id = (uint64_t)id;
     conn_each(server_of(call), search_each, &search);
     if (search.rc == LOOM_E_INVALID)
-        call_error(call, "The client ID you want redirect to does not exist");
-    else if (search.rc != 0) call_failed(call, search.rc);
-    return search.rc == 0;
+        return call_error(call, "The client ID you want redirect to does not exist");
+    return search.rc == 0 || call_failed(call, search.rc);
 }
 
 static bool parse_prefix(struct call *call, struct slice prefix, struct wish *wish)
 {
-    if (prefix.bytes <= PREFIX_BYTES_MAX && wish->n_prefixes < PREFIXES_MAX) {
-        wish->prefixes[wish->n_prefixes++] = prefix;
-        return true;
-    }
-    call_error(call, "a client may have %u prefixes of %u bytes", PREFIXES_MAX, PREFIX_BYTES_MAX);
-    return false;
+    if (prefix.bytes > PREFIX_BYTES_MAX || wish->n_prefixes == PREFIXES_MAX)
+        return call_error(call, "a client may have %u prefixes of %u bytes", PREFIXES_MAX,
+                          PREFIX_BYTES_MAX);
+    wish->prefixes[wish->n_prefixes++] = prefix;
+    return true;
 }
 
 static bool parse_wish(struct call *call, struct wish *wish)
@@ -116,8 +112,7 @@ static bool parse_wish(struct call *call, struct wish *wish)
         } else if (more && slice_is(word, "prefix")) {
             if (!parse_prefix(call, call->argv[++i], wish)) return false;
         } else {
-            call_syntax_error(call);
-            return false;
+            return call_syntax_error(call);
         }
     }
     return true;
