@@ -12,6 +12,8 @@ static inline bool call_is_string(const loom_entry *e)
     return loom_entry_type(e) <= LOOM_TYPE_STRING_LZ4;
 }
 
+/* call_unknown - it has no row; or call->command is a container that has none for argument 1. */
+bool call_unknown(struct call *call);
 /* call_bad_subcommand - its arguments are none that it takes.  command: in upper case. */
 void call_bad_subcommand(struct call *call, const char *command);
 /* call_blob - the blob that an argument was received in; NULL: it has none. */

@@ -210,6 +210,8 @@ extern const struct command command_rows_object[];
 extern const struct command command_rows_blocking[];
 extern const struct command command_rows_introspect[]; /* COMMAND */
 
+/* cmd_help - HELP of any container, from its rows. */
+void cmd_help(struct call *call);
 /* MEMORY USAGE, for the room that registers MEMORY: keys and locks as for any row with a key. */
 void command_memory_usage(struct call *call);
 /* command_encoding - the name of what Redis would have made of e, which is key 0 of the call.

@@ -7,10 +7,10 @@
 #include "core/base/mem.h"
 #include "core/command/admit.h"
 #include "core/command/blocking.h"
+#include "core/command/call.h"
 #include "core/command/normalize.h"
 #include "core/command/stats.h"
 #include "core/command/turn.h"
-#include "core/command/unknown.h"
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
 
@@ -221,17 +221,11 @@ static bool checked(struct call *call)
 {
     const struct command *command = call->command;
 
-    if (command == NULL) {
-        unknown_reply_command(call);
-        return false;
-    }
+    if (command == NULL) return call_unknown(call);
     if (command->flags & COMMAND_SUBCOMMANDS && call->argc > 1) {
         const struct command *child = command_child(command, call->argv[1]);
 
-        if (child == NULL) {
-            unknown_reply_child(call);
-            return false;
-        }
+        if (child == NULL) return call_unknown(call);
         call->command = command = child;
     }
     if (!command_takes(command, call->argc)) {

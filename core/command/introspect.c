@@ -141,59 +141,28 @@ static void reply_keys(struct call *call, bool with_flags)
 static void run_getkeys(struct call *call) { reply_keys(call, false); }
 static void run_getkeysandflags(struct call *call) { reply_keys(call, true); }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-        "(no subcommand)",
-        "    Return details about all commands.",
-        "COUNT",
-        "    Return the total number of commands in this server.",
-        "LIST [FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]",
-        "    Return the names of all commands, or of those that the filter lets through.",
-        "INFO [<command-name> ...]",
-        "    Return details about the named commands, or about all.",
-        "DOCS [<command-name> ...]",
-        "    Return documentation of the named commands, or of all.",
-        "GETKEYS <full-command>",
-        "    Return the keys from a full command.",
-        "GETKEYSANDFLAGS <full-command>",
-        "    Return the keys and the access flags from a full command.",
-        "HELP",
-        "    Print this help.",
-    };
-    const size_t n = sizeof lines / sizeof lines[0];
-
-    reply_array(call->reply, n);
-    for (size_t i = 0; i < n; i++) reply_simple(call->reply, lines[i]);
-}
-
-#define ASKS COMMAND_LOADING
+#define ROW(name_, run_, arity_, since_, syntax_, summary_)                                        \
+    CMD_ROW("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_)
 
 static const struct command children[] = {
-    {"command|count", run_count, 2, ASKS, 0, 0, 0, "server", "2.8.13", "",
-     "Returns how many commands there are.", .children = NULL},
-    {"command|docs", run_docs, -2, ASKS, 0, 0, 0, "server", "7.0.0",
-     "[command-name [command-name ...]]", "Returns what is documented about commands.",
-     .children = NULL},
-    {"command|getkeys", run_getkeys, -4, ASKS, 0, 0, 0, "server", "2.8.13",
-     "command [arg [arg ...]]", "Returns the keys in a command.", .children = NULL},
-    {"command|getkeysandflags", run_getkeysandflags, -4, ASKS, 0, 0, 0, "server", "7.0.0",
-     "command [arg [arg ...]]", "Returns the keys in a command and what they are used for.",
-     .children = NULL},
-    {"command|help", run_help, 2, ASKS, 0, 0, 0, "server", "5.0.0", "",
-     "Returns a text about the subcommands.", .children = NULL},
-    {"command|info", run_info, -2, ASKS, 0, 0, 0, "server", "2.8.13",
-     "[command-name [command-name ...]]", "Returns the details of some or all commands.",
-     .children = NULL},
-    {"command|list", run_list, -2, ASKS, 0, 0, 0, "server", "7.0.0",
-     "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
-     "Returns the names of commands.", .children = NULL},
+    ROW("count", run_count, 2, "2.8.13", "", "Returns how many commands there are."),
+    ROW("docs", run_docs, -2, "7.0.0", "[command-name [command-name ...]]",
+        "Returns what is documented about commands."),
+    ROW("getkeys", run_getkeys, -4, "2.8.13", "command [arg [arg ...]]",
+        "Returns the keys in a command."),
+    ROW("getkeysandflags", run_getkeysandflags, -4, "7.0.0", "command [arg [arg ...]]",
+        "Returns the keys in a command and what they are used for."),
+    ROW("help", cmd_help, 2, "5.0.0", "", "Returns a text about the subcommands."),
+    ROW("info", run_info, -2, "2.8.13", "[command-name [command-name ...]]",
+        "Returns the details of some or all commands."),
+    ROW("list", run_list, -2, "7.0.0",
+        "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
+        "Returns the names of commands."),
     {0},
 };
 
 const struct command command_rows_introspect[] = {
-    {"command", run_command, -1, ASKS | COMMAND_SUBCOMMANDS, 0, 0, 0, "server", "2.8.13", "",
-     "Returns the details of all commands.", .children = children},
+    CMD_ROW("command", run_command, -1, COMMAND_LOADING | COMMAND_SUBCOMMANDS, "server", "2.8.13",
+            "", "Returns the details of all commands.", .children = children),
     {0},
 };

@@ -37,15 +37,11 @@ static size_t introspect_flags(const struct command *row, const char *ret[INTROS
     return n;
 }
 
-static size_t introspect_categories(const struct command *row,
-                                    const char *ret[INTROSPECT_WORDS_MAX])
+static void reply_categories(struct reply *reply, uint32_t bits)
 {
-    uint32_t bits = category_bits(row);
-    size_t n = 0;
-
+    reply_set(reply, (uint64_t)__builtin_popcount(bits));
     for (enum category category = 0; category < CATEGORIES; category++)
-        if (bits >> category & 1) ret[n++] = category_name(category);
-    return n;
+        if (bits >> category & 1) reply_simple(reply, category_name(category));
 }
 
 size_t introspect_n_children(const struct command *row)
@@ -143,7 +139,7 @@ void introspect_reply_row(struct reply *reply, const struct command *row)
     reply_int(reply, row->arity);
     reply_words(reply, words, introspect_flags(row, words));
     reply_key_range(reply, row);
-    reply_words(reply, words, introspect_categories(row, words));
+    reply_categories(reply, category_bits(row));
     reply_array(reply, 0); /* tips */
     reply_key_specs(reply, row);
     reply_array(reply, n_children);

@@ -9,13 +9,11 @@
 #include "core/store/types.h"
 
 #define EMBSTR_MAX_BYTES 44u
-#define INTEGER_MAX_BYTES 20u
 
 const char *command_encoding(struct call *call, loom_entry *e)
 {
     struct partition *p = call->keys[0].partition;
     struct value_view view;
-    const char *name;
     int64_t number;
     int rc;
 
@@ -25,11 +23,9 @@ const char *command_encoding(struct call *call, loom_entry *e)
         call_failed(call, rc);
         return NULL;
     }
-    if (view.bytes <= INTEGER_MAX_BYTES && bytes_to_i64(slice_of(view.at, view.bytes), &number))
-        name = "int";
-    else name = "embstr";
+    bool is_integer = bytes_to_i64(slice_of(view.at, view.bytes), &number);
     value_release(&view);
-    return name;
+    return is_integer ? "int" : "embstr";
 }
 
 static loom_entry *find_or_null(struct call *call)
@@ -76,45 +72,24 @@ static void run_freq(struct call *call)
     reply_int(call->reply, p->tracks ? access_get(p, e).count : e->touch & LOOM_TOUCH_COUNT_MASK);
 }
 
-static void run_object_help(struct call *call)
+/* parse_samples - accepted, and not needed: every value's weight is known. */
+static bool parse_samples(struct call *call)
 {
-    static const char *const lines[] = {
-        "OBJECT <subcommand> <key>. Subcommands are:",
-        "ENCODING <key>",
-        "    The encoding that Redis would use for the value.",
-        "FREQ <key>",
-        "    How often the key was used: logarithmic with storage.track_access, else at most 15.",
-        "IDLETIME <key>",
-        "    Seconds since the key was used; it needs storage.track_access.",
-        "REFCOUNT <key>",
-        "    References to the value; always 1.",
-        "HELP",
-        "    This text.",
-    };
-    size_t n = sizeof lines / sizeof lines[0];
+    for (uint32_t i = 3; i < call->argc; i += 2) {
+        int64_t samples;
 
-    reply_array(call->reply, n);
-    for (size_t i = 0; i < n; i++) reply_simple(call->reply, lines[i]);
+        if (!slice_is(call->argv[i], "samples") || i + 1 == call->argc)
+            return call_syntax_error(call);
+        if (!call_i64(call, i + 1, &samples)) return false;
+        if (samples < 0) return call_syntax_error(call);
+    }
+    return true;
 }
 
 void command_memory_usage(struct call *call)
 {
-    loom_entry *e;
+    const loom_entry *e = parse_samples(call) ? find_or_null(call) : NULL;
 
-    for (uint32_t i = 3; i < call->argc; i += 2) {
-        int64_t samples;
-
-        if (!slice_is(call->argv[i], "samples") || i + 1 == call->argc) {
-            call_syntax_error(call);
-            return;
-        }
-        if (!call_i64(call, i + 1, &samples)) return;
-        if (samples < 0) { /* accepted, and not needed: every value's weight is known */
-            call_syntax_error(call);
-            return;
-        }
-    }
-    e = find_or_null(call);
     if (e != NULL) reply_int(call->reply, (int64_t)entry_charge(e));
 }
 
@@ -131,7 +106,7 @@ static const struct command object_children[] = {
                "Replies the seconds since a key was used; needs storage.track_access."),
     OBJECT_ROW("freq", run_freq, "4.0.0",
                "Replies a count of the hits on a key; up to 15 without storage.track_access."),
-    CMD_ROW("object|help", run_object_help, 2, COMMAND_LOADING, "generic", "6.2.0", "",
+    CMD_ROW("object|help", cmd_help, 2, COMMAND_LOADING, "generic", "6.2.0", "",
             "Lists the subcommands."),
     {.name = NULL},
 };

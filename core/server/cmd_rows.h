@@ -17,7 +17,4 @@
      .children = children_}
 #define CMD_END {.name = NULL}
 
-/* cmd_help - HELP of any container, from its rows. */
-void cmd_help(struct call *call);
-
 #endif
