@@ -28,6 +28,28 @@ static inline uint64_t le_get(const void *from, size_t bytes)
     return value;
 }
 
+/* varint_put - LEB128, where there is room for VARINT_BYTES; returns its end. */
+#define VARINT_BYTES 10u
+static inline char *varint_put(char *at, uint64_t value)
+{
+    for (; value >= 0x80; value >>= 7) *at++ = (char)(value | 0x80);
+    *at++ = (char)value;
+    return at;
+}
+
+/* varint_take - *at moves on.  false: it is cut off, or too long. */
+static inline bool varint_take(const char **at, const char *end, uint64_t *ret)
+{
+    *ret = 0;
+    for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
+        uint8_t byte = (uint8_t)*(*at)++;
+
+        *ret |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) return true;
+    }
+    return false;
+}
+
 struct pack {
     char *start, *at, *end;
     bool full; /* something did not fit: nothing of it is good */

@@ -157,7 +157,7 @@ static int store_restored(struct call *call, const struct restore *restore,
     if (string->packed) {
         blob = blob_new(string->bytes);
         if (blob == NULL) return LOOM_E_NOMEM;
-        rc = rdb_unpack(string, loom_blob_at(blob));
+        rc = lzf_unpack(string->stored, loom_blob_at(blob), string->bytes);
         if (rc != 0) goto out;
         put.value = slice_of(loom_blob_at(blob), string->bytes);
         put.blob = blob;

@@ -8,17 +8,8 @@
 #define LZF_GROWTH_MAX 88u    /* three bytes stand for 264 at most */
 #define PACKED_DIGITS_MAX 11u /* "-2147483648" */
 
-enum { LENGTH_6 = 0, LENGTH_14 = 1, LENGTH_LONG = 2, PACKED = 3 };
 enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81 };
 enum { INT_8 = 0xc0, INT_16 = 0xc1, INT_32 = 0xc2, LZF = 0xc3 };
-
-static uint64_t get_be(const char *at, size_t bytes)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < bytes; i++) value = value << 8 | (unsigned char)at[i];
-    return value;
-}
 
 size_t rdb_put_length(char *at, uint64_t length)
 {
@@ -80,84 +71,41 @@ static bool rdb_is_sound(struct slice payload, bool newer)
 bool rdb_verify(struct slice payload) { return rdb_is_sound(payload, false); }
 bool rdb_is_newer(struct slice payload) { return rdb_is_sound(payload, true); }
 
-/* A plain length at *rest, which moves on.  false: cut short, or not a plain length. */
-static bool get_length(struct slice *rest, uint64_t *ret)
+/* take_length - the rest of a plain one that begins with this byte. */
+static uint64_t take_length(struct unpack *u, uint8_t first)
 {
-    unsigned first;
-    size_t n;
+    size_t more = first == LENGTH_64 ? 8 : first == LENGTH_32 ? 4 : first >> 6;
+    uint64_t length = first < LENGTH_32 ? first & 0x3f : 0;
 
-    if (rest->bytes == 0) return false;
-    first = (unsigned char)rest->at[0];
-    switch (first >> 6) {
-    case LENGTH_6: n = 1; break;
-    case LENGTH_14: n = 2; break;
-    case LENGTH_LONG:
-        if (first != LENGTH_32 && first != LENGTH_64) return false;
-        n = first == LENGTH_32 ? 5 : 9;
-        break;
-    default: return false;
-    }
-    if (rest->bytes < n) return false;
-    if (n <= 2) *ret = get_be(rest->at, n) & (n == 1 ? 0x3fu : 0x3fffu);
-    else *ret = get_be(rest->at + 1, n - 1);
-    *rest = slice_of(rest->at + n, rest->bytes - n);
-    return true;
-}
-
-static int parse_integer(struct slice *from, struct rdb_string *ret)
-{
-    const struct slice rest = *from;
-    unsigned form = (unsigned char)rest.at[0];
-    size_t n = form == INT_8 ? 1 : form == INT_16 ? 2 : 4;
-    int64_t number;
-
-    if (rest.bytes < 1 + n) return LOOM_E_CORRUPT;
-    *from = slice_of(rest.at + 1 + n, rest.bytes - 1 - n);
-    number = (int64_t)le_get(rest.at + 1, n);
-    if (n == 1) number = (int8_t)number;
-    else if (n == 2) number = (int16_t)number;
-    else number = (int32_t)number;
-    ret->bytes = bytes_from_i64(ret->digits, number);
-    ret->stored = slice_of(ret->digits, ret->bytes);
-    ret->packed = false;
-    return 0;
-}
-
-static int parse_stored(struct slice *rest, uint64_t bytes, struct rdb_string *ret)
-{
-    if (bytes > rest->bytes) return LOOM_E_CORRUPT;
-    ret->stored = slice_of(rest->at, bytes);
-    *rest = slice_of(rest->at + bytes, rest->bytes - bytes);
-    return 0;
-}
-
-static int parse_lzf(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
-{
-    uint64_t packed_bytes, bytes;
-
-    *rest = slice_of(rest->at + 1, rest->bytes - 1);
-    if (!get_length(rest, &packed_bytes) || !get_length(rest, &bytes)) return LOOM_E_CORRUPT;
-    /* Memory is set aside for what the payload claims: believe only what LZF can do. */
-    if (bytes == 0 || bytes > max_bytes || bytes / LZF_GROWTH_MAX > packed_bytes)
-        return LOOM_E_CORRUPT;
-    ret->bytes = bytes;
-    ret->packed = true;
-    return parse_stored(rest, packed_bytes, ret);
+    if (first > LENGTH_64) u->bad = true;
+    while (more-- > 0) length = length << 8 | unpack_u8(u);
+    return length;
 }
 
 int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
 {
-    if (rest->bytes == 0) return LOOM_E_CORRUPT;
-    switch ((unsigned char)rest->at[0]) {
-    case INT_8:
-    case INT_16:
-    case INT_32: return parse_integer(rest, ret);
-    case LZF: return parse_lzf(rest, max_bytes, ret);
-    default: break;
+    struct unpack u = unpack_of(*rest);
+    uint8_t form = unpack_u8(&u);
+
+    ret->packed = form == LZF;
+    if (form >= INT_8 && form <= INT_32) {
+        size_t bytes = 1u << (form - INT_8), unused = 64 - 8 * bytes;
+        int64_t number = (int64_t)(unpack_number(&u, bytes) << unused) >> unused;
+
+        ret->bytes = bytes_from_i64(ret->digits, number);
+        ret->stored = slice_of(ret->digits, ret->bytes);
+    } else {
+        uint64_t stored_bytes = take_length(&u, ret->packed ? unpack_u8(&u) : form);
+
+        ret->bytes = ret->packed ? take_length(&u, unpack_u8(&u)) : stored_bytes;
+        ret->stored = unpack_slice(&u, stored_bytes);
+        /* Memory is set aside for what the payload claims: believe only what LZF can do. */
+        if (ret->bytes > max_bytes || ret->bytes / LZF_GROWTH_MAX > stored_bytes ||
+            (ret->packed && ret->bytes == 0))
+            return LOOM_E_CORRUPT;
     }
-    if (!get_length(rest, &ret->bytes) || ret->bytes > max_bytes) return LOOM_E_CORRUPT;
-    ret->packed = false;
-    return parse_stored(rest, ret->bytes, ret);
+    *rest = unpack_rest(&u);
+    return u.bad ? LOOM_E_CORRUPT : 0;
 }
 
 int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret)
@@ -168,9 +116,4 @@ int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret)
     int rc = rdb_take(&rest, max_bytes, ret);
 
     return rc == 0 && rest.bytes > 0 ? LOOM_E_CORRUPT : rc;
-}
-
-int rdb_unpack(const struct rdb_string *string, char *to)
-{
-    return lzf_unpack(string->stored, to, string->bytes);
 }

@@ -47,7 +47,7 @@ bool rdb_verify(struct slice payload);
 struct rdb_string {
     uint64_t bytes;      /* of the value */
     struct slice stored; /* as it lies in the payload: the value itself, or LZF */
-    bool packed;         /* LZF: rdb_unpack() makes the value */
+    bool packed;         /* LZF: lzf_unpack() makes the value */
     char digits[24];     /* an integer, as text; stored points to it */
 };
 /* rdb_parse - read a verified payload.  LOOM_E_UNSUPPORTED: another type than string;
@@ -58,12 +58,9 @@ int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret);
 /* rdb_take - the same of the string that *rest begins with, which moves on. */
 int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret);
 
-/* rdb_unpack - the value of a packed string into to, which has room for string->bytes.
- * LOOM_E_CORRUPT: not LZF, or not of that length; to is then partly written. */
-int rdb_unpack(const struct rdb_string *string, char *to);
-
 /* lzf_unpack - LZF (Lehmann, liblzf): runs of literals, and references at most 8 KiB back.
- * Reads exactly from, writes exactly to_bytes, or returns LOOM_E_CORRUPT. */
+ * Reads exactly from, writes exactly to_bytes, or returns LOOM_E_CORRUPT, with to
+ * partly written. */
 int lzf_unpack(struct slice from, char *to, size_t to_bytes);
 
 #endif

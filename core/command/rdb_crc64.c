@@ -4,11 +4,11 @@
  * while their partition is locked, so a byte at a time would be felt by others.  Where the
  * processor multiplies without carries, sixteen at a time are folded (Gopal et al., 2009). */
 #include <pthread.h>
-#include <string.h>
 #if defined(__x86_64__)
 #include <wmmintrin.h>
 #endif
 
+#include "core/base/pack.h"
 #include "core/command/rdb.h"
 
 #define POLYNOMIAL_REFLECTED 0x95ac9329ac4bc9b5ull
@@ -28,21 +28,13 @@ static void make_tables(void)
             tables[k][i] = tables[0][tables[k - 1][i] & 0xff] ^ (tables[k - 1][i] >> 8);
 }
 
-static uint64_t load_le64(const unsigned char *at)
-{
-    uint64_t value = 0;
-
-    for (int i = 0; i < 8; i++) value |= (uint64_t)at[i] << (8 * i);
-    return value;
-}
-
 static uint64_t crc_by_tables(uint64_t crc, const void *from, size_t bytes)
 {
     const unsigned char *at = from;
 
     pthread_once(&tables_made, make_tables);
     for (; bytes >= 8; bytes -= 8, at += 8) {
-        crc ^= load_le64(at);
+        crc ^= le_get(at, 8);
         crc = tables[7][crc & 0xff] ^ tables[6][(crc >> 8) & 0xff] ^ tables[5][(crc >> 16) & 0xff] ^
               tables[4][(crc >> 24) & 0xff] ^ tables[3][(crc >> 32) & 0xff] ^
               tables[2][(crc >> 40) & 0xff] ^ tables[1][(crc >> 48) & 0xff] ^ tables[0][crc >> 56];

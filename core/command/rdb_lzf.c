@@ -5,54 +5,33 @@
  * byte the distance less one. */
 #include <string.h>
 
+#include "core/base/pack.h"
 #include "core/command/rdb.h"
 
-struct lzf {
-    const unsigned char *at, *end;
-    char *to, *start, *to_end;
-};
-
-static bool literals(struct lzf *z, size_t n)
+/* lzf_repeat - the copy may read what it has just written: then byte by byte. */
+static void lzf_repeat(char *to, size_t distance, size_t n)
 {
-    if ((size_t)(z->end - z->at) < n || (size_t)(z->to_end - z->to) < n) return false;
-    memcpy(z->to, z->at, n);
-    z->at += n;
-    z->to += n;
-    return true;
-}
-
-static bool reference(struct lzf *z, unsigned control)
-{
-    size_t n = control >> 5, distance;
-
-    if (n == 7) {
-        if (z->at == z->end) return false;
-        n += *z->at++;
-    }
-    n += 2;
-    if (z->at == z->end) return false;
-    distance = ((size_t)(control & 0x1f) << 8) + *z->at++ + 1;
-    if ((size_t)(z->to - z->start) < distance || (size_t)(z->to_end - z->to) < n) return false;
-    if (distance >= n) {
-        memcpy(z->to, z->to - distance, n);
-        z->to += n;
-        return true;
-    }
-    /* The copy reads what it has just written: byte by byte. */
-    for (; n > 0; n--, z->to++) *z->to = *(z->to - distance);
-    return true;
+    if (distance >= n) memcpy(to, to - distance, n);
+    else
+        for (; n > 0; n--, to++) *to = *(to - distance);
 }
 
 int lzf_unpack(struct slice from, char *to, size_t to_bytes)
 {
-    struct lzf z = {.at = (const unsigned char *)from.at, .to = to, .start = to};
+    struct unpack u = unpack_of(from);
+    size_t done = 0;
 
-    z.end = z.at + from.bytes;
-    z.to_end = to + to_bytes;
-    while (z.at < z.end) {
-        unsigned control = *z.at++;
-        if (!(control < 32 ? literals(&z, control + 1) : reference(&z, control)))
-            return LOOM_E_CORRUPT;
+    for (size_t n; !u.bad && unpack_left(&u) > 0; done += n) {
+        size_t control = unpack_u8(&u), distance = 0;
+
+        n = control + 1;
+        if (control >= 32) {
+            n = 2 + (control >> 5) + (control >> 5 == 7 ? unpack_u8(&u) : 0);
+            distance = 1 + ((control & 0x1f) << 8) + unpack_u8(&u);
+        }
+        if (n > to_bytes - done || distance > done) return LOOM_E_CORRUPT;
+        if (distance == 0) unpack_bytes(&u, to + done, n);
+        else lzf_repeat(to + done, distance, n);
     }
-    return z.to == z.to_end ? 0 : LOOM_E_CORRUPT;
+    return !u.bad && done == to_bytes ? 0 : LOOM_E_CORRUPT;
 }

@@ -9,7 +9,6 @@
 
 #define KEEP_BYTES (256u << 10)
 #define FIRST_BYTES 4096u
-#define VARINT_BYTES 10u
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
@@ -31,18 +30,39 @@ static char *room(struct record_buffer *b, size_t bytes)
     return b->at + b->bytes;
 }
 
-static char *put_varint(char *at, uint64_t n)
-{
-    for (; n >= 0x80; n >>= 7) *at++ = (char)(n | 0x80);
-    *at++ = (char)n;
-    return at;
-}
-
 static char *put_slice(char *at, struct slice s)
 {
-    at = put_varint(at, s.bytes);
+    at = varint_put(at, s.bytes);
     if (s.bytes != 0) memcpy(at, s.at, s.bytes);
     return at + s.bytes;
+}
+
+static void add_fixed(struct record_buffer *b, uint64_t value, size_t bytes)
+{
+    char *at = room(b, bytes);
+
+    if (at != NULL) b->bytes = (size_t)(le_put(at, value, bytes) - b->at);
+}
+
+static void add_varint(struct record_buffer *b, uint64_t n)
+{
+    char *at = room(b, VARINT_BYTES);
+
+    if (at != NULL) b->bytes = (size_t)(varint_put(at, n) - b->at);
+}
+
+/* add_marked, add_slice - behind one byte: a kind, or a database. */
+static void add_marked(struct record_buffer *b, uint8_t mark, uint64_t n)
+{
+    add_fixed(b, mark, 1);
+    add_varint(b, n);
+}
+
+static void add_slice(struct record_buffer *b, uint8_t mark, struct slice s)
+{
+    char *at = room(b, 1 + VARINT_BYTES + s.bytes);
+
+    if (at != NULL) b->bytes = (size_t)(put_slice(le_put(at, mark, 1), s) - b->at);
 }
 
 void record_begin(struct record_buffer *b, uint64_t stamp_ms)
@@ -51,12 +71,8 @@ void record_begin(struct record_buffer *b, uint64_t stamp_ms)
     loan_end(b->at, b->bytes);
     b->bytes = b->stream = 0;
     b->failed = false;
-    char *at = room(b, RECORD_HEAD_BYTES);
-
-    if (at == NULL) return;
-    *at++ = RECORD_VERSION;
-    le_put(at, stamp_ms, 8);
-    b->bytes += RECORD_HEAD_BYTES;
+    add_fixed(b, RECORD_VERSION, 1);
+    add_fixed(b, stamp_ms, 8);
 }
 
 void record_epochs(struct record_buffer *b, const struct epochs *epochs)
@@ -85,135 +101,93 @@ void record_free(struct record_buffer *b)
     *b = (struct record_buffer){0};
 }
 
-static void put_argv(struct record_buffer *b, int kind, uint8_t db, uint32_t argc,
-                     const struct slice *argv)
+void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv)
 {
-    size_t bytes = 2 + VARINT_BYTES;
+    size_t bytes = 1 + VARINT_BYTES;
 
     for (uint32_t i = 0; i < argc; i++) bytes += argv[i].bytes + VARINT_BYTES;
     char *at = room(b, bytes);
-
     if (at == NULL) return;
-    if (kind != 0) *at++ = (char)kind;
     *at++ = (char)db;
-    at = put_varint(at, argc);
+    at = varint_put(at, argc);
     for (uint32_t i = 0; i < argc; i++) at = put_slice(at, argv[i]);
     b->bytes = (size_t)(at - b->at);
 }
 
 void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv)
 {
-    put_argv(b, RECORD_COMMAND, db, argc, argv);
-}
-
-void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv)
-{
-    put_argv(b, 0, db, argc, argv);
-}
-
-static void put_key(struct record_buffer *b, int kind, uint8_t db, struct slice key)
-{
-    char *at = room(b, 2 + VARINT_BYTES + key.bytes);
-
-    if (at == NULL) return;
-    if (kind != 0) *at++ = (char)kind;
-    *at++ = (char)db;
-    b->bytes = (size_t)(put_slice(at, key) - b->at);
+    add_fixed(b, RECORD_COMMAND, 1);
+    record_inner(b, db, argc, argv);
 }
 
 void record_key(struct record_buffer *b, enum record_kind kind, uint8_t db, struct slice key)
 {
-    put_key(b, (int)kind, db, key);
+    add_fixed(b, kind, 1);
+    add_slice(b, db, key);
 }
 
 void record_expiring_victim(struct record_buffer *b, uint8_t db, struct slice key)
 {
     bool is_known = b->bytes > 0 && b->at[0] >= RECORD_VERSION_EPOCHS;
 
-    put_key(b, RECORD_EVICT, is_known ? db | RECORD_IF_EXPIRING : db, key);
-}
-
-static void put_number(struct record_buffer *b, int kind, uint64_t n)
-{
-    char *at = room(b, 1 + VARINT_BYTES);
-
-    if (at == NULL) return;
-    if (kind != 0) *at++ = (char)kind;
-    b->bytes = (size_t)(put_varint(at, n) - b->at);
+    record_key(b, RECORD_EVICT, is_known ? db | RECORD_IF_EXPIRING : db, key);
 }
 
 void record_exec(struct record_buffer *b, uint32_t n_watched)
 {
-    put_number(b, RECORD_EXEC, n_watched);
+    add_marked(b, RECORD_EXEC, n_watched);
 }
 
-void record_commands(struct record_buffer *b, uint32_t n_commands) { put_number(b, 0, n_commands); }
+void record_commands(struct record_buffer *b, uint32_t n_commands) { add_varint(b, n_commands); }
 
 void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t print)
 {
-    put_key(b, 0, db, key);
-    char *at = room(b, 8);
-
-    if (at == NULL) return;
-    b->bytes = (size_t)(le_put(at, print, 8) - b->at);
+    add_slice(b, db, key);
+    add_fixed(b, print, 8);
 }
 
 void record_part(struct record_buffer *b, uint16_t group)
 {
-    char *at = room(b, 3);
-
-    if (at == NULL) return;
-    *at++ = RECORD_PART;
-    le_put(at, group, 2);
-    b->bytes += 3;
-}
-
-static void put_bytes(struct record_buffer *b, int kind, struct slice chunk)
-{
-    char *at = room(b, 1 + VARINT_BYTES + chunk.bytes);
-
-    if (at == NULL) return;
-    *at++ = (char)kind;
-    b->bytes = (size_t)(put_slice(at, chunk) - b->at);
+    add_fixed(b, RECORD_PART, 1);
+    add_fixed(b, group, 2);
 }
 
 void record_chunk(struct record_buffer *b, struct slice chunk)
 {
-    put_bytes(b, RECORD_CHUNK, chunk);
+    add_slice(b, RECORD_CHUNK, chunk);
 }
+
 void record_rights(struct record_buffer *b, struct slice text)
 {
-    put_bytes(b, RECORD_RIGHTS, text);
+    add_slice(b, RECORD_RIGHTS, text);
 }
 
 void record_upload(struct record_buffer *b, uint64_t upload)
 {
-    put_number(b, RECORD_UPLOAD, upload);
+    add_marked(b, RECORD_UPLOAD, upload);
 }
+
 void record_ticket(struct record_buffer *b, uint64_t ticket)
 {
-    put_number(b, RECORD_TICKET, ticket);
+    add_marked(b, RECORD_TICKET, ticket);
 }
 
 void record_number(struct record_buffer *b, const struct record_number *n)
 {
-    char *at = room(b, 1 + 8 + VARINT_BYTES + 1 + VARINT_BYTES);
-
-    if (at == NULL) return;
     if (n->stream != b->stream || n->number <= b->number) {
-        *at++ = RECORD_STREAM;
-        at = put_varint(le_put(at, n->stream, 8), n->acknowledged);
+        add_fixed(b, RECORD_STREAM, 1);
+        add_fixed(b, n->stream, 8);
+        add_varint(b, n->acknowledged);
         b->stream = n->stream;
         b->number = 0;
     }
-    *at++ = RECORD_NUMBER;
-    b->bytes = (size_t)(put_varint(at, 2 * (n->number - b->number) + n->proto3) - b->at);
+    add_marked(b, RECORD_NUMBER, 2 * (n->number - b->number) + n->proto3);
     b->number = n->number;
 }
 
 void record_allowance(struct record_buffer *b, uint64_t bytes)
 {
-    if (bytes != 0) put_number(b, RECORD_ALLOWANCE, bytes);
+    if (bytes != 0) add_marked(b, RECORD_ALLOWANCE, bytes);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -224,27 +198,11 @@ static int corrupt(const struct record_reader *r, const char *what, struct error
                      (size_t)(r->at - r->begin), (size_t)(r->end - r->begin), what);
 }
 
-static bool take_varint(struct record_reader *r, uint64_t *ret)
-{
-    uint64_t n = 0;
-
-    for (int shift = 0; r->at < r->end && shift < 64; shift += 7) {
-        uint8_t byte = (uint8_t)*r->at++;
-
-        n |= (uint64_t)(byte & 0x7f) << shift;
-        if ((byte & 0x80) == 0) {
-            *ret = n;
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool take_slice(struct record_reader *r, struct slice *ret)
 {
     uint64_t bytes;
 
-    if (!take_varint(r, &bytes) || bytes > (uint64_t)(r->end - r->at)) return false;
+    if (!varint_take(&r->at, r->end, &bytes) || bytes > (uint64_t)(r->end - r->at)) return false;
     *ret = slice_of(r->at, bytes);
     r->at += bytes;
     return true;
@@ -305,7 +263,7 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
 
     if (r->at == r->end) return corrupt(r, "a command without its database", error);
     ret->db = (uint8_t)*r->at++;
-    if (!take_varint(r, &argc) || argc == 0 || argc > RECORD_ARGS_MAX ||
+    if (!varint_take(&r->at, r->end, &argc) || argc == 0 || argc > RECORD_ARGS_MAX ||
         argc > (uint64_t)(r->end - r->at))
         return corrupt(r, "a command with an impossible number of arguments", error);
     if (argc > r->argv_room) {
@@ -338,7 +296,7 @@ int record_read_count(struct record_reader *r, uint32_t *ret, struct error *erro
 {
     uint64_t n;
 
-    if (!take_varint(r, &n) || n > (uint64_t)(r->end - r->at))
+    if (!varint_take(&r->at, r->end, &n) || n > (uint64_t)(r->end - r->at))
         return corrupt(r, "an impossible count in a transaction", error);
     *ret = (uint32_t)n;
     return 0;
@@ -356,10 +314,10 @@ static bool take_number(struct record_reader *r)
         if (r->end - r->at < 1 + 8) return false;
         *n = (struct record_number){.stream = le_get(r->at + 1, 8)};
         r->at += 1 + 8;
-        if (!take_varint(r, &n->acknowledged) || r->at == r->end) return false;
+        if (!varint_take(&r->at, r->end, &n->acknowledged) || r->at == r->end) return false;
     }
-    if (*r->at++ != RECORD_NUMBER || n->stream == 0 || !take_varint(r, &step) || r->at == r->end ||
-        step < 2 || step / 2 >= NUMBER_MAX - n->number)
+    if (*r->at++ != RECORD_NUMBER || n->stream == 0 || !varint_take(&r->at, r->end, &step) ||
+        r->at == r->end || step < 2 || step / 2 >= NUMBER_MAX - n->number)
         return false;
     n->number += step / 2;
     n->proto3 = step % 2;
@@ -371,7 +329,7 @@ static int take_prefixes(struct record_reader *r, struct record *ret, struct err
 {
     if (*r->at == RECORD_ALLOWANCE) {
         r->at++;
-        if (!take_varint(r, &r->allowance_bytes) || r->at == r->end)
+        if (!varint_take(&r->at, r->end, &r->allowance_bytes) || r->at == r->end)
             return corrupt(r, "an allowance without a command", error);
     }
     if (*r->at == RECORD_STREAM || *r->at == RECORD_NUMBER) {
@@ -385,7 +343,8 @@ static int take_prefixes(struct record_reader *r, struct record *ret, struct err
             return corrupt(r, "rights without a command", error);
     } else if (*r->at == RECORD_TICKET) {
         r->at++;
-        if (!take_varint(r, &ret->ticket) || r->at == r->end || *r->at != RECORD_COMMAND)
+        if (!varint_take(&r->at, r->end, &ret->ticket) || r->at == r->end ||
+            *r->at != RECORD_COMMAND)
             return corrupt(r, "a ticket without a command", error);
     }
     return 0;
@@ -417,7 +376,7 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
         if (take_slice(r, &ret->chunk) && ret->chunk.bytes > 0) return 1;
         return corrupt(r, "a chunk of an impossible length", error);
     case RECORD_UPLOAD:
-        if (take_varint(r, &ret->upload)) return 1;
+        if (varint_take(&r->at, r->end, &ret->upload)) return 1;
         return corrupt(r, "an upload is cut off", error);
     default: r->at--; return corrupt(r, "a kind of record this program does not know", error);
     }

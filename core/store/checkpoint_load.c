@@ -24,7 +24,7 @@ struct loaded {
 struct load {
     struct store *store;
     struct slice records;
-    size_t offset;      /* of the next record to be parsed */
+    struct unpack rest; /* those that are not parsed yet */
     uint64_t n, n_done; /* records there should be; that are inserted */
     uint64_t now_ms;
     int (*other)(void *arg, struct slice bytes, struct error *error);
@@ -33,6 +33,8 @@ struct load {
     uint32_t n_batch;
     struct loaded batch[BATCH];
 };
+
+static size_t load_offset(const struct load *l) { return (size_t)(l->rest.at - l->records.at); }
 
 static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const char *why)
 {
@@ -103,45 +105,33 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     return 0;
 }
 
-/* take_others - those that come next and are not of entries; only between batches. */
-static int take_others(struct load *l)
+static int take_other(struct load *l)
 {
-    const char *why = NULL;
+    size_t offset = load_offset(l);
     struct slice other;
-    size_t bytes;
-    int rc = 0;
+    const char *why = checkpoint_other_parse(&l->rest, &other);
 
-    while (l->n_done < l->n && rc == 0 &&
-           checkpoint_other_parse(slice_of(l->records.at + l->offset, l->records.bytes - l->offset),
-                                  &other, &bytes, &why)) {
-        if (why == NULL && l->other == NULL) why = "its kind is not known here";
-        if (why != NULL) return load_corrupt(l, l->n_done, l->offset, why);
-        rc = l->other(l->arg, other, l->error);
-        l->offset += bytes;
-        l->n_done++;
-    }
-    return rc;
+    if (why == NULL && l->other == NULL) why = "its kind is not known here";
+    if (why != NULL) return load_corrupt(l, l->n_done, offset, why);
+    l->n_done++;
+    return l->other(l->arg, other, l->error);
 }
 
+/* parse_batch - or one record that is not of an entry: those are taken between batches. */
 static int parse_batch(struct load *l)
 {
-    while (l->n_batch < BATCH && l->n_done + l->n_batch < l->n) {
+    for (; l->n_batch < BATCH && l->n_done + l->n_batch < l->n; l->n_batch++) {
         struct loaded *one = &l->batch[l->n_batch];
         uint64_t i = l->n_done + l->n_batch;
-        struct slice in = slice_of(l->records.at + l->offset, l->records.bytes - l->offset);
         struct checkpoint_record record;
-        size_t bytes;
-        const char *why;
 
-        if (in.bytes > 0 && (uint8_t)in.at[0] == CHECKPOINT_OTHER) return 0;
-        why = checkpoint_record_parse(in, &record, &bytes);
-        if (why != NULL) return load_corrupt(l, i, l->offset, why);
-        one->offset = l->offset;
+        if (unpack_left(&l->rest) > 0 && (uint8_t)*l->rest.at == CHECKPOINT_OTHER)
+            return l->n_batch == 0 ? take_other(l) : 0;
+        one->offset = load_offset(l);
+        const char *why = checkpoint_record_parse(&l->rest, &record);
+        if (why != NULL) return load_corrupt(l, i, one->offset, why);
         int rc = load_prepare(l, &record, one);
-
         if (rc != 0) return load_failed(l, one, i, rc);
-        l->offset += bytes;
-        l->n_batch++;
     }
     return 0;
 }
@@ -206,6 +196,7 @@ int checkpoint_load(struct store *store, struct slice records, uint64_t n,
 {
     struct load l = {.store = store,
                      .records = records,
+                     .rest = unpack_of(records),
                      .n = n,
                      .now_ms = clock_unix_ms(),
                      .other = other,
@@ -214,13 +205,12 @@ int checkpoint_load(struct store *store, struct slice records, uint64_t n,
     int rc = 0;
 
     while (rc == 0 && l.n_done < n) {
-        rc = take_others(&l);
-        if (rc == 0) rc = parse_batch(&l);
+        rc = parse_batch(&l);
         if (rc == 0) rc = insert_batch(&l);
         drop_batch(&l);
         if (store->tier != NULL) tier_rebalance(store, l.now_ms);
     }
-    if (rc == 0 && l.offset < records.bytes)
-        rc = load_corrupt(&l, n, l.offset, "it should not be there");
+    if (rc == 0 && unpack_left(&l.rest) > 0)
+        rc = load_corrupt(&l, n, load_offset(&l), "it should not be there");
     return rc;
 }

@@ -6,7 +6,6 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/store/tier_private.h"
 
 #define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
@@ -14,15 +13,6 @@
 #define TOUCH_BYTES 4096u         /* a page, or a part of one */
 
 /* ---- one record ------------------------------------------------------------------------------ */
-
-static size_t varint_put(char *at, uint64_t value)
-{
-    size_t n = 0;
-
-    for (; value >= 0x80; value >>= 7) at[n++] = (char)(value | 0x80);
-    at[n++] = (char)value;
-    return n;
-}
 
 static size_t varint_bytes(uint64_t value)
 {
@@ -36,21 +26,12 @@ static const char cut_off[] = "it is cut off";
 
 /* length_get - a varint of at most five bytes, no longer than it need be.  NULL, or bad if it is
  * not. */
-static const char *length_get(const uint8_t **at, const uint8_t *end, uint64_t max, uint64_t *ret,
-                              const char *bad)
+static const char *length_get(struct unpack *u, uint64_t max, uint64_t *ret, const char *bad)
 {
-    uint64_t value = 0;
+    const char *begin = u->at;
 
-    for (size_t n = 0; n < 5; n++) {
-        if (*at == end) return cut_off;
-        uint8_t byte = *(*at)++;
-
-        value |= (uint64_t)(byte & 0x7f) << (7 * n);
-        if (byte & 0x80) continue;
-        *ret = value;
-        return (n > 0 && byte == 0) || value > max ? bad : NULL;
-    }
-    return bad;
+    if (!varint_take(&u->at, u->end, ret)) return u->at - begin < 5 ? cut_off : bad;
+    return *ret > max || (size_t)(u->at - begin) != varint_bytes(*ret) ? bad : NULL;
 }
 
 size_t checkpoint_record_bytes(const struct checkpoint_record *record)
@@ -64,105 +45,85 @@ size_t checkpoint_record_bytes(const struct checkpoint_record *record)
 
 /* checkpoint_record_pack - into at, perhaps without its value; how many bytes that took. */
 static size_t checkpoint_record_pack(const struct checkpoint_record *record, bool with_value,
-                                     char *at)
+                                     char *to)
 {
-    size_t n = 3;
+    char *at = to;
 
-    at[0] = (char)record->kind;
-    at[1] = record->expires_ms != 0 ? CHECKPOINT_RECORD_EXPIRES : 0;
-    at[2] = (char)record->db;
-    n += varint_put(at + n, record->key.bytes);
-    n += varint_put(at + n, record->value.bytes);
-    if (record->expires_ms != 0) {
-        le_put(at + n, record->expires_ms, 8);
-        n += 8;
-    }
+    *at++ = (char)record->kind;
+    *at++ = record->expires_ms != 0 ? CHECKPOINT_RECORD_EXPIRES : 0;
+    *at++ = (char)record->db;
+    at = varint_put(varint_put(at, record->key.bytes), record->value.bytes);
+    if (record->expires_ms != 0) at = le_put(at, record->expires_ms, 8);
     if (record->type != NULL) {
         size_t name_bytes = strlen(record->type->name);
 
-        at[n++] = (char)name_bytes;
-        memcpy(at + n, record->type->name, name_bytes);
-        n += name_bytes;
-        at[n++] = (char)record->type->version;
+        *at++ = (char)name_bytes;
+        at = mempcpy(at, record->type->name, name_bytes);
+        *at++ = (char)record->type->version;
     }
     if (record->kind == CHECKPOINT_OBJECT) {
-        le_put(at + n, record->generation, 8);
-        le_put(at + n + 8, record->ends_ms, 8);
-        le_put(at + n + 16, record->key_expires_ms, 8);
-        n += OBJECT_HEAD;
+        at = le_put(at, record->generation, 8);
+        at = le_put(at, record->ends_ms, 8);
+        at = le_put(at, record->key_expires_ms, 8);
     }
-    memcpy(at + n, record->key.at, record->key.bytes);
-    n += record->key.bytes;
-    if (!with_value || record->value.bytes == 0) return n;
-    memcpy(at + n, record->value.at, record->value.bytes);
-    return n + record->value.bytes;
+    at = mempcpy(at, record->key.at, record->key.bytes);
+    if (with_value && record->value.bytes > 0)
+        at = mempcpy(at, record->value.at, record->value.bytes);
+    return (size_t)(at - to);
 }
 
 static const char *check_lz4(struct slice value)
 {
-    uint32_t raw;
-
     if (value.bytes <= LZ4_HEAD) return "its compressed value is shorter than its own head";
-    memcpy(&raw, value.at, sizeof raw);
+    uint64_t raw = le_get(value.at, LZ4_HEAD);
     if (raw <= value.bytes || raw > STORE_VALUE_MAX)
         return "its compressed value claims an impossible length";
     return NULL;
 }
 
 /* type_get - what stands between the expiry and the key of a record that is not of a string. */
-static const char *type_get(const uint8_t **at, const uint8_t *end, struct checkpoint_record *ret)
+static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
 {
-    size_t name_bytes = *at < end ? **at : 0;
-    size_t bytes = 2 + name_bytes + (ret->kind == CHECKPOINT_OBJECT ? OBJECT_HEAD : 0);
-
-    if ((size_t)(end - *at) < bytes) return cut_off;
-    ret->type = types_find(slice_of(*at + 1, name_bytes));
-    if (ret->type == NULL || (*at)[1 + name_bytes] > ret->type->version ||
+    ret->type = types_find(unpack_slice(u, unpack_u8(u)));
+    uint8_t version = unpack_u8(u);
+    if (ret->kind == CHECKPOINT_OBJECT) {
+        ret->generation = unpack_u64(u);
+        ret->ends_ms = unpack_u64(u);
+        ret->key_expires_ms = unpack_u64(u);
+    }
+    if (u->bad) return cut_off;
+    if (ret->type == NULL || version > ret->type->version ||
         (ret->kind != CHECKPOINT_PACKED && ret->type->object_size == 0))
         return "its type, or that version of it, is not known to this release";
-    *at += bytes;
-    if (ret->kind != CHECKPOINT_OBJECT) return NULL;
-    ret->generation = le_get(*at - OBJECT_HEAD, 8);
-    ret->ends_ms = le_get(*at - OBJECT_HEAD + 8, 8);
-    ret->key_expires_ms = le_get(*at - OBJECT_HEAD + 16, 8);
     return NULL;
 }
 
-const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *ret,
-                                    size_t *ret_bytes)
+const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *ret)
 {
-    const uint8_t *at = (const uint8_t *)in.at, *end = at + in.bytes;
+    uint8_t kind = unpack_u8(u), flags = unpack_u8(u), db = unpack_u8(u);
     uint64_t key_bytes, value_bytes;
-    const char *why;
+    uint64_t value_max = kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
-    if (in.bytes < 3) return cut_off;
-    if (at[0] > CHECKPOINT_PIECE) return "its kind is not known to this release";
-    if (at[1] & ~CHECKPOINT_RECORD_EXPIRES) return "it has flags that this release does not know";
-    if (at[2] >= STORE_DBS) return "its database does not exist";
-    *ret = (struct checkpoint_record){.kind = at[0], .db = at[2]};
-    bool expires = at[1] & CHECKPOINT_RECORD_EXPIRES;
-    uint64_t value_max = ret->kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
-
-    at += 3;
-    why = length_get(&at, end, STORE_KEY_MAX, &key_bytes, "the length of its key is none");
+    if (u->bad) return cut_off;
+    if (kind > CHECKPOINT_PIECE) return "its kind is not known to this release";
+    if (flags & ~CHECKPOINT_RECORD_EXPIRES) return "it has flags that this release does not know";
+    if (db >= STORE_DBS) return "its database does not exist";
+    const char *why = length_get(u, STORE_KEY_MAX, &key_bytes, "the length of its key is none");
     if (why == NULL)
-        why = length_get(&at, end, value_max, &value_bytes, "the length of its value is none");
+        why = length_get(u, value_max, &value_bytes, "the length of its value is none");
     if (why != NULL) return why;
-    if ((size_t)(end - at) < (expires ? 8 : 0) + key_bytes + value_bytes) return cut_off;
-    if (expires) {
-        ret->expires_ms = le_get(at, 8);
-        if (ret->expires_ms == 0) return "it expires at a time that means never";
-        at += 8;
-    }
-    if (ret->kind >= CHECKPOINT_PACKED && (why = type_get(&at, end, ret)) != NULL) return why;
-    if ((size_t)(end - at) < key_bytes + value_bytes) return cut_off;
-    ret->key = slice_of(at, key_bytes);
-    ret->value = slice_of(at + key_bytes, value_bytes);
-    *ret_bytes = (size_t)(at + key_bytes + value_bytes - (const uint8_t *)in.at);
-    if (ret->kind == CHECKPOINT_PACKED && ret->type->check != NULL &&
+    *ret =
+        (struct checkpoint_record){.kind = kind, .db = db, .expires_ms = flags ? unpack_u64(u) : 0};
+    if (u->bad || unpack_left(u) < key_bytes + value_bytes) return cut_off;
+    if (flags != 0 && ret->expires_ms == 0) return "it expires at a time that means never";
+    if (kind >= CHECKPOINT_PACKED && (why = type_get(u, ret)) != NULL) return why;
+    ret->key = unpack_slice(u, key_bytes);
+    ret->value = unpack_slice(u, value_bytes);
+    if (u->bad) return cut_off;
+    if (kind == CHECKPOINT_PACKED && ret->type->check != NULL &&
         !ret->type->check((struct loom_span){ret->value.at, ret->value.bytes}))
         return "its value is not one of its type";
-    return ret->kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
+    return kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }
 
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
@@ -213,20 +174,14 @@ void checkpoint_records_add(struct checkpoint_records *records,
     records->n++;
 }
 
-bool checkpoint_other_parse(struct slice in, struct slice *ret, size_t *ret_bytes,
-                            const char **ret_why)
+const char *checkpoint_other_parse(struct unpack *u, struct slice *ret)
 {
-    const uint8_t *at = (const uint8_t *)in.at, *end = at + in.bytes;
-    uint64_t bytes = 0;
+    uint64_t bytes;
 
-    if (in.bytes == 0 || *at != CHECKPOINT_OTHER) return false;
-    at++;
-    *ret_why = length_get(&at, end, CHECKPOINT_OTHER_MAX, &bytes, "its length is none");
-    if (*ret_why == NULL && bytes > (size_t)(end - at)) *ret_why = cut_off;
-    if (*ret_why != NULL) return true;
-    *ret = slice_of(at, bytes);
-    *ret_bytes = (size_t)(at + bytes - (const uint8_t *)in.at);
-    return true;
+    u->at++;
+    const char *why = length_get(u, CHECKPOINT_OTHER_MAX, &bytes, "its length is none");
+    *ret = unpack_slice(u, bytes);
+    return why == NULL && u->bad ? cut_off : why;
 }
 
 int checkpoint_records_other(struct checkpoint_records *records, struct slice head,
@@ -240,7 +195,7 @@ int checkpoint_records_other(struct checkpoint_records *records, struct slice he
         return LOOM_E_NOMEM;
     at = records->at + records->bytes;
     *at++ = (char)CHECKPOINT_OTHER;
-    at += varint_put(at, bytes);
+    at = varint_put(at, bytes);
     if (head.bytes != 0) memcpy(at, head.at, head.bytes);
     if (body.bytes != 0) memcpy(at + head.bytes, body.at, body.bytes);
     records->bytes = (size_t)(at + bytes - records->at);

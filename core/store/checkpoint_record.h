@@ -3,6 +3,7 @@
 #ifndef CORE_STORE_CHECKPOINT_RECORD_H
 #define CORE_STORE_CHECKPOINT_RECORD_H
 
+#include "core/base/pack.h"
 #include "core/store/checkpoint.h"
 #include "core/store/types.h"
 
@@ -23,17 +24,13 @@ struct checkpoint_record {
 };
 /* checkpoint_record_bytes - how long it is, packed. */
 size_t checkpoint_record_bytes(const struct checkpoint_record *record);
-/* checkpoint_record_parse - the record that in begins with; key and value point into it.
- * *ret_bytes is its length.  NULL, or what is wrong: the rest of a sentence. */
-const char *checkpoint_record_parse(struct slice in, struct checkpoint_record *ret,
-                                    size_t *ret_bytes);
-
-/* checkpoint_other_parse - is it one that is not of an entry?  Then ret is its bytes, *ret_bytes
- * its length, and *ret_why what is wrong with it, or NULL. */
+/* checkpoint_record_parse - take the next one; key and value are borrowed.  NULL, or what is wrong:
+ * the rest of a sentence. */
+const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *ret);
+/* checkpoint_other_parse - the same for one that is not of an entry: it begins with this byte. */
 #define CHECKPOINT_OTHER 0xeeu
 #define CHECKPOINT_OTHER_MAX (16u << 20)
-bool checkpoint_other_parse(struct slice in, struct slice *ret, size_t *ret_bytes,
-                            const char **ret_why);
+const char *checkpoint_other_parse(struct unpack *u, struct slice *ret);
 
 /* checkpoint_records_reserve - room for so many more bytes.  LOOM_E_NOMEM: records are as they
  * were. */

@@ -5,10 +5,11 @@
  *
  * Numbers are LEB128; orders count modulo 2^64, from 0 in each piece.
  */
+#include "core/base/pack.h"
 #include "modules/collection/argument.h"
 #include "modules/collection/collection.h"
 
-#define NUMBERS_BYTES 30 /* three of them */
+#define NUMBERS_BYTES (3 * VARINT_BYTES)
 
 bool collection_check(struct loom_span packed)
 {
@@ -36,26 +37,6 @@ uint64_t collection_fingerprint(const void *object)
     return sum;
 }
 
-static char *put_number(char *at, uint64_t number)
-{
-    for (; number >= 128; number >>= 7) *at++ = (char)(number | 128);
-    *at++ = (char)number;
-    return at;
-}
-
-static bool get_number(struct loom_span *rest, uint64_t *ret)
-{
-    *ret = 0;
-    for (unsigned shift = 0; shift < 64 && rest->bytes > 0; shift += 7) {
-        uint8_t byte = (uint8_t)*rest->at++;
-
-        rest->bytes--;
-        *ret |= (uint64_t)(byte & 127) << shift;
-        if (byte < 128) return true;
-    }
-    return false;
-}
-
 /* Up to the element that fills the piece.  Small ones are gathered, to call the writer less. */
 static void encode_elements(struct cursor *from, struct loom_writer *to)
 {
@@ -68,7 +49,7 @@ static void encode_elements(struct cursor *from, struct loom_writer *to)
         const char *begin = at;
 
         at =
-            put_number(put_number(put_number(at, e->order - order), e->name.bytes), e->value.bytes);
+            varint_put(varint_put(varint_put(at, e->order - order), e->name.bytes), e->value.bytes);
         order = e->order;
         bytes += (size_t)(at - begin) + size;
         if (size + NUMBERS_BYTES <= (size_t)(buffer + sizeof buffer - at)) {
@@ -113,12 +94,12 @@ int collection_decode(void *object, struct loom_heap *heap, struct loom_span pie
 
     if (piece.bytes < 2 || (uint8_t)piece.at[0] >= COLLECTION_SEQUENCES) return LOOM_E_CORRUPT;
     struct tree *tree = &owner.forest->trees[(uint8_t)piece.at[0]];
-    struct loom_span rest = span_of(piece.at + 1, piece.bytes - 1);
+    struct unpack rest = unpack_of(slice_of(piece.at + 1, piece.bytes - 1));
     tree_seek(tree, tree->count, &end);
-    while (rest.bytes > 0) {
-        if (!get_number(&rest, &step) || !get_number(&rest, &name) || !get_number(&rest, &value) ||
-            name > rest.bytes || value > rest.bytes - name || (name | value) > UINT32_MAX ||
-            tree->count == TREE_ELEMENTS)
+    while (rest.at < rest.end) {
+        if (!varint_take(&rest.at, rest.end, &step) || !varint_take(&rest.at, rest.end, &name) ||
+            !varint_take(&rest.at, rest.end, &value) || (name | value) > UINT32_MAX ||
+            name + value > unpack_left(&rest) || tree->count == TREE_ELEMENTS)
             return LOOM_E_CORRUPT;
         order += step;
         struct element element = {order, {rest.at, name}, {rest.at + name, value}};
@@ -126,7 +107,7 @@ int collection_decode(void *object, struct loom_heap *heap, struct loom_span pie
         end.rank++;
         end.index++;
         end.offset += end.size;
-        rest = span_of(rest.at + name + value, rest.bytes - name - value);
+        rest.at += name + value;
     }
     return 0;
 }

@@ -108,7 +108,7 @@ static struct loom_span read_string(struct rdb_reader *r, char *digits)
     if (at == NULL) at = loom_scratch(r->call, is_integer ? SPAN_DIGITS_BYTES : string.bytes);
     if (at == NULL) r->rc = LOOM_E_NOMEM;
     else if (is_integer) memcpy(at, string.digits, string.bytes);
-    else r->rc = rdb_unpack(&string, at);
+    else r->rc = lzf_unpack(string.stored, at, string.bytes);
     return r->rc == 0 ? span_of(at, string.bytes) : span_of(NULL, 0);
 }
 

@@ -136,7 +136,7 @@ static bool arrival_take(struct arrival *a, struct slice *rest)
     char *text = rc == 0 ? mem_alloc(MEM_BUFFER, code.bytes) : NULL;
 
     if (rc == 0 && text == NULL) call_failed(a->call, LOOM_E_NOMEM);
-    else if (rc != 0 || rdb_unpack(&code, text) != 0)
+    else if (rc != 0 || lzf_unpack(code.stored, text, code.bytes) != 0)
         call_error(a->call, "Failed loading library payload");
     else good = arrival_add(a, slice_of(text, code.bytes), NULL);
     mem_free(MEM_BUFFER, text);

@@ -348,7 +348,7 @@ Test(rdb, random_payloads)
         memcpy(exact, payload.at, payload.bytes);
         if (rdb_parse(slice_of(exact, payload.bytes), sizeof to, &string) == 0) {
             cr_assert_leq(string.bytes, sizeof to);
-            if (!string.packed || rdb_unpack(&string, to) == 0) n_good++;
+            if (!string.packed || lzf_unpack(string.stored, to, string.bytes) == 0) n_good++;
         }
         free(exact);
     }
