@@ -147,7 +147,7 @@ static struct slice apply_call(struct pair *pair, struct replica *r, const struc
 /* reload_object - the key gets an object that was made of its pieces. */
 static const char *reload_object(const struct store_key *key, loom_entry *e)
 {
-    const struct object *from = object_of(key->partition, e);
+    const struct object *from = object_of(e);
     struct object *to = object_new(from->type, 0);
     int rc = object_copy_by_pieces(from, to);
 
@@ -176,7 +176,7 @@ static const char *look_at_key(struct pair *pair, size_t i, const char *name, ui
     store_key_make(pair->replicas[i].store, slice_of_text(name), 0, &key);
     partition_apply(key.partition, pair->now_ms);
     loom_entry *e = partition_find(&key, STORE_PEEK);
-    const struct loom_type *type = e != NULL ? value_type(key.partition, e) : NULL;
+    const struct loom_type *type = e != NULL ? value_type(e) : NULL;
     struct value_view view;
 
     *ret_hash = 0;

@@ -25,8 +25,8 @@ uint64_t allowance_weigh(const struct store_key *key, uint64_t most_bytes)
     uint64_t cursor = 0;
 
     if (entry == NULL) return 0;
-    if (loom_entry_type(entry) != LOOM_TYPE_OBJECT) return value_bytes(key->partition, entry);
-    const struct object *object = object_of(key->partition, entry);
+    if (loom_entry_type(entry) != LOOM_TYPE_OBJECT) return value_bytes(entry);
+    const struct object *object = object_of(entry);
 
     do object->type->encode(object->data, &cursor, &scale.writer);
     while (cursor != 0 && scale.bytes < most_bytes);

@@ -95,7 +95,7 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
                                               {"stream", "xlen"},
                                               {"zset", "zcard"}};
     loom_entry *entry = partition_find(key, STORE_PEEK);
-    const struct loom_type *type = entry != NULL ? value_type(key->partition, entry) : NULL;
+    const struct loom_type *type = entry != NULL ? value_type(entry) : NULL;
     struct slice argv[2] = {{0}, slice_of(key->key.at, key->key.bytes)};
     struct reply *text = &script_reply_of(run)->text;
     struct call counting = *call;

@@ -190,9 +190,9 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
 
     *ret = (struct loom_held){{NULL, 0}, NULL};
     if (e == NULL) return 0;
-    if (value_type(p, e) != type) return host_reply_error(c, CALL_WRONGTYPE);
+    if (value_type(e) != type) return host_reply_error(c, CALL_WRONGTYPE);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        ret->object = object_of(p, e)->data;
+        ret->object = object_of(e)->data;
         return 0;
     }
     if ((rc = value_read(p, e, &view)) != 0) return door_failed(door, rc);
@@ -210,7 +210,7 @@ static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *
     struct door_call *door = door_of(c);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
-    return e != NULL && value_type(door->call->keys[key].partition, e) == type;
+    return e != NULL && value_type(e) == type;
 }
 
 int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms)
@@ -265,7 +265,7 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     if (door_is_dry(door))
         return door_failed(door, LOOM_E_CANCELLED); /* what it adopted is not there */
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
-    struct object *object = object_of(k->partition, e);
+    struct object *object = object_of(e);
 
     if (object->partition != NULL) { /* in hand already: a key may be named twice */
         *ret = (struct loom_object){object->data, &object->heap};
@@ -352,7 +352,7 @@ static uint64_t seed_of_log(struct door_call *door)
     struct partition *p = call->keys[0].partition;
 
     seed = hash_key(loom_entry_key(e), e->key_bytes, 0, seed);
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) return seed + object_of(p, e)->generation;
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) return seed + object_of(e)->generation;
     if (value_hash(p, e, seed, &seed) != 0) host_reply_nomem(&door->public);
     return seed;
 }

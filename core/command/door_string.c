@@ -28,11 +28,10 @@ enum loom_holds door_string_find(struct loom_call *c, uint32_t key, enum loom_as
                                  struct loom_found *ret)
 {
     loom_entry *e = door_find(door_of(c), key, (enum store_look)as);
-    struct partition *p = door_of(c)->call->keys[key].partition;
 
     if (ret != NULL) {
-        ret->bytes = e != NULL && call_is_string(e) ? value_bytes(p, e) : 0;
-        ret->expires_ms = e != NULL ? value_expiry(p, e) : 0;
+        ret->bytes = e != NULL && call_is_string(e) ? value_bytes(e) : 0;
+        ret->expires_ms = e != NULL ? value_expiry(e) : 0;
     }
     if (e == NULL) return LOOM_HOLDS_NOTHING;
     return call_is_string(e) ? LOOM_HOLDS_STRING : LOOM_HOLDS_OTHER;

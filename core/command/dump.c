@@ -55,7 +55,7 @@ static void run_dump(struct call *call)
         return;
     }
     if (!call_is_string(e)) {
-        dump_typed(call, value_type(p, e));
+        dump_typed(call, value_type(e));
         return;
     }
     rc = value_read(p, e, &view);

@@ -46,7 +46,7 @@ static void run_type(struct call *call)
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
 
     if (e == NULL) observer_missed(&call->keys[0]);
-    reply_simple(call->reply, e != NULL ? value_type_name(call->keys[0].partition, e) : "none");
+    reply_simple(call->reply, e != NULL ? value_type_name(e) : "none");
 }
 
 /* ---- other names, other databases ----------------------------------------------------------- */
@@ -194,7 +194,7 @@ static void run_copy(struct call *call)
     }
     /* A string's copy becomes a whole one at its first change; an object's shares the rest. */
     if (call_is_string(e) && !allowance_admits(call)) return;
-    if (call_is_string(e)) allowance_spend(call, value_bytes(call->keys[0].partition, e));
+    if (call_is_string(e)) allowance_spend(call, value_bytes(e));
     rc = carry(call->keys[0].partition, e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);

@@ -17,8 +17,8 @@ const char *command_encoding(struct call *call, loom_entry *e)
     int64_t number;
     int rc;
 
-    if (!call_is_string(e)) return door_encoding(call, value_type(p, e));
-    if (value_bytes(p, e) > EMBSTR_MAX_BYTES) return "raw";
+    if (!call_is_string(e)) return door_encoding(call, value_type(e));
+    if (value_bytes(e) > EMBSTR_MAX_BYTES) return "raw";
     if ((rc = value_read(p, e, &view)) != 0) {
         call_failed(call, rc);
         return NULL;

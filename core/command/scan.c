@@ -61,7 +61,6 @@ struct scan {
     struct slice pattern;
     /* while walking */
     struct glob *glob;
-    struct partition *walked;
     uint8_t db;
     uint32_t n_visited, n_steps;
     uint64_t n_found;
@@ -138,7 +137,7 @@ static void scan_each(void *arg, loom_entry *e)
 
     scan->n_visited++;
     if (loom_entry_db(e) != scan->db) return;
-    if (scan->type.at != NULL && !slice_is(scan->type, value_type_name(scan->walked, e))) return;
+    if (scan->type.at != NULL && !slice_is(scan->type, value_type_name(e))) return;
     if (!glob_match(scan->glob, key_of(e))) return;
     reply_bulk(scan->keys, loom_entry_key(e), e->key_bytes);
     scan->n_found++;
@@ -163,7 +162,6 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
     call_lock(call, p);
     scan->db = physical_db(call);
     do {
-        scan->walked = p;
         cursor = partition_scan(p, cursor, scan_each, scan);
         scan->n_steps++;
     } while (cursor != 0 && !scan_enough(scan));

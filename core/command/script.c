@@ -82,8 +82,7 @@ static uint64_t script_key_state(struct script_run *run)
     loom_entry *entry = partition_find(&key, STORE_PEEK);
 
     if (entry == NULL) return 0;
-    if (loom_entry_type(entry) == LOOM_TYPE_OBJECT)
-        return object_of(key.partition, entry)->generation + 1;
+    if (loom_entry_type(entry) == LOOM_TYPE_OBJECT) return object_of(entry)->generation + 1;
     if (value_hash(key.partition, entry, 0, &hash) != 0) script_stop(run, SCRIPT_NOMEM);
     return hash;
 }

@@ -144,7 +144,7 @@ static uint64_t nested_string_bytes(const struct call *call)
 {
     loom_entry *entry = partition_find(&call->keys[0], STORE_PEEK);
 
-    return entry != NULL && call_is_string(entry) ? value_bytes(call->keys[0].partition, entry) : 0;
+    return entry != NULL && call_is_string(entry) ? value_bytes(entry) : 0;
 }
 
 /* nested_prepare - what only reads leaves what has expired, as it does in EXEC.  A script that

@@ -22,7 +22,7 @@ static uint64_t print_of(const struct call *exec, const struct store_key *key)
 
     if (e == NULL) return PRINT_ABSENT;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        print = object_print(object_of(key->partition, e)) + loom_entry_expires_ms(e);
+        print = object_print(object_of(e)) + loom_entry_expires_ms(e);
     } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &print) != 0) {
         exec->executor->n_nomem++;
         return PRINT_ABSENT;

@@ -33,14 +33,16 @@
 
 enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 
+/* The lists that a row can be in: of spans with room of one class; of free slots, or open ones. */
+enum row_list { OF_SPANS, OF_SLOTS };
+
 /* One row per unit.  A span's row is that of its first unit.  A slot's own links (free, open) are
  * in the row of its first unit too: a slot is in one of those lists only while it is no span. */
 struct arena_row {
-    uint32_t *words;     /* of a span: arena_word(); NULL: none was asked for */
-    uint32_t next, prev; /* spans with room of one class */
-    uint32_t slot_next, slot_prev;
-    uint32_t free_ref;        /* freed blocks, linked through their first four bytes */
-    uint16_t n_used, n_fresh; /* handed out; never handed out yet begins at n_fresh */
+    uint32_t *words;           /* of a span: arena_word(); NULL: none was asked for */
+    uint32_t next[2], prev[2]; /* by enum row_list */
+    uint32_t free_ref;         /* freed blocks, linked through their first four bytes */
+    uint16_t n_used, n_fresh;  /* handed out; never handed out yet begins at n_fresh */
     uint8_t class;
     uint8_t state;      /* enum unit_state, of a unit; the first of a slot: what the slot is */
     uint8_t units_free; /* of a carved slot: one bit per unit */
@@ -150,23 +152,21 @@ static bool commit_pages(struct arena *arena)
 
 /* ---- slots -------------------------------------------------------------------------------- */
 
-static void slot_list_push(struct arena *arena, uint32_t *list, uint32_t unit)
+static void row_link(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
 {
-    struct arena_row *row = &arena->rows[unit];
-
-    row->slot_prev = 0;
-    row->slot_next = *list;
-    if (*list != 0) arena->rows[*list].slot_prev = unit;
-    *list = unit;
+    arena->rows[unit].prev[of] = 0;
+    arena->rows[unit].next[of] = *head;
+    if (*head != 0) arena->rows[*head].prev[of] = unit;
+    *head = unit;
 }
 
-static void slot_list_remove(struct arena *arena, uint32_t *list, uint32_t unit)
+static void row_unlink(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
 {
-    struct arena_row *row = &arena->rows[unit];
+    uint32_t next = arena->rows[unit].next[of], prev = arena->rows[unit].prev[of];
 
-    if (row->slot_prev != 0) arena->rows[row->slot_prev].slot_next = row->slot_next;
-    else *list = row->slot_next;
-    if (row->slot_next != 0) arena->rows[row->slot_next].slot_prev = row->slot_prev;
+    if (prev != 0) arena->rows[prev].next[of] = next;
+    else *head = next;
+    if (next != 0) arena->rows[next].prev[of] = prev;
 }
 
 static uint32_t slot_take(struct arena *arena) /* unit number; 0: none to be had */
@@ -174,7 +174,7 @@ static uint32_t slot_take(struct arena *arena) /* unit number; 0: none to be had
     uint32_t unit = arena->free_slots;
 
     if (unit != 0) {
-        slot_list_remove(arena, &arena->free_slots, unit);
+        row_unlink(arena, OF_SLOTS, &arena->free_slots, unit);
         if (arena->n_slots_cached > 0) arena->n_slots_cached--;
         return unit;
     }
@@ -193,31 +193,10 @@ static void slot_give(struct arena *arena, uint32_t unit)
     } else {
         arena->n_slots_cached++;
     }
-    slot_list_push(arena, &arena->free_slots, unit);
+    row_link(arena, OF_SLOTS, &arena->free_slots, unit);
 }
 
 /* ---- spans -------------------------------------------------------------------------------- */
-
-static void span_link(struct arena *arena, uint32_t unit)
-{
-    struct arena_row *row = &arena->rows[unit];
-    uint32_t *head = &arena->partial[row->class];
-
-    row->prev = 0;
-    row->next = *head;
-    if (*head != 0) arena->rows[*head].prev = unit;
-    *head = unit;
-}
-
-static void span_unlink(struct arena *arena, uint32_t unit)
-{
-    struct arena_row *row = &arena->rows[unit];
-
-    if (row->prev != 0) arena->rows[row->prev].next = row->next;
-    else arena->partial[row->class] = row->next;
-    if (row->next != 0) arena->rows[row->next].prev = row->prev;
-    row->next = row->prev = 0;
-}
 
 static uint32_t unit_take(struct arena *arena) /* one unit of a carved slot; 0: none */
 {
@@ -228,12 +207,12 @@ static uint32_t unit_take(struct arena *arena) /* one unit of a carved slot; 0: 
         if (slot == 0) return 0;
         arena->rows[slot].slot_state = UNIT_CARVED;
         arena->rows[slot].units_free = 0xff;
-        slot_list_push(arena, &arena->open_slots, slot);
+        row_link(arena, OF_SLOTS, &arena->open_slots, slot);
     }
     uint32_t i = (uint32_t)__builtin_ctz(arena->rows[slot].units_free);
 
     arena->rows[slot].units_free &= (uint8_t)~(1u << i);
-    if (arena->rows[slot].units_free == 0) slot_list_remove(arena, &arena->open_slots, slot);
+    if (arena->rows[slot].units_free == 0) row_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
     return slot + i;
 }
 
@@ -243,9 +222,9 @@ static void unit_give(struct arena *arena, uint32_t unit)
     uint8_t before = arena->rows[slot].units_free;
 
     arena->rows[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
-    if (before == 0) slot_list_push(arena, &arena->open_slots, slot);
+    if (before == 0) row_link(arena, OF_SLOTS, &arena->open_slots, slot);
     if (arena->rows[slot].units_free == 0xff) {
-        slot_list_remove(arena, &arena->open_slots, slot);
+        row_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
         slot_give(arena, slot);
     }
 }
@@ -265,7 +244,7 @@ static uint32_t span_new(struct arena *arena, uint32_t class)
     row->free_ref = 0;
     METRIC_ADD(arena->span_bytes, span_bytes_of(class));
     HIDE(arena->base + (size_t)unit * UNIT_BYTES, span_bytes_of(class));
-    span_link(arena, unit);
+    row_link(arena, OF_SPANS, &arena->partial[class], unit);
     return unit;
 }
 
@@ -273,7 +252,7 @@ static void span_drop(struct arena *arena, uint32_t unit)
 {
     uint32_t class = arena->rows[unit].class;
 
-    span_unlink(arena, unit);
+    row_unlink(arena, OF_SPANS, &arena->partial[class], unit);
     arena->rows[unit].state = UNIT_FREE;
     mem_free(MEM_OTHER, arena->rows[unit].words);
     arena->rows[unit].words = NULL;
@@ -304,7 +283,7 @@ void *arena_alloc(struct arena *arena, size_t bytes)
     }
     row->n_used++;
     if (row->free_ref == 0 && (row->n_fresh + 1u) * size > span_bytes_of(class))
-        span_unlink(arena, unit);
+        row_unlink(arena, OF_SPANS, &arena->partial[class], unit);
     METRIC_ADD(arena->used_bytes, size);
     return at;
 }
@@ -343,10 +322,11 @@ void arena_free(struct arena *arena, void *at, size_t bytes)
     HIDE(at, size);
     row->n_used--;
     METRIC_ADD(arena->used_bytes, -(uint64_t)size);
-    if (was_full) span_link(arena, unit);
+    if (was_full) row_link(arena, OF_SPANS, &arena->partial[class], unit);
     /* Keep the last span of a small class: a key that comes and goes should not cost a span each
      * time.  For large ones the cached slots do the same. */
-    if (row->n_used == 0 && (size > SMALL_MAX || row->next != 0 || row->prev != 0))
+    if (row->n_used == 0 &&
+        (size > SMALL_MAX || row->next[OF_SPANS] != 0 || row->prev[OF_SPANS] != 0))
         span_drop(arena, unit);
 }
 

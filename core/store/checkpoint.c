@@ -203,7 +203,7 @@ static bool write_entry(struct step *s, loom_entry *e)
     if ((e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return true;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
         s->rc = checkpoint_object_hold(s->p, e);
-        s->taken.bytes += object_of(s->p, e)->charge;
+        s->taken.bytes += object_of(e)->charge;
     } else if ((s->rc = checkpoint_record_of(s->p, e, &record, &blob)) == 0) {
         size_t bytes = checkpoint_record_bytes(&record);
 

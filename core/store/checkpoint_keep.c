@@ -88,10 +88,3 @@ struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p)
     chunk->next = NULL;
     return chunk;
 }
-
-void checkpoint_cancel(struct partition *p, int db)
-{
-    if (!p->checkpointing) return;
-    if ((db < 0 ? p->stats.n_items : p->db_items[db]) != 0)
-        checkpoint_fail(p->store, LOOM_E_CANCELLED);
-}

@@ -141,7 +141,7 @@ static int insert_piece(struct load *l, const struct loaded *one, uint64_t i, lo
     struct partition *p = one->key.partition;
     struct object *object;
 
-    if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(p, e) != one->type)
+    if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
         return load_corrupt(l, i, one->offset, "it continues a value that has not begun");
     if (object_own(&one->key, &e, &object) != 0) return no_memory(l, one, i);
     int rc = load_piece(object, one->piece);
@@ -160,7 +160,7 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
         return no_memory(l, one, i);
     value_account(p, e, 1);
-    if (p->watches != NULL) watch_bump(p, e, one->key.key.hash, false); /* a client may wait */
+    if (p->watches.n > 0) watch_bump(p, e, one->key.key.hash, false); /* a client may wait */
     return 0;
 }
 

@@ -18,7 +18,7 @@ struct checkpoint_object {
 int checkpoint_object_hold(struct partition *p, loom_entry *e)
 {
     struct checkpoint_object *held = mem_alloc(MEM_CHECKPOINT, sizeof *held + e->key_bytes);
-    struct object *object = object_of(p, e);
+    struct object *object = object_of(e);
 
     if (held == NULL) return LOOM_E_NOMEM;
     *held =

@@ -130,7 +130,7 @@ int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_r
                          struct loom_blob **ret_blob)
 {
     const struct loom_value v = entry_value(e);
-    const struct loom_type *type = value_type(p, e);
+    const struct loom_type *type = value_type(e);
 
     *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : loom_entry_type(e),
                                       .type = type,

@@ -77,8 +77,6 @@ int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_
                              size_t until_bytes);
 void checkpoint_objects_free(struct checkpoint_object *list);
 
-/* checkpoint_fail - the checkpoint is cancelled or lost; the first reason stays. */
-int checkpoint_fail(struct store *store, int code);
 /* checkpoint_take_waiting - the oldest chunk of pre-images, NULL: none. */
 struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p);
 

@@ -192,7 +192,7 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
     if (entry_expired(e, d->stamp_ms) || store_partition_of_slot(p->store, slot) != p) return work;
     struct digest_value v = {.range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
                              .weight = weight_of(e)};
-    const struct loom_type *type = value_type(p, e);
+    const struct loom_type *type = value_type(e);
 
     v.hash = v.weight + loom_entry_expires_ms(e) * STORE_DBS + d->logical[loom_entry_db(e)];
     if (type != NULL) v.hash += XXH3_64bits(type->name, strlen(type->name));

@@ -151,39 +151,27 @@ static inline struct bucket *bucket_for(const struct key_index *t, uint64_t hash
     return &t->at[i];
 }
 
-/* slot_of - the place that holds this reference. */
-static struct bucket *slot_of(struct key_index *t, loom_ref ref, uint64_t hash, uint32_t *ret_slot,
-                              struct bucket **ret_before)
-{
-    struct bucket *b = bucket_for(t, hash), *before = NULL;
+/* A place in a chain: a bucket, the link before it, and a slot. */
+struct slot {
+    struct bucket *b, *before;
+    uint32_t i;
+};
 
-    for (; b != NULL; before = b, b = next_of(t, b)) {
+/* slot_of - where the chain from b on holds this entry; b NULL: nowhere. */
+static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_entry *e,
+                           uint64_t hash)
+{
+    for (struct bucket *before = NULL; b != NULL; before = b, b = next_of(t, b)) {
         for (uint32_t bits = match(b, tag_of(hash)); bits != 0; bits &= bits - 1) {
             uint32_t i = (uint32_t)__builtin_ctz(bits);
 
-            if (b->ref[i] != ref) continue;
-            *ret_slot = i;
-            *ret_before = before;
-            return b;
+            if (b->ref[i] == loom_ref_of(&t->env.space, e)) return (struct slot){b, before, i};
         }
     }
-    return NULL;
+    return (struct slot){0};
 }
 
 /* ---- rehashing ---------------------------------------------------------------------------- */
-
-static void chain_take(struct key_index *t, struct bucket *b, uint8_t tag, loom_ref ref)
-{
-    for (; b != NULL; b = next_of(t, b)) {
-        for (uint32_t bits = match(b, tag); bits != 0; bits &= bits - 1) {
-            uint32_t i = (uint32_t)__builtin_ctz(bits);
-
-            if (b->ref[i] != ref) continue;
-            b->tag[i] = 0;
-            return;
-        }
-    }
-}
 
 /* copy_bucket - into the new array; all of it or, when memory is short, nothing. */
 static int copy_bucket(struct key_index *t, struct bucket *from)
@@ -196,11 +184,14 @@ again:
         for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++) {
             if (b->tag[i] == 0) continue;
             if (undo && n_done-- == 0) return LOOM_E_NOMEM;
-            uint64_t hash = t->env.hash(t->env.arg, loom_at(&t->env.space, b->ref[i]));
+            const loom_entry *e = loom_at(&t->env.space, b->ref[i]);
+            uint64_t hash = t->env.hash(t->env.arg, e);
             struct bucket *to = &t->to[index_of(hash, t->to_bits)];
 
             if (undo) {
-                chain_take(t, to, b->tag[i], b->ref[i]);
+                struct slot copy = slot_of(t, to, e, hash);
+
+                if (copy.b != NULL) copy.b->tag[copy.i] = 0;
             } else if (chain_put(t, to, b->tag[i], b->ref[i]) != 0) {
                 undo = true;
                 goto again;
@@ -212,19 +203,13 @@ again:
     return undo ? LOOM_E_NOMEM : 0;
 }
 
-static int move_bucket(struct key_index *t, struct bucket *from)
+/* chain_free_links - all behind this bucket. */
+static void chain_free_links(struct key_index *t, const struct bucket *first)
 {
-    if (copy_bucket(t, from) != 0) return LOOM_E_NOMEM;
-    struct bucket *more = next_of(t, from);
-
-    memset(from, 0, sizeof *from);
-    while (more != NULL) {
-        struct bucket *next = next_of(t, more);
-
-        chain_free(t, more);
-        more = next;
+    for (struct bucket *b = next_of(t, first), *next; b != NULL; b = next) {
+        next = next_of(t, b);
+        chain_free(t, b);
     }
-    return 0;
 }
 
 static void rehash_done(struct key_index *t)
@@ -276,8 +261,9 @@ void key_index_step(struct key_index *t, uint32_t n_buckets)
     for (; n_buckets > 0; n_buckets--) {
         touch_page(t);
         if (t->moved + 1 < 1u << t->bits) prefetch_entries(t, &t->at[t->moved + 1]);
-        if (move_bucket(t, &t->at[t->moved]) != 0) return; /* no memory: try again later */
-        t->moved++;
+        if (copy_bucket(t, &t->at[t->moved]) != 0) return; /* no memory: try again later */
+        chain_free_links(t, &t->at[t->moved]);
+        t->at[t->moved++] = (struct bucket){0};
         if (t->moved % DROP_BUCKETS == 0)
             array_drop(t->at, (t->moved - DROP_BUCKETS) * sizeof(struct bucket),
                        t->moved * sizeof(struct bucket));
@@ -296,12 +282,8 @@ void key_index_clear(struct key_index *t)
         uint32_t bits = which ? t->to_bits : t->bits;
 
         if (array == NULL) continue;
-        for (uint32_t i = 0; t->n_overflow > 0 && i < 1u << bits; i++) {
-            for (struct bucket *b = next_of(t, &array[i]), *next; b != NULL; b = next) {
-                next = next_of(t, b);
-                chain_free(t, b);
-            }
-        }
+        for (uint32_t i = 0; t->n_overflow > 0 && i < 1u << bits; i++)
+            chain_free_links(t, &array[i]);
         array_drop(array, 0, array_bytes(bits));
         t->env.charge(t->env.arg, -(int64_t)array_bytes(bits));
     }
@@ -345,23 +327,21 @@ int key_index_insert(struct key_index *t, loom_entry *e, uint64_t hash)
 void key_index_replace(struct key_index *t, const loom_entry *old, const loom_entry *e,
                        uint64_t hash)
 {
-    uint32_t i = 0;
-    struct bucket *before, *b = slot_of(t, loom_ref_of(&t->env.space, old), hash, &i, &before);
+    struct slot slot = slot_of(t, bucket_for(t, hash), old, hash);
 
-    if (b != NULL) b->ref[i] = loom_ref_of(&t->env.space, e);
+    if (slot.b != NULL) slot.b->ref[slot.i] = loom_ref_of(&t->env.space, e);
 }
 
 void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
 {
-    uint32_t i = 0;
-    struct bucket *before, *b = slot_of(t, loom_ref_of(&t->env.space, e), hash, &i, &before);
+    struct slot slot = slot_of(t, bucket_for(t, hash), e, hash);
 
-    if (b == NULL) return;
-    b->tag[i] = 0;
+    if (slot.b == NULL) return;
+    slot.b->tag[slot.i] = 0;
     t->n_items--;
-    if (before != NULL && match(b, 0) == SLOT_MASK) { /* an empty link of the chain goes */
-        before->more = b->more;
-        chain_free(t, b);
+    if (slot.before != NULL && match(slot.b, 0) == SLOT_MASK) { /* an empty link goes */
+        slot.before->more = slot.b->more;
+        chain_free(t, slot.b);
     }
 }
 

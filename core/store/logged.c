@@ -323,8 +323,7 @@ int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
 
 void logged_settled(struct store *store, struct logged_reservation *reservation)
 {
-    if (reservation->bytes != 0) counter_add(&store->flight_bytes.reserved, -reservation->bytes);
-    if (reservation->items != 0) counter_add(&store->flight_items.reserved, -reservation->items);
+    reserve_room(store, reservation, -reservation->bytes, -reservation->items);
     if (reservation->claimed_items != 0) {
         counter_add(&store->flight_bytes.claimed, -reservation->claimed_bytes);
         counter_add(&store->flight_items.claimed, -reservation->claimed_items);
@@ -459,25 +458,15 @@ int64_t logged_growth(const struct store *store, size_t key_bytes, uint64_t valu
 
 struct naming {
     struct partition *p;
-    struct expiry_sample sample;
-    uint32_t n;
-    bool more; /* some did not fit: look at the same place again */
     void (*each)(void *arg, const struct loom_key *key);
     void *arg;
 };
 
 static void name_expired(void *arg, loom_entry *e)
 {
-    struct naming *naming = arg;
+    const struct naming *naming = arg;
+    const struct loom_key key = name_of(naming->p, e);
 
-    if (!expiry_sample_add(&naming->sample, e, naming->p->now_ms)) return;
-    if (naming->n == LOGGED_EXPIRED_MAX) {
-        naming->more = true;
-        return;
-    }
-    struct loom_key key = name_of(naming->p, e);
-
-    naming->n++;
     naming->each(naming->arg, &key);
 }
 
@@ -486,25 +475,16 @@ uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms
                         void *arg)
 {
     struct partition *p = &store->partitions[partition];
-    struct naming naming = {.p = p, .each = each, .arg = arg};
-    uint64_t start_ns, steps = 0;
+    struct naming naming = {p, each, arg};
 
     partition_lock(p, now_ms);
-    start_ns = clock_monotonic_ns();
+    uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
-    while (budget_us > 0 && p->stats.n_expiring > 0 && naming.n < LOGGED_EXPIRED_MAX) {
-        uint64_t next = key_index_scan(&p->keys, p->expire_cursor, name_expired, &naming);
-
-        if (naming.more) break;
-        p->expire_cursor = next;
-        if (next == 0) break;
-        if (++steps % 16 == 0 && clock_monotonic_ns() - start_ns > budget_us * 1000ull) break;
-    }
-    expiry_sample_end(&naming.sample, p);
+    uint64_t n = partition_expired(p, budget_us, LOGGED_EXPIRED_MAX, name_expired, &naming);
     room_return(p);
     partition_held(p, start_ns);
     partition_unlock(p);
-    return naming.n;
+    return (uint32_t)n;
 }
 
 bool logged_expire(const struct store_key *key)
@@ -514,6 +494,6 @@ bool logged_expire(const struct store_key *key)
 
     LOOM_ASSERT(!p->frozen);
     if (e == NULL || !entry_expired(e, p->now_ms)) return false;
-    partition_remove_entry(p, e, LOOM_EXPIRED);
+    partition_remove_expired(p, e);
     return true;
 }

@@ -127,11 +127,7 @@ struct object *object_in(const struct loom_blob *blob)
     return blob->destroy == object_destroy ? (struct object *)(uintptr_t)blob : NULL;
 }
 
-struct object *object_of(struct partition *p, loom_entry *e)
-{
-    (void)p;
-    return (struct object *)(void *)entry_value(e).blob;
-}
+struct object *object_of(loom_entry *e) { return (struct object *)(void *)entry_value(e).blob; }
 
 /* ---- as bytes -------------------------------------------------------------------------------- */
 
@@ -237,7 +233,7 @@ int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
 {
     struct partition *p = key->partition;
 
-    *ret = object_of(p, *e);
+    *ret = object_of(*e);
     partition_revive(p, *e);
     checkpoint_keep(p, *e); /* perhaps by taking a hold */
     if (__atomic_load_n(&(*ret)->blob.refs, __ATOMIC_ACQUIRE) == 1) return 0;
@@ -275,9 +271,9 @@ void partition_settle(struct partition *p, struct object *object)
 
 /* ---- an end of its own ----------------------------------------------------------------------- */
 
-uint64_t value_expiry(struct partition *p, loom_entry *e)
+uint64_t value_expiry(loom_entry *e)
 {
-    const struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(p, e) : NULL;
+    const struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(e) : NULL;
 
     return object && object->ends_ms != 0 ? object->key_expires_ms : loom_entry_expires_ms(e);
 }
@@ -285,7 +281,7 @@ uint64_t value_expiry(struct partition *p, loom_entry *e)
 static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t ends_ms,
                           uint64_t key_expires_ms)
 {
-    struct object *object = object_of(key->partition, *e);
+    struct object *object = object_of(*e);
     bool ends_first = ends_ms != 0 && (key_expires_ms == 0 || ends_ms < key_expires_ms);
     uint64_t sooner_ms = ends_first ? ends_ms : key_expires_ms;
     int rc = sooner_ms != loom_entry_expires_ms(*e) ? entry_expire(key, *e, sooner_ms, e) : 0;
@@ -302,7 +298,7 @@ static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t 
 
 int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms)
 {
-    return set_both_times(key, e, ends_ms, value_expiry(key->partition, *e));
+    return set_both_times(key, e, ends_ms, value_expiry(*e));
 }
 
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms)

@@ -37,8 +37,8 @@ struct object {
 struct object *object_new(const struct loom_type *type, uint64_t now_ms);
 /* object_copy_by_pieces - through encode() and decode(), into an empty one; their errors. */
 int object_copy_by_pieces(const struct object *from, struct object *to);
-struct object *object_of(struct partition *p, loom_entry *e); /* of a LOOM_TYPE_OBJECT; borrowed */
-struct object *object_in(const struct loom_blob *blob);       /* NULL: it is bytes */
+struct object *object_of(loom_entry *e);                /* of a LOOM_TYPE_OBJECT; borrowed */
+struct object *object_in(const struct loom_blob *blob); /* NULL: it is bytes */
 /* object_print - O(1): of its generation and fingerprint. */
 uint64_t object_print(const struct object *object);
 /* object_hash_piece - add the piece at *cursor to *hash; returns its bytes.  [any-thread] */

@@ -62,7 +62,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_look look)
         return NULL;
     }
     if ((e->size_flags & LOOM_ENTRY_EXPIRES) && entry_expired(e, p->now_ms)) {
-        if (!p->frozen) partition_remove_entry(p, e, LOOM_EXPIRED);
+        if (!p->frozen) partition_remove_expired(p, e);
         missed(key, look);
         return NULL;
     }
@@ -137,8 +137,7 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
     uint64_t client = store_writer.client;
 
     if (observer_wants(p, event_class)) {
-        const struct loom_key key = {
-            .at = loom_entry_key(e), .bytes = e->key_bytes, .db = loom_entry_db(e)};
+        const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
 
         observer_tell_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
     }
@@ -156,14 +155,12 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
     METRIC_ADD(p->stats.evictions, 1);
 }
 
-void partition_remove_entry(struct partition *p, loom_entry *e, enum loom_removal why)
+void partition_remove_expired(void *arg, loom_entry *e)
 {
-    uint64_t hash = entry_hash(p, e);
+    struct partition *p = arg;
 
-    if (why == LOOM_EXPIRED) remove_lapsed(p, e, hash, why);
-    else remove_hashed(p, e, hash, why);
-    if (why == LOOM_EXPIRED) METRIC_ADD(p->stats.expired, 1);
-    if (why == LOOM_DELETED) METRIC_ADD(p->stats.deletes, 1);
+    remove_lapsed(p, e, entry_hash(p, e), LOOM_EXPIRED);
+    METRIC_ADD(p->stats.expired, 1);
 }
 
 /* ---- coming and changing --------------------------------------------------------------------- */
@@ -274,8 +271,9 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
 {
     struct partition *p = key->partition;
     loom_entry *e = put->old;
-    struct value_packed packed;
-    uint64_t expires_ms = put->keep_expiry && e ? value_expiry(p, e) : put->expires_ms;
+    struct loom_value v;
+    struct loom_blob *made;
+    uint64_t expires_ms = put->keep_expiry && e ? value_expiry(e) : put->expires_ms;
 
     if (__builtin_expect(p->dry_run != NULL, 0)) {
         bool object = put->kind == LOOM_TYPE_OBJECT;
@@ -284,13 +282,13 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
                     expires_ms != 0);
         return 0;
     }
-    int rc = value_pack(p->store, put, &packed);
+    int rc = value_pack(p->store, put, &v, &made);
 
     if (rc != 0) return rc;
     if (e != NULL) partition_revive(p, e);
-    packed.value.expires_ms = expires_ms;
-    if (e == NULL || !overwrite(p, e, &packed.value))
-        rc = partition_install(key, e, &packed.value, put->borrow ? ROOM_BORROW : ROOM_EVICT, &e);
+    v.expires_ms = expires_ms;
+    if (e == NULL || !overwrite(p, e, &v))
+        rc = partition_install(key, e, &v, put->borrow ? ROOM_BORROW : ROOM_EVICT, &e);
     if (rc == 0) {
         value_account(p, e, 1);
         if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
@@ -304,7 +302,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
         watch_changed(p, e, key->key.hash, false);
         if (ret != NULL) *ret = e;
     }
-    if (packed.buffer != NULL || packed.made != NULL) value_packed_free(&packed);
+    loom_blob_drop(made);
     return rc;
 }
 
@@ -391,7 +389,7 @@ int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms
 int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
                      loom_entry **ret)
 {
-    if (loom_entry_type(e) != LOOM_TYPE_OBJECT || object_of(key->partition, e)->ends_ms == 0)
+    if (loom_entry_type(e) != LOOM_TYPE_OBJECT || object_of(e)->ends_ms == 0)
         return entry_expire(key, e, expires_ms, ret);
     int rc = object_expire(key, &e, expires_ms);
 
@@ -403,10 +401,11 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
 
 #define COLLECT_MAX 256
 
+/* Entries of one place of the index, which may be removed once the scan has left it. */
 struct collect {
-    struct partition *p;
-    int db;                       /* < 0: any */
-    struct expiry_sample *expiry; /* not NULL: only what has expired */
+    int db;                 /* < 0: any */
+    const uint64_t *now_ms; /* not NULL: only what has expired by then */
+    uint64_t n_seen, n_expiring, n_wanted;
     uint32_t n;
     bool more; /* some did not fit: visit the same place again */
     loom_entry *entries[COLLECT_MAX];
@@ -416,31 +415,35 @@ static void collect_each(void *arg, loom_entry *e)
 {
     struct collect *c = arg;
 
+    c->n_seen++;
+    c->n_expiring += (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
     if (c->db >= 0 && loom_entry_db(e) != c->db) return;
-    if (c->expiry != NULL && !expiry_sample_add(c->expiry, e, c->p->now_ms)) return;
+    if (c->now_ms != NULL && !entry_expired(e, *c->now_ms)) return;
+    c->n_wanted++;
     if (c->n < COLLECT_MAX) c->entries[c->n++] = e;
     else c->more = true;
 }
 
-/* remove_matching - one bounded step; the next cursor. */
-static uint64_t remove_matching(struct partition *p, uint64_t cursor, int db,
-                                struct expiry_sample *expiry, uint64_t *n_removed)
+/* collect_place - returns the next cursor. */
+static uint64_t collect_place(struct partition *p, uint64_t cursor, struct collect *c)
 {
-    struct collect c;
-    uint64_t next;
+    c->n = 0;
+    c->more = false;
+    return key_index_scan(&p->keys, cursor, collect_each, c);
+}
 
-    c.p = p;
-    c.db = db;
-    c.expiry = expiry;
+static void clear_each(struct partition *p, int db)
+{
+    struct collect c = {.db = db};
+    uint64_t cursor = 0;
+
     do {
-        c.n = 0;
-        c.more = false;
-        next = key_index_scan(&p->keys, cursor, collect_each, &c);
+        uint64_t next = collect_place(p, cursor, &c);
+
         for (uint32_t i = 0; i < c.n; i++)
-            partition_remove_entry(p, c.entries[i], expiry != NULL ? LOOM_EXPIRED : LOOM_CLEARED);
-        *n_removed += c.n;
-    } while (c.more);
-    return next;
+            remove_hashed(p, c.entries[i], entry_hash(p, c.entries[i]), LOOM_CLEARED);
+        if (!c.more) cursor = next;
+    } while (c.more || cursor != 0);
 }
 
 static void free_each(void *p, loom_entry *e) { entry_release(p, e); }
@@ -454,17 +457,12 @@ void partition_free_entries(struct partition *p)
     key_index_clear(&p->keys);
 }
 
-static uint64_t clear_all(struct partition *p)
+static void clear_all(struct partition *p)
 {
-    uint64_t n = p->stats.n_items, removed = 0, cursor = 0;
+    int64_t n = (int64_t)p->stats.n_items;
 
-    if (!policy_clear(p)) {
-        do cursor = remove_matching(p, cursor, -1, NULL, &removed);
-        while (cursor != 0);
-        return n;
-    }
     LOOM_ASSERT(!p->frozen);
-    watch_bump_present(p);
+    watch_bump_all(p, -1);
     METRIC_SET(p->refused, NULL);
     partition_free_entries(p);
     p->digest.lost |= p->digest.walking;
@@ -482,20 +480,16 @@ static uint64_t clear_all(struct partition *p)
         METRIC_SET(p->db_items[db], 0);
         METRIC_SET(p->db_expiring[db], 0);
     }
-    use_entry(p, -p->entry_bytes, -(int64_t)n);
-    return n;
+    use_entry(p, -p->entry_bytes, -n);
 }
 
-uint64_t partition_clear(struct partition *p, int db)
+void partition_clear(struct partition *p, int db)
 {
-    uint64_t removed = 0, cursor = 0;
+    uint64_t n = db < 0 ? p->stats.n_items : p->db_items[db];
 
-    checkpoint_cancel(p, db);
-    if (db < 0 || METRIC_READ(p->db_items[db]) == p->stats.n_items) return clear_all(p);
-    if (METRIC_READ(p->db_items[db]) == 0) return 0;
-    do cursor = remove_matching(p, cursor, db, NULL, &removed);
-    while (cursor != 0);
-    return removed;
+    if (n > 0 && p->checkpointing) checkpoint_fail(p->store, LOOM_E_CANCELLED);
+    if (n == p->stats.n_items && policy_clear(p)) clear_all(p);
+    else if (n > 0) clear_each(p, db);
 }
 
 struct visit {
@@ -532,23 +526,27 @@ loom_entry *partition_random(struct partition *p, uint8_t db)
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
 
-bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64_t now_ms)
+uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
+                           void (*each)(void *arg, loom_entry *e), void *arg)
 {
-    bool expired = entry_expired(e, now_ms);
+    struct collect c = {.db = -1, .now_ms = &p->now_ms};
+    uint64_t end_ns = clock_monotonic_ns() + budget_us * 1000ull, n = 0;
 
-    sample->n_seen++;
-    sample->n_expiring += (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
-    sample->n_expired += expired;
-    return expired;
-}
+    for (uint64_t steps = 1; budget_us > 0 && p->stats.n_expiring > 0 && n < n_most; steps++) {
+        uint64_t next = collect_place(p, p->expire_cursor, &c);
+        uint32_t i = 0;
 
-/* Behind: a tenth of the keys that expire are dead, as Redis has it, and they are worth the walk
- * over the others.  The end of a round is a rest: the next would find what this one has found. */
-void expiry_sample_end(const struct expiry_sample *sample, struct partition *p)
-{
-    METRIC_SET(p->expire_behind, p->expire_cursor != 0 &&
-                                     sample->n_expired * 10 > sample->n_expiring &&
-                                     sample->n_expired * 100 > sample->n_seen);
+        for (; i < c.n && n < n_most; i++, n++) each(arg, c.entries[i]);
+        if (c.more || i < c.n) continue;
+        p->expire_cursor = next;
+        if (next == 0 || (steps % 16 == 0 && clock_monotonic_ns() > end_ns)) break;
+    }
+    /* Behind: a tenth of the keys that expire are dead, as Redis has it, and they are worth the
+     * walk over the others.  The end of a round is a rest: the next would find what this one has
+     * found. */
+    METRIC_SET(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
+                                     c.n_wanted * 100 > c.n_seen);
+    return n;
 }
 
 void partition_held(struct partition *p, uint64_t start_ns)
@@ -561,18 +559,13 @@ void partition_held(struct partition *p, uint64_t start_ns)
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
 {
     struct partition *p = &store->partitions[partition];
-    struct expiry_sample sample = {0};
-    uint64_t removed = 0, start_ns, steps = 0;
+    uint64_t removed = 0;
 
     partition_lock(p, now_ms);
-    start_ns = clock_monotonic_ns();
+    uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
-    while (budget_us > 0 && p->stats.n_expiring > 0 && !p->logged) {
-        p->expire_cursor = remove_matching(p, p->expire_cursor, -1, &sample, &removed);
-        if (p->expire_cursor == 0) break;
-        if (++steps % 16 == 0 && clock_monotonic_ns() - start_ns > budget_us * 1000ull) break;
-    }
-    if (!p->logged) expiry_sample_end(&sample, p);
+    if (!p->logged)
+        removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
     proxies_sweep(p, now_ms);
     room_return(p);
     partition_held(p, start_ns);

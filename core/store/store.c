@@ -59,7 +59,7 @@ static void partition_close(struct partition *p)
     policy_close(p);
     if (p->keys.at != NULL) partition_free_entries(p);
     key_index_close(&p->keys);
-    watch_close(p);
+    LOOM_ASSERT(p->watches.n == 0);
     digest_close(p);
     arena_close(&p->arena);
     pthread_mutex_destroy(&p->lock);
@@ -214,20 +214,17 @@ uint64_t store_max_items(const struct store *store)
 
 void store_stats(const struct store *store, struct partition_stats *ret)
 {
-    uint64_t *sum = (uint64_t *)(void *)ret;
+    uint64_t *sum = (uint64_t *)(void *)ret, most_ns = 0;
 
     memset(ret, 0, sizeof *ret);
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         const uint64_t *one = (const uint64_t *)(const void *)&store->partitions[i].stats;
-
-        for (size_t k = 0; k < sizeof *ret / sizeof *sum; k++) sum[k] += METRIC_READ(one[k]);
-    }
-    ret->lock_max_ns = 0;
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
         uint64_t ns = METRIC_READ(store->partitions[i].stats.lock_max_ns);
 
-        if (ns > ret->lock_max_ns) ret->lock_max_ns = ns;
+        for (size_t k = 0; k < sizeof *ret / sizeof *sum; k++) sum[k] += METRIC_READ(one[k]);
+        if (ns > most_ns) most_ns = ns;
     }
+    ret->lock_max_ns = most_ns;
 }
 
 uint64_t store_used_bytes(const struct store *store)

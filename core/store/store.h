@@ -24,10 +24,12 @@
 
 #include <loomcache/eviction.h>
 #include <pthread.h>
+#include <sys/queue.h>
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 #include "core/base/hash.h"
+#include "core/base/index.h"
 #include "core/base/metric.h"
 #include "core/base/random.h"
 #include "core/base/stall.h"
@@ -82,7 +84,6 @@ struct policy;  /* policy.h */
 struct watch;
 struct versions;
 struct catalog;
-#define PARTITION_WATCH_BUCKETS 256
 
 /* A partition's part in a checkpoint (checkpoint.h). */
 struct checkpoint_chunk;
@@ -119,12 +120,11 @@ struct partition_tier {
 };
 
 /* A partition's blocked clients (waiter.h).  The numbers are relaxed. */
-struct proxy;
 struct partition_waiting {
     uint32_t n_turns;   /* waiters that are called, and announcements */
     uint32_t n_keys[2]; /* that clients of this node wait for; [1]: also for their removal */
     uint32_t n_proxies;
-    struct proxy *proxies;
+    LIST_HEAD(, proxy) proxies;
 };
 
 struct partition {
@@ -159,7 +159,7 @@ struct partition {
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
     bool expire_behind;        /* relaxed: the last step of expiry ended where many had expired */
-    struct watch **watches;    /* PARTITION_WATCH_BUCKETS chains; NULL until a key is watched */
+    struct index watches;      /* of struct watch */
     struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
     struct partition_waiting waiting;
     struct catalog *catalog; /* in the first of its store, or Raft group (catalog.h); else NULL */
@@ -290,9 +290,9 @@ struct value_view {
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
 /* value_expiry - what clients have given the key; the entry may expire sooner (object.h). */
-uint64_t value_expiry(struct partition *p, loom_entry *e);
+uint64_t value_expiry(loom_entry *e);
 /* value_bytes - its length as a client sees it, without unpacking or fetching it. */
-uint64_t value_bytes(struct partition *p, loom_entry *e);
+uint64_t value_bytes(loom_entry *e);
 
 /* What to put. */
 struct store_put {
@@ -331,11 +331,9 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
 
 /* partition_remove - delete a resident entry (found just now under this lock). */
 void partition_remove(const struct store_key *key, loom_entry *e);
-/* partition_remove_entry - the same when only the entry is known (expiry, eviction, FLUSHDB). */
-void partition_remove_entry(struct partition *p, loom_entry *e, enum loom_removal why);
 
-/* partition_clear - drop one physical database, or all (db < 0).  Returns entries dropped. */
-uint64_t partition_clear(struct partition *p, int db);
+/* partition_clear - drop one physical database, or all (db < 0). */
+void partition_clear(struct partition *p, int db);
 
 /* partition_scan - a bounded step through the residents (expired ones are left out); cursor as in
  * index.h.  each() must not change the partition. */

@@ -115,14 +115,12 @@ bool spared_has(const struct store *store, uint64_t hash);
 
 #define INDEX_TICK_BUCKETS 64 /* that housekeeping moves while the index grows or shrinks */
 
-/* What one step of expiry has seen. */
-struct expiry_sample {
-    uint64_t n_seen, n_expiring, n_expired;
-};
-/* expiry_sample_add - true: e has expired. */
-bool expiry_sample_add(struct expiry_sample *sample, const loom_entry *e, uint64_t now_ms);
-/* expiry_sample_end - sets p->expire_behind. */
-void expiry_sample_end(const struct expiry_sample *sample, struct partition *p);
+/* partition_expired - each() for at most n_most entries that have expired, which it may remove; a
+ * bounded step that goes on where the last one ended.  Returns how many. */
+uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
+                           void (*each)(void *arg, loom_entry *e), void *arg);
+/* partition_remove_expired - p is a struct partition. */
+void partition_remove_expired(void *p, loom_entry *e);
 
 /* partition_free_entries - all at once; no policy or observer is told, nothing is counted. */
 void partition_free_entries(struct partition *p);
@@ -162,15 +160,10 @@ void logged_swapped(struct store *store, uint8_t a, uint8_t b);
 
 /* ---- value.c ------------------------------------------------------------------------------ */
 
-/* value_pack - how this value is to be kept: as it is, compressed, or as a blob.  *ret_owned is a
- * buffer or blob to be freed with value_unpack_done() after the value has been installed. */
-struct value_packed {
-    struct loom_value value;
-    void *buffer;
-    struct loom_blob *made;
-};
-int value_pack(const struct store *store, const struct store_put *put, struct value_packed *ret);
-void value_packed_free(struct value_packed *packed);
+/* value_pack - how this value is to be kept: as it is, compressed, or as a blob.  *ret_made is
+ * NULL, or where *ret lies: to be dropped after the value has been installed.  LOOM_E_NOMEM. */
+int value_pack(const struct store *store, const struct store_put *put, struct loom_value *ret,
+               struct loom_blob **ret_made);
 /* value_unpack - *view is of bytes as they are kept for this type: make it what clients see.  On
  * failure it has been released. */
 int value_unpack(uint8_t type, struct value_view *view);
@@ -214,15 +207,15 @@ static inline void checkpoint_keep(struct partition *p, loom_entry *e)
     if (__builtin_expect((e->size_flags & ENTRY_DIGESTED) != p->digest_mark, 0))
         digest_add_entry(p, e);
 }
-/* checkpoint_cancel - before a physical database, or all (db < 0), is dropped. */
-void checkpoint_cancel(struct partition *p, int db);
+/* checkpoint_fail - the checkpoint is cancelled or lost; the first reason stays. */
+int checkpoint_fail(struct store *store, int code);
 
 /* ---- watch.c ------------------------------------------------------------------------------ */
 
 struct watch {
-    struct watch *next;
+    struct index_node node;          /* first */
     struct waiter *lines, *yielding; /* waiter.h */
-    uint64_t hash, version;
+    uint64_t version;
     uint64_t turn_ends_ms; /* 0: no command has yielded to this turn */
     uint32_t n_called, n_announced;
     uint32_t n_waiters[2]; /* as partition_waiting.n_keys */
@@ -246,13 +239,14 @@ void proxy_free(struct waiter *waiter);
 /* proxies_sweep - those go that are too old, or overdue. */
 void proxies_sweep(struct partition *p, uint64_t now_ms);
 
-struct watch *watch_find(const struct store_key *key); /* NULL: it has none */
+loom_entry *watch_entry(struct partition *p, const struct watch *watch); /* NULL: absent */
+struct watch *watch_find(const struct store_key *key);                   /* NULL: it has none */
 
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
 /* watch_tell - e has been written, or is leaving: its watchers must know. */
 static inline void watch_tell(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
-    if (p->watches != NULL) watch_bump(p, e, hash, leaving);
+    if (p->watches.n > 0) watch_bump(p, e, hash, leaving);
     if (p->versions != NULL && versions_any(p->versions))
         versions_forget(p->versions, slice_of(loom_entry_key(e), e->key_bytes),
                         store_db_logical(p->store, loom_entry_db(e)));
@@ -264,8 +258,7 @@ static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t ha
     if (__builtin_expect(METRIC_READ(p->tells_changes), 0))
         observer_tell_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
 }
-void watch_bump_all(struct partition *p, int db); /* db < 0: every database */
-void watch_bump_present(struct partition *p);     /* before all its entries go at once */
-void watch_close(struct partition *p);
+/* watch_bump_all - those of a database; db < 0: those that are present, before all go at once. */
+void watch_bump_all(struct partition *p, int db);
 
 #endif

@@ -31,7 +31,7 @@ static loom_entry *with_locator(struct partition *p, loom_entry *e)
     struct locator locator = {.blob = v.blob, .bytes = (uint32_t)v.bytes};
 
     if (entry_locator(e) != NULL) return e;
-    if (v.type == LOOM_TYPE_STRING_LZ4) locator.raw_bytes = (uint32_t)value_bytes(p, e);
+    if (v.type == LOOM_TYPE_STRING_LZ4) locator.raw_bytes = (uint32_t)value_bytes(e);
     if (v.blob == NULL && (locator.blob = blob_new(v.bytes)) == NULL) return NULL;
     if (v.blob == NULL) memcpy(loom_blob_at(locator.blob), v.at, v.bytes);
     e = locator_rebuild(p, e, &locator, loom_entry_expires_ms(e));

@@ -42,31 +42,31 @@ uint8_t types_kind(const struct loom_type *type)
     return (uint8_t)(LOOM_TYPE_PACKED + i);
 }
 
-const struct loom_type *value_type(struct partition *p, loom_entry *e)
+const struct loom_type *value_type(loom_entry *e)
 {
     uint8_t kind = loom_entry_type(e);
 
     if (kind < LOOM_TYPE_PACKED) return NULL;
-    return kind == LOOM_TYPE_OBJECT ? object_of(p, e)->type : types[kind - LOOM_TYPE_PACKED];
+    return kind == LOOM_TYPE_OBJECT ? object_of(e)->type : types[kind - LOOM_TYPE_PACKED];
 }
 
-const char *value_type_name(struct partition *p, loom_entry *e)
+const char *value_type_name(loom_entry *e)
 {
-    const struct loom_type *type = value_type(p, e);
+    const struct loom_type *type = value_type(e);
 
     return type != NULL ? type->name : "string";
 }
 
 int value_hash(struct partition *p, loom_entry *e, uint64_t seed, uint64_t *ret)
 {
-    const struct loom_type *type = value_type(p, e);
+    const struct loom_type *type = value_type(e);
     struct value_view view;
     uint64_t cursor = 0;
     int rc;
 
     if (type != NULL) seed = hash_key(type->name, strlen(type->name), 0, seed);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        do object_hash_piece(object_of(p, e), &cursor, &seed);
+        do object_hash_piece(object_of(e), &cursor, &seed);
         while (cursor != 0);
         *ret = seed;
         return 0;

@@ -22,8 +22,8 @@ const struct loom_type *types_find(struct slice name); /* NULL: unknown */
 uint8_t types_kind(const struct loom_type *type);
 
 /* With the partition's lock held.  value_type - NULL: a string. */
-const struct loom_type *value_type(struct partition *p, loom_entry *e);
-const char *value_type_name(struct partition *p, loom_entry *e);
+const struct loom_type *value_type(loom_entry *e);
+const char *value_type_name(loom_entry *e);
 /* value_hash - of all of a value, the same on every replica: O(its size).  Errors as value_read. */
 int value_hash(struct partition *p, loom_entry *e, uint64_t seed, uint64_t *ret);
 

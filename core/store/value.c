@@ -20,65 +20,43 @@ uint64_t value_blob_charge(const struct loom_blob *blob)
 
 /* ---- on the way in --------------------------------------------------------------------------- */
 
-static void try_lz4(const struct store *store, const struct store_put *put,
-                    struct value_packed *ret)
+/* try_lz4 - NULL: it is kept as it is; else *v lies in that blob now. */
+static struct loom_blob *try_lz4(const struct store *store, struct loom_value *v)
 {
-    uint64_t least = __atomic_load_n(&store->compress_min, __ATOMIC_RELAXED);
-    uint32_t raw = (uint32_t)put->value.bytes;
+    uint32_t raw = (uint32_t)v->bytes;
 
-    if (put->value.bytes < least || put->value.bytes > PACK_MAX || raw <= LZ4_HEAD) return;
-    char *buffer = mem_alloc(MEM_BUFFER, raw);
-
-    if (buffer == NULL) return; /* kept as it is */
-    int n = LZ4_compress_default(put->value.at, buffer + LZ4_HEAD, (int)raw, (int)(raw - LZ4_HEAD));
-
+    if (v->bytes < METRIC_READ(store->compress_min) || v->bytes > PACK_MAX || raw <= LZ4_HEAD)
+        return NULL;
+    struct loom_blob *buffer = blob_new(raw);
+    if (buffer == NULL) return NULL;
+    char *at = memcpy(loom_blob_at(buffer), &raw, LZ4_HEAD);
+    int n = LZ4_compress_default(v->at, at + LZ4_HEAD, (int)raw, (int)(raw - LZ4_HEAD));
     if (n <= 0 || (size_t)n + LZ4_HEAD >= raw) {
-        mem_free(MEM_BUFFER, buffer);
-        return;
+        loom_blob_drop(buffer);
+        return NULL;
     }
-    memcpy(buffer, &raw, LZ4_HEAD);
-    ret->buffer = buffer;
-    ret->value.at = buffer;
-    ret->value.bytes = (uint64_t)n + LZ4_HEAD;
-    ret->value.type = LOOM_TYPE_STRING_LZ4;
+    *v = (struct loom_value){.at = at, .bytes = (size_t)n + LZ4_HEAD, .type = LOOM_TYPE_STRING_LZ4};
+    return buffer;
 }
 
-int value_pack(const struct store *store, const struct store_put *put, struct value_packed *ret)
+int value_pack(const struct store *store, const struct store_put *put, struct loom_value *ret,
+               struct loom_blob **ret_made)
 {
-    memset(ret, 0, sizeof *ret);
-    ret->value.at = put->value.at;
-    ret->value.bytes = put->value.bytes;
-    ret->value.type = put->kind;
-    if (put->kind == LOOM_TYPE_OBJECT) {
-        ret->value.blob = put->blob;
+    *ret = (struct loom_value){.at = put->value.at, .bytes = put->value.bytes, .type = put->kind};
+    *ret_made = NULL;
+    if (METRIC_READ(store->compress) == STORE_COMPRESS_LZ4 && put->kind == LOOM_TYPE_STRING)
+        *ret_made = try_lz4(store, ret);
+    if (ret->bytes <= store->inline_max && put->kind != LOOM_TYPE_OBJECT) return 0;
+    if (put->kind == LOOM_TYPE_OBJECT || (put->blob != NULL && ret->at == loom_blob_at(put->blob) &&
+                                          ret->bytes == put->blob->bytes)) {
+        ret->blob = put->blob;
         return 0;
     }
-    if (__atomic_load_n(&store->compress, __ATOMIC_RELAXED) == STORE_COMPRESS_LZ4 &&
-        put->kind == LOOM_TYPE_STRING)
-        try_lz4(store, put, ret);
-    if (ret->value.bytes <= store->inline_max) return 0;
-    if (ret->buffer == NULL && put->blob != NULL && put->value.at == loom_blob_at(put->blob) &&
-        put->value.bytes == put->blob->bytes) {
-        ret->value.blob = put->blob;
-        return 0;
-    }
-    ret->made = blob_new(ret->value.bytes);
-    if (ret->made == NULL) {
-        value_packed_free(ret);
-        return LOOM_E_NOMEM;
-    }
-    memcpy(loom_blob_at(ret->made), ret->value.at, ret->value.bytes);
-    ret->value.at = loom_blob_at(ret->made);
-    ret->value.blob = ret->made;
-    return 0;
-}
-
-void value_packed_free(struct value_packed *packed)
-{
-    mem_free(MEM_BUFFER, packed->buffer);
-    loom_blob_drop(packed->made);
-    packed->buffer = NULL;
-    packed->made = NULL;
+    ret->blob = blob_new(ret->bytes);
+    if (ret->blob != NULL) ret->at = memcpy(loom_blob_at(ret->blob), ret->at, ret->bytes);
+    loom_blob_drop(*ret_made);
+    *ret_made = ret->blob;
+    return ret->blob != NULL ? 0 : LOOM_E_NOMEM;
 }
 
 /* ---- on the way out -------------------------------------------------------------------------- */
@@ -138,11 +116,10 @@ void value_release(struct value_view *view)
     view->unpacked = NULL;
 }
 
-uint64_t value_bytes(struct partition *p, loom_entry *e)
+uint64_t value_bytes(loom_entry *e)
 {
     const struct loom_value v = entry_value(e);
 
-    (void)p;
     if (v.type != LOOM_TYPE_STRING_LZ4) return v.bytes;
     return v.at != NULL ? raw_bytes_in(v.at) : entry_locator(e)->raw_bytes;
 }
@@ -151,7 +128,7 @@ void value_account_compressed(struct partition *p, loom_entry *e, int sign)
 {
     const struct loom_value v = entry_value(e);
 
-    METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)value_bytes(p, e) * sign));
+    METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)value_bytes(e) * sign));
     METRIC_ADD(p->stats.packed_bytes, (uint64_t)((int64_t)v.bytes * sign));
 }
 
@@ -197,37 +174,46 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
     return LOOM_E_CANCELLED;
 }
 
-/* edit_moving - a new place of the right size, with the old bytes and zeros. */
-static int edit_moving(const struct store_key *key, loom_entry *e, uint64_t bytes, loom_entry **ret)
+/* edit_install - a blob's bytes become the value of *e, or of a new key; its expiry stays. */
+static int edit_install(const struct store_key *key, loom_entry **e, struct loom_blob *blob)
 {
-    struct partition *p = key->partition;
-    struct value_view view = {0};
-    struct loom_value v = {.bytes = bytes, .expires_ms = e ? loom_entry_expires_ms(e) : 0};
-    char *keep = NULL;
-    int rc = e ? value_read(p, e, &view) : 0;
+    const struct loom_value v = {.at = loom_blob_at(blob),
+                                 .bytes = blob->bytes,
+                                 .blob =
+                                     blob->bytes > key->partition->store->inline_max ? blob : NULL,
+                                 .expires_ms = *e != NULL ? loom_entry_expires_ms(*e) : 0};
+    bool is_new = *e == NULL;
+    int rc = partition_install(key, *e, &v, ROOM_EVICT, e);
+
+    if (rc == 0 && is_new) observer_event(key, EVENT_NEW, "new");
+    return rc;
+}
+
+/* edit_copy - so many bytes: those of e's value, if there is one, and zeros. */
+static int edit_copy(struct partition *p, loom_entry *e, char *to, uint64_t bytes)
+{
+    struct value_view old = {0};
+    int rc = e != NULL ? value_read(p, e, &old) : 0;
 
     if (rc != 0) return rc;
-    uint64_t n_keep = view.bytes < bytes ? view.bytes : bytes;
+    uint64_t n_keep = old.bytes < bytes ? old.bytes : bytes;
+    if (n_keep > 0) memcpy(to, old.at, n_keep);
+    memset(to + n_keep, 0, bytes - n_keep);
+    value_release(&old);
+    return 0;
+}
 
-    if (bytes > p->store->inline_max) {
-        v.blob = blob_new(edit_room(e, bytes));
-        if (v.blob == NULL) rc = LOOM_E_NOMEM;
-        else keep = loom_blob_at(v.blob);
-    } else {
-        keep = mem_alloc(MEM_BUFFER, bytes);
-        if (keep == NULL) rc = LOOM_E_NOMEM;
-    }
-    if (rc == 0) {
-        if (n_keep > 0) memcpy(keep, view.at, n_keep);
-        memset(keep + n_keep, 0, bytes - n_keep);
-        if (v.blob != NULL) v.blob->bytes = bytes;
-        v.at = keep;
-    }
-    value_release(&view);
-    if (rc == 0) rc = partition_install(key, e, &v, ROOM_EVICT, ret);
-    if (rc == 0 && e == NULL) observer_event(key, EVENT_NEW, "new");
-    if (v.blob == NULL) mem_free(MEM_BUFFER, keep);
-    loom_blob_drop(v.blob);
+/* edit_moving - a new place of the right size. */
+static int edit_moving(const struct store_key *key, loom_entry **e, uint64_t bytes)
+{
+    struct partition *p = key->partition;
+    struct loom_blob *blob = blob_new(bytes > p->store->inline_max ? edit_room(*e, bytes) : bytes);
+
+    if (blob == NULL) return LOOM_E_NOMEM;
+    blob->bytes = bytes;
+    int rc = edit_copy(p, *e, loom_blob_at(blob), bytes);
+    if (rc == 0) rc = edit_install(key, e, blob);
+    loom_blob_drop(blob);
     return rc;
 }
 
@@ -246,7 +232,7 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     edit_begin(p, e, bytes);
     if (e != NULL) at = edit_in_place(p, e, bytes);
     if (at == NULL) {
-        int rc = edit_moving(key, e, bytes, &e);
+        int rc = edit_moving(key, &e, bytes);
 
         if (rc != 0) return rc;
         struct loom_blob *blob = entry_value(e).blob;
@@ -263,33 +249,20 @@ static int write_into_spare(const struct store_key *key, loom_entry *e, uint64_t
                             struct slice part, struct loom_blob *spare)
 {
     struct partition *p = key->partition;
-    char *at = loom_blob_at(spare);
-    struct loom_value v = {.at = at, .bytes = offset + part.bytes, .blob = spare};
-    struct value_view old = {0};
-    int rc;
 
-    edit_begin(p, e, v.bytes);
-    if (e != NULL && (rc = value_read(p, e, &old)) != 0) return rc;
-    uint64_t n_keep = old.bytes < offset ? old.bytes : offset;
-
-    memmove(at + offset, part.at, part.bytes);
-    if (n_keep > 0) memcpy(at, old.at, n_keep);
-    memset(at + n_keep, 0, offset - n_keep);
-    value_release(&old);
-    spare->bytes = v.bytes;
-    if (e != NULL) v.expires_ms = loom_entry_expires_ms(e);
-    bool is_new = e == NULL;
-
-    if ((rc = partition_install(key, e, &v, ROOM_EVICT, &e)) != 0) return rc;
-    if (is_new) observer_event(key, EVENT_NEW, "new");
-    watch_changed(p, e, key->key.hash, false);
-    return 0;
+    edit_begin(p, e, offset + part.bytes);
+    memmove(loom_blob_at(spare) + offset, part.at, part.bytes);
+    spare->bytes = offset + part.bytes;
+    int rc = edit_copy(p, e, loom_blob_at(spare), offset);
+    if (rc == 0) rc = edit_install(key, &e, spare);
+    if (rc == 0) watch_changed(p, e, key->key.hash, false);
+    return rc;
 }
 
 int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,
                     struct loom_blob *spare)
 {
-    uint64_t was = e != NULL ? value_bytes(key->partition, e) : 0, end = offset + part.bytes;
+    uint64_t was = e != NULL ? value_bytes(e) : 0, end = offset + part.bytes;
     char *at;
     int rc;
 

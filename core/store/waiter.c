@@ -58,12 +58,9 @@ void waiters_wake_all(const struct watch *watch)
 
 bool waiter_is_due(const struct waiter *waiter)
 {
-    struct partition *p = waiter->partition;
-    const struct watch *watch = waiter->watch;
-    const struct loom_key key = {watch->key, watch->hash, watch->key_bytes, watch->db};
-    loom_entry *e = key_index_find(&p->keys, &key);
+    loom_entry *e = watch_entry(waiter->partition, waiter->watch);
 
-    return waiter->on_removal || (e != NULL && value_type(p, e) == waiter->type);
+    return waiter->on_removal || (e != NULL && value_type(e) == waiter->type);
 }
 
 /* ---- lines ----------------------------------------------------------------------------------- */

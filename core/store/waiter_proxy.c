@@ -4,8 +4,8 @@
 #include "core/store/waiter.h"
 
 struct proxy {
-    struct waiter waiter;        /* first */
-    struct proxy *next, **place; /* all of its partition */
+    struct waiter waiter; /* first */
+    LIST_ENTRY(proxy) of_partition;
 };
 
 void proxies_set_grace(struct store *store, uint32_t ms) { METRIC_SET(store->proxy_grace_ms, ms); }
@@ -28,10 +28,7 @@ static struct proxy *proxy_new(const struct store_key *key)
         return NULL;
     }
     proxy->waiter.partition = p;
-    proxy->next = p->waiting.proxies;
-    proxy->place = &p->waiting.proxies;
-    if (proxy->next != NULL) proxy->next->place = &proxy->next;
-    p->waiting.proxies = proxy;
+    LIST_INSERT_HEAD(&p->waiting.proxies, proxy, of_partition);
     METRIC_ADD(p->waiting.n_proxies, 1);
     return proxy;
 }
@@ -41,8 +38,7 @@ void proxy_free(struct waiter *waiter)
     struct proxy *proxy = (struct proxy *)(void *)waiter;
 
     line_leave(waiter);
-    *proxy->place = proxy->next;
-    if (proxy->next != NULL) proxy->next->place = proxy->place;
+    LIST_REMOVE(proxy, of_partition);
     METRIC_ADD(waiter->partition->waiting.n_proxies, UINT32_MAX);
     partition_unwatch(waiter->partition, waiter->watch);
     mem_free(MEM_CONN, proxy);
@@ -98,15 +94,17 @@ static void give_up_node(struct waiter *first)
 
 void proxies_sweep(struct partition *p, uint64_t now_ms)
 {
-    for (struct proxy *proxy = p->waiting.proxies; proxy != NULL; proxy = proxy->next) {
+    struct proxy *proxy, *next;
+
+    LIST_FOREACH (proxy, &p->waiting.proxies, of_partition) {
         struct waiter *w = &proxy->waiter;
 
         if (w->called && w->overdue_ms == 0)
             w->overdue_ms = now_ms + METRIC_READ(p->store->proxy_grace_ms);
         else if (w->called && w->overdue_ms <= now_ms) give_up_node(w);
     }
-    for (struct proxy *proxy = p->waiting.proxies, *next; proxy != NULL; proxy = next) {
-        next = proxy->next;
+    for (proxy = LIST_FIRST(&p->waiting.proxies); proxy != NULL; proxy = next) {
+        next = LIST_NEXT(proxy, of_partition);
         if (proxy->waiter.until_ms <= now_ms) proxy_free(&proxy->waiter);
     }
 }

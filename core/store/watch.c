@@ -5,55 +5,48 @@
 #include "core/store/store_private.h"
 #include "core/store/types.h"
 
-static struct watch **chain_of(struct partition *p, uint64_t hash)
+static struct watch *watch_lookup(const struct partition *p, const struct loom_key *k)
 {
-    return &p->watches[(hash >> 32) % PARTITION_WATCH_BUCKETS];
-}
+    for (struct index_node *node = index_chain(&p->watches, k->hash); node; node = node->next) {
+        struct watch *w = (struct watch *)node;
 
-static struct watch *watch_lookup(struct partition *p, const void *key, uint16_t bytes, uint8_t db,
-                                  uint64_t hash)
-{
-    for (struct watch *w = *chain_of(p, hash); w != NULL; w = w->next)
-        if (w->hash == hash && w->db == db && w->key_bytes == bytes && !memcmp(w->key, key, bytes))
+        if (node->hash == k->hash && w->db == k->db &&
+            slice_equal(slice_of(w->key, w->key_bytes), slice_of(k->at, k->bytes)))
             return w;
+    }
     return NULL;
 }
 
 struct watch *watch_find(const struct store_key *key)
 {
-    const struct loom_key *k = &key->key;
-
-    if (key->partition->watches == NULL) return NULL;
-    return watch_lookup(key->partition, k->at, k->bytes, k->db, k->hash);
+    return watch_lookup(key->partition, &key->key);
 }
 
 struct watch *partition_watch(const struct store_key *key)
 {
-    struct partition *p = key->partition;
     const struct loom_key *k = &key->key;
-
-    if (p->watches == NULL) {
-        p->watches = mem_zalloc(MEM_CONN, PARTITION_WATCH_BUCKETS * sizeof *p->watches);
-        if (p->watches == NULL) return NULL;
-    }
-    struct watch *w = watch_lookup(p, k->at, k->bytes, k->db, k->hash);
+    struct watch *w = watch_find(key);
 
     if (w == NULL) {
-        w = mem_zalloc(MEM_CONN, sizeof *w + k->bytes);
-        if (w == NULL) return NULL;
-        w->hash = k->hash;
-        w->db = k->db;
-        w->key_bytes = k->bytes;
+        if ((w = mem_alloc(MEM_CONN, sizeof *w + k->bytes)) == NULL) return NULL;
+        *w = (struct watch){.node.hash = k->hash, .key_bytes = k->bytes, .db = k->db};
         memcpy(w->key, k->at, k->bytes);
-        w->next = *chain_of(p, k->hash);
-        *chain_of(p, k->hash) = w;
+        if (index_add(&key->partition->watches, &w->node) != 0) {
+            mem_free(MEM_CONN, w);
+            return NULL;
+        }
     }
     w->refs++;
     return w;
 }
 
+loom_entry *watch_entry(struct partition *p, const struct watch *w)
+{
+    return key_index_find(&p->keys, &(struct loom_key){w->key, w->node.hash, w->key_bytes, w->db});
+}
+
 uint64_t watch_version(const struct watch *watch) { return watch->version; }
-uint64_t watch_hash(const struct watch *watch) { return watch->hash; }
+uint64_t watch_hash(const struct watch *watch) { return watch->node.hash; }
 
 struct slice watch_key(const struct watch *watch, uint8_t *ret_db)
 {
@@ -63,49 +56,29 @@ struct slice watch_key(const struct watch *watch, uint8_t *ret_db)
 
 void partition_unwatch(struct partition *p, struct watch *watch)
 {
-    struct watch **at = chain_of(p, watch->hash);
-
     if (--watch->refs > 0) return;
-    while (*at != watch) at = &(*at)->next;
-    *at = watch->next;
+    index_remove(&p->watches, &watch->node);
     mem_free(MEM_CONN, watch);
 }
 
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
-    struct watch *w = watch_lookup(p, loom_entry_key(e), e->key_bytes, loom_entry_db(e), hash);
+    struct watch *w = watch_lookup(
+        p, &(struct loom_key){loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)});
 
     if (w == NULL) return;
     w->version++;
-    if (w->lines != NULL) waiters_wake(w, leaving ? NULL : value_type(p, e));
+    if (w->lines != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
 }
 
 void watch_bump_all(struct partition *p, int db)
 {
-    if (p->watches == NULL) return;
-    for (uint32_t i = 0; i < PARTITION_WATCH_BUCKETS; i++)
-        for (struct watch *w = p->watches[i]; w != NULL; w = w->next) {
+    for (size_t i = 0; i < p->watches.n_chains; i++)
+        for (struct index_node *node = p->watches.chains[i]; node != NULL; node = node->next) {
+            struct watch *w = (struct watch *)node;
+
             if (db >= 0 && w->db != db) continue;
-            w->version++;
+            w->version += db >= 0 || watch_entry(p, w) != NULL;
             waiters_wake_all(w);
         }
-}
-
-void watch_bump_present(struct partition *p)
-{
-    for (uint32_t i = 0; p->watches != NULL && i < PARTITION_WATCH_BUCKETS; i++)
-        for (struct watch *w = p->watches[i]; w != NULL; w = w->next) {
-            const struct loom_key key = {
-                .at = w->key, .hash = w->hash, .bytes = w->key_bytes, .db = w->db};
-
-            w->version += key_index_find(&p->keys, &key) != NULL;
-            waiters_wake_all(w);
-        }
-}
-
-void watch_close(struct partition *p)
-{
-    if (p->watches == NULL) return;
-    for (uint32_t i = 0; i < PARTITION_WATCH_BUCKETS; i++) LOOM_ASSERT(p->watches[i] == NULL);
-    mem_free(MEM_CONN, p->watches);
 }

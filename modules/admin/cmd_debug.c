@@ -44,7 +44,6 @@ static void run_active_expire(struct call *call)
 
 static void run_object(struct call *call)
 {
-    struct partition *p = call->keys[0].partition;
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     const char *encoding;
     char line[160];
@@ -56,7 +55,7 @@ static void run_object(struct call *call)
     encoding = command_encoding(call, e);
     if (encoding == NULL) return;
     snprintf(line, sizeof line, "Value at:%p refcount:1 encoding:%s serializedlength:%" PRIu64,
-             (void *)e, encoding, value_bytes(p, e));
+             (void *)e, encoding, value_bytes(e));
     reply_simple(call->reply, line);
 }
 

@@ -47,9 +47,9 @@ static loom_entry *source_find(const struct source *s, const struct store_key *k
     return e;
 }
 
-static bool source_is(const struct store_key *key, loom_entry *e, const char *type_name)
+static bool source_is(loom_entry *e, const char *type_name)
 {
-    const struct loom_type *type = value_type(key->partition, e);
+    const struct loom_type *type = value_type(e);
 
     return type != NULL && strcmp(type->name, type_name) == 0;
 }
@@ -104,7 +104,7 @@ bool source_open(struct source *s, struct call *call)
 
     if (e == NULL) return true;
     for (enum source_kind kind = SOURCE_LIST; kind <= SOURCE_SORTED_SET; kind++)
-        if (source_is(&key, e, readers[kind].type)) s->kind = kind;
+        if (source_is(e, readers[kind].type)) s->kind = kind;
     if (s->kind == SOURCE_NONE) return source_fail(s, CALL_WRONGTYPE);
     const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
 
@@ -133,8 +133,7 @@ static bool source_read(struct source *s, struct slice name, struct slice field,
     if (!source_key(s, name, &key)) return false;
     loom_entry *e = source_find(s, &key, field.at == NULL ? STORE_READ : STORE_PEEK);
 
-    if (e == NULL || !(field.at == NULL ? call_is_string(e) : source_is(&key, e, "hash")))
-        return true;
+    if (e == NULL || !(field.at == NULL ? call_is_string(e) : source_is(e, "hash"))) return true;
     if (field.at == NULL) {
         int rc = value_read(key.partition, e, &s->view);
 

@@ -26,7 +26,7 @@ static void sum_entry(void *arg, loom_entry *e)
     uint64_t hash = hash_key(loom_entry_key(e), e->key_bytes, db, loom_entry_expires_ms(e));
 
     if (value_hash(s->p, e, hash, &hash) == 0) s->sum += hash;
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) s->sum += object_of(s->p, e)->generation;
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) s->sum += object_of(e)->generation;
 }
 
 /* digest_of_dedup - what is remembered of LOOM.ONCE, however it lies in its chunks. */

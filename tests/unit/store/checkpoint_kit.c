@@ -148,7 +148,7 @@ static void put(struct workload *w, const struct store_key *key)
 static void edit(struct workload *w, const struct store_key *key)
 {
     loom_entry *e = partition_find(key, STORE_WRITE);
-    uint64_t was = e != NULL ? value_bytes(key->partition, e) : 0;
+    uint64_t was = e != NULL ? value_bytes(e) : 0;
     uint64_t bytes = random_below(&w->random, 3) ? was + random_below(&w->random, 40) : was / 2;
     char *at;
 

@@ -42,7 +42,7 @@ static void change(struct store *store, uint64_t seed, uint32_t n)
         if (e == NULL || kind > 2) cr_assert_eq(partition_put(&key, &put, NULL), 0);
         else if (kind == 0) partition_remove(&key, e);
         else if (kind == 1) cr_assert_eq(partition_expire(&key, e, expires_ms, NULL), 0);
-        else if (partition_edit(&key, e, value_bytes(key.partition, e) + 1, &at) == 0) at[0]++;
+        else if (partition_edit(&key, e, value_bytes(e) + 1, &at) == 0) at[0]++;
         partition_unlock(key.partition);
     }
 }

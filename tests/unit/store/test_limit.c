@@ -155,7 +155,7 @@ Test(limit, a_value_beyond_it_drives_nothing_out)
     cr_expect_not_null(partition_find(&small, STORE_PEEK));
     e = partition_find(&big, STORE_PEEK);
     cr_assert_not_null(e);
-    cr_expect_eq(value_bytes(big.partition, e), 600000);
+    cr_expect_eq(value_bytes(e), 600000);
     partition_unlock(big.partition);
     loom_blob_drop(blob);
     store_close(store);

@@ -72,7 +72,7 @@ Test(logged, applying_neither_evicts_nor_refuses)
         put(store, 100, 60000);
         put(store, 5, 65000);
         cr_expect_eq(stats(store).n_items, 101);
-        cr_expect_eq(value_bytes(store_partition(store, 0), peek(store, 5, 0)), 65000);
+        cr_expect_eq(value_bytes(peek(store, 5, 0)), 65000);
         cr_expect_eq(stats(store).evictions, 0);
         cr_expect_eq(stats(store).oom, 0);
         store_rebalance(store, NOW_MS);

@@ -64,7 +64,7 @@ static loom_entry *sync(struct run *run, uint32_t i, const struct store_key *key
     cr_assert_eq(view.bytes, m->bytes, "key %u: %lu bytes, expected %lu", i, view.bytes, m->bytes);
     fill(run->buffer, m->bytes, m->seed);
     cr_assert_eq(memcmp(view.at, run->buffer, m->bytes), 0, "key %u: other bytes", i);
-    cr_assert_eq(value_bytes(key->partition, e), m->bytes);
+    cr_assert_eq(value_bytes(e), m->bytes);
     value_release(&view);
     cr_assert_eq(loom_entry_expires_ms(e), m->expires_ms);
     return e;
