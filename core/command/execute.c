@@ -70,13 +70,7 @@ static bool keys_make(struct executor *x, struct call *call)
     call->n_keys = 0;
     if (!command_key_places(call->command, call->argc, call->argv, &places))
         return call_syntax_error(call);
-    if (places.n > x->keys_room) {
-        void *to = mem_realloc(MEM_BUFFER, x->keys, places.n * sizeof *x->keys);
-
-        if (to == NULL) return call_failed(call, LOOM_E_NOMEM);
-        x->keys = to;
-        x->keys_room = places.n;
-    }
+    if (!executor_keys(x, places.n)) return call_failed(call, LOOM_E_NOMEM);
     for (uint32_t i = 0; i < places.n; i++) {
         struct slice name = call->argv[key_places_at(&places, i)];
 

@@ -88,9 +88,8 @@ struct executor {
     bool propose_reads;   /* reads go to hooks.propose, too: in a cluster */
     uint32_t
         loading; /* METRIC_SET() by any thread: data are being loaded, refuse what needs them */
-    uint32_t attention; /* atomic: bits of the room above; see hooks.attend */
-    /* scratch for keys of wide commands */
-    struct store_key *keys;
+    uint32_t attention;     /* atomic: bits of the room above; see hooks.attend */
+    struct store_key *keys; /* executor_keys() */
     uint32_t keys_room;
     uint32_t n_untimed;         /* since apply_ns was measured */
     struct allowance allowance; /* of the log entry that it applies */
@@ -101,6 +100,9 @@ struct executor {
 
 int executor_open(struct executor *x, struct store *store, struct error *error);
 void executor_close(struct executor *x);
+/* executor_keys - room for n in x->keys, until the next call: for a command with several, or for
+ * one that a script calls, which has none made itself.  false: no memory. */
+bool executor_keys(struct executor *x, uint32_t n);
 
 static inline int64_t executor_clock_skew_s(const struct executor *x)
 {

@@ -16,6 +16,16 @@ int executor_open(struct executor *x, struct store *store, struct error *error)
     return 0;
 }
 
+bool executor_keys(struct executor *x, uint32_t n)
+{
+    if (n <= x->keys_room) return true;
+    void *to = mem_realloc(MEM_BUFFER, x->keys, n * sizeof *x->keys);
+    if (to == NULL) return false;
+    x->keys = to;
+    x->keys_room = n;
+    return true;
+}
+
 void executor_close(struct executor *x)
 {
     for (size_t i = 0; x->stats != NULL && i < command_count(); i++)

@@ -250,7 +250,6 @@ static uint64_t items_of(const struct call *call)
     uint8_t db = physical_db(call);
     uint64_t n = 0;
 
-    if (call->n_partitions == 0) return store_db_items(call->store, call->session->db, NULL);
     for (uint32_t i = call_first(call); i < call_end(call); i++)
         n += METRIC_READ(store_partition(call->store, i)->db_items[db]);
     return n;

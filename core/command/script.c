@@ -257,6 +257,5 @@ void script_buffers_free(struct script_buffers *buffers)
         reply_free(&buffers->replies[i].said);
         reply_free(&buffers->replies[i].text);
     }
-    mem_free(MEM_BUFFER, buffers->keys);
     mem_free(MEM_BUFFER, buffers);
 }

@@ -30,8 +30,6 @@ struct script_buffers {
     struct script_reply {
         struct reply said, text; /* the latter: the same in one piece, or sorted */
     } replies[2];
-    struct store_key *keys;
-    uint32_t keys_room;
     bool passes_error; /* the script that has just ended answers one that is counted already */
     uint64_t n_runs, n_steps; /* the latter: of short runs, since it last gave a sign of life */
 };

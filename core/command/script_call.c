@@ -108,31 +108,25 @@ static const char *nested_judge(struct script_run *run, const struct call *call)
 /* nested_make_keys - declared or not, they must lie in the partitions that are locked. */
 static const char *nested_make_keys(struct script_run *run, struct call *call)
 {
-    struct script_buffers *b = run->buffers;
+    struct executor *x = call->executor;
     struct key_places places;
 
     if (!command_key_places(call->command, call->argc, call->argv, &places) ||
         places.n > LOOM_SCRIPT_ARGS)
         return "syntax error";
-    if (places.n > b->keys_room) {
-        void *to = mem_realloc(MEM_BUFFER, b->keys, places.n * sizeof *b->keys);
-
-        if (to == NULL) return script_stop(run, SCRIPT_NOMEM), "out of memory";
-        b->keys = to;
-        b->keys_room = places.n;
-    }
+    if (!executor_keys(x, places.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
     for (uint32_t i = 0; i < places.n; i++) {
         struct slice name = call->argv[key_places_at(&places, i)];
 
         if (name.bytes > STORE_KEY_MAX) return "key is too long";
-        store_key_make(call->store, name, call->session->db, &b->keys[i]);
-        uint32_t partition = b->keys[i].partition->index;
+        store_key_make(call->store, name, call->session->db, &x->keys[i]);
+        uint32_t partition = x->keys[i].partition->index;
 
         if (partition < call_first(call) || partition >= call_end(call))
             return "Script attempted to access a non local key: it is in another Raft group than "
                    "the script's KEYS; give them the same {hash tag}";
     }
-    call->keys = b->keys;
+    call->keys = x->keys;
     call->n_keys = places.n;
     return NULL;
 }

@@ -17,8 +17,6 @@
 #include "core/command/execute.h"
 #include "core/store/logged.h"
 
-#define KEYS_ROOM_MIN 8u
-
 /* ---- coming and going ----------------------------------------------------------------------- */
 
 struct transaction *transaction_get(struct session *session)
@@ -85,20 +83,6 @@ void transaction_spoil(struct session *session)
 
 /* ---- queueing ------------------------------------------------------------------------------- */
 
-static int reserve_keys(struct transaction *t, uint32_t n)
-{
-    uint32_t room = t->keys_room != 0 ? t->keys_room : KEYS_ROOM_MIN;
-    void *keys;
-
-    if (n <= t->keys_room) return 0;
-    while (room < n) room *= 2;
-    keys = mem_realloc(MEM_CONN, t->keys, room * sizeof *t->keys);
-    if (keys == NULL) return LOOM_E_NOMEM;
-    t->keys = keys;
-    t->keys_room = room;
-    return 0;
-}
-
 /* Which partitions the command will need.  LOOM_E_INVALID: a key is too long. */
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
@@ -112,7 +96,13 @@ static int gather_partitions(struct transaction *t, const struct call *call)
     }
     /* Ill-formed: it has no keys, and will answer so when it is run. */
     command_key_places(command, call->argc, call->argv, &places);
-    if (reserve_keys(t, places.n) != 0) return LOOM_E_NOMEM;
+    if (places.n > t->keys_room) {
+        void *keys = mem_realloc(MEM_CONN, t->keys, places.n * sizeof *t->keys);
+
+        if (keys == NULL) return LOOM_E_NOMEM;
+        t->keys = keys;
+        t->keys_room = places.n;
+    }
     for (uint32_t i = 0; i < places.n; i++) {
         struct slice name = call->argv[key_places_at(&places, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);
@@ -178,23 +168,27 @@ void transaction_queue(struct call *call)
 
 /* ---- running -------------------------------------------------------------------------------- */
 
+/* queued_call - without keys yet. */
+static struct call queued_call(const struct call *exec, const struct queued *q)
+{
+    return (struct call){.command = q->command,
+                         .executor = exec->executor,
+                         .store = exec->store,
+                         .session = exec->session,
+                         .reply = exec->reply,
+                         .argc = q->argc,
+                         .argv = q->argv,
+                         .blobs = q->blobs,
+                         .now_ms = exec->now_ms,
+                         .first_partition = exec->first_partition,
+                         .n_partitions = exec->n_partitions,
+                         .applying = exec->applying,
+                         .detached = exec->detached};
+}
+
 static void run_queued(struct call *exec, struct transaction *t, const struct queued *q)
 {
-    struct call call = {.command = q->command,
-                        .executor = exec->executor,
-                        .store = exec->store,
-                        .session = exec->session,
-                        .reply = exec->reply,
-                        .argc = q->argc,
-                        .argv = q->argv,
-                        .blobs = q->blobs,
-                        .now_ms = exec->now_ms,
-                        .keys = t->keys,
-                        .first_partition = exec->first_partition,
-                        .n_partitions = exec->n_partitions,
-                        .locked = true,
-                        .applying = exec->applying,
-                        .detached = exec->detached};
+    struct call call = queued_call(exec, q);
     struct key_places places;
 
     if (q->said) {
@@ -206,6 +200,8 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
         call_syntax_error(&call);
         return;
     }
+    call.locked = true;
+    call.keys = t->keys;
     call.n_keys = places.n;
     for (uint32_t i = 0; i < places.n; i++)
         store_key_make(call.store, call.argv[key_places_at(&places, i)], call.session->db,
@@ -225,18 +221,11 @@ void transaction_run(struct call *exec, struct transaction *t)
 
 int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q)
 {
-    struct reply side = {.proto = exec->reply->proto};
-    struct call call = {.command = q->command,
-                        .executor = exec->executor,
-                        .store = exec->store,
-                        .session = exec->session,
-                        .reply = &side,
-                        .argc = q->argc,
-                        .argv = q->argv,
-                        .blobs = q->blobs,
-                        .now_ms = exec->now_ms};
+    struct call call = queued_call(exec, q);
+    struct reply side = {0};
     int rc = 0;
 
+    call.reply = &side;
     reply_begin(&side, exec->reply->proto, 0);
     execute_locked(exec->executor, &call);
     size_t bytes = reply_waiting(&side);

@@ -74,7 +74,7 @@ void dry_run_attach_all(struct store *store, const struct partition_set *set, st
 {
     for (uint32_t word = 0; word < STORE_PARTITIONS_MAX / 64; word++)
         for (uint64_t bits = set->bits[word]; bits != 0; bits &= bits - 1)
-            dry_run_attach(&store->partitions[word * 64 + (uint32_t)__builtin_ctzll(bits)], dry);
+            store->partitions[word * 64 + (uint32_t)__builtin_ctzll(bits)].dry_run = dry;
 }
 
 void dry_run_overflow(struct partition *p)

@@ -31,8 +31,7 @@ static inline void dry_run_init(struct dry_run *dry)
     dry->bytes = dry->items = dry->whole_bytes = 0;
     dry->n_changes = dry->n_keys = 0;
 }
-/* dry_run_attach - with the lock held; with NULL again before it is released. */
-static inline void dry_run_attach(struct partition *p, struct dry_run *dry) { p->dry_run = dry; }
+/* dry_run_attach_all - with their locks held; with NULL again before they are released. */
 void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry);
 
 /* dry_run_overflow - the command was stopped: it would store more than the limit as a whole. */

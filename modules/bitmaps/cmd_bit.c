@@ -133,18 +133,6 @@ static void run_bitpos(struct loom_call *call)
 
 /* ---- BITOP ---------------------------------------------------------------------------------- */
 
-static bool operation_parse(struct loom_span word, enum bits_operation *ret)
-{
-    static const char *const words[] = {"and", "or", "xor", "not"};
-
-    for (unsigned i = 0; i < 4; i++)
-        if (span_is(word, words[i])) {
-            *ret = (enum bits_operation)i;
-            return true;
-        }
-    return false;
-}
-
 /* The longest source; sources are keys 1 and on.  An access of each, as reading them is. */
 static bool longest_source(struct loom_call *call, uint64_t *ret)
 {
@@ -181,10 +169,11 @@ static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg
 
 static void run_bitop(struct loom_call *call)
 {
-    enum bits_operation operation;
+    int which = span_which(call->argv[1], (const char *[]){"and", "or", "xor", "not", NULL});
+    enum bits_operation operation = (enum bits_operation)which;
     uint64_t bytes;
 
-    if (!operation_parse(call->argv[1], &operation)) {
+    if (which < 0) {
         argument_syntax_error(call);
         return;
     }

@@ -10,6 +10,7 @@
 
 enum verb { VERB_GET, VERB_SET, VERB_INCRBY };
 enum overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
+static const char *const overflows[] = {"wrap", "sat", "fail", NULL};
 
 struct operation {
     enum verb verb;
@@ -43,15 +44,6 @@ static int type_parse(struct loom_call *call, uint32_t arg, struct operation *op
               "supported but i64 is.");
 }
 
-static int overflow_parse(struct loom_call *call, struct loom_span word, enum overflow *ret)
-{
-    if (span_is(word, "wrap")) *ret = OVERFLOW_WRAP;
-    else if (span_is(word, "sat")) *ret = OVERFLOW_SAT;
-    else if (span_is(word, "fail")) *ret = OVERFLOW_FAIL;
-    else return loom_reply_error(call, "ERR Invalid OVERFLOW type specified");
-    return 0;
-}
-
 /* The next operation; OVERFLOW is none of its own, but holds for those after it.
  * 1: there is one; 0: no more; LOOM_E_INVALID after an error reply. */
 static int walk_next(struct loom_call *call, struct walk *walk, struct operation *ret)
@@ -59,8 +51,10 @@ static int walk_next(struct loom_call *call, struct walk *walk, struct operation
     uint32_t left;
 
     while ((left = call->argc - walk->arg) >= 2 && span_is(call->argv[walk->arg], "overflow")) {
-        if (overflow_parse(call, call->argv[walk->arg + 1], &walk->overflow) != 0)
-            return LOOM_E_INVALID;
+        int which = span_which(call->argv[walk->arg + 1], overflows);
+
+        if (which < 0) return loom_reply_error(call, "ERR Invalid OVERFLOW type specified");
+        walk->overflow = (enum overflow)which;
         walk->arg += 2;
     }
     if (left == 0) return 0;

@@ -28,6 +28,24 @@ bool span_is(struct loom_span text, const char *lower_case_word)
     return slice_is(slice_of(text.at, text.bytes), lower_case_word);
 }
 
+int span_which(struct loom_span text, const char *const *lower_case_words)
+{
+    for (int i = 0; lower_case_words[i] != NULL; i++)
+        if (span_is(text, lower_case_words[i])) return i;
+    return -1;
+}
+
+bool span_to_unsigned(struct loom_span text, uint64_t *ret)
+{
+    size_t i = text.bytes > 1 && text.at[0] == '+';
+
+    for (*ret = 0; i < text.bytes; i++)
+        if (text.at[i] < '0' || text.at[i] > '9' || __builtin_mul_overflow(*ret, 10, ret) ||
+            __builtin_add_overflow(*ret, text.at[i] - '0', ret))
+            return false;
+    return text.bytes > 0;
+}
+
 bool span_to_int(struct loom_span text, int64_t *ret)
 {
     return bytes_to_i64(slice_of(text.at, text.bytes), ret);

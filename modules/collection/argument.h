@@ -16,6 +16,10 @@ static inline struct loom_span span_of(const void *at, size_t bytes)
 bool span_equal(struct loom_span a, struct loom_span b);
 int span_compare(struct loom_span a, struct loom_span b);
 bool span_is(struct loom_span text, const char *lower_case_word); /* in any case */
+/* span_which - its place among words, which end with NULL; -1: it is none of them. */
+int span_which(struct loom_span text, const char *const *lower_case_words);
+/* span_to_unsigned - as strtoull() reads it, but without a minus or blanks. */
+bool span_to_unsigned(struct loom_span text, uint64_t *ret);
 /* span_to_int - only the digits that span_from_int() would write. */
 bool span_to_int(struct loom_span text, int64_t *ret);
 struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value);

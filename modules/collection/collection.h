@@ -53,6 +53,10 @@ void collection_encode(const void *object, uint64_t *cursor, struct loom_writer 
 int collection_decode(void *object, struct loom_heap *heap, struct loom_span piece);
 uint64_t collection_fingerprint(const void *object);
 
+/* The keys of most rows: argument 1. */
+#define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
+#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
+
 /* collection_open - of a key; an absent one is empty.  -WRONGTYPE. */
 int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
                     const struct loom_type *type);

@@ -151,18 +151,6 @@ static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct
     return n;
 }
 
-/* As strtoull() reads it, but without a minus or blanks. */
-static bool parse_cursor(struct loom_span text, uint64_t *ret)
-{
-    size_t i = text.bytes > 1 && text.at[0] == '+';
-
-    for (*ret = 0; i < text.bytes; i++)
-        if (text.at[i] < '0' || text.at[i] > '9' || __builtin_mul_overflow(*ret, 10, ret) ||
-            __builtin_add_overflow(*ret, text.at[i] - '0', ret))
-            return false;
-    return text.bytes > 0;
-}
-
 void scan_run(struct loom_call *call, const struct scan_shape *shape)
 {
     struct scan scan;
@@ -176,7 +164,7 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
     scan.count = 10;
     scan.longest = SPAN_DIGITS_BYTES;
     scan.values = shape->without_values != NULL;
-    if (!parse_cursor(call->argv[2], &scan.cursor)) {
+    if (!span_to_unsigned(call->argv[2], &scan.cursor)) {
         loom_reply_error(call, "ERR invalid cursor");
         return;
     }

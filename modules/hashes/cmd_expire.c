@@ -282,37 +282,35 @@ static void run_hpexpiretime(struct loom_call *call)
     tell_times(call, 1, (uint64_t)loom_clock_skew_ms(call));
 }
 
-#define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
-#define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 #define FIELDS "FIELDS numfields field [field ...]"
 #define CONDITIONS " [NX | XX | GT | LT] " FIELDS
 #define TIMES "EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds"
 
 /* clang-format off */
 const struct loom_command hashes_expire_rows[] = {
-    {"hexpire", run_hexpire, -6, LOOM_CMD_FAST, UPDATE, "7.4.0", "key seconds" CONDITIONS,
+    {"hexpire", run_hexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key seconds" CONDITIONS,
      "Let fields of a hash expire after seconds.", NULL},
-    {"hpexpire", run_hpexpire, -6, LOOM_CMD_FAST, UPDATE, "7.4.0", "key milliseconds" CONDITIONS,
+    {"hpexpire", run_hpexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key milliseconds" CONDITIONS,
      "Let fields of a hash expire after milliseconds.", NULL},
-    {"hexpireat", run_hexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_S, UPDATE, "7.4.0",
+    {"hexpireat", run_hexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_S, UPDATES, "7.4.0",
      "key unix-seconds" CONDITIONS, "Let fields of a hash expire at a time in seconds.", NULL},
-    {"hpexpireat", run_hpexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_MS, UPDATE, "7.4.0",
+    {"hpexpireat", run_hpexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_MS, UPDATES, "7.4.0",
      "key unix-milliseconds" CONDITIONS, "Let fields of a hash expire at a time in milliseconds.",
      NULL},
-    {"hpersist", run_hpersist, -5, LOOM_CMD_FAST, UPDATE, "7.4.0", "key " FIELDS,
+    {"hpersist", run_hpersist, -5, LOOM_CMD_FAST, UPDATES, "7.4.0", "key " FIELDS,
      "Let fields of a hash no longer expire.", NULL},
-    {"httl", run_httl, -5, LOOM_CMD_FAST, READ, "7.4.0", "key " FIELDS,
+    {"httl", run_httl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "The seconds that fields of a hash have left.", NULL},
-    {"hpttl", run_hpttl, -5, LOOM_CMD_FAST, READ, "7.4.0", "key " FIELDS,
+    {"hpttl", run_hpttl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "The milliseconds that fields of a hash have left.", NULL},
-    {"hexpiretime", run_hexpiretime, -5, LOOM_CMD_FAST, READ, "7.4.0", "key " FIELDS,
+    {"hexpiretime", run_hexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "When fields of a hash expire, in seconds.", NULL},
-    {"hpexpiretime", run_hpexpiretime, -5, LOOM_CMD_FAST, READ, "7.4.0", "key " FIELDS,
+    {"hpexpiretime", run_hpexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "When fields of a hash expire, in milliseconds.", NULL},
-    {"hgetex", run_hgetex, -5, LOOM_CMD_FAST | LOOM_CMD_AT_OPTION, UPDATE, "8.0.0",
+    {"hgetex", run_hgetex, -5, LOOM_CMD_FAST | LOOM_CMD_AT_OPTION, UPDATES, "8.0.0",
      "key [" TIMES " | PERSIST] " FIELDS, "The values of fields, whose times are changed.", NULL},
-    {"hsetex", run_hsetex, -6, LOOM_CMD_FAST | LOOM_CMD_GROWS | LOOM_CMD_AT_OPTION, UPDATE, "8.0.0",
-     "key [NX | XX] [FNX | FXX] [" TIMES " | KEEPTTL] FIELDS numfields field value "
+    {"hsetex", run_hsetex, -6, LOOM_CMD_FAST | LOOM_CMD_GROWS | LOOM_CMD_AT_OPTION, UPDATES,
+     "8.0.0", "key [NX | XX] [FNX | FXX] [" TIMES " | KEEPTTL] FIELDS numfields field value "
      "[field value ...]", "Set fields of a hash, and when they expire.", NULL},
     {0},
 };

@@ -169,25 +169,24 @@ static void run_hscan(struct loom_call *call)
     scan_run(call, &shape);
 }
 
-#define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
-
 /* clang-format off */
 const struct loom_command hashes_read_rows[] = {
-    {"hget", run_hget, 3, LOOM_CMD_FAST, READ, "2.0.0", "key field",
+    {"hget", run_hget, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
      "The value of a field of a hash.", NULL},
-    {"hmget", run_hmget, -3, LOOM_CMD_FAST, READ, "2.0.0", "key field [field ...]",
+    {"hmget", run_hmget, -3, LOOM_CMD_FAST, READS, "2.0.0", "key field [field ...]",
      "The values of fields of a hash.", NULL},
-    {"hexists", run_hexists, 3, LOOM_CMD_FAST, READ, "2.0.0", "key field",
+    {"hexists", run_hexists, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
      "Whether a hash has a field.", NULL},
-    {"hstrlen", run_hstrlen, 3, LOOM_CMD_FAST, READ, "3.2.0", "key field",
+    {"hstrlen", run_hstrlen, 3, LOOM_CMD_FAST, READS, "3.2.0", "key field",
      "The length of the value of a field.", NULL},
-    {"hlen", run_hlen, 2, LOOM_CMD_FAST, READ, "2.0.0", "key", "How many fields a hash has.", NULL},
-    {"hgetall", run_hgetall, 2, 0, READ, "2.0.0", "key", "All fields and values of a hash.", NULL},
-    {"hkeys", run_hkeys, 2, 0, READ, "2.0.0", "key", "All fields of a hash.", NULL},
-    {"hvals", run_hvals, 2, 0, READ, "2.0.0", "key", "All values of a hash.", NULL},
-    {"hrandfield", run_hrandfield, -2, 0, READ, "6.2.0", "key [count [WITHVALUES]]",
+    {"hlen", run_hlen, 2, LOOM_CMD_FAST, READS, "2.0.0", "key",
+     "How many fields a hash has.", NULL},
+    {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key", "All fields and values of a hash.", NULL},
+    {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "All fields of a hash.", NULL},
+    {"hvals", run_hvals, 2, 0, READS, "2.0.0", "key", "All values of a hash.", NULL},
+    {"hrandfield", run_hrandfield, -2, 0, READS, "6.2.0", "key [count [WITHVALUES]]",
      "Fields of a hash, drawn at random.", NULL},
-    {"hscan", run_hscan, -3, 0, READ, "2.8.0",
+    {"hscan", run_hscan, -3, 0, READS, "2.8.0",
      "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
      "Walk the fields of a hash, some at a time.", NULL},
     {0},

@@ -149,24 +149,23 @@ static void run_hgetdel(struct loom_call *call)
         fields_take(&hash, 4, "hdel");
 }
 
-#define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 #define SETS (LOOM_CMD_FAST | LOOM_CMD_GROWS)
 
 /* clang-format off */
 const struct loom_command hashes_write_rows[] = {
-    {"hset", run_hset, -4, SETS, UPDATE, "2.0.0", "key field value [field value ...]",
+    {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
      "Set fields of a hash; how many are new.", NULL},
-    {"hmset", run_hmset, -4, SETS, UPDATE, "2.0.0", "key field value [field value ...]",
+    {"hmset", run_hmset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
      "Set fields of a hash.", NULL},
-    {"hsetnx", run_hsetnx, 4, SETS, UPDATE, "2.0.0", "key field value",
+    {"hsetnx", run_hsetnx, 4, SETS, UPDATES, "2.0.0", "key field value",
      "Set a field that a hash does not have.", NULL},
-    {"hincrby", run_hincrby, 4, SETS, UPDATE, "2.0.0", "key field increment",
+    {"hincrby", run_hincrby, 4, SETS, UPDATES, "2.0.0", "key field increment",
      "Add an integer to a field.", NULL},
-    {"hincrbyfloat", run_hincrbyfloat, 4, SETS, UPDATE, "2.6.0", "key field increment",
+    {"hincrbyfloat", run_hincrbyfloat, 4, SETS, UPDATES, "2.6.0", "key field increment",
      "Add a number to a field.", NULL},
-    {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATE, "2.0.0", "key field [field ...]",
+    {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATES, "2.0.0", "key field [field ...]",
      "Remove fields of a hash.", NULL},
-    {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATE, "8.0.0",
+    {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATES, "8.0.0",
      "key FIELDS numfields field [field ...]", "Take fields out of a hash: their values.", NULL},
     {0},
 };

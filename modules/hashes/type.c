@@ -54,8 +54,6 @@ struct restoring {
     uint64_t n_read;
 };
 
-static uint64_t read_time(struct rdb_reader *r) { return rdb_read_little(r, 8); }
-
 /* One whose time has come is left out. */
 static void restore_field(struct restoring *s, struct loom_span name, struct loom_span value,
                           uint64_t ms)
@@ -93,13 +91,13 @@ static void restore_items(struct restoring *s, enum rdb_container kind, bool wit
 static void restore_table(struct restoring *s, bool of_valkey)
 {
     struct rdb_reader *r = &s->reader;
-    uint64_t soonest_ms = of_valkey ? 0 : read_time(r);
+    uint64_t soonest_ms = of_valkey ? 0 : rdb_read_little(r, 8);
 
     for (uint64_t n = rdb_read_length(r); n > 0 && r->rc == 0; n--) {
         uint64_t distance = of_valkey ? 0 : rdb_read_length(r);
         struct loom_span name = rdb_read_string(r), value = rdb_read_string(r);
 
-        if (of_valkey) restore_field(s, name, value, read_time(r));
+        if (of_valkey) restore_field(s, name, value, rdb_read_little(r, 8));
         else if (distance == 0) restore_field(s, name, value, RDB_NO_TIME);
         else if ((distance | soonest_ms) <= INT64_MAX)
             restore_field(s, name, value, soonest_ms + distance - 1);
@@ -120,7 +118,7 @@ static int hashes_restore(struct loom_call *call, struct loom_span rdb)
     case RDB_HASH_VALKEY: restore_table(&s, true); break;
     case RDB_HASH_METADATA: restore_table(&s, false); break;
     case RDB_HASH_LISTPACK_EX:
-        read_time(&s.reader);
+        rdb_read_little(&s.reader, 8); /* the soonest time */
         restore_items(&s, RDB_LISTPACK, true);
         break;
     default: return LOOM_E_UNSUPPORTED;

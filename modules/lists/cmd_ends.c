@@ -224,23 +224,22 @@ static void run_blmove(struct loom_call *call)
         move_or_wait(call, from, to);
 }
 
-#define ONE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 #define TWO {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}
 #define PUSHES (LOOM_CMD_FAST | LOOM_CMD_GROWS)
 
 /* clang-format off */
 const struct loom_command list_end_rows[] = {
-    {"lpush", run_lpush, -3, PUSHES, ONE, "1.0.0", "key element [element ...]",
+    {"lpush", run_lpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
      "Add elements at the head of a list.", NULL},
-    {"rpush", run_rpush, -3, PUSHES, ONE, "1.0.0", "key element [element ...]",
+    {"rpush", run_rpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
      "Add elements at the tail of a list.", NULL},
-    {"lpushx", run_lpushx, -3, PUSHES, ONE, "2.2.0", "key element [element ...]",
+    {"lpushx", run_lpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
      "Add elements at the head of a list that exists.", NULL},
-    {"rpushx", run_rpushx, -3, PUSHES, ONE, "2.2.0", "key element [element ...]",
+    {"rpushx", run_rpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
      "Add elements at the tail of a list that exists.", NULL},
-    {"lpop", run_lpop, -2, LOOM_CMD_FAST, ONE, "1.0.0", "key [count]",
+    {"lpop", run_lpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Take elements from the head of a list.", NULL},
-    {"rpop", run_rpop, -2, LOOM_CMD_FAST, ONE, "1.0.0", "key [count]",
+    {"rpop", run_rpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Take elements from the tail of a list.", NULL},
     {"blpop", run_blpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
      "key [key ...] timeout", "Take the head of the first list that has one, or wait.", NULL},

@@ -209,26 +209,23 @@ static void run_lpos(struct loom_call *call)
     else if (found == 0) loom_reply_null(call);
 }
 
-#define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
-#define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
-
 /* clang-format off */
 const struct loom_command list_inside_rows[] = {
-    {"llen", run_llen, 2, LOOM_CMD_FAST, READ, "1.0.0", "key", "The length of a list.", NULL},
-    {"lindex", run_lindex, 3, 0, READ, "1.0.0", "key index",
+    {"llen", run_llen, 2, LOOM_CMD_FAST, READS, "1.0.0", "key", "The length of a list.", NULL},
+    {"lindex", run_lindex, 3, 0, READS, "1.0.0", "key index",
      "The element of a list at an index.", NULL},
-    {"lrange", run_lrange, 4, 0, READ, "1.0.0", "key start stop",
+    {"lrange", run_lrange, 4, 0, READS, "1.0.0", "key start stop",
      "The elements of a list between two indexes.", NULL},
-    {"lpos", run_lpos, -3, 0, READ, "6.0.6",
+    {"lpos", run_lpos, -3, 0, READS, "6.0.6",
      "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
      "The indexes at which a list has an element.", NULL},
-    {"lset", run_lset, 4, LOOM_CMD_GROWS, UPDATE, "1.0.0", "key index element",
+    {"lset", run_lset, 4, LOOM_CMD_GROWS, UPDATES, "1.0.0", "key index element",
      "Replace the element of a list at an index.", NULL},
-    {"linsert", run_linsert, 5, LOOM_CMD_GROWS, UPDATE, "2.2.0", "key BEFORE|AFTER pivot element",
+    {"linsert", run_linsert, 5, LOOM_CMD_GROWS, UPDATES, "2.2.0", "key BEFORE|AFTER pivot element",
      "Add an element to a list, next to another.", NULL},
-    {"ltrim", run_ltrim, 4, 0, UPDATE, "1.0.0", "key start stop",
+    {"ltrim", run_ltrim, 4, 0, UPDATES, "1.0.0", "key start stop",
      "Keep only the elements of a list between two indexes.", NULL},
-    {"lrem", run_lrem, 4, 0, UPDATE, "1.0.0", "key count element",
+    {"lrem", run_lrem, 4, 0, UPDATES, "1.0.0", "key count element",
      "Remove the elements of a list that equal one.", NULL},
     {0},
 };

@@ -1,7 +1,6 @@
 /* module.c - what the module "scripting" hands to the server. */
 #include "core/server/module.h"
 
-#include "modules/scripting/options.h"
 #include "modules/scripting/scripting.h"
 
 extern const struct module scripting_module;
@@ -10,6 +9,40 @@ struct known *known_of(const struct server *server)
 {
     return module_state(server, &scripting_module);
 }
+
+struct scripting_config {
+    uint32_t busy_after_ms;
+};
+
+static int scripting_apply_options(struct server *server, struct error *error)
+{
+    const struct scripting_config *own = config_values(server->config, scripting_module.options);
+
+    (void)error;
+    busy_set_threshold(own->busy_after_ms);
+    return 0;
+}
+
+static int set_milliseconds(const char *value, struct config_translation *ret, struct error *error)
+{
+    uint64_t n;
+
+    if (!bytes_to_u64(slice_of(value, strlen(value)), &n))
+        return error_set(error, LOOM_E_CONFIG, "expected a whole number of milliseconds");
+    snprintf(ret->text, sizeof ret->text, "%llums", (unsigned long long)n);
+    return 0;
+}
+
+#define CONFIG_VALUES struct scripting_config
+/* clang-format off */
+static const struct config_row rows[] = {
+    CONFIG_ROW("server", "script_busy_after", MS, busy_after_ms, "5s", 0, DAY_MS,
+        "While a script runs for longer, other clients are answered -BUSY; 0: they wait.",
+        .apply = scripting_apply_options, .redis = "busy-reply-threshold",
+        .redis_before = "lua-time-limit", .set = set_milliseconds),
+    {0},
+};
+/* clang-format on */
 
 static int scripting_attach(struct server *server, struct error *error)
 {
@@ -57,7 +90,7 @@ const struct module scripting_module = {
         (const struct fact_source[]){{.section = FACTS_MEMORY, .state = scripting_memory_facts},
                                      {.section = FACTS_STATS, .state = scripting_stats_facts},
                                      {0}},
-    .options = &scripting_options,
+    .options = &(const struct config_table){rows, .values_bytes = sizeof(struct scripting_config)},
     .stalled = scripting_stalled,
     .start = {[MODULE_ATTACH] = scripting_attach},
     .stop = {[MODULE_CLOSE] = scripting_close},

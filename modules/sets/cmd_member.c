@@ -184,30 +184,27 @@ static void run_spop(struct loom_call *call)
     }
 }
 
-#define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
-#define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
-
 /* clang-format off */
 const struct loom_command set_member_rows[] = {
-    {"sadd", run_sadd, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATE, "1.0.0",
+    {"sadd", run_sadd, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.0.0",
      "key member [member ...]", "Add members to a set; how many are new.", NULL},
-    {"srem", run_srem, -3, LOOM_CMD_FAST, UPDATE, "1.0.0", "key member [member ...]",
+    {"srem", run_srem, -3, LOOM_CMD_FAST, UPDATES, "1.0.0", "key member [member ...]",
      "Remove members of a set.", NULL},
     {"smove", run_smove, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}, "1.0.0",
      "source destination member", "Move a member from one set to another.", NULL},
-    {"spop", run_spop, -2, LOOM_CMD_FAST, UPDATE, "1.0.0", "key [count]",
+    {"spop", run_spop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Take members out of a set, at random.", NULL},
-    {"scard", run_scard, 2, LOOM_CMD_FAST, READ, "1.0.0", "key",
+    {"scard", run_scard, 2, LOOM_CMD_FAST, READS, "1.0.0", "key",
      "How many members a set has.", NULL},
-    {"sismember", run_sismember, 3, LOOM_CMD_FAST, READ, "1.0.0", "key member",
+    {"sismember", run_sismember, 3, LOOM_CMD_FAST, READS, "1.0.0", "key member",
      "Whether a set has a member.", NULL},
-    {"smismember", run_smismember, -3, LOOM_CMD_FAST, READ, "6.2.0", "key member [member ...]",
+    {"smismember", run_smismember, -3, LOOM_CMD_FAST, READS, "6.2.0", "key member [member ...]",
      "Whether a set has each of these members.", NULL},
-    {"smembers", run_smembers, 2, 0, READ, "1.0.0", "key", "All members of a set.", NULL},
-    {"srandmember", run_srandmember, -2, 0, READ, "1.0.0", "key [count]",
+    {"smembers", run_smembers, 2, 0, READS, "1.0.0", "key", "All members of a set.", NULL},
+    {"srandmember", run_srandmember, -2, 0, READS, "1.0.0", "key [count]",
      "Members of a set, drawn at random.", NULL},
-    {"sscan", run_sscan, -3, 0, READ, "2.8.0", "key cursor [MATCH pattern] [COUNT count]",
+    {"sscan", run_sscan, -3, 0, READS, "2.8.0", "key cursor [MATCH pattern] [COUNT count]",
      "Walk the members of a set, some at a time.", NULL},
     {0},
 };

@@ -249,16 +249,16 @@ static void run_zinterstore(struct loom_call *call) { combine(call, INTERSECTION
 static void run_zdiffstore(struct loom_call *call) { combine(call, DIFFERENCE, OUTPUT_STORE); }
 static void run_zintercard(struct loom_call *call) { combine(call, INTERSECTION, OUTPUT_COUNT); }
 
-#define READS {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}
+#define READS_COUNTED {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}
 #define STORES {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEYS_COUNTED(LOOM_KEY_READ, 2)}
 #define WEIGHED "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]"
 /* clang-format off */
 const struct loom_command sorted_set_combine_commands[] = {
-    {"zunion", run_zunion, -3, 0, READS, "6.2.0",
+    {"zunion", run_zunion, -3, 0, READS_COUNTED, "6.2.0",
      WEIGHED " [WITHSCORES]", "The union of sorted sets.", NULL},
-    {"zinter", run_zinter, -3, 0, READS, "6.2.0",
+    {"zinter", run_zinter, -3, 0, READS_COUNTED, "6.2.0",
      WEIGHED " [WITHSCORES]", "The intersection of sorted sets.", NULL},
-    {"zdiff", run_zdiff, -3, 0, READS, "6.2.0",
+    {"zdiff", run_zdiff, -3, 0, READS_COUNTED, "6.2.0",
      "numkeys key [key ...] [WITHSCORES]", "The members that only the first sorted set has.", NULL},
     {"zunionstore", run_zunionstore, -4, LOOM_CMD_GROWS, STORES, "2.0.0",
      "destination " WEIGHED, "Store the union of sorted sets.", NULL},
@@ -267,7 +267,7 @@ const struct loom_command sorted_set_combine_commands[] = {
     {"zdiffstore", run_zdiffstore, -4, LOOM_CMD_GROWS, STORES, "6.2.0",
      "destination numkeys key [key ...]",
      "Store the members that only the first sorted set has.", NULL},
-    {"zintercard", run_zintercard, -3, 0, READS, "7.0.0",
+    {"zintercard", run_zintercard, -3, 0, READS_COUNTED, "7.0.0",
      "numkeys key [key ...] [LIMIT limit]", "How many members sorted sets have in common.", NULL},
     {0},
 };

@@ -121,10 +121,9 @@ static void run_geodist(struct loom_call *call)
     else loom_reply_null(call);
 }
 
-#define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
 /* clang-format off */
 const struct loom_command geo_place_commands[] = {
-    {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, "3.2.0",
+    {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
      "Add places to a sorted set, or move them.", NULL},
     {"geopos", run_geopos, -2, 0, READS, "3.2.0",

@@ -266,7 +266,6 @@ static void run_bymember(struct loom_call *call)
 }
 
 /* clang-format off */
-#define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
 #define AFTER(word_, from_) \
     {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = from_, .after = word_}
 #define MAY_STORE(from_) \

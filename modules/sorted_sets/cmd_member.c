@@ -179,8 +179,6 @@ static void run_zscan(struct loom_call *call)
     scan_run(call, &shape);
 }
 
-#define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
-#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 /* clang-format off */
 const struct loom_command sorted_set_member_commands[] = {
     {"zadd", run_zadd, -4, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.2.0",

@@ -83,9 +83,9 @@ static void run_bzmpop(struct loom_call *call) { pop_many(call, true); }
 
 /* clang-format off */
 const struct loom_command sorted_set_pop_commands[] = {
-    {"zpopmin", run_zpopmin, -2, LOOM_CMD_FAST, {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, "5.0.0",
+    {"zpopmin", run_zpopmin, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key [count]", "Take the members with the lowest scores.", NULL},
-    {"zpopmax", run_zpopmax, -2, LOOM_CMD_FAST, {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, "5.0.0",
+    {"zpopmax", run_zpopmax, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key [count]", "Take the members with the highest scores.", NULL},
     {"bzpopmin", run_bzpopmin, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",

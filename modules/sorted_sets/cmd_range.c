@@ -177,8 +177,6 @@ static void run_rembyrank(struct loom_call *c) { count_range(c, RANGE_RANKS, tru
 static void run_rembyscore(struct loom_call *c) { count_range(c, RANGE_SCORES, true); }
 static void run_rembylex(struct loom_call *c) { count_range(c, RANGE_NAMES, true); }
 
-#define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
-#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 const struct loom_command sorted_set_range_commands[] = {
     {"zrange", run_zrange, -4, 0, READS, "1.2.0",
      "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",

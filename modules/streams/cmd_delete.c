@@ -104,7 +104,6 @@ static void delete_entries(struct loom_call *call, bool acknowledges)
 static void run_xdelex(struct loom_call *call) { delete_entries(call, false); }
 static void run_xackdel(struct loom_call *call) { delete_entries(call, true); }
 
-#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 #define IDS "[KEEPREF|DELREF|ACKED] IDS numids id [id ...]"
 /* clang-format off */
 const struct loom_command stream_delete_commands[] = {

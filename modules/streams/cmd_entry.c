@@ -231,8 +231,6 @@ static void reply_range(struct loom_call *call, bool reverse)
 static void run_xrange(struct loom_call *call) { reply_range(call, false); }
 static void run_xrevrange(struct loom_call *call) { reply_range(call, true); }
 
-#define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
-#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 #define TRIMMING "MAXLEN|MINID [=|~] threshold [LIMIT count]"
 /* clang-format off */
 const struct loom_command stream_entry_commands[] = {

@@ -115,18 +115,18 @@ static void run_xgroup_help(struct loom_call *call)
     stream_subcommand_help(call, "XGROUP", stream_group_commands[0].children);
 }
 
-#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 2)}
+#define UPDATES_SECOND {LOOM_KEY(LOOM_KEY_UPDATE, 2)}
 /* clang-format off */
 static const struct loom_command subcommands[] = {
-    {"xgroup|create", run_create, -5, LOOM_CMD_GROWS, UPDATES, "5.0.0",
+    {"xgroup|create", run_create, -5, LOOM_CMD_GROWS, UPDATES_SECOND, "5.0.0",
      "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Create a consumer group.", NULL},
-    {"xgroup|setid", run_setid, -5, 0, UPDATES, "5.0.0",
+    {"xgroup|setid", run_setid, -5, 0, UPDATES_SECOND, "5.0.0",
      "key group id|$ [ENTRIESREAD entries-read]", "Set the id that a group had last.", NULL},
-    {"xgroup|destroy", run_destroy, 4, 0, UPDATES, "5.0.0",
+    {"xgroup|destroy", run_destroy, 4, 0, UPDATES_SECOND, "5.0.0",
      "key group", "Remove a consumer group.", NULL},
-    {"xgroup|createconsumer", run_createconsumer, 5, LOOM_CMD_GROWS, UPDATES, "6.2.0",
+    {"xgroup|createconsumer", run_createconsumer, 5, LOOM_CMD_GROWS, UPDATES_SECOND, "6.2.0",
      "key group consumer", "Add a consumer to a group.", NULL},
-    {"xgroup|delconsumer", run_delconsumer, 5, 0, UPDATES, "5.0.0",
+    {"xgroup|delconsumer", run_delconsumer, 5, 0, UPDATES_SECOND, "5.0.0",
      "key group consumer", "Remove a consumer and its pending entries.", NULL},
     {"xgroup|help", run_xgroup_help, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
     {0},

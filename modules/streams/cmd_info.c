@@ -186,14 +186,14 @@ static void run_xinfo_help(struct loom_call *call)
     stream_subcommand_help(call, "XINFO", stream_info_commands[0].children);
 }
 
-#define READS {LOOM_KEY(LOOM_KEY_READ, 2)}
+#define READS_SECOND {LOOM_KEY(LOOM_KEY_READ, 2)}
 /* clang-format off */
 static const struct loom_command subcommands[] = {
-    {"xinfo|stream", run_stream, -3, 0, READS, "5.0.0",
+    {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
      "key [FULL [COUNT count]]", "Describe a stream.", NULL},
-    {"xinfo|groups", run_groups, 3, 0, READS, "5.0.0",
+    {"xinfo|groups", run_groups, 3, 0, READS_SECOND, "5.0.0",
      "key", "Describe the consumer groups of a stream.", NULL},
-    {"xinfo|consumers", run_consumers, 4, 0, READS, "5.0.0",
+    {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
      "key group", "Describe the consumers of a group.", NULL},
     {"xinfo|help", run_xinfo_help, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
     {0},

@@ -275,12 +275,11 @@ static void run_xautoclaim(struct loom_call *call)
     finish_claim(&s, &c);
 }
 
-#define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 /* clang-format off */
 const struct loom_command stream_pending_commands[] = {
     {"xack", run_xack, -4, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group id [id ...]", "Acknowledge entries: they are pending no longer.", NULL},
-    {"xpending", run_xpending, -3, 0, {LOOM_KEY(LOOM_KEY_READ, 1)}, "5.0.0",
+    {"xpending", run_xpending, -3, 0, READS, "5.0.0",
      "key group [[IDLE min-idle-time] start end count [consumer]]",
      "The entries that a group has not acknowledged.", NULL},
     {"xclaim", run_xclaim, -6, LOOM_CMD_FAST, UPDATES, "5.0.0",

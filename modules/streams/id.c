@@ -46,13 +46,7 @@ void stream_id_reply(struct loom_call *call, struct stream_id id)
 static bool parse_number(const char *at, const char *end, uint64_t *ret)
 {
     while (at < end && *at == ' ') at++;
-    if (at < end && *at == '+') at++;
-    if (at == end) return false;
-    for (*ret = 0; at < end; at++)
-        if (*at < '0' || *at > '9' || __builtin_mul_overflow(*ret, 10, ret) ||
-            __builtin_add_overflow(*ret, *at - '0', ret))
-            return false;
-    return true;
+    return span_to_unsigned(span_of(at, (size_t)(end - at)), ret);
 }
 
 bool stream_id_parse(struct loom_span text, uint64_t missing_seq, struct stream_id *ret)
