@@ -117,14 +117,11 @@ int checkpoint_begin(struct store *store)
 
 static void partition_end(struct partition *p)
 {
-    struct checkpoint_object *objects;
-    struct checkpoint_chunk *first;
-
     stall_lock(&p->lock);
-    objects = p->checkpoint.objects;
+    struct checkpoint_object *objects = p->checkpoint.objects;
+    struct checkpoint_chunk *waiting = p->checkpoint.waiting;
     p->checkpoint.objects = NULL;
-    first = p->checkpoint.first;
-    p->checkpoint.first = p->checkpoint.last = NULL;
+    p->checkpoint.waiting = NULL;
     METRIC_SET(p->checkpoint.n_waiting, 0);
     p->checkpointing = false;
     p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0; /* from the cursor on */
@@ -132,10 +129,7 @@ static void partition_end(struct partition *p)
     checkpoint_objects_free(objects);
     checkpoint_objects_free(p->checkpoint.encoding);
     p->checkpoint.encoding = NULL;
-    for (struct checkpoint_chunk *next; first != NULL; first = next) {
-        next = first->next;
-        checkpoint_chunk_free(first);
-    }
+    checkpoint_chunks_free(waiting);
 }
 
 void checkpoint_end(struct store *store)
@@ -151,8 +145,8 @@ void checkpoint_end(struct store *store)
 struct step {
     struct partition *p;
     struct checkpoint_records *records;
-    struct checkpoint_queue taken; /* to be fetched when the lock is gone */
-    size_t before, max_bytes;
+    struct checkpoint_chunk *taken; /* to be fetched when the lock is gone */
+    size_t taken_bytes, before, max_bytes;
     uint64_t end_ns;
     size_t n_since, bytes_since; /* since the clock was looked at */
     bool stop;
@@ -162,35 +156,24 @@ struct step {
     loom_entry *found[FOUND_MAX];
 };
 
-static void push_taken(struct step *s, struct checkpoint_chunk *chunk)
+static void take_waiting(struct step *s)
 {
-    if (s->taken.last != NULL) s->taken.last->next = chunk;
-    else s->taken.first = chunk;
-    s->taken.last = chunk;
-    s->taken.bytes += checkpoint_chunk_bytes(chunk);
+    struct checkpoint_chunk *chunk = checkpoint_take_waiting(s->p);
+
+    chunk->next = s->taken;
+    s->taken = chunk;
+    s->taken_bytes += checkpoint_chunk_bytes(chunk);
 }
 
 static bool step_is_full(const struct step *s)
 {
-    return s->records->bytes - s->before + s->taken.bytes >= s->max_bytes;
+    return s->records->bytes - s->before + s->taken_bytes >= s->max_bytes;
 }
 
 static void look_at_clock(struct step *s)
 {
     s->n_since = s->bytes_since = 0;
     if (clock_monotonic_ns() >= s->end_ns) s->stop = true;
-}
-
-/* put_aside - a value that is not to be copied under the lock. */
-static int put_aside(struct step *s, const struct checkpoint_record *record, struct loom_blob *blob)
-{
-    size_t bytes = checkpoint_record_bytes(record) - record->value.bytes;
-    struct checkpoint_chunk *chunk = checkpoint_chunk_new(bytes);
-
-    if (chunk == NULL) return LOOM_E_NOMEM;
-    checkpoint_chunk_add(chunk, record, blob);
-    push_taken(s, chunk);
-    return 0;
 }
 
 /* write_entry - a resident, unless it is written.  false: it could not be, this step is over.  Sets
@@ -203,12 +186,13 @@ static bool write_entry(struct step *s, loom_entry *e)
     if ((e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return true;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
         s->rc = checkpoint_object_hold(s->p, e);
-        s->taken.bytes += object_of(e)->charge;
+        s->taken_bytes += object_of(e)->charge;
     } else if ((s->rc = checkpoint_record_of(s->p, e, &record, &blob)) == 0) {
         size_t bytes = checkpoint_record_bytes(&record);
 
-        if (blob != NULL) {
-            s->rc = put_aside(s, &record, blob);
+        if (blob != NULL) { /* a value that is not to be copied under the lock */
+            s->rc = checkpoint_chunks_add(&s->taken, &record, blob);
+            s->taken_bytes += bytes;
             loom_blob_drop(blob);
         } else {
             /* The next step begins with room for it. */
@@ -259,16 +243,6 @@ static void write_residents(struct step *s)
     }
 }
 
-static int fetch_taken(struct step *s)
-{
-    for (struct checkpoint_chunk *chunk = s->taken.first, *next; chunk != NULL; chunk = next) {
-        next = chunk->next;
-        if (s->rc == 0) s->rc = checkpoint_chunk_fetch(chunk, s->records);
-        checkpoint_chunk_free(chunk);
-    }
-    return s->rc;
-}
-
 int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *records,
                     size_t max_bytes, uint32_t budget_us, uint64_t now_ms)
 {
@@ -286,8 +260,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
 
     s.end_ns = hold.start_ns + budget_us * 1000ull;
     s.rc = METRIC_READ(store->checkpoint.failed); /* set by a clear, under the lock */
-    while (checkpoint->first != NULL && !step_is_full(&s))
-        push_taken(&s, checkpoint_take_waiting(s.p));
+    while (checkpoint->waiting != NULL && !step_is_full(&s)) take_waiting(&s);
     /* The scan goes on when nothing waits, so no pre-image waits at its end. */
     s.stop = s.rc != 0 || step_is_full(&s) || checkpoint->encoding != NULL;
     write_residents(&s);
@@ -298,7 +271,10 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     more = !checkpoint->scanned || checkpoint->objects != NULL;
     hold_end(&store->checkpoint, &hold);
     partition_unlock(s.p);
-    if (fetch_taken(&s) == 0)
+    for (struct checkpoint_chunk *chunk = s.taken; chunk != NULL && s.rc == 0; chunk = chunk->next)
+        s.rc = checkpoint_chunk_fetch(chunk, records);
+    checkpoint_chunks_free(s.taken);
+    if (s.rc == 0)
         s.rc = checkpoint_objects_write(&checkpoint->encoding, records, s.before + s.max_bytes);
     if (s.rc != 0) return checkpoint_fail(store, s.rc);
     return more || checkpoint->encoding != NULL;

@@ -1,10 +1,8 @@
 /* checkpoint_keep.c - what entries were before they were changed while a checkpoint is under way:
- * pre-images, in a queue per partition, until checkpoint_step() fetches them.  Called with the
+ * pre-images, in a list per partition, until checkpoint_step() fetches them.  Called with the
  * partition's lock held. */
 #include "core/store/checkpoint_record.h"
 #include "core/store/store_private.h"
-
-#define CHUNK_BYTES (32u << 10)
 
 int checkpoint_fail(struct store *store, int code)
 {
@@ -27,34 +25,16 @@ static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
             break;
 }
 
-/* push_chunk - a chunk with room for so many bytes at the end of the queue. */
-static struct checkpoint_chunk *push_chunk(struct partition *p, size_t bytes)
-{
-    struct checkpoint_chunk *chunk = checkpoint_chunk_new(bytes);
-
-    if (chunk == NULL) return NULL;
-    if (p->checkpoint.last != NULL) p->checkpoint.last->next = chunk;
-    else p->checkpoint.first = chunk;
-    p->checkpoint.last = chunk;
-    count_waiting(&p->store->checkpoint, checkpoint_chunk_charge(chunk));
-    return chunk;
-}
-
 static int keep_preimage(struct partition *p, const struct checkpoint_record *record,
                          struct loom_blob *blob)
 {
-    struct checkpoint_chunk *chunk = p->checkpoint.last;
+    const struct checkpoint_chunk *was = p->checkpoint.waiting;
+    uint64_t counted = was != NULL ? checkpoint_chunk_charge(was) : 0;
 
-    if (chunk == NULL || !checkpoint_chunk_add(chunk, record, blob)) {
-        size_t bytes = checkpoint_record_bytes(record);
-
-        if (blob != NULL) bytes -= record->value.bytes; /* and it is the chunk's last */
-        else if (bytes < CHUNK_BYTES) bytes = CHUNK_BYTES;
-        chunk = push_chunk(p, bytes);
-        if (chunk == NULL) return LOOM_E_NOMEM;
-        checkpoint_chunk_add(chunk, record, blob);
-    }
-    if (blob != NULL) count_waiting(&p->store->checkpoint, value_blob_charge(blob));
+    if (checkpoint_chunks_add(&p->checkpoint.waiting, record, blob) != 0) return LOOM_E_NOMEM;
+    uint64_t more = checkpoint_chunk_charge(p->checkpoint.waiting);
+    if (p->checkpoint.waiting == was) more -= counted;
+    if (more > 0) count_waiting(&p->store->checkpoint, more);
     METRIC_ADD(p->checkpoint.n_waiting, 1);
     return 0;
 }
@@ -77,14 +57,11 @@ void checkpoint_preimage(struct partition *p, loom_entry *e)
 
 struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p)
 {
-    struct checkpoint_chunk *chunk = p->checkpoint.first;
+    struct checkpoint_chunk *chunk = p->checkpoint.waiting;
 
-    if (chunk == NULL) return NULL;
-    p->checkpoint.first = chunk->next;
-    if (p->checkpoint.first == NULL) p->checkpoint.last = NULL;
+    p->checkpoint.waiting = chunk->next;
     METRIC_ADD(p->checkpoint.n_waiting, -chunk->n);
     __atomic_fetch_sub(&p->store->checkpoint.waiting_bytes, checkpoint_chunk_charge(chunk),
                        __ATOMIC_RELAXED);
-    chunk->next = NULL;
     return chunk;
 }

@@ -43,9 +43,12 @@ static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const c
                      why);
 }
 
-static int no_memory(const struct load *l, const struct loaded *one, uint64_t i)
+/* load_failed - rc: LOOM_E_NOMEM, or what a type has said of its value. */
+static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
 {
-    return error_set(l->error, LOOM_E_NOMEM,
+    if (rc != LOOM_E_NOMEM)
+        return load_corrupt(l, i, one->offset, "its value is not one of its type");
+    return error_set(l->error, rc,
                      "no memory for record %llu of %llu (a key of %u bytes, a value of %llu)",
                      (unsigned long long)i + 1, (unsigned long long)l->n, one->key.key.bytes,
                      (unsigned long long)one->value.bytes);
@@ -73,12 +76,6 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
     *ret = (struct loom_value){
         .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = record->expires_ms};
     return 0;
-}
-
-static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
-{
-    if (rc == LOOM_E_NOMEM) return no_memory(l, one, i);
-    return load_corrupt(l, i, one->offset, "its value is not one of its type");
 }
 
 /* load_prepare - how this store keeps such a value. */
@@ -143,7 +140,7 @@ static int insert_piece(struct load *l, const struct loaded *one, uint64_t i, lo
 
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
         return load_corrupt(l, i, one->offset, "it continues a value that has not begun");
-    if (object_own(&one->key, &e, &object) != 0) return no_memory(l, one, i);
+    if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
     int rc = load_piece(object, one->piece);
 
     object_recharge(p, object);
@@ -158,7 +155,7 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     if (one->piece.at != NULL) return insert_piece(l, one, i, e);
     if (e != NULL) return load_corrupt(l, i, one->offset, "its key was there before");
     if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
-        return no_memory(l, one, i);
+        return load_failed(l, one, i, LOOM_E_NOMEM);
     value_account(p, e, 1);
     if (p->watches.n > 0) watch_bump(p, e, one->key.key.hash, false); /* a client may wait */
     return 0;

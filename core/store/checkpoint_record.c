@@ -10,7 +10,8 @@
 
 #define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
 #define OBJECT_HEAD 24u           /* three numbers before an object's first piece */
-#define TOUCH_BYTES 4096u         /* a page, or a part of one */
+#define CHUNK_BYTES (32u << 10)
+#define TOUCH_BYTES 4096u /* a page, or a part of one */
 
 /* ---- one record ------------------------------------------------------------------------------ */
 
@@ -211,31 +212,32 @@ void checkpoint_records_free(struct checkpoint_records *records)
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-struct checkpoint_chunk *checkpoint_chunk_new(size_t room)
+void checkpoint_chunks_free(struct checkpoint_chunk *list)
 {
-    struct checkpoint_chunk *chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + room);
-
-    if (chunk == NULL) return NULL;
-    *chunk = (struct checkpoint_chunk){.room = room};
-    return chunk;
+    for (struct checkpoint_chunk *next; list != NULL; list = next) {
+        next = list->next;
+        loom_blob_drop(list->blob);
+        mem_free(MEM_CHECKPOINT, list);
+    }
 }
 
-void checkpoint_chunk_free(struct checkpoint_chunk *chunk)
-{
-    loom_blob_drop(chunk->blob);
-    mem_free(MEM_CHECKPOINT, chunk);
-}
-
-bool checkpoint_chunk_add(struct checkpoint_chunk *chunk, const struct checkpoint_record *record,
+int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoint_record *record,
                           struct loom_blob *blob)
 {
     size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
+    struct checkpoint_chunk *chunk = *list;
 
-    if (chunk->blob != NULL || bytes > chunk->room - chunk->bytes) return false;
+    if (chunk == NULL || chunk->blob != NULL || bytes > chunk->room - chunk->bytes) {
+        size_t room = blob != NULL || bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES;
+
+        if ((chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + room)) == NULL) return LOOM_E_NOMEM;
+        *chunk = (struct checkpoint_chunk){.next = *list, .room = room};
+        *list = chunk;
+    }
     chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);
     chunk->n++;
     if (blob != NULL) chunk->blob = loom_blob_hold(blob);
-    return true;
+    return 0;
 }
 
 uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk)

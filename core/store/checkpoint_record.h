@@ -39,7 +39,7 @@ void checkpoint_records_add(struct checkpoint_records *records,
                             const struct checkpoint_record *record); /* has room */
 
 /* Records that were packed under a lock, to be fetched later; the last one's value may lie in a
- * blob that is held.  A queue takes them in order. */
+ * blob that is held.  The order of records means nothing, so their lists are stacks. */
 struct checkpoint_chunk {
     struct checkpoint_chunk *next;
     struct loom_blob *blob;
@@ -47,15 +47,10 @@ struct checkpoint_chunk {
     uint64_t n;
     char at[];
 };
-struct checkpoint_queue {
-    struct checkpoint_chunk *first, *last;
-    size_t bytes; /* as records */
-};
-struct checkpoint_chunk *checkpoint_chunk_new(size_t room);
-void checkpoint_chunk_free(struct checkpoint_chunk *chunk);
-/* checkpoint_chunk_add - false: there is no room.  With a blob the value is held, not copied, and
- * the chunk is full. */
-bool checkpoint_chunk_add(struct checkpoint_chunk *chunk, const struct checkpoint_record *record,
+void checkpoint_chunks_free(struct checkpoint_chunk *list);
+/* checkpoint_chunks_add - to the first of a list, or to a new first.  With a blob the value is
+ * held, not copied, and that chunk is full.  LOOM_E_NOMEM. */
+int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoint_record *record,
                           struct loom_blob *blob);
 uint64_t
 checkpoint_chunk_charge(const struct checkpoint_chunk *chunk); /* what it keeps from being freed */
@@ -77,7 +72,7 @@ int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_
                              size_t until_bytes);
 void checkpoint_objects_free(struct checkpoint_object *list);
 
-/* checkpoint_take_waiting - the oldest chunk of pre-images, NULL: none. */
+/* checkpoint_take_waiting - a chunk of pre-images; there is one. */
 struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p);
 
 #endif

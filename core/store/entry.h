@@ -24,10 +24,6 @@
 #define LOOM_TYPE_OBJECT 15u    /* a blob of no bytes, which is charged what the object weighs */
 #define LOOM_TYPE_MASK 0x0fu
 
-static inline uint32_t loom_entry_flags(const loom_entry *e)
-{
-    return e->size_flags & ~LOOM_ENTRY_VALUE_MASK;
-}
 static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
 
 /* The value part of an entry whose value the backend has, or is to get (tier.h). */

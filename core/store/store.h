@@ -89,12 +89,12 @@ struct catalog;
 struct checkpoint_chunk;
 struct checkpoint_object;
 struct partition_checkpoint {
-    struct checkpoint_chunk *first, *last; /* pre-images that are not fetched yet */
-    uint64_t n_waiting;                    /* records in them */
-    struct checkpoint_object *objects;     /* held, not yet encoded */
-    struct checkpoint_object *encoding;    /* taken from those by the thread that makes the steps */
-    uint64_t cursor;                       /* of the scan */
-    bool scanned;                          /* to its end: every entry carries the mark */
+    struct checkpoint_chunk *waiting;   /* pre-images that are not fetched yet */
+    uint64_t n_waiting;                 /* records in them */
+    struct checkpoint_object *objects;  /* held, not yet encoded */
+    struct checkpoint_object *encoding; /* taken from those by the thread that makes the steps */
+    uint64_t cursor;                    /* of the scan */
+    bool scanned;                       /* to its end: every entry carries the mark */
     bool stale; /* a checkpoint was given up half way: the marks are a mixture */
 };
 

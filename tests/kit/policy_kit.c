@@ -283,7 +283,7 @@ static int overwrite(struct policy_kit *kit, loom_entry *e, uint32_t value_bytes
     int rc = new > old ? make_room(kit, 0, (new - old) * 8, e, 0) : 0;
     if (rc < 0) return rc;
     if (new != old) e = relocate(kit, e, value_bytes);
-    else e->size_flags = loom_entry_flags(e) | value_bytes;
+    else e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | value_bytes;
     policy_kit_hit(kit, e);
     return 0;
 }
