@@ -167,7 +167,7 @@ static struct command translate_row(const struct loom_command *from,
                                     const struct loom_command_ops *ops, uint8_t set)
 {
     struct command row = {.name = from->name,
-                          .run = from->run != NULL ? door_run : call_wrong_args,
+                          .run = door_run,
                           .arity = (int16_t)from->arity,
                           .flags = COMMAND_PROTOCOL_2,
                           .group = ops->group != NULL ? ops->group : "module",
@@ -188,6 +188,7 @@ static struct command translate_row(const struct loom_command *from,
     if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
         row.flags |= COMMAND_NORMALIZED;
     if (from->children != NULL) row.flags |= COMMAND_SUBCOMMANDS;
+    if (from->run == NULL) row.run = from->children != NULL ? call_wrong_args : cmd_help;
     describe_keys(from->keys, &row);
     if ((from->flags & LOOM_CMD_PAIRS) && row.first_key != row.last_key) row.key_step = 2;
     if (from->flags & LOOM_CMD_STRINGS) make_strings(&row);

@@ -7,6 +7,7 @@
 #include <xxhash.h>
 
 #define NO_KEY UINT32_MAX
+#define NO_SEQUENCE COLLECTION_SEQUENCES
 #define MANY_ELEMENTS 8192 /* a longer range that is removed is freed later */
 
 uint64_t collection_hash(struct loom_span name) { return XXH3_64bits(name.at, name.bytes) >> 32; }
@@ -205,7 +206,7 @@ bool cursor_previous(struct cursor *cursor)
 
 /* ---- from packed to tree -------------------------------------------------------------------- */
 
-static int unpack(struct collection *c, unsigned hashed_sequence)
+int collection_unpack_hashed(struct collection *c, unsigned sequence)
 {
     struct loom_object object;
     struct cursor from, to;
@@ -220,7 +221,7 @@ static int unpack(struct collection *c, unsigned hashed_sequence)
         for (collection_seek(c, i, 0, &from); from.valid; cursor_next(&from)) {
             struct element element = from.element;
 
-            if (i == hashed_sequence) {
+            if (i == sequence) {
                 element.order = collection_hash(element.name);
                 tree_find(tree, element.order, element.name, &to);
             } else {
@@ -234,11 +235,7 @@ static int unpack(struct collection *c, unsigned hashed_sequence)
     return 0;
 }
 
-int collection_unpack(struct collection *c) { return unpack(c, COLLECTION_SEQUENCES); }
-int collection_unpack_hashed(struct collection *c, unsigned sequence)
-{
-    return unpack(c, sequence);
-}
+int collection_unpack(struct collection *c) { return collection_unpack_hashed(c, NO_SEQUENCE); }
 
 /* ---- changes of the packed form ------------------------------------------------------------- */
 

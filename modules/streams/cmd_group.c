@@ -1,5 +1,5 @@
 /* cmd_group.c - XGROUP: makes and removes groups and consumers. */
-#include "modules/streams/subcommand.h"
+#include "modules/streams/group.h"
 
 struct group_options {
     bool make_stream;
@@ -110,11 +110,6 @@ static void run_delconsumer(struct loom_call *call)
     loom_reply_int(call, (int64_t)n_pending);
 }
 
-static void run_xgroup_help(struct loom_call *call)
-{
-    stream_subcommand_help(call, "XGROUP", stream_group_commands[0].children);
-}
-
 #define UPDATES_SECOND {LOOM_KEY(LOOM_KEY_UPDATE, 2)}
 /* clang-format off */
 static const struct loom_command subcommands[] = {
@@ -128,7 +123,8 @@ static const struct loom_command subcommands[] = {
      "key group consumer", "Add a consumer to a group.", NULL},
     {"xgroup|delconsumer", run_delconsumer, 5, 0, UPDATES_SECOND, "5.0.0",
      "key group consumer", "Remove a consumer and its pending entries.", NULL},
-    {"xgroup|help", run_xgroup_help, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
+    /* Without a function: the core writes it, from these rows. */
+    {"xgroup|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
     {0},
 };
 

@@ -1,5 +1,5 @@
 /* cmd_info.c - XINFO: a stream, its groups and their consumers. */
-#include "modules/streams/subcommand.h"
+#include "modules/streams/group.h"
 
 #include <string.h>
 
@@ -181,11 +181,6 @@ static void run_stream(struct loom_call *call)
     say_edge(&s, true);
 }
 
-static void run_xinfo_help(struct loom_call *call)
-{
-    stream_subcommand_help(call, "XINFO", stream_info_commands[0].children);
-}
-
 #define READS_SECOND {LOOM_KEY(LOOM_KEY_READ, 2)}
 /* clang-format off */
 static const struct loom_command subcommands[] = {
@@ -195,7 +190,8 @@ static const struct loom_command subcommands[] = {
      "key", "Describe the consumer groups of a stream.", NULL},
     {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
      "key group", "Describe the consumers of a group.", NULL},
-    {"xinfo|help", run_xinfo_help, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
+    /* Without a function: the core writes it, from these rows. */
+    {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
     {0},
 };
 

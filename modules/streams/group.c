@@ -61,6 +61,21 @@ int stream_group_open(struct stream *s, struct loom_call *call, struct group *re
                             QUOTED(call->argv[1]), QUOTED(call->argv[2]));
 }
 
+int stream_group_of_subcommand(struct stream *s, struct group *ret)
+{
+    const struct loom_span *argv = s->call->argv;
+    if (stream_group_find(s, argv[3], ret)) return 0;
+    return loom_reply_error(s->call, "NOGROUP No such consumer group '%.*s' for key name '%.*s'",
+                            QUOTED(argv[3]), QUOTED(argv[2]));
+}
+
+int stream_subcommand_error(struct loom_call *call, const char *command)
+{
+    return loom_reply_error(
+        call, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
+        QUOTED(call->argv[1]), command);
+}
+
 int stream_group_save(struct stream *s, const struct group *group)
 {
     return stream_record_write(

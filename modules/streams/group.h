@@ -62,6 +62,10 @@ struct group stream_group_at(const struct cursor *at);
 bool stream_group_find(struct stream *s, struct loom_span name, struct group *ret);
 /* stream_group_open - the stream of key 0 and the group of argument 2, or -NOGROUP. */
 int stream_group_open(struct stream *s, struct loom_call *call, struct group *ret);
+/* For XGROUP and XINFO.  stream_group_of_subcommand - the group of argument 3, or -NOGROUP.
+ * stream_subcommand_error - in its options; command: their name, in upper case. */
+int stream_group_of_subcommand(struct stream *s, struct group *ret);
+int stream_subcommand_error(struct loom_call *call, const char *command);
 /* stream_group_create - one that is not there yet; sets its list. */
 int stream_group_create(struct stream *s, struct group *group);
 int stream_group_save(struct stream *s, const struct group *group);

@@ -55,7 +55,6 @@ static void reply_range(struct loom_call *call, uint64_t first, uint64_t bytes)
     loom_reply_int(call, (int64_t)(first + bytes - 1));
 }
 
-/* Two walks: the first counts, since an array says its length before its elements. */
 static void reply_positions(struct loom_call *call, const struct lcs *lcs,
                             const struct lcs_options *o)
 {
@@ -63,18 +62,18 @@ static void reply_positions(struct loom_call *call, const struct lcs *lcs,
     struct lcs_match match;
     uint64_t n = 0;
 
-    while (lcs_next(lcs, &walk, &match)) n += (int64_t)match.bytes >= o->min_bytes;
     loom_reply_map(call, 2);
     loom_reply_bulk(call, "matches", 7);
-    loom_reply_array(call, n);
-    walk = (struct lcs_walk){lcs->a.bytes, lcs->b.bytes};
+    size_t place = loom_reply_later(call);
     while (lcs_next(lcs, &walk, &match)) {
         if ((int64_t)match.bytes < o->min_bytes) continue;
         loom_reply_array(call, o->with_lengths ? 3 : 2);
         reply_range(call, match.a_first, match.bytes);
         reply_range(call, match.b_first, match.bytes);
         if (o->with_lengths) loom_reply_int(call, (int64_t)match.bytes);
+        n++;
     }
+    loom_reply_end(call, place, LOOM_ARRAY, n);
     loom_reply_bulk(call, "len", 3);
     loom_reply_int(call, (int64_t)lcs->length);
 }

@@ -12,36 +12,14 @@
 
 #define SYMBOLS 256
 
-/* Where each symbol stands in b, as a bit row; symbols that are not in a have none. */
-struct places {
-    uint64_t *row[SYMBOLS];
-};
-
-static size_t n_symbols(struct loom_span s, bool ret_present[SYMBOLS])
+/* Gives each symbol of s a number, from 1 on; returns how many there are. */
+static size_t number_symbols(struct loom_span s, uint16_t numbers[SYMBOLS])
 {
-    size_t n = 0;
+    uint16_t n = 0;
 
-    memset(ret_present, 0, SYMBOLS * sizeof *ret_present);
-    for (size_t i = 0; i < s.bytes; i++) {
-        bool *present = &ret_present[(unsigned char)s.at[i]];
-        n += !*present;
-        *present = true;
-    }
+    for (size_t i = 0; i < s.bytes; i++)
+        if (numbers[(unsigned char)s.at[i]] == 0) numbers[(unsigned char)s.at[i]] = ++n;
     return n;
-}
-
-static void places_fill(struct places *places, const bool present[SYMBOLS], struct loom_span b,
-                        uint64_t *rows, size_t n_words)
-{
-    size_t n = 0;
-
-    for (unsigned c = 0; c < SYMBOLS; c++)
-        places->row[c] = present[c] ? rows + n_words * n++ : NULL;
-    memset(rows, 0, n * n_words * sizeof *rows);
-    for (size_t j = 0; j < b.bytes; j++) {
-        uint64_t *row = places->row[(unsigned char)b.at[j]];
-        if (row != NULL) row[j / 64] |= 1ull << (j % 64);
-    }
 }
 
 /* to and from may be the same row. */
@@ -72,28 +50,25 @@ static uint64_t clear_bits(const uint64_t *row, size_t bits)
 int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_trace,
              void *(*take)(void *arg, size_t bytes), void *arg)
 {
-    bool present[SYMBOLS];
-    struct places places;
-    size_t n_words = (b.bytes + 63) / 64, n_places, n_rows = want_trace ? a.bytes : 1;
-    uint64_t *rows, *last;
+    uint16_t numbers[SYMBOLS] = {0};
+    size_t n_words = (b.bytes + 63) / 64, n_rows = want_trace ? a.bytes : 1;
 
-    memset(lcs, 0, sizeof *lcs);
-    lcs->a = a;
-    lcs->b = b;
-    lcs->n_words = n_words;
+    *lcs = (struct lcs){.a = a, .b = b, .n_words = n_words};
     if (a.bytes == 0 || b.bytes == 0) return 0;
     if (a.bytes > LCS_CELLS_MAX / b.bytes) return LOOM_E_LIMIT;
 
-    n_places = n_symbols(a, present);
-    rows = take(arg, (n_places + n_rows) * n_words * sizeof *rows);
-    if (rows == NULL) return LOOM_E_NOMEM;
-    places_fill(&places, present, b, rows, n_words);
-    lcs->trace = rows + n_places * n_words;
-    last = lcs->trace;
+    /* Where each symbol of a stands in b, as a bit row by its number; row 0 is for all others. */
+    size_t n_places = 1 + number_symbols(a, numbers);
+    uint64_t *places = take(arg, (n_places + n_rows) * n_words * sizeof *places);
+    if (places == NULL) return LOOM_E_NOMEM;
+    memset(places, 0, n_places * n_words * sizeof *places);
+    for (size_t j = 0; j < b.bytes; j++)
+        places[numbers[(unsigned char)b.at[j]] * n_words + j / 64] |= 1ull << (j % 64);
+    uint64_t *last = lcs->trace = places + n_places * n_words;
     memset(last, 0xff, n_words * sizeof *last);
     for (size_t i = 0; i < a.bytes; i++) {
         uint64_t *to = want_trace ? lcs->trace + i * n_words : last;
-        row_step(to, last, places.row[(unsigned char)a.at[i]], n_words);
+        row_step(to, last, places + numbers[(unsigned char)a.at[i]] * n_words, n_words);
         last = to;
     }
     lcs->length = clear_bits(last, b.bytes);
