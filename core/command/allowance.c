@@ -1,7 +1,6 @@
 /* allowance.c - see allowance.h. */
 #include "core/command/allowance.h"
 
-#include "core/command/call.h"
 #include "core/command/execute.h"
 #include "core/store/object.h"
 

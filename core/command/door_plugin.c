@@ -6,9 +6,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/command/door.h"
-#include "core/command/execute.h"
 #include "core/plugin/slow.h"
-#include "core/store/types.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
 #define NAME_BYTES_MAX 31u

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "core/base/clock.h"
-#include "core/base/mem.h"
 #include "core/command/admit.h"
 #include "core/command/blocking.h"
 #include "core/command/call.h"

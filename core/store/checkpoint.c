@@ -7,7 +7,6 @@
 #include "core/store/checkpoint.h"
 
 #include "core/base/clock.h"
-#include "core/base/mem.h"
 #include "core/store/checkpoint_record.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"

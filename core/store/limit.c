@@ -2,7 +2,6 @@
  *
  * The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
  * writes. */
-#include <string.h>
 
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"

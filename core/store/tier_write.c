@@ -1,5 +1,4 @@
 /* tier_write.c - the writer: values go to the backend, and places that no entry has go back. */
-#include <inttypes.h>
 #include <string.h>
 
 #include "core/base/clock.h"

@@ -3,7 +3,6 @@
 
 #include <ctype.h>
 
-#include "modules/lua/convert.h"
 #include "modules/lua/library.h"
 
 #define WHO "server.register_function"

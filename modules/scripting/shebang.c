@@ -1,5 +1,4 @@
 /* shebang.c - the first line of a script or a library. */
-#include "core/server/cmd_rows.h"
 #include "modules/scripting/functions.h"
 #include "modules/scripting/scripting.h"
 

@@ -2,8 +2,6 @@
 #include "modules/collection/scan.h"
 #include "modules/sorted_sets/sorted_set.h"
 
-#include <stdlib.h>
-
 /* ---- ZADD, ZINCRBY, ZREM -------------------------------------------------------------------- */
 
 static int check_add_options(struct loom_call *call, unsigned options, uint32_t n_words)

@@ -4,7 +4,6 @@
 
 #include "core/command/fetch.h"
 #include "core/command/transaction_log.h"
-#include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "modules/tiering/tiering.h"
 
