@@ -176,7 +176,7 @@ static void run_copy(struct call *call)
     struct store_key to;
     loom_entry *e;
     bool replace;
-    uint8_t db;
+    uint8_t db = 0;
     int rc;
 
     if (!parse_copy(call, &db, &replace)) return;
@@ -205,7 +205,7 @@ static void run_move(struct call *call)
 {
     struct store_key to;
     loom_entry *e;
-    uint8_t db;
+    uint8_t db = 0;
     int rc;
 
     if (one_db(call, "MOVE") || !parse_db(call, 2, NULL, &db)) return;
@@ -228,7 +228,7 @@ static void run_move(struct call *call)
 
 static void run_select(struct call *call)
 {
-    uint8_t db;
+    uint8_t db = 0;
 
     if (!parse_db(call, 1, NULL, &db)) return;
     METRIC_SET(call->session->db, db);
@@ -246,7 +246,7 @@ static void forget_versions(const struct call *call, int db, bool absent_too)
 
 static void run_swapdb(struct call *call)
 {
-    uint8_t a, b;
+    uint8_t a = 0, b = 0;
 
     if (one_db(call, "SWAPDB")) return;
     if (!parse_db(call, 1, "invalid first DB index", &a)) return;

@@ -110,7 +110,7 @@ static void eval_learn(struct call *call, size_t reply_start)
 static void run_evalsha(struct call *call)
 {
     struct script script;
-    uint32_t n_keys;
+    uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys)) return;
     struct catalog_item *item =
@@ -128,7 +128,7 @@ static void run_eval(struct call *call)
 {
     const size_t reply_start = call->reply->bytes;
     struct script script;
-    uint32_t n_keys;
+    uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
     script.terms.is_old = eval_is_old(call);
@@ -149,7 +149,7 @@ static void run_fcall(struct call *call)
     const struct catalog_item *function = functions_find(catalog_of(call), call->argv[1]);
     struct script script;
     struct slice library;
-    uint32_t n_keys;
+    uint32_t n_keys = 0;
 
     if (function == NULL) {
         call_error(call, "Function not found");
