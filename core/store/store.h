@@ -120,11 +120,12 @@ struct partition_tier {
 };
 
 /* A partition's blocked clients (waiter.h).  The numbers are relaxed. */
+LIST_HEAD(proxy_list, proxy);
 struct partition_waiting {
     uint32_t n_turns;   /* waiters that are called, and announcements */
     uint32_t n_keys[2]; /* that clients of this node wait for; [1]: also for their removal */
     uint32_t n_proxies;
-    LIST_HEAD(, proxy) proxies;
+    struct proxy_list proxies;
 };
 
 struct partition {
