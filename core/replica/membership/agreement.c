@@ -130,8 +130,8 @@ static void raise_epochs(struct agreement *a, uint32_t protocol, const struct ep
         if (epochs->of[i] > a->epochs.of[i]) a->epochs.of[i] = epochs->of[i];
 }
 
-/* lower_to_member - one that is not linked may come back as any release; but the founder of a
- * cluster that opens without it is of one that has founders, and so streams. */
+/* lower_to_member - one that is not linked may come back as any release; but a cluster that opens
+ * with a founder has only members that know founders, and so streams. */
 static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 {
     const struct peer *peer = peer_of_id(c, id);
@@ -139,7 +139,8 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
     if (id == c->replica->self) return;
     if (peer_is_linked(peer) && peer->members_epoch <= c->members->epoch)
         lower_epochs(a, peer->version, &peer->epochs.newest);
-    else if (bootstrap_state(c) != BOOTSTRAP_FORMED && id != 0 && id == founder_of(c->id))
+    else if (bootstrap_state(c) != BOOTSTRAP_FORMED &&
+             members_state(c->members, founder_of(c->id)) != MEMBER_UNKNOWN)
         lower_epochs(a, PROTOCOL_5, &(struct epochs){{0}});
     else lower_epochs(a, PROTOCOL_OLDEST, &(struct epochs){{0}});
 }

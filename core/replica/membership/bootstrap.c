@@ -20,8 +20,8 @@
  * then releases those that voted for it.  So no node counts for two clusters, and votes that were
  * split come together.
  *
- * Clients are let in when the expected nodes have joined and the groups have moved to them.  The
- * registry's leader decides that; the others hear it.
+ * Clients are let in when the expected nodes have joined and the groups have moved to them, or to
+ * enough of them.  The registry's leader decides that; the others hear it.
  *
  *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_RELEASED | id[16]
  */
@@ -224,24 +224,26 @@ bool bootstrap_has_all(struct cluster *c)
     return all;
 }
 
-/* may_open - every group has its copies, and has moved as far as it can.  Every member is there,
- * for one that is not keeps the cluster at the oldest protocol (agreement.c); only the founder is
- * not waited for, which may have opened already. */
+/* may_open - every group has moved as far as it can.  But while a member is away, which may last, it
+ * is enough that a majority of each is as many disks as it will be. */
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
+    bool all_here = true;
 
     pthread_mutex_lock(&c->lock);
+    uint32_t n_voters = c->members->replicas < n_expected(c) ? c->members->replicas : n_expected(c);
+
     for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
          node++)
-        may &= node->state == MEMBER_LEAVING || node->id == founder_of(c->id) ||
-               node_is_present(c, node->id);
+        all_here &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
     for (uint32_t i = 0; may && i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
+        enum plan_step step = report->plan.step;
 
-        may = report_is_current(c, report) &&
-              (report->plan.step == PLAN_DONE || report->plan.step >= PLAN_WAIT_NODE) &&
-              (report->n_voters >= c->members->replicas || report->n_voters >= n_expected(c));
+        may = report_is_current(c, report) && step != PLAN_WAIT_COMMIT && report->n_voters > 0 &&
+              report->n_voters / 2 >= n_voters / 2 &&
+              (!all_here || step == PLAN_DONE || step >= PLAN_WAIT_NODE);
     }
     pthread_mutex_unlock(&c->lock);
     return may;

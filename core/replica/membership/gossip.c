@@ -125,6 +125,7 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     n = unpack_u16(&u);
     if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX || unpack_left(&u) < n * 10)
         return error_set(error, LOOM_E_INVALID, "gossip of %zu bytes is damaged", payload.bytes);
+    if (epoch > peer->members_epoch) c->next_join_ms = 0; /* its registry may have us now */
     pthread_mutex_lock(&c->lock);
     detector_heartbeat(&peer->detector, now_ms);
     peer->bootstrap = bootstrap;

@@ -205,27 +205,62 @@ static void run_until_in(struct kit *kit, uint32_t i, enum folder_state state)
     cr_assert_eq(kit->nodes[i].cluster->folder->state, state, "node %u", i);
 }
 
-/* A write that is answered is on more than the founder's disk, from the first one on. */
-Test(bootstrap, opens_when_all_have_joined_and_vote)
+Test(bootstrap, opens_when_all_have_joined)
 {
-    for (uint32_t replicas = 1; replicas <= 3; replicas += 2) {
-        struct kit kit;
+    struct kit kit;
 
-        kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = replicas});
-        kit_start_all(&kit);
-        run_until_in(&kit, 2, replicas == 1 ? FOLDER_ACCEPTED : FOLDER_JOINED);
-        if (replicas == 1) kit_run(&kit, 2); /* its vote is on its way, and it never asks to join */
-        kit_crash(&kit, 2);
-        kit_run(&kit, 5000);
-        for (uint32_t i = 0; i < 2; i++) cr_assert_eq(kit.nodes[i].cluster->folder->state, FOLDER_JOINED);
-        kit_start(&kit, 2);
-        run_until_in(&kit, 0, FOLDER_STARTED);
-        if (replicas == 3) kit_crash(&kit, 0);
-        kit_until(&kit, kit_all_led, 5000);
-        cr_assert(kit_set(&kit, "key", "value"));
-        cr_assert_geq(kit.nodes[1].cluster->protocol, PROTOCOL_5, "also without its founder");
-        kit_close(&kit);
-    }
+    kit_open(&kit, 3, three);
+    kit_start_all(&kit);
+    run_until_in(&kit, 2, FOLDER_ACCEPTED);
+    kit_run(&kit, 2); /* its vote is on its way, and it never asks to join */
+    kit_crash(&kit, 2);
+    kit_run(&kit, 5000);
+    for (uint32_t i = 0; i < 2; i++) cr_assert_eq(kit.nodes[i].cluster->folder->state, FOLDER_JOINED);
+    kit_start(&kit, 2);
+    run_until_in(&kit, 0, FOLDER_STARTED);
+    kit_crash(&kit, 0);
+    kit_until(&kit, kit_all_led, 5000);
+    cr_assert(kit_set(&kit, "key", "value"));
+    cr_assert_geq(kit.nodes[1].cluster->protocol, PROTOCOL_5, "also without its founder");
+    kit_close(&kit);
+}
+
+/* A write that is answered is on more than the founder's disk, from the first one on. */
+Test(bootstrap, opens_without_one_that_has_joined_but_not_without_two)
+{
+    struct kit kit;
+
+    kit_open(&kit, 3, three);
+    kit_start_all(&kit);
+    run_until_in(&kit, 2, FOLDER_JOINED);
+    run_until_in(&kit, 1, FOLDER_JOINED);
+    kit_crash(&kit, 1);
+    kit_crash(&kit, 2);
+    kit_run(&kit, 5000);
+    cr_assert_eq(kit.nodes[0].cluster->folder->state, FOLDER_JOINED);
+    kit_start(&kit, 1);
+    run_until_in(&kit, 0, FOLDER_STARTED);
+    for (uint32_t i = 0; i < kit.nodes[0].cluster->n_all; i++)
+        cr_assert_eq(member_majority(cluster_group_at(kit.nodes[0].cluster, i)->member), 2);
+    cr_assert_geq(kit.nodes[0].cluster->protocol, PROTOCOL_5);
+    kit_start(&kit, 2);
+    kit_until(&kit, kit_settled, 30000);
+    check_active(&kit, 3);
+    kit_close(&kit);
+}
+
+Test(bootstrap, who_joins_hears_of_it_without_waiting_for_a_heartbeat)
+{
+    struct kit kit;
+
+    kit_open(&kit, 3, three);
+    kit_start_all(&kit);
+    run_until_in(&kit, 2, FOLDER_ACCEPTED);
+    uint64_t voted_us = kit.now_us;
+
+    run_until_in(&kit, 2, FOLDER_JOINED);
+    cr_assert_lt(kit.now_us - voted_us, 60000);
+    kit_close(&kit);
 }
 
 /* a sees c and d, b sees c and e: c belongs into both rosters, and one of them never forms. */
