@@ -176,22 +176,13 @@ void transaction_encode(const struct transaction *t, struct record_buffer *b)
 }
 
 /* What has been said already stands as a command without a name. */
-void transaction_encode_whole(const struct transaction *t, bool for_log, struct record_buffer *b)
+void transaction_encode_whole(const struct transaction *t, struct record_buffer *b)
 {
-    static const char not_run[] = "-TRYAGAIN the leader was lost before it answered this read\r\n";
-
     encode_watched(t, b);
     record_commands(b, t->n_commands);
-    for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        /* Reads that have no bound, such as KEYS or an endless script, would stop every replica. */
-        bool left_out = for_log && !q->said && !(q->command->flags & COMMAND_WRITE) &&
-                        (q->command->flags & (COMMAND_SCRIPT | COMMAND_OWN_LOCKS));
-        const struct slice said[2] = {
-            slice_of("", 0), left_out ? slice_of(not_run, sizeof not_run - 1) : q->argv[0]};
-
-        if (q->said || left_out) record_inner(b, q->db, 2, said);
+    for (const struct queued *q = t->first; q != NULL; q = q->next)
+        if (q->said) record_inner(b, q->db, 2, (struct slice[]){slice_of("", 0), q->argv[0]});
         else record_inner(b, q->db, q->argc, q->argv);
-    }
 }
 
 static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec,

@@ -41,10 +41,10 @@ int transaction_decode(struct record_reader *r, const struct record *head, struc
                        struct transaction **ret, struct error *error);
 /* transaction_encode_whole, transaction_decode_whole - with the commands that only read, and what
  * those that touch no data have said already: for another node, which is to run it and to answer,
- * or for_log, so that every member can.
+ * or for the log, so that every member can.
  * LOOM_E_UNSUPPORTED: it has been read to its end, and holds a command that this node lacks.
  */
-void transaction_encode_whole(const struct transaction *t, bool for_log, struct record_buffer *b);
+void transaction_encode_whole(const struct transaction *t, struct record_buffer *b);
 int transaction_decode_whole(struct record_reader *r, const struct record *head, struct call *exec,
                              struct transaction **ret, struct error *error);
 /* transaction_is_doomed - a key that it watches has lost its version already, so it will not run.

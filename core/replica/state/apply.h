@@ -11,7 +11,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
 void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t stamp_ms);
 
 /* apply_takes_read - may this read stand in the log, for every member to keep its reply?  Not what
- * goes over all keys, nor a script, which has no budget if it only reads. */
+ * goes over all keys, nor a script: it is cheaper that the change behind it waits. */
 static inline bool apply_takes_read(const struct command *command)
 {
     return (command->flags & COMMAND_READ) && command->first_key > 0 &&

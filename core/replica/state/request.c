@@ -83,7 +83,7 @@ void request_encode(const struct request *request, bool for_log, uint64_t acknow
     else if (request->transaction == NULL)
         record_command(to, request->db, request->argc, request->argv);
     else if (for_log && !numbered) transaction_encode(request->transaction, to);
-    else transaction_encode_whole(request->transaction, for_log, to);
+    else transaction_encode_whole(request->transaction, to);
 }
 
 struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent)

@@ -12,6 +12,7 @@ from kit.until import until
 from kit.wire import Refused
 
 ADD = "return redis.call('INCRBY', KEYS[1], 1)"
+LOOK = "return redis.call('GET', KEYS[1])"
 PATIENT = {"cluster__wait": "20s"}  # an election on a busy machine may take longer than the default
 
 
@@ -54,7 +55,9 @@ def some_operation(clients, dice):
         (key, "delete", [("DEL", key)], int),
         (counter, "incr 1", [("INCR", counter)], int),
         (counter, "incr 1", [("EVAL", ADD, 1, counter)], int),
-        (counter, "incr 1", [("MULTI",), ("INCR", counter), ("GET", counter), ("EXEC",)], lambda both: int(both[1]))))
+        (counter, "incr 1", [("MULTI",), ("INCR", counter), ("GET", counter), ("EXEC",)], lambda both: int(both[1])),
+        (counter, "incr 1", [("MULTI",), ("INCR", counter), ("EVAL_RO", LOOK, 1, counter), ("KEYS", "c*"), ("EXEC",)],
+         lambda three: int(three[1]))))
 
 
 def pipeline(clients, client, dice, wire):

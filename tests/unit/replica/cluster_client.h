@@ -109,6 +109,7 @@ static inline struct kit_node *open_reading(struct kit *kit, bool lease)
 
     kit_open(kit, 3, (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3, .lease = lease});
     command_register(command_rows_keys);
+    command_register(command_rows_scan);
     command_register(command_rows_transaction);
     kit_start_all(kit);
     kit_until(kit, kit_settled, 30000);

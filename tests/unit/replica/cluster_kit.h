@@ -72,6 +72,9 @@ void kit_run(struct kit *kit, uint64_t ms);
 /* kit_until - run until it is so; fails the test when it is not within ms. */
 void kit_until(struct kit *kit, bool (*is_so)(struct kit *kit), uint64_t ms);
 bool kit_becomes(struct kit *kit, bool (*is_so)(struct kit *kit), uint64_t ms);
+/* KIT_WHILE - run by milliseconds; fails the test after a minute of them. */
+#define KIT_WHILE(kit, condition)                                                                                      \
+    for (int kit_ms = 0; (condition); kit_run(kit, 1)) cr_assert_lt(kit_ms++, 60000, "still %s", #condition)
 
 /* Of the nodes that are up: */
 bool kit_all_formed(struct kit *kit);

@@ -120,7 +120,7 @@ Test(nonsense, who_has_just_started_elects_nobody_while_a_lease_may_run)
     kit_crash(&kit, 1);
     kit_cut(&kit, 0, 1, true); /* the leader: it does not hear from it */
     kit_start(&kit, 1);
-    while (!kit.links[1][2].open) kit_run(&kit, 2);
+    KIT_WHILE(&kit, !kit.links[1][2].open);
     term = adapter_term(kit.nodes[1].replica->groups[group].adapter);
     cr_assert_eq(ask_for_vote(&kit, group), term, "not heard");
     kit_run(&kit, 320); /* 1.05 election timeouts */

@@ -32,10 +32,10 @@ TestSuite(forward, .init = open_all, .fini = close_all, .timeout = 120);
 static void unheard(void)
 {
     submit_queue_turn(from->queue, clock_unix_ms());
-    while (group_of(leader)->head == NULL) kit_run(&kit, 1);
+    KIT_WHILE(&kit, group_of(leader)->head == NULL);
     cr_assert_not_null(group_of(leader)->head->requests);
     kit_cut(&kit, leader->index, from->index, true);
-    while (group_of(leader)->head != NULL) kit_run(&kit, 1);
+    KIT_WHILE(&kit, group_of(leader)->head != NULL);
 }
 
 static void failover(uint32_t n_answers)
@@ -108,6 +108,17 @@ Test(forward, a_transaction_has_the_replies_of_its_reads)
     cr_assert_str_eq(asked.said, "*3\r\n$-1\r\n:1\r\n$1\r\n1\r\n");
 }
 
+Test(forward, also_of_those_that_go_over_all_keys)
+{
+    say(&asked, "MULTI");
+    say(&asked, "INCR key");
+    say(&asked, "DBSIZE");
+    say(&asked, "KEYS *");
+    say(&asked, "EXEC");
+    failover(1);
+    cr_assert_str_eq(asked.said, "*3\r\n:1\r\n:1\r\n*1\r\n$3\r\nkey\r\n");
+}
+
 Test(forward, a_read_does_not_see_the_change_behind_it)
 {
     struct asked change;
@@ -143,7 +154,7 @@ Test(forward, a_large_reply_is_kept_whole_and_outlives_a_restart)
     unheard();
     cr_assert(kit_set(&kit, "later", "1")); /* only the third node can be elected */
     kit_cut(&kit, third->index, from->index, true);
-    while (group_of(third)->applied < group_of(leader)->applied) kit_run(&kit, 10);
+    KIT_WHILE(&kit, group_of(third)->applied < group_of(leader)->applied);
     cr_assert(snapshotter_want(third->replica) && replica_snapshot_step(third->replica));
     kit_crash(&kit, third->index);
     kit_crash(&kit, leader->index);
@@ -170,7 +181,7 @@ Test(forward, a_leader_that_is_deposed_answers_what_cannot_be_repeated)
     leader->cluster->protocol = PROTOCOL_4;
     kit_cut(&kit, leader->index, from->index, true);
     ask(leader, &asked, "INCR key");
-    while (group_of(third)->last_index < group_of(leader)->last_index) kit_run(&kit, 1);
+    KIT_WHILE(&kit, group_of(third)->last_index < group_of(leader)->last_index);
     kit_isolate(&kit, leader->index, true);
     kit_run(&kit, 1500);
     cr_assert_eq(asked.n, 0, "%s", asked.said);
@@ -215,7 +226,7 @@ Test(forward, a_full_window_delays_until_the_replies_have_come)
     cr_assert(kit_set(&kit, "key", value));
     free(value);
     say(&asked, "GETDEL key");
-    while (replies_of(&group_of(leader)->replies, from->cluster->stream) == NULL) kit_run(&kit, 1);
+    KIT_WHILE(&kit, replies_of(&group_of(leader)->replies, from->cluster->stream) == NULL);
     ask(from, &small, "INCR other");
     kit_run(&kit, 40);
     cr_assert(asked.n == 0 && small.n == 0 && kept_bytes(leader) > 40u << 20);
