@@ -215,7 +215,7 @@ function(loom_smaller name)
     target_link_libraries(loomcache_${name} PRIVATE loom_${name} loom_hardening)
     set_target_properties(loomcache_${name} PROPERTIES
         OUTPUT_NAME loomcache RUNTIME_OUTPUT_DIRECTORY ${folder})
-    foreach(link plugins loomctl tests)
+    foreach(link plugins loomctl loomcache-check tests)
         file(CREATE_LINK ../${link} ${folder}/${link} SYMBOLIC)
     endforeach()
 endfunction()

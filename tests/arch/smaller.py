@@ -25,7 +25,7 @@ REFUSED = [  # program, a setting or a variable, the module that it needs
     ("least", "storage.backend=file", "tiering"),
     ("least", "LOOMCACHE_AUDIT_DIR=audit", "audit"),
 ]
-TESTS = {  # a quick one of each module; any other that needs no log runs by tests/e2e/run BUILD_DIR/volatile
+TESTS = {  # a quick one of each module; all that need no log: tests/e2e/run BUILD_DIR/volatile
     "volatile": """bad_input redis_py.strings redis_py.keys redis_py.pipelines redis_py.watch_retry redis_py.admin
         stopping.eight_lines stopping.nothing_answered_is_lost health_metrics.health_paths health_metrics.counters
         blocking.a_wait_is_not_idleness pubsub.across_threads scripting.a_volatile_node migrate.to_valkey_volatile

@@ -33,6 +33,12 @@ def long(test):
     return test
 
 
+def of_full_program(test):
+    """Not for a build without log and cluster.  A test whose node refuses to start there needs no mark."""
+    test.of_full_program = True
+    return test
+
+
 def lasting(seconds):
     """A test that is known to need more than the usual deadline."""
     def mark(test):
@@ -72,6 +78,8 @@ def brief(reason):
 
 def run_one(test):
     """None, or what went wrong. Skip passes through."""
+    if getattr(test, "of_full_program", False) and not where.has_log():
+        raise Skip("it is about the full program")
     limit_s = getattr(test, "limit_s", LONG_TEST_S if getattr(test, "is_long", False) else TEST_S)
     if where.sanitized():
         limit_s *= 8 if "thread" in where.sanitized() else 4
@@ -87,7 +95,10 @@ def run_one(test):
     except TooLong as error:
         return f"not finished after {limit_s} s {_reason(error)}"
     except Exception as error:  # pylint: disable=broad-except
-        return _reason(error) + stage.last_words()
+        reason = _reason(error) + stage.last_words()
+        if not where.has_log() and "built without the module" in reason:
+            raise Skip("it needs the log") from error
+        return reason
     finally:
         signal.alarm(0)
         stage.kill()

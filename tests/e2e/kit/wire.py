@@ -70,7 +70,7 @@ class Wire:
         if kind == b"+":
             return rest.decode()
         if kind == b"-":
-            return Refused(rest.decode())
+            return Refused(rest.decode(errors="replace"))  # it may quote an argument
         if kind == b":":
             return int(rest)
         if kind == b"$":

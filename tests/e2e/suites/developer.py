@@ -4,6 +4,7 @@ import subprocess
 import redis
 
 from kit import where
+from kit.runner import of_full_program
 from kit.until import until
 
 
@@ -14,6 +15,7 @@ def answer(port, *words):
         return None
 
 
+@of_full_program
 def test_a_cluster_of_three_under_a_tool(scene):
     ports = [scene.port_with_peer() for _ in range(3)]
     tool = f"sh -c 'touch {scene.folder}/{{node}}.wrapped; exec \"$@\"' sh"

@@ -5,7 +5,7 @@ import re
 
 from kit import where
 from kit.kubernetes import Kubernetes, Writers
-from kit.runner import lasting, long
+from kit.runner import lasting, long, of_full_program
 from kit.until import until
 
 FIRST = ("loomcache-0", "loomcache-1", "loomcache-2")
@@ -59,6 +59,7 @@ def operate(scene, first, quick):
 
 
 @lasting(300)
+@of_full_program
 def test_update_drain_and_scale_while_clients_write(scene):
     operate(scene, 30, quick=True)
 
@@ -69,6 +70,7 @@ def test_the_same_with_the_waits_as_they_are(scene):
 
 
 @lasting(200)
+@of_full_program
 def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
     """The list in the environment names three nodes, and a fourth finds its way all the same."""
     kubernetes = Kubernetes(scene, "env", subnet(131))

@@ -5,6 +5,7 @@ import shlex
 import subprocess
 
 from kit import where
+from kit.runner import of_full_program
 
 MAN = where.SOURCE / "docs" / "man"
 
@@ -19,6 +20,7 @@ def words_of(page):
     return (MAN / page).read_text().replace("\\-", "-").replace("\\(aq", "'").replace("\\&", "")
 
 
+@of_full_program
 def test_pages_are_what_the_programs_say(scene):
     done = subprocess.run([where.SOURCE / "scripts" / "man-pages", where.build(), scene.folder],
                           capture_output=True, text=True, check=False, timeout=120)

@@ -4,6 +4,7 @@ import subprocess
 
 from compare_redis import Client, text_of
 from kit import valkey, where
+from kit.runner import of_full_program
 
 
 def known_and_listed():
@@ -24,6 +25,7 @@ def test_what_is_listed_is_unknown(scene):
     assert not known & listed, f"take {sorted(known & listed)} off the list in core/command/introspect_docs.c"
 
 
+@of_full_program
 def test_what_is_unknown_is_listed(scene):
     known, listed = known_and_listed()
     peer = Client(valkey.start(scene), 2)

@@ -73,11 +73,13 @@ def test_slow_calls_are_counted_and_named(scene):
         assert set(fill(wire, 14)) == {"OK"}
         n_evictions = n_slow("eviction", "wrong")
         assert 3 <= n_evictions <= 5, n_evictions  # of four: on a busy machine the timer is late, or time is stolen
-        assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
-        node.wait_log("init() of discovery plugin slow (wrong.so+0x")
         assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
         node.wait_log("a callback of exporter slow (dawdling.so+0x")
-        assert n_slow("discovery", "slow") == n_slow("exporter", "slow") == 1
+        assert n_slow("exporter", "slow") == 1
+        if where.has_log():
+            assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
+            node.wait_log("init() of discovery plugin slow (wrong.so+0x")
+            assert n_slow("discovery", "slow") == 1
         about = wire.ask("PLUGIN", "INFO", "eviction.wrong")
         assert about[about.index(b"slow-calls") + 1] == n_evictions and n_slow("command", "rude") == 0
     log = node.log()

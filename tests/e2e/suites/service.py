@@ -6,6 +6,7 @@ import subprocess
 
 from kit import where
 from kit.durable import Durable
+from kit.runner import of_full_program
 from kit.until import until
 
 UNIT = where.SOURCE / "deploy" / "systemd" / "loomcache.service.in"
@@ -65,6 +66,7 @@ def test_a_manager_that_is_gone_is_no_reason_to_end(scene):
     assert node.listens()
 
 
+@of_full_program
 def test_the_unit_is_installed_with_its_paths(scene):
     for prefix, etc in (("/usr", "/etc"), ("/opt/loom", "/opt/loom/etc")):
         out = scene.folder / prefix.strip("/").replace("/", "-")
@@ -91,6 +93,7 @@ def test_the_unit_closes_doors(_scene):
     assert int(unit["TimeoutStopSec"].rstrip("s")) >= 60
 
 
+@of_full_program
 def test_the_package_has_what_a_service_needs(scene):
     """What dpkg would do with it: tests/docker/run installs it."""
     done = subprocess.run(["cpack", "--config", "CPackConfig.cmake", "-B", scene.folder],

@@ -7,7 +7,7 @@ from redis.sentinel import Sentinel
 from kit import kinds
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import lasting
+from kit.runner import lasting, of_full_program
 from kit.until import until
 from kit.wire import command
 from suites import node_clients
@@ -106,6 +106,7 @@ def by_ioredis(ports):
 
 
 @lasting(300)
+@of_full_program
 def test_sentinel_on_one_node(scene):
     node = scene.node()
     sentinel = Sentinel([("127.0.0.1", node.port)], socket_timeout=20)

@@ -2,7 +2,7 @@
 the same, by ACL CAT and ACL DRYRUN.  And what DRYRUN refuses, the command itself is refused."""
 import random
 
-from kit import valkey
+from kit import valkey, where
 from kit.wire import Refused, Wire, command
 
 # Stricter here, on purpose: docs/users.md.
@@ -63,7 +63,8 @@ def test_every_command_category_and_user(scene):
     ours, theirs, has_databases = both(scene)
     own, other = rows(ours), rows(theirs)
     names = sorted(own.keys() & other.keys() - (set() if has_databases else CHANGED_SINCE_8))
-    assert len(names) > 330 and {name: own[name][1] for name in names if own[name][1] != other[name][1]} == {}
+    assert len(names) > (330 if where.has_log() else 300)
+    assert {name: own[name][1] for name in names if own[name][1] != other[name][1]} == {}
     categories = [each.decode() for each in ours.ask("ACL", "CAT")]
     assert categories == [each.decode() for each in theirs.ask("ACL", "CAT")]
     for category in categories:
