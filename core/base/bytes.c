@@ -25,6 +25,16 @@ bool slice_equal(struct slice a, struct slice b)
     return a.bytes == b.bytes && (a.bytes == 0 || memcmp(a.at, b.at, a.bytes) == 0);
 }
 
+bool slice_equal_text(struct slice s, const char *text)
+{
+    return slice_equal(s, slice_of_text(text));
+}
+
+bool slice_begins(struct slice s, const char *text)
+{
+    return s.bytes >= strlen(text) && memcmp(s.at, text, strlen(text)) == 0;
+}
+
 int slice_compare_nocase(struct slice a, struct slice b)
 {
     size_t n = a.bytes < b.bytes ? a.bytes : b.bytes;

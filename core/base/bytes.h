@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 /* A borrowed range of bytes.  Not terminated by NUL. */
 struct slice {
@@ -16,9 +17,13 @@ static inline struct slice slice_of(const void *at, size_t bytes)
 {
     return (struct slice){(const char *)at, bytes};
 }
+static inline struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
+
 /* slice_is - equal to a C string, ignoring ASCII case. */
 bool slice_is(struct slice s, const char *text);
 bool slice_equal(struct slice a, struct slice b);
+bool slice_equal_text(struct slice s, const char *text);
+bool slice_begins(struct slice s, const char *text);
 int slice_compare_nocase(struct slice a, struct slice b); /* as strcasecmp */
 
 /* bytes_to_i64 - a whole decimal integer as Redis takes it: optional '-', no leading zeros, no

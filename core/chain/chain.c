@@ -148,7 +148,7 @@ char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_
 /* seq_of_file - 0: not a file of this chain. */
 static uint64_t seq_of_file(enum chain chain, const char *name)
 {
-    struct slice rest = slice_of(name, strlen(name));
+    struct slice rest = slice_of_text(name);
 
     if (!take_literal(&rest, chain_name(chain)) || !take_literal(&rest, "-") ||
         strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)

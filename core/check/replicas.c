@@ -51,8 +51,6 @@ struct pair {
     uint64_t now_ms;
 };
 
-static struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
-
 /* register_callees - what a row with LOOM_CMD_CALLS may call. */
 static void register_callees(void)
 {

@@ -118,7 +118,7 @@ static int take_number(const char *name, const char *value, uint64_t min, uint64
 {
     uint64_t n;
 
-    if (!bytes_to_u64(slice_of(value, strlen(value)), &n) || n < min || n > max)
+    if (!bytes_to_u64(slice_of_text(value), &n) || n < min || n > max)
         return error_set(error, LOOM_E_CONFIG,
                          "%s: expected a whole number from %llu to %llu, not %.40s", name,
                          (unsigned long long)min, (unsigned long long)max, value);

@@ -23,7 +23,7 @@ static int take_anchors(const char *list, struct chain_reader *readers, struct e
         while (chain < CHAINS && strcmp(name, chain_name(chain)) != 0) chain++;
         list += used;
         if (chain == CHAINS || strlen(seal) != CHAIN_SEAL_BYTES || readers[chain].anchor.seq != 0 ||
-            !bytes_to_u64(slice_of(digits, strlen(digits)), &seq) || seq == 0 ||
+            !bytes_to_u64(slice_of_text(digits), &seq) || seq == 0 ||
             (*list != ',' && *list != '\0'))
             return error_set(error, LOOM_E_CONFIG,
                              "--anchor: expected CHAIN:SEQ:SEAL, for each chain at most once, "
@@ -42,7 +42,7 @@ static void print_chain(const struct chain_reader *reader, const char *fault, bo
     chain_anchor(reader->chain, &reader->head, anchor);
     if (json && fault != NULL) {
         printf("{\"chain\":\"%s\",\"ok\":false,\"fault\":", name);
-        print_json_text(stdout, slice_of(fault, strlen(fault)));
+        print_json_text(stdout, slice_of_text(fault));
         puts("}");
     } else if (json) {
         printf("{\"chain\":\"%s\",\"ok\":true,\"first\":%" PRIu64 ",\"last\":%" PRIu64

@@ -163,7 +163,7 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
 
     if (json) {
         fputs("{\"file\":", stdout);
-        print_json_text(stdout, slice_of(backup->file.name, strlen(backup->file.name)));
+        print_json_text(stdout, slice_of_text(backup->file.name));
         printf(",\"bytes\":%" PRIu64 ",\"members\":%" PRIu32 ",\"items\":%" PRIu64
                ",\"snapshot\":%" PRIu64 ",\"taken_ms\":%" PRIu64 "}\n",
                backup->totals.stream_bytes, backup->totals.n_members, found->totals.n_records,

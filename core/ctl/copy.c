@@ -59,7 +59,7 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     uint64_t port;
     int rc;
 
-    if (!bytes_to_u64(word_of(args->words[1]), &port) || port == 0 || port > UINT16_MAX)
+    if (!bytes_to_u64(slice_of_text(args->words[1]), &port) || port == 0 || port > UINT16_MAX)
         return error_set(error, LOOM_E_CONFIG, "expected a port from 1 to 65535, not %.40s",
                          args->words[1]);
     c.to.user = getenv("LOOMCTL_TARGET_USER");

@@ -26,7 +26,7 @@ struct export
 {
     struct part_file file;
     struct error *error;
-    struct ctl_buffer pending, scratch; /* what belongs at offset; a key that is read back */
+    struct text pending, scratch; /* what belongs at offset; a key that is read back */
     uint64_t offset, n_keys;
     unsigned version, db;
     struct written *slots; /* of this database; open addressing */
@@ -46,16 +46,16 @@ static int write_at(struct export *e, struct slice bytes, uint64_t offset)
 static int write_pending(struct export *e)
 {
     if (e->pending.failed) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
-    int rc = write_at(e, ctl_buffer_slice(&e->pending), e->offset);
+    int rc = write_at(e, text_bytes(&e->pending), e->offset);
 
-    e->offset += e->pending.bytes;
-    e->pending.bytes = 0;
+    e->offset += e->pending.used;
+    e->pending.used = 0;
     return rc;
 }
 
 static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
 {
-    char *at = ctl_buffer_extend(&e->pending, bytes);
+    char *at = text_extend(&e->pending, bytes);
 
     if (at != NULL) le_put(at, value, bytes);
 }
@@ -91,8 +91,8 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
 {
     int rc = write_pending(e);
 
-    e->scratch.bytes = 0;
-    char *at = ctl_buffer_extend(&e->scratch, stored.bytes);
+    e->scratch.used = 0;
+    char *at = text_extend(&e->scratch, stored.bytes);
 
     if (rc != 0) return rc;
     if (at == NULL) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
@@ -155,14 +155,14 @@ static int export_key(void *arg, const struct walk_key *key)
         put_little_endian(e, RDB_OPCODE_EXPIRES_MS, 1);
         put_little_endian(e, (uint64_t)key->expiry_ms, 8);
     }
-    ctl_buffer_append(&e->pending, slice_of(payload.at, 1));
-    slot->offset = e->offset + e->pending.bytes;
-    ctl_buffer_append(&e->pending, stored);
-    ctl_buffer_append(&e->pending, slice_of(payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES));
+    text_add_bytes(&e->pending, payload.at, 1);
+    slot->offset = e->offset + e->pending.used;
+    text_add_bytes(&e->pending, stored.at, stored.bytes);
+    text_add_bytes(&e->pending, payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
     if (version > e->version) e->version = version;
     e->n_used++;
     e->n_keys++;
-    return e->pending.bytes >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
+    return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
 
 /* A payload of FUNCTION DUMP is the file's records of libraries, and a tail. */
@@ -172,7 +172,7 @@ static int export_libraries(struct export *e, struct walk *walk)
     int rc = walk_libraries(walk, &reply);
 
     if (reply == NULL) return rc;
-    ctl_buffer_append(&e->pending, slice_of(reply->str, reply->len - RDB_TAIL_BYTES));
+    text_add_bytes(&e->pending, reply->str, reply->len - RDB_TAIL_BYTES);
     e->version = RDB_VERSION_LIBRARY;
     freeReplyObject(reply);
     return 0;
@@ -241,8 +241,8 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0) rc = finish_file(&e);
     if (rc == 0) rc = part_file_commit(&e.file, error);
     part_file_close(&e.file);
-    free(e.pending.at);
-    free(e.scratch.at);
+    text_free(&e.pending);
+    text_free(&e.scratch);
     free(e.slots);
     if (rc != 0) return rc;
     if (args->json)

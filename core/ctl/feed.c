@@ -23,7 +23,7 @@ struct change {
 static struct change *changes_of(const struct feed *feed) { return (void *)feed->changes.at; }
 static size_t count_changes(const struct feed *feed)
 {
-    return feed->changes.bytes / sizeof(struct change);
+    return feed->changes.used / sizeof(struct change);
 }
 
 void feed_leave_out(struct feed *feed, const char *place, const char *why)
@@ -34,11 +34,6 @@ void feed_leave_out(struct feed *feed, const char *place, const char *why)
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-
-static bool begins_with(const redisReply *reply, const char *words)
-{
-    return strncmp(reply->str, words, strlen(words)) == 0;
-}
 
 /* An error in the reply of EXEC is one of a transaction that has been done. */
 static const redisReply *find_refusal(const redisReply *reply)
@@ -51,8 +46,9 @@ static const redisReply *find_refusal(const redisReply *reply)
 static bool may_repeat(const struct change *change, const redisReply *reply)
 {
     if (reply->type != REDIS_REPLY_ERROR) return false;
-    return begins_with(reply, "TRYAGAIN") || begins_with(reply, "CLUSTERDOWN") ||
-           (change->restores && begins_with(reply, "UNCERTAIN"));
+    return slice_begins(bulk_of(reply), "TRYAGAIN") ||
+           slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
+           (change->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
 }
 
 /* The reply that counts: the first refusal, or else the last. */
@@ -82,7 +78,8 @@ static int judge_outcome(struct feed *feed, struct change *change, const redisRe
         if (change->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
             feed_leave_out(feed, change->place, "the key has expired or been evicted here before");
         feed->n_done++;
-    } else if (feed->partial && change->restores && begins_with(refusal, "ERR Bad data format")) {
+    } else if (feed->partial && change->restores &&
+               slice_begins(bulk_of(refusal), "ERR Bad data format")) {
         feed_leave_out(feed, change->place, "a value that the node cannot read");
     } else {
         int rc = link_refused(feed->link, refusal, feed->error);
@@ -98,7 +95,7 @@ static int judge_outcome(struct feed *feed, struct change *change, const redisRe
 static int send_change(struct feed *feed, struct change *change)
 {
     char digits[24];
-    const struct slice words[] = {word_of("SELECT"),
+    const struct slice words[] = {slice_of_text("SELECT"),
                                   slice_of(digits, bytes_from_u64(digits, change->db))};
     int rc = 0;
 
@@ -142,7 +139,7 @@ int feed_flush(struct feed *feed)
     const struct change *undone;
     int rc;
 
-    if (feed->changes.bytes == 0) return feed->rc;
+    if (feed->changes.used == 0) return feed->rc;
     while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
         if (clock_monotonic_ns() - began_ns > PATIENCE_NS) {
             rc = error_wrap(feed->error, "%s, tried for a minute", undone->place);
@@ -150,32 +147,42 @@ int feed_flush(struct feed *feed)
         }
         nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
     }
-    feed->changes.bytes = feed->wire.bytes = 0;
+    feed->changes.used = feed->wire.used = 0;
     return feed->rc = rc;
 }
 
 /* Its bytes are the end of the feed's wire, from change.at on. */
 static int add_change(struct feed *feed, struct change *change, const char *place)
 {
-    change->bytes = feed->wire.bytes - change->at;
+    change->bytes = feed->wire.used - change->at;
     snprintf(change->place, sizeof change->place, "%s", place);
-    if (!feed->wire.failed) ctl_buffer_append(&feed->changes, slice_of(change, sizeof *change));
+    if (!feed->wire.failed) text_add_bytes(&feed->changes, change, sizeof *change);
     if (feed->wire.failed || feed->changes.failed)
         return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", place);
-    if (count_changes(feed) < FEED_BATCH_CHANGES && feed->wire.bytes < FEED_BATCH_BYTES) return 0;
+    if (count_changes(feed) < FEED_BATCH_CHANGES && feed->wire.used < FEED_BATCH_BYTES) return 0;
     return feed_flush(feed);
+}
+
+static void add_command(struct text *wire, size_t n_words, const struct slice *words)
+{
+    text_add(wire, "*%zu\r\n", n_words);
+    for (size_t i = 0; i < n_words; i++) {
+        text_add(wire, "$%zu\r\n", words[i].bytes);
+        text_add_bytes(wire, words[i].at, words[i].bytes);
+        text_add_bytes(wire, "\r\n", 2);
+    }
 }
 
 int feed_restore(struct feed *feed, const struct feed_key *key)
 {
-    struct change change = {
-        .db = key->db, .n_replies = 1, .at = feed->wire.bytes, .restores = true};
+    struct change change = {.db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
     char digits[24];
     const struct slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
-    const struct slice words[] = {word_of("RESTORE"), key->name,          expiry,
-                                  key->payload,       word_of("REPLACE"), word_of("ABSTTL")};
+    const struct slice words[] = {
+        slice_of_text("RESTORE"), key->name, expiry, key->payload, slice_of_text("REPLACE"),
+        slice_of_text("ABSTTL")};
 
-    ctl_buffer_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
+    add_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
     return add_change(feed, &change, key->place);
 }
 
@@ -183,24 +190,24 @@ int feed_send(struct feed *feed, const struct feed_commands *commands)
 {
     struct change change = {.db = commands->db,
                             .n_replies = commands->count,
-                            .at = feed->wire.bytes,
+                            .at = feed->wire.used,
                             .selects = commands->selects,
                             .expects_key = commands->expects_key};
 
-    ctl_buffer_append(&feed->wire, commands->wire);
+    text_add_bytes(&feed->wire, commands->wire.at, commands->wire.bytes);
     return add_change(feed, &change, commands->place);
 }
 
 int feed_libraries(struct feed *feed, struct slice payload, const char *place)
 {
-    const struct slice words[] = {word_of("FUNCTION"), word_of("RESTORE"), payload,
-                                  word_of("REPLACE")};
+    const struct slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
+                                  slice_of_text("REPLACE")};
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
-    struct change change = {.db = feed->db, .n_replies = 1, .at = feed->wire.bytes};
+    struct change change = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
 
     if (rc != 0) return rc;
-    ctl_buffer_command(&feed->wire, 4, words);
+    add_command(&feed->wire, 4, words);
     rc = add_change(feed, &change, place);
     if (rc == 0) rc = feed_flush(feed);
     feed->n_done = n_keys;
@@ -209,6 +216,6 @@ int feed_libraries(struct feed *feed, struct slice payload, const char *place)
 
 void feed_close(struct feed *feed)
 {
-    free(feed->changes.at);
-    free(feed->wire.at);
+    text_free(&feed->changes);
+    text_free(&feed->wire);
 }

@@ -9,7 +9,7 @@
 #ifndef CORE_CTL_FEED_H
 #define CORE_CTL_FEED_H
 
-#include "core/ctl/buffer.h"
+#include "core/base/text.h"
 #include "core/ctl/link.h"
 #include "core/ctl/meter.h"
 
@@ -24,7 +24,7 @@ struct feed {
     bool partial;        /* a value that the node cannot read is named there, and left out */
     uint64_t n_done, n_left_out;
     /* the rest is private, and zero at first */
-    struct ctl_buffer changes, wire;
+    struct text changes, wire;
     int rc;
     uint64_t db; /* of the link, once all that is sent has been done */
 };

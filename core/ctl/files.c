@@ -44,7 +44,7 @@ int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, s
     uint64_t segment, offset;
 
     if (colon == NULL || !take_segment(text, (size_t)(colon - text), &segment) ||
-        !bytes_to_u64(slice_of(colon + 1, strlen(colon + 1)), &offset))
+        !bytes_to_u64(slice_of_text(colon + 1), &offset))
         return error_set(error, LOOM_E_CONFIG,
                          "expected SEGMENT:OFFSET, such as "
                          "0000000000000004.dat:8192 or 4:8192, not %.60s",
@@ -103,7 +103,7 @@ static void say(struct verify *verify, const char *line)
     print_json_text(stdout, slice_of(line, colon != NULL ? (size_t)(colon - line) : 0));
     fputs(",\"text\":", stdout);
     if (colon != NULL) line = colon + 2;
-    print_json_text(stdout, slice_of(line, strlen(line)));
+    print_json_text(stdout, slice_of_text(line));
     puts("}");
 }
 

@@ -32,7 +32,7 @@ struct follow {
      * transaction; done by the target; of the source, as last asked (frozen when ending). */
     uint64_t shift, taken, applied, newest;
     uint64_t db;
-    struct ctl_buffer command, transaction;
+    struct text command, transaction;
     struct feed_commands queued; /* of the transaction; count 0: it has no change yet */
     bool in_transaction;
     char place[FEED_PLACE_BYTES];
@@ -147,16 +147,16 @@ static int await_source(void *arg, struct error *error)
 /* One line onto the end of command; *ret is without its end, and good until command grows. */
 static int read_line(struct follow *f, struct slice *ret)
 {
-    struct ctl_buffer *to = &f->command;
-    size_t first = to->bytes;
+    struct text *to = &f->command;
+    size_t first = to->used;
 
     do {
         int rc = input_take(&f->input, 1, to, f->error);
 
         if (rc != 0) return rc;
-        if (to->bytes - first >= LINE_BYTES) return not_replication(f, "a shorter line");
-    } while (to->at[to->bytes - 1] != '\n');
-    *ret = slice_of(to->at + first, to->bytes - first - 1);
+        if (to->used - first >= LINE_BYTES) return not_replication(f, "a shorter line");
+    } while (to->at[to->used - 1] != '\n');
+    *ret = slice_of(to->at + first, to->used - first - 1);
     if (ret->bytes > 0 && ret->at[ret->bytes - 1] == '\r') ret->bytes--;
     return 0;
 }
@@ -167,7 +167,7 @@ static int read_sentence(struct follow *f, char ret[LINE_BYTES])
     struct slice line = {0};
 
     while (line.bytes == 0) {
-        f->command.bytes = 0;
+        f->command.used = 0;
         int rc = read_line(f, &line);
 
         if (rc != 0) return rc;
@@ -191,7 +191,7 @@ static int ask_for_all(struct follow *f)
     if (rc == 0) rc = read_sentence(f, line);
     if (rc != 0) return rc;
     if (strncmp(line, "+FULLRESYNC ", 12) != 0 ||
-        !bytes_to_u64(word_of(strrchr(line, ' ') + 1), &f->taken))
+        !bytes_to_u64(slice_of_text(strrchr(line, ' ') + 1), &f->taken))
         return error_set(f->error, LOOM_E_INVALID, "the source takes no replica; it says: %s",
                          line);
     return 0;
@@ -207,10 +207,10 @@ static int load_all(struct follow *f)
     bool marked = strncmp(line, "$EOF:", 5) == 0 && strlen(line + 5) == MARK_BYTES;
     uint64_t began = f->input.offset;
 
-    if (!marked && (line[0] != '$' || !bytes_to_u64(word_of(line + 1), &bytes)))
+    if (!marked && (line[0] != '$' || !bytes_to_u64(slice_of_text(line + 1), &bytes)))
         return not_replication(f, "an RDB file");
     rc = import_keys(&f->input, bytes, &f->feed, &f->db);
-    f->command.bytes = 0;
+    f->command.used = 0;
     if (rc == 0 && marked) rc = input_take(&f->input, MARK_BYTES, &f->command, f->error);
     if (rc != 0) return rc;
     if (marked ? memcmp(f->command.at, line + 5, MARK_BYTES) != 0
@@ -240,15 +240,15 @@ static int read_command(struct follow *f, struct slice ret[2])
     uint64_t n_words = 0, bytes = 0;
     int rc;
 
-    f->command.bytes = 0;
+    f->command.used = 0;
     rc = read_count(f, '*', &n_words);
     for (uint64_t i = 0; rc == 0 && i < n_words; i++) {
         rc = read_count(f, '$', &bytes);
         if (i < 2) {
-            at[i] = f->command.bytes;
+            at[i] = f->command.used;
             lengths[i] = bytes;
         }
-        if (rc == 0 && f->transaction.bytes + f->command.bytes + bytes > TRANSACTION_BYTES_MAX)
+        if (rc == 0 && f->transaction.used + f->command.used + bytes > TRANSACTION_BYTES_MAX)
             rc = not_replication(f, "at most 1 GiB in a command or transaction");
         if (rc == 0) rc = input_take(&f->input, bytes + 2, &f->command, f->error);
     }
@@ -269,13 +269,13 @@ static void note_place(struct follow *f, const struct slice words[2])
 
 static void queue_command(struct follow *f, struct slice wire)
 {
-    ctl_buffer_append(&f->transaction, wire);
+    text_add_bytes(&f->transaction, wire.at, wire.bytes);
     f->queued.count++;
 }
 
 static int take_change(struct follow *f, const struct slice words[2])
 {
-    struct slice wire = ctl_buffer_slice(&f->command);
+    struct slice wire = text_bytes(&f->command);
 
     f->n_commands++;
     if (f->queued.count == 0) note_place(f, words);
@@ -288,7 +288,7 @@ static int take_change(struct follow *f, const struct slice words[2])
     }
     if (f->queued.count == 0) { /* only now: a SELECT right behind MULTI goes before it */
         f->queued.db = f->db;
-        queue_command(f, word_of("*1\r\n$5\r\nMULTI\r\n"));
+        queue_command(f, slice_of_text("*1\r\n$5\r\nMULTI\r\n"));
     }
     queue_command(f, wire);
     return 0;
@@ -299,14 +299,14 @@ static int take_exec(struct follow *f)
     int rc = 0;
 
     if (f->queued.count > 0) {
-        queue_command(f, ctl_buffer_slice(&f->command));
+        queue_command(f, text_bytes(&f->command));
         if (f->transaction.failed) return error_set(f->error, LOOM_E_NOMEM, "out of memory");
-        f->queued.wire = ctl_buffer_slice(&f->transaction);
+        f->queued.wire = text_bytes(&f->transaction);
         f->queued.place = f->place;
         rc = feed_send(&f->feed, &f->queued);
     }
     f->queued = (struct feed_commands){0};
-    f->transaction.bytes = 0;
+    f->transaction.used = 0;
     f->in_transaction = false;
     return rc;
 }
@@ -315,7 +315,7 @@ static int take_select(struct follow *f, struct slice number)
 {
     if (!bytes_to_u64(number, &f->db)) return not_replication(f, "the number of a database");
     if (f->queued.count > 0) {
-        queue_command(f, ctl_buffer_slice(&f->command));
+        queue_command(f, text_bytes(&f->command));
         f->queued.selects = true;
     }
     return 0;
@@ -391,7 +391,7 @@ static int open_source(struct follow *f, const char *address)
     char host[256];
     uint64_t port;
 
-    if (colon == NULL || colon == address || !bytes_to_u64(word_of(colon + 1), &port) ||
+    if (colon == NULL || colon == address || !bytes_to_u64(slice_of_text(colon + 1), &port) ||
         port == 0 || port > UINT16_MAX)
         return error_set(f->error, LOOM_E_CONFIG, "--from: expected HOST:PORT, not %.60s", address);
     int brackets = address[0] == '[' && colon[-1] == ']';
@@ -429,8 +429,8 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     link_close(&f.source);
     link_close(&f.aside);
     feed_close(&f.feed);
-    free(f.command.at);
-    free(f.transaction.at);
+    text_free(&f.command);
+    text_free(&f.transaction);
     if (rc != 0) return rc;
     printf(args->json ? "{\"keys\":%" PRIu64 ",\"commands\":%" PRIu64 ",\"left_out\":%" PRIu64
                         ",\"offset\":%" PRIu64 "}\n"

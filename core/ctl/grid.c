@@ -35,17 +35,15 @@ struct grid_cell grid_cell_of(const redisReply *reply)
 int grid_add(struct grid *grid, const struct grid_cell *row, struct error *error)
 {
     LOOM_ASSERT(grid->n_columns <= GRID_COLUMNS_MAX);
-    if (grid->n_rows == grid->rows_room) {
-        size_t room = grid->rows_room ? 2 * grid->rows_room : 16;
-        void *at = mem_realloc(MEM_OTHER, grid->cells, room * grid->n_columns * sizeof *row);
+    text_add_bytes(&grid->cells, row, grid->n_columns * sizeof *row);
+    grid->n_rows++;
+    if (!grid->cells.failed) return 0;
+    return error_set(error, LOOM_E_NOMEM, "out of memory for a table of %zu rows", grid->n_rows);
+}
 
-        if (at == NULL)
-            return error_set(error, LOOM_E_NOMEM, "out of memory for a table of %zu rows", room);
-        grid->cells = at;
-        grid->rows_room = room;
-    }
-    memcpy(grid->cells + grid->n_rows++ * grid->n_columns, row, grid->n_columns * sizeof *row);
-    return 0;
+static const struct grid_cell *cell_at(const struct grid *grid, size_t row, size_t column)
+{
+    return (const struct grid_cell *)(void *)grid->cells.at + row * grid->n_columns + column;
 }
 
 int grid_add_map(struct grid *grid, const redisReply *map, struct error *error)
@@ -95,7 +93,7 @@ static void print_json(const struct grid *grid)
     for (size_t row = 0; row < grid->n_rows; row++) {
         for (size_t i = 0; i < grid->n_columns; i++) {
             printf("%s\"%s\":", i == 0 ? "{" : ",", grid->columns[i].name);
-            json_cell(&grid->cells[row * grid->n_columns + i], grid->columns[i].form);
+            json_cell(cell_at(grid, row, i), grid->columns[i].form);
         }
         puts("}");
     }
@@ -158,8 +156,7 @@ static void print_table(const struct grid *grid)
         const struct grid_column *column = &grid->columns[i];
         widths[i] = strlen(column->name);
         for (size_t row = 0; row < grid->n_rows; row++) {
-            const struct grid_cell *cell = &grid->cells[row * grid->n_columns + i];
-            size_t n = plain_cell(text, cell, column->form);
+            size_t n = plain_cell(text, cell_at(grid, row, i), column->form);
             if (n > widths[i]) widths[i] = n;
         }
     }
@@ -173,7 +170,7 @@ static void print_table(const struct grid *grid)
     putchar('\n');
     for (size_t row = 0; row < grid->n_rows; row++) {
         for (size_t i = 0; i < grid->n_columns; i++) {
-            plain_cell(text, &grid->cells[row * grid->n_columns + i], grid->columns[i].form);
+            plain_cell(text, cell_at(grid, row, i), grid->columns[i].form);
             print_cell(grid, i, text, widths[i]);
         }
         putchar('\n');
@@ -184,6 +181,6 @@ int grid_end(struct grid *grid, int rc, bool json)
 {
     if (rc == 0 && json) print_json(grid);
     else if (rc == 0) print_table(grid);
-    mem_free(MEM_OTHER, grid->cells);
+    text_free(&grid->cells);
     return rc;
 }

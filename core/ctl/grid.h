@@ -10,6 +10,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "core/base/text.h"
 
 #define GRID_COLUMNS_MAX 16
 
@@ -35,8 +36,8 @@ struct grid_cell {
 struct grid {
     const struct grid_column *columns;
     size_t n_columns;
-    struct grid_cell *cells; /* row after row */
-    size_t n_rows, rows_room;
+    struct text cells; /* struct grid_cell, row after row */
+    size_t n_rows;
 };
 #define GRID_OF(all) {.columns = (all), .n_columns = sizeof(all) / sizeof *(all)}
 

@@ -23,7 +23,7 @@ static int input_refill(struct input *input, struct error *error)
     return 0;
 }
 
-int input_take(struct input *input, uint64_t bytes, struct ctl_buffer *to, struct error *error)
+int input_take(struct input *input, uint64_t bytes, struct text *to, struct error *error)
 {
     while (bytes > 0) {
         int rc = input->next == input->end ? input_refill(input, error) : 0;
@@ -31,7 +31,7 @@ int input_take(struct input *input, uint64_t bytes, struct ctl_buffer *to, struc
 
         if (rc != 0) return rc;
         if (n > bytes) n = (size_t)bytes;
-        ctl_buffer_append(to, slice_of(input->buffer + input->next, n));
+        text_add_bytes(to, input->buffer + input->next, n);
         if (to->failed) return error_set(error, LOOM_E_NOMEM, "out of memory");
         input->next += n;
         input->offset += n;

@@ -3,7 +3,7 @@
 #define CORE_CTL_INPUT_H
 
 #include "core/base/error.h"
-#include "core/ctl/buffer.h"
+#include "core/base/text.h"
 
 #define INPUT_BUFFER_BYTES 65536u
 
@@ -21,6 +21,6 @@ struct input {
 
 /* input_take - exactly so many bytes onto the end of to, which grows only as they come: a length
  * that lies costs no memory.  LOOM_E_IO: they ended before, or cannot be read; LOOM_E_NOMEM. */
-int input_take(struct input *input, uint64_t bytes, struct ctl_buffer *to, struct error *error);
+int input_take(struct input *input, uint64_t bytes, struct text *to, struct error *error);
 
 #endif

@@ -46,10 +46,10 @@ static int broken(const struct link *link, int code, struct error *error)
 static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
 
 /* is_not_now - such an error has nothing to do with the password, and does not repeat it. */
-static bool is_not_now(const char *error)
+static bool is_not_now(struct slice error)
 {
-    return strncmp(error, "LOADING ", 8) == 0 || strncmp(error, "CLUSTERDOWN ", 12) == 0 ||
-           strncmp(error, "TRYAGAIN ", 9) == 0;
+    return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
+           slice_begins(error, "TRYAGAIN ");
 }
 
 static int authenticate(struct link *link, const char *password, struct error *error)
@@ -64,7 +64,7 @@ static int authenticate(struct link *link, const char *password, struct error *e
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
         rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
                        link->where);
-    else if (reply->type == REDIS_REPLY_ERROR && is_not_now(reply->str))
+    else if (reply->type == REDIS_REPLY_ERROR && is_not_now(bulk_of(reply)))
         rc = link_refused(link, reply, error);
     else if (reply->type == REDIS_REPLY_ERROR)
         rc = error_set(error, LOOM_E_CONFIG, "%s: the node refused the password", link->where);

@@ -27,7 +27,6 @@ struct link {
     char where[160];  /* "HOST port PORT", for sentences */
 };
 
-static inline struct slice word_of(const char *text) { return slice_of(text, strlen(text)); }
 static inline struct slice bulk_of(const redisReply *reply)
 {
     return slice_of(reply->str, reply->len);

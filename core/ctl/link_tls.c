@@ -34,7 +34,7 @@ void link_tls_from_environment(struct link_tls *tls, const char *prefix)
         tls->on = true;
     }
     if (wanted == NULL) return;
-    struct slice word = word_of(wanted);
+    struct slice word = slice_of_text(wanted);
 
     tls->on = !slice_is(word, "no") && !slice_is(word, "off") && !slice_is(word, "false") &&
               !slice_is(word, "0");

@@ -66,7 +66,7 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
         struct grid_cell row[] = {grid_cell_of(list->element[i]),
                                   grid_cell_of(list->element[i + 1])};
 
-        if (is_secret(row[0].text) && row[1].text.bytes > 0) row[1].text = slice_of("***", 3);
+        if (is_secret(row[0].text) && row[1].text.bytes > 0) row[1].text = slice_of_text("***");
         rc = grid_add(&grid, row, error);
     }
     if (rc == 0 && grid.n_rows == 0)

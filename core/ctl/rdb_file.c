@@ -28,8 +28,8 @@ static void note_damage(struct rdb_file *f, const char *what)
 /* Lets go of what has been read. */
 static void sum_up(struct rdb_file *f)
 {
-    if (f->raw.bytes > 0) f->crc = rdb_crc64(f->crc, f->raw.at, f->raw.bytes);
-    f->raw.bytes = 0;
+    if (f->raw.used > 0) f->crc = rdb_crc64(f->crc, f->raw.at, f->raw.used);
+    f->raw.used = 0;
 }
 
 /* Up to PIECE_BYTES lie together at the end of raw afterwards. */
@@ -38,7 +38,7 @@ static void pass_bytes(struct rdb_file *f, uint64_t bytes)
     while (f->rc == 0 && bytes > 0) {
         uint64_t n = bytes < PIECE_BYTES ? bytes : PIECE_BYTES;
 
-        if (f->raw.bytes + n + RDB_TAIL_BYTES > STORE_VALUE_MAX) f->oversized = true;
+        if (f->raw.used + n + RDB_TAIL_BYTES > STORE_VALUE_MAX) f->oversized = true;
         if (f->oversized) sum_up(f);
         f->rc = input_take(f->input, n, &f->raw, f->error);
         bytes -= n;
@@ -48,7 +48,7 @@ static void pass_bytes(struct rdb_file *f, uint64_t bytes)
 static uint64_t read_little_endian(struct rdb_file *f, size_t bytes)
 {
     pass_bytes(f, bytes);
-    return f->rc == 0 ? le_get(f->raw.at + f->raw.bytes - bytes, bytes) : 0;
+    return f->rc == 0 ? le_get(f->raw.at + f->raw.used - bytes, bytes) : 0;
 }
 
 static unsigned read_byte(struct rdb_file *f) { return (unsigned)read_little_endian(f, 1); }
@@ -94,24 +94,24 @@ static void read_text(struct rdb_file *f)
     struct string_head head = read_string_head(f);
     uint64_t n = head.stored_bytes < PIECE_BYTES ? head.stored_bytes : PIECE_BYTES;
 
-    f->text.bytes = 0;
+    f->text.used = 0;
     f->text_cut = head.bytes > STORE_KEY_MAX || n < head.stored_bytes;
     if (head.form == STRING_INTEGER) {
         uint64_t bits = read_little_endian(f, n), sign = 1ull << (8 * n - 1);
         char digits[24];
 
         n = bytes_from_i64(digits, (int64_t)(bits ^ sign) - (int64_t)sign);
-        ctl_buffer_append(&f->text, slice_of(digits, n));
+        text_add_bytes(&f->text, digits, n);
         return;
     }
     pass_bytes(f, n);
     if (f->rc != 0) return;
-    struct slice stored = slice_of(f->raw.at + f->raw.bytes - n, n);
+    struct slice stored = slice_of(f->raw.at + f->raw.used - n, n);
 
     if (head.form == STRING_PLAIN) {
-        ctl_buffer_append(&f->text, stored);
+        text_add_bytes(&f->text, stored.at, stored.bytes);
     } else if (head.bytes <= PIECE_BYTES && n == head.stored_bytes) {
-        char *to = ctl_buffer_extend(&f->text, head.bytes);
+        char *to = text_extend(&f->text, head.bytes);
 
         if (to != NULL && lzf_unpack(stored, to, head.bytes) != 0)
             note_damage(f, "a name cannot be unpacked");
@@ -249,13 +249,13 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
 /* The type takes the place of the key's last byte, so the value becomes a payload where it lies. */
 static void seal_payload(struct rdb_file *f, unsigned type, size_t value_at, struct rdb_record *ret)
 {
-    size_t bytes = f->raw.bytes - value_at + 1;
+    size_t bytes = f->raw.used - value_at + 1;
 
     sum_up(f);
-    if (ctl_buffer_extend(&f->raw, value_at - 1 + bytes + RDB_TAIL_BYTES) == NULL) return;
+    if (text_extend(&f->raw, value_at - 1 + bytes + RDB_TAIL_BYTES) == NULL) return;
     char *at = f->raw.at + value_at - 1;
 
-    f->raw.bytes = 0;
+    f->raw.used = 0;
     at[0] = (char)type;
     ret->payload = slice_of(at, rdb_seal(at, bytes, (uint16_t)f->version));
 }
@@ -264,9 +264,9 @@ static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
 {
     read_text(f);
     if (f->rc != 0) return;
-    size_t value_at = f->raw.bytes;
+    size_t value_at = f->raw.used;
 
-    ret->key = ctl_buffer_slice(&f->text);
+    ret->key = text_bytes(&f->text);
     ret->what = pass_value(f, type);
     if (f->oversized) ret->what = "a value that is too large";
     if (f->text_cut) ret->what = "a key of more than 65535 bytes";
@@ -277,12 +277,12 @@ static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
 static void read_aux(struct rdb_file *f)
 {
     read_text(f);
-    if (f->rc != 0 || !slice_is(ctl_buffer_slice(&f->text), "repl-stream-db")) {
+    if (f->rc != 0 || !slice_is(text_bytes(&f->text), "repl-stream-db")) {
         pass_shape(f, "s");
         return;
     }
     read_text(f);
-    if (f->rc != 0 || !bytes_to_u64(ctl_buffer_slice(&f->text), &f->stream_db)) f->stream_db = 0;
+    if (f->rc != 0 || !bytes_to_u64(text_bytes(&f->text), &f->stream_db)) f->stream_db = 0;
 }
 
 static void read_end(struct rdb_file *f)
@@ -380,8 +380,8 @@ int rdb_file_open(struct rdb_file *f, struct input *input, struct error *error)
 
 void rdb_file_close(struct rdb_file *f)
 {
-    free(f->raw.at);
-    free(f->text.at);
+    text_free(&f->raw);
+    text_free(&f->text);
 }
 
 char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES])

@@ -53,7 +53,7 @@ struct rdb_file {
     unsigned version;
     uint64_t origin, db;
     int64_t expires_ms;
-    struct ctl_buffer raw, text; /* the record as it is in the file; its key */
+    struct text raw, text; /* the record as it is in the file; its key */
     bool oversized, text_cut;
 };
 

@@ -83,7 +83,7 @@ static void report_restore(const char *dir, const struct snapshot_found *found, 
 
     if (json) {
         fputs("{\"dir\":", stdout);
-        print_json_text(stdout, slice_of(dir, strlen(dir)));
+        print_json_text(stdout, slice_of_text(dir));
         printf(",\"items\":%" PRIu64 ",\"groups\":%" PRIu32 ",\"bytes\":%" PRIu64
                ",\"taken_ms\":%" PRIu64 "}\n",
                found->totals.n_records, found->cut.n_groups, found->totals.disk_bytes,

@@ -80,7 +80,7 @@ static void print_frame_json(const struct scan_frame *f, const char *kind, const
     if (f->stamp_ms != 0) printf("%" PRIu64, f->stamp_ms);
     else fputs("null", stdout);
     fputs(",\"what\":", stdout);
-    print_json_text(stdout, slice_of(what, strlen(what)));
+    print_json_text(stdout, slice_of_text(what));
     puts("}");
 }
 

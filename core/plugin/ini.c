@@ -122,7 +122,7 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
 
 static int take_entry(struct reading *r, const char *section, const char *key, const char *value)
 {
-    struct slice shown = slice_of(key, strlen(key));
+    struct slice shown = slice_of_text(key);
     const struct ini_entry *before;
     char why[80], place[400];
 

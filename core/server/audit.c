@@ -29,7 +29,7 @@ static struct slice user_of(struct session *session)
 {
     const char *name = session->authenticated ? login_name(conn_of(session)) : "";
 
-    return slice_of(name, strlen(name));
+    return slice_of_text(name);
 }
 
 static void log_event(const struct audit_event *event)

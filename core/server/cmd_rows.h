@@ -2,6 +2,7 @@
 #ifndef CORE_SERVER_CMD_ROWS_H
 #define CORE_SERVER_CMD_ROWS_H
 
+#include "core/base/text.h"
 #include "core/command/command.h"
 
 /* A command whose first argument chooses one of its children. */
@@ -22,5 +23,13 @@
 
 /* cmd_help - HELP of any container, from its rows. */
 void cmd_help(struct call *call);
+
+/* text_reply - as a verbatim string, or an error when memory ran out; frees the text. */
+static inline void text_reply(struct call *call, struct text *text)
+{
+    if (text->failed) call_failed(call, LOOM_E_NOMEM);
+    else reply_verbatim(call->reply, "txt", text_bytes(text));
+    text_free(text);
+}
 
 #endif

@@ -41,7 +41,7 @@ void config_get_plain(const struct config *config, const struct config_key *key,
 
 static bool config_name_matches(struct glob *glob, const char *name)
 {
-    return name != NULL && *name != '\0' && glob_match(glob, slice_of(name, strlen(name)));
+    return name != NULL && *name != '\0' && glob_match(glob, slice_of_text(name));
 }
 
 #define HIDDEN "******"

@@ -203,7 +203,7 @@ static int set_seconds(const char *value, struct config_translation *ret, struct
 {
     uint64_t n;
 
-    if (!bytes_to_u64(slice_of(value, strlen(value)), &n))
+    if (!bytes_to_u64(slice_of_text(value), &n))
         return error_set(error, LOOM_E_CONFIG, "expected a whole number of seconds");
     snprintf(ret->text, sizeof ret->text, "%" PRIu64 "s", n);
     return 0;

@@ -44,13 +44,12 @@ static void draft_set(struct draft *draft, const struct config_key *key)
     while (rest.bytes > 0) {
         struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
         size_t n = 0;
-        if (line.bytes > 0 && *line.at == '[')
-            in_section = slice_equal(line, slice_of(header, strlen(header)));
+        if (line.bytes > 0 && *line.at == '[') in_section = slice_equal_text(line, header);
         /* Blank lines stay behind a new key, comments before it. */
         if (!in_section || line.at == whole.at + whole.bytes) continue;
         section_end = rest.at;
         while (n < line.bytes && line.at[n] != '=' && line.at[n] != ':') n++;
-        if (!slice_equal(ini_strip(slice_of(line.at, n)), slice_of(name, strlen(name)))) continue;
+        if (!slice_equal_text(ini_strip(slice_of(line.at, n)), name)) continue;
         draft_replace(draft, line, setting);
         return;
     }

@@ -129,8 +129,7 @@ static void switch_kind(const char *value, bool of_tls, struct config_translatio
     uint64_t port;
 
     if (*tls_config(config)->cert_file == '\0' || config->server.port == 0 ||
-        !bytes_to_u64(slice_of(value, strlen(value)), &port) ||
-        (port != 0 && port != config->server.port))
+        !bytes_to_u64(slice_of_text(value), &port) || (port != 0 && port != config->server.port))
         return;
     bool tls = of_tls ? port != 0 : takes_tls(mode);
     bool plaintext = of_tls ? takes_plaintext(mode) : port != 0;
@@ -138,7 +137,7 @@ static void switch_kind(const char *value, bool of_tls, struct config_translatio
         client_modes[tls ? (plaintext ? TLS_EITHER : TLS_ON) : (plaintext ? TLS_OFF : TLS_CLOSED)];
 
     snprintf(ret->text, sizeof ret->text, "%u", of_tls ? 0 : config->server.port);
-    ret->also = (struct config_pair){slice_of("tls.clients", 11), slice_of(word, strlen(word))};
+    ret->also = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word)};
 }
 
 int config_set_port(const char *value, struct config_translation *ret, struct error *error)

@@ -293,7 +293,7 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
 /* last_words - an error that ends the connection: in its place behind what is still under way. */
 static void last_words(struct conn *conn, const char *error)
 {
-    stats_count_error(&conn->loop->executor, NULL, slice_of(error, strlen(error)));
+    stats_count_error(&conn->loop->executor, NULL, slice_of_text(error));
     if (conn_has_requests(conn)) {
         requests_last_words(conn, error);
         return;

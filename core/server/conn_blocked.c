@@ -326,11 +326,6 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
     return true;
 }
 
-static bool said_begins(struct slice said, const char *code)
-{
-    return said.bytes >= strlen(code) && memcmp(said.at, code, strlen(code)) == 0;
-}
-
 static bool any_key_is_due(const struct blocked *b)
 {
     bool due = false;
@@ -366,10 +361,10 @@ bool blocked_goes_on(struct conn *conn, struct slice said)
     struct blocked *b = conn->blocked;
 
     if (b == NULL) return false; /* there was no memory to park it again */
-    if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) {
+    if (slice_begins(said, "-CLUSTERDOWN") || slice_begins(said, "-TRYAGAIN")) {
         b->polling = true;
-    } else if (!said_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
-        if (!said_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
+    } else if (!slice_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
+        if (!slice_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
         return false;
     }
     rest_in_lines(b);

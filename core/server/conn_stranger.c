@@ -90,7 +90,7 @@ bool stranger_displace(struct loop *loop, const char *last_words)
 
     while (conn != NULL && stranger_is_unheard(conn)) conn = conn->stranger.newer;
     if (conn == NULL) return false;
-    if (conn->tls != NULL) conn_tls_say(conn, slice_of(last_words, strlen(last_words)));
+    if (conn->tls != NULL) conn_tls_say(conn, slice_of_text(last_words));
     else if (conn->output == NULL)
         (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
     conn_close(conn, "it has run no command, and its place is needed");

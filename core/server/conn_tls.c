@@ -391,7 +391,7 @@ void conn_tls_log_in(struct conn *conn)
 
     if (certificates_log_in(conn->loop->server->certificates) &&
         tls_common_name(conn->tls->session, name))
-        conn->loop->server->logins->as(conn, slice_of(name, strlen(name)));
+        conn->loop->server->logins->as(conn, slice_of_text(name));
 }
 
 static void begin_serving_session(struct conn *conn)
@@ -401,7 +401,7 @@ static void begin_serving_session(struct conn *conn)
     t->is_established = true;
     certificates_accepted(conn->loop->server->certificates, TLS_FOR_CLIENTS);
     if (t->last_words != NULL) {
-        conn_tls_say(conn, slice_of(t->last_words, strlen(t->last_words)));
+        conn_tls_say(conn, slice_of_text(t->last_words));
         conn_close(conn, "it has no place");
         return;
     }

@@ -18,7 +18,7 @@
 #include <loomcache/exporter.h>
 
 #include "core/base/metric.h"
-#include "core/server/cmd_text.h"
+#include "core/base/text.h"
 #include "core/server/server.h"
 
 #define FACT_LABELS_MAX 4

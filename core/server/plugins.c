@@ -75,8 +75,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
 void plugins_take_back(struct server *server, const char *key, const char *running,
                        const struct error *why)
 {
-    const struct config_pair pair = {slice_of(key, strlen(key)),
-                                     slice_of(running, strlen(running))};
+    const struct config_pair pair = {slice_of_text(key), slice_of_text(running)};
     struct error error;
     size_t at;
 

@@ -44,7 +44,7 @@ static int http_parse_target(struct slice target, struct slice *ret_path)
         target = http_skip(target, n + http_span_until(http_skip(target, n), "/?"));
     else if (target.bytes == 0 || (*target.at != '/' && !slice_is(target, "*"))) return 400;
     n = http_span_until(target, "?");
-    *ret_path = n > 0 ? slice_of(target.at, n) : slice_of("/", 1); /* "http://host" */
+    *ret_path = n > 0 ? slice_of(target.at, n) : slice_of_text("/"); /* "http://host" */
     return HTTP_OK;
 }
 
@@ -59,8 +59,8 @@ static int http_parse_request_line(struct slice line, struct http_request *ret)
     if (!isdigit(version[6]) || version[7] != '.' || !isdigit(version[8])) return 400;
     if (version[6] != '1') return 505;
     /* Methods are told apart by case (RFC 9110 9.1). */
-    ret->head = slice_equal(method, slice_of("HEAD", 4));
-    if (!ret->head && !slice_equal(method, slice_of("GET", 3))) return 405;
+    ret->head = slice_equal(method, slice_of_text("HEAD"));
+    if (!ret->head && !slice_equal(method, slice_of_text("GET"))) return 405;
     return http_parse_target(target, &ret->path);
 }
 

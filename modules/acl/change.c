@@ -120,8 +120,7 @@ bool change_make(struct change *change, struct directory *d, uint64_t born, stru
     if (rc == 0 && is != was) rc = directory_check_open(d, is, error);
     users_write(&users, ret);
     users_write(directory_common(d), &old);
-    *ret_differs =
-        old.used != ret->used || (old.used > 0 && memcmp(old.at, ret->at, old.used) != 0);
+    *ret_differs = !slice_equal(text_bytes(&old), text_bytes(ret));
     if (rc == 0 && (ret->failed || old.failed)) rc = LOOM_E_NOMEM;
     if (rc == 0 && ret->used > USERS_TEXT_MAX && ret->used > old.used)
         rc = error_set(error, LOOM_E_LIMIT, "the rules of all users are at most %u bytes",
@@ -145,9 +144,9 @@ bool change_make(struct change *change, struct directory *d, uint64_t born, stru
 static void change_report(const struct change *change, struct server *server)
 {
     static const char *const names[] = {"SETUSER", "DELUSER", "LOAD", "SAVE"};
-    const struct audit_event event = {
-        AUDIT_USER, change->error.code == 0 ? AUDIT_DONE : AUDIT_FAILED,
-        .user = slice_of(change->user, strlen(change->user)), .from = change->from};
+    const struct audit_event event = {AUDIT_USER,
+                                      change->error.code == 0 ? AUDIT_DONE : AUDIT_FAILED,
+                                      .user = slice_of_text(change->user), .from = change->from};
     uint32_t n = change->error.code != 0 ? 0 : change->kind == CHANGE_SETUSER ? 1 : change->n_words;
     char whom[AUDIT_WHAT_BYTES] = "";
     size_t used = 0;

@@ -84,12 +84,12 @@ static void run_ledger_set(struct call *call)
         return;
     }
     text_add_bytes(&text, kept.text.at, n[OFFSET]);
-    if (piece.bytes > 0) text_add_bytes(&text, piece.at, piece.bytes);
+    text_add_bytes(&text, piece.at, piece.bytes);
     text_add_bytes(&text, kept.text.at + n[OFFSET] + n[BYTES],
                    kept.text.bytes - n[OFFSET] - n[BYTES]);
     if (text.failed || catalog_set_users(first->catalog,
                                          slice_of(digits, bytes_from_u64(digits, kept.version + 1)),
-                                         slice_of(text.used > 0 ? text.at : "", text.used)) != 0)
+                                         text_bytes(&text)) != 0)
         call_failed(call, LOOM_E_NOMEM);
     else reply_int(call->reply, 1);
     digest_add_catalog(first);

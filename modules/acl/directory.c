@@ -5,8 +5,6 @@
 
 #include "core/server/audit.h"
 
-static struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
-
 /* directory_look - one of its locks is held. */
 static struct user *directory_look(struct directory *d, struct slice name, bool *ret_is_own)
 {

@@ -391,7 +391,7 @@ static bool guard_by_password(struct call *call, struct slice name, struct slice
         }
         throttle_count_failure(&acl->throttle, key, clock_boot_ms());
         guard_record(call, (struct denial){DENIED_AUTH, call->locked ? "multi" : "toplevel",
-                                           slice_of("AUTH", 4), .user = name});
+                                           slice_of_text("AUTH"), .user = name});
         reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
     }
     user_drop(user);

@@ -20,11 +20,6 @@
 #define READS_PER_LEASE 3u
 #define MS 1000000u
 
-static struct slice text_slice(const struct text *text)
-{
-    return slice_of(text->used > 0 ? text->at : "", text->used);
-}
-
 /* ---- errands --------------------------------------------------------------------------------- */
 
 static void errand_end(struct errand *errand)
@@ -160,7 +155,7 @@ static void ledger_trust(struct acl *acl, uint64_t since_ns)
 /* ledger_hear - what a read was told.  false: nothing that can be used. */
 static bool ledger_hear(struct acl *acl, const struct errand *read)
 {
-    struct slice rest = text_slice(&read->said);
+    struct slice rest = text_bytes(&read->said);
     uint64_t version;
 
     if (slice_is(rest, ":0\r\n")) return true;
@@ -246,7 +241,7 @@ void ledger_propose(struct acl *acl, struct text *text, uint64_t now_ns)
 {
     struct ledger *ledger = &acl->ledger;
     struct errand *write = &ledger->write;
-    struct slice old = text_slice(&ledger->text), new = text_slice(text);
+    struct slice old = text_bytes(&ledger->text), new = text_bytes(text);
     size_t head = 0, tail = 0, most = old.bytes < new.bytes ? old.bytes : new.bytes;
 
     text_free(&ledger->proposed);
@@ -275,7 +270,7 @@ int ledger_outcome(struct acl *acl, uint64_t *ret_version, struct error *error)
     struct errand *write = &ledger->write;
 
     if (!errand_take(write)) return LOOM_E_BUSY;
-    struct slice said = text_slice(&write->said);
+    struct slice said = text_bytes(&write->said);
 
     if (!slice_is(said, ":1\r\n")) {
         if (ledger->folder != NULL) ledger->doubted_ns = clock_monotonic_ns();
@@ -287,7 +282,7 @@ int ledger_outcome(struct acl *acl, uint64_t *ret_version, struct error *error)
     *ret_version = ledger->proposed_version;
     if (write->print != ledger->print) return 0; /* it has been taken over already */
     pthread_mutex_lock(&acl->directory.edit_lock);
-    int rc = ledger_adopt(acl, ledger->proposed_version, text_slice(&ledger->proposed));
+    int rc = ledger_adopt(acl, ledger->proposed_version, text_bytes(&ledger->proposed));
 
     pthread_mutex_unlock(&acl->directory.edit_lock);
     if (rc == 0) ledger_trust(acl, write->sent_ns);

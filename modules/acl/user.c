@@ -40,7 +40,7 @@ uint64_t user_login_print(const struct user *user)
 static void write_word(struct text *to, bool is_first, const char *prefix, struct slice word)
 {
     text_add(to, "%s%s", is_first ? "" : " ", prefix);
-    if (word.bytes > 0) text_add_bytes(to, word.at, word.bytes);
+    text_add_bytes(to, word.at, word.bytes);
 }
 
 void selector_write_commands(const struct selector *selector, struct text *to)
@@ -289,8 +289,7 @@ int user_change(const struct user *old, const struct user_rules *rules, struct u
     if (rc == 0) draft_write(&draft, rules->name, &line);
     if (rc == 0 && line.used > USER_LINE_MAX)
         rc = error_set(error, LOOM_E_INVALID, "a user's rules are at most %u bytes", USER_LINE_MAX);
-    if (rc == 0)
-        rc = line.failed ? LOOM_E_NOMEM : user_parse(slice_of(line.at, line.used), born, ret);
+    if (rc == 0) rc = line.failed ? LOOM_E_NOMEM : user_parse(text_bytes(&line), born, ret);
     if (joined.at != NULL) explicit_bzero(joined.at, joined.used);
     rights_drop(draft.rights);
     text_free(&draft.hashes);
@@ -325,7 +324,7 @@ static bool take_text(struct slice *rest, const char *text)
 {
     size_t bytes = strlen(text);
 
-    if (rest->bytes < bytes || memcmp(rest->at, text, bytes) != 0) return false;
+    if (!slice_begins(*rest, text)) return false;
     *rest = slice_of(rest->at + bytes, rest->bytes - bytes);
     return true;
 }
@@ -365,7 +364,7 @@ int user_parse(struct slice line, uint64_t born, struct user **ret)
 
     if (parse_head(user, &rest)) {
         write_word(&text, true, user->name, rest);
-        rc = text.failed ? LOOM_E_NOMEM : rights_parse(slice_of(text.at, text.used), &user->rights);
+        rc = text.failed ? LOOM_E_NOMEM : rights_parse(text_bytes(&text), &user->rights);
     }
     text_free(&text);
     if (rc == 0 && !rights_allow_all(user->rights)) user->limits = user->rights;

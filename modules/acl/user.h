@@ -8,7 +8,7 @@
 #ifndef MODULES_ACL_USER_H
 #define MODULES_ACL_USER_H
 
-#include "core/server/cmd_text.h"
+#include "core/base/text.h"
 #include "core/server/login.h"
 
 #define USER_NAME_MAX 128u

@@ -137,7 +137,7 @@ static int load_line(const struct users_file *file, struct slice line, struct us
 
     if (first.bytes == 0) first = cut_word(&line);
     if ((first.bytes == 0 && line.bytes == 0) || (first.bytes > 0 && first.at[0] == '#')) return 0;
-    if (!slice_equal(first, slice_of("user", 4)) || line.bytes == 0)
+    if (!slice_equal_text(first, "user") || line.bytes == 0)
         return error_set(error, LOOM_E_INVALID,
                          "should start with user keyword followed by the username");
     struct user_rules rules = {cut_word(&line), .options = file->options, .is_quiet = true};

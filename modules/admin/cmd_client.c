@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/text.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "core/server/conn_blocked.h"
 #include "modules/admin/admin.h"
 

@@ -6,34 +6,15 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/text.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "core/server/login.h"
 #include "modules/admin/cmd_client.h"
 
 /* ---- numbers of connections ------------------------------------------------------------------ */
 
-struct ids {
-    uint64_t *at;
-    size_t n, room;
-    bool failed;
-};
-
-static void ids_add(struct ids *ids, uint64_t id)
-{
-    if (ids->n == ids->room) {
-        size_t room = ids->room ? ids->room * 2 : 16;
-        void *to = mem_realloc(MEM_BUFFER, ids->at, room * sizeof *ids->at);
-
-        if (to == NULL) {
-            ids->failed = true;
-            return;
-        }
-        ids->at = to;
-        ids->room = room;
-    }
-    ids->at[ids->n++] = id;
-}
+/* A set of them is a text of uint64_t. */
+static void ids_add(struct text *ids, uint64_t id) { text_add_bytes(ids, &id, sizeof id); }
 
 static int compare(const void *a, const void *b)
 {
@@ -42,9 +23,9 @@ static int compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-static bool ids_have(const struct ids *sorted, uint64_t id)
+static bool ids_have(const struct text *sorted, uint64_t id)
 {
-    return sorted->n > 0 && bsearch(&id, sorted->at, sorted->n, sizeof id, compare) != NULL;
+    return bsearch(&id, sorted->at, sorted->used / sizeof id, sizeof id, compare) != NULL;
 }
 
 /* ---- filters --------------------------------------------------------------------------------- */
@@ -71,14 +52,14 @@ struct filter {
     bool given;
     struct slice text;
     uint64_t number;
-    struct ids ids;
+    struct text ids;
 };
 
 struct choice {
     struct filter filters[2][FILTER_KINDS]; /* what must fit, and (NOT-) what must not */
     uint64_t me, now_ms;
-    struct text text; /* LIST: the lines */
-    struct ids found; /* KILL */
+    struct text text;  /* LIST: the lines */
+    struct text found; /* KILL */
 };
 
 /* Other nodes are no clients here: Redis' types for replication fit none. */
@@ -89,7 +70,7 @@ static bool is_type(struct slice text)
 }
 
 /* parse_ids - as many as follow; *arg is left at the last. */
-static bool parse_ids(struct call *call, uint32_t *arg, struct ids *ids)
+static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
 {
     bool kills = slice_is(call->argv[1], "kill");
     uint64_t id;
@@ -102,7 +83,7 @@ static bool parse_ids(struct call *call, uint32_t *arg, struct ids *ids)
     for (; *arg + 1 < call->argc && bytes_to_u64(call->argv[*arg + 1], &id); ++*arg)
         ids_add(ids, id);
     if (ids->failed) call_failed(call, LOOM_E_NOMEM);
-    else qsort(ids->at, ids->n, sizeof *ids->at, compare);
+    else qsort(ids->at, ids->used / sizeof id, sizeof id, compare);
     return !ids->failed;
 }
 
@@ -159,7 +140,7 @@ static bool parse_filters(struct call *call, struct choice *choice)
 
 static bool text_is(struct slice wanted, const char *text)
 {
-    return text != NULL && slice_equal(wanted, slice_of(text, strlen(text)));
+    return text != NULL && slice_equal_text(wanted, text);
 }
 
 static bool address_fits(struct conn *conn, enum filter_kind kind, struct slice wanted)
@@ -222,9 +203,9 @@ static bool is_chosen(const struct choice *choice, struct conn *conn)
 
 static void choice_free(struct choice *choice)
 {
-    mem_free(MEM_BUFFER, choice->filters[0][FILTER_ID].ids.at);
-    mem_free(MEM_BUFFER, choice->filters[1][FILTER_ID].ids.at);
-    mem_free(MEM_BUFFER, choice->found.at);
+    text_free(&choice->filters[0][FILTER_ID].ids);
+    text_free(&choice->filters[1][FILTER_ID].ids);
+    text_free(&choice->found);
 }
 
 /* ---- LIST ------------------------------------------------------------------------------------ */
@@ -269,9 +250,11 @@ static void kill_chosen(struct call *call, struct choice *choice)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    for (size_t i = 0; i < choice->found.n; i++) {
-        if (choice->found.at[i] == choice->me) call->session->close_after_reply = true;
-        n += choice->found.at[i] == choice->me || conn_kill(server_of(call), choice->found.at[i]);
+    const uint64_t *ids = (void *)choice->found.at;
+
+    for (size_t i = 0; i < choice->found.used / sizeof *ids; i++) {
+        if (ids[i] == choice->me) call->session->close_after_reply = true;
+        n += ids[i] == choice->me || conn_kill(server_of(call), ids[i]);
     }
     if (call->argc > 3) reply_int(call->reply, (int64_t)n);
     else if (n == 0) call_error(call, "No such client");
@@ -283,7 +266,7 @@ void client_kill(struct call *call)
     struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
     bool old_form = call->argc == 3;
 
-    choice.filters[0][FILTER_SKIPME] = (struct filter){!old_form, .text = slice_of("yes", 3)};
+    choice.filters[0][FILTER_SKIPME] = (struct filter){!old_form, .text = slice_of_text("yes")};
     if (old_form) choice.filters[0][FILTER_ADDR] = (struct filter){true, .text = call->argv[2]};
     if (old_form || parse_filters(call, &choice)) kill_chosen(call, &choice);
     choice_free(&choice);

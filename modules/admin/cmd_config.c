@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/text.h"
 #include "core/plugin/options.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "core/server/conn.h"
 #include "modules/admin/admin.h"
 

@@ -69,7 +69,7 @@ static void run_auth(struct call *call)
                          "user. Are you sure your configuration is correct?");
         return;
     }
-    struct slice user = call->argc == 3 ? call->argv[1] : slice_of("default", 7);
+    struct slice user = call->argc == 3 ? call->argv[1] : slice_of_text("default");
 
     if (server_of(call)->logins->by_password(call, user, call->argv[call->argc - 1]))
         reply_ok(call->reply);

@@ -198,7 +198,7 @@ static void run_protocol(struct call *call)
     else if (slice_is(type, "true")) reply_bool(reply, true);
     else if (slice_is(type, "false")) reply_bool(reply, false);
     else if (slice_is(type, "bignum"))
-        reply_big_number(reply, slice_of("1234567999999999999999999999999999999", 37));
+        reply_big_number(reply, slice_of_text("1234567999999999999999999999999999999"));
     else if (slice_is(type, "verbatim"))
         reply_verbatim(reply, "txt", slice_of("This is a verbatim\nstring", 25));
     else if (slice_is(type, "array") || slice_is(type, "set")) {

@@ -200,10 +200,9 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
     for (uint32_t i = 4; rc == 0 && i < call->argc; i += 2, n++) {
         snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
                  CMD_SHOWN(call->argv[i], OPTION_KEY_MAX));
-        pairs[n] = (struct config_pair){slice_of(keys[n], strlen(keys[n])), call->argv[i + 1]};
+        pairs[n] = (struct config_pair){slice_of_text(keys[n]), call->argv[i + 1]};
     }
-    pairs[n++] =
-        (struct config_pair){slice_of(choosers[kind], strlen(choosers[kind])), call->argv[3]};
+    pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), call->argv[3]};
     if (rc == 0 && (rc = config_set(config, pairs, n, &at, error)) != 0 && at + 1 < n)
         error_wrap(error, "%s", keys[at]);
     return rc;

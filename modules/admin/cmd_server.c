@@ -2,8 +2,8 @@
 #include <inttypes.h>
 
 #include "core/base/clock.h"
+#include "core/base/text.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "modules/admin/admin.h"
 
 static void run_time(struct call *call)

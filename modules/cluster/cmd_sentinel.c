@@ -57,9 +57,7 @@ static void view_answer(struct call *call, void (*form)(const struct watch_view 
         if ((v.t = v.own = topology_asked(call)) == NULL) return;
         v.master = topology_node(v.t, v.t->asked[0]);
     }
-    if (v.master != NULL &&
-        (call->argc < 3 || slice_equal(call->argv[2], slice_of(v.name, strlen(v.name)))))
-        form(&v);
+    if (v.master != NULL && (call->argc < 3 || slice_equal_text(call->argv[2], v.name))) form(&v);
     else if (call->argc < 3) reply_array(call->reply, 0);
     else if (slice_is(call->argv[1], "get-master-addr-by-name") ||
              slice_is(call->argv[1], "get-primary-addr-by-name"))

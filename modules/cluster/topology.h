@@ -14,8 +14,8 @@
 #ifndef MODULES_CLUSTER_TOPOLOGY_H
 #define MODULES_CLUSTER_TOPOLOGY_H
 
+#include "core/base/text.h"
 #include "core/replica/cluster.h"
-#include "core/server/cmd_text.h"
 #include "core/wire/reply.h"
 
 #define SUSPECT_PHI 8.0 /* from here on a silent node is suspected */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "core/base/clock.h"
 #include "core/base/disk.h"
@@ -17,7 +18,6 @@
 #include "modules/durable/durable.h"
 
 #define NAME_MAX_BYTES 128
-#define PATH_MAX_BYTES 4096
 #define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
 
 static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
@@ -86,26 +86,26 @@ struct file {
     uint64_t bytes;
 };
 struct files {
+    const char *dir;
     uint64_t sequence;
-    struct file *at;
-    size_t n, room;
+    struct text all; /* of struct file */
 };
 
+/* 0, or a negative errno. */
 static int add_file(void *arg, const char *name)
 {
     struct files *files = arg;
+    char path[PATH_MAX];
+    struct stat about;
 
     if (!snapshot_is_of(name, files->sequence)) return 0;
-    if (files->n == files->room) {
-        size_t room = files->room * 2 + 32;
-        void *grown = mem_realloc(MEM_OTHER, files->at, room * sizeof *files->at);
-        if (grown == NULL) return LOOM_E_NOMEM;
-        files->at = grown;
-        files->room = room;
-    }
-    snprintf(files->at[files->n].name, NAME_MAX_BYTES, "%s", name);
-    files->at[files->n++].bytes = 0;
-    return 0;
+    snprintf(path, sizeof path, "%s/%s", files->dir, name);
+    if (stat(path, &about) != 0) return -errno;
+    struct file file = {.bytes = (uint64_t)about.st_size};
+
+    snprintf(file.name, sizeof file.name, "%s", name);
+    text_add_bytes(&files->all, &file, sizeof file);
+    return files->all.failed ? -ENOMEM : 0;
 }
 
 static bool is_manifest(const char *name) { return strstr(name, ".manifest") != NULL; }
@@ -117,33 +117,6 @@ static int compare_files(const void *a, const void *b)
     int order = is_manifest(left->name) - is_manifest(right->name);
 
     return order != 0 ? order : strcmp(left->name, right->name);
-}
-
-/* A descriptor, or a negative errno. */
-static int open_file(const char *dir, const char *name)
-{
-    char path[PATH_MAX_BYTES];
-    int n = snprintf(path, sizeof path, "%s/%s", dir, name);
-
-    if (n < 0 || (size_t)n >= sizeof path) return -ENAMETOOLONG;
-    return disk_real()->ops->open(disk_real(), path, DISK_READ);
-}
-
-/* 0 or a negative errno or LOOM_E_NOMEM; both are below zero, and both mean that it failed. */
-static int list_files(const char *dir, struct files *files)
-{
-    struct disk *disk = disk_real();
-    int rc = disk->ops->list(disk, dir, add_file, files);
-
-    for (size_t i = 0; i < files->n && rc == 0; i++) {
-        int fd = open_file(dir, files->at[i].name);
-        int64_t bytes = fd < 0 ? fd : disk->ops->size(disk, fd);
-        if (fd >= 0) disk->ops->close(disk, fd);
-        if (bytes < 0) rc = (int)bytes;
-        else files->at[i].bytes = (uint64_t)bytes;
-    }
-    if (rc == 0) qsort(files->at, files->n, sizeof *files->at, compare_files);
-    return rc;
 }
 
 /* ---- BEGIN ----------------------------------------------------------------------------------- */
@@ -168,25 +141,27 @@ static void reply_pending(struct call *call)
 
 static void reply_ready(struct call *call, uint64_t sequence)
 {
-    struct files files = {.sequence = sequence};
-    int rc = list_files(durable_dir(server_of(call)), &files);
+    struct files files = {durable_dir(server_of(call)), .sequence = sequence};
+    int rc = disk_real()->ops->list(disk_real(), files.dir, add_file, &files);
+    struct file *all = (void *)files.all.at;
+    size_t n = files.all.used / sizeof *all;
 
     if (rc != 0) {
-        call_error(call, "the snapshot's files cannot be listed: %s",
-                   rc == LOOM_E_NOMEM ? error_name(rc) : strerror(-rc));
+        call_error(call, "the snapshot's files cannot be listed: %s", strerror(-rc));
     } else {
+        if (n > 0) qsort(all, n, sizeof *all, compare_files);
         reply_map(call->reply, 3);
         reply_pair_text(call->reply, "state", "ready");
         reply_pair_int(call->reply, "sequence", (int64_t)sequence);
         reply_text(call->reply, "files");
-        reply_array(call->reply, files.n);
-        for (size_t i = 0; i < files.n; i++) {
+        reply_array(call->reply, n);
+        for (size_t i = 0; i < n; i++) {
             reply_array(call->reply, 2);
-            reply_text(call->reply, files.at[i].name);
-            reply_int(call->reply, (int64_t)files.at[i].bytes);
+            reply_text(call->reply, all[i].name);
+            reply_int(call->reply, (int64_t)all[i].bytes);
         }
     }
-    mem_free(MEM_OTHER, files.at);
+    text_free(&files.all);
 }
 
 /* catch_up - this node is to hold everything acknowledged before BEGIN, by whichever node.  0: it
@@ -330,7 +305,7 @@ static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
 static void run_read(struct call *call)
 {
     struct slice given = call->argv[2];
-    char name[NAME_MAX_BYTES];
+    char name[NAME_MAX_BYTES], path[PATH_MAX];
     uint64_t at, n;
     int fd, rc;
 
@@ -342,7 +317,8 @@ static void run_read(struct call *call)
     /* Cut at NAME_MAX_BYTES or at a zero, it is no name of ours either. */
     snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
     if (!may_read(call, name)) return;
-    fd = open_file(durable_dir(server_of(call)), name);
+    snprintf(path, sizeof path, "%s/%s", durable_dir(server_of(call)), name);
+    fd = disk_real()->ops->open(disk_real(), path, DISK_READ);
     rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
     if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
     if (rc != 0) call_error(call, "%s cannot be read: %s", name, strerror(-rc));

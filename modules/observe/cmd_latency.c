@@ -2,8 +2,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/base/text.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "modules/observe/info.h"
 #include "modules/observe/observe.h"
 

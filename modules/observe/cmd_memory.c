@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/text.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "modules/observe/info.h"
 
 /* jemalloc's, when it is linked in. */

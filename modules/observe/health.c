@@ -85,11 +85,6 @@ static void add_state(struct json *body, const struct health *health, bool servi
     json_add(body, ",\"reasons\":[%s%s]}\n", reason, health->reasons.at + (*reason == '\0'));
 }
 
-static bool path_is(struct slice path, const char *text)
-{
-    return slice_equal(path, slice_of(text, strlen(text)));
-}
-
 int health_render(struct server *server, struct slice path, const struct loom_sink *out,
                   int *ret_status)
 {
@@ -107,10 +102,10 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     MODULES_EACH (module)
         for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)
             if (s->health && !health.is_stuck) s->state(&health.reader);
-    if (path_is(path, "/livez")) status = health.is_stuck ? 503 : 200;
-    else if (path_is(path, "/health"))
+    if (slice_equal_text(path, "/livez")) status = health.is_stuck ? 503 : 200;
+    else if (slice_equal_text(path, "/health"))
         status = serves && health.worst < PROBLEM_REMOVED ? 200 : 503;
-    else if (path_is(path, "/readyz"))
+    else if (slice_equal_text(path, "/readyz"))
         status = serves && health.worst < PROBLEM_WAITING ? 200 : 503;
     if (status != 404) add_state(&body, &health, serving, stopping);
     else

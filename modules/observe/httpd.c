@@ -99,9 +99,7 @@ static void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes)
 static struct httpd_page *page_find(const struct httpd_listener *listener, struct slice path)
 {
     for (struct httpd_page *page = listener->httpd->pages; page != NULL; page = page->next)
-        if ((page->listeners & listener->bit) &&
-            slice_equal(path, slice_of(page->path, strlen(page->path))))
-            return page;
+        if ((page->listeners & listener->bit) && slice_equal_text(path, page->path)) return page;
     return NULL;
 }
 
@@ -192,7 +190,7 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
     } else {
         if (status == HTTP_OK) status = page != NULL ? 500 : 404;
         snprintf(name, sizeof name, "%d %s\n", status, http_reason(status));
-        body = slice_of(name, strlen(name));
+        body = slice_of_text(name);
     }
     size_t head_bytes = http_head(head, status, type, body.bytes);
 
@@ -467,7 +465,7 @@ static int page_attach(struct httpd_page *page, const struct httpd_listener *lis
 {
     uint32_t n = 0;
 
-    if (page_find(listener, slice_of(page->path, strlen(page->path))) != NULL)
+    if (page_find(listener, slice_of_text(page->path)) != NULL)
         return error_set(error, LOOM_E_CONFIG,
                          "%s on %s port %u is served already: choose another port or path",
                          page->path, listener->address.text, listener->port);

@@ -1,4 +1,5 @@
 /* info.c - INFO: the facts of the sections that are asked for, in any case, each once. */
+#include "core/server/cmd_rows.h"
 #include "modules/observe/observe.h"
 
 static const struct {

@@ -50,7 +50,7 @@ void info_errors(const struct server *server, struct error_stats *ret)
             const char *code = one->all[k].code;
             uint64_t n = METRIC_READ(one->all[k].count);
 
-            if (n > 0) error_stats_add(ret, slice_of(code, strlen(code)), n);
+            if (n > 0) error_stats_add(ret, slice_of_text(code), n);
         }
     }
 }

@@ -36,7 +36,7 @@ static int health_body(void *arg, const struct loom_sink *out)
     const struct health_page *page = arg;
     int status, rc;
 
-    rc = health_render(page->server, slice_of(page->path, strlen(page->path)), out, &status);
+    rc = health_render(page->server, slice_of_text(page->path), out, &status);
     return rc == 0 ? status : rc;
 }
 

@@ -45,7 +45,7 @@ static int set_microseconds(const char *value, struct config_translation *ret, s
     uint64_t n;
 
     if (*value == '-') strcpy(ret->text, "off");
-    else if (bytes_to_u64(slice_of(value, strlen(value)), &n))
+    else if (bytes_to_u64(slice_of_text(value), &n))
         snprintf(ret->text, sizeof ret->text, "%" PRIu64 "us", n);
     else
         return error_set(error, LOOM_E_CONFIG,
