@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "core/base/error.h"
-#include "core/ctl/link_tls.h"
+#include "core/ctl/link.h"
 
 #define CTL_OK 0
 #define CTL_FAILED 1 /* the node cannot be reached, or refused; files are damaged */
@@ -16,7 +16,6 @@
 #define CTL_WORDS_MAX 3 /* operands of one command */
 
 struct ctl_args;
-struct link;
 
 /* One command of loomctl. */
 struct ctl_command {

@@ -1,5 +1,5 @@
-/* audit.c - see audit.h. */
-#include "core/ctl/audit.h"
+/* audit.c - see commands.h. */
+#include "core/ctl/commands.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -41,8 +41,8 @@ static void print_chain(const struct chain_reader *reader, const char *fault, bo
 
     chain_anchor(reader->chain, &reader->head, anchor);
     if (json && fault != NULL) {
-        printf("{\"chain\":\"%s\",\"ok\":false,\"fault\":", name);
-        print_json_text(stdout, slice_of_text(fault));
+        printf("{\"chain\":\"%s\",\"ok\":false", name);
+        print_json_text(",\"fault\":", slice_of_text(fault));
         puts("}");
     } else if (json) {
         printf("{\"chain\":\"%s\",\"ok\":true,\"first\":%" PRIu64 ",\"last\":%" PRIu64

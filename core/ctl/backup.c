@@ -4,11 +4,12 @@
  * its files; here they become an archive (core/journal/archive.h) under FILE.part, which is read
  * back, synced, and then gets its name.
  */
-#include "core/ctl/backup.h"
+#include "core/ctl/commands.h"
 
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/ctl/backup_check.h"
@@ -69,10 +70,11 @@ static int take_files(struct backup *backup, const redisReply *list, struct erro
 /* One question.  *ret_percent -1: it is there. */
 static int poll_once(struct backup *backup, int64_t *ret_percent, struct error *error)
 {
-    const char *words[] = {"LOOM.BACKUP", "BEGIN", "PARTIAL"};
     const redisReply *state, *percent;
     redisReply *reply = NULL;
-    int rc = link_ask(backup->link, backup->partial ? 3 : 2, words, &reply, error);
+    int rc =
+        link_ask(backup->link, WORDS("LOOM.BACKUP", "BEGIN", backup->partial ? "PARTIAL" : NULL),
+                 &reply, error);
 
     if (rc != 0) return rc;
     state = link_field(reply, "state", REDIS_REPLY_STRING);
@@ -90,7 +92,6 @@ static int poll_once(struct backup *backup, int64_t *ret_percent, struct error *
 
 static int wait_ready(struct backup *backup, struct error *error)
 {
-    const struct timespec pause = {0, POLL_MS * 1000000L};
     uint64_t moved_ns = clock_monotonic_ns();
     int64_t percent = 0, last = 0;
     int rc = 0;
@@ -106,7 +107,7 @@ static int wait_ready(struct backup *backup, struct error *error)
         if (rc == 0 && clock_monotonic_ns() - moved_ns > STUCK_MS * 1000000ull)
             rc = error_set(error, LOOM_E_TIMEOUT, "%s: the snapshot has not advanced for %d s",
                            backup->link->where, STUCK_MS / 1000);
-        if (rc == 0) nanosleep(&pause, NULL);
+        if (rc == 0) usleep(POLL_MS * 1000);
     }
     meter_clear(&backup->meter);
     return rc;
@@ -117,7 +118,7 @@ static int wait_ready(struct backup *backup, struct error *error)
 static int fetch_file(struct backup *backup, const char *name, uint64_t bytes, struct error *error)
 {
     char offset[24];
-    const char *words[] = {"LOOM.BACKUP", "READ", name, offset, READ_BYTES};
+    const char *const *words = WORDS("LOOM.BACKUP", "READ", name, offset, READ_BYTES);
     int rc = archive_member(&backup->writer, name, bytes, error);
 
     for (uint64_t at = 0; rc == 0 && at < bytes;) {
@@ -125,7 +126,7 @@ static int fetch_file(struct backup *backup, const char *name, uint64_t bytes, s
 
         snprintf(offset, sizeof offset, "%" PRIu64, at);
         rc = interrupt_check(error);
-        if (rc == 0) rc = link_ask(backup->link, 5, words, &piece, error);
+        if (rc == 0) rc = link_ask(backup->link, words, &piece, error);
         if (rc != 0) break;
         if (piece->type != REDIS_REPLY_STRING || piece->len == 0 || piece->len > bytes - at)
             rc = unexpected(backup, error);
@@ -159,11 +160,8 @@ static int fetch(struct backup *backup, struct error *error)
 
 static void report(const struct backup *backup, const struct snapshot_found *found, bool json)
 {
-    char size[32], when[32];
-
     if (json) {
-        fputs("{\"file\":", stdout);
-        print_json_text(stdout, slice_of_text(backup->file.name));
+        print_json_text("{\"file\":", slice_of_text(backup->file.name));
         printf(",\"bytes\":%" PRIu64 ",\"members\":%" PRIu32 ",\"items\":%" PRIu64
                ",\"snapshot\":%" PRIu64 ",\"taken_ms\":%" PRIu64 "}\n",
                backup->totals.stream_bytes, backup->totals.n_members, found->totals.n_records,
@@ -172,17 +170,14 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
     }
     printf("%s: %" PRIu64 " items, %s, the node as of %s; read back, every block is sound\n",
            backup->file.name, found->totals.n_records,
-           print_bytes(size, sizeof size, backup->totals.stream_bytes),
-           print_time(when, sizeof when, found->taken_ms));
+           print_bytes(backup->totals.stream_bytes).text, print_time(found->taken_ms).text);
 }
 
 int backup_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *end_words[] = {"LOOM.BACKUP", "END"};
     struct backup backup = {
         .link = link, .partial = args->partial, .file = {.name = args->words[0], .fd = -1}};
-    struct snapshot_found found;
-    bool checked = false;
+    struct snapshot_found found = {0};
     int rc;
 
     interrupt_watch();
@@ -190,13 +185,12 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0) rc = wait_ready(&backup, error);
     if (rc == 0) rc = fetch(&backup, error);
     /* The node keeps nothing for us any more; if it has gone, that is settled as well. */
-    if (rc == 0) link_tell(link, 2, end_words, &(struct error){0});
+    if (rc == 0) link_tell(link, WORDS("LOOM.BACKUP", "END"), &(struct error){0});
     if (rc == 0) rc = backup_check(backup.file.fd, backup.file.part, &found, error);
-    checked = rc == 0;
     if (rc == 0) rc = part_file_commit(&backup.file, error);
     part_file_close(&backup.file);
     freeReplyObject(backup.begun);
     if (rc == 0) report(&backup, &found, args->json);
-    if (checked) snapshot_forget(&found);
+    snapshot_forget(&found);
     return rc;
 }

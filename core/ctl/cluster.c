@@ -1,5 +1,5 @@
 /* cluster.c - made from LOOM.CLUSTER of whichever node is asked. */
-#include "core/ctl/cluster.h"
+#include "core/ctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -30,9 +30,7 @@ static const redisReply *list_of(const redisReply *map, const char *name)
 static int ask_cluster(struct link *link, const char *subcommand, redisReply **ret,
                        struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", subcommand};
-
-    return link_ask_for(link, REDIS_REPLY_ARRAY, 2, words, ret, error);
+    return link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.CLUSTER", subcommand), ret, error);
 }
 
 static bool names(const redisReply *list, struct slice name)
@@ -132,15 +130,13 @@ static int widest(const redisReply *members)
 static size_t print_block(const redisReply *groups, size_t from, size_t n,
                           const redisReply *members)
 {
-    char name[NAME_CELL];
     size_t n_bad = 0;
     int width = widest(members);
 
     printf("%-*s", width, "GROUPS");
     for (size_t i = 0; i < n; i += 8) printf(i + 8 < n ? "  %-8zu" : "  %zu\n", from + i);
     for (size_t i = 0; i < members->elements; i++) {
-        print_plain(name, sizeof name, link_text(members->element[i], "name"));
-        printf("%-*s", width, name);
+        printf("%-*s", width, PLAIN(NAME_CELL, link_text(members->element[i], "name")));
         print_marks(groups, from, n, members, members->element[i]);
     }
     for (size_t i = 0; i < n; i++) n_bad += !works(groups->element[from + i], members);
@@ -175,26 +171,20 @@ static const redisReply *registry_of(const redisReply *status)
 static void print_registry(const redisReply *group)
 {
     const redisReply *voters = list_of(group, "voters");
-    char name[NAME_CELL];
+    const char *leader = PLAIN(NAME_CELL, link_text(group, "leader"));
 
     if (group == NULL) return;
-    print_plain(name, sizeof name, link_text(group, "leader"));
-    printf("registry     led by %s; voters:", *name != '\0' ? name : "nobody");
-    for (size_t i = 0; voters != NULL && i < voters->elements; i++) {
-        const redisReply *voter = voters->element[i];
-
-        if (voter->type != REDIS_REPLY_STRING) continue;
-        print_plain(name, sizeof name, slice_of(voter->str, voter->len));
-        printf(" %s", name);
-    }
+    printf("registry     led by %s; voters:", *leader != '\0' ? leader : "nobody");
+    for (size_t i = 0; voters != NULL && i < voters->elements; i++)
+        if (voters->element[i]->type == REDIS_REPLY_STRING)
+            printf(" %s", PLAIN(NAME_CELL, bulk_of(voters->element[i])));
     putchar('\n');
 }
 
 /* print_plans - what leaders do next, or why they wait; groups with the same plan share a line. */
 static void print_plans(const redisReply *groups, const redisReply *registry)
 {
-    const char *title = "\nPLAN\n";
-    char text[256];
+    const char *title = "\nPLAN\n", *of_registry = PLAIN(256, link_text(registry, "plan"));
 
     for (size_t i = 0; i < groups->elements; i++) {
         struct slice plan = link_text(groups->element[i], "plan");
@@ -205,27 +195,22 @@ static void print_plans(const redisReply *groups, const redisReply *registry)
         printf("%sgroup %zu", title, i);
         while (++k < groups->elements)
             if (slice_equal(link_text(groups->element[k], "plan"), plan)) printf(",%zu", k);
-        print_plain(text, sizeof text, plan);
-        printf(" %s\n", text);
+        printf(" %s\n", PLAIN(256, plan));
         title = "";
     }
-    print_plain(text, sizeof text, link_text(registry, "plan"));
-    if (*text != '\0') printf("%sthe registry %s\n", title, text);
+    if (*of_registry != '\0') printf("%sthe registry %s\n", title, of_registry);
 }
 
 static void print_summary(const redisReply *status)
 {
     bool formed = number_of(status, "formed") != 0, quorum = number_of(status, "quorum") != 0;
-    char text[256];
+    const char *id = PLAIN(256, link_text(status, "cluster"));
 
-    print_plain(text, sizeof text, link_text(status, "cluster"));
-    printf("cluster      %s\n", *text != '\0' ? text : "-");
-    print_plain(text, sizeof text, link_text(status, "why"));
-    printf("state        %s%s\n",
-           formed && quorum ? "every group has a leader"
-           : formed         ? "not every group has a leader: "
-                            : "not formed: ",
-           formed && quorum ? "" : text);
+    printf("cluster      %s\n", *id != '\0' ? id : "-");
+    if (formed && quorum) puts("state        every group has a leader");
+    else
+        printf("state        %s: %s\n", formed ? "not every group has a leader" : "not formed",
+               PLAIN(256, link_text(status, "why")));
     print_registry(registry_of(status));
     printf("commands     %lld forwarded, %lld uncertain\n", number_of(status, "forwards"),
            number_of(status, "uncertain"));
@@ -275,7 +260,7 @@ static void json_value(const redisReply *value, bool is_map)
     if (value->type == REDIS_REPLY_INTEGER) {
         printf("%lld", value->integer);
     } else if (value->type == REDIS_REPLY_STRING) {
-        print_json_text(stdout, bulk_of(value));
+        print_json_text("", bulk_of(value));
     } else if (value->type == REDIS_REPLY_ARRAY) {
         putchar(is_map ? '{' : '[');
         for (size_t i = 0; i < value->elements - (is_map ? value->elements % 2 : 0); i++) {
@@ -310,19 +295,15 @@ static void print_finding(struct slice line, bool json)
     const char *blank = memchr(line.at, ' ', line.bytes);
     size_t n = blank != NULL ? (size_t)(blank - line.at) : 0;
     struct slice level = slice_of(line.at, n), text = line;
-    char plain[600];
 
     if (blank != NULL) text = slice_of(blank + 1, line.bytes - n - 1);
     if (json) {
-        fputs("{\"level\":", stdout);
-        print_json_text(stdout, level);
-        fputs(",\"text\":", stdout);
-        print_json_text(stdout, text);
+        print_json_text("{\"level\":", level);
+        print_json_text(",\"text\":", text);
         puts("}");
         return;
     }
-    print_plain(plain, sizeof plain, text);
-    printf("%-5.*s %s\n", (int)level.bytes, level.at, plain);
+    printf("%-5.*s %s\n", (int)level.bytes, level.at, PLAIN(600, text));
 }
 
 static int show_findings(struct link *link, const char *subcommand, const struct ctl_args *args,
@@ -361,17 +342,16 @@ int cluster_run_check(struct link *link, const struct ctl_args *args, struct err
 int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error)
 {
     bool off = args->n_words > 1;
-    const char *words[] = {"LOOM.CLUSTER", "DRAIN", args->words[0], off ? "OFF" : "ON"};
-    int rc;
 
     if (off && strcmp(args->words[1], "off") != 0)
         return error_set(error, LOOM_E_CONFIG, "expected loomctl cluster drain NAME [off]");
-    rc = link_tell(link, 4, words, error);
-    return rc == 0 ? print_done(args->json,
-                                off ? "OK"
-                                    : "OK; it leads nothing soon, until it is started again "
-                                      "or: loomctl cluster drain NAME off")
-                   : rc;
+    int rc =
+        link_tell(link, WORDS("LOOM.CLUSTER", "DRAIN", args->words[0], off ? "OFF" : "ON"), error);
+
+    if (rc != 0) return rc;
+    return print_done(args->json, off ? "OK"
+                                      : "OK; it leads nothing soon, until it is started again "
+                                        "or: loomctl cluster drain NAME off");
 }
 
 /* confirm - the operator has read the warning. */
@@ -393,7 +373,7 @@ static int confirm(const struct link *link, const struct ctl_args *args, struct 
 
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", "RECOVER", "UNSAFE", "PARTIAL"};
+    const char *partial = args->partial ? "PARTIAL" : NULL;
     int rc;
 
     if (!args->unsafe)
@@ -401,12 +381,11 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
                          "cluster recover gives up for good what only the lost nodes have, and "
                          "those must never be started again; if so, add --unsafe");
     rc = confirm(link, args, error);
-    if (rc == 0) rc = link_tell(link, args->partial ? 4 : 3, words, error);
-    return rc == 0
-               ? print_done(args->json,
-                            "OK; the node ends now, and goes on alone when it is started again; "
-                            "wipe the lost nodes' folders, and they join it")
-               : rc;
+    if (rc == 0) rc = link_tell(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
+    if (rc != 0) return rc;
+    return print_done(args->json,
+                      "OK; the node ends now, and goes on alone when it is started again; "
+                      "wipe the lost nodes' folders, and they join it");
 }
 
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error)

@@ -2,28 +2,20 @@
 #include <stdio.h>
 
 #include "core/ctl/args.h"
-#include "core/ctl/audit.h"
-#include "core/ctl/backup.h"
-#include "core/ctl/cluster.h"
-#include "core/ctl/copy.h"
-#include "core/ctl/export.h"
+#include "core/ctl/commands.h"
 #include "core/ctl/files.h"
-#include "core/ctl/follow.h"
 #include "core/ctl/import.h"
 #include "core/ctl/link.h"
-#include "core/ctl/lists.h"
-#include "core/ctl/plugin.h"
 #include "core/ctl/print.h"
-#include "core/ctl/status.h"
 
 static int run_tell(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const struct ctl_command *command = args->command;
-    const char *words[2 + CTL_WORDS_MAX] = {command->tell[0], command->tell[1]};
+    const char *words[2 + CTL_WORDS_MAX + 1] = {command->tell[0], command->tell[1]};
     int n = words[1] != NULL ? 2 : 1;
 
     for (int i = 0; i < args->n_words; i++) words[n++] = args->words[i];
-    int rc = link_tell(link, n, words, error);
+    int rc = link_tell(link, words, error);
 
     return rc == 0 ? print_done(args->json, command->done) : rc;
 }

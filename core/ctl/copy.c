@@ -1,5 +1,10 @@
-/* copy.c - see copy.h. */
-#include "core/ctl/copy.h"
+/* copy.c - every key of one node or cluster to another, as a client would do it: SCAN, DUMP, PTTL,
+ * RESTORE.  So the two may differ in anything, above all in their number of groups.
+ *
+ * It is no snapshot: what is written to the source meanwhile may be missed.  Keys of the same name
+ * are replaced, so a copy that failed can be run again.
+ */
+#include "core/ctl/commands.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -19,10 +24,9 @@ struct copy {
 static int copy_key(void *arg, const struct walk_key *key)
 {
     struct copy *c = arg;
-    char name[80], place[FEED_PLACE_BYTES];
+    char place[FEED_PLACE_BYTES];
 
-    print_plain(name, sizeof name, key->name);
-    snprintf(place, sizeof place, "database %u, key \"%s\"", key->db, name);
+    snprintf(place, sizeof place, "database %u, key \"%s\"", key->db, PLAIN(80, key->name));
     c->bytes += key->name.bytes + key->payload.bytes;
     return feed_restore(&c->feed, &(struct feed_key){key->db, key->name, key->payload,
                                                      key->expiry_ms, false, place});
@@ -55,7 +59,6 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
 {
     const char *password = getenv("LOOMCTL_TARGET_PASSWORD");
     struct copy c = {.walk = {.from = link, .visit = copy_key, .arg = &c, .error = error}};
-    char size[32];
     uint64_t port;
     int rc;
 
@@ -76,7 +79,7 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     if (args->json)
         printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n", c.feed.n_done, c.bytes);
     else
-        printf("%" PRIu64 " keys, %s, copied to %s\n", c.feed.n_done,
-               print_bytes(size, sizeof size, c.bytes), c.to.where);
+        printf("%" PRIu64 " keys, %s, copied to %s\n", c.feed.n_done, print_bytes(c.bytes).text,
+               c.to.where);
     return 0;
 }

@@ -1,5 +1,10 @@
-/* export.c - see export.h. */
-#include "core/ctl/export.h"
+/* export.c - every key of a node or cluster into an RDB file that Redis and Valkey load.
+ *
+ * It is not one moment's copy (walk.h).  The file has the oldest version that holds its values; it
+ * is written as FILE.part, read back, synced and then named.  Memory: at most 64 bytes per key of
+ * a database, since SCAN may bring a key twice, and a file that has one twice is not loaded.
+ */
+#include "core/ctl/commands.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -230,7 +235,6 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
                        .db = WALK_DATABASES};
     struct walk walk = {
         .from = link, .absolute = true, .visit = export_key, .arg = &e, .error = error};
-    char size[32];
     int rc = link_prepare_bulk(link, error);
 
     interrupt_watch();
@@ -251,6 +255,6 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     else
         printf("%s: %" PRIu64
                " keys, %s, RDB version %u; read key by key, so not one moment's copy\n",
-               e.file.name, e.n_keys, print_bytes(size, sizeof size, e.offset), e.version);
+               e.file.name, e.n_keys, print_bytes(e.offset).text, e.version);
     return 0;
 }

@@ -56,10 +56,9 @@ int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, s
 
 int files_lock(const char *dir, struct error *error)
 {
-    char path[SEGMENT_PATH_BYTES];
     int pid = 0, fd;
 
-    if (snprintf(path, sizeof path, "%s/lock", dir) >= (int)sizeof path || access(dir, F_OK) != 0)
+    if (access(dir, F_OK) != 0)
         return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", dir);
     fd = disk_lock(dir, &pid);
     if (fd == -EWOULDBLOCK)
@@ -85,6 +84,8 @@ struct verify {
     uint32_t n_lines;
     uint64_t snapshot_position; /* of the newest sound one */
     uint64_t log_end;           /* 0: not known */
+    uint64_t *segments;         /* their numbers, rising */
+    size_t n_segments;
     bool has_snapshot;
 };
 
@@ -99,11 +100,8 @@ static void say(struct verify *verify, const char *line)
         puts(line);
         return;
     }
-    fputs("{\"file\":", stdout);
-    print_json_text(stdout, slice_of(line, colon != NULL ? (size_t)(colon - line) : 0));
-    fputs(",\"text\":", stdout);
-    if (colon != NULL) line = colon + 2;
-    print_json_text(stdout, slice_of_text(line));
+    print_json_text("{\"file\":", slice_of(line, colon != NULL ? (size_t)(colon - line) : 0));
+    print_json_text(",\"text\":", slice_of_text(colon != NULL ? colon + 2 : line));
     puts("}");
 }
 
@@ -111,6 +109,13 @@ static void damaged(struct verify *verify, enum gravity gravity, const struct er
 {
     if (gravity > verify->gravity) verify->gravest = *error;
     if (gravity > verify->gravity) verify->gravity = gravity;
+}
+
+/* report_fault - of a snapshot or the folder: a line now, and perhaps the last word. */
+static void report_fault(struct verify *verify, const struct error *why)
+{
+    say(verify, why->text);
+    damaged(verify, SNAPSHOT_OR_FOLDER, why);
 }
 
 static void on_line(void *arg, const char *line) { say(arg, line); }
@@ -132,26 +137,25 @@ static void on_bad_manifest(void *arg, const char *sentence)
 static int verify_snapshot(struct verify *verify, const struct snapshot_found *found,
                            struct error *error)
 {
-    char line[640], size[32], when[32];
+    char line[640];
     struct error why = {0};
     int rc = snapshot_verify(verify->disk, verify->dir, found, on_verify_progress, verify, &why);
 
     if (rc != 0 && rc != LOOM_E_CORRUPT && rc != LOOM_E_IO)
         return error_set(error, rc, "%s", why.text);
     if (rc != 0) {
-        snprintf(line, sizeof line, "%s: %s", found->name, why.text);
         error_wrap(&why, "%s", found->name);
-        damaged(verify, SNAPSHOT_OR_FOLDER, &why);
-    } else {
-        snprintf(line, sizeof line,
-                 "%s: %" PRIu32 " groups, %" PRIu64 " items, %s, taken %s, "
-                 "position %" PRIu64,
-                 found->name, found->cut.n_groups, found->totals.n_records,
-                 print_bytes(size, sizeof size, found->totals.disk_bytes),
-                 print_time(when, sizeof when, found->taken_ms), found->cut.position);
-        if (!verify->has_snapshot) verify->snapshot_position = found->cut.position;
-        verify->has_snapshot = true;
+        report_fault(verify, &why);
+        return 0;
     }
+    snprintf(line, sizeof line,
+             "%s: %" PRIu32 " groups, %" PRIu64 " items, %s, taken %s, "
+             "position %" PRIu64,
+             found->name, found->cut.n_groups, found->totals.n_records,
+             print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text,
+             found->cut.position);
+    if (!verify->has_snapshot) verify->snapshot_position = found->cut.position;
+    verify->has_snapshot = true;
     say(verify, line);
     return 0;
 }
@@ -183,46 +187,34 @@ static int verify_log(struct verify *verify, struct error *error)
 }
 
 /* Does the log begin where the newest snapshot ends, or before? */
-static int verify_begin(struct verify *verify, struct error *error)
+static void verify_begin(struct verify *verify)
 {
-    uint64_t *numbers = NULL, first = 0;
     struct error why = {0};
-    size_t n = 0;
-    int rc = segment_list(verify->disk, verify->dir, &numbers, &n, error);
+    uint64_t first = 0;
 
-    if (rc == 0 && n > 0 &&
-        scan_position(verify->disk, verify->dir, numbers[0], &first, NULL) == 0 &&
-        first > verify->snapshot_position) {
-        error_set(&why, LOOM_E_CORRUPT,
-                  "%016" PRIx64 ".dat: the log begins at position %" PRIu64
-                  ", but is needed from %" PRIu64 " on: an older segment or a snapshot is missing; "
-                  "bring it back, or restore a backup",
-                  numbers[0], first, verify->snapshot_position);
-        say(verify, why.text);
-        damaged(verify, SNAPSHOT_OR_FOLDER, &why);
-    }
-    mem_free(MEM_BUFFER, numbers);
-    return rc;
+    if (verify->n_segments == 0 ||
+        scan_position(verify->disk, verify->dir, verify->segments[0], &first, NULL) != 0 ||
+        first <= verify->snapshot_position)
+        return;
+    error_set(&why, LOOM_E_CORRUPT,
+              "%016" PRIx64 ".dat: the log begins at position %" PRIu64
+              ", but is needed from %" PRIu64 " on: an older segment or a snapshot is missing; "
+              "bring it back, or restore a backup",
+              verify->segments[0], first, verify->snapshot_position);
+    report_fault(verify, &why);
 }
 
 /* Does it reach that far? */
-static int verify_end(struct verify *verify, struct error *error)
+static void verify_end(struct verify *verify)
 {
-    uint64_t *numbers = NULL;
     struct error why = {0};
-    size_t n = 0;
-    int rc;
 
-    if (verify->log_end == 0 || verify->log_end >= verify->snapshot_position) return 0;
-    rc = segment_list(verify->disk, verify->dir, &numbers, &n, error);
-    if (rc == 0 && n > 0) {
-        recover_short(verify->dir, numbers[n - 1], verify->log_end, verify->snapshot_position,
-                      &why);
-        say(verify, why.text);
-        damaged(verify, SNAPSHOT_OR_FOLDER, &why);
-    }
-    mem_free(MEM_BUFFER, numbers);
-    return rc;
+    if (verify->n_segments == 0 || verify->log_end == 0 ||
+        verify->log_end >= verify->snapshot_position)
+        return;
+    recover_short(verify->dir, verify->segments[verify->n_segments - 1], verify->log_end,
+                  verify->snapshot_position, &why);
+    report_fault(verify, &why);
 }
 
 /* Nothing can be started without the file that says whose log it is. */
@@ -238,8 +230,7 @@ static void verify_owner(struct verify *verify)
     error_set(&why, LOOM_E_CORRUPT,
               "node: the file is missing, which says whose log this is: put back the one of a copy "
               "of this folder, or restore a backup into an empty one");
-    say(verify, why.text);
-    damaged(verify, SNAPSHOT_OR_FOLDER, &why);
+    report_fault(verify, &why);
 }
 
 /* Looking on while a node writes: what changes meanwhile is no damage. */
@@ -276,7 +267,7 @@ static int verdict(struct verify *verify, struct error *error)
 /* A backup is verified as it is restored, but for the writing. */
 static int verify_backup(struct verify *verify, struct error *error)
 {
-    char line[640], size[32], when[32];
+    char line[640];
     struct snapshot_found found;
     int fd = open(verify->dir, O_RDONLY | O_CLOEXEC), rc;
 
@@ -290,8 +281,7 @@ static int verify_backup(struct verify *verify, struct error *error)
              "%.300s: a backup of %" PRIu64 " items in %" PRIu32 " groups, %s, "
              "the node as of %s",
              verify->dir, found.totals.n_records, found.cut.n_groups,
-             print_bytes(size, sizeof size, found.totals.disk_bytes),
-             print_time(when, sizeof when, found.taken_ms));
+             print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
     snapshot_forget(&found);
     say(verify, line);
     return verdict(verify, error);
@@ -312,12 +302,15 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
     meter_begin(&verify.meter, "verifying snapshots"); /* first: what they hold, the log need not */
     rc = verify_snapshots(&verify, error);
     meter_clear(&verify.meter);
-    if (rc == 0) rc = verify_begin(&verify, error);
+    if (rc == 0)
+        rc = segment_list(verify.disk, verify.dir, &verify.segments, &verify.n_segments, error);
+    if (rc == 0) verify_begin(&verify);
     meter_begin(&verify.meter, "verifying the log");
     if (rc == 0) rc = verify_log(&verify, error);
     meter_clear(&verify.meter);
     if (used) verify.log_end = 0; /* a start would find another one */
-    if (rc == 0) rc = verify_end(&verify, error);
+    if (rc == 0) verify_end(&verify);
     if (rc == 0) verify_owner(&verify);
+    mem_free(MEM_BUFFER, verify.segments);
     return rc != 0 ? rc : verdict(&verify, error);
 }

@@ -1,5 +1,12 @@
-/* follow.c - see follow.h. */
-#include "core/ctl/follow.h"
+/* follow.c - a running Redis or Valkey, followed as its replica until control-C.
+ *
+ *   PSYNC ? -1  ->  +FULLRESYNC id offset, an RDB file ($length, or $EOF:mark ... mark), commands
+ *
+ * An offset is acknowledged when the target has done all before it, so WAIT at the source waits for
+ * the target.  Control-C ends it once the target has what the source had then.  A lost connection
+ * or a command that the target refuses ends it with a failure: it cannot be resumed.
+ */
+#include "core/ctl/commands.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -76,29 +83,18 @@ static int acknowledge(struct follow *f)
 
 static int ask_newest(struct follow *f)
 {
-    static const char field[] = "\nmaster_repl_offset:";
-    const char *words[] = {"INFO", "replication"};
-    redisReply *reply = NULL;
-    int rc = link_ask(&f->aside, 2, words, &reply, f->error);
-
-    if (rc != 0) return rc;
-    const char *at = reply->type == REDIS_REPLY_STRING ? strstr(reply->str, field) : NULL;
-
-    if (at == NULL) rc = not_replication(f, "master_repl_offset in INFO");
-    else f->newest = strtoull(at + strlen(field), NULL, 10);
-    freeReplyObject(reply);
-    return rc;
+    return link_ask_info(&f->aside, "replication", "master_repl_offset", &f->newest, f->error);
 }
 
 static int report_lag(struct follow *f)
 {
-    char line[160], lag[32];
+    char line[160];
     int rc = acknowledge(f);
 
     if (rc == 0 && !f->ending) rc = ask_newest(f);
     if (rc != 0) return rc;
-    print_bytes(lag, sizeof lag, f->newest > f->applied ? f->newest - f->applied : 0);
-    snprintf(line, sizeof line, "following: %" PRIu64 " commands, %s behind", f->n_commands, lag);
+    snprintf(line, sizeof line, "following: %" PRIu64 " commands, %s behind", f->n_commands,
+             print_bytes(f->newest > f->applied ? f->newest - f->applied : 0).text);
     meter_say(&f->meter, line);
     return 0;
 }
@@ -179,12 +175,13 @@ static int read_sentence(struct follow *f, char ret[LINE_BYTES])
 static int ask_for_all(struct follow *f)
 {
     /* Valkey sends hashes with expiring fields only to a replica of a version that has them. */
-    const char *offers[][3] = {{"REPLCONF", "capa", "eof"}, {"REPLCONF", "version", "9.0.0"}};
+    const char *const *offers[] = {WORDS("REPLCONF", "capa", "eof"),
+                                   WORDS("REPLCONF", "version", "9.0.0")};
     char line[LINE_BYTES];
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && i < sizeof offers / sizeof *offers; i++) {
-        rc = link_tell(&f->source, 3, offers[i], f->error);
+        rc = link_tell(&f->source, offers[i], f->error);
         if (rc == LOOM_E_INVALID) rc = 0; /* it does without */
     }
     if (rc == 0) rc = tell_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
@@ -259,12 +256,9 @@ static int read_command(struct follow *f, struct slice ret[2])
 
 static void note_place(struct follow *f, const struct slice words[2])
 {
-    char name[24], key[80];
-
-    print_plain(name, sizeof name, words[0]);
-    print_plain(key, sizeof key, words[1]);
     snprintf(f->place, sizeof f->place, "%s%s \"%s\" in database %" PRIu64,
-             f->in_transaction ? "the transaction that begins with " : "", name, key, f->db);
+             f->in_transaction ? "the transaction that begins with " : "", PLAIN(24, words[0]),
+             PLAIN(80, words[1]), f->db);
 }
 
 static void queue_command(struct follow *f, struct slice wire)
@@ -373,7 +367,6 @@ static int follow_source(struct follow *f)
 /* A key that the source does not have would stay, and its commands would go on from that value. */
 static int check_no_keys(struct link *link, struct error *error)
 {
-    const char *words[] = {"SELECT", "0"};
     struct walk walk = {.from = link, .error = error};
     int rc = walk_count(&walk);
 
@@ -382,7 +375,7 @@ static int check_no_keys(struct link *link, struct error *error)
                          "%s: it has %" PRIu64 " keys, and those that the source lacks would stay: "
                          "FLUSHALL there, or say --yes",
                          link->where, walk.n_expected);
-    return rc == 0 ? link_tell(link, 2, words, error) : rc;
+    return rc == 0 ? link_tell(link, WORDS("SELECT", "0"), error) : rc;
 }
 
 static int open_source(struct follow *f, const char *address)

@@ -60,12 +60,6 @@ int grid_add_map(struct grid *grid, const redisReply *map, struct error *error)
 
 /* --- JSON ------------------------------------------------------------------------------------- */
 
-static void json_item(const redisReply *item)
-{
-    if (item->type == REDIS_REPLY_INTEGER) printf("%lld", item->integer);
-    else print_json_text(stdout, cell_text(item));
-}
-
 static void json_list(const redisReply *list, bool pairs)
 {
     size_t n = list == NULL ? 0 : list->elements;
@@ -73,7 +67,9 @@ static void json_list(const redisReply *list, bool pairs)
     putchar(pairs ? '{' : '[');
     for (size_t i = 0; i < n; i++) {
         if (i > 0) putchar(pairs && i % 2 == 1 ? ':' : ',');
-        json_item(list->element[i]);
+        if (list->element[i]->type == REDIS_REPLY_INTEGER)
+            printf("%lld", list->element[i]->integer);
+        else print_json_text("", cell_text(list->element[i]));
     }
     putchar(pairs ? '}' : ']');
 }
@@ -81,7 +77,7 @@ static void json_list(const redisReply *list, bool pairs)
 static void json_cell(const struct grid_cell *cell, enum grid_form form)
 {
     switch (form) {
-    case GRID_TEXT: print_json_text(stdout, cell->text); break;
+    case GRID_TEXT: print_json_text("", cell->text); break;
     case GRID_WORDS: json_list(cell->list, false); break;
     case GRID_PAIRS: json_list(cell->list, true); break;
     default: printf("%" PRId64, cell->number); break;
@@ -101,7 +97,7 @@ static void print_json(const struct grid *grid)
 
 /* --- the table -------------------------------------------------------------------------------- */
 
-static size_t plain_list(char *at, const redisReply *list, bool pairs)
+static const char *plain_list(char *at, const redisReply *list, bool pairs)
 {
     size_t used = 0, n = list == NULL ? 0 : list->elements;
 
@@ -113,28 +109,23 @@ static size_t plain_list(char *at, const redisReply *list, bool pairs)
                                      pairs && i % 2 == 1 ? '=' : ' ');
         if (item->type == REDIS_REPLY_INTEGER)
             used += (size_t)snprintf(at + used, CELL_BYTES - used, "%lld", item->integer);
-        else used += print_plain(at + used, CELL_BYTES - used, cell_text(item));
+        else used += strlen(print_plain(at + used, CELL_BYTES - used, cell_text(item)));
         if (used >= CELL_BYTES) used = CELL_BYTES - 1;
     }
-    return used;
+    return at;
 }
 
-static size_t plain_cell(char *at, const struct grid_cell *cell, enum grid_form form)
+/* plain_cell - into at, which it returns. */
+static const char *plain_cell(char *at, const struct grid_cell *cell, enum grid_form form)
 {
-    time_t when = (time_t)cell->number;
-    struct tm tm;
-
     switch (form) {
     case GRID_TEXT: return print_plain(at, CELL_BYTES, cell->text);
     case GRID_WORDS: return plain_list(at, cell->list, false);
     case GRID_PAIRS: return plain_list(at, cell->list, true);
-    case GRID_BYTES: return strlen(print_bytes(at, CELL_BYTES, (uint64_t)cell->number));
-    case GRID_TIME:
-        if (gmtime_r(&when, &tm) == NULL) break;
-        return strftime(at, CELL_BYTES, "%Y-%m-%dT%H:%M:%SZ", &tm);
-    default: break;
+    case GRID_BYTES: return strcpy(at, print_bytes((uint64_t)cell->number).text);
+    case GRID_TIME: return strcpy(at, print_time((uint64_t)cell->number * 1000).text);
+    default: snprintf(at, CELL_BYTES, "%" PRId64, cell->number); return at;
     }
-    return (size_t)snprintf(at, CELL_BYTES, "%" PRId64, cell->number);
 }
 
 static bool is_right(enum grid_form form) { return form == GRID_NUMBER || form == GRID_BYTES; }
@@ -156,7 +147,7 @@ static void print_table(const struct grid *grid)
         const struct grid_column *column = &grid->columns[i];
         widths[i] = strlen(column->name);
         for (size_t row = 0; row < grid->n_rows; row++) {
-            size_t n = plain_cell(text, cell_at(grid, row, i), column->form);
+            size_t n = strlen(plain_cell(text, cell_at(grid, row, i), column->form));
             if (n > widths[i]) widths[i] = n;
         }
     }
@@ -169,10 +160,9 @@ static void print_table(const struct grid *grid)
     }
     putchar('\n');
     for (size_t row = 0; row < grid->n_rows; row++) {
-        for (size_t i = 0; i < grid->n_columns; i++) {
-            plain_cell(text, cell_at(grid, row, i), grid->columns[i].form);
-            print_cell(grid, i, text, widths[i]);
-        }
+        for (size_t i = 0; i < grid->n_columns; i++)
+            print_cell(grid, i, plain_cell(text, cell_at(grid, row, i), grid->columns[i].form),
+                       widths[i]);
         putchar('\n');
     }
 }

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/time.h>
 
@@ -72,6 +73,59 @@ static int authenticate(struct link *link, const char *password, struct error *e
     return rc;
 }
 
+/* NULL: not set, or empty. */
+static const char *variable_of(const char *prefix, const char *name)
+{
+    char whole[64];
+
+    snprintf(whole, sizeof whole, "%s_%s", prefix, name);
+    const char *value = getenv(whole);
+
+    return value != NULL && *value != '\0' ? value : NULL;
+}
+
+void link_tls_from_environment(struct link_tls *tls, const char *prefix)
+{
+    const struct {
+        const char *name, **value;
+    } texts[] = {
+        {"CACERT", &tls->cacert}, {"CERT", &tls->cert}, {"KEY", &tls->key}, {"SNI", &tls->sni}};
+    const char *wanted = variable_of(prefix, "TLS");
+
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        const char *value = variable_of(prefix, texts[i].name);
+
+        if (value == NULL) continue;
+        *texts[i].value = value;
+        tls->on = true;
+    }
+    if (wanted == NULL) return;
+    struct slice word = slice_of_text(wanted);
+
+    tls->on = !slice_is(word, "no") && !slice_is(word, "off") && !slice_is(word, "false") &&
+              !slice_is(word, "0");
+}
+
+/* link_tls_begin - on a link that is connected and has said nothing: from here on its socket is a
+ * relay's (tls/relay.h).  LOOM_E_CONFIG: the files; LOOM_E_IO: the handshake. */
+static int link_tls_begin(struct link *link, const char *host, struct error *error)
+{
+    const struct link_tls *tls = &link->tls;
+    const struct tls_settings settings = {.cert_file = tls->cert,
+                                          .key_file = tls->key != NULL ? tls->key : tls->cert,
+                                          .ca_file = tls->cacert,
+                                          .system_ca = true};
+    struct tls_context *context = NULL;
+    int rc = tls_context_open(&settings, &context, error), fd = link->redis->fd;
+
+    if (rc != 0) return rc;
+    link->redis->fd = -1;
+    rc = tls_relay_open(context, fd, tls->sni != NULL ? tls->sni : host, LINK_REPLY_MS,
+                        &link->relay, &link->redis->fd, error);
+    tls_context_release(context);
+    return rc == 0 ? 0 : error_wrap(error, "%s", link->where);
+}
+
 int link_open(struct link *link, const char *host, uint16_t port, const char *password,
               struct error *error)
 {
@@ -116,24 +170,37 @@ int link_refused(const struct link *link, const redisReply *reply, struct error 
     return rc;
 }
 
-int link_ask(struct link *link, int n_words, const char *const *words, redisReply **ret,
-             struct error *error)
+int link_ask(struct link *link, const char *const *words, redisReply **ret, struct error *error)
 {
-    if (redisAppendCommandArgv(link->redis, n_words, (const char **)(uintptr_t)words, NULL) !=
-        REDIS_OK)
+    int n = 0;
+
+    while (words[n] != NULL) n++;
+    if (redisAppendCommandArgv(link->redis, n, (const char **)(uintptr_t)words, NULL) != REDIS_OK)
         return broken(link, errno, error);
     return link_receive(link, ret, error);
 }
 
-int link_ask_for(struct link *link, int type, int n_words, const char *const *words,
-                 redisReply **ret, struct error *error)
+int link_ask_for(struct link *link, int type, const char *const *words, redisReply **ret,
+                 struct error *error)
 {
     char command[32];
-    int rc = link_ask(link, n_words, words, ret, error);
+    int rc = link_ask(link, words, ret, error);
 
     if (rc != 0 || (*ret)->type == type) return rc;
     snprintf(command, sizeof command, "%s %s", words[0], words[1]);
     return link_unexpected(link, command, error);
+}
+
+int link_ask_info(struct link *link, const char *section, const char *name, uint64_t *ret,
+                  struct error *error)
+{
+    redisReply *info = NULL;
+    int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO", section), &info, error);
+
+    if (rc == 0 && !bytes_to_u64(link_info_field(bulk_of(info), name), ret))
+        rc = error_set(error, LOOM_E_INVALID, "%s: expected %s in INFO", link->where, name);
+    freeReplyObject(info);
+    return rc;
 }
 
 int link_send(struct link *link, int n_words, const struct slice *words, struct error *error)
@@ -179,9 +246,8 @@ int link_receive_any(struct link *link, redisReply **ret, struct error *error)
 
 int link_prepare_bulk(struct link *link, struct error *error)
 {
-    const char *words[] = {"CONFIG", "GET", "cluster.routing"};
     redisReply *reply = NULL;
-    int rc = link_ask(link, 3, words, &reply, error);
+    int rc = link_ask(link, WORDS("CONFIG", "GET", "cluster.routing"), &reply, error);
 
     if (rc != 0) return rc;
     if (reply->elements == 2 && slice_is(bulk_of(reply->element[1]), "redirect"))
@@ -194,10 +260,10 @@ int link_prepare_bulk(struct link *link, struct error *error)
     return rc;
 }
 
-int link_tell(struct link *link, int n_words, const char *const *words, struct error *error)
+int link_tell(struct link *link, const char *const *words, struct error *error)
 {
     redisReply *reply = NULL;
-    int rc = link_ask(link, n_words, words, &reply, error);
+    int rc = link_ask(link, words, &reply, error);
 
     if (rc == 0) freeReplyObject(reply);
     return rc;
@@ -253,6 +319,14 @@ struct slice link_value_in(struct slice text, const char *name, char equals, cha
         at += bytes + 1;
     }
     return slice_of("", 0);
+}
+
+struct slice link_info_field(struct slice info, const char *name)
+{
+    struct slice value = link_value_in(info, name, ':', '\n');
+
+    if (value.bytes > 0 && value.at[value.bytes - 1] == '\r') value.bytes--;
+    return value;
 }
 
 int link_unexpected(const struct link *link, const char *command, struct error *error)

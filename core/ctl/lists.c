@@ -1,5 +1,5 @@
 /* lists.c - replies into tables: plugins, keys of the configuration, slow commands, clients. */
-#include "core/ctl/lists.h"
+#include "core/ctl/commands.h"
 
 #include <string.h>
 
@@ -18,20 +18,18 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
                                                  {"memory", GRID_BYTES, "memory-bytes"},
                                                  {"options", GRID_PAIRS, NULL},
                                                  {"counters", GRID_PAIRS, NULL}};
-    const char *list_words[] = {"PLUGIN", "LIST"};
     redisReply *list = NULL, *infos[PLUGINS_MAX] = {0};
     struct grid grid = GRID_OF(columns);
-    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, 2, list_words, &list, error);
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("PLUGIN", "LIST"), &list, error);
 
     if (rc == 0 && list->elements > PLUGINS_MAX) rc = link_unexpected(link, "PLUGIN LIST", error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         struct slice kind = link_text(list->element[i], "kind"),
                      name = link_text(list->element[i], "name");
         char full[160];
-        const char *info_words[] = {"PLUGIN", "INFO", full};
         snprintf(full, sizeof full, "%.*s.%.*s", (int)kind.bytes, kind.at, (int)name.bytes,
                  name.at);
-        rc = link_ask(link, 3, info_words, &infos[i], error);
+        rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &infos[i], error);
         if (rc == 0) rc = grid_add_map(&grid, infos[i], error);
     }
     rc = grid_end(&grid, rc, args->json);
@@ -57,10 +55,10 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
 {
     static const struct grid_column columns[] = {{"key", GRID_TEXT, NULL},
                                                  {"value", GRID_TEXT, NULL}};
-    const char *words[] = {"CONFIG", "GET", args->words[0]};
+    const char *const *words = WORDS("CONFIG", "GET", args->words[0]);
     struct grid grid = GRID_OF(columns);
     redisReply *list = NULL;
-    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, 3, words, &list, error);
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
 
     for (size_t i = 0; rc == 0 && i + 1 < list->elements; i += 2) {
         struct grid_cell row[] = {grid_cell_of(list->element[i]),
@@ -96,10 +94,10 @@ int list_slowlog(struct link *link, const struct ctl_args *args, struct error *e
     static const struct grid_column columns[] = {
         {"id", GRID_NUMBER, NULL},   {"time", GRID_TIME, NULL}, {"microseconds", GRID_NUMBER, NULL},
         {"client", GRID_TEXT, NULL}, {"name", GRID_TEXT, NULL}, {"command", GRID_WORDS, NULL}};
-    const char *words[] = {"SLOWLOG", "GET", args->n_words > 0 ? args->words[0] : "10"};
+    const char *const *words = WORDS("SLOWLOG", "GET", args->n_words > 0 ? args->words[0] : "10");
     struct grid grid = GRID_OF(columns);
     redisReply *list = NULL;
-    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, 3, words, &list, error);
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
         rc = add_slow(&grid, link, list->element[i], error);
@@ -128,10 +126,9 @@ int list_clients(struct link *link, const struct ctl_args *args, struct error *e
         {"id", GRID_NUMBER, NULL},  {"addr", GRID_TEXT, NULL},   {"name", GRID_TEXT, NULL},
         {"age", GRID_NUMBER, NULL}, {"idle", GRID_NUMBER, NULL}, {"db", GRID_NUMBER, NULL},
         {"cmd", GRID_TEXT, NULL}};
-    const char *words[] = {"CLIENT", "LIST"};
     struct grid grid = GRID_OF(columns);
     redisReply *list = NULL;
-    int rc = link_ask_for(link, REDIS_REPLY_STRING, 2, words, &list, error);
+    int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("CLIENT", "LIST"), &list, error);
 
     for (const char *at = rc == 0 ? list->str : ""; rc == 0 && *at != '\0';) {
         size_t n = strcspn(at, "\n");

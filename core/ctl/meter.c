@@ -38,19 +38,15 @@ static int bar(char *at, size_t room, const char *what, double share)
 char *meter_line(char *at, size_t room, const char *what, uint64_t done, uint64_t all,
                  uint64_t took_ns)
 {
-    char so_far[32], whole[32], pace[32];
-    int n;
+    int n = all == 0 ? snprintf(at, room, "%s: %s", what, print_bytes(done).text)
+                     : bar(at, room, what, (double)done / (double)all);
 
-    print_bytes(so_far, sizeof so_far, done);
-    print_bytes(whole, sizeof whole, all);
-    if (all == 0) n = snprintf(at, room, "%s: %s", what, so_far);
-    else n = bar(at, room, what, (double)done / (double)all);
     if (all != 0 && n > 0 && (size_t)n < room)
-        n += snprintf(at + n, room - (size_t)n, "  %s of %s", so_far, whole);
-    if (took_ns > 0 && n > 0 && (size_t)n < room) {
-        print_bytes(pace, sizeof pace, (uint64_t)((double)done * 1e9 / (double)took_ns));
-        snprintf(at + n, room - (size_t)n, ", %s/s", pace);
-    }
+        n += snprintf(at + n, room - (size_t)n, "  %s of %s", print_bytes(done).text,
+                      print_bytes(all).text);
+    if (took_ns > 0 && n > 0 && (size_t)n < room)
+        snprintf(at + n, room - (size_t)n, ", %s/s",
+                 print_bytes((uint64_t)((double)done * 1e9 / (double)took_ns)).text);
     return at;
 }
 

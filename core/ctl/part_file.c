@@ -2,6 +2,7 @@
 #include "core/ctl/part_file.h"
 
 #include <errno.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -36,8 +37,6 @@ int part_file_open(struct part_file *file, struct error *error)
 int part_file_commit(struct part_file *file, struct error *error)
 {
     char dir[PART_FILE_PATH_BYTES];
-    char *slash;
-    int rc;
 
     if (fsync(file->fd) != 0) return io_failed(file->part, "cannot be synced", errno, error);
     /* link(), not rename(): a file that has come meanwhile is not replaced. */
@@ -47,10 +46,10 @@ int part_file_commit(struct part_file *file, struct error *error)
     unlink(file->part);
     file->part[0] = '\0';
     snprintf(dir, sizeof dir, "%s", file->name);
-    slash = strrchr(dir, '/');
-    if (slash != NULL) slash[slash == dir] = '\0';
-    rc = disk_real()->ops->sync_dir(disk_real(), slash != NULL ? dir : ".");
-    return rc == 0 ? 0 : io_failed(dir, "cannot be synced", -rc, error);
+    const char *folder = dirname(dir);
+    int rc = disk_real()->ops->sync_dir(disk_real(), folder);
+
+    return rc == 0 ? 0 : io_failed(folder, "cannot be synced", -rc, error);
 }
 
 void part_file_close(struct part_file *file)

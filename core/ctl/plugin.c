@@ -1,7 +1,8 @@
-/* plugin.c - see plugin.h. */
-#include "core/ctl/plugin.h"
+/* plugin.c - see commands.h. */
+#include "core/ctl/commands.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -111,37 +112,20 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
 
 /* ---- swap ------------------------------------------------------------------------------------ */
 
-static int ask_entries_left(struct link *link, unsigned long long *ret, struct error *error)
-{
-    static const char field[] = "eviction_swap_left:";
-    const char *words[] = {"INFO", "loomcache"};
-    redisReply *info = NULL;
-    int rc = link_ask(link, 2, words, &info, error);
-    const char *at = rc == 0 && info->str != NULL ? strstr(info->str, field) : NULL;
-
-    if (at != NULL) *ret = strtoull(at + strlen(field), NULL, 10);
-    else if (rc == 0) rc = link_unexpected(link, "INFO", error);
-    freeReplyObject(info);
-    return rc;
-}
-
 /* ask_unstarted - of an exporter or a discovery, which start after the reply, or are taken back. */
-static int ask_unstarted(struct link *link, const char *kind, const char *name,
-                         unsigned long long *ret, struct error *error)
+static int ask_unstarted(struct link *link, const char *kind, const char *name, uint64_t *ret,
+                         struct error *error)
 {
+    const char *key = strcasecmp(kind, "exporter") == 0 ? "exporter.plugins" : "discovery.plugin";
     char full[128];
-    const char *about[] = {"PLUGIN", "INFO", full};
-    const char *get[] = {"CONFIG", "GET",
-                         strcasecmp(kind, "exporter") == 0 ? "exporter.plugins"
-                                                           : "discovery.plugin"};
     redisReply *info = NULL, *setting = NULL;
 
     snprintf(full, sizeof full, "%s.%s", kind, name);
-    int rc = link_ask(link, 3, about, &info, error);
+    int rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &info, error);
 
-    if (rc == 0) rc = link_ask(link, 3, get, &setting, error);
+    if (rc == 0) rc = link_ask(link, WORDS("CONFIG", "GET", key), &setting, error);
     const redisReply *n = rc == 0 ? link_field(info, "instances", REDIS_REPLY_INTEGER) : NULL;
-    const redisReply *chosen = rc == 0 ? link_field(setting, get[2], REDIS_REPLY_STRING) : NULL;
+    const redisReply *chosen = rc == 0 ? link_field(setting, key, REDIS_REPLY_STRING) : NULL;
 
     if (n == NULL || chosen == NULL)
         rc = rc != 0 ? rc : link_unexpected(link, "PLUGIN INFO", error);
@@ -156,19 +140,18 @@ static int ask_unstarted(struct link *link, const char *kind, const char *name,
 
 static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *words[] = {"PLUGIN", "SWAP", args->words[0], args->words[1]};
     bool is_policy = strcasecmp(args->words[0], "eviction") == 0;
-    unsigned long long left = 1;
-    int rc = link_tell(link, 4, words, error);
+    uint64_t left = 1;
+    int rc = link_tell(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
         if (n == LOOKS_MAX)
             return error_set(error, LOOM_E_TIMEOUT, "%s has not finished the swap", link->where);
         usleep(LOOK_EVERY_US);
-        rc = is_policy ? ask_entries_left(link, &left, error)
+        rc = is_policy ? link_ask_info(link, "loomcache", "eviction_swap_left", &left, error)
                        : ask_unstarted(link, args->words[0], args->words[1], &left, error);
         if (rc == 0 && is_policy && left > 0 && n % 10 == 9)
-            fprintf(stderr, "%s: %llu entries to move\n", link->where, left);
+            fprintf(stderr, "%s: %" PRIu64 " entries to move\n", link->where, left);
     }
     if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);
     return rc;
@@ -179,11 +162,10 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
 {
     const redisReply *host = link_field(member, "host", REDIS_REPLY_STRING);
     const redisReply *port = link_field(member, "port", REDIS_REPLY_INTEGER);
-    struct link link = {.tls = args->tls};
+    struct link link = {.tls = args->tls, .user = args->user};
 
     if (host == NULL || port == NULL)
         return error_set(error, LOOM_E_INVALID, "a member has no address");
-    link.user = args->user;
     int rc = link_open(&link, host->str, (uint16_t)port->integer, args->password, error);
 
     if (rc != 0) return rc;
@@ -194,16 +176,13 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
 
 int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *words[] = {"LOOM.CLUSTER", "MEMBERS"};
     redisReply *members = NULL;
-    int rc = link_ask(link, 2, words, &members, error);
+    int rc = link_ask(link, WORDS("LOOM.CLUSTER", "MEMBERS"), &members, error);
     bool is_cluster = rc == 0 && members->type == REDIS_REPLY_ARRAY && members->elements > 1;
 
     if (!is_cluster) rc = swap_at_node(link, args, error);
     for (size_t i = 0; is_cluster && rc == 0 && i < members->elements; i++) {
-        const redisReply *state = link_field(members->element[i], "state", REDIS_REPLY_STRING);
-
-        if (state != NULL && strcmp(state->str, "removed") == 0) continue;
+        if (slice_is(link_text(members->element[i], "state"), "removed")) continue;
         if ((rc = swap_at_member(members->element[i], args, error)) != 0)
             error_wrap(error, "stopped; the members that are not named above are as they were");
     }

@@ -6,27 +6,22 @@
 #include <time.h>
 #include <unistd.h>
 
-void print_json_text(FILE *out, struct slice text)
+void print_json_text(const char *before, struct slice text)
 {
-    const unsigned char *at = (const unsigned char *)text.at, *end = at + text.bytes;
+    printf("%s\"", before);
+    for (size_t i = 0, n; i < text.bytes; i += n > 0 ? n : 1) {
+        unsigned char c = (unsigned char)text.at[i];
 
-    putc('"', out);
-    while (at < end) {
-        size_t n = bytes_utf8_length(slice_of(at, (size_t)(end - at)));
-        if (n == 0) {
-            fputs("\\ufffd", out);
-            at++;
-            continue;
-        }
-        if (*at == '"' || *at == '\\') fprintf(out, "\\%c", *at);
-        else if (*at < ' ' || *at == 0x7f) fprintf(out, "\\u%04x", *at);
-        else fwrite(at, 1, n, out);
-        at += n;
+        n = bytes_utf8_length(slice_of(text.at + i, text.bytes - i));
+        if (n == 0) fputs("\\ufffd", stdout);
+        else if (c == '"' || c == '\\') printf("\\%c", c);
+        else if (c < ' ' || c == 0x7f) printf("\\u%04x", c);
+        else fwrite(text.at + i, 1, n, stdout);
     }
-    putc('"', out);
+    putchar('"');
 }
 
-size_t print_plain(char *at, size_t room, struct slice text)
+char *print_plain(char *at, size_t room, struct slice text)
 {
     size_t used = 0;
 
@@ -36,15 +31,15 @@ size_t print_plain(char *at, size_t room, struct slice text)
         size_t n = printable ? 1 : 4;
         bool last = i + 1 == text.bytes;
         if (used + n + (last ? 1 : 4) > room) { /* the dots and the NUL must fit as well */
-            used += (size_t)snprintf(at + used, room - used, "...");
-            return used < room ? used : room - 1;
+            snprintf(at + used, room - used, "...");
+            return at;
         }
         if (printable) at[used] = (char)c;
         else snprintf(at + used, room - used, "\\x%02x", c);
         used += n;
     }
     at[used] = '\0';
-    return used;
+    return at;
 }
 
 int print_done(bool json, const char *text)
@@ -66,23 +61,26 @@ int print_question(const char *question, const char *wanted, struct error *error
     return error_set(error, LOOM_E_CANCELLED, "nothing was changed");
 }
 
-char *print_bytes(char *at, size_t room, uint64_t bytes)
+struct printed print_bytes(uint64_t bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
     double value = (double)bytes;
+    struct printed ret;
     size_t unit = 0;
 
     for (; value >= 1024 && unit + 1 < sizeof units / sizeof units[0]; unit++) value /= 1024;
-    snprintf(at, room, "%.*f %s", unit == 0 ? 0 : 1, value, units[unit]);
-    return at;
+    snprintf(ret.text, sizeof ret.text, "%.*f %s", unit == 0 ? 0 : 1, value, units[unit]);
+    return ret;
 }
 
-char *print_time(char *at, size_t room, uint64_t unix_ms)
+struct printed print_time(uint64_t unix_ms)
 {
     time_t unix_s = (time_t)(unix_ms / 1000);
+    struct printed ret;
     struct tm parts;
 
-    if (gmtime_r(&unix_s, &parts) == NULL || strftime(at, room, "%Y-%m-%dT%H:%M:%SZ", &parts) == 0)
-        snprintf(at, room, "%" PRIu64 " ms", unix_ms);
-    return at;
+    if (gmtime_r(&unix_s, &parts) == NULL ||
+        strftime(ret.text, sizeof ret.text, "%Y-%m-%dT%H:%M:%SZ", &parts) == 0)
+        snprintf(ret.text, sizeof ret.text, "%" PRIu64 " ms", unix_ms);
+    return ret;
 }

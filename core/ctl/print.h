@@ -7,18 +7,23 @@
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
-/* print_json_text - a JSON string; bytes that are not UTF-8 become U+FFFD. */
-void print_json_text(FILE *out, struct slice text);
+/* print_json_text - on standard output: what stands before it, then a JSON string; bytes that are
+ * not UTF-8 become U+FFFD. */
+void print_json_text(const char *before, struct slice text);
 /* print_plain - into at, always terminated: bytes that are not printable ASCII as \xNN, "..." at
- * the end of what does not fit.  Returns the length. */
-size_t print_plain(char *at, size_t room, struct slice text);
+ * the end of what does not fit.  Returns at.  PLAIN - the same, good until the block ends. */
+char *print_plain(char *at, size_t room, struct slice text);
+#define PLAIN(room, text) print_plain((char[room]){0}, room, text)
 /* print_done - that a command has worked: in words, or as JSON.  Returns 0. */
 int print_done(bool json, const char *text);
 /* print_question - on standard error; LOOM_E_CANCELLED unless a terminal answers with this line. */
 int print_question(const char *question, const char *wanted, struct error *error);
-/* print_bytes - 1536 as "1.5 KiB".  Returns at. */
-char *print_bytes(char *at, size_t room, uint64_t bytes);
-/* print_time - unix ms as "2026-11-22T17:20:04Z".  Returns at. */
-char *print_time(char *at, size_t room, uint64_t unix_ms);
+struct printed {
+    char text[32];
+};
+
+/* print_bytes - 1536 as "1.5 KiB".  print_time - unix ms as "2026-11-22T17:20:04Z". */
+struct printed print_bytes(uint64_t bytes);
+struct printed print_time(uint64_t unix_ms);
 
 #endif

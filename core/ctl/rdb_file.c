@@ -133,16 +133,6 @@ static void pass_module_data(struct rdb_file *f)
     }
 }
 
-static void pass_array_element(struct rdb_file *f)
-{
-    enum { STRING, INTEGER, DOUBLE, SHORT_STRING };
-    uint64_t tag = read_length(f);
-
-    if (tag == INTEGER || tag == DOUBLE) pass_bytes(f, 8);
-    else if (tag == STRING || tag == SHORT_STRING) pass_bytes(f, read_string_head(f).stored_bytes);
-    else note_damage(f, "expected an element of an array");
-}
-
 static void pass_score_text(struct rdb_file *f)
 {
     unsigned bytes = read_byte(f);
@@ -182,12 +172,17 @@ static void pass_shape(struct rdb_file *f, const char *shape)
 
 static void pass_array(struct rdb_file *f)
 {
+    enum { STRING, INTEGER, DOUBLE, SHORT_STRING };
     uint64_t n = read_length(f);
 
     if (read_length(f) != 0) read_length(f); /* where the next insertion goes, if that is set */
     for (; n > 0 && f->rc == 0; n--) {
         read_length(f);
-        pass_array_element(f);
+        uint64_t tag = read_length(f);
+
+        if (tag == INTEGER || tag == DOUBLE) pass_bytes(f, 8);
+        else if (tag == STRING || tag == SHORT_STRING) pass_shape(f, "s");
+        else note_damage(f, "expected an element of an array");
     }
 }
 
@@ -386,12 +381,9 @@ void rdb_file_close(struct rdb_file *f)
 
 char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES])
 {
-    char key[80];
-
-    snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64, record->offset);
-    if (record->key.at == NULL) return at;
-    print_plain(key, sizeof key, record->key);
-    snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
-             record->offset, record->db, key);
+    if (record->key.at == NULL) snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64, record->offset);
+    else
+        snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
+                 record->offset, record->db, PLAIN(80, record->key));
     return at;
 }

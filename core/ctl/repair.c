@@ -119,8 +119,6 @@ static int count_loss(struct repair *repair, struct error *error)
 
 static void print_loss(const struct repair *repair)
 {
-    char size[32], first[32], last[32];
-
     if (repair->json) return;
     if (repair->whole)
         printf("%s: snapshot %" PRIu64 " holds everything up to position %" PRIu64 ", which is "
@@ -132,10 +130,10 @@ static void print_loss(const struct repair *repair)
                "log\n",
                repair->dir, repair->segment, repair->offset);
     printf("lost are %" PRIu64 " frames that can be read, %s", repair->n_frames,
-           print_bytes(size, sizeof size, repair->bytes));
+           print_bytes(repair->bytes).text);
     if (repair->last_ms != 0)
-        printf(", written from %s to %s", print_time(first, sizeof first, repair->first_ms),
-               print_time(last, sizeof last, repair->last_ms));
+        printf(", written from %s to %s", print_time(repair->first_ms).text,
+               print_time(repair->last_ms).text);
     printf("%s\nthe bytes are kept in %s/" SEGMENT_QUARANTINE "\n",
            repair->n_faults > 0 ? ", and what cannot be read" : "", repair->dir);
     fflush(stdout);

@@ -12,8 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/ctl/backup.h"
 #include "core/ctl/backup_check.h"
+#include "core/ctl/commands.h"
 #include "core/ctl/interrupt.h"
 #include "core/ctl/meter.h"
 #include "core/ctl/print.h"
@@ -79,11 +79,8 @@ static int unpack_locked(int fd, const char *file, const char *dir, struct error
 
 static void report_restore(const char *dir, const struct snapshot_found *found, bool json)
 {
-    char size[32], when[32];
-
     if (json) {
-        fputs("{\"dir\":", stdout);
-        print_json_text(stdout, slice_of_text(dir));
+        print_json_text("{\"dir\":", slice_of_text(dir));
         printf(",\"items\":%" PRIu64 ",\"groups\":%" PRIu32 ",\"bytes\":%" PRIu64
                ",\"taken_ms\":%" PRIu64 "}\n",
                found->totals.n_records, found->cut.n_groups, found->totals.disk_bytes,
@@ -93,15 +90,14 @@ static void report_restore(const char *dir, const struct snapshot_found *found, 
     printf("%s: %" PRIu64 " items in %" PRIu32 " groups, %s, the node as of %s; every block is "
            "sound\nstart a node with persistence.dir = %s\n",
            dir, found->totals.n_records, found->cut.n_groups,
-           print_bytes(size, sizeof size, found->totals.disk_bytes),
-           print_time(when, sizeof when, found->taken_ms), dir);
+           print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text, dir);
 }
 
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *file = args->words[0], *dir = args->words[1];
-    struct snapshot_found found;
-    bool checked = false, there = access(dir, F_OK) == 0;
+    struct snapshot_found found = {0};
+    bool there = access(dir, F_OK) == 0;
     int fd = open(file, O_RDONLY | O_CLOEXEC);
     int rc;
 
@@ -110,11 +106,10 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     interrupt_watch();
     rc = check_empty(dir, error);
     if (rc == 0) rc = backup_check(fd, file, &found, error);
-    checked = rc == 0;
-    if (!checked && !there) rmdir(dir); /* it was made to see whether it can be */
+    if (rc != 0 && !there) rmdir(dir); /* it was made to see whether it can be */
     if (rc == 0) rc = unpack_locked(fd, file, dir, error);
     if (rc == 0) report_restore(dir, &found, args->json);
-    if (checked) snapshot_forget(&found);
+    snapshot_forget(&found);
     close(fd);
     return rc;
 }

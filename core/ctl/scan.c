@@ -42,16 +42,6 @@ static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct 
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 
-static int scan_bundle(struct scan *scan, uint64_t offset, const struct bundle *bundle,
-                       struct error *error)
-{
-    uint64_t end = offset + bundle->bytes;
-    int rc = 0;
-
-    while (offset < end && rc == 0) rc = scan_frame(scan, &offset, end, error);
-    return rc;
-}
-
 /* Behind damage that begins at *offset: the next bundle that checks out, before end. */
 static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct bundle *bundle,
                      struct error *error)
@@ -89,9 +79,9 @@ static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
         rc = reader_bundle(&scan->reader, offset, &bundle, error);
         if (rc == 0 && bundle.bytes == 0) rc = end_of(scan, &offset, &bundle, error);
         if (rc != 0 || bundle.bytes == 0) return rc;
-        rc = scan_bundle(scan, offset, &bundle, error);
+        for (uint64_t end = offset + bundle.bytes; offset < end && rc == 0;)
+            rc = scan_frame(scan, &offset, end, error);
         if (rc != 0) return rc;
-        offset += bundle.bytes;
         if (visitor->progress != NULL)
             visitor->progress(visitor->arg, scan->done + offset, scan->all);
     }

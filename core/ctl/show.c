@@ -79,8 +79,7 @@ static void print_frame_json(const struct scan_frame *f, const char *kind, const
            f->bytes, f->frame.payload.bytes, f->last ? "true" : "false");
     if (f->stamp_ms != 0) printf("%" PRIu64, f->stamp_ms);
     else fputs("null", stdout);
-    fputs(",\"what\":", stdout);
-    print_json_text(stdout, slice_of_text(what));
+    print_json_text(",\"what\":", slice_of_text(what));
     puts("}");
 }
 
@@ -90,13 +89,13 @@ static void print_frame_json(const struct scan_frame *f, const char *kind, const
 
 static void print_frame_text(const struct scan_frame *f, const char *kind, const char *what)
 {
-    char place[40], when[32] = "-";
+    char place[40];
 
     snprintf(place, sizeof place, "%" PRIx64 ":%" PRIu64, f->segment, f->offset);
-    if (f->stamp_ms != 0) print_time(when, sizeof when, f->stamp_ms);
     printf("%12" PRIu64 "  %-17s  %5u  %10" PRIu64 "  %4" PRIu64 "  %-7s  %8zu  %-20s  %s%s\n",
            f->position, place, f->frame.group, f->frame.index, f->frame.term, kind,
-           f->frame.payload.bytes, when, what, f->last ? "" : " +");
+           f->frame.payload.bytes, f->stamp_ms != 0 ? print_time(f->stamp_ms).text : "-", what,
+           f->last ? "" : " +");
 }
 
 static int on_frame(void *arg, const struct scan_frame *f, struct error *error)

@@ -1,5 +1,5 @@
 /* status.c - made from INFO and two keys of CONFIG GET, in one round trip each. */
-#include "core/ctl/status.h"
+#include "core/ctl/commands.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -26,20 +26,11 @@ struct status {
 
 /* --- reading it ------------------------------------------------------------------------------- */
 
-/* "name:value\r\n" in INFO; empty: not there. */
-static struct slice info_field(struct slice info, const char *name)
-{
-    struct slice value = link_value_in(info, name, ':', '\n');
-
-    if (value.bytes > 0 && value.at[value.bytes - 1] == '\r') value.bytes--;
-    return value;
-}
-
 static uint64_t number(struct slice info, const char *name)
 {
     uint64_t value = 0;
 
-    return bytes_to_u64(info_field(info, name), &value) ? value : 0;
+    return bytes_to_u64(link_info_field(info, name), &value) ? value : 0;
 }
 
 /* The sum over "dbN:keys=5,expires=0,..." */
@@ -50,7 +41,8 @@ static uint64_t items_of(struct slice info)
 
     for (int db = 0; db < 16; db++) {
         snprintf(name, sizeof name, "db%d", db);
-        if (bytes_to_u64(link_value_in(info_field(info, name), "keys", '=', ','), &n)) sum += n;
+        if (bytes_to_u64(link_value_in(link_info_field(info, name), "keys", '=', ','), &n))
+            sum += n;
     }
     return sum;
 }
@@ -58,21 +50,21 @@ static uint64_t items_of(struct slice info)
 /* The two replies are the caller's, also after a failure. */
 static int status_read(struct link *link, struct status *s, struct error *error)
 {
-    const char *info_words[] = {"INFO"};
-    const char *config_words[] = {"CONFIG", "GET", "node.id", "eviction.policy"};
     struct slice info;
-    int rc = link_ask(link, 1, info_words, &s->info, error);
+    int rc = link_ask(link, WORDS("INFO"), &s->info, error);
 
-    if (rc == 0) rc = link_ask(link, 4, config_words, &s->config, error);
+    if (rc == 0)
+        rc =
+            link_ask(link, WORDS("CONFIG", "GET", "node.id", "eviction.policy"), &s->config, error);
     if (rc != 0) return rc;
     info = bulk_of(s->info);
     if (s->info->type != REDIS_REPLY_STRING || s->config->type != REDIS_REPLY_ARRAY ||
-        info_field(info, "loomcache_version").bytes == 0)
+        link_info_field(info, "loomcache_version").bytes == 0)
         return error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
                          link->where);
     s->node = link_text(s->config, "node.id");
     s->policy = link_text(s->config, "eviction.policy");
-    s->version = info_field(info, "loomcache_version");
+    s->version = link_info_field(info, "loomcache_version");
     s->uptime_s = number(info, "uptime_in_seconds");
     s->items = items_of(info);
     s->used_bytes = number(info, "used_memory_dataset");
@@ -85,11 +77,11 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     s->max_clients = number(info, "maxclients");
     s->evictions = number(info, "evicted_keys");
     s->expired = number(info, "expired_keys");
-    s->sync = info_field(info, "wal_sync");
-    s->refusal = info_field(info, "wal_refusal");
+    s->sync = link_info_field(info, "wal_sync");
+    s->refusal = link_info_field(info, "wal_refusal");
     s->recovery_ms = number(info, "recovery_ms");
-    s->loaded = info_field(info, "loading_loaded_perc");
-    s->snapshot_failed = slice_is(info_field(info, "rdb_last_bgsave_status"), "err");
+    s->loaded = link_info_field(info, "loading_loaded_perc");
+    s->snapshot_failed = slice_is(link_info_field(info, "rdb_last_bgsave_status"), "err");
     return 0;
 }
 
@@ -97,12 +89,9 @@ static int status_read(struct link *link, struct status *s, struct error *error)
 
 static void print_status_json(const struct status *s)
 {
-    fputs("{\"node\":", stdout);
-    print_json_text(stdout, s->node);
-    fputs(",\"version\":", stdout);
-    print_json_text(stdout, s->version);
-    fputs(",\"policy\":", stdout);
-    print_json_text(stdout, s->policy);
+    print_json_text("{\"node\":", s->node);
+    print_json_text(",\"version\":", s->version);
+    print_json_text(",\"policy\":", s->policy);
     printf(",\"uptime_seconds\":%" PRIu64 ",\"items\":%" PRIu64 ",\"memory_used_bytes\":%" PRIu64
            ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_rss_bytes\":%" PRIu64,
            s->uptime_s, s->items, s->used_bytes, s->limit_bytes, s->rss_bytes);
@@ -113,23 +102,18 @@ static void print_status_json(const struct status *s)
            ",\"connections_limit\":%" PRIu64 ",\"evictions\":%" PRIu64 ",\"expired\":%" PRIu64,
            s->ops_per_s, s->clients, s->max_clients, s->evictions, s->expired);
     if (s->sync.bytes > 0) {
-        fputs(",\"sync\":", stdout);
-        print_json_text(stdout, s->sync);
-        printf(",\"loading\":%s,\"last_start_ms\":%" PRIu64 ",\"snapshot_failed\":%s"
-               ",\"refusal\":",
+        print_json_text(",\"sync\":", s->sync);
+        printf(",\"loading\":%s,\"last_start_ms\":%" PRIu64 ",\"snapshot_failed\":%s",
                s->loaded.bytes > 0 ? "true" : "false", s->recovery_ms,
                s->snapshot_failed ? "true" : "false");
-        print_json_text(stdout, s->refusal);
+        print_json_text(",\"refusal\":", s->refusal);
     }
     puts("}");
 }
 
 static void print_line(const char *name, struct slice value)
 {
-    char text[128];
-
-    print_plain(text, sizeof text, value);
-    printf("%-12s %s\n", name, text);
+    printf("%-12s %s\n", name, PLAIN(128, value));
 }
 
 static void print_uptime(uint64_t s)
@@ -143,43 +127,35 @@ static void print_uptime(uint64_t s)
 
 static void print_memory(const struct status *s)
 {
-    char used[32], limit[32], rss[32], bar[BAR_CELLS + 1];
+    const struct printed used = print_bytes(s->used_bytes), rss = print_bytes(s->rss_bytes);
+    char bar[BAR_CELLS + 1];
     double share = s->limit_bytes ? (double)s->used_bytes / (double)s->limit_bytes : 0;
     size_t full = share < 1 ? (size_t)(share * BAR_CELLS) : BAR_CELLS;
 
-    print_bytes(used, sizeof used, s->used_bytes);
-    print_bytes(rss, sizeof rss, s->rss_bytes);
     if (s->limit_bytes == 0) {
-        printf("memory       %s for items, no limit; process %s\n", used, rss);
+        printf("memory       %s for items, no limit; process %s\n", used.text, rss.text);
         return;
     }
     memset(bar, '.', BAR_CELLS);
     memset(bar, '#', full);
     bar[BAR_CELLS] = '\0';
-    printf("memory       [%s] %.1f%%  %s of %s for items; process %s\n", bar, 100 * share, used,
-           print_bytes(limit, sizeof limit, s->limit_bytes), rss);
+    printf("memory       [%s] %.1f%%  %s of %s for items; process %s\n", bar, 100 * share,
+           used.text, print_bytes(s->limit_bytes).text, rss.text);
 }
 
 static void print_disk(const struct status *s)
 {
-    char text[512];
-
     if (s->sync.bytes == 0) {
         puts("disk         nothing is kept there (server.persistence_enabled = false)");
-        return;
+    } else if (s->loaded.bytes > 0) {
+        printf("disk         the data are being read from it: %s %%\n", PLAIN(512, s->loaded));
+    } else {
+        printf("disk         sync %s; the last start took %.1f s%s\n", PLAIN(512, s->sync),
+               (double)s->recovery_ms / 1000,
+               s->snapshot_failed ? "; THE LAST SNAPSHOT FAILED: see the node's log" : "");
+        if (s->refusal.bytes > 0)
+            printf("             CHANGES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
     }
-    if (s->loaded.bytes > 0) {
-        print_plain(text, sizeof text, s->loaded);
-        printf("disk         the data are being read from it: %s %%\n", text);
-        return;
-    }
-    print_plain(text, sizeof text, s->sync);
-    printf("disk         sync %s; the last start took %.1f s%s\n", text,
-           (double)s->recovery_ms / 1000,
-           s->snapshot_failed ? "; THE LAST SNAPSHOT FAILED: see the node's log" : "");
-    if (s->refusal.bytes == 0) return;
-    print_plain(text, sizeof text, s->refusal);
-    printf("             CHANGES ARE REFUSED: %s\n", text);
 }
 
 static void print_status_text(const struct status *s)

@@ -119,23 +119,23 @@ static int walk_page(struct walk *w, const redisReply *page, char *cursor, size_
 static int select_database(struct link *link, unsigned db, struct error *error)
 {
     char digits[12];
-    const char *words[] = {"SELECT", digits};
 
     snprintf(digits, sizeof digits, "%u", db);
-    return link_tell(link, 2, words, error);
+    return link_tell(link, WORDS("SELECT", digits), error);
 }
 
 static int walk_database(struct walk *w, unsigned db)
 {
     char cursor[24] = "0";
-    const char *words[] = {"SCAN", cursor, "COUNT", "480"}; /* a page may have a few more */
+    const char *const *words =
+        WORDS("SCAN", cursor, "COUNT", "480"); /* a page may have a few more */
     int rc = select_database(w->from, db, w->error);
 
     w->db = db;
     while (rc == 0) {
         redisReply *page = NULL;
 
-        rc = link_ask(w->from, 4, words, &page, w->error);
+        rc = link_ask(w->from, words, &page, w->error);
         if (rc == 0) rc = walk_page(w, page, cursor, sizeof cursor);
         freeReplyObject(page);
         if (strcmp(cursor, "0") == 0) break;
