@@ -12,6 +12,8 @@
 #include <unistd.h>
 
 #include "core/base/disk.h"
+#include "core/base/hash.h"
+#include "core/base/index.h"
 #include "core/base/pack.h"
 #include "core/command/rdb.h"
 #include "core/ctl/interrupt.h"
@@ -23,8 +25,10 @@
 #define WRITE_BYTES (1u << 20)
 #define CHECKSUM_BYTES 8
 
-struct written { /* a key, by where it lies in the file; offset 0: a free slot */
-    uint64_t hash, offset;
+struct written {            /* a key, by where it lies in the file */
+    struct index_node node; /* first */
+    struct written *older;
+    uint64_t offset;
 };
 
 struct export
@@ -34,8 +38,8 @@ struct export
     struct text pending, scratch; /* what belongs at offset; a key that is read back */
     uint64_t offset, n_keys;
     unsigned version, db;
-    struct written *slots; /* of this database; open addressing */
-    size_t n_slots, n_used;
+    struct index keys; /* of this database */
+    struct written *newest;
 };
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
@@ -67,28 +71,12 @@ static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
 
 /* ---- keys that came before ------------------------------------------------------------------- */
 
-static size_t first_slot(uint64_t hash, size_t n_slots)
+static void forget_written(struct export *e)
 {
-    return (size_t)((hash * 0x9e3779b97f4a7c15ull) >> (64 - __builtin_ctzll(n_slots)));
-}
-
-static int grow_slots(struct export *e)
-{
-    size_t n = e->n_slots > 0 ? 2 * e->n_slots : 1024;
-    struct written *slots = calloc(n, sizeof *slots);
-
-    if (slots == NULL) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
-    for (size_t i = 0; i < e->n_slots; i++) {
-        size_t k = first_slot(e->slots[i].hash, n);
-
-        if (e->slots[i].offset == 0) continue;
-        while (slots[k].offset != 0) k = (k + 1) & (n - 1);
-        slots[k] = e->slots[i];
+    for (struct written *key; (key = e->newest) != NULL; free(key)) {
+        e->newest = key->older;
+        index_remove(&e->keys, &key->node);
     }
-    free(e->slots);
-    e->slots = slots;
-    e->n_slots = n;
-    return 0;
 }
 
 /* 1: the file has these bytes there; 0: others; negative: a failure. */
@@ -109,20 +97,23 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
     return slice_equal(slice_of(at, (size_t)n), stored);
 }
 
-/* stored: a key as the file has it.  1: it is there; 0: *ret is the free slot for it. */
-static int find_written(struct export *e, struct slice stored, struct written **ret)
+/* stored: a key as the file has it.  1: it is there; 0: it is e->newest now, without an offset. */
+static int note_written(struct export *e, struct slice stored)
 {
-    uint64_t hash = rdb_crc64(0, stored.at, stored.bytes);
-    int rc = e->n_used >= e->n_slots / 4 * 3 ? grow_slots(e) : 0;
+    uint64_t hash = hash_key(stored.at, stored.bytes, 0, 0);
+    struct written *key;
+    int rc;
 
-    if (rc != 0) return rc;
-    size_t k = first_slot(hash, e->n_slots);
-
-    for (; e->slots[k].offset != 0; k = (k + 1) & (e->n_slots - 1))
-        if (e->slots[k].hash == hash && (rc = lies_at(e, stored, e->slots[k].offset)) != 0)
+    for (struct index_node *at = index_chain(&e->keys, hash); at != NULL; at = at->next)
+        if (at->hash == hash && (rc = lies_at(e, stored, ((struct written *)at)->offset)) != 0)
             return rc;
-    e->slots[k].hash = hash;
-    *ret = &e->slots[k];
+    if ((key = malloc(sizeof *key)) != NULL)
+        *key = (struct written){.node.hash = hash, .older = e->newest};
+    if (key == NULL || index_add(&e->keys, &key->node) != 0) {
+        free(key);
+        return error_set(e->error, LOOM_E_NOMEM, "out of memory");
+    }
+    e->newest = key;
     return 0;
 }
 
@@ -133,9 +124,7 @@ static void begin_database(struct export *e, unsigned db)
     put_little_endian(e, RDB_OPCODE_SELECT, 1);
     put_little_endian(e, db, 1);
     e->db = db;
-    free(e->slots);
-    e->slots = NULL;
-    e->n_slots = e->n_used = 0;
+    forget_written(e);
 }
 
 static int export_key(void *arg, const struct walk_key *key)
@@ -143,7 +132,6 @@ static int export_key(void *arg, const struct walk_key *key)
     static char dump[RDB_HEAD_MAX + UINT16_MAX + RDB_TAIL_BYTES];
     struct export *e = arg;
     struct slice payload = key->payload;
-    struct written *slot = NULL;
 
     if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
         !(rdb_verify(payload) || rdb_is_newer(payload)))
@@ -153,19 +141,18 @@ static int export_key(void *arg, const struct walk_key *key)
     unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
 
     if (key->db != e->db) begin_database(e, key->db);
-    int rc = find_written(e, stored, &slot);
+    int rc = note_written(e, stored);
 
-    if (slot == NULL) return rc < 0 ? rc : 0;
+    if (rc != 0) return rc < 0 ? rc : 0;
     if (key->expiry_ms != 0) {
         put_little_endian(e, RDB_OPCODE_EXPIRES_MS, 1);
         put_little_endian(e, (uint64_t)key->expiry_ms, 8);
     }
     text_add_bytes(&e->pending, payload.at, 1);
-    slot->offset = e->offset + e->pending.used;
+    e->newest->offset = e->offset + e->pending.used;
     text_add_bytes(&e->pending, stored.at, stored.bytes);
     text_add_bytes(&e->pending, payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
     if (version > e->version) e->version = version;
-    e->n_used++;
     e->n_keys++;
     return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
@@ -247,7 +234,7 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     part_file_close(&e.file);
     text_free(&e.pending);
     text_free(&e.scratch);
-    free(e.slots);
+    forget_written(&e);
     if (rc != 0) return rc;
     if (args->json)
         printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
