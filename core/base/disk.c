@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -64,21 +65,18 @@ static void real_start(struct disk *disk, int fd, uint64_t at, uint64_t bytes)
     sync_file_range(fd, (off_t)at, (off_t)bytes, SYNC_FILE_RANGE_WRITE); /* sync() has the errors */
 }
 
-static int real_sync_dir(struct disk *disk, const char *dir)
-{
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc;
-
-    (void)disk;
-    if (fd < 0) return -errno;
-    rc = fsync(fd) != 0 ? -errno : 0;
-    close(fd);
-    return rc;
-}
-
 static int real_sync_names(struct disk *disk, int fd)
 {
     (void)disk;
     return fsync(fd) != 0 ? -errno : 0;
+}
+
+static int real_sync_dir(struct disk *disk, const char *dir)
+{
+    int fd = real_open(disk, dir, DISK_FOLDER), rc = fd < 0 ? fd : real_sync_names(disk, fd);
+
+    if (fd >= 0) close(fd);
+    return rc;
 }
 
 static int64_t real_size(struct disk *disk, int fd)
@@ -281,6 +279,34 @@ int disk_replace(struct disk *disk, const char *dir, const char *name, const voi
     rc = disk->ops->sync_dir(disk, dir);
     if (rc != 0 && ret_either != NULL) *ret_either = true;
     return rc;
+}
+
+int disk_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step)
+{
+    char real[PATH_MAX], beside[PATH_MAX + 8];
+    struct stat old;
+
+    if (realpath(path, real) == NULL) snprintf(real, sizeof real, "%s", path);
+    snprintf(beside, sizeof beside, "%s.XXXXXX", real);
+    int fd = mkostemp(beside, O_CLOEXEC);
+    int rc = fd < 0 ? -errno : disk_write_all(disk_real(), fd, 0, at, bytes);
+
+    *ret_step = "write beside";
+    if (fd < 0) return rc;
+    if (rc == 0 && stat(real, &old) == 0 &&
+        ((fchown(fd, old.st_uid, old.st_gid) != 0 && errno != EPERM) ||
+         fchmod(fd, old.st_mode & 07777) != 0))
+        rc = -errno;
+    if (rc == 0 && fsync(fd) != 0) rc = -errno;
+    close(fd);
+    if (rc == 0) *ret_step = "replace";
+    if (rc == 0 && rename(beside, real) != 0) rc = -errno;
+    if (rc != 0) {
+        unlink(beside);
+        return rc;
+    }
+    *ret_step = "write the folder of"; /* the rename is on disk only when that is */
+    return real_sync_dir(disk_real(), dirname(real));
 }
 
 uint64_t disk_identity(struct disk *disk, int fd)

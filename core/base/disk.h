@@ -68,6 +68,10 @@ int disk_fill(struct disk *disk, int fd, uint64_t from, uint64_t to);
 int disk_replace(struct disk *disk, const char *dir, const char *name, const void *at, size_t bytes,
                  bool *ret_either);
 
+/* disk_rewrite - the same for an operator's file, always on the real disk: it keeps its owner and
+ * mode, and a link stays one.  *ret_step, after a failure: what cannot be done ("write beside"). */
+int disk_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step);
+
 /* disk_identity - the function above, or 0 when the table has none. */
 uint64_t disk_identity(struct disk *disk, int fd);
 

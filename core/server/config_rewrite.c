@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/server/config_private.h"
 
@@ -83,48 +84,13 @@ static int draft_read_back(const struct draft *draft, const struct config_state 
     return rc;
 }
 
-static int rewrite_failed(struct error *error, const char *what, const char *path)
-{
-    return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", what, path, strerror(errno));
-}
-
-/* With the owner and mode of the old file, and synced.  false: see errno. */
-static bool draft_write(const struct draft *draft, int fd, const struct stat *old)
-{
-    if (fchown(fd, old->st_uid, old->st_gid) != 0 && errno != EPERM) return false;
-    if (fchmod(fd, old->st_mode & 07777) != 0) return false;
-    for (size_t used = 0; used < draft->bytes;) {
-        ssize_t n = write(fd, draft->at + used, draft->bytes - used);
-        if (n > 0) used += (size_t)n;
-        else if (n == 0 || errno != EINTR) return false;
-    }
-    return fsync(fd) == 0;
-}
-
-/* path is absolute and no symbolic link. */
 static int draft_install(const struct draft *draft, const char *path, struct error *error)
 {
-    char beside[PATH_MAX];
-    struct stat old;
-    int fd, rc;
+    const char *step;
+    int rc = disk_rewrite(path, draft->at, draft->bytes, &step);
 
-    if (stat(path, &old) != 0) return rewrite_failed(error, "read", path);
-    if (snprintf(beside, sizeof beside, "%s.XXXXXX", path) >= (int)sizeof beside)
-        return error_set(error, LOOM_E_IO, "cannot write %.300s: its name is too long", path);
-    fd = mkostemp(beside, O_CLOEXEC);
-    if (fd < 0) return rewrite_failed(error, "write beside", path);
-    rc = draft_write(draft, fd, &old) ? 0 : rewrite_failed(error, "write", beside);
-    close(fd);
-    if (rc == 0 && rename(beside, path) != 0) rc = rewrite_failed(error, "replace", path);
-    if (rc != 0) {
-        unlink(beside);
-        return rc;
-    }
-    /* The rename is on disk only when the folder is. */
-    fd = open(dirname(beside), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0 || fsync(fd) != 0) rc = rewrite_failed(error, "write the folder of", path);
-    if (fd >= 0) close(fd);
-    return rc;
+    if (rc == 0) return 0;
+    return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", step, path, strerror(-rc));
 }
 
 /* From now on the value is the file's: unless the environment or the command line says otherwise,
@@ -155,7 +121,8 @@ int config_rewrite(struct config *config, struct error *error)
     if (file == NULL)
         return error_set(error, LOOM_E_UNSUPPORTED,
                          "the node was started without a configuration file");
-    if (realpath(file, path) == NULL) return rewrite_failed(error, "find", file);
+    if (realpath(file, path) == NULL)
+        return error_set(error, LOOM_E_IO, "cannot find %.300s: %s", file, strerror(errno));
     draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + CONFIG_KEYS_MAX * LINE_MAX_BYTES);
     if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     config_lock(config);

@@ -16,18 +16,9 @@
 
 uint64_t process_rss_bytes(void)
 {
-    unsigned long long size_pages, resident_pages;
-    int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
-    char line[128];
-    ssize_t n;
+    size_t bytes;
 
-    if (fd < 0) return 0;
-    n = read(fd, line, sizeof line - 1);
-    close(fd);
-    if (n <= 0) return 0;
-    line[n] = '\0';
-    if (sscanf(line, "%llu %llu", &size_pages, &resident_pages) != 2) return 0;
-    return (uint64_t)resident_pages * (uint64_t)sysconf(_SC_PAGESIZE);
+    return uv_resident_set_memory(&bytes) == 0 ? bytes : 0;
 }
 
 static void on_rss(uv_timer_t *timer)
@@ -68,11 +59,9 @@ void process_keep_arguments(char **argv) { kept_argv = argv; }
 void process_restart(void)
 {
     char path[PATH_MAX]; /* by the link's own name the process would be called "exe" */
-    ssize_t n = readlink("/proc/self/exe", path, sizeof path - 1);
     sigset_t none;
 
-    if (kept_argv == NULL || n <= 0) return;
-    path[n] = '\0';
+    if (kept_argv == NULL || uv_exepath(path, &(size_t){sizeof path}) != 0) return;
     sigemptyset(&none); /* the program inherits the mask of the thread that calls */
     pthread_sigmask(SIG_SETMASK, &none, NULL);
     execv(path, kept_argv);

@@ -50,24 +50,19 @@ int64_t timekeeping_skew_s(const struct executor *x)
 static int64_t skew_load(const char *dir)
 {
     const size_t head = strlen(CLOCK_HEAD);
-    char path[PATH_MAX], line[64] = "";
+    char line[64] = "";
+    ssize_t n = disk_read_file(disk_real(), dir, CLOCK_FILE, line, sizeof line - 1);
     int64_t skew_s;
 
-    snprintf(path, sizeof path, "%s/" CLOCK_FILE, dir);
-    FILE *file = fopen(path, "re");
-
-    if (file == NULL && errno == ENOENT) return 0;
-    bool good = file != NULL && fgets(line, sizeof line, file) != NULL;
-
-    if (file != NULL) fclose(file);
-    if (good && strncmp(line, CLOCK_HEAD, head) == 0 &&
+    if (n == -ENOENT) return 0;
+    if (n > 0 && strncmp(line, CLOCK_HEAD, head) == 0 &&
         bytes_to_i64(slice_of(line + head, strcspn(line + head, "\n")), &skew_s) &&
         skew_s > -SKEW_MAX_S && skew_s < SKEW_MAX_S)
         return skew_s;
     LOG_WARN("persistence",
-             "%s cannot be read, or is not of version 1: keys may end early or late "
-             "by as much as this machine's clock was set",
-             path);
+             "%s/" CLOCK_FILE " cannot be read, or is not of version 1: keys may end early or "
+             "late by as much as this machine's clock was set",
+             dir);
     return 0;
 }
 

@@ -112,17 +112,15 @@ static void look_at(struct watched_thread *t)
 
 static void *watchdog_main(void *arg)
 {
-    struct timespec until;
 
     pthread_setname_np(pthread_self(), "watchdog");
     pthread_mutex_lock(&dog.lock);
     while (dog.is_running) {
         for (struct watched_thread *t = dog.first; t != NULL; t = t->next) look_at(t);
         slow_say();
-        clock_gettime(CLOCK_MONOTONIC, &until);
-        until.tv_nsec += LOOK_MS * 1000000L;
-        until.tv_sec += until.tv_nsec / 1000000000;
-        until.tv_nsec %= 1000000000;
+        uint64_t ns = uv_hrtime() + LOOK_MS * UINT64_C(1000000);
+        const struct timespec until = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+
         pthread_cond_clockwait(&dog.wake, &dog.lock, CLOCK_MONOTONIC, &until);
     }
     pthread_mutex_unlock(&dog.lock);

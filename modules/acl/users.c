@@ -189,36 +189,13 @@ int users_load(const struct users_file *file, struct users *ret, struct error *e
     return rc;
 }
 
-/* save_text - 0 or -errno.  A link stays one: what it points to is replaced. */
-static int save_text(const struct text *text, const char *path)
-{
-    char real[PATH_MAX], beside[PATH_MAX + 8];
-    struct stat old;
-
-    if (realpath(path, real) == NULL) snprintf(real, sizeof real, "%s", path);
-    snprintf(beside, sizeof beside, "%s.XXXXXX", real);
-    int fd = mkostemp(beside, O_CLOEXEC);
-
-    if (fd < 0) return -errno;
-    int rc = disk_write_all(disk_real(), fd, 0, text->at, text->used);
-
-    if (rc == 0 && stat(real, &old) == 0 &&
-        ((fchown(fd, old.st_uid, old.st_gid) != 0 && errno != EPERM) ||
-         fchmod(fd, old.st_mode & 0777) != 0))
-        rc = -errno;
-    if (rc == 0 && (fsync(fd) != 0 || rename(beside, real) != 0)) rc = -errno;
-    close(fd);
-    if (rc != 0) unlink(beside);
-    return rc != 0 ? rc : disk_real()->ops->sync_dir(disk_real(), dirname(real));
-}
-
 int users_save(const struct users *users, const char *path, struct error *error)
 {
     struct text text = {0};
 
     for (uint32_t i = 0; i < users->n; i++)
         text_add(&text, "user %.*s\n", (int)users->all[i]->line.bytes, users->all[i]->line.at);
-    int rc = text.failed ? -ENOMEM : save_text(&text, path);
+    int rc = text.failed ? -ENOMEM : disk_rewrite(path, text.at, text.used, &(const char *){NULL});
 
     text_free(&text);
     if (rc == 0) return 0;

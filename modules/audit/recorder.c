@@ -51,7 +51,7 @@ static bool wait_until(struct recorder *r, pthread_cond_t *condition, uint64_t m
 {
     const struct timespec until = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
 
-    return pthread_cond_timedwait(condition, &r->lock, &until) == 0;
+    return pthread_cond_clockwait(condition, &r->lock, CLOCK_MONOTONIC, &until) == 0;
 }
 
 /* ---- reporting ------------------------------------------------------------------------------- */
@@ -249,18 +249,14 @@ static void *recorder_main(void *arg)
 static struct recorder *recorder_new(const struct trail_settings *settings, const char *node_id)
 {
     struct recorder *r = mem_zalloc(MEM_OTHER, sizeof *r);
-    pthread_condattr_t monotonic;
 
     if (r == NULL) return NULL;
     r->settings = *settings;
     r->node_id = node_id;
     r->dir_fd = -1;
     pthread_mutex_init(&r->lock, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&r->work, &monotonic);
-    pthread_cond_init(&r->decided, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    pthread_cond_init(&r->work, NULL);
+    pthread_cond_init(&r->decided, NULL);
     for (int i = 0; i < CHAINS; i++) {
         r->queues[i].trail.settings = &r->settings;
         r->queues[i].trail.chain = i;

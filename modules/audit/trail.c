@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
 #include "core/base/mem.h"
 
 void trail_close(struct trail *trail)
@@ -172,26 +173,17 @@ void trail_add(struct trail *trail, uint64_t unix_ms, struct slice body)
     trail->batch_bytes += n;
 }
 
-static bool write_batch(const struct trail *trail)
-{
-    for (size_t done = 0; done < trail->batch_bytes;) {
-        ssize_t n = write(trail->fd, trail->batch + done, trail->batch_bytes - done);
-
-        if (n < 0 && errno != EINTR) return false;
-        if (n > 0) done += (size_t)n;
-    }
-    return true;
-}
-
 int trail_write(struct trail *trail, bool sync, struct error *error)
 {
     if (trail->failed) return error_set(error, LOOM_E_IO, "SHA-256 cannot be computed");
-    if (!write_batch(trail) || ((sync || trail->is_new_file) && fdatasync(trail->fd) != 0)) {
-        int why = errno;
+    int rc =
+        disk_write_all(disk_real(), trail->fd, trail->file_bytes, trail->batch, trail->batch_bytes);
+
+    if (rc == 0 && (sync || trail->is_new_file) && fdatasync(trail->fd) != 0) rc = -errno;
+    if (rc != 0) {
 
         /* If not, what has been written comes twice: better than not at all. */
-        if (ftruncate(trail->fd, (off_t)trail->file_bytes) != 0) why = errno;
-        errno = why;
+        if (ftruncate(trail->fd, (off_t)trail->file_bytes) == 0) errno = -rc;
         return trail_fail(trail, "written", error);
     }
     trail->file_bytes += trail->batch_bytes;
