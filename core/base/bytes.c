@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -196,4 +197,11 @@ const char *bytes_nearest(const char *text, const char *const *candidates, size_
         }
     }
     return ret;
+}
+
+void bytes_suggest(const char *text, const char *candidate, char *best, size_t room)
+{
+    const char *both[] = {best, candidate};
+
+    if (bytes_nearest(text, both, 2) == candidate) snprintf(best, room, "%s", candidate);
 }

@@ -46,5 +46,8 @@ bool bytes_equal_secret(struct slice a, struct slice b);
 
 /* bytes_nearest - the candidate closest to text by edit distance; NULL when none is near. */
 const char *bytes_nearest(const char *text, const char *const *candidates, size_t n);
+/* bytes_suggest - one by one: the candidate replaces best ("" at first) if it is nearer. */
+void bytes_suggest(const char *text, const char *candidate, char *best, size_t room);
+#define DID_YOU_MEAN(best) *(best) ? "; did you mean " : "", best, *(best) ? "?" : "" /* %s%s%s */
 
 #endif

@@ -26,7 +26,7 @@ static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached
         plugin_instance_failed(instance, rc, said);
         return error_wrap(said, "check() has accepted what init() refuses");
     }
-    if (rc == 0) idle_stop(instance);
+    if (rc == 0) plugin_instance_stop(instance);
     if (instance->used_bytes != before)
         return error_set(said, LOOM_E_STATE, "it keeps %" PRId64 " bytes after %s",
                          instance->used_bytes - before, rc == 0 ? "fini()" : "init() has failed");
@@ -63,7 +63,7 @@ static int try_survival(const struct subject *s, struct error *said)
     struct plugin_instance *instance;
 
     if (idle_open(s->plugin, s->settings, s->n_settings, &instance, said) != 0) return said->code;
-    if (idle_start(instance) == 0) idle_stop(instance);
+    if (idle_start(instance) == 0) plugin_instance_stop(instance);
     plugin_instance_destroy(instance);
     return 0;
 }

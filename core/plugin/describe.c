@@ -119,7 +119,7 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     if (rc != 0) return rc == LOOM_E_NOMEM ? rc : 0;
     rc = idle_start(instance);
     describe_counters(out, format, instance);
-    if (rc == 0) idle_stop(instance);
+    if (rc == 0) plugin_instance_stop(instance);
     plugin_instance_destroy(instance);
     return 0;
 }

@@ -120,25 +120,13 @@ static const void *host_extension(const struct loom_host *host, const char *id)
 
 /* --- life of an instance ---------------------------------------------------------------------- */
 
-static void link_in(struct plugin_instance *instance)
+static void set_listed(struct plugin_instance *instance, bool is_listed)
 {
     struct registry_instances *all = registry_instances(instance->plugin->registry);
 
     pthread_mutex_lock(&all->lock);
-    instance->next = all->first;
-    if (all->first != NULL) all->first->prev = instance;
-    all->first = instance;
-    pthread_mutex_unlock(&all->lock);
-}
-
-static void link_out(struct plugin_instance *instance)
-{
-    struct registry_instances *all = registry_instances(instance->plugin->registry);
-
-    pthread_mutex_lock(&all->lock);
-    if (instance->next != NULL) instance->next->prev = instance->prev;
-    if (instance->prev != NULL) instance->prev->next = instance->next;
-    else all->first = instance->next;
+    if (is_listed) LIST_INSERT_HEAD(&all->list, instance, link);
+    else LIST_REMOVE(instance, link);
     pthread_mutex_unlock(&all->lock);
 }
 
@@ -223,7 +211,7 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     instance->plugin = plugin;
     instance->env = *env;
     fill_host(instance);
-    link_in(instance);
+    set_listed(instance, true);
     instance->self = host_alloc(&instance->host, plugin->instance_bytes);
     if (instance->self == NULL) goto no_memory;
     rc = options_apply(plugin->options, plugin->section, settings, n_settings, instance->self,
@@ -277,7 +265,7 @@ int plugin_instance_change(struct plugin_instance *instance, const struct loom_o
 void plugin_instance_destroy(struct plugin_instance *instance)
 {
     if (instance == NULL) return;
-    link_out(instance);
+    set_listed(instance, false);
     host_free(&instance->host, instance->self, instance->plugin->instance_bytes);
     if (instance->used_bytes != 0 && !instance->env.quiet)
         LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->plugin->section,
@@ -302,8 +290,9 @@ void plugin_instances_each(struct registry *registry,
                            void *arg)
 {
     struct registry_instances *all = registry_instances(registry);
+    const struct plugin_instance *instance;
 
     pthread_mutex_lock(&all->lock);
-    for (struct plugin_instance *i = all->first; i != NULL; i = i->next) each(arg, i);
+    LIST_FOREACH (instance, &all->list, link) each(arg, instance);
     pthread_mutex_unlock(&all->lock);
 }

@@ -1,14 +1,14 @@
 /* host.h - one instance of a plugin, and the struct loom_host it talks to.
  *
  * The instance is generic over the kinds: it allocates and fills `self`, and serves the host's
- * functions.  Calling init(), fini() and the rest with typed operations is the creator's part:
+ * functions.  Calling init() and the rest with typed operations is the creator's part:
  *
  *     struct plugin_env env = {.partition = 3, .now_ms = &now, .arg = partition};
  *     rc = plugin_instance_create(plugin, settings, n, &env, &instance, error);
  *     rc = ops->init(instance->self, &instance->host, &eviction_env);
  *     if (rc != 0) return plugin_instance_failed(instance, rc, error);   (destroys it)
  *     ...
- *     ops->fini(instance->self);
+ *     plugin_instance_stop(instance);
  *     plugin_instance_destroy(instance);
  *
  * Thread: creation and destruction [control] or single-threaded; the host's functions as tagged in
@@ -21,6 +21,7 @@
 #define CORE_PLUGIN_HOST_H
 
 #include <loomcache/plugin.h>
+#include <sys/queue.h>
 
 #include "core/base/error.h"
 #include "core/base/log.h"
@@ -63,8 +64,8 @@ struct plugin_instance {
     char *strings[OPTIONS_MAX];    /* copies behind STR options, by row */
     char *places_set[OPTIONS_MAX]; /* where each was set; NULL: it has its preset */
     struct plugin_counter *counters[PLUGIN_COUNTERS_MAX];
-    uint32_t n_counters;                 /* see plugin_instance_counters() */
-    struct plugin_instance *next, *prev; /* the registry's list */
+    uint32_t n_counters;              /* see plugin_instance_counters() */
+    LIST_ENTRY(plugin_instance) link; /* the registry's list */
 };
 
 /* plugin_instance_create - allocate self, fill options: presets, then the settings (all of one
@@ -79,6 +80,12 @@ int plugin_check(const struct plugin *plugin, const struct option_setting *setti
  * the plugin hears of it.  With the instance's lock, or on its thread.  LOOM_E_NOMEM. */
 int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
                            const struct option_value *value);
+/* plugin_instance_stop - its fini(), if it has one. */
+static inline void plugin_instance_stop(const struct plugin_instance *instance)
+{
+    if (instance->plugin->fini != NULL) instance->plugin->fini(instance->self);
+}
+
 /* plugin_instance_destroy - after fini(), or after a failed init().  NULL is fine. */
 void plugin_instance_destroy(struct plugin_instance *instance);
 /* plugin_instance_failed - init() returned code: put its sentence into error ("eviction plugin

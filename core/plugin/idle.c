@@ -113,22 +113,6 @@ int idle_start(const struct plugin_instance *instance)
     }
 }
 
-void idle_stop(const struct plugin_instance *instance)
-{
-    const void *ops = instance->plugin->ops;
-    const struct loom_command_ops *commands = ops;
-
-    switch (instance->plugin->kind) {
-    case PLUGIN_EVICTION: ((const struct loom_eviction_ops *)ops)->fini(instance->self); break;
-    case PLUGIN_STORAGE: ((const struct loom_storage_ops *)ops)->fini(instance->self); break;
-    case PLUGIN_DISCOVERY: ((const struct loom_discovery_ops *)ops)->fini(instance->self); break;
-    case PLUGIN_COMMAND:
-        if (commands->fini != NULL) commands->fini(instance->self);
-        break;
-    default: ((const struct loom_exporter_ops *)ops)->fini(instance->self);
-    }
-}
-
 int idle_open(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
               struct plugin_instance **ret, struct error *error)
 {

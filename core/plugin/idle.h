@@ -6,10 +6,9 @@
 
 #include "core/plugin/host.h"
 
-/* idle_open - as plugin_instance_create().  idle_start, idle_stop - its init() and fini(). */
+/* idle_open - as plugin_instance_create().  idle_start - its init(). */
 int idle_open(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
               struct plugin_instance **ret, struct error *error);
 int idle_start(const struct plugin_instance *instance);
-void idle_stop(const struct plugin_instance *instance);
 
 #endif

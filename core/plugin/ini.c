@@ -25,13 +25,11 @@ struct reading {
 
 static int fail_line(struct reading *r, const struct slice *text, const char *why)
 {
-    char copy[64], shown[64];
-    size_t n = text->bytes < sizeof copy - 1 ? text->bytes : sizeof copy - 1;
+    char copy[64];
 
-    memcpy(copy, text->at, n);
-    copy[n] = '\0';
+    snprintf(copy, sizeof copy, "%.*s", (int)text->bytes, text->at);
     r->rc = error_set(r->error, LOOM_E_CONFIG, "%.300s:%u: \"%s\": %s", r->ini->file, r->line,
-                      option_printable(copy, shown, sizeof shown), why);
+                      PRINTABLE(64, copy), why);
     return r->rc;
 }
 
@@ -173,17 +171,16 @@ static void bad_line(struct reading *r, struct slice text, int number)
 int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *ret,
                   struct error *error)
 {
-    struct ini ini = {.file = mem_strdup(MEM_CONFIG, name)};
+    struct ini ini = {0};
     struct slice text = slice_of(at, bytes);
     struct reading r = {.ini = &ini, .error = error};
     int rc;
 
-    if (ini.file == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
-    if (bytes > INI_FILE_MAX) {
-        r.rc = error_set(error, LOOM_E_CONFIG, "%.300s: over 1 MiB; this is not a configuration",
+    if (bytes > INI_FILE_MAX)
+        return error_set(error, LOOM_E_CONFIG, "%.300s: over 1 MiB; this is not a configuration",
                          name);
-        goto out;
-    }
+    if ((ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
+        return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
     /* All there are: inih skips one too, and lines are looked at before it sees them. */
     while (text.bytes >= 3 && memcmp(text.at, "\xef\xbb\xbf", 3) == 0)
         text = slice_of(text.at + 3, text.bytes - 3);
@@ -193,7 +190,6 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
     if (r.rc == LOOM_E_NOMEM || (r.rc == 0 && rc < 0))
         r.rc = error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", name);
     else if (r.rc == 0 && rc > 0) bad_line(&r, text, rc);
-out:
     if (r.rc != 0) ini_free(&ini);
     else *ret = ini;
     return r.rc;

@@ -122,7 +122,7 @@ bool plugin_kind_of(const char *name, enum plugin_kind *ret)
 /* Same kind, another major?  Or a word this host has never heard? */
 static int check_kind(const char *id, enum plugin_kind *ret, struct error *error)
 {
-    char shown[KIND_ID_MAX];
+    const char *shown = PRINTABLE(KIND_ID_MAX, id);
 
     for (int i = 0; i < PLUGIN_KINDS; i++) {
         size_t stem = (size_t)(strchr(kinds[i].id, '/') - kinds[i].id);
@@ -131,31 +131,28 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
             return 0;
         }
         if (strncmp(kinds[i].id, id, stem + 1) == 0)
-            return error_set(error, LOOM_E_CONFIG, "offers %s, this host speaks %s",
-                             option_printable(id, shown, sizeof shown), kinds[i].id + stem);
+            return error_set(error, LOOM_E_CONFIG, "offers %s, this host speaks %s", shown,
+                             kinds[i].id + stem);
     }
     if (strncmp(id, "loom.draft.", 11) == 0)
         return error_set(
             error, LOOM_E_CONFIG,
-            "offers %s, which was a draft: build it again, with this release's headers",
-            option_printable(id, shown, sizeof shown));
+            "offers %s, which was a draft: build it again, with this release's headers", shown);
     return error_set(error, LOOM_E_CONFIG,
                      "offers the kind \"%s\", which this host does not know; it knows %s, %s, %s, "
                      "%s and %s",
-                     option_printable(id, shown, sizeof shown), kinds[0].id, kinds[1].id,
-                     kinds[2].id, kinds[3].id, kinds[4].id);
+                     shown, kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id);
 }
 
 static int check_name(const char *name, struct error *error)
 {
-    char shown[OPTION_KEY_MAX + 4];
     size_t n = strnlen(name, OPTION_KEY_MAX);
 
     if (n > 0 && n < OPTION_KEY_MAX && strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == n)
         return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "offers the name \"%s\"; a name has 1 to %d characters out of a-z, 0-9 and _",
-                     option_printable(name, shown, sizeof shown), OPTION_KEY_MAX - 1);
+                     PRINTABLE(OPTION_KEY_MAX + 4, name), OPTION_KEY_MAX - 1);
 }
 
 static uintptr_t function_at(const void *ops, const struct function *f)
@@ -219,6 +216,9 @@ static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, st
     plugin->ops = head;
     if (copy_ops(kind, offer->ops, head, error) != 0)
         return error_wrap(error, "offers %s %s, which is not acceptable", kind->noun, offer->name);
+    for (const struct function *f = kind->functions; f->name != NULL; f++)
+        if (strcmp(f->name, "fini") == 0)
+            memcpy(&plugin->fini, (char *)head + f->offset, sizeof plugin->fini);
     plugin->instance_bytes = head->instance_size;
     plugin->options = head->options != NULL ? options : NULL;
     if (plugin->instance_bytes > REGISTRY_INSTANCE_MAX)

@@ -185,11 +185,8 @@ char *option_printable(const char *text, char *at, size_t bytes)
 int option_wrap(struct error *error, const char *place, const char *section, const char *key,
                 const char *value)
 {
-    char shown_key[OPTION_KEY_MAX + 4], shown[64];
-
     return error_wrap(error, "%.160s: [%.100s] %s = %s", place, section,
-                      option_printable(key, shown_key, sizeof shown_key),
-                      option_printable(value, shown, sizeof shown));
+                      PRINTABLE(OPTION_KEY_MAX + 4, key), PRINTABLE(64, value));
 }
 
 char *option_env_name(const char *section, const char *key, char *at, size_t bytes)
@@ -372,18 +369,16 @@ const struct loom_option *options_find(const struct loom_option *table, const ch
 
 int options_unknown(const struct loom_option *table, const char *key, struct error *error)
 {
-    const char *names[OPTIONS_MAX] = {NULL};
-    char known[300] = "";
+    char known[300] = "", near[OPTION_KEY_MAX] = "";
     size_t n = options_count(table), used = 0;
-    const char *near;
 
     for (size_t i = 0; i < n; i++) {
-        names[i] = table[i].key;
-        int more = snprintf(known + used, sizeof known - used, "%s%s", i ? ", " : "", names[i]);
+        int more = snprintf(known + used, sizeof known - used, "%s%s", i ? ", " : "", table[i].key);
+
         used = more > 0 && used + (size_t)more < sizeof known ? used + (size_t)more : used;
+        bytes_suggest(key, table[i].key, near, sizeof near);
     }
-    near = bytes_nearest(key, names, n);
-    if (near != NULL) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    if (*near) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
     if (n == 0) return error_set(error, LOOM_E_CONFIG, "unknown key; this section has none");
     return error_set(error, LOOM_E_CONFIG, "unknown key; there are %s", known);
 }

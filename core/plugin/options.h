@@ -60,8 +60,10 @@ const struct option_setting *option_setting_find(const struct option_setting *se
                                                  const char *key);
 
 /* option_printable - text of unknown origin for a sentence: cut to bytes - 1 (at least 3), and
- * nothing in it that a terminal would interpret.  Returns at. */
+ * nothing in it that a terminal would interpret.  Returns at.  PRINTABLE - the same, good until
+ * the block ends. */
 char *option_printable(const char *text, char *at, size_t bytes);
+#define PRINTABLE(bytes, text) option_printable(text, (char[bytes]){0}, bytes)
 
 /* option_env_name - LOOMCACHE_<SECTION>_<KEY>, dots become _.  Returns at. */
 char *option_env_name(const char *section, const char *key, char *at, size_t bytes);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "core/base/bytes.h"
+#include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/plugin/blame.h"
 #include "core/plugin/elf.h"
@@ -26,7 +27,6 @@
 #define FILES_MAX REGISTRY_PLUGINS_MAX
 #define ABOUT_BYTES_1_0 40u /* not sizeof: these structs may grow, and old plugins still load */
 #define OFFER_BYTES_1_0 40u
-#define NAMES_MAX 128 /* candidates for "did you mean" */
 
 struct file {
     char *path;
@@ -80,7 +80,7 @@ int registry_create(const char *path, struct registry **ret, struct error *error
 void registry_destroy(struct registry *registry)
 {
     if (registry == NULL) return;
-    LOOM_ASSERT(registry->instances.first == NULL);
+    LOOM_ASSERT(LIST_EMPTY(&registry->instances.list));
     for (size_t i = 0; i < registry->n_plugins; i++) {
         blame_remove(registry->plugins[i]);
         mem_free(MEM_CONFIG, registry->plugins[i]);
@@ -222,6 +222,9 @@ static int take_file(struct registry *registry, const char *path, const struct s
     char *copy;
     int rc;
 
+    for (size_t i = 0; i < registry->n_files; i++)
+        if (registry->files[i].device == st->st_dev && registry->files[i].inode == st->st_ino)
+            return 0;
     if (registry->n_files == FILES_MAX)
         return error_set(error, LOOM_E_CONFIG, "is one file too many: at most %d are loaded",
                          FILES_MAX);
@@ -245,17 +248,10 @@ static int take_file(struct registry *registry, const char *path, const struct s
 static int load_path(struct registry *registry, const char *path, struct error *error)
 {
     struct stat st;
-    int rc;
+    int rc = stat(path, &st) != 0
+                 ? error_set(error, LOOM_E_CONFIG, "cannot be opened: %s", strerror(errno))
+                 : take_file(registry, path, &st, error);
 
-    if (stat(path, &st) != 0) {
-        rc = error_set(error, LOOM_E_CONFIG, "cannot be opened: %s", strerror(errno));
-        goto out;
-    }
-    for (size_t i = 0; i < registry->n_files; i++)
-        if (registry->files[i].device == st.st_dev && registry->files[i].inode == st.st_ino)
-            return 0;
-    rc = take_file(registry, path, &st, error);
-out:
     if (rc != 0 && error != NULL) {
         char sentence[sizeof error->text];
         memcpy(sentence, error->text, sizeof sentence);
@@ -304,51 +300,35 @@ int registry_load(struct registry *registry, const char *file, struct error *err
 }
 
 /* eviction_sieve.so: kind and name taken from the name of a file. */
-static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char *ret, size_t bytes)
+static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char ret[OPTION_KEY_MAX])
 {
-    size_t n = strlen(file);
+    const char *name = strchr(file, '_'), *suffix = strrchr(file, '.');
+    char kind[16];
 
-    for (int kind = 0; kind < PLUGIN_KINDS; kind++) {
-        const char *prefix = plugin_kind_name((enum plugin_kind)kind);
-        size_t n_prefix = strlen(prefix);
-        if (n <= n_prefix + 4 || strncmp(file, prefix, n_prefix) != 0 || file[n_prefix] != '_' ||
-            strcmp(file + n - 3, ".so") != 0 || n - n_prefix - 4 >= bytes)
-            continue;
-        memcpy(ret, file + n_prefix + 1, n - n_prefix - 4);
-        ret[n - n_prefix - 4] = '\0';
-        *ret_kind = (enum plugin_kind)kind;
-        return true;
-    }
-    return false;
+    if (name == NULL || suffix == NULL || strcmp(suffix, ".so") != 0 || suffix - name < 2 ||
+        suffix - name > OPTION_KEY_MAX)
+        return false;
+    snprintf(kind, sizeof kind, "%.*s", (int)(name - file), file);
+    snprintf(ret, OPTION_KEY_MAX, "%.*s", (int)(suffix - name - 1), name + 1);
+    return plugin_kind_of(kind, ret_kind);
 }
 
-/* What there is of a kind, for a sentence: loaded or lying in a folder. */
-static const char *nearest(const struct registry *registry, enum plugin_kind kind, const char *name,
-                           char *ret, size_t bytes)
-{
-    char found[NAMES_MAX][OPTION_KEY_MAX];
-    const char *names[NAMES_MAX], *best;
-    size_t n = 0;
+/* What may have been meant by a name, of all of its kind: loaded, or lying in a folder. */
+struct guess {
+    enum plugin_kind kind;
+    const char *name;
+    char near[OPTION_KEY_MAX]; /* "": none */
+};
 
-    for (size_t i = 0; i < registry->n_plugins && n < NAMES_MAX; i++)
-        if (registry->plugins[i]->kind == kind) names[n++] = registry->plugins[i]->name;
-    for (size_t i = 0; i < registry->n_folders; i++) {
-        DIR *folder = opendir(registry->folders[i]);
-        struct dirent *entry;
-        /* cppcheck-suppress readdirCalled ; one thread per stream is fine */
-        while (folder != NULL && n < NAMES_MAX && (entry = readdir(folder)) != NULL) {
-            enum plugin_kind its;
-            if (parse_file_name(entry->d_name, &its, found[n], sizeof found[n]) && its == kind) {
-                names[n] = found[n];
-                n++;
-            }
-        }
-        if (folder != NULL) closedir(folder);
-    }
-    best = bytes_nearest(name, names, n);
-    if (best == NULL) return NULL;
-    snprintf(ret, bytes, "%s", best);
-    return ret;
+static int guess_by_file(void *arg, const char *file)
+{
+    struct guess *guess = arg;
+    char name[OPTION_KEY_MAX];
+    enum plugin_kind kind;
+
+    if (parse_file_name(file, &kind, name) && kind == guess->kind)
+        bytes_suggest(guess->name, name, guess->near, sizeof guess->near);
+    return 0;
 }
 
 bool registry_has(const struct registry *registry, enum plugin_kind kind, const char *name)
@@ -364,30 +344,32 @@ bool registry_has(const struct registry *registry, enum plugin_kind kind, const 
 static int refuse_absent(const struct registry *registry, enum plugin_kind kind, const char *name,
                          const char *file, struct error *error)
 {
-    char near[OPTION_KEY_MAX], shown[OPTION_KEY_MAX + 4];
+    const char *shown = PRINTABLE(OPTION_KEY_MAX + 4, name);
+    struct guess guess = {kind, name, ""};
 
-    option_printable(name, shown, sizeof shown);
     if (registry->n_folders == 0)
         return error_set(error, LOOM_E_CONFIG,
                          "no %s \"%s\": [plugins] path names no folder to look in",
                          plugin_kind_noun(kind), shown);
-    if (nearest(registry, kind, name, near, sizeof near) != NULL)
-        return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s; did you mean %s?",
-                         plugin_kind_noun(kind), shown, file, registry->path, near);
-    return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s", plugin_kind_noun(kind),
-                     shown, file, registry->path);
+    for (size_t i = 0; i < registry->n_plugins; i++)
+        if (registry->plugins[i]->kind == kind)
+            bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
+    for (size_t i = 0; i < registry->n_folders; i++)
+        disk_real()->ops->list(disk_real(), registry->folders[i], guess_by_file, &guess);
+    return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s%s%s%s",
+                     plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near));
 }
 
 int registry_find(struct registry *registry, enum plugin_kind kind, const char *name,
                   const struct plugin **ret, struct error *error)
 {
     const struct plugin *plugin = find_loaded(registry, kind, name);
-    char file[OPTION_KEY_MAX * 2], path[PATH_MAX], shown[OPTION_KEY_MAX + 4];
+    char file[OPTION_KEY_MAX * 2], path[PATH_MAX];
     int rc;
 
     if (plugin == NULL) {
         snprintf(file, sizeof file, "%s_%s.so", plugin_kind_name(kind),
-                 option_printable(name, shown, sizeof shown));
+                 PRINTABLE(OPTION_KEY_MAX + 4, name));
         if (!registry_has(registry, kind, name) ||
             !in_search_path(registry, file, path, sizeof path))
             return refuse_absent(registry, kind, name, file, error);
@@ -410,7 +392,7 @@ static int load_folder(struct registry *registry, const char *folder, struct err
     int rc = 0, n = scandir(folder, &entries, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
-        bool is_new = parse_file_name(entries[i]->d_name, &kind, name, sizeof name) &&
+        bool is_new = parse_file_name(entries[i]->d_name, &kind, name) &&
                       find_loaded(registry, kind, name) == NULL; /* the first folder wins */
         if (rc == 0 && is_new) {
             snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);

@@ -15,6 +15,7 @@
 #define CORE_PLUGIN_REGISTRY_H
 
 #include <pthread.h>
+#include <sys/queue.h>
 
 #include <loomcache/plugin.h>
 
@@ -52,6 +53,7 @@ struct plugin {
     /* Copies, as large as this host knows them; what the plugin's lack is 0. */
     const void *ops;                   /* struct loom_<kind>_ops */
     const struct loom_option *options; /* NULL: none */
+    void (*fini)(void *self);          /* of ops, where each kind has it at another place */
     uint32_t instance_bytes;
     const char *vendor, *version, *license; /* never NULL */
     const char *file;                       /* path it was loaded from */
@@ -93,10 +95,9 @@ const char *plugin_kind_id(enum plugin_kind kind);   /* LOOM_KIND_EVICTION */
 bool plugin_kind_of(const char *name, enum plugin_kind *ret);
 
 /* Living instances, kept by host.c. */
-struct plugin_instance;
 struct registry_instances {
     pthread_mutex_t lock;
-    struct plugin_instance *first;
+    LIST_HEAD(, plugin_instance) list;
 };
 struct registry_instances *registry_instances(struct registry *registry);
 

@@ -93,7 +93,7 @@ static int config_translate(const struct config *config, const char *name, const
                             struct config_key **ret_key, struct config_translation *ret,
                             struct error *error)
 {
-    char shown[64], near[CONFIG_NAME_MAX] = "";
+    char near[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < config->state->n_keys; i++) {
         struct config_key *key = &config->state->keys[i];
@@ -109,16 +109,15 @@ static int config_translate(const struct config *config, const char *name, const
         if (row->advice || strcasecmp(ret->text, value) == 0) return 0;
         return error_set(error, LOOM_E_CONFIG,
                          "it is \"%s\" on this server and cannot be changed while it runs",
-                         option_printable(ret->text, shown, sizeof shown));
+                         PRINTABLE(64, ret->text));
     }
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
-        config_suggest(name, key->name, near);
-        if (key->row.redis != NULL) config_suggest(name, key->row.redis, near);
+        bytes_suggest(name, key->name, near, sizeof near);
+        if (key->row.redis != NULL) bytes_suggest(name, key->row.redis, near, sizeof near);
     }
-    return error_set(error, LOOM_E_UNSUPPORTED, "there is no key '%s'%s%s%s",
-                     option_printable(name, shown, sizeof shown), *near ? "; did you mean " : "",
-                     near, *near ? "?" : "");
+    return error_set(error, LOOM_E_UNSUPPORTED, "there is no key '%s'%s%s%s", PRINTABLE(64, name),
+                     DID_YOU_MEAN(near));
 }
 
 /* config_spell - a client's bytes for the key of this name, ours or Redis', as text. */

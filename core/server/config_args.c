@@ -83,16 +83,11 @@ static const struct flag *find_flag(const char *arg, const char **ret_value)
 
 static int unknown_flag(const char *arg, struct error *error)
 {
-    const char *names[FLAGS], *near;
-    char shown[64];
+    char near[32] = "";
 
-    for (size_t i = 0; i < FLAGS; i++) names[i] = flags[i].name;
-    near = bytes_nearest(arg, names, FLAGS);
-    option_printable(arg, shown, sizeof shown);
-    if (near != NULL)
-        return error_set(error, LOOM_E_CONFIG, "command line: unknown option %s; did you mean %s?",
-                         shown, near);
-    return error_set(error, LOOM_E_CONFIG, "command line: unknown option %s; see --help", shown);
+    for (size_t i = 0; i < FLAGS; i++) bytes_suggest(arg, flags[i].name, near, sizeof near);
+    return error_set(error, LOOM_E_CONFIG, "command line: unknown option %s%s%s%s%s",
+                     PRINTABLE(64, arg), DID_YOU_MEAN(near), *near ? "" : "; see --help");
 }
 
 int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error)

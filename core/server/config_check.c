@@ -10,6 +10,14 @@
 
 #define EXIT_CONFIG 2
 
+/* config_refused - says why, frees it, and returns the exit code. */
+static int config_refused(struct config *config, const struct error *error, FILE *err)
+{
+    fprintf(err, "loomcache: %s\n", error->text);
+    config_free(config);
+    return EXIT_CONFIG;
+}
+
 /* NULL: refused.  The refusal or the warnings go to err. */
 static struct config *config_load_aloud(const struct config_args *args, char *const *environment,
                                         FILE *err)
@@ -17,8 +25,7 @@ static struct config *config_load_aloud(const struct config_args *args, char *co
     struct config *config = NULL;
     struct error error = {0};
 
-    if (config_load(args, environment, &config, &error) != 0)
-        fprintf(err, "loomcache: %s\n", error.text);
+    if (config_load(args, environment, &config, &error) != 0) config_refused(NULL, &error, err);
     for (size_t i = 0; config != NULL && i < config->n_warnings; i++)
         fprintf(err, "loomcache: warning: %s\n", config->warnings[i]);
     return config;
@@ -49,11 +56,8 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
 
     if (config == NULL) return EXIT_CONFIG;
     if (certificates_check(config, &error) != 0 ||
-        (config->n_commands > 0 && check_commands(config, &error) != 0)) {
-        fprintf(err, "loomcache: %s\n", error.text);
-        config_free(config);
-        return EXIT_CONFIG;
-    }
+        (config->n_commands > 0 && check_commands(config, &error) != 0))
+        return config_refused(config, &error, err);
     fprintf(out, "%s: good (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
             config->storage.backend, config->discovery_plugin->name, config->n_exporters);
@@ -65,10 +69,9 @@ static void config_describe_row(FILE *out, enum describe_format format,
                                 const struct config_row *row)
 {
     bool true_alias = row->get == NULL || (row->set != NULL && row->settable == NULL);
-    char form[160];
     const struct describe_option option = {.section = row->section,
                                            .option = &row->option,
-                                           .form = config_row_accepts(row, form, sizeof form),
+                                           .form = row->accepts,
                                            .redis = true_alias ? row->redis : NULL,
                                            .live = row->apply != NULL};
 
@@ -92,8 +95,7 @@ int config_describe(const struct config_args *args, char *const *environment, FI
     for (size_t i = 0; i < n_metrics; i++) describe_metric(out, format, &metrics[i]);
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++)
         rc = describe_plugin(out, format, registry_at(config->registry, i), &error);
+    if (rc != 0) return config_refused(config, &error, err);
     config_free(config);
-    if (rc == 0) return 0;
-    fprintf(err, "loomcache: %s\n", error.text);
-    return EXIT_CONFIG;
+    return 0;
 }

@@ -145,7 +145,7 @@ static int apply_expire_interval(struct server *server, struct error *error)
     void *ms = (void *)(uintptr_t)server->config->storage.expire_interval_ms;
 
     (void)error;
-    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], loop_set_tick, ms);
+    loop_post_all(server, loop_set_tick, ms);
     return 0;
 }
 
@@ -356,9 +356,9 @@ static const struct config_row rows[] = {
         .apply = server_apply_limits),
     CONFIG_ROW("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
         "Path of a Unix socket for commands and the health pages; empty: none."),
-    CONFIG_ROW("server", "admin_socket_access", U32, server.admin_socket_access, "owner", 0, 0,
+    CONFIG_ROW("server", "admin_socket_access", CHOICE, server.admin_socket_access, "owner", 0, 0,
         "Who may connect to it: owner (mode 0600) or group (0660).",
-        .choices = access_choices),
+        .option.choices = access_choices),
     CONFIG_ROW("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
         "Refuse administrative commands (@admin) everywhere but on that socket."),
     CONFIG_ROW("server", "confine", BOOL, server.confine, "true", 0, 0,
@@ -389,9 +389,9 @@ static const struct config_row rows[] = {
     CONFIG_ROW("storage", "partitions", U32, storage.partitions, "16", 1, 256,
         "Parts with a lock of their own; a power of two.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
-    CONFIG_ROW("storage", "compress", U32, storage.compress, "none", 0, 0,
+    CONFIG_ROW("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
         "Keep values compressed where that makes them smaller: none or lz4.",
-        .choices = compress_choices, .apply = apply_compression),
+        .option.choices = compress_choices, .apply = apply_compression),
     CONFIG_ROW("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,
         512 * MIB_BYTES,
         "Smallest value that is worth compressing.",
@@ -434,13 +434,13 @@ static const struct config_row rows[] = {
     CONFIG_ROW("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
         "Count and name a call of a plugin that computes for longer than this; 0: never."),
 
-    CONFIG_ROW("log", "level", U32, log.level, "info", 0, 0,
+    CONFIG_ROW("log", "level", CHOICE, log.level, "info", 0, 0,
         "Least important lines that are written: debug, info, warn or error.",
-        .choices = level_choices, .apply = server_apply_log, .redis = "loglevel", .get = get_level,
-        .set = set_level),
-    CONFIG_ROW("log", "format", U32, log.format, "text", 0, 0,
+        .option.choices = level_choices, .apply = server_apply_log, .redis = "loglevel",
+        .get = get_level, .set = set_level),
+    CONFIG_ROW("log", "format", CHOICE, log.format, "text", 0, 0,
         "Lines for people or for programs: text or json.",
-        .choices = format_choices, .apply = server_apply_log),
+        .option.choices = format_choices, .apply = server_apply_log),
     CONFIG_ROW("log", "file", STR, log.file, "", 0, 2048,
         "File to append to, opened again on SIGHUP; empty: standard error.",
         .apply = server_apply_log, .redis = "logfile"),

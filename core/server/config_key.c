@@ -12,6 +12,14 @@ struct config_key *config_find(const struct config *config, const char *name)
     return NULL;
 }
 
+struct config_key *config_find_in(const struct config *config, const char *section, const char *key)
+{
+    char name[CONFIG_NAME_MAX];
+
+    snprintf(name, sizeof name, "%s.%s", section, key);
+    return config_find(config, name);
+}
+
 void *config_values(const struct config *config, const struct config_table *table)
 {
     for (size_t i = 0;; i++) {
@@ -27,13 +35,6 @@ int config_no_memory(struct error *error)
     return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
 }
 
-void config_suggest(const char *name, const char *candidate, char best[CONFIG_NAME_MAX])
-{
-    const char *both[] = {best, candidate};
-
-    if (bytes_nearest(name, both, 2) == candidate) snprintf(best, CONFIG_NAME_MAX, "%s", candidate);
-}
-
 bool config_next_word(const char **rest, char *ret, size_t bytes)
 {
     const char *word = *rest + strspn(*rest, ", ");
@@ -45,31 +46,12 @@ bool config_next_word(const char **rest, char *ret, size_t bytes)
     return n > 0;
 }
 
-const char *config_row_accepts(const struct config_row *row, char *at, size_t bytes)
-{
-    if (row->accepts != NULL) return row->accepts;
-    if (row->choices == NULL) return option_accepts(&row->option, at, bytes);
-    for (size_t i = 0, used = 0; row->choices[i] != NULL && used < bytes; i++)
-        used += (size_t)snprintf(at + used, bytes - used, "%s%s", i ? " or " : "", row->choices[i]);
-    return at;
-}
-
 int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
                      struct error *error)
 {
-    char form[160];
+    int rc = option_parse(&row->option, text, ret, error);
 
-    if (row->choices == NULL) {
-        int rc = option_parse(&row->option, text, ret, error);
-        return rc == 0 && row->verify != NULL ? row->verify(ret, error) : rc;
-    }
-    for (size_t i = 0; row->choices[i] != NULL; i++) {
-        if (strcasecmp(row->choices[i], text) != 0) continue;
-        *ret = (struct option_value){.type = row->option.type, .as.whole = i};
-        return 0;
-    }
-    return error_set(error, LOOM_E_CONFIG, "expected %s",
-                     config_row_accepts(row, form, sizeof form));
+    return rc == 0 && row->verify != NULL ? row->verify(ret, error) : rc;
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */
@@ -82,8 +64,7 @@ int config_stage(struct config_key *key, const char *text, struct config_change 
     int rc = config_row_parse(&key->row, text, &value, error);
 
     if (rc != 0) return rc;
-    option_format(&value, canonical, sizeof canonical);
-    copy = mem_strdup(MEM_CONFIG, key->row.choices ? key->row.choices[value.as.whole] : canonical);
+    copy = mem_strdup(MEM_CONFIG, option_format(&value, canonical, sizeof canonical));
     if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     if (value.type == LOOM_OPT_STR) value.as.text = copy;
     *ret = (struct config_change){key, value, copy};

@@ -86,9 +86,9 @@ int config_load_key(struct config_key *key, const struct ini *sources, struct er
 
 /* --- constants, which only CONFIG knows; false: no memory ------------------------------------- */
 
-static bool config_add_constant(struct config_state *state, const char *redis, const char *text)
+static bool config_add_constant(struct config_state *state, struct config_row row, const char *text)
 {
-    const struct config_row row = {.redis = redis, .get = config_get_plain};
+    if (row.get == NULL) row.get = config_get_plain;
     struct config_key *key = config_insert_key(state, state->n_keys, &row);
 
     if (key == NULL) return false;
@@ -108,13 +108,13 @@ static void get_samples(const struct config *config, const struct config_key *ke
 static bool config_add_constants(struct config *config)
 {
     /* Features of Redis that we do not have; tools ask for them. */
-    static const char *const absent[][2] = {{"lazyfree-lazy-eviction", "no"},
-                                            {"lazyfree-lazy-expire", "no"},
-                                            {"lazyfree-lazy-server-del", "no"},
-                                            {"lazyfree-lazy-user-del", "no"},
-                                            {"lazyfree-lazy-user-flush", "no"},
-                                            {"activedefrag", "no"},
-                                            {"daemonize", "no"}};
+    static const char *const absent[] = {"lazyfree-lazy-eviction",
+                                         "lazyfree-lazy-expire",
+                                         "lazyfree-lazy-server-del",
+                                         "lazyfree-lazy-user-del",
+                                         "lazyfree-lazy-user-flush",
+                                         "activedefrag",
+                                         "daemonize"};
     /* When Redis changes a value's encoding.  Ours is part of the data, so no node's setting may
      * decide it; and no reply but OBJECT ENCODING's depends on it. */
     static const char *const advice[][2] = {
@@ -127,15 +127,14 @@ static bool config_add_constants(struct config *config)
         {"list-max-listpack-size", "128"},    {"list-max-ziplist-size", "128"},
         {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
     struct config_state *state = config->state;
-    bool ok = config_add_constant(state, "maxmemory-samples", "");
+    bool ok = config_add_constant(
+        state, (struct config_row){.redis = "maxmemory-samples", .get = get_samples}, "");
 
-    if (ok) state->keys[state->n_keys - 1].row.get = get_samples;
     for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
-        ok = config_add_constant(state, absent[i][0], absent[i][1]);
-    for (size_t i = 0; i < sizeof advice / sizeof *advice && ok; i++) {
-        ok = config_add_constant(state, advice[i][0], advice[i][1]);
-        if (ok) state->keys[state->n_keys - 1].row.advice = true;
-    }
+        ok = config_add_constant(state, (struct config_row){.redis = absent[i]}, "no");
+    for (size_t i = 0; i < sizeof advice / sizeof *advice && ok; i++)
+        ok = config_add_constant(state, (struct config_row){.redis = advice[i][0], .advice = true},
+                                 advice[i][1]);
     return ok;
 }
 

@@ -65,8 +65,6 @@ struct config_change {
 /* config_row_parse - text to a checked value; LOOM_E_CONFIG with "expected ...", no place. */
 int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
                      struct error *error);
-/* config_row_accepts - the accepted form in words: at, or a constant. */
-const char *config_row_accepts(const struct config_row *row, char *at, size_t bytes);
 /* config_stage - text to a change.  config_swap - put it in force; a second call takes it back. */
 int config_stage(struct config_key *key, const char *text, struct config_change *ret,
                  struct error *error);
@@ -81,8 +79,6 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
 int config_commit(struct config *config, struct config_change *changes, size_t n,
                   enum config_origin origin, size_t *ret_at, struct error *error);
 int config_no_memory(struct error *error);
-/* config_suggest - candidate replaces best ("" at first) if it is nearer to the misspelt name. */
-void config_suggest(const char *name, const char *candidate, char best[CONFIG_NAME_MAX]);
 /* config_next_word - of a comma list, blanks trimmed, empty ones passed over; false: no more. */
 bool config_next_word(const char **rest, char *ret, size_t bytes);
 

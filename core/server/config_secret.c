@@ -31,7 +31,7 @@ bool config_names_secret_file(const struct plugin *plugin, const char *key)
 
 bool config_is_secret_file(const struct config *config, const struct ini_entry *entry)
 {
-    char own[CONFIG_NAME_MAX], name[2 * CONFIG_NAME_MAX];
+    char own[CONFIG_NAME_MAX];
     const struct plugin *plugin;
     enum plugin_kind kind;
     const char *plugin_name = config_section_plugin(entry->section, &kind);
@@ -42,11 +42,9 @@ bool config_is_secret_file(const struct config *config, const struct ini_entry *
                registry_find(config->registry, kind, plugin_name, &plugin, &(struct error){0}) ==
                    0 &&
                config_names_secret_file(plugin, entry->key);
-    snprintf(name, sizeof name, "%s.%s", entry->section, own);
-    const struct config_key *key = config_find(config, name);
+    const struct config_key *key = config_find_in(config, entry->section, own);
 
-    snprintf(name, sizeof name, "%s.%s", entry->section, entry->key);
-    return key != NULL && key->row.secret && config_find(config, name) == NULL;
+    return key != NULL && key->row.secret && !config_find_in(config, entry->section, entry->key);
 }
 
 int config_read_secrets(const struct config *config, struct ini *sources, struct error *error)

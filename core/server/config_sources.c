@@ -90,18 +90,18 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
     for (size_t i = 0; i < config->state->n_rows; i++) {
         const struct config_row *row = &config->state->keys[i].row;
         option_env_name(row->section, row->option.key, name, sizeof name);
-        config_suggest(unknown, name, near);
+        bytes_suggest(unknown, name, near, sizeof near);
     }
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
         for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++)
-            config_suggest(unknown, option_env_name(plugin->section, o->key, name, sizeof name),
-                           near);
+            bytes_suggest(unknown, option_env_name(plugin->section, o->key, name, sizeof name),
+                          near, sizeof near);
     }
-    config_suggest(unknown, PREFIX "NODES", near);
-    config_suggest(unknown, PREFIX "SEEDS", near);
+    bytes_suggest(unknown, PREFIX "NODES", near, sizeof near);
+    bytes_suggest(unknown, PREFIX "SEEDS", near, sizeof near);
     config_warn(config, "the environment variable %s is not known and is ignored%s%s%s", unknown,
-                *near ? "; did you mean " : "", near, *near ? "?" : "");
+                DID_YOU_MEAN(near));
 }
 
 /* EVICTION_LRU_SAMPLED_SAMPLES: which of its underscores ends the plugin's name?  The one where
@@ -161,14 +161,14 @@ static int config_read_set(struct ini *sources, const char *set, struct error *e
 {
     const char *equals = strchr(set, '=');
     const char *dot = equals ? memrchr(set, '.', (size_t)(equals - set)) : NULL;
-    char section[2 * OPTION_KEY_MAX], key[OPTION_KEY_MAX], shown[64];
+    char section[2 * OPTION_KEY_MAX], key[OPTION_KEY_MAX];
 
     if (dot == NULL || dot == set || equals == dot + 1 || (size_t)(dot - set) >= sizeof section ||
         equals - dot > OPTION_KEY_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "command line: --set %s: expected section.key=value, such as "
                          "--set server.port=7654",
-                         option_printable(set, shown, sizeof shown));
+                         PRINTABLE(64, set));
     snprintf(section, sizeof section, "%.*s", (int)(dot - set), set);
     snprintf(key, sizeof key, "%.*s", (int)(equals - dot - 1), dot + 1);
     struct ini_entry entry = {section, key, equals + 1, "command line", CONFIG_FROM_COMMAND_LINE,
@@ -209,7 +209,7 @@ static int section_unknown(const struct config_state *state, const struct ini_en
     char shown[64], near[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < state->n_rows; i++)
-        config_suggest(entry->section, state->keys[i].row.section, near);
+        bytes_suggest(entry->section, state->keys[i].row.section, near, sizeof near);
     option_printable(entry->section, shown, sizeof shown);
     if (*near != '\0')
         return error_set(error, LOOM_E_CONFIG, "%.200s: unknown section [%s]; did you mean [%s]?",
@@ -242,7 +242,7 @@ static int config_check_entry(const struct config_state *state, const struct ini
         if (strcmp(row->section, entry->section) != 0) continue;
         has_section = true;
         if (strcmp(row->option.key, entry->key) == 0) found = row;
-        else config_suggest(entry->key, row->option.key, near);
+        else bytes_suggest(entry->key, row->option.key, near, sizeof near);
     }
     if (!has_section) return section_unknown(state, entry, error);
     if (found == NULL && *near != '\0')

@@ -28,7 +28,6 @@ struct config_translation {
 struct config_row {
     const char *section;
     struct loom_option option;
-    const char *const *choices; /* words, NULL at the end: a U32 field holds the index */
     /* What type and range cannot say, as "expected ..."; and the accepted form, for --describe. */
     int (*verify)(const struct option_value *value, struct error *error);
     const char *accepts;
@@ -52,7 +51,8 @@ struct config_row {
     bool (*settable)(const struct config *config);
     bool advice; /* read-only, but any value is taken and has no effect */
 };
-/* T: U32 SIZE MS BOOL STR US.  min == max: any value.  Then the help, then members by name. */
+/* T: U32 SIZE MS BOOL STR US, or CHOICE with .option.choices: words, NULL at the end; a U32 field
+ * holds the index.  min == max: any value.  Then the help, then members by name. */
 #define CONFIG_ROW(section_, key_, T, field, preset_, min_, max_, ...)                             \
     {.section = section_,                                                                          \
      .option.key = key_,                                                                           \
@@ -113,6 +113,8 @@ void config_on_reload(struct config *config, struct server *server);
 const struct ini *config_sources(const struct config *config);
 /* config_find - by our name, in any case; NULL: none, as when its module is left out. */
 struct config_key *config_find(const struct config *config, const char *name);
+struct config_key *config_find_in(const struct config *config, const char *section,
+                                  const char *key);
 /* config_imply - another default for a key, with the place that gave the reason. */
 int config_imply(struct config *config, const char *name, const char *value, const char *place,
                  struct error *error);

@@ -34,18 +34,6 @@
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-static void link_conn(struct conn *conn)
-{
-    struct loop *loop = conn->loop;
-
-    pthread_mutex_lock(&loop->conns_lock);
-    conn->prev = NULL;
-    conn->next = loop->conns;
-    if (loop->conns != NULL) loop->conns->prev = conn;
-    loop->conns = conn;
-    pthread_mutex_unlock(&loop->conns_lock);
-}
-
 static void unlink_conn(struct conn *conn)
 {
     struct loop *loop = conn->loop;
@@ -58,10 +46,8 @@ static void unlink_conn(struct conn *conn)
     MODULES_TELL(client_closed, loop->server, conn->session.id);
     login_end(conn);
     pthread_mutex_lock(&loop->conns_lock);
-    if (loop->idle_cursor == conn) loop->idle_cursor = conn->next;
-    if (conn->prev != NULL) conn->prev->next = conn->next;
-    else loop->conns = conn->next;
-    if (conn->next != NULL) conn->next->prev = conn->prev;
+    if (loop->idle_cursor == conn) loop->idle_cursor = LIST_NEXT(conn, link);
+    LIST_REMOVE(conn, link);
     session_close(&conn->session);
     pthread_mutex_unlock(&loop->conns_lock);
     if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn); /* no thread gives it one now */
@@ -481,7 +467,9 @@ struct conn *conn_open(struct loop *loop, int fd)
     login_begin(conn);
     conn->created_ms = conn->active_ms = loop->now_ms;
     conn->leaving = METRIC_READ(server->stopping);
-    link_conn(conn);
+    pthread_mutex_lock(&loop->conns_lock);
+    LIST_INSERT_HEAD(&loop->conns, conn, link);
+    pthread_mutex_unlock(&loop->conns_lock);
     stranger_add(conn);
     if (uv_tcp_open(&conn->tcp, fd) != 0) {
         conn_close(conn, "cannot be watched");

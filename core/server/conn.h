@@ -22,7 +22,7 @@ struct conn_tls;    /* conn_tls.h */
 enum conn_state { CONN_OPEN = 0, CONN_FINISHING, CONN_LINGERING, CONN_CLOSED };
 
 struct conn_stranger { /* conn_stranger.h */
-    struct conn *older, *newer;
+    TAILQ_ENTRY(conn) link;
     uint32_t held_bytes;
     uint16_t n_commands;
     bool listed, served;
@@ -42,7 +42,7 @@ struct conn_login {      /* login.h; user and name are set under the loop's conn
 struct conn {
     struct session session; /* first: conn_of() */
     struct loop *loop;
-    struct conn *next, *prev;
+    LIST_ENTRY(conn) link;
     struct conn_stranger stranger;
     struct conn_login login;
     uv_tcp_t tcp;
@@ -110,6 +110,9 @@ const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES]);
 /* conn_kill - close the connection with this id, wherever it is; false: there is none such.  From
  * any thread; it is gone a moment later.  (The calling connection itself: close_after_reply.) */
 bool conn_kill(struct server *server, uint64_t id);
+/* conn_lock - the one with this id, with its loop's conns_lock held; NULL: there is none. */
+struct conn *conn_lock(struct server *server, uint64_t id);
+
 /* conn_each - visit every connection of every loop, each loop under its conns_lock. */
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg);
 /* conn_peer, conn_local - "127.0.0.1:4711", "[::1]:4711". */

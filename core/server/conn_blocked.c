@@ -75,18 +75,11 @@ void blocked_run_woken(struct loop *loop)
 
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
 {
-    bool found = false;
+    struct conn *conn = conn_lock(server, client_id);
+    bool found = conn != NULL && conn->blocked != NULL;
 
-    for (uint32_t i = 0; i < server->n_loops && !found; i++) {
-        struct loop *loop = server->loops[i];
-
-        pthread_mutex_lock(&loop->conns_lock);
-        for (struct conn *conn = loop->conns; conn != NULL && !found; conn = conn->next) {
-            found = conn->session.id == client_id && conn->blocked != NULL;
-            if (found) blocked_wake(conn->blocked, with_error ? ENDING_ERROR : ENDING_TIMEOUT);
-        }
-        pthread_mutex_unlock(&loop->conns_lock);
-    }
+    if (found) blocked_wake(conn->blocked, with_error ? ENDING_ERROR : ENDING_TIMEOUT);
+    if (conn != NULL) pthread_mutex_unlock(&conn->loop->conns_lock);
     return found;
 }
 

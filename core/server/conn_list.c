@@ -8,44 +8,33 @@
 #include "core/server/conn.h"
 #include "core/server/login.h"
 
-static void address(const struct sockaddr_storage *from, char *at, size_t room)
+/* address - of one end of the socket, which is asked each time: an address kept per connection
+ * would cost every idle client.  false: it is a Unix socket, and nothing is written. */
+static bool address(int fd, bool of_peer, char *at, size_t room)
 {
-    const struct sockaddr_in6 *six = (const void *)from; /* the port is where IPv4 has it */
+    struct sockaddr_in6 from = {.sin6_family = AF_INET}; /* the port is where IPv4 has it */
     char text[INET6_ADDRSTRLEN] = "?";
 
-    uv_ip_name((const struct sockaddr *)from, text, sizeof text);
-    snprintf(at, room, from->ss_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
-             ntohs(six->sin6_port));
+    (of_peer ? getpeername : getsockname)(fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
+    if (from.sin6_family == AF_UNIX) return false;
+    uv_ip_name((const struct sockaddr *)&from, text, sizeof text);
+    snprintf(at, room, from.sin6_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
+             ntohs(from.sin6_port));
+    return true;
 }
 
-static void address_of_process(int fd, char *at, size_t room)
-{
-    struct ucred who = {0, (uid_t)-1, (gid_t)-1};
-    socklen_t bytes = sizeof who;
-
-    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &bytes);
-    snprintf(at, room, "unix/uid=%u/pid=%d:0", (unsigned)who.uid, (int)who.pid);
-}
-
-/* The socket is asked each time: an address kept per connection would cost every idle client. */
 void conn_peer(struct conn *conn, char *at, size_t room)
 {
-    struct sockaddr_storage from = {0};
-    socklen_t bytes = sizeof from;
+    struct ucred who = {0, (uid_t)-1, (gid_t)-1};
 
-    if (getpeername(conn->fd, (struct sockaddr *)&from, &bytes) != 0) from.ss_family = AF_INET;
-    if (from.ss_family == AF_UNIX) address_of_process(conn->fd, at, room);
-    else address(&from, at, room);
+    if (address(conn->fd, true, at, room)) return;
+    getsockopt(conn->fd, SOL_SOCKET, SO_PEERCRED, &who, &(socklen_t){sizeof who});
+    snprintf(at, room, "unix/uid=%u/pid=%d:0", (unsigned)who.uid, (int)who.pid);
 }
 
 void conn_local(struct conn *conn, char *at, size_t room)
 {
-    struct sockaddr_storage from = {0};
-    socklen_t bytes = sizeof from;
-
-    if (getsockname(conn->fd, (struct sockaddr *)&from, &bytes) != 0) from.ss_family = AF_INET;
-    if (from.ss_family == AF_UNIX) snprintf(at, room, "unix:0");
-    else address(&from, at, room);
+    if (!address(conn->fd, false, at, room)) snprintf(at, room, "unix:0");
 }
 
 bool conn_is_local(const struct conn *conn)
@@ -110,38 +99,53 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
 
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg)
 {
+    struct conn *conn;
+
     for (uint32_t i = 0; i < server->n_loops; i++) {
         struct loop *loop = server->loops[i];
 
         pthread_mutex_lock(&loop->conns_lock);
-        for (struct conn *conn = loop->conns; conn != NULL; conn = conn->next) each(arg, conn);
+        LIST_FOREACH (conn, &loop->conns, link) each(arg, conn);
         pthread_mutex_unlock(&loop->conns_lock);
     }
 }
 
-static void kill_here(struct loop *loop, void *arg)
+static struct conn *conn_in(const struct loop *loop, uint64_t id)
 {
-    uint64_t id = (uint64_t)(uintptr_t)arg;
-    struct conn *conn = loop->conns;
+    struct conn *conn = LIST_FIRST(&loop->conns);
 
-    while (conn != NULL && conn->session.id != id) conn = conn->next;
+    while (conn != NULL && conn->session.id != id) conn = LIST_NEXT(conn, link);
+    return conn;
+}
+
+struct conn *conn_lock(struct server *server, uint64_t id)
+{
+    for (uint32_t i = 0; i < server->n_loops; i++) {
+        pthread_mutex_lock(&server->loops[i]->conns_lock);
+        struct conn *conn = conn_in(server->loops[i], id);
+
+        if (conn != NULL) return conn;
+        pthread_mutex_unlock(&server->loops[i]->conns_lock);
+    }
+    return NULL;
+}
+
+static void kill_here(struct loop *loop, void *id)
+{
+    struct conn *conn = conn_in(loop, (uintptr_t)id);
+
     if (conn != NULL) conn_close(conn, "by CLIENT KILL");
 }
 
 bool conn_kill(struct server *server, uint64_t id)
 {
-    for (uint32_t i = 0; i < server->n_loops; i++) {
-        struct loop *loop = server->loops[i];
-        bool found = false;
+    struct conn *conn = conn_lock(server, id);
 
-        pthread_mutex_lock(&loop->conns_lock);
-        for (struct conn *conn = loop->conns; conn != NULL && !found; conn = conn->next) {
-            found = conn->session.id == id;
-            /* At once: nothing it sends after our reply is served.  Its loop does the rest. */
-            if (found) shutdown(conn->fd, SHUT_RDWR);
-        }
-        pthread_mutex_unlock(&loop->conns_lock);
-        if (found) return loop_post(loop, kill_here, (void *)(uintptr_t)id) == 0;
-    }
-    return false;
+    if (conn == NULL) return false;
+    struct loop *loop = conn->loop;
+
+    /* At once: nothing it sends after our reply is served.  Its loop does the rest. */
+    shutdown(conn->fd, SHUT_RDWR);
+    pthread_mutex_unlock(&loop->conns_lock);
+    return loop_post(loop, kill_here, (void *)(uintptr_t)id) == 0;
 }

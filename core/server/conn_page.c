@@ -3,6 +3,14 @@
 #include "core/server/module.h"
 #include "core/wire/http.h"
 
+/* render_page - of the first module that has pages. */
+static int render_page(struct server *server, struct slice path, const struct loom_sink *out)
+{
+    MODULES_EACH (module)
+        if (module->http_page != NULL) return module->http_page(server, path, out);
+    return 404;
+}
+
 void conn_write_page(struct conn *conn, struct slice line)
 {
     struct reply *reply = &conn->loop->reply, body = {0};
@@ -20,7 +28,8 @@ void conn_write_page(struct conn *conn, struct slice line)
     reply_begin(&body, 2, 65536);
     bool head_only = status == HTTP_OK && request.head;
 
-    if (status == HTTP_OK) status = modules_http_page(conn->loop->server, request.path, &sink);
+    if (status == HTTP_OK) status = render_page(conn->loop->server, request.path, &sink);
+    if (status < 0) status = 503;
     if (status == HTTP_MORE) status = 400;
     if (reply_waiting(&body) > 0) type = "application/json";
     else reply_raw(&body, http_reason(status), strlen(http_reason(status)));

@@ -473,6 +473,7 @@ struct promise *requests_defer(const struct call *call)
 void requests_answer(struct promise *request, struct loop *loop, struct reply *reply)
 {
     promise_keep_reply(request, reply);
+    reply_free(reply);
     request->done = true;
     requests_done(loop, request);
     requests_turn(loop);

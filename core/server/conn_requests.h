@@ -59,7 +59,7 @@ void requests_look_again(struct conn *conn);
 /* requests_tick - housekeeping: expired keys, debts; clients that were asked to wait. */
 bool requests_tick(struct loop *loop, uint32_t budget_us);
 /* requests_defer - the command that runs now is answered later: it writes no reply, what follows is
- * answered after it.  NULL: no memory.  requests_answer - with what reply holds (moved); the
+ * answered after it.  NULL: no memory.  requests_answer - with the reply, which it frees; the
  * connection may be gone, then the reply is dropped. */
 struct promise *requests_defer(const struct call *call);
 void requests_answer(struct promise *request, struct loop *loop, struct reply *reply);

@@ -94,7 +94,7 @@ void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
 {
     struct reply reply = {0};
 
-    for (struct conn *conn = loop->conns; conn != NULL; conn = conn->next) {
+    for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
         if (!stalled_is_idle(conn)) continue;
         reply_begin(&reply, conn->session.proto, 0);
         if (!(conn->tls != NULL ? stalled_serve_tls : stalled_serve_plain)(conn, &reply, answer))

@@ -14,10 +14,8 @@ void stranger_add(struct conn *conn)
 {
     struct loop_strangers *all = &conn->loop->strangers;
 
-    conn->stranger = (struct conn_stranger){.listed = true, .older = all->newest};
-    if (all->newest != NULL) all->newest->stranger.newer = conn;
-    else all->oldest = conn;
-    all->newest = conn;
+    conn->stranger = (struct conn_stranger){.listed = true};
+    TAILQ_INSERT_TAIL(&all->list, conn, stranger.link);
     METRIC_ADD(all->n, 1);
 }
 
@@ -27,10 +25,7 @@ void stranger_remove(struct conn *conn)
     struct conn_stranger *it = &conn->stranger;
 
     if (!it->listed) return;
-    if (it->older != NULL) it->older->stranger.newer = it->newer;
-    else all->oldest = it->newer;
-    if (it->newer != NULL) it->newer->stranger.older = it->older;
-    else all->newest = it->older;
+    TAILQ_REMOVE(&all->list, conn, stranger.link);
     all->held_bytes -= it->held_bytes;
     METRIC_SET(all->n, all->n - 1);
     it->listed = false;
@@ -61,8 +56,10 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
     all->held_bytes += conn->stranger.held_bytes;
     if (all->held_bytes <= share_bytes) return;
     /* Down to a half, so that the walk is rare. */
-    for (struct conn *old = all->oldest, *next; all->held_bytes > share_bytes / 2; old = next) {
-        next = old->stranger.newer;
+    for (struct conn *next = TAILQ_FIRST(&all->list); all->held_bytes > share_bytes / 2;) {
+        struct conn *old = next;
+
+        next = TAILQ_NEXT(old, stranger.link);
         if (old->stranger.held_bytes > 0)
             conn_close(old, "connections without the password hold too much memory");
     }
@@ -86,9 +83,9 @@ static bool stranger_is_unheard(const struct conn *conn)
 
 bool stranger_displace(struct loop *loop, const char *last_words)
 {
-    struct conn *conn = loop->strangers.oldest;
+    struct conn *conn = TAILQ_FIRST(&loop->strangers.list);
 
-    while (conn != NULL && stranger_is_unheard(conn)) conn = conn->stranger.newer;
+    while (conn != NULL && stranger_is_unheard(conn)) conn = TAILQ_NEXT(conn, stranger.link);
     if (conn == NULL) return false;
     if (conn->tls != NULL) conn_tls_say(conn, slice_of_text(last_words));
     else if (conn->output == NULL)

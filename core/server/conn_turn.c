@@ -15,10 +15,10 @@ struct announcement {
 
 struct turn_client {
     struct conn *conn;
-    struct turn_client *next, **place; /* in loop->yielding; place NULL: it does not yield */
+    LIST_ENTRY(turn_client) link; /* in loop->yielding, while it yields */
     struct waiter waiter;
     uv_timer_t timer;
-    bool woken; /* atomic */
+    bool yields, woken; /* the latter is atomic */
     struct announcement *first, **last;
     struct announcement **fresh; /* from here on they have no request yet; NULL: all have */
 };
@@ -56,14 +56,13 @@ static void stop_yielding(struct turn_client *c)
 {
     struct partition *p = c->waiter.partition;
 
-    if (c->place == NULL) return;
+    if (!c->yields) return;
     partition_lock(p, c->conn->loop->now_ms);
     turn_leave(&c->waiter);
     partition_unlock(p);
     uv_timer_stop(&c->timer);
-    *c->place = c->next;
-    if (c->next != NULL) c->next->place = c->place;
-    c->place = NULL;
+    LIST_REMOVE(c, link);
+    c->yields = false;
 }
 
 bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *watch)
@@ -72,17 +71,15 @@ bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *wat
     struct turn_client *c = turn_client_of(conn);
 
     if (c == NULL) return false;
-    if (c->place != NULL) return true; /* a reply has let it look again before it was woken */
+    if (c->yields) return true; /* a reply has let it look again before it was woken */
     c->waiter = (struct waiter){.wake = on_turn_step, .owner = c};
     METRIC_SET(c->woken, false);
     uint64_t ms = turn_yield(&c->waiter, p, watch, METRIC_READ(loop->server->limits.turn_max_ms));
 
     if (ms == 0) return false;
     uv_timer_start(&c->timer, on_turn_over, ms, 0);
-    c->next = loop->yielding;
-    c->place = &loop->yielding;
-    if (c->next != NULL) c->next->place = &c->next;
-    loop->yielding = c;
+    LIST_INSERT_HEAD(&loop->yielding, c, link);
+    c->yields = true;
     return true;
 }
 
@@ -91,8 +88,8 @@ bool turn_clients_run(struct loop *loop)
 {
     bool any = false;
 
-    for (struct turn_client *c = loop->yielding, *next; c != NULL; c = next) {
-        next = c->next;
+    for (struct turn_client *c = LIST_FIRST(&loop->yielding), *next; c != NULL; c = next) {
+        next = LIST_NEXT(c, link);
         if (!METRIC_READ(c->woken)) continue;
         stop_yielding(c);
         requests_look_again(c->conn);

@@ -26,7 +26,6 @@ struct waiter {
     } handle;
     struct ext_loop *ext;
     uint64_t id; /* 0: ended */
-    bool is_watch;
     void (*fire)(void *arg);
     void (*ready)(void *arg, int fd, bool readable, bool writable);
     void *arg;
@@ -205,7 +204,7 @@ static struct waiter *watch_of(struct ext_loop *ext, int fd)
 {
     for (uint32_t i = 0; i < EXT_LOOP_WAITERS_MAX; i++) {
         struct waiter *waiter = ext->slots[i];
-        if (waiter != NULL && waiter->is_watch && waiter->fd == fd) return waiter;
+        if (waiter != NULL && waiter->handle.any.type == UV_POLL && waiter->fd == fd) return waiter;
     }
     return NULL;
 }
@@ -225,7 +224,6 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
             mem_free(MEM_PLUGIN, waiter); /* not a socket, not open, or watched already */
             return 0;
         }
-        waiter->is_watch = true;
         waiter->fd = fd;
         waiter_keep(waiter);
     }

@@ -88,14 +88,13 @@ uint32_t host_services_digest(const struct host_services *services)
 {
     const struct loom_option *options = services->instance->plugin->options;
     struct config *config = services->server->config;
-    char name[CONFIG_NAME_MAX];
     uint32_t crc = 0;
 
     config_lock(config);
     for (size_t i = 0; i < options_count(options); i++) {
         if (options[i].flags & LOOM_LIVE) continue;
-        snprintf(name, sizeof name, "%s.%s", services->instance->plugin->section, options[i].key);
-        const char *text = config_find(config, name)->text;
+        const char *text =
+            config_find_in(config, services->instance->plugin->section, options[i].key)->text;
 
         crc = crc32c(crc, text, strlen(text) + 1);
     }
@@ -112,25 +111,28 @@ void host_services_update(struct host_services *services)
 {
     struct plugin_instance *instance = services->instance;
     struct config *config = services->server->config;
-    char name[CONFIG_NAME_MAX], text[OPTION_TEXT_MAX];
+    const char *section = instance->plugin->section;
+    char text[OPTION_TEXT_MAX];
     struct option_value is, wanted;
 
     for (size_t i = 0; i < options_count(instance->plugin->options); i++) {
         const struct loom_option *option = &instance->plugin->options[i];
 
         if (!(option->flags & LOOM_LIVE)) continue;
-        snprintf(name, sizeof name, "%s.%s", instance->plugin->section, option->key);
         config_lock(config); /* not while changed() runs, which may ask for the metrics */
-        snprintf(text, sizeof text, "%s", config_find(config, name)->text);
+        snprintf(text, sizeof text, "%s", config_find_in(config, section, option->key)->text);
         config_unlock(config);
         option_load(option, instance->self, &is);
         if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&is, &wanted)) continue;
         if (plugin_instance_change(instance, option, &wanted) != 0)
-            LOG_ERROR("plugin", "no memory to change %s: it keeps its value", name);
+            LOG_ERROR("plugin", "no memory to change %s.%s: it keeps its value", section,
+                      option->key);
     }
 }
 
 void host_services_close(struct host_services *services)
 {
-    if (services->instance != NULL) plugin_instance_destroy(withdraw_services(services));
+    if (services->instance == NULL) return;
+    plugin_instance_stop(services->instance);
+    plugin_instance_destroy(withdraw_services(services));
 }

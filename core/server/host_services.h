@@ -31,7 +31,7 @@ static inline bool host_services_is_stale(const struct host_services *services)
 }
 /* host_services_update - its live options get the configuration's values. */
 void host_services_update(struct host_services *services);
-/* host_services_close - after fini().  Empty is fine. */
+/* host_services_close - of one that has started: its fini(), then all of it.  Empty is fine. */
 void host_services_close(struct host_services *services);
 
 #endif

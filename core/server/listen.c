@@ -34,7 +34,7 @@ struct listener {
 struct listeners {
     struct server *server;
     struct listener at[2 * SERVER_LISTENERS_MAX]; /* of server.port, and of tls.port */
-    uint32_t n, n_closing;
+    uint32_t n; /* whose handles are open; the last that closes frees all */
     int reserve_fd;
 };
 
@@ -210,7 +210,7 @@ socklen_t listen_sockaddr(const struct config_address *address, uint32_t port,
     return address->family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
 }
 
-static int bind_to(const struct config_address *address, uint32_t port)
+static int bind_to(const struct config_address *address, uint32_t port, uint32_t backlog)
 {
     struct sockaddr_storage at;
     socklen_t bytes = listen_sockaddr(address, port, &at);
@@ -221,7 +221,9 @@ static int bind_to(const struct config_address *address, uint32_t port)
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     if (address->family == AF_INET6)
         setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &only_six, sizeof only_six);
-    if (bind(fd, (struct sockaddr *)&at, bytes) == 0) return fd;
+    if (bind(fd, (struct sockaddr *)&at, bytes) == 0 &&
+        (backlog == 0 || listen(fd, (int)backlog) == 0))
+        return fd;
     saved = errno;
     close(fd);
     errno = saved;
@@ -233,24 +235,13 @@ static bool absent(int why) /* the machine has no such address family or address
     return why == EAFNOSUPPORT || why == EADDRNOTAVAIL;
 }
 
-int listen_bind(struct config_address *address, uint32_t port)
+int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
 {
-    int fd = bind_to(address, port);
+    int fd = bind_to(address, port, backlog);
 
     if (fd >= 0 || !address->dual || !absent(errno)) return fd;
     *address = (struct config_address){.text = "0.0.0.0", .family = AF_INET};
-    return bind_to(address, port);
-}
-
-int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
-{
-    int fd = listen_bind(address, port), saved;
-
-    if (fd < 0 || listen(fd, (int)backlog) == 0) return fd;
-    saved = errno;
-    close(fd);
-    errno = saved;
-    return -1;
+    return bind_to(address, port, backlog);
 }
 
 static int open_one(struct listeners *all, struct config_address *address, uint32_t port,
@@ -267,9 +258,18 @@ static int open_one(struct listeners *all, struct config_address *address, uint3
                          errno == EADDRINUSE ? "stop the other program, or choose another"
                                              : "check server.bind and",
                          key);
-    all->at[all->n].fd = fd;
-    all->at[all->n].all = all;
+    struct listener *listener = &all->at[all->n];
+    int rc = uv_poll_init(&all->server->uv, &listener->poll, fd);
+
+    if (rc != 0) {
+        close(fd);
+        return error_set(error, LOOM_E_IO, "cannot watch a listener: %s", uv_strerror(rc));
+    }
+    listener->poll.data = listener;
+    listener->all = all;
+    listener->fd = fd;
     all->n++;
+    uv_poll_start(&listener->poll, UV_READABLE, on_listener_ready);
     return 0;
 }
 
@@ -307,33 +307,15 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
     if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for listeners");
     all->server = server;
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    if (server->config->server.enabled && config_client_port(server->config) != 0) {
-        int rc = open_all(all, error);
-
-        if (rc != 0) {
-            listeners_close(all);
-            return rc;
-        }
-    }
     *ret = all;
-    return 0;
+    if (!server->config->server.enabled || config_client_port(server->config) == 0) return 0;
+    return open_all(all, error);
 }
 
-int listeners_start(struct listeners *all, struct error *error)
+static void listeners_free(struct listeners *all)
 {
-    for (uint32_t i = 0; i < all->n; i++) {
-        struct listener *listener = &all->at[i];
-        int rc = uv_poll_init(&all->server->uv, &listener->poll, listener->fd);
-
-        listener->poll.data = listener;
-        if (rc == 0) {
-            all->n_closing++;
-            rc = uv_poll_start(&listener->poll, UV_READABLE, on_listener_ready);
-        }
-        if (rc != 0)
-            return error_set(error, LOOM_E_IO, "cannot watch a listener: %s", uv_strerror(rc));
-    }
-    return 0;
+    close(all->reserve_fd);
+    mem_free(MEM_OTHER, all);
 }
 
 static void on_listener_closed(uv_handle_t *handle)
@@ -344,20 +326,13 @@ static void on_listener_closed(uv_handle_t *handle)
     /* Those who were connected, and not taken yet, would be reset. */
     if (all->server->n_loops > 0) accept_some(listener);
     close(listener->fd);
-    if (--all->n_closing > 0) return;
-    close(all->reserve_fd);
-    mem_free(MEM_OTHER, all);
+    if (--all->n == 0) listeners_free(all);
 }
 
 void listeners_close(struct listeners *all)
 {
     if (all == NULL) return;
-    uint32_t n = all->n_closing; /* watched ones: the last of them frees */
-
-    for (uint32_t i = n; i < all->n; i++) close(all->at[i].fd);
-    if (n == 0) {
-        close(all->reserve_fd);
-        mem_free(MEM_OTHER, all);
-    }
-    for (uint32_t i = 0; i < n; i++) uv_close((uv_handle_t *)&all->at[i].poll, on_listener_closed);
+    for (uint32_t i = 0; i < all->n; i++)
+        uv_close((uv_handle_t *)&all->at[i].poll, on_listener_closed);
+    if (all->n == 0) listeners_free(all);
 }

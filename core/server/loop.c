@@ -45,6 +45,11 @@ int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void
     return 0;
 }
 
+void loop_post_all(struct server *server, void (*run)(struct loop *loop, void *arg), void *arg)
+{
+    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], run, arg);
+}
+
 static void run_loop_posts(uv_async_t *wake)
 {
     struct loop *loop = wake->data;
@@ -101,10 +106,10 @@ void loop_adopt(struct loop *loop, int fd)
 static void sweep_idle(struct loop *loop)
 {
     uint64_t idle_ms = METRIC_READ(loop->server->limits.idle_timeout_ms);
-    struct conn *conn = loop->idle_cursor ? loop->idle_cursor : loop->conns;
+    struct conn *conn = loop->idle_cursor ? loop->idle_cursor : LIST_FIRST(&loop->conns);
 
     for (int n = 0; conn != NULL && n < IDLE_SWEEP; n++) {
-        struct conn *next = conn->next;
+        struct conn *next = LIST_NEXT(conn, link);
         uint64_t quiet_ms = loop->now_ms > conn->active_ms ? loop->now_ms - conn->active_ms : 0;
 
         conn_sweep(conn, quiet_ms);
@@ -228,6 +233,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
 
     loop->server = server;
     loop->posted_tail = &loop->posted;
+    TAILQ_INIT(&loop->strangers.list);
     pthread_mutex_init(&loop->post_lock, NULL);
     pthread_mutex_init(&loop->conns_lock, NULL);
     loop->read_buffer = mem_alloc(MEM_BUFFER, LOOP_BUFFER_BYTES);
@@ -282,31 +288,29 @@ struct loop *loop_start(struct server *server, uint32_t index, struct error *err
     return loop;
 }
 
-static void leave_here(struct loop *loop, void *arg)
+void loop_leave(struct loop *loop, void *arg)
 {
+    struct conn *conn;
+
     (void)arg;
-    for (struct conn *conn = loop->conns; conn != NULL; conn = conn->next) conn_leave(conn);
+    LIST_FOREACH (conn, &loop->conns, link) conn_leave(conn);
 }
 
-void loop_leave(struct loop *loop) { loop_post(loop, leave_here, NULL); }
-
-static void drain_here(struct loop *loop, void *arg)
+void loop_drain(struct loop *loop, void *arg)
 {
     (void)arg;
     conn_serve_turn(loop); /* what has arrived is answered */
-    for (struct conn *conn = loop->conns, *next; conn != NULL; conn = next) {
-        next = conn->next;
+    for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
+        next = LIST_NEXT(conn, link);
         conn_finish(conn);
     }
 }
 
-void loop_drain(struct loop *loop) { loop_post(loop, drain_here, NULL); }
-
 void loop_cut_off(struct loop *loop, void *arg)
 {
     (void)arg;
-    for (struct conn *conn = loop->conns, *next; conn != NULL; conn = next) {
-        next = conn->next;
+    for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
+        next = LIST_NEXT(conn, link);
         conn_close(conn, "the server stops");
     }
 }

@@ -10,6 +10,7 @@
 #include "core/server/server.h"
 #include "core/server/waker.h"
 #include "core/wire/resp.h"
+#include <sys/queue.h>
 
 #define LOOP_READ_BYTES 65536                   /* room for one read */
 #define LOOP_BUFFER_BYTES (4 * LOOP_READ_BYTES) /* for the reads of one turn */
@@ -35,8 +36,8 @@ struct loop_read {
     bool hinted;
 };
 
-struct loop_strangers { /* conn_stranger.h */
-    struct conn *oldest, *newest;
+struct loop_strangers {      /* conn_stranger.h */
+    TAILQ_HEAD(, conn) list; /* the oldest first */
     size_t held_bytes;
     uint32_t n;           /* METRIC_READ() by the control thread */
     uint32_t n_newcomers; /* atomic: sockets on their way here to take a stranger's place */
@@ -63,7 +64,7 @@ struct loop {
     uint64_t now_ms;            /* unix; one reading per turn */
     pthread_mutex_t conns_lock; /* guards the list, and what CLIENT LIST shows of a connection that
                                  * is not a plain number: names.  Held for moments. */
-    struct conn *conns;         /* all of this loop, newest first */
+    LIST_HEAD(, conn) conns;    /* all of this loop, newest first */
     uint32_t n_conns;           /* atomic for others: how the control thread balances */
     struct conn *idle_cursor;   /* where the next sweep for idle clients goes on */
     struct loop_strangers strangers;
@@ -72,9 +73,9 @@ struct loop {
     struct submit_queue *queue; /* request_log.h, or NULL; the rest is conn_requests.c's */
     struct waker queue_waker;
     struct conn_requests *ready, *paused;
-    struct conn_requests *stalled; /* wait for a module, or for the store's fence */
-    bool has_stalled;              /* atomic: requests_wake() wakes the thread */
-    struct turn_client *yielding;  /* conn_turn.h */
+    struct conn_requests *stalled;     /* wait for a module, or for the store's fence */
+    bool has_stalled;                  /* atomic: requests_wake() wakes the thread */
+    LIST_HEAD(, turn_client) yielding; /* conn_turn.h */
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
     struct blocked *woken; /* conn_blocked.h; under post_lock too */
@@ -83,11 +84,10 @@ struct loop {
 struct loop *loop_start(struct server *server, uint32_t index, struct error *error);
 /* loop_set_tick - a request for loop_post(): arg is the new interval of housekeeping in ms. */
 void loop_set_tick(struct loop *loop, void *arg);
-/* loop_leave - close each connection with its next reply.  [any-thread] */
-void loop_leave(struct loop *loop);
-/* loop_drain - close each connection as soon as its replies are out.  [any-thread] */
-void loop_drain(struct loop *loop);
-/* loop_cut_off - a request for loop_post(): close each connection now. */
+/* Requests too.  loop_leave - close each connection with its next reply; loop_drain - as soon as
+ * its replies are out; loop_cut_off - now. */
+void loop_leave(struct loop *loop, void *arg);
+void loop_drain(struct loop *loop, void *arg);
 void loop_cut_off(struct loop *loop, void *arg);
 /* loop_join - close what is left, end the thread.  Others may still post and wake until
  * loop_release(), which frees the loop. */
@@ -105,6 +105,9 @@ static inline void loop_time(struct loop *loop)
 void loop_before_sleep(struct loop *loop);
 /* loop_post - run a function on the loop's thread soon.  [any-thread] */
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg);
+/* loop_post_all - on each of the node's. */
+void loop_post_all(struct server *server, void (*run)(struct loop *loop, void *arg), void *arg);
+
 /* loop_count_client - one more (1) or fewer (-1), of this loop and of the node.  [any-thread] */
 void loop_count_client(struct loop *loop, int change);
 /* loop_adopt - hand an accepted socket to this loop.  [any-thread]; on failure fd is closed. */

@@ -41,12 +41,12 @@ static int run_node(const struct config_args *args)
         report_failure(&error);
         return EXIT_CONFIG;
     }
-    const struct log_setup settings = {
-        .level = config->log.level, .format = config->log.format, .file = config->log.file};
     int code = 0;
 
+    server.config = config;
+
     confine_node(config);
-    if (log_setup(&settings, &error) != 0 ||
+    if (server_apply_log(&server, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {
         code = report_failure(&error);
         config_free(config);
@@ -86,10 +86,7 @@ int main(int argc, char **argv)
     struct error error = {0};
 
     process_keep_arguments(argv);
-    if (config_args_parse(argc, argv, &args, &error) != 0) {
-        fprintf(stderr, "loomcache: %s\n", error.text);
-        return EXIT_CONFIG;
-    }
+    if (config_args_parse(argc, argv, &args, &error) != 0) return report_failure(&error);
     switch (args.mode) {
     case CONFIG_HELP: config_usage(stdout); return 0;
     case CONFIG_COMMANDS:

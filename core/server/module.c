@@ -44,13 +44,3 @@ void modules_stop(struct server *server, enum module_stop step)
     for (uint32_t i = server->n_modules; i-- > 0;)
         if (modules[i]->stop[step] != NULL) modules[i]->stop[step](server);
 }
-
-int modules_http_page(struct server *server, struct slice path, const struct loom_sink *out)
-{
-    int status;
-
-    MODULES_EACH (module)
-        if (module->http_page != NULL)
-            return module->http_page(server, path, out, &status) == 0 ? status : 503;
-    return 404;
-}

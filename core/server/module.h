@@ -77,9 +77,8 @@ struct module {
     /* A module has a message for this node's subscribers. */
     void (*announced)(struct server *server, const char *channel, const char *text);
     int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
-    /* An HTTP request on the clients' port: write JSON.  Returns what the sink refused with. */
-    int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out,
-                     int *ret_status);
+    /* An HTTP request on the clients' port: write JSON.  Returns a status, or the sink's error. */
+    int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
 
     /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */
     bool (*audited)(struct server *server, const struct audit_event *event);
@@ -104,7 +103,5 @@ void *module_state(const struct server *server, const struct module *module); /*
 
 int modules_start(struct server *server, enum module_start step, struct error *error);
 void modules_stop(struct server *server, enum module_stop step);
-/* modules_http_page - of the first module that has pages; returns the HTTP status.  [any-thread] */
-int modules_http_page(struct server *server, struct slice path, const struct loom_sink *out);
 
 #endif

@@ -140,9 +140,8 @@ void plugins_close(struct server *server)
 {
     while (server->n_command_plugins > 0) {
         struct plugin_instance *instance = server->command_plugins[--server->n_command_plugins];
-        const struct loom_command_ops *ops = instance->plugin->ops;
 
-        if (ops->fini != NULL) ops->fini(instance->self);
+        plugin_instance_stop(instance);
         plugin_instance_destroy(instance);
     }
 }

@@ -75,7 +75,9 @@ static void on_hangup(uv_signal_t *handle, int number)
     struct error error;
 
     (void)number;
-    if (server_log_reopen(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
+    config_lock(runner->server->config); /* the log's file may have been moved away */
+    if (server_apply_log(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
+    config_unlock(runner->server->config);
     if (!audit_report(runner->server, &event, "SIGHUP: reading the configuration again")) {
         LOG_ERROR("config", "%s; nothing was changed", AUDIT_REFUSAL);
     } else if (config_reload(runner->server->config, log_reload, NULL, &error) != 0) {

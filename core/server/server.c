@@ -120,16 +120,6 @@ int server_apply_log(struct server *server, struct error *error)
     return log_setup(&settings, error);
 }
 
-int server_log_reopen(struct server *server, struct error *error)
-{
-    int rc;
-
-    config_lock(server->config);
-    rc = server_apply_log(server, error);
-    config_unlock(server->config);
-    return rc;
-}
-
 static int server_apply(void *server, const struct config_key *key, struct error *error)
 {
     int rc = key->plugin != NULL ? plugins_apply_option(server, key, error)
@@ -230,7 +220,6 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) rc = modules_start(server, MODULE_ATTACH, error);
     if (rc == 0) __atomic_store_n(&server->is_attached, true, __ATOMIC_RELEASE);
     if (rc == 0) process_guard_rss(server);
-    if (rc == 0) rc = listeners_start(server->listeners, error);
     if (rc == 0) config_on_change(config, server_apply, server);
     if (rc == 0) config_on_reload(config, server);
     return rc;

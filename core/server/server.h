@@ -105,8 +105,6 @@ void server_attend(struct server *server, enum attention reason, bool on);
 void server_stop(struct server *server, const char *why);
 /* server_password_wanted - must a new connection log in?  [any-thread] */
 bool server_password_wanted(const struct server *server);
-/* server_log_reopen - after a log file was moved away (SIGHUP).  LOOM_E_IO: the old one stays. */
-int server_log_reopen(struct server *server, struct error *error);
 /* Setters of live keys: config_table.h. */
 int server_apply_limits(struct server *server, struct error *error);
 int server_apply_max_clients(struct server *server, struct error *error);

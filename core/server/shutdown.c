@@ -75,7 +75,7 @@ static uint32_t drain_clients(struct shutdown *s)
     struct server *server = s->server;
     uint32_t limit_ms;
 
-    for (uint32_t i = 0; i < server->n_loops; i++) loop_leave(server->loops[i]);
+    loop_post_all(server, loop_leave, NULL);
     config_lock(server->config);
     limit_ms = server->config->shutdown.drain_ms;
     config_unlock(server->config);
@@ -89,8 +89,7 @@ static bool clients_drained(struct shutdown *s, bool late)
 
     if (n_clients == 0) shutdown_say(s, "every reply is out");
     else if (late) shutdown_say(s, "clients still waiting: %u", n_clients);
-    if (n_clients > 0 && grace_ends(s))
-        for (uint32_t i = 0; i < s->server->n_loops; i++) loop_drain(s->server->loops[i]);
+    if (n_clients > 0 && grace_ends(s)) loop_post_all(s->server, loop_drain, NULL);
     return n_clients == 0;
 }
 
@@ -110,11 +109,10 @@ static uint32_t close_clients(struct shutdown *s)
     uint32_t n_clients = METRIC_READ(server->n_clients);
 
     shutdown_say(s, "clients left: %u", n_clients);
-    for (uint32_t i = 0; i < server->n_loops; i++) {
-        if (n_clients > 0) loop_drain(server->loops[i]);
+    if (n_clients > 0) loop_post_all(server, loop_drain, NULL);
+    for (uint32_t i = 0; i < server->n_loops; i++)
         if (loop_post(server->loops[i], end_housekeeping, s) == 0)
             __atomic_fetch_add(&s->n_busy_loops, 1, __ATOMIC_RELAXED);
-    }
     s->grace_until_ms = uv_now(&server->uv) + OWED_MS;
     return OWED_MS + CLIENTS_MS;
 }
@@ -129,7 +127,7 @@ static bool clients_closed(struct shutdown *s, bool late)
     if (late) exit_late(s);
     if (n_clients == 0 || !grace_ends(s)) return false;
     shutdown_say(s, "clients cut off: %u", n_clients);
-    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], loop_cut_off, NULL);
+    loop_post_all(server, loop_cut_off, NULL);
     return false;
 }
 

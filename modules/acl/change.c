@@ -168,7 +168,6 @@ static void change_answer(struct loop *loop, void *arg)
     else reply_ok(&reply);
     change_report(change, loop->server);
     requests_answer(change->request, loop, &reply);
-    reply_free(&reply);
     change_free(change);
 }
 

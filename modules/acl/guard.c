@@ -88,10 +88,10 @@ static bool subscriber_may_stay(struct acl *acl, struct conn *conn)
 
 void guard_sweep(struct acl *acl, struct loop *loop)
 {
-    for (struct conn *conn = loop->conns, *next; conn != NULL; conn = next) {
+    for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         const struct session *session = &conn->session;
 
-        next = conn->next;
+        next = LIST_NEXT(conn, link);
         if (conn->login.is_unnamed) conn_tls_log_in(conn);
         if (conn->login.user == NULL) continue; /* it is judged in any case, or it is the node's */
         conn->session.unjudged_until_ns = 0;

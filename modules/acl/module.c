@@ -50,9 +50,9 @@ static const struct config_row acl_settings[] = {
         "An ACL file, as Redis has it. Users of this node alone stand in a section [users], as "
         "name = rules.",
         .redis = "aclfile"),
-    CONFIG_ROW("acl", "pubsub_default", U32, pubsub_default, "resetchannels", 0, 0,
+    CONFIG_ROW("acl", "pubsub_default", CHOICE, pubsub_default, "resetchannels", 0, 0,
         "The channels that a new user may use: none, or all.",
-        .choices = pubsub_choices, .apply = acl_apply, .redis = "acl-pubsub-default"),
+        .option.choices = pubsub_choices, .apply = acl_apply, .redis = "acl-pubsub-default"),
     CONFIG_ROW("acl", "log_max", U32, log_max, "128", 0, 100000,
         "Entries of ACL LOG.", .apply = acl_apply, .redis = "acllog-max-len"),
     CONFIG_ROW("acl", "login_delay", MS, login_delay_ms, "100ms", 0, 10000,

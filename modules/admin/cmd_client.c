@@ -1,6 +1,5 @@
 /* cmd_client.c - CLIENT: a connection looks at itself and changes how it is served.  Looking at
  * the others, and closing them: cmd_client_list.c. */
-#include "modules/admin/cmd_client.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -66,20 +65,13 @@ static void run_setinfo(struct call *call)
 {
     struct session *session = call->session;
     struct slice option = call->argv[2];
-    const char *what;
-    char **field;
+    bool is_name = slice_is(option, "lib-name");
 
-    if (slice_is(option, "lib-name")) {
-        what = "lib-name";
-        field = &session->lib_name;
-    } else if (slice_is(option, "lib-ver")) {
-        what = "lib-ver";
-        field = &session->lib_version;
-    } else {
+    if (!is_name && !slice_is(option, "lib-ver"))
         call_error(call, "Unrecognized option '%.*s'", CMD_SHOWN(option, 128));
-        return;
-    }
-    if (client_text_check(call, what, call->argv[3]) && client_text_set(call, field, call->argv[3]))
+    else if (client_text_check(call, is_name ? "lib-name" : "lib-ver", call->argv[3]) &&
+             client_text_set(call, is_name ? &session->lib_name : &session->lib_version,
+                             call->argv[3]))
         reply_ok(call->reply);
 }
 
@@ -102,27 +94,20 @@ static void run_info(struct call *call)
 
 /* ---- switches -------------------------------------------------------------------------------- */
 
-static bool parse_switch(struct call *call, bool *ret)
+static void set_switch(struct call *call, bool *which)
 {
     bool on = slice_is(call->argv[2], "on");
 
     if (!on && !slice_is(call->argv[2], "off")) {
         call_syntax_error(call);
-        return false;
+        return;
     }
-    METRIC_SET(*ret, on);
-    return true;
+    METRIC_SET(*which, on);
+    reply_ok(call->reply);
 }
 
-static void run_no_evict(struct call *call)
-{
-    if (parse_switch(call, &call->session->no_evict)) reply_ok(call->reply);
-}
-
-static void run_no_touch(struct call *call)
-{
-    if (parse_switch(call, &call->session->no_touch)) reply_ok(call->reply);
-}
+static void run_no_evict(struct call *call) { set_switch(call, &call->session->no_evict); }
+static void run_no_touch(struct call *call) { set_switch(call, &call->session->no_touch); }
 
 /* OFF and SKIP are not answered themselves. */
 static void run_reply(struct call *call)

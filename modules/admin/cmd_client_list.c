@@ -9,7 +9,7 @@
 #include "core/base/text.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/login.h"
-#include "modules/admin/cmd_client.h"
+#include "modules/admin/admin.h"
 
 /* ---- numbers of connections ------------------------------------------------------------------ */
 

@@ -5,7 +5,6 @@
 #include "core/server/cmd_rows.h"
 #include "core/server/login.h"
 #include "modules/admin/admin.h"
-#include "modules/admin/cmd_client.h"
 
 static void run_ping(struct call *call)
 {
@@ -83,35 +82,30 @@ struct hello {
     const struct slice *name; /* NULL: not given */
 };
 
-static bool parse_hello(struct call *call, struct hello *ret)
+static bool parse_hello(struct call *call, struct hello *hello)
 {
-    struct hello hello = {0};
-
-    if (call->argc > 1) {
-        if (!bytes_to_i64(call->argv[1], &hello.proto)) {
-            call_error(call, "Protocol version is not an integer or out of range");
-            return false;
-        }
-        if (hello.proto != 2 && hello.proto != 3) {
-            reply_error(call->reply, "NOPROTO unsupported protocol version");
-            return false;
-        }
+    if (call->argc > 1 && !bytes_to_i64(call->argv[1], &hello->proto)) {
+        call_error(call, "Protocol version is not an integer or out of range");
+        return false;
+    }
+    if (call->argc > 1 && hello->proto != 2 && hello->proto != 3) {
+        reply_error(call->reply, "NOPROTO unsupported protocol version");
+        return false;
     }
     for (uint32_t i = 2; i < call->argc; i++) {
         uint32_t more = call->argc - 1 - i;
 
         if (slice_is(call->argv[i], "auth") && more >= 2) {
-            hello.auth = &call->argv[i + 1];
+            hello->auth = &call->argv[i + 1];
             i += 2;
         } else if (slice_is(call->argv[i], "setname") && more >= 1) {
-            hello.name = &call->argv[++i];
-            if (!client_text_check(call, "Client names", *hello.name)) return false;
+            hello->name = &call->argv[++i];
+            if (!client_text_check(call, "Client names", *hello->name)) return false;
         } else {
             call_error(call, "Syntax error in HELLO option '%.*s'", CMD_SHOWN(call->argv[i], 128));
             return false;
         }
     }
-    *ret = hello;
     return true;
 }
 
@@ -147,7 +141,7 @@ static void reply_hello(struct call *call)
 static void run_hello(struct call *call)
 {
     struct session *session = call->session;
-    struct hello hello;
+    struct hello hello = {0};
 
     if (!parse_hello(call, &hello)) return;
     if (hello.auth != NULL &&

@@ -73,14 +73,10 @@ static void reply_identity(struct reply *reply, const struct plugin *plugin)
 static void reply_options(struct reply *reply, const struct config *config,
                           const struct plugin *plugin)
 {
-    char name[CONFIG_NAME_MAX];
-
     reply_map(reply, options_count(plugin->options));
     for (size_t i = 0; i < options_count(plugin->options); i++) {
         const struct loom_option *option = &plugin->options[i];
-
-        snprintf(name, sizeof name, "%s.%s", plugin->section, option->key);
-        const struct config_key *key = config_find(config, name);
+        const struct config_key *key = config_find_in(config, plugin->section, option->key);
 
         reply_pair_text(reply, option->key, option_shown(option, key ? key->text : option->preset));
     }

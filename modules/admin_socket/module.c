@@ -67,24 +67,15 @@ static int admin_socket_open(struct server *server, struct error *error)
     own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
     /* No client can connect before listen(): the mode that bind() has left lets none in. */
-    if (own->is_bound && chmod(path, mode) == 0 && listen(own->fd, BACKLOG) == 0) return 0;
-    int rc = error_set(error, LOOM_E_IO, "cannot listen on server.admin_socket = %s: %s", path,
-                       strerror(errno));
-
-    if (!own->is_bound && own->fd >= 0) close(own->fd);
-    return rc;
-}
-
-static int admin_socket_start(struct server *server, struct error *error)
-{
-    struct admin_socket *own = admin_socket_of(server);
-
-    if (!own->is_bound) return 0;
-    int rc = uv_poll_init(&server->uv, &own->poll, own->fd);
+    bool listens = own->is_bound && chmod(path, mode) == 0 && listen(own->fd, BACKLOG) == 0;
+    int rc = listens ? uv_poll_init(&server->uv, &own->poll, own->fd) : -errno;
 
     if (rc == 0) own->poll.data = server;
     if (rc == 0) rc = uv_poll_start(&own->poll, UV_READABLE, on_client);
-    return rc == 0 ? 0 : error_set(error, LOOM_E_IO, "cannot watch a socket: %s", uv_strerror(rc));
+    if (rc == 0) return 0;
+    if (!own->is_bound && own->fd >= 0) close(own->fd);
+    return error_set(error, LOOM_E_IO, "cannot listen on server.admin_socket = %s: %s", path,
+                     strerror(-rc));
 }
 
 static void admin_socket_close(struct server *server)
@@ -101,6 +92,6 @@ static void admin_socket_close(struct server *server)
 const struct module admin_socket_module = {
     .name = "admin_socket",
     .state_bytes = sizeof(struct admin_socket),
-    .start = {[MODULE_OPEN] = admin_socket_open, [MODULE_LOAD] = admin_socket_start},
+    .start = {[MODULE_OPEN] = admin_socket_open},
     .stop = {[MODULE_CANCEL] = admin_socket_close, [MODULE_DETACH] = admin_socket_close},
 };

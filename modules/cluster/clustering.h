@@ -11,11 +11,14 @@
 #ifndef MODULES_CLUSTER_CLUSTERING_H
 #define MODULES_CLUSTER_CLUSTERING_H
 
+#include "core/server/cmd_rows.h"
 #include "core/server/host_services.h"
 #include "core/server/module.h"
+#include "core/server/server.h"
 #include "modules/cluster/copies.h"
 #include "modules/cluster/mesh.h"
 #include "modules/cluster/peers.h"
+#include "modules/cluster/topology.h"
 
 struct discovery {
     struct host_services services;
@@ -53,5 +56,16 @@ void discovery_close(struct server *server);
 
 /* sentinel_tick - publishes +switch-master here when the first group has another leader. */
 void sentinel_tick(struct server *server, uint64_t every_ms);
+
+/* ---- what CLUSTER, LOOM.CLUSTER and SENTINEL share ------------------------------------------- */
+
+extern const struct command cmd_rows_loom_cluster[];
+
+/* clustered - false: a standalone node, and the reply says so. */
+bool clustered(struct call *call);
+/* topology_asked - NULL: a standalone node, or no memory; the reply says so. */
+struct topology *topology_asked(struct call *call);
+/* reply_topology - in this form, or one of those errors. */
+void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply));
 
 #endif

@@ -1,6 +1,6 @@
 /* cmd_cluster.c - CLUSTER, READONLY, READWRITE, ASKING: what clients of Redis Cluster ask.  What
  * they would change is the cluster's own affair here; operators have loomctl cluster. */
-#include "modules/cluster/cmd_cluster.h"
+#include "modules/cluster/clustering.h"
 
 #include <string.h>
 

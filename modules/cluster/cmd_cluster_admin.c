@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/replica/check/check.h"
-#include "modules/cluster/cmd_cluster.h"
+#include "modules/cluster/clustering.h"
 
 #define LAG_MANY 10000u
 #define INSTALLS_SHOWN 8

@@ -8,7 +8,6 @@
 
 #include "core/server/conn.h"
 #include "modules/cluster/clustering.h"
-#include "modules/cluster/cmd_cluster.h"
 #include "modules/cluster/options.h"
 
 /* What a call is answered from. */

@@ -5,7 +5,6 @@
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 #include "modules/cluster/clustering.h"
-#include "modules/cluster/cmd_cluster.h"
 #include "modules/durable/durable.h"
 
 #define LOOK_MAX_MS 100u
@@ -59,7 +58,6 @@ static void on_waiting_look(uv_timer_t *timer)
     }
     reply_copies(&reply, w->on_disk, n);
     requests_answer(w->request, w->loop, &reply);
-    reply_free(&reply);
     uv_close((uv_handle_t *)timer, on_waiting_closed);
 }
 

@@ -118,13 +118,6 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     return host_services_failed(&d->services, rc, error);
 }
 
-static void stop_discovery(struct discovery *d)
-{
-    if (plugin_of(d) != NULL)
-        ((const struct loom_discovery_ops *)plugin_of(d)->ops)->fini(d->services.instance->self);
-    host_services_close(&d->services);
-}
-
 int discovery_open(struct server *server, struct error *error)
 {
     const struct plugin *plugin = server->config->discovery_plugin;
@@ -154,7 +147,7 @@ void discovery_swap(struct server *server)
         host_services_update(&other->services);
         return;
     }
-    stop_discovery(other);
+    host_services_close(&other->services);
     if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
     if (start_discovery(server, other, wanted, &error) == 0) return;
     old->services.digest = host_services_digest(&old->services); /* or it is tried for ever */
@@ -165,8 +158,8 @@ void discovery_close(struct server *server)
 {
     struct clustering *c = clustering_of(server);
 
-    stop_discovery(&c->discoveries[1]);
-    stop_discovery(&c->discoveries[0]);
+    host_services_close(&c->discoveries[1].services);
+    host_services_close(&c->discoveries[0].services);
     c->in_charge = NULL;
     peers_free(&c->peers);
 }

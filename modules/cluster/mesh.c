@@ -163,7 +163,8 @@ static void send_all(struct mesh *mesh)
 /* Those who do not say who they are. */
 static void close_late(struct mesh *mesh)
 {
-    for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next)
+    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link))
         if (conn->state == MESH_GREETING && mesh->now_ms >= conn->until_ms)
             mesh_conn_close(conn, "no hello came");
 }
@@ -207,10 +208,11 @@ static bool turn_stop(struct mesh *mesh)
         if (!all_written(mesh) && mesh->now_ms < mesh->stop_until_ms) return false;
         mesh->closed_all = true;
         mesh_dial_stop(mesh);
-        for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next)
+        for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+             conn = LIST_NEXT(conn, link))
             mesh_conn_close(conn, NULL);
     }
-    return mesh->conns == NULL;
+    return LIST_EMPTY(&mesh->conns);
 }
 
 static uint64_t min_of(uint64_t a, uint64_t b) { return a < b ? a : b; }
@@ -285,9 +287,7 @@ static int init(struct mesh *mesh, struct error *error)
     mesh->greeter = link_out_new(GREETER_BYTES);
     if (mesh->read_buffer == NULL || mesh->greeter == NULL)
         return error_set(error, LOOM_E_NOMEM, "no memory for the peers' connections");
-    random_entropy(&rc, sizeof rc);
-    random_seed(&mesh->random, (uint64_t)(uint32_t)rc);
-    uv_timer_init(&mesh->uv, &mesh->timer);
+    random_entropy(&mesh->random, sizeof mesh->random);
     rc = waker_open(&mesh->uv, &mesh->waker, turn, mesh, true);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "no wake-up for the peers' thread: %s", uv_strerror(rc));
@@ -306,7 +306,7 @@ int mesh_open(const struct mesh_settings *settings, struct mesh **ret, struct er
     mesh->settings = *settings;
     mesh->calls = settings->calls;
     mesh->n_led = UINT32_MAX;
-    for (uint32_t i = 0; i < SERVER_LISTENERS_MAX; i++) mesh->listeners[i].fd = -1;
+    uv_timer_init(&mesh->uv, &mesh->timer);
     pthread_mutex_init(&mesh->lock, NULL);
     rc = init(mesh, error);
     if (rc == 0) *ret = mesh;
@@ -363,18 +363,13 @@ bool mesh_ended(struct mesh *mesh)
     return true;
 }
 
-static void close_handle(uv_handle_t *handle)
-{
-    if (handle->type != UV_UNKNOWN_HANDLE && !uv_is_closing(handle)) uv_close(handle, NULL);
-}
-
 /* Every handle is closed, and its callback has run.  Only a resolver that does not come back can
  * keep it: then what it will write to must stay. */
 static bool close_loop(struct mesh *mesh)
 {
     mesh_listen_close(mesh);
     waker_close(&mesh->waker);
-    close_handle((uv_handle_t *)&mesh->timer);
+    uv_close((uv_handle_t *)&mesh->timer, NULL);
     for (int i = 0; i < CLOSE_TURNS; i++) {
         uv_run(&mesh->uv, UV_RUN_NOWAIT);
         if (uv_loop_close(&mesh->uv) == 0) return true;

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 #include "core/base/mem.h"
+#include "core/server/audit.h"
 #include "modules/cluster/mesh_private.h"
 
 #define KEEPALIVE_S 5
@@ -30,9 +31,7 @@ struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial)
     conn->mesh = mesh;
     conn->dial = dial;
     conn->tcp.data = conn;
-    conn->next = mesh->conns;
-    if (conn->next != NULL) conn->next->prev = conn;
-    mesh->conns = conn;
+    LIST_INSERT_HEAD(&mesh->conns, conn, link);
     conn->stranger = dial == NULL;
     mesh->n_strangers += conn->stranger;
     return conn;
@@ -46,13 +45,10 @@ void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES])
 static void on_closed(uv_handle_t *handle)
 {
     struct mesh_conn *conn = handle->data;
-    struct mesh *mesh = conn->mesh;
 
-    if (conn->prev != NULL) conn->prev->next = conn->next;
-    else mesh->conns = conn->next;
-    if (conn->next != NULL) conn->next->prev = conn->prev;
+    LIST_REMOVE(conn, link);
     link_in_free(conn->in);
-    mesh_vet_forget(conn);
+    mem_free(MEM_CONN, conn->hello);
     tls_session_close(conn->tls);
     mem_free(MEM_CONN, conn);
 }
@@ -134,16 +130,51 @@ static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
     return 0;
 }
 
+static int vet_refuse(struct mesh_conn *conn, const struct error *error)
+{
+    struct server *server = conn->mesh->settings.server;
+
+    METRIC_ADD(conn->mesh->stats.refused, 1);
+    if (server != NULL)
+        audit_report(server, &(struct audit_event){AUDIT_MEMBER, AUDIT_DENIED, .from = conn->at},
+                     "%.300s", error->text);
+    return LOOM_E_INVALID;
+}
+
+/* A connection that we have accepted stays a stranger until it has proven that it knows
+ * cluster.secret: its hello is kept here, and the cluster meets it only then.  Not 0: close it. */
+static int vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error)
+{
+    if (cluster_vet(conn->mesh->cluster, hello, error) != 0) return vet_refuse(conn, error);
+    conn->hello = mem_alloc(MEM_CONN, hello.bytes);
+    if (conn->hello == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for its hello");
+    memcpy(conn->hello, hello.at, hello.bytes);
+    conn->hello_bytes = hello.bytes;
+    return 0;
+}
+
+/* vet_proof - judge the frame after that hello. */
+static int vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload,
+                     struct error *error)
+{
+    struct slice hello = slice_of(conn->hello, conn->hello_bytes);
+    int rc = cluster_vet_proof(conn->mesh->cluster, hello, conn->nonce, kind, payload, error) == 0
+                 ? meet(conn, hello, error)
+                 : vet_refuse(conn, error);
+
+    mem_free(MEM_CONN, conn->hello);
+    conn->hello = NULL;
+    return rc;
+}
+
 static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     struct mesh_conn *conn = arg;
     struct mesh *mesh = conn->mesh;
 
     if (conn->hello != NULL) {
-        int rc = mesh_vet_proof(conn, kind, payload, error);
+        int rc = vet_proof(conn, kind, payload, error);
 
-        if (rc == 0) rc = meet(conn, slice_of(conn->hello, conn->hello_bytes), error);
-        mesh_vet_forget(conn);
         if (rc != 0) return rc;
     }
     if (conn->state == MESH_LINKED)
@@ -152,7 +183,7 @@ static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, 
     if (kind != LINK_HELLO)
         return error_set(error, LOOM_E_CORRUPT, "it does not begin with a hello");
     if (conn->tls != NULL && mesh_tls_admit(conn, payload, error) != 0) return error->code;
-    if (conn->stranger && mesh->settings.has_secret) return mesh_vet_hello(conn, payload, error);
+    if (conn->stranger && mesh->settings.has_secret) return vet_hello(conn, payload, error);
     return meet(conn, payload, error);
 }
 
@@ -264,6 +295,14 @@ static void on_written(uv_write_t *req, int status)
     if (status != 0) mesh_conn_close(conn, uv_strerror(status));
 }
 
+static bool write_failed(struct mesh_conn *conn, struct mesh_write *write, int rc)
+{
+    write_put(conn->mesh, write);
+    if (conn->mesh->is_stalled) conn->write_error = rc;
+    else mesh_conn_close(conn, uv_strerror(rc));
+    return false;
+}
+
 /* Write n bytes that lie in write->at, now or later.  false: the connection is closed. */
 static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 {
@@ -281,14 +320,9 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
     rc = taken < 0 && taken != UV_EAGAIN
              ? taken
              : uv_write(&write->req, (uv_stream_t *)&conn->tcp, &buffer, 1, on_written);
-    if (rc == 0) {
-        conn->n_writes++;
-        return true;
-    }
-    write_put(conn->mesh, write);
-    if (conn->mesh->is_stalled) conn->write_error = rc;
-    else mesh_conn_close(conn, uv_strerror(rc));
-    return false;
+    if (rc != 0) return write_failed(conn, write, rc);
+    conn->n_writes++;
+    return true;
 }
 
 /* The same for n bytes of frames, which TLS replaces by its output. */
@@ -298,15 +332,10 @@ static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t 
     bool well = n == 0 || tls_write(conn->tls, write->at, n);
     struct slice sealed = tls_output(conn->tls);
 
-    if (well && sealed.bytes <= sizeof write->at) {
-        memcpy(write->at, sealed.at, sealed.bytes);
-        tls_sent(conn->tls, sealed.bytes);
-        return put(conn, write, sealed.bytes);
-    }
-    write_put(conn->mesh, write);
-    if (conn->mesh->is_stalled) conn->write_error = UV_EPROTO;
-    else mesh_conn_close(conn, uv_strerror(UV_EPROTO));
-    return false;
+    if (!well || sealed.bytes > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
+    memcpy(write->at, sealed.at, sealed.bytes);
+    tls_sent(conn->tls, sealed.bytes);
+    return put(conn, write, sealed.bytes);
 }
 
 /* What TLS has to say of its own accord. */

@@ -36,7 +36,8 @@ static void again_later(struct mesh_dial *dial)
 static void give_up(struct mesh_dial *dial)
 {
     dial->n_tried = dial->n_addresses;
-    for (struct mesh_conn *conn = dial->mesh->conns; conn != NULL; conn = conn->next)
+    for (struct mesh_conn *conn = LIST_FIRST(&dial->mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link))
         if (conn->dial == dial && conn->state == MESH_CONNECTING) {
             conn->dial = NULL;
             dial->n_connecting--;

@@ -12,19 +12,17 @@
 
 static uint16_t port_of(int fd)
 {
-    struct sockaddr_storage at;
-    socklen_t bytes = sizeof at;
+    struct sockaddr_in6 at = {0}; /* the port is where IPv4 has it */
 
-    if (getsockname(fd, (struct sockaddr *)&at, &bytes) != 0) return 0;
-    return ntohs(at.ss_family == AF_INET6 ? ((struct sockaddr_in6 *)&at)->sin6_port
-                                          : ((struct sockaddr_in *)&at)->sin_port);
+    getsockname(fd, (struct sockaddr *)&at, &(socklen_t){sizeof at});
+    return ntohs(at.sin6_port);
 }
 
 static int open_one(struct mesh *mesh, struct config_address *address, bool optional,
                     struct error *error)
 {
     /* Any port: the first address chooses, the others follow. */
-    int fd = listen_bind(address, mesh->port);
+    int fd = listen_on(address, mesh->port, 0);
 
     if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) && optional) return 0;
     if (fd < 0)
@@ -60,7 +58,8 @@ static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
 {
     struct mesh_conn *oldest = NULL;
 
-    for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next)
+    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link))
         if (conn->stranger) oldest = conn;
     return oldest;
 }

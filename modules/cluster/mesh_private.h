@@ -3,8 +3,7 @@
  *   mesh.c         the thread and its turn
  *   mesh_listen.c  peers that come
  *   mesh_dial.c    peers that are sought
- *   mesh_conn.c    a connection: hello, frames in, frames out
- *   mesh_vet.c     who has come proves that it knows the secret
+ *   mesh_conn.c    a connection: hello, proof of the secret, frames in, frames out
  *   mesh_tls.c     whether it has TLS, and whom a certificate lets in
  *
  * Thread: all of this is the mesh's own, but for what is marked atomic.
@@ -13,6 +12,7 @@
 #define MODULES_CLUSTER_MESH_PRIVATE_H
 
 #include <netinet/in.h>
+#include <sys/queue.h>
 
 #include "core/base/log.h"
 #include "core/base/random.h"
@@ -42,7 +42,7 @@ enum mesh_conn_state { MESH_CONNECTING, MESH_GREETING, MESH_LINKED, MESH_CLOSING
 
 struct mesh_conn {
     struct mesh *mesh;
-    struct mesh_conn *next, *prev;
+    LIST_ENTRY(mesh_conn) link;
     uv_tcp_t tcp;
     uv_connect_t connect;
     enum mesh_conn_state state;
@@ -113,7 +113,7 @@ struct mesh {
     uint32_t n_listeners;
     uint16_t port;
 
-    struct mesh_conn *conns; /* all that are not yet freed */
+    LIST_HEAD(, mesh_conn) conns; /* all that are not yet freed */
     struct mesh_conn *links[CLUSTER_NODES_MAX];
     uint32_t n_strangers;
     struct mesh_dial *dials;
@@ -158,13 +158,6 @@ void mesh_conn_send(struct mesh_conn *conn); /* what waits for its peer */
 /* mesh_conn_at - the address as text, without its port: that changes. */
 void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES]);
 void mesh_writes_free(struct mesh *mesh);
-
-/* ---- mesh_vet.c ------------------------------------------------------------------------------ */
-
-/* mesh_vet_hello - keep it.  mesh_vet_proof - judge the frame after it.  Not 0: close. */
-int mesh_vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error);
-int mesh_vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload, struct error *error);
-void mesh_vet_forget(struct mesh_conn *conn);
 
 /* ---- mesh_tls.c ------------------------------------------------------------------------------ */
 

@@ -138,7 +138,8 @@ void mesh_tls_review(struct mesh *mesh)
     enum tls_mode mode = mesh_tls_mode(mesh);
     struct error error;
 
-    for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next) {
+    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link)) {
         if (conn->state == MESH_CLOSING || !conn->has_greeted) continue;
         if (conn->tls == NULL && mode == TLS_ON) {
             mesh_conn_close(conn, "it has no TLS, and this node has tls.peers = on now");

@@ -38,16 +38,6 @@ static const char *discovered_host(const struct peers *peers, const char *id)
     return NULL;
 }
 
-static bool only_loopback(const struct config *config)
-{
-    struct config_address all[CONFIG_ADDRESSES_MAX];
-    int n = config_addresses(config_cluster_bind(config), all, CONFIG_ADDRESSES_MAX, NULL);
-
-    for (int i = 0; i < n; i++)
-        if (!all[i].loopback) return false;
-    return true;
-}
-
 static void own_host(struct server *server, char *ret, size_t room)
 {
     const struct config *config = server->config;
@@ -55,7 +45,7 @@ static void own_host(struct server *server, char *ret, size_t room)
 
     if (*host == '\0') host = discovered_host(&clustering_of(server)->peers, config->node.id);
     if (host != NULL) snprintf(ret, room, "%s", host);
-    else if (only_loopback(config)) snprintf(ret, room, "localhost");
+    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, room, "localhost");
     else if (gethostname(ret, room) != 0 || ret[0] == '\0')
         snprintf(ret, room, "%s", config->node.id);
     ret[room - 1] = '\0';

@@ -154,10 +154,10 @@ static const struct config_row rows[] = {
         "Name or address at which the others reach this node; empty: what discovery says of its "
         "node.id, else the host name.",
         .verify = verify_host, .accepts = "a name or an address"),
-    CONFIG_ROW("cluster", "routing", U32, routing, "forward", 0, 0,
+    CONFIG_ROW("cluster", "routing", CHOICE, routing, "forward", 0, 0,
         "What becomes of a command whose data are elsewhere: forward it, or redirect the client "
         "(MOVED).",
-        .choices = routing_choices),
+        .option.choices = routing_choices),
     CONFIG_ROW("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
         "How long a group hears nothing from its leader before it elects another; the same on "
         "every node."),

@@ -56,15 +56,6 @@ static int by_name_and_place(const void *a, const void *b)
     return order != 0 ? order : by_place(a, b);
 }
 
-static char *copy_text(char **at, const char *text)
-{
-    size_t n = strlen(text) + 1;
-    char *copy = memcpy(*at, text, n);
-
-    *at += n;
-    return copy;
-}
-
 /* Sorted, each once.  Several places may have one name: what stands behind a DNS name. */
 static void sort_and_unite(struct peers *set)
 {
@@ -96,9 +87,9 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
         const struct loom_peer *from = peer_at(all, i);
         if (!is_peer(from)) continue;
         struct loom_peer *peer = &set->all[set->n++];
-        *peer = (struct loom_peer){sizeof *peer, from->port, from->cluster_port, .name = NULL};
-        peer->name = copy_text(&texts, from->name);
-        peer->host = copy_text(&texts, from->host);
+        *peer = (struct loom_peer){sizeof *peer, from->port, from->cluster_port, .name = texts};
+        peer->host = texts = stpcpy(texts, from->name) + 1;
+        texts = stpcpy(texts, from->host) + 1;
         if (peer->port == 0) peer->port = PORT_DEFAULT;
     }
     sort_and_unite(set);

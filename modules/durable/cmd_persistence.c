@@ -60,7 +60,6 @@ struct saving {
     struct loop *loop;
     struct promise *request;
     uint64_t n_taken, n_failed; /* before it */
-    uint8_t proto;
 };
 
 static void on_closed(uv_handle_t *handle) { mem_free(MEM_CONN, handle->data); }
@@ -77,35 +76,30 @@ static void on_look(uv_timer_t *timer)
     bool failed = status.snapshot_failures > saving->n_failed;
 
     if (status.snapshots == saving->n_taken && !failed && !stopping) return;
-    reply_begin(&reply, saving->proto, 0);
+    reply_begin(&reply, 2, 0);
     if (status.snapshots > saving->n_taken) reply_ok(&reply);
     else if (failed) reply_error(&reply, "ERR the snapshot failed: the log of the node says why");
     else reply_error(&reply, "ERR the node stops before the snapshot is done");
     requests_answer(saving->request, saving->loop, &reply);
-    reply_free(&reply);
-    uv_timer_stop(timer);
     uv_close((uv_handle_t *)timer, on_closed);
 }
 
 /* wait_for - the reply to this call comes when the snapshot that begins now is over. */
-static bool wait_for(struct call *call, const struct replica_status *before)
+static void wait_for(struct call *call, const struct replica_status *before)
 {
     struct saving *saving = mem_zalloc(MEM_CONN, sizeof *saving);
 
-    if (saving == NULL) return false;
-    saving->loop = conn_of(call->session)->loop;
-    saving->request = requests_defer(call);
-    if (saving->request == NULL) {
+    if (saving == NULL || (saving->request = requests_defer(call)) == NULL) {
         mem_free(MEM_CONN, saving);
-        return false;
+        call_failed(call, LOOM_E_NOMEM);
+        return;
     }
+    saving->loop = conn_of(call->session)->loop;
     saving->n_taken = before->snapshots;
     saving->n_failed = before->snapshot_failures;
-    saving->proto = call->session->proto;
     uv_timer_init(&saving->loop->uv, &saving->timer);
     saving->timer.data = saving;
     uv_timer_start(&saving->timer, on_look, LOOK_MS, LOOK_MS);
-    return true;
 }
 
 /* The counters are looked at after it began, so none of an earlier snapshot is taken for it. */
@@ -119,7 +113,7 @@ static void run_save(struct call *call)
         if (status.snapshot_last_ok) status.snapshots--;
         else status.snapshot_failures--;
     }
-    if (!wait_for(call, &status)) call_failed(call, LOOM_E_NOMEM);
+    wait_for(call, &status);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */

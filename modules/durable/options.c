@@ -131,10 +131,10 @@ static const struct config_row rows[] = {
     CONFIG_ROW("persistence", "dir", STR, persistence.dir, "./data", 0, 1024,
         "Folder of the log and the snapshots; made when it is not there, one node's alone.",
         .verify = verify_dir, .accepts = "a folder", .redis = "dir", .get = get_dir),
-    CONFIG_ROW("persistence", "sync", U32, persistence.sync, "always", 0, 0,
+    CONFIG_ROW("persistence", "sync", CHOICE, persistence.sync, "always", 0, 0,
         "When a write is on disk: always before its reply, interval soon after, never: when the "
         "system likes.",
-        .choices = sync_choices, .apply = apply_to_log, .redis = "appendfsync",
+        .option.choices = sync_choices, .apply = apply_to_log, .redis = "appendfsync",
         .get = get_appendfsync, .set = set_appendfsync, .settable = is_persistent),
     CONFIG_ROW("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
         "With sync = interval: how often; what a power cut may cost.",

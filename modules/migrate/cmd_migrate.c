@@ -127,7 +127,6 @@ static void on_migrator_timer(uv_timer_t *timer)
     if (g->migration.reply[0] == '+') reply_simple(&reply, g->migration.reply + 1);
     else reply_error(&reply, "%s", g->migration.reply + 1);
     requests_answer(g->request, g->loop, &reply);
-    reply_free(&reply);
     uv_close((uv_handle_t *)timer, on_migrator_closed);
 }
 

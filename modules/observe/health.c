@@ -85,8 +85,7 @@ static void add_state(struct json *body, const struct health *health, bool servi
     json_add(body, ",\"reasons\":[%s%s]}\n", reason, health->reasons.at + (*reason == '\0'));
 }
 
-int health_render(struct server *server, struct slice path, const struct loom_sink *out,
-                  int *ret_status)
+int health_render(struct server *server, struct slice path, const struct loom_sink *out)
 {
     struct health health = {.reader = {server, .problem = note_problem, .loaded_percent = -1}};
     bool serving = __atomic_load_n(&server->serving, __ATOMIC_ACQUIRE);
@@ -112,6 +111,5 @@ int health_render(struct server *server, struct slice path, const struct loom_si
         json_add(&body,
                  "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
     rc = out->write(out->to, body.at, body.n);
-    if (rc == 0) *ret_status = status;
-    return rc;
+    return rc == 0 ? status : rc;
 }

@@ -25,9 +25,8 @@
 #define HEALTH_BODY_BYTES 2048 /* a body is never longer */
 
 /* health_render - the body for a path (without query), and its HTTP status; 404, and a body that
- * says so, for a path that is none of the three.  Returns 0, or what the sink refused with;
- * *ret_status is then untouched.  Thread: [any-thread]; allocates nothing. */
-int health_render(struct server *server, struct slice path, const struct loom_sink *out,
-                  int *ret_status);
+ * says so, for a path that is none of the three.  Negative: what the sink refused with.
+ * Thread: [any-thread]; allocates nothing. */
+int health_render(struct server *server, struct slice path, const struct loom_sink *out);
 
 #endif

@@ -3,28 +3,28 @@
 #include "modules/observe/observe.h"
 
 static const struct {
-    const char *name, *title;
-    bool usual; /* shown when no section is named */
+    const char *title; /* and, in any case, its name */
+    bool usual;        /* shown when no section is named */
 } sections[FACTS_SECTIONS] = {
-    [FACTS_SERVER] = {"server", "Server", true},
-    [FACTS_CLIENTS] = {"clients", "Clients", true},
-    [FACTS_MEMORY] = {"memory", "Memory", true},
-    [FACTS_PERSISTENCE] = {"persistence", "Persistence", true},
-    [FACTS_STATS] = {"stats", "Stats", true},
-    [FACTS_REPLICATION] = {"replication", "Replication", true},
-    [FACTS_CPU] = {"cpu", "CPU", true},
-    [FACTS_COMMANDSTATS] = {"commandstats", "Commandstats", false},
-    [FACTS_ERRORSTATS] = {"errorstats", "Errorstats", true},
-    [FACTS_LATENCYSTATS] = {"latencystats", "Latencystats", false},
-    [FACTS_CLUSTER] = {"cluster", "Cluster", true},
-    [FACTS_KEYSPACE] = {"keyspace", "Keyspace", true},
-    [FACTS_LOOMCACHE] = {"loomcache", "LoomCache", true},
+    [FACTS_SERVER] = {"Server", true},
+    [FACTS_CLIENTS] = {"Clients", true},
+    [FACTS_MEMORY] = {"Memory", true},
+    [FACTS_PERSISTENCE] = {"Persistence", true},
+    [FACTS_STATS] = {"Stats", true},
+    [FACTS_REPLICATION] = {"Replication", true},
+    [FACTS_CPU] = {"CPU", true},
+    [FACTS_COMMANDSTATS] = {"Commandstats", false},
+    [FACTS_ERRORSTATS] = {"Errorstats", true},
+    [FACTS_LATENCYSTATS] = {"Latencystats", false},
+    [FACTS_CLUSTER] = {"Cluster", true},
+    [FACTS_KEYSPACE] = {"Keyspace", true},
+    [FACTS_LOOMCACHE] = {"LoomCache", true},
 };
 
 static bool is_asked_for(const struct call *call, enum fact_section section)
 {
     for (uint32_t i = 1; i < call->argc; i++) {
-        if (slice_is(call->argv[i], sections[section].name)) return true;
+        if (slice_is(call->argv[i], sections[section].title)) return true;
         if (slice_is(call->argv[i], "all") || slice_is(call->argv[i], "everything")) return true;
         if (slice_is(call->argv[i], "default") && sections[section].usual) return true;
     }

@@ -34,10 +34,8 @@ static void on_keys_expired(struct server *server, uint64_t ns)
 static int health_body(void *arg, const struct loom_sink *out)
 {
     const struct health_page *page = arg;
-    int status, rc;
 
-    rc = health_render(page->server, slice_of_text(page->path), out, &status);
-    return rc == 0 ? status : rc;
+    return health_render(page->server, slice_of_text(page->path), out);
 }
 
 static int open_health(struct server *server, struct error *error)
@@ -124,14 +122,6 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
-static void close_exporter(struct host_services *exporter)
-{
-    const struct loom_exporter_ops *ops = exporter->instance->plugin->ops;
-
-    ops->fini(exporter->instance->self);
-    host_services_close(exporter);
-}
-
 /* keep_exporters - all but these end. */
 static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
 {
@@ -141,7 +131,7 @@ static void keep_exporters(struct server *server, const struct plugin *const *ke
         if (exporter->instance == NULL) continue;
         for (k = 0; k < n && kept[k] != exporter->instance->plugin;) k++;
         if (k < n) host_services_update(exporter);
-        else close_exporter(exporter);
+        else host_services_close(exporter);
     }
 }
 
@@ -160,7 +150,7 @@ static void swap_exporters(struct server *server)
         struct host_services *exporter = &observe_of(server)->exporters[i];
 
         if (exporter->instance != NULL && host_services_is_stale(exporter))
-            close_exporter(exporter);
+            host_services_close(exporter);
         const struct plugin_instance *instance = exporter->instance;
 
         if (instance == NULL) continue;

@@ -52,7 +52,7 @@ def test_check_config_bad(scene):
     refused(scene, "[server\nport = 1\n", "bad.ini:1")
     refused(scene, "[eviction]\npolicy = s3fido\n", "s3fido")
     refused(scene, "[eviction.s3fifo]\nsmall_ration = 0.1\n", "bad.ini:2", "small_ratio")
-    refused(scene, "[log]\nlevel = loud\n", "bad.ini:2", "debug or info or warn or error")
+    refused(scene, "[log]\nlevel = loud\n", "bad.ini:2", "debug, info, warn or error")
     code, sentence = said(scene, "--check-config", scene.folder / "absent.ini")
     assert code == 2 and "absent.ini" in sentence and "No such file" in sentence, sentence
 

@@ -66,7 +66,8 @@ static void open_loop(struct cmd_kit *kit)
     loop->executor.hooks.judge = login_judge;
     loop->executor.hooks.refused = login_script_refused;
     login_begin(&kit->conn);
-    loop->conns = &kit->conn;
+    LIST_INSERT_HEAD(&loop->conns, &kit->conn, link);
+    TAILQ_INIT(&loop->strangers.list);
     loop->n_conns = 1;
     kit->server.loops[0] = loop;
     kit->server.n_loops = kit->server.n_clients = 1;

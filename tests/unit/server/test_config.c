@@ -228,7 +228,7 @@ static const struct {
      "%s:2: [server] persistence_enabled = perhaps: expected true or false (or yes, no, on, "
      "off, 1, 0)"},
     {"[persistence]\ndir =\n", "%s:2: [persistence] dir = : expected a folder; ./ is the working directory"},
-    {"[persistence]\nsync = maybe\n", "%s:2: [persistence] sync = maybe: expected always or interval or never"},
+    {"[persistence]\nsync = maybe\n", "%s:2: [persistence] sync = maybe: expected always, interval or never"},
     {"[persistence]\ninterval = 0\n",
      "%s:2: [persistence] interval = 0: expected a time from 1ms to 1min, such as 1000ms"},
     {"[persistence]\nsegment_size = 512KiB\n",
@@ -277,7 +277,7 @@ static const struct {
     {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
     {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has none"},
     {"[server]\nport = 1\nport = 2\n", "%s:3: \"port\": is set in line 2 already; keep one of them"},
-    {"[log]\nlevel = loud\n", "%s:2: [log] level = loud: expected debug or info or warn or error"},
+    {"[log]\nlevel = loud\n", "%s:2: [log] level = loud: expected debug, info, warn or error"},
     {"[server]\nslowlog_threshold = 5\n",
      "%s:2: [server] slowlog_threshold = 5: expected a time such as 500us or 10ms, or off"},
 };

@@ -177,7 +177,7 @@ Test(config_file, rows_are_complete)
         cr_expect(row_named(row->section, row->option.key) == row);
         cr_assert(config_row_parse(row, row->option.preset, &value, &error) == 0, "%s: %s", row->option.key,
                   error.text);
-        if (row->choices != NULL) snprintf(at, sizeof at, "%s", row->choices[value.as.whole]);
+        if (row->option.choices != NULL) snprintf(at, sizeof at, "%s", row->option.choices[value.as.whole]);
         else option_format(&value, at, sizeof at);
         cr_assert(config_row_parse(row, at, &again, &error) == 0);
         cr_expect(option_equal(&value, &again), "%s: %s", row->option.key, at);

@@ -193,7 +193,7 @@ static const struct {
     {"appendfsync", "always", LOOM_E_CONFIG, "it is \"no\" on this server"},
     {"appendfsync", "everysec", LOOM_E_CONFIG, "it is \"no\" on this server"},
     {"persistence.dir", "/elsewhere", LOOM_E_CONFIG, "[persistence] dir cannot change"},
-    {"persistence.sync", "sometimes", LOOM_E_CONFIG, "expected always or interval or never"},
+    {"persistence.sync", "sometimes", LOOM_E_CONFIG, "expected always, interval or never"},
     {"client-output-buffer-limit", "normal 0 1 1", LOOM_E_CONFIG, "expected a soft limit of 0"},
     {"client-output-buffer-limit", "fast 0 0 0", LOOM_E_CONFIG, "expected the classes"},
     {"client-output-buffer-limit", "normal 0 0", LOOM_E_CONFIG, "expected \"normal <bytes> 0 0\""},

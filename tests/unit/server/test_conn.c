@@ -94,7 +94,7 @@ static int seen; /* atomic: the state of the connection, plus one */
 
 static void look(struct loop *on, void *quiet_ms)
 {
-    struct conn *conn = on->conns;
+    struct conn *conn = LIST_FIRST(&on->conns);
 
     if (conn != NULL) conn_sweep(conn, (uint64_t)(uintptr_t)quiet_ms);
     __atomic_store_n(&seen, conn == NULL ? CONN_CLOSED + 1 : conn->closing + 1, __ATOMIC_RELEASE);
@@ -173,7 +173,7 @@ static void let_hang(struct loop *on, void *arg)
 /* leave - with a reply, as that of a command that was under way. */
 static void leave(struct loop *on, void *arg)
 {
-    struct conn *conn = on->conns;
+    struct conn *conn = LIST_FIRST(&on->conns);
 
     (void)arg;
     conn_leave(conn);

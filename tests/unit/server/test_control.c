@@ -144,6 +144,9 @@ static struct plugin toy_plugin(enum plugin_kind kind, const char *name, const v
                          .license = "",
                          .file = "toy.so"};
 
+    toy.fini = kind == PLUGIN_EXPORTER ? ((const struct loom_exporter_ops *)ops)->fini
+                                       : ((const struct loom_discovery_ops *)ops)->fini;
+
     snprintf(toy.section, sizeof toy.section, "%s.%s", plugin_kind_name(kind), name);
     return toy;
 }
@@ -264,7 +267,6 @@ Test(control, what_a_plugin_used_goes_with_it)
     cr_assert_eq(host_services_open(&services, &kit.server, &plugin_a, &error), 0, "%s", error.text);
     cr_assert_eq(ops_a.init(services.instance->self, &services.instance->host, NULL), 0);
     UNTIL(world.n_fired >= 3);
-    ops_a.fini(services.instance->self);
     host_services_close(&services);
     world.n_fired = 0;
     uv_run(&kit.server.uv, UV_RUN_DEFAULT);
@@ -494,19 +496,15 @@ Test(health, renders_any_node_name_into_its_bound)
     static char name[4000], text[HEALTH_BODY_BYTES];
     const char *saved = kit.server.config->node.id;
     const struct loom_sink out = {write_text, text}, closed = {write_nothing, NULL};
-    int status = 0;
 
     memset(name, '\x01', sizeof name - 1);
     name[0] = '"';
     name[1] = '\\';
     kit.server.config->node.id = name;
-    cr_assert_eq(health_render(&kit.server, slice_of("/livez", 6), &out, &status), 0);
-    cr_assert_eq(status, 200);
+    cr_assert_eq(health_render(&kit.server, slice_of("/livez", 6), &out), 200);
     cr_assert_not_null(strstr(text, "\"node\":\"\\\"\\\\\\u0001"), "%s", text);
     cr_assert_eq(text[strlen(text) - 2], '}', "%s", text);
-    status = 0;
-    cr_assert_eq(health_render(&kit.server, slice_of("/livez", 6), &closed, &status), LOOM_E_NOMEM);
-    cr_assert_eq(status, 0);
+    cr_assert_eq(health_render(&kit.server, slice_of("/livez", 6), &closed), LOOM_E_NOMEM);
     kit.server.config->node.id = saved;
 }
 
