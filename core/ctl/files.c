@@ -75,10 +75,10 @@ int files_lock(const char *dir, struct error *error)
 enum gravity { SOUND, COVERED /* a start steps over it */, SNAPSHOT_OR_FOLDER, LOG };
 
 struct verify {
+    struct meter meter; /* first: for meter_progress() */
     struct disk *disk;
     const char *dir;
     bool json;
-    struct meter meter;
     enum gravity gravity;
     struct error gravest;
     uint32_t n_lines;
@@ -107,8 +107,9 @@ static void say(struct verify *verify, const char *line)
 
 static void damaged(struct verify *verify, enum gravity gravity, const struct error *error)
 {
-    if (gravity > verify->gravity) verify->gravest = *error;
-    if (gravity > verify->gravity) verify->gravity = gravity;
+    if (gravity <= verify->gravity) return;
+    verify->gravest = *error;
+    verify->gravity = gravity;
 }
 
 /* report_fault - of a snapshot or the folder: a line now, and perhaps the last word. */
@@ -119,11 +120,6 @@ static void report_fault(struct verify *verify, const struct error *why)
 }
 
 static void on_line(void *arg, const char *line) { say(arg, line); }
-
-static void on_verify_progress(void *arg, uint64_t done, uint64_t all)
-{
-    meter_show(&((struct verify *)arg)->meter, done, all);
-}
 
 static void on_bad_manifest(void *arg, const char *sentence)
 {
@@ -139,7 +135,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
 {
     char line[640];
     struct error why = {0};
-    int rc = snapshot_verify(verify->disk, verify->dir, found, on_verify_progress, verify, &why);
+    int rc = snapshot_verify(verify->disk, verify->dir, found, meter_progress, verify, &why);
 
     if (rc != 0 && rc != LOOM_E_CORRUPT && rc != LOOM_E_IO)
         return error_set(error, rc, "%s", why.text);
@@ -177,7 +173,7 @@ static int verify_log(struct verify *verify, struct error *error)
 {
     struct error why = {0};
     int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
-                        on_verify_progress, verify, &verify->log_end, &why);
+                        meter_progress, verify, &verify->log_end, &why);
 
     if (rc == LOOM_E_CORRUPT) {
         damaged(verify, verify->log_end != 0 ? COVERED : LOG, &why);

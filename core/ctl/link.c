@@ -275,11 +275,11 @@ int link_shutdown(struct link *link, struct error *error)
     int rc = 0;
 
     if (reply == NULL) {
-        if (tls_relay_failure(link->relay) != NULL) return broken(link, errno, error);
         /* Closed, or reset while closing: gone, as asked. */
-        if (link->redis->err == REDIS_ERR_EOF) return 0;
-        if (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET) return 0;
-        return broken(link, errno, error);
+        bool is_gone = link->redis->err == REDIS_ERR_EOF ||
+                       (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET);
+
+        return is_gone && tls_relay_failure(link->relay) == NULL ? 0 : broken(link, errno, error);
     }
     if (reply->type == REDIS_REPLY_ERROR) rc = link_refused(link, reply, error);
     freeReplyObject(reply);

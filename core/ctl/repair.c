@@ -17,6 +17,7 @@
 #include "core/journal/snapshot.h"
 
 struct repair {
+    struct meter meter; /* first: for meter_progress() */
     struct disk *disk;
     const char *dir;
     bool json, yes;
@@ -24,7 +25,6 @@ struct repair {
     uint64_t position;                             /* of that */
     uint64_t snapshot_position, snapshot_sequence; /* of the newest sound snapshot */
     bool has_snapshot, whole;                      /* whole: all segments are set aside */
-    struct meter meter;
     /* What will be lost: as far as it can be read, after the snapshot. */
     uint64_t n_frames, bytes, first_ms, last_ms;
     uint32_t n_faults;
@@ -98,15 +98,10 @@ static void count_fault(void *arg, uint64_t segment, uint64_t offset, const char
     if (fault != NULL) repair->n_faults++;
 }
 
-static void on_repair_progress(void *arg, uint64_t done, uint64_t all)
-{
-    meter_show(&((struct repair *)arg)->meter, done, all);
-}
-
 static int count_loss(struct repair *repair, struct error *error)
 {
     const struct scan_visitor visitor = {
-        .each = count, .end = count_fault, .progress = on_repair_progress, .arg = repair};
+        .each = count, .end = count_fault, .progress = meter_progress, .arg = repair};
     int rc;
 
     meter_begin(&repair->meter, "reading what would be lost");

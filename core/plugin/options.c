@@ -2,6 +2,7 @@
 #include "core/plugin/options.h"
 
 #include <ctype.h>
+#include <errno.h>
 #include <float.h>
 #include <inttypes.h>
 #include <math.h>
@@ -44,15 +45,13 @@ static const struct unit no_units[] = {{"", 1}, {NULL, 0}};
 /* Digits, then one of the units, nothing else. */
 static bool parse_whole(const char *text, const struct unit *units, uint64_t *ret)
 {
-    uint64_t value = 0;
-    const char *at = text;
+    char *at;
 
-    if (!isdigit((unsigned char)*at)) return false;
-    for (; isdigit((unsigned char)*at); at++) {
-        uint64_t digit = (uint64_t)(*at - '0');
-        if (value > (UINT64_MAX - digit) / 10) return false;
-        value = value * 10 + digit;
-    }
+    if (!isdigit((unsigned char)*text)) return false;
+    errno = 0;
+    uint64_t value = strtoull(text, &at, 10);
+
+    if (errno != 0) return false;
     while (*at == ' ') at++;
     for (; units->name != NULL; units++)
         if (strcasecmp(at, units->name) == 0) break;
@@ -64,14 +63,11 @@ static bool parse_whole(const char *text, const struct unit *units, uint64_t *re
 
 static bool parse_truth(const char *text, bool *ret)
 {
-    static const char *const yes[] = {"true", "yes", "on", "1"};
-    static const char *const no[] = {"false", "no", "off", "0"};
+    static const char *const words[] = {"true", "false", "yes", "no", "on", "off", "1", "0"};
 
-    for (size_t i = 0; i < sizeof yes / sizeof yes[0]; i++) {
-        if (strcasecmp(text, yes[i]) == 0 || strcasecmp(text, no[i]) == 0) {
-            *ret = strcasecmp(text, yes[i]) == 0;
-            return true;
-        }
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        *ret = i % 2 == 0;
+        if (strcasecmp(text, words[i]) == 0) return true;
     }
     return false;
 }
@@ -290,13 +286,10 @@ char *option_format(const struct option_value *value, char *at, size_t bytes)
 
 static void format_bound(uint32_t type, double bound, char *at, size_t bytes)
 {
-    struct option_value value = {.type = type};
+    struct option_value value = {.type = type, .as.real = bound};
 
-    switch (type) {
-    case LOOM_OPT_FLOAT: value.as.real = bound; break;
-    case OPTION_US: value.as.us = (int64_t)bound; break;
-    default: value.as.whole = (uint64_t)bound;
-    }
+    if (type == OPTION_US) value.as.us = (int64_t)bound;
+    else if (type != LOOM_OPT_FLOAT) value.as.whole = (uint64_t)bound;
     option_format(&value, at, bytes);
 }
 

@@ -61,26 +61,19 @@ static void release(struct ext_loop *ext)
 
 /* ---- posts ---------------------------------------------------------------------------------- */
 
-static struct post *take_posts(struct ext_loop *ext)
-{
-    struct post *posts;
-
-    pthread_mutex_lock(&ext->lock);
-    posts = ext->posts;
-    ext->posts = NULL;
-    ext->posts_tail = &ext->posts;
-    ext->n_posts = 0;
-    pthread_mutex_unlock(&ext->lock);
-    return posts;
-}
-
 /* What run() posts is for the next turn, so posts from posts cannot starve the event loop. */
 static void run_plugin_posts(uv_async_t *wake)
 {
     struct ext_loop *ext = wake->data;
     struct post *post, *next;
 
-    for (post = take_posts(ext); post != NULL; post = next) {
+    pthread_mutex_lock(&ext->lock);
+    post = ext->posts;
+    ext->posts = NULL;
+    ext->posts_tail = &ext->posts;
+    ext->n_posts = 0;
+    pthread_mutex_unlock(&ext->lock);
+    for (; post != NULL; post = next) {
         next = post->next;
         *ext->now_ms = clock_unix_ms();
         if (!ext->closed) SLOW_CALLBACK(post->run(post->arg));
@@ -282,14 +275,9 @@ static void on_wake_closed(uv_handle_t *handle) { release(handle->data); }
 
 void ext_loop_close(struct ext_loop *ext)
 {
-    struct post *post, *next;
-
     if (ext == NULL) return;
     ext->closed = true;
-    for (post = take_posts(ext); post != NULL; post = next) {
-        next = post->next;
-        mem_free(MEM_PLUGIN, post);
-    }
+    run_plugin_posts(&ext->wake); /* which only frees them now */
     for (uint32_t i = 0; i < EXT_LOOP_WAITERS_MAX; i++)
         if (ext->slots[i] != NULL) waiter_end(ext->slots[i]);
     uv_close((uv_handle_t *)&ext->wake, on_wake_closed);

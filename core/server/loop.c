@@ -125,13 +125,13 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
-/* on_housekeeping - expiry and debts of this loop's share of the partitions. */
 /* A large value that has gone is freed in steps, with the thread's clients in between. */
 static void on_reclaim(uv_timer_t *timer)
 {
     if (objects_reclaim(RECLAIM_STEP)) uv_timer_start(timer, on_reclaim, 1, 0);
 }
 
+/* on_housekeeping - expiry and debts of this loop's share of the partitions. */
 static void on_housekeeping(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
@@ -276,16 +276,14 @@ struct loop *loop_start(struct server *server, uint32_t index, struct error *err
         return NULL;
     }
     loop->index = index;
-    if (loop_init(loop, server, error) != 0) {
-        loop_free(loop);
-        return NULL;
-    }
-    if (pthread_create(&loop->thread, NULL, loop_main, loop) != 0) {
-        error_set(error, LOOM_E_IO, "cannot start I/O thread %u: the limit on threads?", index);
-        loop_free(loop);
-        return NULL;
-    }
-    return loop;
+    int rc = loop_init(loop, server, error);
+
+    if (rc == 0 && pthread_create(&loop->thread, NULL, loop_main, loop) != 0)
+        rc =
+            error_set(error, LOOM_E_IO, "cannot start I/O thread %u: the limit on threads?", index);
+    if (rc == 0) return loop;
+    loop_free(loop);
+    return NULL;
 }
 
 void loop_leave(struct loop *loop, void *arg)

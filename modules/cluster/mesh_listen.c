@@ -32,8 +32,12 @@ static int open_one(struct mesh *mesh, struct config_address *address, bool opti
                              ? "; stop the other program, or choose another cluster.port"
                              : "; check cluster.bind and cluster.port");
     if (mesh->port == 0) mesh->port = port_of(fd);
-    memcpy(mesh->listeners[mesh->n_listeners].at, address->text, sizeof mesh->listeners->at);
-    mesh->listeners[mesh->n_listeners++].fd = fd;
+    uv_tcp_t *tcp = &mesh->listeners[mesh->n_listeners].tcp;
+
+    memcpy(mesh->listeners[mesh->n_listeners++].at, address->text, sizeof mesh->listeners->at);
+    uv_tcp_init(&mesh->uv, tcp);
+    tcp->data = mesh;
+    LOOM_ASSERT(uv_tcp_open(tcp, fd) == 0); /* of a new socket that does not block */
     return 0;
 }
 
@@ -91,15 +95,8 @@ static void on_connection(uv_stream_t *listener, int status)
 int mesh_listen_start(struct mesh *mesh, struct error *error)
 {
     for (uint32_t i = 0; i < mesh->n_listeners; i++) {
-        uv_tcp_t *tcp = &mesh->listeners[i].tcp;
-        int rc = uv_tcp_init(&mesh->uv, tcp);
+        int rc = uv_listen((uv_stream_t *)&mesh->listeners[i].tcp, BACKLOG, on_connection);
 
-        if (rc == 0) rc = uv_tcp_open(tcp, mesh->listeners[i].fd);
-        if (rc == 0) {
-            mesh->listeners[i].fd = -1;
-            tcp->data = mesh;
-            rc = uv_listen((uv_stream_t *)tcp, BACKLOG, on_connection);
-        }
         if (rc != 0)
             return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s",
                              mesh->listeners[i].at, mesh->port, uv_strerror(rc));
@@ -109,11 +106,6 @@ int mesh_listen_start(struct mesh *mesh, struct error *error)
 
 void mesh_listen_close(struct mesh *mesh)
 {
-    for (uint32_t i = 0; i < mesh->n_listeners; i++) {
-        uv_handle_t *handle = (uv_handle_t *)&mesh->listeners[i].tcp;
-
-        if (mesh->listeners[i].fd >= 0) close(mesh->listeners[i].fd);
-        mesh->listeners[i].fd = -1;
-        if (handle->type == UV_TCP && !uv_is_closing(handle)) uv_close(handle, NULL);
-    }
+    while (mesh->n_listeners > 0)
+        uv_close((uv_handle_t *)&mesh->listeners[--mesh->n_listeners].tcp, NULL);
 }

@@ -107,7 +107,6 @@ struct mesh {
 
     struct {
         uv_tcp_t tcp;
-        int fd; /* -1: the loop has it */
         char at[46];
     } listeners[SERVER_LISTENERS_MAX];
     uint32_t n_listeners;
