@@ -1,7 +1,6 @@
 /* cluster.c - made from LOOM.CLUSTER of whichever node is asked. */
 #include "core/ctl/commands.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -1,8 +1,7 @@
 /* commands.c - the table of commands, and those that say little. */
-#include <stdio.h>
 
-#include "core/ctl/args.h"
 #include "core/ctl/commands.h"
+#include "core/ctl/args.h"
 #include "core/ctl/files.h"
 #include "core/ctl/import.h"
 #include "core/ctl/link.h"

@@ -1,8 +1,6 @@
 /* feed.c - see feed.h. */
 #include "core/ctl/feed.h"
 
-#include <inttypes.h>
-#include <stdlib.h>
 #include <time.h>
 
 #include "core/base/clock.h"

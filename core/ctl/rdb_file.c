@@ -2,7 +2,6 @@
 #include "core/ctl/rdb_file.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/pack.h"

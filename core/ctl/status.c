@@ -2,9 +2,7 @@
 #include "core/ctl/commands.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "core/base/bytes.h"

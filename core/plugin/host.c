@@ -7,7 +7,6 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/base/metric.h"
 
 #define LINE_BYTES 1024 /* of a plugin's log line */
 

@@ -1,7 +1,6 @@
 /* certificates.c - see certificates.h.  Loading is serialised by the configuration's lock. */
 #include "core/server/certificates.h"
 
-#include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
 

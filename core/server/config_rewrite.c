@@ -5,12 +5,8 @@
  * of its section, or into a new section at the end of the file.  The new text is read back before
  * it replaces the old one: a value that an INI file cannot hold is refused, not garbled. */
 #include <errno.h>
-#include <fcntl.h>
-#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "core/base/disk.h"
 #include "core/base/mem.h"

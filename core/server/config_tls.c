@@ -1,7 +1,6 @@
 /* config_tls.c - [tls]: what must fit together, Redis' spelling, and the rows. */
 #include "core/server/config_tls.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 

@@ -1,8 +1,6 @@
 /* conn_blocked.c - see conn_blocked.h. */
 #include "core/server/conn_blocked.h"
 
-#include <string.h>
-
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"

@@ -7,7 +7,6 @@
 #include "core/server/ext_loop.h"
 
 #include <pthread.h>
-#include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"

@@ -1,12 +1,10 @@
 /* loop.c - see loop.h. */
 #include "core/server/loop.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "core/base/clock.h"
-#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/audit.h"
 #include "core/server/conn.h"

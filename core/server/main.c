@@ -1,7 +1,6 @@
 /* main.c - the program loomcache: one of run, check, describe, commands, healthcheck, help,
  * version. */
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "core/base/log.h"
 #include "core/command/introspect.h"

@@ -1,8 +1,6 @@
 /* plugins.c - see plugins.h. */
 #include "core/server/plugins.h"
 
-#include <string.h>
-
 #include "core/base/log.h"
 #include "core/command/door.h"
 #include "core/server/module.h"

@@ -1,11 +1,9 @@
 /* process.c - see process.h. */
 #include "core/server/process.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <signal.h>
-#include <stdio.h>
 #include <unistd.h>
 
 #include "core/base/log.h"

@@ -2,11 +2,9 @@
 #include "core/server/server.h"
 
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"

@@ -2,7 +2,6 @@
 #include "core/wire/pending.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/blob.h"

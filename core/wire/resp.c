@@ -6,8 +6,6 @@
  */
 #include "core/wire/resp.h"
 
-#include <string.h>
-
 #include "core/wire/pending.h"
 
 #define SCRATCH_KEEP_BYTES (128u << 10) /* by a thread, between batches */

@@ -1,5 +1,4 @@
 /* cmd_acl.c - ACL.  What changes users, or their file, is the keeper's to do. */
-#include <string.h>
 
 #include "core/base/random.h"
 #include "core/command/call.h"

@@ -4,7 +4,6 @@
  * and proposes to replace a piece of the text that it knows.  So no rule is parsed where an entry
  * is applied, and no password gets there.  Nodes send these commands; clients are refused.
  */
-#include <string.h>
 
 #include "core/command/normalize.h"
 #include "core/server/cmd_rows.h"

@@ -1,7 +1,6 @@
 /* cmd_client.c - CLIENT: a connection looks at itself and changes how it is served.  Looking at
  * the others, and closing them: cmd_client_list.c. */
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "core/base/mem.h"

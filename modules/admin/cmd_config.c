@@ -6,7 +6,6 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "core/plugin/options.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn.h"
 #include "modules/admin/admin.h"

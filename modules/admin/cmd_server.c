@@ -1,5 +1,4 @@
 /* cmd_server.c - commands about the node as a whole: its clock, its version, stopping it. */
-#include <inttypes.h>
 
 #include "core/base/clock.h"
 #include "core/base/text.h"

@@ -3,7 +3,6 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/server/listen.h"
 #include "modules/cluster/mesh_private.h"

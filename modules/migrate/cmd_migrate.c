@@ -1,6 +1,5 @@
 /* cmd_migrate.c - MIGRATE: its arguments, its thread and its reply. */
 #include <stdio.h>
-#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 

@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "core/server/loop.h"
 #include "core/server/server.h"
 #include "modules/observe/observe.h"
 
