@@ -36,6 +36,13 @@ bool slice_begins(struct slice s, const char *text)
     return s.bytes >= strlen(text) && memcmp(s.at, text, strlen(text)) == 0;
 }
 
+bool slice_take(struct slice *rest, const char *text)
+{
+    if (!slice_begins(*rest, text)) return false;
+    *rest = slice_of(rest->at + strlen(text), rest->bytes - strlen(text));
+    return true;
+}
+
 int slice_compare_nocase(struct slice a, struct slice b)
 {
     size_t n = a.bytes < b.bytes ? a.bytes : b.bytes;
@@ -130,6 +137,12 @@ size_t bytes_from_i64(char *at, int64_t value)
     if (value >= 0) return bytes_from_u64(at, (uint64_t)value);
     *at = '-';
     return 1 + bytes_from_u64(at + 1, 0 - (uint64_t)value);
+}
+
+void bytes_to_hex(char *at, const uint8_t *from, size_t bytes)
+{
+    for (size_t i = 0; i < 2 * bytes; i++)
+        at[i] = "0123456789abcdef"[from[i / 2] >> (i % 2 == 0 ? 4 : 0) & 15];
 }
 
 size_t bytes_utf8_length(struct slice s)

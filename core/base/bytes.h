@@ -24,6 +24,7 @@ bool slice_is(struct slice s, const char *text);
 bool slice_equal(struct slice a, struct slice b);
 bool slice_equal_text(struct slice s, const char *text);
 bool slice_begins(struct slice s, const char *text);
+bool slice_take(struct slice *rest, const char *text);    /* off its front, if it begins so */
 int slice_compare_nocase(struct slice a, struct slice b); /* as strcasecmp */
 
 /* bytes_to_i64 - a whole decimal integer as Redis takes it: optional '-', no leading zeros, no
@@ -36,6 +37,9 @@ bool bytes_to_long_double(struct slice s, long double *ret);
 /* bytes_from_u64, bytes_from_i64 - decimal digits into at (room for 20), no NUL; how many. */
 size_t bytes_from_u64(char *at, uint64_t value);
 size_t bytes_from_i64(char *at, int64_t value);
+
+/* bytes_to_hex - two digits for each, in lower case, no NUL. */
+void bytes_to_hex(char *at, const uint8_t *from, size_t bytes);
 
 /* bytes_utf8_length - of the well-formed UTF-8 sequence (Unicode 15, table 3-7) that s, not empty,
  * begins with; 0: none starts here. */

@@ -24,17 +24,13 @@ const char *chain_name(enum chain chain)
 
 static bool compute_seal(const char *key, struct slice text, char ret[CHAIN_SEAL_BYTES + 1])
 {
-    static const char digits[] = "0123456789abcdef";
     const uint8_t *bytes = (const uint8_t *)text.at;
     uint8_t sum[CHAIN_SEAL_BYTES / 2];
 
     if (*key != '\0' ? !HMAC(EVP_sha256(), key, (int)strlen(key), bytes, text.bytes, sum, NULL)
                      : !EVP_Digest(bytes, text.bytes, sum, NULL, EVP_sha256(), NULL))
         return false;
-    for (size_t i = 0; i < sizeof sum; i++) {
-        ret[2 * i] = digits[sum[i] >> 4];
-        ret[2 * i + 1] = digits[sum[i] & 15];
-    }
+    bytes_to_hex(ret, sum, sizeof sum);
     ret[CHAIN_SEAL_BYTES] = '\0';
     return true;
 }
@@ -72,13 +68,6 @@ static bool take_bytes(struct slice *rest, size_t n)
     return true;
 }
 
-static bool take_literal(struct slice *rest, const char *text)
-{
-    size_t n = strlen(text);
-
-    return rest->bytes >= n && memcmp(rest->at, text, n) == 0 && take_bytes(rest, n);
-}
-
 static bool take_seq(struct slice *rest, uint64_t *ret)
 {
     size_t n = 0;
@@ -90,10 +79,10 @@ static bool take_seq(struct slice *rest, uint64_t *ret)
 
 static bool take_seal(struct slice *rest, const char *before, char ret[CHAIN_SEAL_BYTES + 1])
 {
-    if (!take_literal(rest, before) || rest->bytes < CHAIN_SEAL_BYTES) return false;
+    if (!slice_take(rest, before) || rest->bytes < CHAIN_SEAL_BYTES) return false;
     memcpy(ret, rest->at, CHAIN_SEAL_BYTES);
     ret[CHAIN_SEAL_BYTES] = '\0';
-    return take_bytes(rest, CHAIN_SEAL_BYTES) && take_literal(rest, "\"");
+    return take_bytes(rest, CHAIN_SEAL_BYTES) && slice_take(rest, "\"");
 }
 
 int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
@@ -102,18 +91,18 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
     char right[CHAIN_SEAL_BYTES + 1];
     struct chain_head head = {0};
     struct slice rest = line;
-    bool is_line = take_literal(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
-                   take_literal(&rest, "\",\"chain\":\"") &&
-                   take_literal(&rest, chain_name(chain)) && take_literal(&rest, "\",\"seq\":") &&
-                   take_seq(&rest, &head.seq) && take_literal(&rest, ",\"first\":") &&
-                   take_seq(&rest, &head.first) && rest.bytes > 2 * MEMBER_BYTES &&
+    bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
+                   slice_take(&rest, "\",\"chain\":\"") && slice_take(&rest, chain_name(chain)) &&
+                   slice_take(&rest, "\",\"seq\":") && take_seq(&rest, &head.seq) &&
+                   slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
+                   rest.bytes > 2 * MEMBER_BYTES &&
                    take_bytes(&rest, rest.bytes - 2 * MEMBER_BYTES - 1) &&
                    take_seal(&rest, ",\"prev\":\"", ret_prev);
     struct slice sealed = slice_of(line.at, line.bytes - rest.bytes);
     bool is_keyed = is_line && memcmp(rest.at, ",\"hmac", 6) == 0;
 
     if (!is_line || !take_seal(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.seal) ||
-        !take_literal(&rest, "}"))
+        !slice_take(&rest, "}"))
         return error_set(error, LOOM_E_CORRUPT, "this is no line of the chain %s",
                          chain_name(chain));
     if (is_keyed && *key == '\0')
@@ -150,7 +139,7 @@ static uint64_t seq_of_file(enum chain chain, const char *name)
 {
     struct slice rest = slice_of_text(name);
 
-    if (!take_literal(&rest, chain_name(chain)) || !take_literal(&rest, "-") ||
+    if (!slice_take(&rest, chain_name(chain)) || !slice_take(&rest, "-") ||
         strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)
         return 0;
     return strtoull(rest.at, NULL, 10);

@@ -5,14 +5,10 @@
 
 bool login_hash(struct slice password, char ret[LOGIN_HASH_BYTES])
 {
-    static const char digits[] = "0123456789abcdef";
     unsigned char digest[SHA256_DIGEST_LENGTH];
 
     if (SHA256((const unsigned char *)password.at, password.bytes, digest) == NULL) return false;
-    for (size_t i = 0; i < sizeof digest; i++) {
-        ret[2 * i] = digits[digest[i] >> 4];
-        ret[2 * i + 1] = digits[digest[i] & 15];
-    }
+    bytes_to_hex(ret, digest, sizeof digest);
     return true;
 }
 

@@ -2,7 +2,6 @@
 #include "core/server/server.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
 
@@ -188,7 +187,7 @@ static void name_run(struct server *server)
     uint8_t bytes[20];
 
     random_entropy(bytes, sizeof bytes);
-    for (size_t i = 0; i < sizeof bytes; i++) snprintf(server->run_id + 2 * i, 3, "%02x", bytes[i]);
+    bytes_to_hex(server->run_id, bytes, sizeof bytes);
 }
 
 int server_open(struct server *server, struct config *config, struct error *error)

@@ -319,25 +319,15 @@ int user_declare(const struct user_rules *rules, struct slice text, struct user 
 
 /* ---- from its line --------------------------------------------------------------------------- */
 
-/* take_text - off the front of rest, if it begins so. */
-static bool take_text(struct slice *rest, const char *text)
-{
-    size_t bytes = strlen(text);
-
-    if (!slice_begins(*rest, text)) return false;
-    *rest = slice_of(rest->at + bytes, rest->bytes - bytes);
-    return true;
-}
-
 /* parse_head - what stands between name and rights, off the front of rest. */
 static bool parse_head(struct user *user, struct slice *rest)
 {
-    user->is_on = take_text(rest, " on");
-    if (!user->is_on && !take_text(rest, " off")) return false;
-    user->needs_no_password = take_text(rest, " nopass");
-    user->skips_sanitizing = take_text(rest, " skip-sanitize-payload");
-    if (!user->skips_sanitizing && !take_text(rest, " sanitize-payload")) return false;
-    for (; take_text(rest, " #"); user->n_hashes++) {
+    user->is_on = slice_take(rest, " on");
+    if (!user->is_on && !slice_take(rest, " off")) return false;
+    user->needs_no_password = slice_take(rest, " nopass");
+    user->skips_sanitizing = slice_take(rest, " skip-sanitize-payload");
+    if (!user->skips_sanitizing && !slice_take(rest, " sanitize-payload")) return false;
+    for (; slice_take(rest, " #"); user->n_hashes++) {
         if (rest->bytes < LOGIN_HASH_BYTES) return false;
         if (user->n_hashes == 0) user->hashes = rest->at;
         *rest = slice_of(rest->at + LOGIN_HASH_BYTES, rest->bytes - LOGIN_HASH_BYTES);

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/server/listen.h"
 #include "modules/cluster/mesh_private.h"
@@ -36,8 +37,11 @@ static int open_one(struct mesh *mesh, struct config_address *address, bool opti
     memcpy(mesh->listeners[mesh->n_listeners++].at, address->text, sizeof mesh->listeners->at);
     uv_tcp_init(&mesh->uv, tcp);
     tcp->data = mesh;
-    LOOM_ASSERT(uv_tcp_open(tcp, fd) == 0); /* of a new socket that does not block */
-    return 0;
+    int rc = uv_tcp_open(tcp, fd);
+
+    if (rc == 0) return 0;
+    close(fd);
+    return error_set(error, LOOM_E_IO, "cannot watch a listener for peers: %s", uv_strerror(rc));
 }
 
 int mesh_listen_open(struct mesh *mesh, struct error *error)
