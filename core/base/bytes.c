@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,6 +24,23 @@ bool slice_is(struct slice s, const char *text)
 bool slice_equal(struct slice a, struct slice b)
 {
     return a.bytes == b.bytes && (a.bytes == 0 || memcmp(a.at, b.at, a.bytes) == 0);
+}
+
+bool slice_equal_text(struct slice s, const char *text)
+{
+    return slice_equal(s, slice_of_text(text));
+}
+
+bool slice_begins(struct slice s, const char *text)
+{
+    return s.bytes >= strlen(text) && memcmp(s.at, text, strlen(text)) == 0;
+}
+
+bool slice_take(struct slice *rest, const char *text)
+{
+    if (!slice_begins(*rest, text)) return false;
+    *rest = slice_of(rest->at + strlen(text), rest->bytes - strlen(text));
+    return true;
 }
 
 int slice_compare_nocase(struct slice a, struct slice b)
@@ -121,6 +139,12 @@ size_t bytes_from_i64(char *at, int64_t value)
     return 1 + bytes_from_u64(at + 1, 0 - (uint64_t)value);
 }
 
+void bytes_to_hex(char *at, const uint8_t *from, size_t bytes)
+{
+    for (size_t i = 0; i < 2 * bytes; i++)
+        at[i] = "0123456789abcdef"[from[i / 2] >> (i % 2 == 0 ? 4 : 0) & 15];
+}
+
 size_t bytes_utf8_length(struct slice s)
 {
     const unsigned char *at = (const unsigned char *)s.at;
@@ -186,4 +210,11 @@ const char *bytes_nearest(const char *text, const char *const *candidates, size_
         }
     }
     return ret;
+}
+
+void bytes_suggest(const char *text, const char *candidate, char *best, size_t room)
+{
+    const char *both[] = {best, candidate};
+
+    if (bytes_nearest(text, both, 2) == candidate) snprintf(best, room, "%s", candidate);
 }

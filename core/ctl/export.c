@@ -1,5 +1,10 @@
-/* export.c - see export.h. */
-#include "core/ctl/export.h"
+/* export.c - every key of a node or cluster into an RDB file that Redis and Valkey load.
+ *
+ * It is not one moment's copy (walk.h).  The file has the oldest version that holds its values; it
+ * is written as FILE.part, read back, synced and then named.  Memory: at most 64 bytes per key of
+ * a database, since SCAN may bring a key twice, and a file that has one twice is not loaded.
+ */
+#include "core/ctl/commands.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -7,6 +12,8 @@
 #include <unistd.h>
 
 #include "core/base/disk.h"
+#include "core/base/hash.h"
+#include "core/base/index.h"
 #include "core/base/pack.h"
 #include "core/command/rdb.h"
 #include "core/ctl/interrupt.h"
@@ -18,19 +25,21 @@
 #define WRITE_BYTES (1u << 20)
 #define CHECKSUM_BYTES 8
 
-struct written { /* a key, by where it lies in the file; offset 0: a free slot */
-    uint64_t hash, offset;
+struct written {            /* a key, by where it lies in the file */
+    struct index_node node; /* first */
+    struct written *older;
+    uint64_t offset;
 };
 
 struct export
 {
     struct part_file file;
     struct error *error;
-    struct ctl_buffer pending, scratch; /* what belongs at offset; a key that is read back */
+    struct text pending, scratch; /* what belongs at offset; a key that is read back */
     uint64_t offset, n_keys;
     unsigned version, db;
-    struct written *slots; /* of this database; open addressing */
-    size_t n_slots, n_used;
+    struct index keys; /* of this database */
+    struct written *newest;
 };
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
@@ -46,44 +55,28 @@ static int write_at(struct export *e, struct slice bytes, uint64_t offset)
 static int write_pending(struct export *e)
 {
     if (e->pending.failed) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
-    int rc = write_at(e, ctl_buffer_slice(&e->pending), e->offset);
+    int rc = write_at(e, text_bytes(&e->pending), e->offset);
 
-    e->offset += e->pending.bytes;
-    e->pending.bytes = 0;
+    e->offset += e->pending.used;
+    e->pending.used = 0;
     return rc;
 }
 
 static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
 {
-    char *at = ctl_buffer_extend(&e->pending, bytes);
+    char *at = text_extend(&e->pending, bytes);
 
     if (at != NULL) le_put(at, value, bytes);
 }
 
 /* ---- keys that came before ------------------------------------------------------------------- */
 
-static size_t first_slot(uint64_t hash, size_t n_slots)
+static void forget_written(struct export *e)
 {
-    return (size_t)((hash * 0x9e3779b97f4a7c15ull) >> (64 - __builtin_ctzll(n_slots)));
-}
-
-static int grow_slots(struct export *e)
-{
-    size_t n = e->n_slots > 0 ? 2 * e->n_slots : 1024;
-    struct written *slots = calloc(n, sizeof *slots);
-
-    if (slots == NULL) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
-    for (size_t i = 0; i < e->n_slots; i++) {
-        size_t k = first_slot(e->slots[i].hash, n);
-
-        if (e->slots[i].offset == 0) continue;
-        while (slots[k].offset != 0) k = (k + 1) & (n - 1);
-        slots[k] = e->slots[i];
+    for (struct written *key; (key = e->newest) != NULL; free(key)) {
+        e->newest = key->older;
+        index_remove(&e->keys, &key->node);
     }
-    free(e->slots);
-    e->slots = slots;
-    e->n_slots = n;
-    return 0;
 }
 
 /* 1: the file has these bytes there; 0: others; negative: a failure. */
@@ -91,8 +84,8 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
 {
     int rc = write_pending(e);
 
-    e->scratch.bytes = 0;
-    char *at = ctl_buffer_extend(&e->scratch, stored.bytes);
+    e->scratch.used = 0;
+    char *at = text_extend(&e->scratch, stored.bytes);
 
     if (rc != 0) return rc;
     if (at == NULL) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
@@ -104,20 +97,23 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
     return slice_equal(slice_of(at, (size_t)n), stored);
 }
 
-/* stored: a key as the file has it.  1: it is there; 0: *ret is the free slot for it. */
-static int find_written(struct export *e, struct slice stored, struct written **ret)
+/* stored: a key as the file has it.  1: it is there; 0: it is e->newest now, without an offset. */
+static int note_written(struct export *e, struct slice stored)
 {
-    uint64_t hash = rdb_crc64(0, stored.at, stored.bytes);
-    int rc = e->n_used >= e->n_slots / 4 * 3 ? grow_slots(e) : 0;
+    uint64_t hash = hash_key(stored.at, stored.bytes, 0, 0);
+    struct written *key;
+    int rc;
 
-    if (rc != 0) return rc;
-    size_t k = first_slot(hash, e->n_slots);
-
-    for (; e->slots[k].offset != 0; k = (k + 1) & (e->n_slots - 1))
-        if (e->slots[k].hash == hash && (rc = lies_at(e, stored, e->slots[k].offset)) != 0)
+    for (struct index_node *at = index_chain(&e->keys, hash); at != NULL; at = at->next)
+        if (at->hash == hash && (rc = lies_at(e, stored, ((struct written *)at)->offset)) != 0)
             return rc;
-    e->slots[k].hash = hash;
-    *ret = &e->slots[k];
+    if ((key = malloc(sizeof *key)) != NULL)
+        *key = (struct written){.node.hash = hash, .older = e->newest};
+    if (key == NULL || index_add(&e->keys, &key->node) != 0) {
+        free(key);
+        return error_set(e->error, LOOM_E_NOMEM, "out of memory");
+    }
+    e->newest = key;
     return 0;
 }
 
@@ -128,9 +124,7 @@ static void begin_database(struct export *e, unsigned db)
     put_little_endian(e, RDB_OPCODE_SELECT, 1);
     put_little_endian(e, db, 1);
     e->db = db;
-    free(e->slots);
-    e->slots = NULL;
-    e->n_slots = e->n_used = 0;
+    forget_written(e);
 }
 
 static int export_key(void *arg, const struct walk_key *key)
@@ -138,7 +132,6 @@ static int export_key(void *arg, const struct walk_key *key)
     static char dump[RDB_HEAD_MAX + UINT16_MAX + RDB_TAIL_BYTES];
     struct export *e = arg;
     struct slice payload = key->payload;
-    struct written *slot = NULL;
 
     if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
         !(rdb_verify(payload) || rdb_is_newer(payload)))
@@ -148,21 +141,20 @@ static int export_key(void *arg, const struct walk_key *key)
     unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
 
     if (key->db != e->db) begin_database(e, key->db);
-    int rc = find_written(e, stored, &slot);
+    int rc = note_written(e, stored);
 
-    if (slot == NULL) return rc < 0 ? rc : 0;
+    if (rc != 0) return rc < 0 ? rc : 0;
     if (key->expiry_ms != 0) {
         put_little_endian(e, RDB_OPCODE_EXPIRES_MS, 1);
         put_little_endian(e, (uint64_t)key->expiry_ms, 8);
     }
-    ctl_buffer_append(&e->pending, slice_of(payload.at, 1));
-    slot->offset = e->offset + e->pending.bytes;
-    ctl_buffer_append(&e->pending, stored);
-    ctl_buffer_append(&e->pending, slice_of(payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES));
+    text_add_bytes(&e->pending, payload.at, 1);
+    e->newest->offset = e->offset + e->pending.used;
+    text_add_bytes(&e->pending, stored.at, stored.bytes);
+    text_add_bytes(&e->pending, payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
     if (version > e->version) e->version = version;
-    e->n_used++;
     e->n_keys++;
-    return e->pending.bytes >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
+    return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
 
 /* A payload of FUNCTION DUMP is the file's records of libraries, and a tail. */
@@ -172,7 +164,7 @@ static int export_libraries(struct export *e, struct walk *walk)
     int rc = walk_libraries(walk, &reply);
 
     if (reply == NULL) return rc;
-    ctl_buffer_append(&e->pending, slice_of(reply->str, reply->len - RDB_TAIL_BYTES));
+    text_add_bytes(&e->pending, reply->str, reply->len - RDB_TAIL_BYTES);
     e->version = RDB_VERSION_LIBRARY;
     freeReplyObject(reply);
     return 0;
@@ -230,7 +222,6 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
                        .db = WALK_DATABASES};
     struct walk walk = {
         .from = link, .absolute = true, .visit = export_key, .arg = &e, .error = error};
-    char size[32];
     int rc = link_prepare_bulk(link, error);
 
     interrupt_watch();
@@ -241,9 +232,9 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0) rc = finish_file(&e);
     if (rc == 0) rc = part_file_commit(&e.file, error);
     part_file_close(&e.file);
-    free(e.pending.at);
-    free(e.scratch.at);
-    free(e.slots);
+    text_free(&e.pending);
+    text_free(&e.scratch);
+    forget_written(&e);
     if (rc != 0) return rc;
     if (args->json)
         printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
@@ -251,6 +242,6 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     else
         printf("%s: %" PRIu64
                " keys, %s, RDB version %u; read key by key, so not one moment's copy\n",
-               e.file.name, e.n_keys, print_bytes(size, sizeof size, e.offset), e.version);
+               e.file.name, e.n_keys, print_bytes(e.offset).text, e.version);
     return 0;
 }

@@ -17,6 +17,7 @@
 #include "core/journal/snapshot.h"
 
 struct repair {
+    struct meter meter; /* first: for meter_progress() */
     struct disk *disk;
     const char *dir;
     bool json, yes;
@@ -24,7 +25,6 @@ struct repair {
     uint64_t position;                             /* of that */
     uint64_t snapshot_position, snapshot_sequence; /* of the newest sound snapshot */
     bool has_snapshot, whole;                      /* whole: all segments are set aside */
-    struct meter meter;
     /* What will be lost: as far as it can be read, after the snapshot. */
     uint64_t n_frames, bytes, first_ms, last_ms;
     uint32_t n_faults;
@@ -98,15 +98,10 @@ static void count_fault(void *arg, uint64_t segment, uint64_t offset, const char
     if (fault != NULL) repair->n_faults++;
 }
 
-static void on_repair_progress(void *arg, uint64_t done, uint64_t all)
-{
-    meter_show(&((struct repair *)arg)->meter, done, all);
-}
-
 static int count_loss(struct repair *repair, struct error *error)
 {
     const struct scan_visitor visitor = {
-        .each = count, .end = count_fault, .progress = on_repair_progress, .arg = repair};
+        .each = count, .end = count_fault, .progress = meter_progress, .arg = repair};
     int rc;
 
     meter_begin(&repair->meter, "reading what would be lost");
@@ -119,8 +114,6 @@ static int count_loss(struct repair *repair, struct error *error)
 
 static void print_loss(const struct repair *repair)
 {
-    char size[32], first[32], last[32];
-
     if (repair->json) return;
     if (repair->whole)
         printf("%s: snapshot %" PRIu64 " holds everything up to position %" PRIu64 ", which is "
@@ -132,10 +125,10 @@ static void print_loss(const struct repair *repair)
                "log\n",
                repair->dir, repair->segment, repair->offset);
     printf("lost are %" PRIu64 " frames that can be read, %s", repair->n_frames,
-           print_bytes(size, sizeof size, repair->bytes));
+           print_bytes(repair->bytes).text);
     if (repair->last_ms != 0)
-        printf(", written from %s to %s", print_time(first, sizeof first, repair->first_ms),
-               print_time(last, sizeof last, repair->last_ms));
+        printf(", written from %s to %s", print_time(repair->first_ms).text,
+               print_time(repair->last_ms).text);
     printf("%s\nthe bytes are kept in %s/" SEGMENT_QUARANTINE "\n",
            repair->n_faults > 0 ? ", and what cannot be read" : "", repair->dir);
     fflush(stdout);

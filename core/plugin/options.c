@@ -2,6 +2,7 @@
 #include "core/plugin/options.h"
 
 #include <ctype.h>
+#include <errno.h>
 #include <float.h>
 #include <inttypes.h>
 #include <math.h>
@@ -44,15 +45,13 @@ static const struct unit no_units[] = {{"", 1}, {NULL, 0}};
 /* Digits, then one of the units, nothing else. */
 static bool parse_whole(const char *text, const struct unit *units, uint64_t *ret)
 {
-    uint64_t value = 0;
-    const char *at = text;
+    char *at;
 
-    if (!isdigit((unsigned char)*at)) return false;
-    for (; isdigit((unsigned char)*at); at++) {
-        uint64_t digit = (uint64_t)(*at - '0');
-        if (value > (UINT64_MAX - digit) / 10) return false;
-        value = value * 10 + digit;
-    }
+    if (!isdigit((unsigned char)*text)) return false;
+    errno = 0;
+    uint64_t value = strtoull(text, &at, 10);
+
+    if (errno != 0) return false;
     while (*at == ' ') at++;
     for (; units->name != NULL; units++)
         if (strcasecmp(at, units->name) == 0) break;
@@ -64,14 +63,11 @@ static bool parse_whole(const char *text, const struct unit *units, uint64_t *re
 
 static bool parse_truth(const char *text, bool *ret)
 {
-    static const char *const yes[] = {"true", "yes", "on", "1"};
-    static const char *const no[] = {"false", "no", "off", "0"};
+    static const char *const words[] = {"true", "false", "yes", "no", "on", "off", "1", "0"};
 
-    for (size_t i = 0; i < sizeof yes / sizeof yes[0]; i++) {
-        if (strcasecmp(text, yes[i]) == 0 || strcasecmp(text, no[i]) == 0) {
-            *ret = strcasecmp(text, yes[i]) == 0;
-            return true;
-        }
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        *ret = i % 2 == 0;
+        if (strcasecmp(text, words[i]) == 0) return true;
     }
     return false;
 }
@@ -185,11 +181,8 @@ char *option_printable(const char *text, char *at, size_t bytes)
 int option_wrap(struct error *error, const char *place, const char *section, const char *key,
                 const char *value)
 {
-    char shown_key[OPTION_KEY_MAX + 4], shown[64];
-
     return error_wrap(error, "%.160s: [%.100s] %s = %s", place, section,
-                      option_printable(key, shown_key, sizeof shown_key),
-                      option_printable(value, shown, sizeof shown));
+                      PRINTABLE(OPTION_KEY_MAX + 4, key), PRINTABLE(64, value));
 }
 
 char *option_env_name(const char *section, const char *key, char *at, size_t bytes)
@@ -293,13 +286,10 @@ char *option_format(const struct option_value *value, char *at, size_t bytes)
 
 static void format_bound(uint32_t type, double bound, char *at, size_t bytes)
 {
-    struct option_value value = {.type = type};
+    struct option_value value = {.type = type, .as.real = bound};
 
-    switch (type) {
-    case LOOM_OPT_FLOAT: value.as.real = bound; break;
-    case OPTION_US: value.as.us = (int64_t)bound; break;
-    default: value.as.whole = (uint64_t)bound;
-    }
+    if (type == OPTION_US) value.as.us = (int64_t)bound;
+    else if (type != LOOM_OPT_FLOAT) value.as.whole = (uint64_t)bound;
     option_format(&value, at, bytes);
 }
 
@@ -372,18 +362,16 @@ const struct loom_option *options_find(const struct loom_option *table, const ch
 
 int options_unknown(const struct loom_option *table, const char *key, struct error *error)
 {
-    const char *names[OPTIONS_MAX] = {NULL};
-    char known[300] = "";
+    char known[300] = "", near[OPTION_KEY_MAX] = "";
     size_t n = options_count(table), used = 0;
-    const char *near;
 
     for (size_t i = 0; i < n; i++) {
-        names[i] = table[i].key;
-        int more = snprintf(known + used, sizeof known - used, "%s%s", i ? ", " : "", names[i]);
+        int more = snprintf(known + used, sizeof known - used, "%s%s", i ? ", " : "", table[i].key);
+
         used = more > 0 && used + (size_t)more < sizeof known ? used + (size_t)more : used;
+        bytes_suggest(key, table[i].key, near, sizeof near);
     }
-    near = bytes_nearest(key, names, n);
-    if (near != NULL) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    if (*near) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
     if (n == 0) return error_set(error, LOOM_E_CONFIG, "unknown key; this section has none");
     return error_set(error, LOOM_E_CONFIG, "unknown key; there are %s", known);
 }

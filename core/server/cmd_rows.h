@@ -2,6 +2,7 @@
 #ifndef CORE_SERVER_CMD_ROWS_H
 #define CORE_SERVER_CMD_ROWS_H
 
+#include "core/base/text.h"
 #include "core/command/command.h"
 
 /* A command whose first argument chooses one of its children. */
@@ -16,5 +17,13 @@
      .summary = summary_,                                                                          \
      .children = children_}
 #define CMD_END {.name = NULL}
+
+/* text_reply - as a verbatim string, or an error when memory ran out; frees the text. */
+static inline void text_reply(struct call *call, struct text *text)
+{
+    if (text->failed) call_failed(call, LOOM_E_NOMEM);
+    else reply_verbatim(call->reply, "txt", text_bytes(text));
+    text_free(text);
+}
 
 #endif

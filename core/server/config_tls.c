@@ -1,7 +1,6 @@
 /* config_tls.c - [tls]: what must fit together, Redis' spelling, and the rows. */
 #include "core/server/config_tls.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -129,8 +128,7 @@ static void switch_kind(const char *value, bool of_tls, struct config_translatio
     uint64_t port;
 
     if (*tls_config(config)->cert_file == '\0' || config->server.port == 0 ||
-        !bytes_to_u64(slice_of(value, strlen(value)), &port) ||
-        (port != 0 && port != config->server.port))
+        !bytes_to_u64(slice_of_text(value), &port) || (port != 0 && port != config->server.port))
         return;
     bool tls = of_tls ? port != 0 : takes_tls(mode);
     bool plaintext = of_tls ? takes_plaintext(mode) : port != 0;
@@ -138,7 +136,7 @@ static void switch_kind(const char *value, bool of_tls, struct config_translatio
         client_modes[tls ? (plaintext ? TLS_EITHER : TLS_ON) : (plaintext ? TLS_OFF : TLS_CLOSED)];
 
     snprintf(ret->text, sizeof ret->text, "%u", of_tls ? 0 : config->server.port);
-    ret->also = (struct config_pair){slice_of("tls.clients", 11), slice_of(word, strlen(word))};
+    ret->also = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word)};
 }
 
 int config_set_port(const char *value, struct config_translation *ret, struct error *error)
@@ -165,17 +163,17 @@ static const struct config_row rows[] = {
     CONFIG_ROW("tls", "port", U32, port, "0", 0, 65535,
         "A second port for clients, with TLS only; 0: none.",
         .redis = "tls-port", .get = get_tls_port, .set = set_tls_port),
-    CONFIG_ROW("tls", "clients", U32, modes[TLS_FOR_CLIENTS], "off", 0, 0,
+    CONFIG_ROW("tls", "clients", CHOICE, modes[TLS_FOR_CLIENTS], "off", 0, 0,
         "TLS on [server] port: off, on, or optional (told by the first byte); closed takes no new "
         "connection there.",
-        .choices = client_modes, CHOSEN),
-    CONFIG_ROW("tls", "peers", U32, modes[TLS_FOR_PEERS], "off", 0, 0,
+        .option.choices = client_modes, CHOSEN),
+    CONFIG_ROW("tls", "peers", CHOICE, modes[TLS_FOR_PEERS], "off", 0, 0,
         "Mutual TLS between nodes: off, on, or optional (with those that have it, while a cluster "
         "changes over).",
-        .choices = modes, CHOSEN),
-    CONFIG_ROW("tls", "http", U32, modes[TLS_FOR_HTTP], "off", 0, 0,
+        .option.choices = modes, CHOSEN),
+    CONFIG_ROW("tls", "http", CHOICE, modes[TLS_FOR_HTTP], "off", 0, 0,
         "HTTPS for health and metrics: off, on, or optional (told by the first byte).",
-        .choices = modes, CHOSEN),
+        .option.choices = modes, CHOSEN),
     CONFIG_ROW("tls", "migrate", BOOL, migrate, "false", 0, 0,
         "MIGRATE reaches its target by TLS, with the certificate and the authorities for peers.",
         CHOSEN),
@@ -196,13 +194,13 @@ static const struct config_row rows[] = {
         "Revocation lists, a current one of each authority that signs for clients or nodes; empty: "
         "none is asked.",
         .always_applied = true, LOADED),
-    CONFIG_ROW("tls", "auth_clients", U32, auth_clients, "optional", 0, 0,
+    CONFIG_ROW("tls", "auth_clients", CHOICE, auth_clients, "optional", 0, 0,
         "Whether a client must show a certificate of ca_file: yes, no, or optional (one that is "
         "shown must be good).",
-        .choices = auth_choices, .redis = "tls-auth-clients", CHOSEN),
-    CONFIG_ROW("tls", "auth_clients_user", U32, auth_clients_user, "off", 0, 0,
+        .option.choices = auth_choices, .redis = "tls-auth-clients", CHOSEN),
+    CONFIG_ROW("tls", "auth_clients_user", CHOICE, auth_clients_user, "off", 0, 0,
         "CN: a client is logged in as the user whom its certificate's common name names.",
-        .choices = user_choices, .redis = "tls-auth-clients-user", CHOSEN),
+        .option.choices = user_choices, .redis = "tls-auth-clients-user", CHOSEN),
     CONFIG_ROW("tls", "peer_cert_file", STR, peer_cert_file, "", 0, 1024,
         "Another certificate to show to the other nodes; empty: cert_file.",
         .redis = "tls-client-cert-file", .always_applied = true, LOADED),

@@ -1,8 +1,6 @@
 /* conn_blocked.c - see conn_blocked.h. */
 #include "core/server/conn_blocked.h"
 
-#include <string.h>
-
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
@@ -75,18 +73,11 @@ void blocked_run_woken(struct loop *loop)
 
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
 {
-    bool found = false;
+    struct conn *conn = conn_lock(server, client_id);
+    bool found = conn != NULL && conn->blocked != NULL;
 
-    for (uint32_t i = 0; i < server->n_loops && !found; i++) {
-        struct loop *loop = server->loops[i];
-
-        pthread_mutex_lock(&loop->conns_lock);
-        for (struct conn *conn = loop->conns; conn != NULL && !found; conn = conn->next) {
-            found = conn->session.id == client_id && conn->blocked != NULL;
-            if (found) blocked_wake(conn->blocked, with_error ? ENDING_ERROR : ENDING_TIMEOUT);
-        }
-        pthread_mutex_unlock(&loop->conns_lock);
-    }
+    if (found) blocked_wake(conn->blocked, with_error ? ENDING_ERROR : ENDING_TIMEOUT);
+    if (conn != NULL) pthread_mutex_unlock(&conn->loop->conns_lock);
     return found;
 }
 
@@ -326,11 +317,6 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
     return true;
 }
 
-static bool said_begins(struct slice said, const char *code)
-{
-    return said.bytes >= strlen(code) && memcmp(said.at, code, strlen(code)) == 0;
-}
-
 static bool any_key_is_due(const struct blocked *b)
 {
     bool due = false;
@@ -366,10 +352,10 @@ bool blocked_goes_on(struct conn *conn, struct slice said)
     struct blocked *b = conn->blocked;
 
     if (b == NULL) return false; /* there was no memory to park it again */
-    if (said_begins(said, "-CLUSTERDOWN") || said_begins(said, "-TRYAGAIN")) {
+    if (slice_begins(said, "-CLUSTERDOWN") || slice_begins(said, "-TRYAGAIN")) {
         b->polling = true;
-    } else if (!said_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
-        if (!said_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
+    } else if (!slice_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
+        if (!slice_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
         return false;
     }
     rest_in_lines(b);

@@ -7,7 +7,6 @@
 #include "core/server/ext_loop.h"
 
 #include <pthread.h>
-#include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
@@ -26,7 +25,6 @@ struct waiter {
     } handle;
     struct ext_loop *ext;
     uint64_t id; /* 0: ended */
-    bool is_watch;
     void (*fire)(void *arg);
     void (*ready)(void *arg, int fd, bool readable, bool writable);
     void *arg;
@@ -62,26 +60,19 @@ static void release(struct ext_loop *ext)
 
 /* ---- posts ---------------------------------------------------------------------------------- */
 
-static struct post *take_posts(struct ext_loop *ext)
-{
-    struct post *posts;
-
-    pthread_mutex_lock(&ext->lock);
-    posts = ext->posts;
-    ext->posts = NULL;
-    ext->posts_tail = &ext->posts;
-    ext->n_posts = 0;
-    pthread_mutex_unlock(&ext->lock);
-    return posts;
-}
-
 /* What run() posts is for the next turn, so posts from posts cannot starve the event loop. */
 static void run_plugin_posts(uv_async_t *wake)
 {
     struct ext_loop *ext = wake->data;
     struct post *post, *next;
 
-    for (post = take_posts(ext); post != NULL; post = next) {
+    pthread_mutex_lock(&ext->lock);
+    post = ext->posts;
+    ext->posts = NULL;
+    ext->posts_tail = &ext->posts;
+    ext->n_posts = 0;
+    pthread_mutex_unlock(&ext->lock);
+    for (; post != NULL; post = next) {
         next = post->next;
         *ext->now_ms = clock_unix_ms();
         if (!ext->closed) SLOW_CALLBACK(post->run(post->arg));
@@ -205,7 +196,7 @@ static struct waiter *watch_of(struct ext_loop *ext, int fd)
 {
     for (uint32_t i = 0; i < EXT_LOOP_WAITERS_MAX; i++) {
         struct waiter *waiter = ext->slots[i];
-        if (waiter != NULL && waiter->is_watch && waiter->fd == fd) return waiter;
+        if (waiter != NULL && waiter->handle.any.type == UV_POLL && waiter->fd == fd) return waiter;
     }
     return NULL;
 }
@@ -225,7 +216,6 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
             mem_free(MEM_PLUGIN, waiter); /* not a socket, not open, or watched already */
             return 0;
         }
-        waiter->is_watch = true;
         waiter->fd = fd;
         waiter_keep(waiter);
     }
@@ -284,14 +274,9 @@ static void on_wake_closed(uv_handle_t *handle) { release(handle->data); }
 
 void ext_loop_close(struct ext_loop *ext)
 {
-    struct post *post, *next;
-
     if (ext == NULL) return;
     ext->closed = true;
-    for (post = take_posts(ext); post != NULL; post = next) {
-        next = post->next;
-        mem_free(MEM_PLUGIN, post);
-    }
+    run_plugin_posts(&ext->wake); /* which only frees them now */
     for (uint32_t i = 0; i < EXT_LOOP_WAITERS_MAX; i++)
         if (ext->slots[i] != NULL) waiter_end(ext->slots[i]);
     uv_close((uv_handle_t *)&ext->wake, on_wake_closed);

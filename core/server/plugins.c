@@ -1,8 +1,6 @@
 /* plugins.c - see plugins.h. */
 #include "core/server/plugins.h"
 
-#include <string.h>
-
 #include "core/base/log.h"
 #include "core/command/door.h"
 #include "core/server/module.h"
@@ -75,8 +73,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
 void plugins_take_back(struct server *server, const char *key, const char *running,
                        const struct error *why)
 {
-    const struct config_pair pair = {slice_of(key, strlen(key)),
-                                     slice_of(running, strlen(running))};
+    const struct config_pair pair = {slice_of_text(key), slice_of_text(running)};
     struct error error;
     size_t at;
 
@@ -141,9 +138,8 @@ void plugins_close(struct server *server)
 {
     while (server->n_command_plugins > 0) {
         struct plugin_instance *instance = server->command_plugins[--server->n_command_plugins];
-        const struct loom_command_ops *ops = instance->plugin->ops;
 
-        if (ops->fini != NULL) ops->fini(instance->self);
+        plugin_instance_stop(instance);
         plugin_instance_destroy(instance);
     }
 }

@@ -4,7 +4,6 @@
  * and proposes to replace a piece of the text that it knows.  So no rule is parsed where an entry
  * is applied, and no password gets there.  Nodes send these commands; clients are refused.
  */
-#include <string.h>
 
 #include "core/command/normalize.h"
 #include "core/server/cmd_rows.h"
@@ -84,12 +83,12 @@ static void run_ledger_set(struct call *call)
         return;
     }
     text_add_bytes(&text, kept.text.at, n[OFFSET]);
-    if (piece.bytes > 0) text_add_bytes(&text, piece.at, piece.bytes);
+    text_add_bytes(&text, piece.at, piece.bytes);
     text_add_bytes(&text, kept.text.at + n[OFFSET] + n[BYTES],
                    kept.text.bytes - n[OFFSET] - n[BYTES]);
     if (text.failed || catalog_set_users(first->catalog,
                                          slice_of(digits, bytes_from_u64(digits, kept.version + 1)),
-                                         slice_of(text.used > 0 ? text.at : "", text.used)) != 0)
+                                         text_bytes(&text)) != 0)
         call_failed(call, LOOM_E_NOMEM);
     else reply_int(call->reply, 1);
     digest_add_catalog(first);

@@ -73,14 +73,10 @@ static void reply_identity(struct reply *reply, const struct plugin *plugin)
 static void reply_options(struct reply *reply, const struct config *config,
                           const struct plugin *plugin)
 {
-    char name[CONFIG_NAME_MAX];
-
     reply_map(reply, options_count(plugin->options));
     for (size_t i = 0; i < options_count(plugin->options); i++) {
         const struct loom_option *option = &plugin->options[i];
-
-        snprintf(name, sizeof name, "%s.%s", plugin->section, option->key);
-        const struct config_key *key = config_find(config, name);
+        const struct config_key *key = config_find_in(config, plugin->section, option->key);
 
         reply_pair_text(reply, option->key, option_shown(option, key ? key->text : option->preset));
     }
@@ -200,10 +196,9 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
     for (uint32_t i = 4; rc == 0 && i < call->argc; i += 2, n++) {
         snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
                  CMD_SHOWN(call->argv[i], OPTION_KEY_MAX));
-        pairs[n] = (struct config_pair){slice_of(keys[n], strlen(keys[n])), call->argv[i + 1]};
+        pairs[n] = (struct config_pair){slice_of_text(keys[n]), call->argv[i + 1]};
     }
-    pairs[n++] =
-        (struct config_pair){slice_of(choosers[kind], strlen(choosers[kind])), call->argv[3]};
+    pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), call->argv[3]};
     if (rc == 0 && (rc = config_set(config, pairs, n, &at, error)) != 0 && at + 1 < n)
         error_wrap(error, "%s", keys[at]);
     return rc;

@@ -1,9 +1,8 @@
 /* cmd_server.c - commands about the node as a whole: its clock, its version, stopping it. */
-#include <inttypes.h>
 
 #include "core/base/clock.h"
+#include "core/base/text.h"
 #include "core/server/cmd_rows.h"
-#include "core/server/cmd_text.h"
 #include "modules/admin/admin.h"
 
 static void run_time(struct call *call)

@@ -12,19 +12,17 @@
 
 static uint16_t port_of(int fd)
 {
-    struct sockaddr_storage at;
-    socklen_t bytes = sizeof at;
+    struct sockaddr_in6 at = {0}; /* the port is where IPv4 has it */
 
-    if (getsockname(fd, (struct sockaddr *)&at, &bytes) != 0) return 0;
-    return ntohs(at.ss_family == AF_INET6 ? ((struct sockaddr_in6 *)&at)->sin6_port
-                                          : ((struct sockaddr_in *)&at)->sin_port);
+    getsockname(fd, (struct sockaddr *)&at, &(socklen_t){sizeof at});
+    return ntohs(at.sin6_port);
 }
 
 static int open_one(struct mesh *mesh, struct config_address *address, bool optional,
                     struct error *error)
 {
     /* Any port: the first address chooses, the others follow. */
-    int fd = listen_bind(address, mesh->port);
+    int fd = listen_on(address, mesh->port, 0);
 
     if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) && optional) return 0;
     if (fd < 0)
@@ -34,9 +32,16 @@ static int open_one(struct mesh *mesh, struct config_address *address, bool opti
                              ? "; stop the other program, or choose another cluster.port"
                              : "; check cluster.bind and cluster.port");
     if (mesh->port == 0) mesh->port = port_of(fd);
-    memcpy(mesh->listeners[mesh->n_listeners].at, address->text, sizeof mesh->listeners->at);
-    mesh->listeners[mesh->n_listeners++].fd = fd;
-    return 0;
+    uv_tcp_t *tcp = &mesh->listeners[mesh->n_listeners].tcp;
+
+    memcpy(mesh->listeners[mesh->n_listeners++].at, address->text, sizeof mesh->listeners->at);
+    uv_tcp_init(&mesh->uv, tcp);
+    tcp->data = mesh;
+    int rc = uv_tcp_open(tcp, fd);
+
+    if (rc == 0) return 0;
+    close(fd);
+    return error_set(error, LOOM_E_IO, "cannot watch a listener for peers: %s", uv_strerror(rc));
 }
 
 int mesh_listen_open(struct mesh *mesh, struct error *error)
@@ -60,7 +65,8 @@ static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
 {
     struct mesh_conn *oldest = NULL;
 
-    for (struct mesh_conn *conn = mesh->conns; conn != NULL; conn = conn->next)
+    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link))
         if (conn->stranger) oldest = conn;
     return oldest;
 }
@@ -92,15 +98,8 @@ static void on_connection(uv_stream_t *listener, int status)
 int mesh_listen_start(struct mesh *mesh, struct error *error)
 {
     for (uint32_t i = 0; i < mesh->n_listeners; i++) {
-        uv_tcp_t *tcp = &mesh->listeners[i].tcp;
-        int rc = uv_tcp_init(&mesh->uv, tcp);
+        int rc = uv_listen((uv_stream_t *)&mesh->listeners[i].tcp, BACKLOG, on_connection);
 
-        if (rc == 0) rc = uv_tcp_open(tcp, mesh->listeners[i].fd);
-        if (rc == 0) {
-            mesh->listeners[i].fd = -1;
-            tcp->data = mesh;
-            rc = uv_listen((uv_stream_t *)tcp, BACKLOG, on_connection);
-        }
         if (rc != 0)
             return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s",
                              mesh->listeners[i].at, mesh->port, uv_strerror(rc));
@@ -110,11 +109,6 @@ int mesh_listen_start(struct mesh *mesh, struct error *error)
 
 void mesh_listen_close(struct mesh *mesh)
 {
-    for (uint32_t i = 0; i < mesh->n_listeners; i++) {
-        uv_handle_t *handle = (uv_handle_t *)&mesh->listeners[i].tcp;
-
-        if (mesh->listeners[i].fd >= 0) close(mesh->listeners[i].fd);
-        mesh->listeners[i].fd = -1;
-        if (handle->type == UV_TCP && !uv_is_closing(handle)) uv_close(handle, NULL);
-    }
+    while (mesh->n_listeners > 0)
+        uv_close((uv_handle_t *)&mesh->listeners[--mesh->n_listeners].tcp, NULL);
 }

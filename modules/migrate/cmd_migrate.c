@@ -1,6 +1,5 @@
 /* cmd_migrate.c - MIGRATE: its arguments, its thread and its reply. */
 #include <stdio.h>
-#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -127,7 +126,6 @@ static void on_migrator_timer(uv_timer_t *timer)
     if (g->migration.reply[0] == '+') reply_simple(&reply, g->migration.reply + 1);
     else reply_error(&reply, "%s", g->migration.reply + 1);
     requests_answer(g->request, g->loop, &reply);
-    reply_free(&reply);
     uv_close((uv_handle_t *)timer, on_migrator_closed);
 }
 

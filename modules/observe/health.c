@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "core/server/module.h"
 
@@ -85,13 +84,7 @@ static void add_state(struct json *body, const struct health *health, bool servi
     json_add(body, ",\"reasons\":[%s%s]}\n", reason, health->reasons.at + (*reason == '\0'));
 }
 
-static bool path_is(struct slice path, const char *text)
-{
-    return slice_equal(path, slice_of(text, strlen(text)));
-}
-
-int health_render(struct server *server, struct slice path, const struct loom_sink *out,
-                  int *ret_status)
+int health_render(struct server *server, struct slice path, const struct loom_sink *out)
 {
     struct health health = {.reader = {server, .problem = note_problem, .loaded_percent = -1}};
     bool serving = __atomic_load_n(&server->serving, __ATOMIC_ACQUIRE);
@@ -107,16 +100,15 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     MODULES_EACH (module)
         for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)
             if (s->health && !health.is_stuck) s->state(&health.reader);
-    if (path_is(path, "/livez")) status = health.is_stuck ? 503 : 200;
-    else if (path_is(path, "/health"))
+    if (slice_equal_text(path, "/livez")) status = health.is_stuck ? 503 : 200;
+    else if (slice_equal_text(path, "/health"))
         status = serves && health.worst < PROBLEM_REMOVED ? 200 : 503;
-    else if (path_is(path, "/readyz"))
+    else if (slice_equal_text(path, "/readyz"))
         status = serves && health.worst < PROBLEM_WAITING ? 200 : 503;
     if (status != 404) add_state(&body, &health, serving, stopping);
     else
         json_add(&body,
                  "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
     rc = out->write(out->to, body.at, body.n);
-    if (rc == 0) *ret_status = status;
-    return rc;
+    return rc == 0 ? status : rc;
 }
