@@ -97,7 +97,7 @@ bool plugin_kind_of(const char *name, enum plugin_kind *ret);
 /* Living instances, kept by host.c. */
 struct registry_instances {
     pthread_mutex_t lock;
-    LIST_HEAD(, plugin_instance) list;
+    LIST_HEAD(plugin_instances, plugin_instance) list;
 };
 struct registry_instances *registry_instances(struct registry *registry);
 

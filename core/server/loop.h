@@ -36,8 +36,8 @@ struct loop_read {
     bool hinted;
 };
 
-struct loop_strangers {      /* conn_stranger.h */
-    TAILQ_HEAD(, conn) list; /* the oldest first */
+struct loop_strangers {                   /* conn_stranger.h */
+    TAILQ_HEAD(stranger_list, conn) list; /* the oldest first */
     size_t held_bytes;
     uint32_t n;           /* METRIC_READ() by the control thread */
     uint32_t n_newcomers; /* atomic: sockets on their way here to take a stranger's place */
@@ -64,18 +64,18 @@ struct loop {
     uint64_t now_ms;            /* unix; one reading per turn */
     pthread_mutex_t conns_lock; /* guards the list, and what CLIENT LIST shows of a connection that
                                  * is not a plain number: names.  Held for moments. */
-    LIST_HEAD(, conn) conns;    /* all of this loop, newest first */
-    uint32_t n_conns;           /* atomic for others: how the control thread balances */
-    struct conn *idle_cursor;   /* where the next sweep for idle clients goes on */
+    LIST_HEAD(conn_list, conn) conns; /* all of this loop, newest first */
+    uint32_t n_conns;                 /* atomic for others: how the control thread balances */
+    struct conn *idle_cursor;         /* where the next sweep for idle clients goes on */
     struct loop_strangers strangers;
     struct loop_tls *tls; /* conn_tls.h; NULL: no connection has had any */
     struct loop_stats stats;
     struct submit_queue *queue; /* request_log.h, or NULL; the rest is conn_requests.c's */
     struct waker queue_waker;
     struct conn_requests *ready, *paused;
-    struct conn_requests *stalled;     /* wait for a module, or for the store's fence */
-    bool has_stalled;                  /* atomic: requests_wake() wakes the thread */
-    LIST_HEAD(, turn_client) yielding; /* conn_turn.h */
+    struct conn_requests *stalled;                 /* wait for a module, or for the store's fence */
+    bool has_stalled;                              /* atomic: requests_wake() wakes the thread */
+    LIST_HEAD(turn_clients, turn_client) yielding; /* conn_turn.h */
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
     struct blocked *woken; /* conn_blocked.h; under post_lock too */

@@ -112,7 +112,7 @@ struct mesh {
     uint32_t n_listeners;
     uint16_t port;
 
-    LIST_HEAD(, mesh_conn) conns; /* all that are not yet freed */
+    LIST_HEAD(mesh_conns, mesh_conn) conns; /* all that are not yet freed */
     struct mesh_conn *links[CLUSTER_NODES_MAX];
     uint32_t n_strangers;
     struct mesh_dial *dials;

@@ -224,8 +224,8 @@ bool bootstrap_has_all(struct cluster *c)
     return all;
 }
 
-/* may_open - every group has moved as far as it can.  But while a member is away, which may last, it
- * is enough that a majority of each is as many disks as it will be. */
+/* may_open - every group has moved as far as it can.  But while a member is away, which may last,
+ * it is enough that a majority of each is as many disks as it will be. */
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
