@@ -66,7 +66,7 @@ static bool eval_is_old(const struct call *call)
     return call->applying && eval_is_write(call) && !catalogs_are_in_force(call);
 }
 
-/* eval_may_learn - a read runs on one member only, so it leaves a log's catalog as it is. */
+/* eval_may_learn - a read need not run on every member, so it leaves a log's catalog as it is. */
 static bool eval_may_learn(const struct call *call)
 {
     return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);

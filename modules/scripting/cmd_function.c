@@ -332,7 +332,7 @@ static const struct command function_rows[] = {
     ROW("dump", run_function_dump, 2, READS, "", "Replies all libraries, in Redis' format."),
     ROW("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Removes all libraries."),
     ROW("kill", busy_kill, 2, OF_NODE, "",
-        "Ends a function of this node that is in no log and has not written."),
+        "Ends a function of this node that has not written and is no logged write."),
     ROW("list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         "Describes libraries and their functions."),
     ROW("load", run_function_load, -3, WRITES | COMMAND_GROWS, "[REPLACE] function-code",

@@ -159,7 +159,7 @@ static const struct command script_rows[] = {
     ROW("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
         "Forgets all scripts, at every node."),
     CMD_ROW("script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
-            "", "Ends a script of this node that is in no log and has not written."),
+            "", "Ends a script of this node that has not written and is no logged write."),
     ROW("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
         "Makes a script known by its SHA-1, at every node."),
     ROW("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1", "Replies the text of a script."),

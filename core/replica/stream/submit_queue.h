@@ -12,9 +12,8 @@
 #include "core/replica/state/request.h"
 
 struct submit_queue_hooks {
-    void (*wake)(
-        void
-            *arg); /* [any thread] call submit_queue_run() soon, on the submit queue's own thread */
+    /* [any thread] Call submit_queue_run() soon, on the submit queue's own thread. */
+    void (*wake)(void *arg);
     void (*done)(void *arg, struct request *request); /* the owner's again: to be freed */
     /* Does no other client wait for this thread?  Then it may sync by itself.  NULL: never. */
     bool (*idle_thread)(void *arg);
