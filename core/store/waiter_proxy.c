@@ -96,9 +96,10 @@ void proxies_sweep(struct partition *p, uint64_t now_ms)
 {
     struct proxy *proxy, *next;
 
-    LIST_FOREACH (proxy, &p->waiting.proxies, of_partition) {
+    for (proxy = LIST_FIRST(&p->waiting.proxies); proxy != NULL; proxy = next) {
         struct waiter *w = &proxy->waiter;
 
+        next = LIST_NEXT(proxy, of_partition);
         if (w->called && w->overdue_ms == 0)
             w->overdue_ms = now_ms + METRIC_READ(p->store->proxy_grace_ms);
         else if (w->called && w->overdue_ms <= now_ms) give_up_node(w);
