@@ -4,19 +4,27 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <signal.h>
+#include <stdio.h>
 #include <unistd.h>
 
+#include "core/base/disk.h"
 #include "core/base/log.h"
 
 #define RSS_INTERVAL_MS 100
 /* The guard lets go below 98 %: a node at its limit should not change its mind with every look. */
 #define RSS_RELEASE(max) ((max) - (max) / 50)
 
+/* Not uv_resident_set_memory(): it closes its file by a bare system call, which the thread
+ * sanitizer does not see, and reports as a race with the descriptor's next user. */
 uint64_t process_rss_bytes(void)
 {
-    size_t bytes;
+    unsigned long long n_pages;
+    char line[128] = "";
 
-    return uv_resident_set_memory(&bytes) == 0 ? bytes : 0;
+    if (disk_read_file(disk_real(), "/proc/self", "statm", line, sizeof line - 1) <= 0 ||
+        sscanf(line, "%*u %llu", &n_pages) != 1)
+        return 0;
+    return n_pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
 static void on_rss(uv_timer_t *timer)
