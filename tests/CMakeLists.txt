@@ -90,7 +90,7 @@ function(loom_criterion name folder)
         target_link_libraries(${name} PRIVATE
             loom_kit loom_core PkgConfig::CRITERION)
         # Assertions expand to much code that runs once: optimising it costs more than it brings.
-        target_compile_options(${name} PRIVATE -O0 -Wno-format-truncation)
+        target_compile_options(${name} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
         if(name STREQUAL unit_ctl)
             target_link_libraries(${name} PRIVATE loom_ctl)
         endif()

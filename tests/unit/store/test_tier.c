@@ -84,8 +84,8 @@ static void verify_and_close(struct store *store)
         cr_assert_eq(all.entry_bytes, p->entry_bytes);
         cr_assert(p->tier.writing_bytes == 0 && p->tier.claimed_stored_bytes == 0);
     }
-    cr_assert_eq(all.n_placed, status_of(store).n_values);
-    cr_assert_eq(all.stored_bytes, status_of(store).stored_bytes);
+    cr_assert_eq((uint64_t)all.n_placed, status_of(store).n_values);
+    cr_assert_eq((uint64_t)all.stored_bytes, status_of(store).stored_bytes);
     cr_assert(store->tier->writing_bytes == 0 && store->tier->fetching_bytes == 0);
     cr_assert(store->tier->n_holds[0] == 0 && store->tier->n_holds[1] == 0);
     cr_assert(store_kit_verify(store));
