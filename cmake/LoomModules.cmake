@@ -1,5 +1,5 @@
 # Leaving modules out: -DLOOM_WITHOUT="durable;streams", by the names of the folders in modules/.
-set(LOOM_WITHOUT "" CACHE STRING "modules to leave out; durable: no log, no cluster, no libraft")
+set(LOOM_WITHOUT "" CACHE STRING "modules to leave out; durable: no log, no cluster")
 
 # loom_without(LIST) - checks the names in this variable, and adds what stands on them.
 function(loom_without list)

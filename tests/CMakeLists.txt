@@ -179,19 +179,6 @@ if(LOOM_SANITIZE)
 endif()
 loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n_seeds})
 
-# For as long as libraft is selectable: it has the same judges, alone and in one group with ours.
-foreach(engine libraft mixed)
-    set(with ${CMAKE_COMMAND} -E env LOOM_RAFT_ENGINE=${engine})
-    set(suites adapter*)
-    if(engine STREQUAL mixed)
-        set(suites adapter_sim)
-    endif()
-    loom_test(raft_${engine} 900 ${with} $<TARGET_FILE:unit_replica> --filter ${suites}/* -j2)
-    loom_test(sim_${engine} 600 ${with} $<TARGET_FILE:sim> 2)
-endforeach()
-loom_test(fuzz_corpus_libraft 120 ${CMAKE_COMMAND} -E env LOOM_RAFT_ENGINE=libraft
-          $<TARGET_FILE:replay_adapter> ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/adapter)
-
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 loom_test(arch 60 ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/arch/includes.py)
 if(NOT LOOM_LTO_USED) # such objects have no symbol tables

@@ -18,7 +18,6 @@ REPLICA = pathlib.Path(__file__).resolve().parents[2] / "core/replica"
 FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("raft", "adapter_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
-    ("raft/libraft", "adapter_history adapter_step adapter adapter_change adapter_receive adapter_snapshot switch"),
     ("codec", "message"),
     ("placement", "ring plan members_code members"),
     ("state", "dedup dedup_command stage replies node request delivery apply"),
@@ -36,8 +35,6 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     (".", "replica cluster"),
 ]
 UPWARD = {  # caller: callees
-    "adapter_step": "adapter adapter_change",
-    "adapter": "adapter_change",
     "members_code": "members",
     "request": "forward_in scatter upload",
     "member_post": "install_send",

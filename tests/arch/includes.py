@@ -24,7 +24,6 @@ INSIDERS = BEHIND_DOORS + ("core/ctl/", "modules/durable/", "modules/cluster/") 
 LIBRARY = "collection"  # of the data types: no module, and known to any
 ONLY_IN = [  # (library header, where it may appear)
     (re.compile(r"uv(/.*)?\.h"), ("core/server/", "modules/")),
-    (re.compile(r"raft(/.*)?\.h"), "core/replica/raft/libraft/"),
     (re.compile(r"openssl/(ssl|x509.*)\.h"), "core/tls/"),
 ]
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"]+)[>"]', re.MULTILINE)

@@ -73,16 +73,15 @@ def check_linked(build):
 
 
 def check_option(build):
-    """The option itself, without compiling: it looks for no libraft, and would compile what was linked here."""
+    """The option itself, without compiling: it would compile what was linked here."""
     with tempfile.TemporaryDirectory() as folder:
         said = run("cmake", "-G", "Ninja", "-S", ROOT, "-B", folder, "-DLOOM_WITHOUT=durable")
         yield "LOOM_WITHOUT=durable is configured", said.returncode == 0, said.stdout
         if said.returncode == 0:
             plan = run("ninja", "-C", folder, "-t", "commands", "loomcache").stdout
-            found = re.findall(r"libraft|-lraft|core/replica/|modules/(?:durable|cluster)/", plan)
-            found += re.findall(r"^RAFT_\w+", pathlib.Path(folder, "CMakeCache.txt").read_text(), re.MULTILINE)
+            found = re.findall(r"core/replica/|modules/(?:durable|cluster)/", plan)
             found += [name for name in compiled(build / "volatile/loomcache") if name not in plan]
-            yield "LOOM_WITHOUT=durable builds that program, without libraft", not found, sorted(set(found))
+            yield "LOOM_WITHOUT=durable builds that program", not found, sorted(set(found))
 
 
 def check_refusals(build):

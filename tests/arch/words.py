@@ -70,8 +70,7 @@ def main(paths):
         if not any(file.is_relative_to(path) or file.parent == path.parent for path in paths):
             continue
         text = file.read_text("utf-8")
-        is_switch = file.match("libraft/switch.c")  # each engine has its functions under a prefix (names.h)
-        found = sorted(findings(file, text, rooms[file if is_switch else file.parent]))
+        found = sorted(findings(file, text, rooms[file.parent]))
         if any(file.is_relative_to(path) for path in paths):
             for offset, sentence in found:
                 line = text.count("\n", 0, offset) + 1

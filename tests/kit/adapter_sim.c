@@ -518,11 +518,6 @@ static void write_some(struct sim *sim, struct node *node)
 
 void engine_sim_crash(struct sim *sim, struct node *node)
 {
-    const struct adapter_counts *counts = adapter_counts(node->adapter);
-    struct adapter_counts *sum = &sim->result->counts;
-
-    sum->dropped += counts->dropped, sum->trimmed += counts->trimmed, sum->split += counts->split;
-    sum->patched += counts->patched, sum->clamped += counts->clamped, sum->soothed += counts->soothed;
     sim->result->crashes++;
     node->up = false;
     node->paused_until = 0;

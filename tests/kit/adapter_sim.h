@@ -18,8 +18,7 @@ struct adapter_sim_result {
     char wrong[300]; /* "": nothing */
     uint64_t committed, elections, crashes, snapshots, installs, changes, promotions, transfers, truncated;
     uint64_t pauses, stalls, lost_disks;
-    uint64_t recovery_ms;         /* from the end of the faults until every member had caught up */
-    struct adapter_counts counts; /* of all adapters */
+    uint64_t recovery_ms; /* from the end of the faults until every member had caught up */
 };
 /* adapter_sim_run - ms with faults, a minute at most, and then the recovery. */
 void adapter_sim_run(uint64_t seed, uint64_t ms, struct adapter_sim_result *ret);

@@ -300,6 +300,4 @@ void adapter_sim_add(struct adapter_sim_result *sum, const struct adapter_sim_re
     sum->promotions += one->promotions, sum->transfers += one->transfers, sum->truncated += one->truncated;
     sum->pauses += one->pauses, sum->stalls += one->stalls, sum->lost_disks += one->lost_disks;
     sum->recovery_ms += one->recovery_ms;
-    sum->counts.dropped += one->counts.dropped, sum->counts.trimmed += one->counts.trimmed;
-    sum->counts.patched += one->counts.patched, sum->counts.clamped += one->counts.clamped;
 }

@@ -1,6 +1,6 @@
 /* main.c - sim [FROM [TO]] [-v]: the simulations of these seeds, 1 to 100 by default.  Says what is
  * wrong and with which seed; that seed alone repeats it.  The last lines are the simulated seconds of
- * the seeds that passed, and "N passed, N failed".  LOOM_RAFT_ENGINE=libraft or mixed: other engines. */
+ * the seeds that passed, and "N passed, N failed". */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

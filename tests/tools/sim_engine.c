@@ -1,5 +1,5 @@
 /* sim_engine FROM [TO] - the consensus engine alone (tests/kit/adapter_sim.h), a minute of faults for each seed.
- * Speaks as tests/sim does, so tests/sim/seeds runs it too; LOOM_RAFT_ENGINE chooses the engine.  Seconds count only
+ * Speaks as tests/sim does, so tests/sim/seeds runs it too.  Seconds count only
  * while there are faults, and only of seeds that passed. */
 #include <inttypes.h>
 #include <stdio.h>

@@ -4,9 +4,7 @@
  * goes in (an entry is proposed, a message came, something is durable now, time has passed), what
  * is to be done comes out (struct adapter_update).
  *
- * Two engines stand behind it: ours (engine.h), and the packaged one that came before, for as long
- * as it stays selectable (libraft/switch.c).  They send the same messages and write the same
- * entries: a group may have members of both kinds, and a folder opens with either.
+ * The files that engine.h lists implement this interface.
  *
  * Entry payloads never enter the engine: it stores terms only, apart from configurations.
  *
@@ -138,16 +136,6 @@ struct adapter_update {
     uint64_t deadline_ms; /* adapter_tick() then, or at once if it is past; UINT64_MAX: never */
 };
 
-/* How often a guard around libraft stepped in; with our engine all are 0. */
-struct adapter_counts {
-    uint64_t dropped; /* messages that came too late, or from a second leader */
-    uint64_t trimmed; /* appends that began before the snapshot */
-    uint64_t split;   /* appends with a configuration in the middle */
-    uint64_t patched; /* replies to an old term, in which the engine had left garbage */
-    uint64_t clamped; /* rejections of what had been accepted */
-    uint64_t soothed; /* votes asked for with a permission that was used up */
-};
-
 struct raft_adapter;
 int adapter_open(const struct adapter_settings *settings, struct raft_adapter **ret,
                  struct error *error);
@@ -188,7 +176,7 @@ int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *
 /* adapter_snapshot_taken - a snapshot up to (index, term), applied and durable, is safe on disk;
  * the engine forgets what is more than trailing entries before it, see adapter_first_index().
  * Discarded (0) when it is not newer than the last one or our log does not hold that entry; of
- * the last one said again, our engine still heeds trailing. */
+ * the last one said again, the engine still heeds trailing. */
 int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_t term,
                            uint64_t trailing, struct slice config, uint64_t config_index,
                            uint64_t now_ms, struct adapter_update *ret, struct error *error);
@@ -247,7 +235,6 @@ void adapter_config_now(const struct raft_adapter *adapter, struct adapter_confi
  * adapter. */
 uint64_t adapter_config_committed(const struct raft_adapter *adapter, uint64_t index,
                                   struct slice *ret);
-const struct adapter_counts *adapter_counts(const struct raft_adapter *adapter);
 /* adapter_ready - it leads, and has committed an entry of its own term: reads, changes may go
  * on. */
 bool adapter_ready(const struct raft_adapter *adapter);

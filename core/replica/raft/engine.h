@@ -15,7 +15,7 @@
 #define CORE_REPLICA_RAFT_ENGINE_H
 
 #include "core/base/random.h"
-#include "core/replica/raft/libraft/names.h"
+#include "core/replica/raft/adapter.h"
 #include "core/replica/raft/valid.h"
 
 /* Some entries of a log, by rising index; each stands for those up to the next. */

@@ -9,9 +9,9 @@
 #define TRAILING_ENTRIES 262144u /* shared by the groups */
 #define TRAILING_SHARES 16u      /* at most: with more groups no share is smaller */
 #define KEPT_MAX (1u << 20)      /* for a member that is sent a snapshot; 40 MiB of places */
-/* A group in which nothing happens keeps the log from being released, for it takes a new entry to
- * make a snapshot of it news to libraft.  Its leader adds one when the log has grown by that
- * much; others stop waiting for that when it has grown by so many times as much. */
+/* An idle group keeps the log from being released while it retains old entries for its members.
+ * Its leader adds an entry when the log has grown by TRAILING_BYTES; the others stop waiting for
+ * that entry when the log has grown by this many times as much. */
 #define IDLE_TIMES 16
 
 static uint64_t trailing_bytes(const struct replica *r)

@@ -20,14 +20,6 @@ struct one {
     int rc;
 };
 
-/* These tests run for each engine; a few lines are about one of them. */
-static inline bool one_is_libraft(void)
-{
-    const char *engine = getenv("LOOM_RAFT_ENGINE");
-
-    return engine != NULL && !strcmp(engine, "libraft");
-}
-
 /* Voters 1 to n_voters, then standbys; the bytes last until the next three calls. */
 static inline struct slice one_config(uint32_t n_voters, uint32_t n_standbys)
 {

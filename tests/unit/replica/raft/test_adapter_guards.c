@@ -1,5 +1,5 @@
-/* What libraft does wrong when messages are late, repeated or forged, and no engine may.  Each test is named
- * for the item of the study that found it; without the guard it fails. */
+/* The engine stays correct when messages are late, repeated or forged.  Each test covers a mistake that we
+ * found in another implementation of Raft; the numbers in the names come from that study. */
 #include "tests/unit/replica/raft/adapter_one.h"
 
 static const struct slice nothing = {NULL, 0};
@@ -43,7 +43,6 @@ Test(adapter_guards, g01_replies_to_an_old_term_carry_no_index)
     reply = one_said(&one, ADAPTER_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.last_index, 0);
-    if (one_is_libraft()) cr_assert_eq(adapter_counts(one.adapter)->patched, 2);
     adapter_close(one.adapter);
 }
 
@@ -127,7 +126,6 @@ Test(adapter_guards, g03_a_second_snapshot_meanwhile_is_discarded_and_nothing_le
     cr_assert_eq(install(&one, snapshot_of(1, 200, 1)), 0);
     cr_assert(one.update.discarded);
     cr_assert_not(one.update.install);
-    if (one_is_libraft()) cr_assert_eq(adapter_counts(one.adapter)->dropped, 1);
     cr_assert_eq(adapter_persisted(one.adapter, 100, one.now, &one.update, &one.error), 0, "not believed now");
     cr_assert_eq(adapter_snapshot_taken(one.adapter, 100, 1, 0, one_config(3, 0), 1, one.now, &one.update, &one.error),
                  0);
@@ -244,7 +242,6 @@ Test(adapter_guards, g08_a_late_vote_result_does_not_raise_the_term_of_a_followe
     cr_assert_eq(one_receive(&one, message), 0);
     cr_assert_eq(adapter_term(one.adapter), 5);
     cr_assert_not(one.update.meta);
-    if (one_is_libraft()) cr_assert_eq(adapter_counts(one.adapter)->dropped, 1);
     adapter_close(one.adapter);
 }
 
@@ -277,7 +274,7 @@ Test(adapter_guards, g09_no_deadline_lies_in_the_past)
     one_elect(&one);
     one.now += 10 * ONE_HEARTBEAT_MS; /* nobody ticked */
     one_ack(&one, 3, 2);
-    if (!one_is_libraft()) one_tick(&one); /* ours asks for the tick that is overdue, and then for none */
+    one_tick(&one); /* The engine asks for the tick that is overdue, and then for none. */
     cr_assert_gt(one.update.deadline_ms, one.now + ONE_HEARTBEAT_MS / 4);
     cr_assert_leq(one.update.deadline_ms, one.now + ONE_HEARTBEAT_MS);
     adapter_close(one.adapter);
@@ -323,7 +320,6 @@ Test(adapter_guards, g10_a_stale_rejection_does_not_wedge_a_follower)
     stale.append_result.rejected = 12;
     stale.append_result.last_index = 3;
     cr_assert_eq(one_receive(&one, stale), 0);
-    if (one_is_libraft()) cr_assert_eq(adapter_counts(one.adapter)->clamped, 1);
     one_submit(&one, 1);
     const struct adapter_message *at_once = one_said(&one, ADAPTER_APPEND, 3);
     uint32_t n_entries = at_once != NULL ? at_once->append.n : 0;
@@ -352,7 +348,6 @@ Test(adapter_guards, g10_not_even_one_that_contradicts_itself)
     one_commit_all(&one);
     stale.append_result.rejected = stale.append_result.last_index = 2;
     cr_assert_eq(one_receive(&one, stale), 0);
-    if (one_is_libraft()) cr_assert_eq(adapter_counts(one.adapter)->dropped, 1);
     one_submit(&one, 1);
     cr_assert_eq(one_said(&one, ADAPTER_APPEND, 3)->append.n, 1);
     adapter_close(one.adapter);
@@ -567,7 +562,6 @@ Test(adapter_guards, a_second_leader_of_the_term_is_not_heard)
     snapshot.peer = 2;
     cr_assert_eq(install(&one, snapshot), 0);
     cr_assert(one.update.discarded);
-    if (one_is_libraft()) cr_assert_eq(adapter_counts(one.adapter)->dropped, 2);
     cr_assert_eq(adapter_state(one.adapter), ADAPTER_LEADER);
     one_commit_all(&one);
     adapter_close(one.adapter);

@@ -1,5 +1,4 @@
 /* Who belongs to a group: its bytes, whatever is done to them; joining, being promoted, leaving. */
-#include <raft.h>
 #include <stdlib.h>
 
 #include "core/base/random.h"
@@ -56,24 +55,20 @@ Test(adapter_config, comes_back_as_it_went)
     }
 }
 
-Test(adapter_config, is_the_same_to_the_engine)
+/* Logs and snapshots hold these bytes, so the layout must never change. */
+Test(adapter_config, has_the_documented_layout)
 {
-    struct adapter_config config = sample(7);
-    struct raft_configuration theirs;
-    struct raft_buffer buffer;
+    static const char expected[] = "\1"                        /* the format */
+                                   "\2\0\0\0\0\0\0\0"          /* the number of members */
+                                   "\1\0\0\0\0\0\0\0a:1\0\1"   /* a voter */
+                                   "\10\7\6\5\4\3\2\1bc:2\0\0" /* a standby */
+                                   "\0\0\0\0";                 /* padding */
+    const struct adapter_config config = {2,
+                                          {{1, ADAPTER_VOTER, "a:1"}, {0x0102030405060708, ADAPTER_STANDBY, "bc:2"}}};
     char bytes[1024];
-    size_t size = adapter_config_encode(&config, bytes, sizeof bytes);
 
-    raft_configuration_init(&theirs);
-    for (uint32_t i = 0; i < config.n; i++)
-        cr_assert_eq(raft_configuration_add(&theirs, config.members[i].id, config.members[i].address,
-                                            (int)config.members[i].role),
-                     0);
-    cr_assert_eq(raft_configuration_encode(&theirs, &buffer), 0);
-    cr_assert_eq(buffer.len, size);
-    cr_assert_arr_eq((char *)buffer.base, bytes, size);
-    raft_configuration_close(&theirs);
-    raft_free(buffer.base);
+    cr_assert_eq(adapter_config_encode(&config, bytes, sizeof bytes), sizeof expected - 1);
+    cr_assert_arr_eq(bytes, expected, sizeof expected - 1);
 }
 
 Test(adapter_config, every_truncation_and_every_changed_byte_is_sound_or_refused)

@@ -88,7 +88,6 @@ Test(adapter_rules, a_pre_vote_for_the_next_term_is_no_vote_in_this_one)
 {
     struct one one;
 
-    if (one_is_libraft()) cr_skip_test("it takes the term from it");
     one_of_three(&one, 1, 1);
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
@@ -224,7 +223,6 @@ Test(adapter_rules, want_of_memory_stops_the_group_for_good_and_nothing_leaks)
     uint64_t used = mem_used(MEM_OTHER), k = 1;
     struct one one;
 
-    if (one_is_libraft()) cr_skip_test("it takes a message without memory for lost");
     for (int rc = LOOM_E_NOMEM; rc != 0; k++) {
         one_of_three(&one, 2, 1);
         mem_fail_at(k);
@@ -238,21 +236,4 @@ Test(adapter_rules, want_of_memory_stops_the_group_for_good_and_nothing_leaks)
         cr_assert_eq(mem_used(MEM_OTHER), used);
     }
     cr_assert_gt(k, 8);
-}
-
-Test(adapter_rules, the_engine_is_the_one_that_is_asked_for)
-{
-    const struct adapter_settings settings = {.self = 1, .address = "a", .election_ms = 2, .heartbeat_ms = 1};
-    struct one one;
-
-    for (int i = 0; i < 3; i++) {
-        setenv("LOOM_RAFT_ENGINE", (const char *[]){"", "own", "libraft"}[i], 1);
-        one_of_three(&one, 2, 5);
-        one_append(&one, 3, 0, 0, 0, 0, 0, nothing);
-        cr_assert_eq(adapter_counts(one.adapter)->patched, i == 2);
-        adapter_close(one.adapter);
-    }
-    setenv("LOOM_RAFT_ENGINE", "paxos", 1);
-    cr_assert_eq(adapter_open(&settings, &one.adapter, &one.error), LOOM_E_CONFIG);
-    cr_assert_str_eq(one.error.text, "LOOM_RAFT_ENGINE=paxos: expected own or libraft");
 }

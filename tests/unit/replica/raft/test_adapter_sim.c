@@ -18,8 +18,6 @@ static void run(uint64_t part)
     /* It proves nothing if nothing happened. */
     cr_assert(sum.elections && sum.crashes && sum.snapshots && sum.installs && sum.changes && sum.promotions &&
               sum.transfers && sum.truncated && sum.pauses && sum.stalls && sum.lost_disks);
-    if (one_is_libraft())
-        cr_assert(sum.counts.dropped && sum.counts.trimmed && sum.counts.patched && sum.counts.clamped);
 }
 
 Test(adapter_sim, first_quarter) { run(0); }

@@ -564,7 +564,7 @@ Test(install, shows_what_is_under_way)
     end();
 }
 
-/* The log is released, also where a group idles: libraft needs a new entry for that. */
+/* The log is released, also where a group idles. */
 Test(install, lets_the_log_go)
 {
     struct group *idle;
