@@ -6,21 +6,26 @@ import subprocess
 from kit import where
 from kit.cluster import Clients, Cluster, kill_the_leader, lead
 from kit.runner import Skip, lasting, long
-from kit.until import until
 from suites.failover import Survivors, pipeline
 
-PREVIOUS = "Expect the leak of an LMDB environment that a fault has broken"  # the last commit of peer protocol 4
+PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
 LIBRARY = "#!lua name=kept\nredis.register_function('size', function(keys) return redis.call('HLEN', keys[1]) end)"
+
+
+def previous_commit():
+    """Returns the hash in PREVIOUS_RELEASE, which is its only line that is not a comment."""
+    [commit] = [line for line in PREVIOUS_RELEASE.read_text().splitlines() if line and not line.startswith("#")]
+    return commit
 
 
 def previous_program():
     """LOOMCACHE_PREVIOUS, or built from this repository's history."""
     if "LOOMCACHE_PREVIOUS" in os.environ:
         return pathlib.Path(os.environ["LOOMCACHE_PREVIOUS"])
-    commit = subprocess.run(["git", "log", "-1", "--format=%H", f"--grep=^{PREVIOUS}"], cwd=where.SOURCE,
-                            capture_output=True, text=True, check=False).stdout.strip()
-    if not commit:
-        raise Skip("no history here to build the release before from: name its program in LOOMCACHE_PREVIOUS")
+    commit = previous_commit()
+    if subprocess.run(["git", "cat-file", "-e", commit], cwd=where.SOURCE, capture_output=True, check=False).returncode:
+        raise Skip(f"this checkout lacks commit {commit}, which {PREVIOUS_RELEASE.name} names: fetch the whole "
+                   "history, or name the previous release's program in LOOMCACHE_PREVIOUS")
     source = where.work() / f"previous-{commit[:12]}"  # the build would find the files of another commit, too
     source.mkdir(exist_ok=True)
     archive = subprocess.check_output(["git", "archive", commit], cwd=where.SOURCE)
@@ -57,8 +62,7 @@ def test_node_by_node(scene):
                     cluster.start(victim, program=its_program)
                     cluster.ready()
     clients.check()
-    for node in cluster.nodes:
-        until(lambda node=node: "it is in force" in node.log(), "the new protocol to be in force")
+    # Both releases speak the same peer protocol, so there is no new version to wait for.
     with cluster.calm().nodes[0].wire() as wire:
         assert wire.ask("FUNCTION", "LOAD", LIBRARY) in ("kept", b"kept")
         assert wire.ask("FCALL", "size", 1, "kept") == wire.ask("LLEN", "list") == 2
@@ -66,7 +70,7 @@ def test_node_by_node(scene):
         assert wire.ask("ACL", "SETUSER", "app", "on", "nopass", "~kept", "+@all") == "OK"
     with cluster.nodes[2].wire() as wire:
         assert wire.ask("AUTH", "app", "x") == "OK" and wire.ask("FCALL", "size", 1, "kept") == 2
-    with Survivors(cluster, [pipeline] * 2) as clients:  # from now on a change outlives its leader
+    with Survivors(cluster, [pipeline] * 2) as clients:  # a change outlives its leader
         kill_the_leader(cluster, lambda: clients.wait(100))
     assert not any("quarantin" in node.log() for node in cluster.nodes)
     cluster.stop_all()
