@@ -25,10 +25,8 @@ endif()
 
 add_library(loom_dependencies INTERFACE)
 target_link_libraries(loom_dependencies INTERFACE loom_libraries)
-if(NOT lua IN_LIST LOOM_WITHOUT)
-    pkg_search_module(LUA REQUIRED IMPORTED_TARGET lua5.1 lua-5.1 lua51)
-    target_link_libraries(loom_dependencies INTERFACE PkgConfig::LUA)
-endif()
+pkg_search_module(LUA REQUIRED IMPORTED_TARGET lua5.1 lua-5.1 lua51)
+target_link_libraries(loom_dependencies INTERFACE PkgConfig::LUA)
 
 # Where an installed loomcache finds its plugins, seen from the folder of the program itself: the
 # installed tree may be moved or unpacked anywhere.

@@ -185,34 +185,6 @@ if(NOT LOOM_LTO_USED) # such objects have no symbol tables
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
 endif()
 
-# <build>/<name>/loomcache: what LOOM_WITHOUT would give, linked from this build's objects less the
-# journal's.  With the links beside it that folder passes for a build in e2e/run.
-function(loom_smaller name)
-    set(without ${ARGN})
-    set(folder ${PROJECT_BINARY_DIR}/${name})
-    loom_without(without)
-    loom_leave_out("${without}" ${folder})
-    add_library(loom_${name} STATIC ${module_lists}
-        "$<FILTER:$<TARGET_OBJECTS:loom_core>,EXCLUDE,${left_out}|/core/journal/>")
-    target_link_libraries(loom_${name} PUBLIC loom_flags loom_libraries)
-    if(NOT lua IN_LIST without)
-        target_link_libraries(loom_${name} PUBLIC PkgConfig::LUA)
-    endif()
-    add_executable(loomcache_${name} ../core/server/main.c)
-    target_link_libraries(loomcache_${name} PRIVATE loom_${name} loom_hardening)
-    set_target_properties(loomcache_${name} PROPERTIES
-        OUTPUT_NAME loomcache RUNTIME_OUTPUT_DIRECTORY ${folder})
-    foreach(link plugins loomctl loomcache-check tests)
-        file(CREATE_LINK ../${link} ${folder}/${link} SYMBOLIC)
-    endforeach()
-endfunction()
-if(NOT LOOM_SANITIZE AND NOT LOOM_LTO_USED)
-    loom_smaller(volatile durable)
-    loom_smaller(least durable admin_socket audit tiering pubsub tracking scripting lua sort migrate
-                 bitmaps hashes hyperloglog lists sets sorted_sets streams)
-    loom_test(smaller 600 ${CMAKE_CURRENT_SOURCE_DIR}/arch/smaller.py ${PROJECT_BINARY_DIR})
-endif()
-
 loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/adapter --table)
 
 if(TARGET loomcache)
