@@ -10,7 +10,8 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        run-tls bench-policies cluster debug format help package setup-build setup-test
+        run-tls bench-policies cluster debug format help package \
+        setup-build setup-dev setup-test setup-long setup-docker
 .DEFAULT_GOAL := build
 
 ## build      the release build, in build/release/ (the default)
@@ -26,13 +27,13 @@ run-tls: build
 	@exec scripts/run-tls build/release/loomcache build/tls $(CONFIG) $(ARGS)
 
 ## test       build the dev preset and run the tests; T=NAME: only that one; T=all: the sweeps too
-test: build/dev/build.ninja
+test: build/dev/build.ninja | setup-test
 	@cmake --build build/dev
 	@scripts/run-tests dev $(if $(T),'$(T)')
 
 ## test-asan  the same with address and undefined-behaviour sanitizers
 ## test-tsan  the same with the thread sanitizer
-test-asan test-tsan: test-%: build/%/build.ninja
+test-asan test-tsan: test-%: build/%/build.ninja | setup-test
 	@cmake --build build/$*
 	@scripts/run-tests $* $(if $(T),'$(T)')
 
@@ -46,22 +47,22 @@ cluster: build/dev/build.ninja
 	@exec scripts/cluster $(ARGS)
 
 ## test-long  what takes longer than a coffee; the result is recorded in docs/test-long.md
-test-long: build build/dev/build.ninja
+test-long: build build/dev/build.ninja | setup-long
 	@cmake --build build/dev
 	@scripts/test-long '$(ARGS)'
 
 ## test-docker  image, compose and package, as in docs/operations.md; needs an engine or root
-test-docker: build/dev/build.ninja
+test-docker: build/dev/build.ninja | setup-docker
 	@cmake --build build/dev --target lincheck
 	@tests/docker/run $(ARGS) || [ $$? = 77 ]
 
 ## bench      measure beside redis, valkey, memcached and etcd
-bench: build | setup-test
+bench: build | setup-dev
 	@scripts/setup bench
 	@tests/bench/run build/release $(ARGS)
 
 ## bench-policies  miss ratio, CPU and memory of each policy; a swap's longest hold; the door's cost
-bench-policies: build | setup-test
+bench-policies: build | setup-dev
 	@scripts/setup bench
 	@cmake --build build/release --target policy_cost policy_misses
 	@scripts/policy-table build/release
@@ -71,15 +72,15 @@ bench-policies: build | setup-test
 	@tests/bench/instructions build/release
 
 ## fuzz       each fuzzer for SECONDS_EACH (60)
-fuzz: | setup-test
+fuzz: | setup-dev
 	@scripts/fuzz $(SECONDS_EACH)
 
 ## lint       gcc and clang without warnings, cppcheck, include graph, style
-lint: | setup-test
+lint: | setup-dev
 	@scripts/lint
 
 ## format     lay out the C files as lint wants them
-format: | setup-test
+format: | setup-dev
 	@scripts/format
 
 ## install    into DESTDIR and PREFIX (/usr/local)
@@ -100,7 +101,7 @@ help:
 	@sed -n 's/^## //p' Makefile
 
 build/release/build.ninja: | setup-build
-$(patsubst %,build/%/build.ninja,dev debug asan tsan): | setup-test
+$(patsubst %,build/%/build.ninja,dev debug asan tsan): | setup-dev
 
 build/%/build.ninja: CMakePresets.json
 	@cmake --preset $*
@@ -110,5 +111,14 @@ build/%/build.ninja: CMakePresets.json
 setup-build:
 	@scripts/setup build
 
-setup-test: | setup-build
+setup-dev: | setup-build
+	@scripts/setup dev
+
+setup-test: | setup-dev
 	@scripts/setup test
+
+setup-docker: | setup-dev
+	@scripts/setup docker
+
+setup-long: | setup-test setup-docker
+	@scripts/setup libraries

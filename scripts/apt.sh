@@ -3,6 +3,11 @@
 
 say() { printf '%s\n' "setup: $*" >&2; }
 fail() { say "$*"; exit 1; }
+cannot_install()
+{
+    fail "cannot install $*. The installer's messages are above. Check the network and the" \
+        "package sources, or install this by hand; then run again: scripts/setup $what"
+}
 
 if [ "$(id -u)" = 0 ]; then
     as_root=
@@ -10,14 +15,18 @@ else
     as_root=sudo
 fi
 
-# apt_get ARGUMENTS... - as root, asks nothing, waits for another apt to finish.
+# Without a network, apt gives up on a file after two attempts of this length.
+apt_limits="-o Acquire::Retries=1 -o Acquire::http::Timeout=15 -o Acquire::https::Timeout=15"
+
+# apt_get ARGUMENTS... - as root, asks nothing, removes no package, waits for another apt to finish.
 apt_get()
 {
     if [ -n "$as_root" ] && ! command -v sudo >/dev/null; then
         fail "installing needs root: install sudo, or run this as root: $0 $what"
     fi
     $as_root env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
-        apt-get -q -y -o DPkg::Lock::Timeout=300 $suite_options "$@" </dev/null >&2
+        apt-get -q -y -o APT::Get::Remove=false $apt_limits \
+        -o DPkg::Lock::Timeout=300 $suite_options "$@" </dev/null >&2
 }
 
 # apt_install PACKAGES... - refreshes apt's lists only when they cannot serve the request.
@@ -51,7 +60,7 @@ open_suite()
     if [ -r "$keyring" ]; then signed="[signed-by=$keyring] "; fi
     if [ -z "$(mirrors)" ]; then
         say "refreshing apt's lists (apt-get update)"
-        apt_get update
+        apt_get update || cannot_install "$2"
     fi
     suite_state=$(mktemp -d)
     trap '$as_root rm -rf "$suite_state"' EXIT
@@ -67,8 +76,7 @@ open_suite()
         found=$(apt-cache $suite_options madison "$2" | awk '{ print $3; exit }')
         if [ -n "$found" ] && dpkg --compare-versions "$found" ge "$3"; then return 0; fi
     done
-    fail "no mirror in this machine's apt sources has $2 $3 or later in the suite $1;" \
-        "make one of them carry that suite, or install $2 by hand"
+    cannot_install "$2 $3 or later (no mirror in apt's sources offers it in the suite $1)"
 }
 
 # unpack PACKAGE... - puts the files of PACKAGEs under build/tools, installing and starting nothing.
@@ -79,7 +87,7 @@ unpack()
     unpacked=0
     (
         cd "$debs" || exit
-        apt-get -q $suite_options -o APT::Sandbox::User=root download "$@" >&2 || exit
+        apt-get -q $apt_limits $suite_options -o APT::Sandbox::User=root download "$@" >&2 || exit
         for deb in *.deb; do dpkg -x "$deb" "$tools" || exit; done
     ) || unpacked=$?
     rm -rf "$debs"

@@ -55,8 +55,8 @@ class Engine:
             raise NoEngine("no engine answers, and starting one needs root")
         if not shutil.which("ip"):
             raise NoEngine("no engine answers, and starting one needs the program ip (iproute2)")
-        if not get_tools():
-            raise NoEngine("no engine answers, and Debian's package docker.io cannot be had")
+        if not find_tool("dockerd"):
+            raise NoEngine("no engine answers, and dockerd is not installed. Run: scripts/setup docker")
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="loom-docker."))
         self.log = tempfile.TemporaryFile()  # pylint: disable=consider-using-with
         self.process = subprocess.Popen(  # pylint: disable=consider-using-with
@@ -107,17 +107,15 @@ class Engine:
             self.folder = None
 
 
-def get_tools():
-    """Puts what scripts/get-docker finds or unpacks onto the PATH of this process, if it can."""
-    found = subprocess.run([SOURCE / "scripts" / "get-docker"], stdout=subprocess.PIPE, text=True,
-                           check=False)
-    if found.returncode != 0:
-        return False
-    os.environ["PATH"] += f":/usr/sbin:/sbin:{found.stdout.strip()}"
+def find_tool(name):
+    """Adds what `scripts/setup docker` has unpacked to the PATH of this process, and looks for a program."""
+    directories = f":/usr/sbin:/sbin:{TOOLS}/usr/sbin:{TOOLS}/usr/bin"
+    if directories not in os.environ["PATH"]:
+        os.environ["PATH"] += directories
     debootstrap = TOOLS / "usr/share/debootstrap"
     if not pathlib.Path("/usr/share/debootstrap").exists() and debootstrap.exists():
         os.environ["DEBOOTSTRAP_DIR"] = str(debootstrap)
-    return True
+    return shutil.which(name)
 
 
 def compose():
@@ -125,7 +123,7 @@ def compose():
     that is installed, else Debian's."""
     if _quiet("docker", "compose", "version"):
         return ["docker", "compose"], dict(os.environ)
-    assert shutil.which("docker-compose") or get_tools(), "there is no docker-compose to be had"
+    assert find_tool("docker-compose"), "docker-compose is not installed. Run: scripts/setup docker"
     modules = TOOLS / "usr/lib/python3/dist-packages"
     return ["docker-compose"], {**os.environ, "PYTHONPATH": str(modules)}
 

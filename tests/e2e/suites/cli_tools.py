@@ -2,7 +2,7 @@
 import re
 import subprocess
 
-from kit import where
+from kit import programs
 from kit.runner import Skip
 from kit.wire import command
 
@@ -11,14 +11,8 @@ OURS = [("GETRANGE", "k:__rand_int__", "0", "5"), ("EXPIRE", "k:__rand_int__", "
         ("APPEND", "a:__rand_int__", "x"), ("SETBIT", "b", "7", "1")]
 
 
-def needed(name):
-    path = where.tool(name)
-    assert path, f"{name} is needed (make test installs it: scripts/setup test)"
-    return path
-
-
 def run(node, name, *args, stdin=b"", limit_s=50, code=0):
-    done = subprocess.run([needed(name), "-p", str(node.port), *args], input=stdin, timeout=limit_s,
+    done = subprocess.run([programs.required(name), "-p", str(node.port), *args], input=stdin, timeout=limit_s,
                           capture_output=True, check=False)
     said = (done.stdout + done.stderr).decode(errors="replace")
     assert done.returncode == code, f"{name} {args}: exit code {done.returncode}: {said[-800:]}"

@@ -12,6 +12,7 @@ import redis
 from redis.cluster import RedisCluster
 
 from kit.cluster import Cluster, as_map, status
+from kit.programs import required
 from kit.runner import lasting
 from kit.until import until
 from kit.wire import Closed, Refused
@@ -99,8 +100,7 @@ class Python:
 
 
 def cli(node, *args, say=None):
-    program = shutil.which("redis-cli") or shutil.which("valkey-cli")
-    assert program, "redis-cli is needed (scripts/setup test)"
+    program = shutil.which("redis-cli") or required("valkey-cli")
     done = subprocess.run([program, "-p", str(node.port), *map(str, args)], input=say, text=True,
                           capture_output=True, timeout=30, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

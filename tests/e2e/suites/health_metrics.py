@@ -3,16 +3,9 @@ import json
 import socket
 import subprocess
 
-from kit import where
+from kit import programs
 from kit.until import until
 from kit.wire import command
-
-
-def promtool():
-    done = subprocess.run([where.SOURCE / "scripts" / "get-promtool"], capture_output=True,
-                          text=True, timeout=300, check=False)
-    assert done.returncode == 0, done.stderr[-500:]
-    return done.stdout.splitlines()[-1]
 
 
 def test_health_paths(scene):
@@ -42,7 +35,7 @@ def test_page_is_clean(scene):
             wire.ask(*words)
     status, page = node.http("/metrics", node.metrics_port)
     assert status == 200 and page.endswith("\n")
-    done = subprocess.run([promtool(), "check", "metrics"], input=page, capture_output=True,
+    done = subprocess.run([programs.required("promtool"), "check", "metrics"], input=page, capture_output=True,
                           text=True, timeout=60, check=False)
     assert done.returncode == 0 and not done.stderr.strip(), done.stdout + done.stderr
     assert node.http("/other", node.metrics_port)[0] == 404

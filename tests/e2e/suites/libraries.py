@@ -1,14 +1,13 @@
 """What applications are made of: client libraries with every type; queues, locks, limiters and websockets
-against three nodes whose leader is killed. The long ones need `scripts/setup libraries`, which tests/long/e2e runs."""
+against three nodes whose leader is killed. The long ones need `scripts/setup libraries`, which make test-long runs."""
 import contextlib
 import itertools
 import os
-import shutil
 import subprocess
 
 import redis
 
-from kit import where
+from kit import programs, where
 from kit.cluster import Cluster, kill_the_leader
 from kit.runner import Skip, lasting, long
 from kit.until import until
@@ -19,8 +18,7 @@ N_JOBS = 3000
 
 
 def program(name):
-    assert shutil.which(name), f"{name} is needed: scripts/setup libraries"
-    return name
+    return programs.required(name, "libraries")
 
 
 def says_done(*words, **how):
@@ -74,7 +72,7 @@ def test_go_redis(scene):
 def test_jedis(scene):
     jars = where.SOURCE / "build" / "tools" / "jedis"
     if not jars.exists():
-        raise Skip("no Jedis: scripts/get-jedis, which needs micromamba")
+        raise Skip("Jedis is not installed. Install micromamba, then run: scripts/setup libraries")
     says_done(program("java"), "-cp", f"{jars}/*", FOLDER / "Types.java", scene.node().port)
 
 

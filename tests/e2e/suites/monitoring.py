@@ -8,7 +8,7 @@ import urllib.request
 
 import yaml
 
-from kit import where
+from kit import programs, where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.runner import lasting
@@ -41,15 +41,8 @@ NEEDS_A_CLUSTER = {
 NEEDS_TLS = {"loomcache_tls_expiry_timestamp_seconds", "loomcache_tls_files_refused"}  # suites/tls.py shows them
 
 
-def program(name):
-    done = subprocess.run([where.SOURCE / "scripts" / "get-promtool", name], capture_output=True,
-                          text=True, timeout=300, check=False)
-    assert done.returncode == 0, done.stderr[-500:]
-    return done.stdout.splitlines()[-1]
-
-
 def promtool(*words):
-    done = subprocess.run([program("promtool"), *words], capture_output=True, text=True, timeout=120,
+    done = subprocess.run([programs.required("promtool"), *words], capture_output=True, text=True, timeout=120,
                           check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -113,7 +106,7 @@ class Prometheus:
         scene.file("prometheus.yml", yaml.safe_dump(config))
         with open(self.errors, "wb") as log:
             self.process = subprocess.Popen(
-                [program("prometheus"), f"--config.file={scene.folder}/prometheus.yml",
+                [programs.required("prometheus"), f"--config.file={scene.folder}/prometheus.yml",
                  f"--storage.tsdb.path={scene.folder}/tsdb",
                  f"--web.listen-address=127.0.0.1:{self.port}"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=scene.folder)

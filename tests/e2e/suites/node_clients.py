@@ -1,10 +1,8 @@
 """node-redis and ioredis: each is one Node program in node/, whose checks are told apart here.
 The majors before the current ones are tested, too: Debian 12's Node.js is too old for the new."""
-import fcntl
-import shutil
 import subprocess
 
-from kit import where
+from kit import programs, where
 from kit.runner import Skip, lasting
 
 FOLDER = where.E2E / "node"
@@ -12,19 +10,8 @@ PASSWORD = "a password"
 
 
 def packages(folder=FOLDER):
-    """Node.js, with the packages of a folder installed; `npm ci` when the lock file is newer than they are."""
-    node, npm = shutil.which("node"), shutil.which("npm")
-    assert node and npm, "node and npm are needed (make test installs them: scripts/setup test)"
-    installed = folder / "node_modules" / ".package-lock.json"
-    lock = folder / "package-lock.json"
-    with open(folder / "package.json", "rb") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)  # other suites ask, too, and `npm ci` first deletes what is there
-        if not installed.exists() or installed.stat().st_mtime < lock.stat().st_mtime:
-            done = subprocess.run([npm, "ci", "--no-fund", "--no-audit"], cwd=folder, timeout=170,
-                                  capture_output=True, text=True, check=False)
-            assert done.returncode == 0, f"npm ci failed: {done.stderr[-600:]}"
-            installed.touch()
-    return node
+    """Returns the path of Node.js, or skips the test if the packages are not installed."""
+    return programs.node_with_packages(folder)
 
 
 def node_major(node):

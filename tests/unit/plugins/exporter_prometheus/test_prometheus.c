@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tests/kit/node_host.h"
 
@@ -280,23 +281,15 @@ Test(exporter_prometheus, the_kth_failure_is_a_503_or_a_whole_page)
 
 /* --- promtool -------------------------------------------------------------------------------- */
 
-/* scripts/get-promtool finds it, or unpacks it; there is no way around this test. */
+/* Returns promtool from the PATH, or the one that scripts/setup unpacked. NULL if there is none. */
 static const char *promtool(void)
 {
     static char path[4096];
-    char command[4200];
     const char *source = getenv("LOOM_SOURCE_DIR");
-    FILE *script;
-    size_t n;
 
-    snprintf(command, sizeof command, "'%s/scripts/get-promtool'", source ? source : ".");
-    script = popen(command, "r");
-    cr_assert_not_null(script);
-    n = fread(path, 1, sizeof path - 1, script);
-    path[n] = '\0';
-    while (n > 0 && path[n - 1] == '\n') path[--n] = '\0';
-    cr_assert_eq(pclose(script), 0, "no promtool: scripts/get-promtool failed, see above");
-    return strrchr(path, '\n') ? strrchr(path, '\n') + 1 : path;
+    if (system("command -v promtool >/dev/null") == 0) return "promtool";
+    snprintf(path, sizeof path, "%s/build/tools/usr/bin/promtool", source ? source : ".");
+    return access(path, X_OK) == 0 ? path : NULL;
 }
 
 static int ask_promtool(const char *tool, const char *text)
@@ -315,6 +308,11 @@ Test(exporter_prometheus, promtool_finds_nothing_to_complain_about)
 {
     const char *tool = promtool();
 
+    if (tool == NULL) {
+        /* scripts/run-tests repeats this line in its summary. */
+        fputs("SKIPPED: exporter_prometheus: promtool is not installed. Run: scripts/setup test\n", stderr);
+        cr_skip_test("promtool is not installed");
+    }
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
     SHOW(COUNTER("loomcache_cache_hits_total", "Reads that found \\ their\nkey.", "", 12),
          COUNTER("loomcache_commands_total", "Commands run, by name.", "command=\"get\",note=\"a\\\\b\\\"c\\nd\"", 7),
