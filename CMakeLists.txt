@@ -25,12 +25,17 @@ include(LoomDependencies)
 include(LoomCachePlugin)
 
 # --- the rooms: everything that is not a main() -------------------------------------------------
-set(rooms base wire tls journal chain plugin store command replica server)
-list(TRANSFORM rooms REPLACE "(.+)" "core/\\1/*.c" OUTPUT_VARIABLE room_globs)
-file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS ${room_globs})
+file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS core/*.c)
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)
-file(GLOB_RECURSE module_sources CONFIGURE_DEPENDS modules/*.c)
-list(APPEND core_sources ${module_sources})
+# A directory of plugins/ without a CMakeLists.txt is still linked into the programs.
+file(GLOB_RECURSE module_sources CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} plugins/*.c)
+foreach(source IN LISTS module_sources)
+    string(REGEX MATCH "^plugins/[^/]+" directory ${source})
+    if(NOT EXISTS ${PROJECT_SOURCE_DIR}/${directory}/CMakeLists.txt
+       AND NOT source MATCHES "^plugins/common/[^/]+$")
+        list(APPEND core_sources ${source})
+    endif()
+endforeach()
 add_library(loom_core STATIC ${core_sources})
 if(BUILD_TESTING OR LOOM_FUZZ)
     set_source_files_properties(core/base/loan.c PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_LOANS=1)
@@ -50,16 +55,16 @@ function(loom_program name)
 endfunction()
 loom_program(loomcache core/server/main.c)
 # loomctl, as a library too: its tests want everything but main().
-file(GLOB ctl_sources CONFIGURE_DEPENDS core/ctl/*.c)
-list(REMOVE_ITEM ctl_sources ${PROJECT_SOURCE_DIR}/core/ctl/main.c)
+file(GLOB ctl_sources CONFIGURE_DEPENDS tools/loomctl/*.c)
+list(REMOVE_ITEM ctl_sources ${PROJECT_SOURCE_DIR}/tools/loomctl/main.c)
 add_library(loom_ctl STATIC ${ctl_sources})
 target_link_libraries(loom_ctl PUBLIC loom_core PkgConfig::HIREDIS PRIVATE loom_hardening)
 set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
-loom_program(loomctl core/ctl/main.c)
+loom_program(loomctl tools/loomctl/main.c)
 # loom_core brings what a node needs (libuv, ...); a tool that does not use it stays without.
 target_link_options(loomctl PRIVATE -Wl,--as-needed)
 target_link_libraries(loomctl PRIVATE loom_ctl)
-loom_program(loomcache-check core/check/*.c)
+loom_program(loomcache-check tools/check/*.c)
 target_link_options(loomcache-check PRIVATE -Wl,--as-needed)
 
 # --- what is measured in process, built when asked for: --target policy_cost ---------------------

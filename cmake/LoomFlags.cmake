@@ -43,7 +43,7 @@ if(NOT LOOM_SANITIZE)
         list(APPEND protections -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
         # Else at -O1 each word that xxHash reads becomes a call of memcpy.
         set_source_files_properties(core/base/hash.c core/store/digest.c core/store/object.c
-            modules/collection/collection.c
+            plugins/common/collection/collection.c
             PROPERTIES COMPILE_DEFINITIONS XXH_FORCE_MEMORY_ACCESS=1)
     endif()
     target_compile_options(loom_hardening INTERFACE ${protections})

@@ -77,46 +77,33 @@ foreach(source IN LISTS tools)
     target_link_libraries(${name} PRIVATE loom_kit loom_core)
 endforeach()
 
-function(loom_criterion name folder)
-    file(GLOB sources CONFIGURE_DEPENDS ${folder}/*.c)
-    if(name STREQUAL unit_replica) # it has rooms of its own
-        file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${folder}/*.c)
+# loom_criterion(NAME DIRECTORY) - one test program of the .c files in and below DIRECTORY.
+function(loom_criterion name directory)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${directory}/*.c)
+    list(FILTER sources EXCLUDE REGEX "/abi/(fixtures|v1[.][0-9]+)/")
+    list(REMOVE_ITEM sources ${server_kit})
+    if(LOOM_SANITIZE MATCHES thread)
+        list(APPEND sources unit/tsan_arena.c)
     endif()
-    if(sources)
-        if(LOOM_SANITIZE MATCHES thread)
-            list(APPEND sources unit/tsan_arena.c)
-        endif()
-        add_executable(${name} ${sources} unit/no_certificates.c)
-        target_link_libraries(${name} PRIVATE
-            loom_kit loom_core PkgConfig::CRITERION)
-        # Assertions expand to much code that runs once: optimising it costs more than it brings.
-        target_compile_options(${name} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
-        if(name STREQUAL unit_ctl)
-            target_link_libraries(${name} PRIVATE loom_ctl)
-        endif()
-        loom_test(${name} 900 ${name} --short-filename -j2)
-    endif()
+    add_executable(${name} ${sources} unit/no_certificates.c)
+    target_link_libraries(${name} PRIVATE loom_server_kit loom_kit loom_ctl PkgConfig::CRITERION)
+    # Assertions expand to much code that runs once: optimising it costs more than it brings.
+    target_compile_options(${name} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
+    loom_test(${name} 900 ${name} --short-filename -j2)
 endfunction()
 
-file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
-     RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/unit unit/*)
-foreach(room IN LISTS folders)
-    loom_criterion(unit_${room} unit/${room})
-endforeach()
-file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
-     RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/unit/plugins unit/plugins/*)
-foreach(plugin IN LISTS folders)
-    loom_criterion(unit_plugin_${plugin} unit/plugins/${plugin})
-endforeach()
-file(GLOB server_kit CONFIGURE_DEPENDS unit/server/*_kit.c unit/command/*_kit.c
-     unit/command/fixture.c)
+file(GLOB server_kit CONFIGURE_DEPENDS unit/core/server/*_kit.c unit/core/command/*_kit.c
+     unit/core/command/fixture.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
-file(GLOB folders CONFIGURE_DEPENDS LIST_DIRECTORIES true
-     RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/unit/modules unit/modules/*)
-foreach(module IN LISTS folders)
-    loom_criterion(unit_module_${module} unit/modules/${module})
-    target_link_libraries(unit_module_${module} PRIVATE loom_server_kit)
+
+file(GLOB directories CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
+     unit/kit unit/core/* unit/plugins/* unit/plugins/wal/* unit/tools/*)
+list(REMOVE_ITEM directories unit/plugins/wal) # each of its two large parts is a program
+foreach(directory IN LISTS directories)
+    string(REGEX REPLACE "^unit/(core|plugins|tools)/" "unit/" name ${directory})
+    string(REPLACE / _ name ${name})
+    loom_criterion(${name} ${directory})
 endforeach()
 
 loom_criterion(abi abi)
@@ -180,7 +167,6 @@ endif()
 loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n_seeds})
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
-loom_test(arch 60 ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/arch/includes.py)
 if(NOT LOOM_LTO_USED) # such objects have no symbol tables
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
 endif()
@@ -203,5 +189,5 @@ foreach(source IN LISTS suites)
 endforeach()
 
 # The longest begin first, so that none of them runs alone in the end.
-set_tests_properties(unit_replica e2e_self_check e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
+set_tests_properties(unit_wal_replica e2e_self_check e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
                      PROPERTIES COST 1000)

@@ -18,9 +18,9 @@
 
 #include "core/base/bytes.h"
 #include "core/command/epoch.h"
+#include "core/protocol/reply.h"
 #include "core/store/observer.h"
 #include "core/store/store.h"
-#include "core/wire/reply.h"
 
 enum command_flag {
     COMMAND_READ = 1 << 0,

@@ -22,10 +22,10 @@
 #include <loomcache/script.h>
 
 #include "core/command/execute.h"
+#include "core/protocol/scratch.h"
 #include "core/store/object.h"
-#include "core/wire/scratch.h"
 
-/* The modules of this program that stand on the door, up to NULL: modules/modules_commands.c. */
+/* The modules of this program that stand on the door, up to NULL: plugins/modules_commands.c. */
 extern const struct loom_command_ops *const modules_commands[];
 
 /* door_register - the commands, the type and the language; *ops is static.  A subcommand without a

@@ -2,8 +2,8 @@
  *
  * A set is the project's own commands, or those of one plugin.  A build that adds a command to
  * it, or changes what one does, raises its epoch.  Nodes of a cluster may know different ones; in
- * force is the newest that all members know (core/replica/membership/agreement.c), and each log
- * entry names those that were in force when it was proposed (record.h).  So every replica, and
+ * force is the newest that all members know (plugins/wal/replica/membership/agreement.c), and each
+ * log entry names those that were in force when it was proposed (record.h).  So every replica, and
  * every later recovery, runs an entry's commands alike, whatever else it has learnt since.
  *
  * Thread: sets are added before threads start; the rest is [any-thread].

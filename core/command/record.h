@@ -12,7 +12,8 @@
  *              varint n_commands | n_commands x (u8 db | argv)
  *     PART     u16 group                this entry belongs to a command over several groups; the
  *                                       record itself stands in that group's entry of the bundle
- *     CHUNK    varint bytes | bytes     of large values that go ahead: core/replica/state/stage.h
+ *     CHUNK    varint bytes | bytes     of large values that go ahead:
+ * plugins/wal/replica/state/stage.h
  *     UPLOAD   varint id                the next record gets those values
  *     TICKET   varint ticket            of the next record, a command that may block: blocking.h
  *     ALLOWANCE varint bytes            of the commands that follow, from version 4 on: allowance.h
@@ -20,7 +21,8 @@
  *     STREAM   u64 id | varint acknowledged     of the NUMBERs that follow, from version 5 on
  *     NUMBER   varint 2 x (number - the one before in this STREAM, or 0) + (1 for RESP3)
  *                                       the reply to the next record is kept until its client's
- *                                       node has it: core/replica/state/replies.h.  Such an EXEC is
+ *                                       node has it: plugins/wal/replica/state/replies.h.  Such an
+ * EXEC is
  *                                       whole, and such a COMMAND may be one that only reads
  *   argv:     varint argc | argc x (varint bytes | bytes)
  *   key:      varint bytes | bytes

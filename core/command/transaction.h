@@ -9,7 +9,7 @@
 #define CORE_COMMAND_TRANSACTION_H
 
 #include "core/command/session.h"
-#include "core/wire/scratch.h"
+#include "core/protocol/scratch.h"
 
 /* What one client may make the node remember. */
 #define TRANSACTION_COMMANDS_MAX 1000000u

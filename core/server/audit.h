@@ -3,7 +3,7 @@
  *     audit_report(server, &(struct audit_event){AUDIT_LOGIN, AUDIT_DENIED, session, .user = name},
  *                  "wrong password");
  *
- * An event is counted, becomes a line of the node's log, and is told to the modules; modules/audit
+ * An event is counted, becomes a line of the node's log, and is told to the modules; plugins/audit
  * keeps the record.  Administrative commands are reported by the executor before they run: their
  * functions report only what came of them, where that is more than the command says.
  *

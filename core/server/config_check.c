@@ -2,9 +2,9 @@
 #include <stdio.h>
 
 #include "core/command/door.h"
+#include "core/config/config_private.h"
 #include "core/plugin/idle.h"
 #include "core/server/certificates.h"
-#include "core/server/config_private.h"
 #include "core/server/facts.h"
 #include "core/server/run.h"
 

@@ -6,7 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "core/server/config_private.h"
+#include "core/config/config_private.h"
 #include "core/server/config_tls.h"
 #include "core/server/login.h"
 #include "core/server/loop.h"

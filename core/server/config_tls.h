@@ -2,7 +2,7 @@
 #ifndef CORE_SERVER_CONFIG_TLS_H
 #define CORE_SERVER_CONFIG_TLS_H
 
-#include "core/server/config_table.h"
+#include "core/config/config_table.h"
 
 /* What a port takes.  Closed: no new connection, which only server.port knows. */
 enum tls_mode { TLS_OFF = 0, TLS_EITHER, TLS_ON, TLS_CLOSED };

@@ -1,7 +1,7 @@
 /* conn_page.c - the answer to HTTP on the clients' port.  See conn.h. */
+#include "core/protocol/http.h"
 #include "core/server/conn.h"
 #include "core/server/module.h"
-#include "core/wire/http.h"
 
 /* render_page - of the first module that has pages. */
 static int render_page(struct server *server, struct slice path, const struct loom_sink *out)

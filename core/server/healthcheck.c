@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "core/base/clock.h"
-#include "core/server/config.h"
+#include "core/config/config.h"
 #include "core/server/listen.h"
 #include "core/tls/relay.h"
 

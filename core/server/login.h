@@ -1,6 +1,6 @@
 /* login.h - as which user a connection works, and whether that user may run a command.
  *
- * The users are a module's (modules/acl), which puts its functions into server->logins.  Whether a
+ * The users are a module's (plugins/acl), which puts its functions into server->logins.  Whether a
  * new connection must log in at all says server_password_wanted() (server.h).
  *
  * Thread: the connection's loop, but for what is marked.

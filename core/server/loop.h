@@ -6,10 +6,10 @@
 #define CORE_SERVER_LOOP_H
 
 #include "core/base/clock.h"
+#include "core/protocol/resp.h"
 #include "core/server/pace.h"
 #include "core/server/server.h"
 #include "core/server/waker.h"
-#include "core/wire/resp.h"
 #include <sys/queue.h>
 
 #define LOOP_READ_BYTES 65536                   /* room for one read */

@@ -1,12 +1,12 @@
 /* module.h - all that the server knows of a module: one table, of which every slot may be empty.
- * What a module needs of the server it calls by name.  modules/README.md is the guide.
+ * What a module needs of the server it calls by name.  plugins/README.md is the guide.
  *
  * Thread: [control], but for what is marked.
  */
 #ifndef CORE_SERVER_MODULE_H
 #define CORE_SERVER_MODULE_H
 
-#include "core/server/config_table.h"
+#include "core/config/config_table.h"
 #include "core/server/facts.h"
 #include "core/server/server.h"
 #include "core/server/shutdown.h"
@@ -89,7 +89,7 @@ struct module {
     void (*plugin_closed)(struct server *server, const void *services);
 };
 
-/* The modules of this program, up to NULL: modules/modules.c. */
+/* The modules of this program, up to NULL: plugins/modules.c. */
 extern const struct module *const modules[];
 
 #define MODULES_EACH(m) for (const struct module *const *at_ = modules, *m; (m = *at_); at_++)

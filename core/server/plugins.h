@@ -9,7 +9,7 @@
 #ifndef CORE_SERVER_PLUGINS_H
 #define CORE_SERVER_PLUGINS_H
 
-#include "core/server/config_table.h"
+#include "core/config/config_table.h"
 #include "core/server/server.h"
 
 /* plugins_open - start the command plugins and the timer; before the I/O threads.  [control] */

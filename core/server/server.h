@@ -16,7 +16,7 @@
 #include "core/base/clock.h"
 #include "core/command/broadcast.h"
 #include "core/command/execute.h"
-#include "core/server/config.h"
+#include "core/config/config.h"
 #include "core/store/store.h"
 
 #define SERVER_LOOPS_MAX 64

@@ -3,7 +3,7 @@
  *   EVAL      [oldest use] ... [newest]          at most CATALOG_EVALS_MAX; they make room first
  *   LOAD      [oldest use] ... [newest]          with those, at most CATALOG_BYTES_MAX
  *   LIBRARY   library, its functions, library    CATALOG_BYTES_MAX of their own; never evicted
- *   USERS     one text, which modules/acl writes and reads; in the first Raft group only
+ *   USERS     one text, which plugins/acl writes and reads; in the first Raft group only
  *
  * A store has one; with a log each Raft group has, and then what it holds, and in which order,
  * depends on the log alone.  Snapshots carry it, and replicas compare it (digest.h).  No command on

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""calls.py BUILD_DIR - inside core/replica, calls go down the floors.
+"""calls.py BUILD_DIR - inside plugins/wal/replica, calls go down the floors.
 
 Reads the symbol tables of the compiled objects.  An arrow is a pair of files of which the first
 uses a function or variable that the second defines; it runs up if the second stands later in FLOORS.
@@ -13,7 +13,7 @@ import shlex
 import subprocess
 import sys
 
-REPLICA = pathlib.Path(__file__).resolve().parents[2] / "core/replica"
+REPLICA = pathlib.Path(__file__).resolve().parents[2] / "plugins/wal/replica"
 
 FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("raft", "adapter_config valid engine_log engine_state engine_replication engine_election engine_membership "
@@ -49,7 +49,7 @@ UPWARD = {  # caller: callees
 
 
 def objects_of(build):
-    """{source: object} of the files under core/replica."""
+    """{source: object} of the files under plugins/wal/replica."""
     objects = {}
     for entry in json.loads((build / "compile_commands.json").read_text()):
         source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])

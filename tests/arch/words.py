@@ -14,7 +14,7 @@ import re
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-TOPS = ("core", "modules", "plugins", "include", "examples")
+TOPS = ("core", "plugins", "tools", "include", "examples")
 
 VAGUE = re.compile(r"\b((no|some|any|every)body|(some|any|every)one|whoever)\b", re.IGNORECASE)
 # In names and in comments.

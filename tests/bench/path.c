@@ -11,7 +11,7 @@
 #include "core/base/clock.h"
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
-#include "core/wire/resp.h"
+#include "core/protocol/resp.h"
 #include "tests/kit/strings_kit.h"
 
 #define PER_ROUND 400000

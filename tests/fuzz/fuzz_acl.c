@@ -6,7 +6,7 @@
 #include "core/base/glob.h"
 #include "core/plugin/ini.h"
 #include "core/server/run.h"
-#include "modules/acl/users.h"
+#include "plugins/acl/users.h"
 
 #define INPUT_MAX 4096u
 #define ARGS_MAX 32u

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/chain/chain.h"
-#include "modules/audit/entry.h"
+#include "plugins/audit/chain.h"
+#include "plugins/audit/entry.h"
 
 #define LINES 3
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "core/base/random.h"
-#include "core/wire/http.h"
-#include "core/wire/inline.h"
+#include "core/protocol/http.h"
+#include "core/protocol/inline.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
-#include "core/journal/segment.h"
+#include "plugins/wal/journal/segment.h"
 #include "tests/kit/disk_sim.h"
 
 #define INPUT_MAX (32u << 10)

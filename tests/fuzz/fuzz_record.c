@@ -7,10 +7,10 @@
 #include <unistd.h>
 
 #include "core/plugin/registry.h"
-#include "core/replica/state/apply.h"
-#include "core/replica/state/node.h"
 #include "core/store/logged.h"
 #include "core/store/policy.h"
+#include "plugins/wal/replica/state/apply.h"
+#include "plugins/wal/replica/state/node.h"
 #include "tests/kit/strings_kit.h"
 
 #define INPUT_MAX (16u << 10)

@@ -12,10 +12,10 @@
 #include "core/command/execute.h"
 #include "core/command/rdb.h"
 #include "core/plugin/registry.h"
-#include "core/replica/state/apply.h"
-#include "core/replica/state/node.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
+#include "plugins/wal/replica/state/apply.h"
+#include "plugins/wal/replica/state/node.h"
 
 #define INPUT_MAX (8u << 10)
 #define NOW_MS 1700000000000ull

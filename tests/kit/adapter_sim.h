@@ -12,7 +12,7 @@
 #ifndef TESTS_KIT_ADAPTER_SIM_H
 #define TESTS_KIT_ADAPTER_SIM_H
 
-#include "core/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/adapter.h"
 
 struct adapter_sim_result {
     char wrong[300]; /* "": nothing */

@@ -5,7 +5,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "core/journal/archive.h"
+#include "tools/loomctl/archive.h"
 
 /* archive_add_file - dir/name, which has exactly so many bytes, as a member. */
 static inline void archive_add_file(struct archive_writer *writer, const char *dir, const char *name, size_t bytes)

@@ -1,9 +1,9 @@
-/* collection_kit.h - a door with one key and no core behind it, for modules/collection.
+/* collection_kit.h - a door with one key and no core behind it, for plugins/common/collection.
  * It aborts when a heap's books do not balance.  A struct fake_object may move to another thread. */
 #ifndef TESTS_KIT_COLLECTION_KIT_H
 #define TESTS_KIT_COLLECTION_KIT_H
 
-#include "modules/collection/collection.h"
+#include "plugins/common/collection/collection.h"
 
 extern const struct loom_type fake_type;
 /* The k-th allocation of this thread from now on fails; 0: none. */

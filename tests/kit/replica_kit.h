@@ -18,8 +18,8 @@
 
 #include <pthread.h>
 
-#include "core/replica/replica.h"
-#include "core/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/replica.h"
+#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/kit/disk_sim.h"
 
 #define REPLICA_KIT_NOW_MS UINT64_C(1700000000000)

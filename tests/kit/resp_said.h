@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/wire/resp.h"
+#include "core/protocol/resp.h"
 
 struct said {
     char *text;

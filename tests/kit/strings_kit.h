@@ -3,8 +3,8 @@
 #define TESTS_KIT_STRINGS_KIT_H
 
 #include "core/command/door.h"
-#include "modules/bitmaps/bitmaps.h"
-#include "modules/strings/strings.h"
+#include "plugins/command_bitmaps/bitmaps.h"
+#include "plugins/command_strings/strings.h"
 
 static inline void strings_kit_register(void)
 {

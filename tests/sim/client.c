@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/replica/stream/submit_queue.h"
-#include "core/wire/inline.h"
+#include "core/protocol/inline.h"
+#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 20000

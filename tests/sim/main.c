@@ -9,10 +9,10 @@
 
 #include "core/command/command.h"
 #include "core/command/door.h"
-#include "core/replica/state/dedup.h"
-#include "modules/acl/acl.h"
-#include "modules/scripting/scripting.h"
-#include "modules/sort/sort.h"
+#include "plugins/acl/acl.h"
+#include "plugins/scripting/scripting.h"
+#include "plugins/sort/sort.h"
+#include "plugins/wal/replica/state/dedup.h"
 #include "tests/sim/sim.h"
 
 /* The one administrative command that reads a key. */

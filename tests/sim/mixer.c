@@ -7,9 +7,9 @@
 #include <string.h>
 #include <strings.h>
 
-#include "core/replica/stream/submit_queue.h"
-#include "core/wire/inline.h"
-#include "modules/acl/acl.h"
+#include "core/protocol/inline.h"
+#include "plugins/acl/acl.h"
+#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 60000

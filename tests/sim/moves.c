@@ -4,7 +4,7 @@
  * Only as much is lost as a cluster is said to survive.  A disk goes when every group is led, has three
  * voters, and none of them is a disk that went before; whatever else fails meanwhile, a majority still
  * has what was answered.  In calm weather everything must come to its end. */
-#include "core/replica/membership/reconciler.h"
+#include "plugins/wal/replica/membership/reconciler.h"
 #include "tests/sim/sim_private.h"
 
 #define LOOK_US 250000

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
-#include "core/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define TAKE_BYTES (1u << 20)

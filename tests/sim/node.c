@@ -4,9 +4,9 @@
 #include <sys/stat.h>
 
 #include "core/base/clock.h"
-#include "core/replica/check/check.h"
-#include "core/replica/state/delivery.h"
-#include "core/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/state/delivery.h"
+#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
 #include "tests/sim/sim_private.h"

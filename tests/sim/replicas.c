@@ -2,9 +2,9 @@
  * with code that shares nothing with the cluster's own checks. */
 #include <stdlib.h>
 
-#include "core/replica/group/member.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
+#include "plugins/wal/replica/group/member.h"
 #include "tests/sim/sim_private.h"
 
 #define REMEMBERED 4096u /* indexes of each group */

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/replica/placement/ring.h"
+#include "plugins/wal/replica/placement/ring.h"
 
 int main(int argc, char **argv)
 {

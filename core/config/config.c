@@ -1,0 +1,200 @@
+/* config.c - the configuration of a running node: CONFIG GET, CONFIG SET, the lock. */
+#include <inttypes.h>
+#include <string.h>
+#include <strings.h>
+
+#include "core/base/glob.h"
+#include "core/base/mem.h"
+#include "core/config/config_private.h"
+
+#define PAIRS_MAX 64
+
+void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
+void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
+const char *config_file(const struct config *config) { return config->state->sources.file; }
+const char *config_folder(const struct config *config) { return config->state->folder; }
+
+void config_on_change(struct config *config,
+                      int (*on_change)(void *arg, const struct config_key *key,
+                                       struct error *error),
+                      void *arg)
+{
+    config_lock(config);
+    config->state->on_change = on_change;
+    config->state->arg = arg;
+    config_unlock(config);
+}
+
+/* --- CONFIG GET ------------------------------------------------------------------------------- */
+
+void config_get_plain(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    switch (key->value.type) {
+    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.truth ? "yes" : "no"); break;
+    case OPTION_US: snprintf(ret, OPTION_TEXT_MAX, "%" PRId64, key->value.as.us); break;
+    case LOOM_OPT_SIZE:
+    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.whole); break;
+    default: snprintf(ret, OPTION_TEXT_MAX, "%s", key->text);
+    }
+}
+
+static bool config_name_matches(struct glob *glob, const char *name)
+{
+    return name != NULL && *name != '\0' && glob_match(glob, slice_of_text(name));
+}
+
+#define HIDDEN "******"
+
+/* Redis shows the clients' password, so we do; no other secret. */
+static bool is_hidden(const struct config_key *key)
+{
+    return key->row.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
+}
+
+int config_get(struct config *config, struct slice glob,
+               void (*each)(void *arg, const char *name, const char *value), void *arg)
+{
+    const struct config_key *first = config->state->keys, *end;
+    struct glob *wanted = glob_compile(glob, CONFIG_NAME_MAX, true);
+    char value[OPTION_TEXT_MAX];
+
+    if (wanted == NULL) return LOOM_E_NOMEM;
+    config_lock(config);
+    end = first + config->state->n_keys;
+    for (const struct config_key *key = first; key < end; key++) {
+        if (config_name_matches(wanted, key->name))
+            each(arg, key->name, is_hidden(key) ? HIDDEN : key->text);
+    }
+    for (const struct config_key *key = first; key < end; key++) {
+        const char *const names[] = {key->row.redis, key->row.redis_before};
+
+        for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+            if (!config_name_matches(wanted, names[i])) continue;
+            (key->row.get ? key->row.get : config_get_plain)(config, key, value);
+            each(arg, names[i], is_hidden(key) ? HIDDEN : value);
+        }
+    }
+    config_unlock(config);
+    glob_free(wanted);
+    return 0;
+}
+
+/* --- CONFIG SET ------------------------------------------------------------------------------- */
+
+/* The changes of one command, each with the pair that asked for it. */
+struct config_batch {
+    struct config_change changes[CONFIG_ROWS_MAX];
+    size_t pair_of[CONFIG_ROWS_MAX], n;
+};
+
+/* Redis' name and value to ours.  *ret_key is untouched where a read-only name keeps its value. */
+static int config_translate(const struct config *config, const char *name, const char *value,
+                            struct config_key **ret_key, struct config_translation *ret,
+                            struct error *error)
+{
+    char near[CONFIG_NAME_MAX] = "";
+
+    for (size_t i = 0; i < config->state->n_keys; i++) {
+        struct config_key *key = &config->state->keys[i];
+        const struct config_row *row = &key->row;
+        bool is_old_name = row->redis_before != NULL && strcasecmp(row->redis_before, name) == 0;
+
+        if (!is_old_name && (row->redis == NULL || strcasecmp(row->redis, name) != 0)) continue;
+        if (row->get == NULL || (row->set && (row->settable == NULL || row->settable(config)))) {
+            *ret_key = key;
+            return row->set ? row->set(value, ret, error) : 0;
+        }
+        row->get(config, key, ret->text);
+        if (row->advice || strcasecmp(ret->text, value) == 0) return 0;
+        return error_set(error, LOOM_E_CONFIG,
+                         "it is \"%s\" on this server and cannot be changed while it runs",
+                         PRINTABLE(64, ret->text));
+    }
+    for (size_t i = 0; i < config->state->n_keys; i++) {
+        const struct config_key *key = &config->state->keys[i];
+        bytes_suggest(name, key->name, near, sizeof near);
+        if (key->row.redis != NULL) bytes_suggest(name, key->row.redis, near, sizeof near);
+    }
+    return error_set(error, LOOM_E_UNSUPPORTED, "there is no key '%s'%s%s%s", PRINTABLE(64, name),
+                     DID_YOU_MEAN(near));
+}
+
+/* config_spell - a client's bytes for the key of this name, ours or Redis', as text. */
+static int config_spell(const struct config *config, const char *name, struct slice bytes,
+                        char ret[OPTION_TEXT_MAX], struct error *error)
+{
+    for (size_t i = 0; i < config->state->n_rows; i++) {
+        const struct config_key *key = &config->state->keys[i];
+        bool is_named = strcasecmp(key->name, name) == 0 ||
+                        (key->row.redis != NULL && strcasecmp(key->row.redis, name) == 0);
+
+        if (is_named && key->row.spell != NULL && key->row.spell(bytes, ret)) return 0;
+    }
+    if (bytes.bytes >= OPTION_TEXT_MAX || memchr(bytes.at, '\0', bytes.bytes))
+        return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
+                         OPTION_TEXT_MAX - 1);
+    snprintf(ret, OPTION_TEXT_MAX, "%.*s", (int)bytes.bytes, bytes.at);
+    return 0;
+}
+
+static int config_batch_add(const struct config *config, struct config_batch *batch,
+                            const struct config_pair *pair, size_t at, struct error *error)
+{
+    char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
+    struct config_translation ours = {.config = config};
+    struct config_change change = {0};
+    struct config_key *key;
+    int rc;
+
+    if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
+    rc = config_spell(config, name, pair->value, value, error);
+    if (rc != 0) return rc;
+    memcpy(ours.text, value, strlen(value));
+    key = config_find(config, name);
+    if (key == NULL) rc = config_translate(config, name, value, &key, &ours, error);
+    if (rc != 0 || key == NULL) return rc;
+    bool is_live = config_is_live(config, key);
+
+    rc = config_stage(key, ours.text, &change, error);
+    if (rc == 0 && !is_live && !option_equal(&key->value, &change.value))
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "[%s] %s cannot change while the node runs: set it in the file and restart",
+                       key->row.section, key->row.option.key);
+    for (size_t i = 0; i < batch->n && rc == 0; i++)
+        if (batch->changes[i].key == key)
+            rc = error_set(error, LOOM_E_CONFIG, "the same key is given twice");
+    if (rc == 0 && is_live) {
+        batch->pair_of[batch->n] = at;
+        batch->changes[batch->n++] = change;
+    } else {
+        mem_free(MEM_CONFIG, change.text);
+    }
+    if (rc != 0 || ours.also.name.bytes == 0) return rc;
+    return config_batch_add(config, batch, &ours.also, at, error);
+}
+
+int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+               size_t *ret_at, struct error *error)
+{
+    struct config_batch batch = {0};
+    size_t at;
+    int rc = 0;
+
+    if (n_pairs > PAIRS_MAX) {
+        *ret_at = PAIRS_MAX;
+        return error_set(error, LOOM_E_LIMIT, "expected at most %d keys in one command", PAIRS_MAX);
+    }
+    config_lock(config);
+    for (at = 0; at < n_pairs && rc == 0; at++) {
+        rc = config_batch_add(config, &batch, &pairs[at], at, error);
+        if (rc != 0) *ret_at = at;
+    }
+    if (rc == 0 && batch.n > 0) {
+        rc = config_commit(config, batch.changes, batch.n, CONFIG_FROM_CLIENT, &at, error);
+        if (rc != 0) *ret_at = batch.pair_of[at];
+    }
+    config_unlock(config);
+    for (size_t i = 0; i < batch.n; i++) mem_free(MEM_CONFIG, batch.changes[i].text);
+    return rc;
+}

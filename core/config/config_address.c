@@ -1,0 +1,74 @@
+/* config_address.c - a list of addresses to listen on, taken apart.  Numeric addresses only: a name
+ * may resolve to something else tomorrow, and which addresses are open should be readable. */
+#include "core/config/config_private.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+/* One numeric address, with or without brackets, or "*"; it becomes all[n] unless it is there. */
+static int address_add(struct config_address *all, size_t n, size_t room, const char *word,
+                       struct error *error)
+{
+    struct config_address it = {.family = AF_INET, .dual = strcmp(word, "*") == 0};
+    int length = (int)strlen(word),
+        brackets = length > 2 && *word == '[' && word[length - 1] == ']';
+    char text[64], shown[64];
+    struct in6_addr raw;
+
+    snprintf(text, sizeof text, "%.*s", length - 2 * brackets, word + brackets);
+    if (inet_pton(AF_INET, text, &raw) == 1) {
+        it.loopback = raw.s6_addr[0] == 127;
+    } else if (inet_pton(AF_INET6, it.dual ? "::" : text, &raw) == 1) {
+        it.family = AF_INET6;
+        it.loopback =
+            IN6_IS_ADDR_LOOPBACK(&raw) || (IN6_IS_ADDR_V4MAPPED(&raw) && raw.s6_addr[12] == 127);
+    } else {
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected numeric addresses, localhost or *, separated by commas; \"%s\" "
+                         "is none of these",
+                         option_printable(text, shown, sizeof shown));
+    }
+    inet_ntop(it.family, &raw, it.text, sizeof it.text);
+    for (size_t i = 0; i < n; i++)
+        if (strcmp(all[i].text, it.text) == 0)
+            return error_set(error, LOOM_E_CONFIG, "expected each address once, %s is there twice",
+                             it.text);
+    if (n == room) return error_set(error, LOOM_E_CONFIG, "expected at most %zu addresses", room);
+    all[n] = it;
+    return 0;
+}
+
+int config_addresses(const char *bind, struct config_address *ret, size_t room, struct error *error)
+{
+    char word[64];
+    size_t n = 0;
+
+    while (config_next_word(&bind, word, sizeof word)) {
+        bool localhost = strcasecmp(word, "localhost") == 0;
+        int rc = address_add(ret, n++, room, localhost ? "127.0.0.1" : word, error);
+        if (rc == 0 && localhost) rc = address_add(ret, n++, room, "::1", error);
+        if (rc != 0) return rc;
+    }
+    if (n > 0) return (int)n;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected at least one address; to listen on none, set the port to 0");
+}
+
+int config_verify_bind(const struct option_value *value, struct error *error)
+{
+    struct config_address all[CONFIG_ADDRESSES_MAX];
+    int n = config_addresses(value->as.text, all, CONFIG_ADDRESSES_MAX, error);
+
+    return n < 0 ? n : 0;
+}
+
+bool config_is_remote(const char *bind)
+{
+    struct config_address all[CONFIG_ADDRESSES_MAX];
+
+    for (int i = config_addresses(bind, all, CONFIG_ADDRESSES_MAX, NULL); i-- > 0;)
+        if (!all[i].loopback) return true;
+    return false;
+}

@@ -1,0 +1,117 @@
+/* config_args.c - the command line. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/bytes.h"
+#include "core/config/config.h"
+
+static int take_file(struct config_args *args, const char *file, struct error *error)
+{
+    if (args->file != NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "command line: two configuration files, %.100s and %.100s", args->file,
+                         file);
+    args->file = file;
+    return 0;
+}
+
+static int take_set(struct config_args *args, const char *set, struct error *error)
+{
+    if (args->n_sets == CONFIG_ARGS_MAX)
+        return error_set(error, LOOM_E_CONFIG, "command line: more than %d --set", CONFIG_ARGS_MAX);
+    args->sets[args->n_sets++] = set;
+    return 0;
+}
+
+static int take_port(struct config_args *args, const char *port, struct error *error)
+{
+    if (args->port_set[0] != '\0')
+        return error_set(error, LOOM_E_CONFIG, "command line: --port is there twice");
+    snprintf(args->port_set, sizeof args->port_set, "server.port=%.16s", port);
+    return take_set(args, args->port_set, error);
+}
+
+static const struct flag {
+    const char *name, *value, *help; /* value: what it is called, NULL: takes none */
+    enum config_mode mode;           /* CONFIG_RUN: it chooses none */
+    int (*take)(struct config_args *args, const char *value, struct error *error);
+} flags[] = {
+    {"--config", "FILE", "read this configuration file (the same as naming it alone)", CONFIG_RUN,
+     take_file},
+    {"--set", "SECTION.KEY=VALUE", "override a key; may be repeated, outranks file and environment",
+     CONFIG_RUN, take_set},
+    {"--port", "N", "the same as --set server.port=N", CONFIG_RUN, take_port},
+    {"--check-config", "FILE", "check the file and the plugins it names, then exit with 0 or 2",
+     CONFIG_CHECK, take_file},
+    {"--describe", NULL, "print every option and metric of the core and of all plugins, then exit",
+     CONFIG_DESCRIBE, NULL},
+    {"--commands", NULL, "print every command as markdown, then exit", CONFIG_COMMANDS, NULL},
+    {"--healthcheck", NULL, "ask the running node of this configuration, exit with 0 if it lives",
+     CONFIG_HEALTHCHECK, NULL},
+    {"--json", NULL, "with --describe: one JSON object per line", CONFIG_RUN, NULL},
+    {"--help", NULL, "print this, then exit", CONFIG_HELP, NULL},
+    {"--version", NULL, "print the version, then exit", CONFIG_VERSION, NULL},
+};
+#define FLAGS (sizeof flags / sizeof flags[0])
+
+void config_usage(FILE *out)
+{
+    char name[64];
+
+    fputs("Usage: loomcache [FILE] [OPTION...]\n\n", out);
+    for (size_t i = 0; i < FLAGS; i++) {
+        snprintf(name, sizeof name, "%s%s%s", flags[i].name, flags[i].value ? " " : "",
+                 flags[i].value ? flags[i].value : "");
+        fprintf(out, "  %-25s  %s\n", name, flags[i].help);
+    }
+    fputs("\nEvery key can also be set by the environment: LOOMCACHE_<SECTION>_<KEY>, such as\n"
+          "LOOMCACHE_SERVER_PORT.  The command line outranks the environment, and that the file.\n",
+          out);
+}
+
+/* "--set x" and "--set=x". */
+static const struct flag *find_flag(const char *arg, const char **ret_value)
+{
+    for (size_t i = 0; i < FLAGS; i++) {
+        size_t n = strlen(flags[i].name);
+        if (strncmp(arg, flags[i].name, n) != 0 || (arg[n] != '\0' && arg[n] != '=')) continue;
+        *ret_value = arg[n] == '=' ? arg + n + 1 : NULL;
+        return &flags[i];
+    }
+    return NULL;
+}
+
+static int unknown_flag(const char *arg, struct error *error)
+{
+    char near[32] = "";
+
+    for (size_t i = 0; i < FLAGS; i++) bytes_suggest(arg, flags[i].name, near, sizeof near);
+    return error_set(error, LOOM_E_CONFIG, "command line: unknown option %s%s%s%s%s",
+                     PRINTABLE(64, arg), DID_YOU_MEAN(near), *near ? "" : "; see --help");
+}
+
+int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error)
+{
+    int rc = 0;
+
+    memset(ret, 0, sizeof *ret);
+    for (int i = 1; i < argc && rc == 0; i++) {
+        const char *value = NULL;
+        const struct flag *flag = argv[i][0] == '-' ? find_flag(argv[i], &value) : NULL;
+        if (argv[i][0] != '-') {
+            rc = take_file(ret, argv[i], error);
+            continue;
+        }
+        if (flag == NULL) return unknown_flag(argv[i], error);
+        if (flag->value == NULL && value != NULL)
+            return error_set(error, LOOM_E_CONFIG, "command line: %s takes no value", flag->name);
+        if (flag->value != NULL && value == NULL && ++i < argc) value = argv[i];
+        if (flag->value != NULL && value == NULL)
+            return error_set(error, LOOM_E_CONFIG, "command line: %s needs a value: %s", flag->name,
+                             flag->value);
+        if (flag->take != NULL) rc = flag->take(ret, value, error);
+        if (flag->mode != CONFIG_RUN) ret->mode = flag->mode;
+        if (strcmp(flag->name, "--json") == 0) ret->json = true;
+    }
+    return rc;
+}

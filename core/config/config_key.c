@@ -1,0 +1,136 @@
+/* config_key.c - a key's value: from text into its field, and from one value to the next. */
+#include <string.h>
+#include <strings.h>
+
+#include "core/base/mem.h"
+#include "core/config/config_private.h"
+
+struct config_key *config_find(const struct config *config, const char *name)
+{
+    for (size_t i = 0; i < config->state->n_keys && *name != '\0'; i++)
+        if (strcasecmp(config->state->keys[i].name, name) == 0) return &config->state->keys[i];
+    return NULL;
+}
+
+struct config_key *config_find_in(const struct config *config, const char *section, const char *key)
+{
+    char name[CONFIG_NAME_MAX];
+
+    snprintf(name, sizeof name, "%s.%s", section, key);
+    return config_find(config, name);
+}
+
+void *config_values(const struct config *config, const struct config_table *table)
+{
+    for (size_t i = 0;; i++) {
+        LOOM_ASSERT(i < config->state->n_tables);
+        if (config->state->tables[i] == table) return config->state->values[i];
+    }
+}
+
+/* --- text ------------------------------------------------------------------------------------- */
+
+int config_no_memory(struct error *error)
+{
+    return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
+}
+
+bool config_next_word(const char **rest, char *ret, size_t bytes)
+{
+    const char *word = *rest + strspn(*rest, ", ");
+    size_t n = strcspn(word, ",");
+
+    *rest = word + n;
+    while (n > 0 && word[n - 1] == ' ') n--;
+    snprintf(ret, bytes, "%.*s", (int)n, word);
+    return n > 0;
+}
+
+int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
+                     struct error *error)
+{
+    int rc = option_parse(&row->option, text, ret, error);
+
+    return rc == 0 && row->verify != NULL ? row->verify(ret, error) : rc;
+}
+
+/* --- changes ---------------------------------------------------------------------------------- */
+
+int config_stage(struct config_key *key, const char *text, struct config_change *ret,
+                 struct error *error)
+{
+    struct option_value value = {0};
+    char canonical[OPTION_TEXT_MAX], *copy;
+    int rc = config_row_parse(&key->row, text, &value, error);
+
+    if (rc != 0) return rc;
+    copy = mem_strdup(MEM_CONFIG, option_format(&value, canonical, sizeof canonical));
+    if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    if (value.type == LOOM_OPT_STR) value.as.text = copy;
+    *ret = (struct config_change){key, value, copy};
+    return 0;
+}
+
+void config_swap(struct config_change *change)
+{
+    struct config_key *key = change->key;
+    struct config_change previous = {key, key->value, key->text};
+
+    key->value = change->value;
+    key->text = change->text;
+    if (key->values != NULL) option_store(&key->row.option, key->values, &key->value);
+    *change = previous;
+}
+
+bool config_is_live(const struct config *config, const struct config_key *key)
+{
+    if (key->plugin == NULL) return key->row.apply != NULL;
+    return (key->row.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
+}
+
+int config_verify(struct config *config, struct config_change *changes, size_t n,
+                  struct error *error)
+{
+    const struct config_state *state = config->state;
+    int rc = 0;
+
+    for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
+    for (size_t i = 0; i < state->n_tables && rc == 0; i++)
+        if (state->tables[i]->check != NULL) rc = state->tables[i]->check(config, error);
+    for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
+    return rc;
+}
+
+static int config_announce(const struct config_state *state, const struct config_change *change,
+                           struct error *error)
+{
+    if (state->on_change == NULL) return 0;
+    if (option_equal(&change->value, &change->key->value) && !change->key->row.always_applied)
+        return 0;
+    return state->on_change(state->arg, change->key, error);
+}
+
+int config_commit(struct config *config, struct config_change *changes, size_t n,
+                  enum config_origin origin, size_t *ret_at, struct error *error)
+{
+    int rc = config_verify(config, changes, n, error);
+    enum config_origin were[CONFIG_ROWS_MAX];
+    size_t n_told = 0;
+
+    *ret_at = n - 1;
+    if (rc != 0) return rc;
+    for (size_t i = 0; i < n; i++) {
+        config_swap(&changes[i]);
+        were[i] = changes[i].key->origin;
+        changes[i].key->origin = origin;
+    }
+    while (n_told < n && rc == 0) rc = config_announce(config->state, &changes[n_told++], error);
+    if (rc == 0) return 0;
+    for (size_t i = 0; i < n; i++) {
+        config_swap(&changes[i]);
+        changes[i].key->origin = were[i];
+    }
+    for (size_t i = 0; i < n_told; i++) config_announce(config->state, &changes[i], NULL);
+    *ret_at = n_told - 1;
+    return rc;
+}

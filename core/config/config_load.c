@@ -1,0 +1,207 @@
+/* config_load.c - from tables and sources to a checked configuration with its plugins loaded. */
+#include <stdarg.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/mem.h"
+#include "core/config/config_private.h"
+#include "core/server/config_tls.h"
+#include "core/server/module.h"
+
+/* Lost when memory is short: a warning is not worth refusing to start. */
+void config_warn(struct config *config, const char *format, ...)
+{
+    char text[512];
+    va_list args;
+
+    if (config->n_warnings == CONFIG_WARNINGS_MAX) return;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    config->warnings[config->n_warnings] = mem_strdup(MEM_CONFIG, text);
+    if (config->warnings[config->n_warnings] != NULL) config->n_warnings++;
+}
+
+/* --- keys ------------------------------------------------------------------------------------- */
+
+struct config_key *config_insert_key(struct config_state *state, size_t at,
+                                     const struct config_row *row)
+{
+    struct config_key *keys = state->keys;
+
+    if (state->n_keys == CONFIG_KEYS_MAX) return NULL;
+    memmove(&keys[at + 1], &keys[at], (state->n_keys++ - at) * sizeof *keys);
+    keys[at] = (struct config_key){.row = *row};
+    if (row->section != NULL)
+        snprintf(keys[at].name, sizeof keys[at].name, "%s.%s", row->section, row->option.key);
+    return &keys[at];
+}
+
+void config_drop_key(struct config_state *state)
+{
+    struct config_key *key = &state->keys[--state->n_keys];
+
+    if (key->row.secret && key->text != NULL) explicit_bzero(key->text, strlen(key->text));
+    mem_free(MEM_CONFIG, key->text);
+    mem_free(MEM_CONFIG, key->loaded);
+}
+
+static int config_add_table(struct config *config, const struct config_table *table,
+                            struct error *error)
+{
+    struct config_state *state = config->state;
+    void *values = state->n_tables == 0 ? config : mem_zalloc(MEM_CONFIG, table->values_bytes);
+
+    if (values == NULL) return config_no_memory(error);
+    LOOM_ASSERT(state->n_tables < CONFIG_TABLES_MAX);
+    state->tables[state->n_tables] = table;
+    state->values[state->n_tables++] = values;
+    for (const struct config_row *row = table->rows; row->section != NULL; row++) {
+        size_t at = state->n_rows; /* behind the last key of its section, which tables may share */
+        for (size_t i = 0; i < state->n_rows; i++)
+            if (strcmp(state->keys[i].row.section, row->section) == 0) at = i + 1;
+        if (config_insert_key(state, at, row) == NULL) return config_no_memory(error);
+        state->keys[at].values = values;
+        state->n_rows++;
+    }
+    LOOM_ASSERT(state->n_rows <= CONFIG_ROWS_MAX);
+    return 0;
+}
+
+int config_load_key(struct config_key *key, const struct ini *sources, struct error *error)
+{
+    const char *text = config_source_text(sources, &key->row, &key->origin);
+    bool derived = *text == '\0' && key->row.if_empty != NULL;
+    char of_machine[OPTION_TEXT_MAX];
+    struct config_change change = {0};
+    int rc;
+
+    if (derived) key->row.if_empty(of_machine, (size_t)key->row.option.max + 1);
+    rc = config_stage(key, derived ? of_machine : text, &change, error);
+    if (rc != 0) return rc;
+    config_swap(&change);
+    key->loaded = mem_strdup(MEM_CONFIG, derived ? "" : key->text);
+    return key->loaded ? 0 : config_no_memory(error);
+}
+
+/* --- constants, which only CONFIG knows; false: no memory ------------------------------------- */
+
+static bool config_add_constant(struct config_state *state, struct config_row row, const char *text)
+{
+    if (row.get == NULL) row.get = config_get_plain;
+    struct config_key *key = config_insert_key(state, state->n_keys, &row);
+
+    if (key == NULL) return false;
+    key->text = mem_strdup(MEM_CONFIG, text);
+    return key->text != NULL;
+}
+
+static void get_samples(const struct config *config, const struct config_key *key, char *ret)
+{
+    char name[CONFIG_NAME_MAX];
+
+    snprintf(name, sizeof name, "eviction.%s.samples", config->eviction_plugin->name);
+    key = config_find(config, name);
+    snprintf(ret, OPTION_TEXT_MAX, "%s", key != NULL ? key->text : "0");
+}
+
+static bool config_add_constants(struct config *config)
+{
+    /* Features of Redis that we do not have; tools ask for them. */
+    static const char *const absent[] = {"lazyfree-lazy-eviction",
+                                         "lazyfree-lazy-expire",
+                                         "lazyfree-lazy-server-del",
+                                         "lazyfree-lazy-user-del",
+                                         "lazyfree-lazy-user-flush",
+                                         "activedefrag",
+                                         "daemonize"};
+    /* When Redis changes a value's encoding.  Ours is part of the data, so no node's setting may
+     * decide it; and no reply but OBJECT ENCODING's depends on it. */
+    static const char *const advice[][2] = {
+        {"hash-max-listpack-entries", "128"}, {"hash-max-ziplist-entries", "128"},
+        {"hash-max-listpack-value", "4096"},  {"hash-max-ziplist-value", "4096"},
+        {"zset-max-listpack-entries", "128"}, {"zset-max-ziplist-entries", "128"},
+        {"zset-max-listpack-value", "4096"},  {"zset-max-ziplist-value", "4096"},
+        {"set-max-listpack-entries", "128"},  {"set-max-intset-entries", "128"},
+        {"set-max-listpack-value", "4096"},   {"list-compress-depth", "0"},
+        {"list-max-listpack-size", "128"},    {"list-max-ziplist-size", "128"},
+        {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
+    struct config_state *state = config->state;
+    bool ok = config_add_constant(
+        state, (struct config_row){.redis = "maxmemory-samples", .get = get_samples}, "");
+
+    for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
+        ok = config_add_constant(state, (struct config_row){.redis = absent[i]}, "no");
+    for (size_t i = 0; i < sizeof advice / sizeof *advice && ok; i++)
+        ok = config_add_constant(state, (struct config_row){.redis = advice[i][0], .advice = true},
+                                 advice[i][1]);
+    return ok;
+}
+
+/* --- the whole -------------------------------------------------------------------------------- */
+
+static int config_fill(struct config *config, const struct config_args *args,
+                       char *const *environment, struct error *error)
+{
+    struct config_state *state = config->state;
+    const struct config_table *const *tables = state->tables;
+    int rc = config_add_table(config, &config_core_table, error);
+
+    if (rc == 0) rc = config_add_table(config, &config_tls_table, error);
+    MODULES_EACH (module)
+        if (rc == 0 && module->options != NULL)
+            rc = config_add_table(config, module->options, error);
+    if (rc == 0) rc = config_read_sources(config, args, environment, error);
+    for (size_t i = 0; i < state->n_tables && rc == 0; i++)
+        if (tables[i]->prepare != NULL) rc = tables[i]->prepare(config, environment, error);
+
+    if (rc == 0) rc = config_read_secrets(config, &state->sources, error);
+    if (rc == 0) rc = config_check_rows(config, &state->sources, error);
+    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+        rc = config_load_key(&state->keys[i], &state->sources, error);
+    if (rc == 0) rc = config_verify(config, NULL, 0, error);
+    for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
+        if (tables[i]->warn != NULL) tables[i]->warn(config);
+
+    if (rc == 0) rc = config_choose_plugins(config, error);
+    if (rc == 0) rc = config_read_plugin_variables(config, environment, error);
+    if (rc == 0) rc = config_read_secrets(config, &state->sources, error); /* theirs */
+    if (rc == 0) rc = config_check_plugins(config, &state->sources, error);
+    if (rc == 0 && !config_add_constants(config)) rc = config_no_memory(error);
+    if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0) rc = config_check_chosen(config, error);
+    state->is_loaded = true;
+    return rc;
+}
+
+int config_load(const struct config_args *args, char *const *environment, struct config **ret,
+                struct error *error)
+{
+    static char *const none[] = {NULL};
+    struct config *config = mem_zalloc(MEM_CONFIG, sizeof *config + sizeof *config->state);
+    int rc;
+
+    if (config == NULL) return config_no_memory(error);
+    config->state = (void *)(config + 1);
+    pthread_mutex_init(&config->state->lock, NULL);
+    if (getcwd(config->state->folder, PATH_MAX) == NULL) strcpy(config->state->folder, "/");
+    rc = config_fill(config, args, environment ? environment : none, error);
+    if (rc == 0) *ret = config;
+    else config_free(config);
+    return rc;
+}
+
+void config_free(struct config *config)
+{
+    if (config == NULL) return;
+    struct config_state *state = config->state;
+
+    registry_destroy(config->registry);
+    for (size_t i = 0; i < config->n_warnings; i++) mem_free(MEM_CONFIG, config->warnings[i]);
+    while (state->n_keys > 0) config_drop_key(state);
+    for (size_t i = 1; i < state->n_tables; i++) mem_free(MEM_CONFIG, state->values[i]);
+    for (size_t i = 0; i < REGISTRY_PLUGINS_MAX; i++) mem_free(MEM_CONFIG, state->plugins[i]);
+    ini_free(&state->sources);
+    pthread_mutex_destroy(&state->lock);
+    mem_free(MEM_CONFIG, config);
+}

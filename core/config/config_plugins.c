@@ -1,0 +1,269 @@
+/* config_plugins.c - which plugins the settings choose, and the keys of each that is loaded. */
+#include <string.h>
+#include <strings.h>
+
+#include "core/base/mem.h"
+#include "core/base/metric.h"
+#include "core/config/config_private.h"
+#include "core/plugin/host.h"
+#include "core/server/trial.h"
+
+#define VOLATILE "volatile-"
+#define ALLKEYS "allkeys-"
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,
+                     const struct loom_option *option, struct error *error)
+{
+    const struct config_row row = {.section = plugin->section,
+                                   .option = *option,
+                                   .secret = (option->flags & LOOM_SECRET) != 0};
+    struct config_key *key = config_insert_key(config->state, config->state->n_keys, &row);
+
+    if (key == NULL)
+        return error_set(error, LOOM_E_LIMIT, "more than %d settings in all", CONFIG_KEYS_MAX);
+    key->plugin = plugin;
+    int rc = config_load_key(key, &config->state->sources, error);
+
+    if (rc != 0) config_drop_key(config->state);
+    else own->n_keys++;
+    return rc;
+}
+
+int config_adopt_plugins(struct config *config, struct error *error)
+{
+    struct config_state *state = config->state;
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+        size_t n = options_count(plugin->options);
+        struct config_plugin *own = state->plugins[i];
+
+        if (own == NULL) {
+            own = mem_zalloc(MEM_CONFIG, sizeof *own + n * sizeof *own->settings);
+            if ((state->plugins[i] = own) == NULL) return config_no_memory(error);
+            own->first_key = state->n_keys;
+        }
+        while (rc == 0 && own->n_keys < n)
+            rc = adopt_key(config, plugin, own, &plugin->options[own->n_keys], error);
+    }
+    return rc;
+}
+
+const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
+                                             const char *name, size_t *ret_n)
+{
+    const struct config_state *state = config->state;
+    struct config_plugin *own = NULL;
+
+    *ret_n = 0;
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+
+        if (plugin->kind == kind && strcmp(plugin->name, name) == 0) own = state->plugins[i];
+    }
+    for (size_t i = 0; own != NULL && i < own->n_keys; i++) {
+        const struct config_key *key = &state->keys[own->first_key + i];
+        const struct ini_entry *entry =
+            ini_find(&state->sources, key->row.section, key->row.option.key);
+
+        if (key->origin == CONFIG_FROM_DEFAULT) continue;
+        own->settings[(*ret_n)++] = (struct option_setting){
+            key->row.option.key, key->text,
+            entry != NULL && key->origin != CONFIG_FROM_CLIENT ? entry->place : "at run time"};
+    }
+    return *ret_n > 0 ? own->settings : NULL;
+}
+
+int config_check_plugin(const struct config *config, const struct plugin *plugin,
+                        struct error *error)
+{
+    size_t n;
+    const struct option_setting *settings = config_settings(config, plugin->kind, plugin->name, &n);
+
+    return plugin_check(plugin, settings, n, error);
+}
+
+static bool is_among(const struct plugin *plugin, const struct plugin *const *all, size_t n)
+{
+    while (n-- > 0)
+        if (all[n] == plugin) return true;
+    return false;
+}
+
+bool config_uses(const struct config *config, const struct plugin *plugin)
+{
+    return plugin == config->storage_plugin || plugin == config->eviction_plugin ||
+           plugin == config->discovery_plugin ||
+           is_among(plugin, config->exporter_plugins, config->n_exporters) ||
+           is_among(plugin, config->command_plugins, config->n_commands);
+}
+
+int config_load_plugin(struct config *config, enum plugin_kind kind, const char *name,
+                       const struct plugin **ret, struct error *error)
+{
+    int rc = registry_find(config->registry, kind, name, ret, error);
+
+    /* At the start the keys come last, when the environment has had its say. */
+    return rc == 0 && config->state->is_loaded ? config_adopt_plugins(config, error) : rc;
+}
+
+static bool is_listed(const char *files, const char *file)
+{
+    char listed[PATH_MAX];
+
+    while (config_next_word(&files, listed, sizeof listed))
+        if (strcmp(listed, file) == 0) return true;
+    return false;
+}
+
+int config_load_file(struct config *config, const char *file, struct error *error)
+{
+    struct config_key *key = config_find(config, "plugins.load");
+    char files[OPTION_TEXT_MAX + PATH_MAX];
+    struct config_change change = {0};
+
+    snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
+    if (!is_listed(key->text, file) && config_stage(key, files, &change, error) != 0)
+        return error_wrap(error, "%s cannot be added to [plugins] load", file);
+    int rc = registry_load(config->registry, file, error);
+
+    if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0 && change.key != NULL) {
+        config_swap(&change);
+        key->origin = CONFIG_FROM_CLIENT;
+    }
+    mem_free(MEM_CONFIG, change.text);
+    return rc;
+}
+
+/* ---- Redis' names of policies ---------------------------------------------------------------- */
+
+const char *config_policy_of_redis(const char *name)
+{
+    if (strcasecmp(name, "noeviction") == 0) return "none";
+    if (strcasecmp(name, ALLKEYS "lru") == 0) return "lru_sampled";
+    return strncasecmp(name, ALLKEYS, strlen(ALLKEYS)) == 0 ? name + strlen(ALLKEYS) : name;
+}
+
+const char *config_policy_plugin(const char *policy)
+{
+    bool only_expiring = strncmp(policy, VOLATILE, strlen(VOLATILE)) == 0;
+
+    return only_expiring ? policy + strlen(VOLATILE) : config_policy_of_redis(policy);
+}
+
+int config_find_policy(struct config *config, const struct plugin **ret, bool *ret_only_expiring,
+                       struct error *error)
+{
+    const char *name = config->eviction.policy;
+
+    *ret_only_expiring = strncmp(name, VOLATILE, strlen(VOLATILE)) == 0;
+    return config_load_plugin(config, PLUGIN_EVICTION, config_policy_plugin(name), ret, error);
+}
+
+const char *config_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES])
+{
+    snprintf(ret, CONFIG_POLICY_BYTES, "%s%s", METRIC_READ(config->only_expiring) ? VOLATILE : "",
+             __atomic_load_n(&config->eviction_plugin, __ATOMIC_ACQUIRE)->name);
+    return ret;
+}
+
+const char *config_redis_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES])
+{
+    static const char *const names[] = {"noeviction", ALLKEYS "lru", ALLKEYS "lfu",
+                                        ALLKEYS "random"};
+
+    config_policy(config, ret);
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(config_policy_of_redis(names[i]), ret) == 0) return names[i];
+    return ret;
+}
+
+/* ---- choosing -------------------------------------------------------------------------------- */
+
+static int choose_list(struct config *config, enum plugin_kind kind, const char *names, size_t max,
+                       const struct plugin **ret, size_t *ret_n, struct error *error)
+{
+    char name[OPTION_KEY_MAX + 16];
+
+    for (*ret_n = 0; config_next_word(&names, name, sizeof name); ++*ret_n) {
+        if (*ret_n == max)
+            return error_set(error, LOOM_E_CONFIG, "expected at most %zu %ss", max,
+                             plugin_kind_noun(kind));
+        int rc = config_load_plugin(config, kind, name, &ret[*ret_n], error);
+
+        if (rc != 0) return rc;
+        if (is_among(ret[*ret_n], ret, *ret_n))
+            return error_set(error, LOOM_E_CONFIG, "expected each %s once", plugin_kind_noun(kind));
+    }
+    return 0;
+}
+
+/* vet_node_wide - one that is not in use yet is tried in a process of its own. */
+static int vet_node_wide(const struct config *c, const struct plugin *plugin, struct error *error)
+{
+    size_t n;
+    const struct option_setting *settings = config_settings(c, plugin->kind, plugin->name, &n);
+    int rc = plugin_check(plugin, settings, n, error);
+
+    return rc != 0 || config_uses(c, plugin) ? rc : trial_run(plugin, settings, n, error);
+}
+
+int config_choose_node_wide(struct config *c, struct error *error)
+{
+    const struct plugin *discovery, *exporters[CONFIG_EXPORTERS_MAX];
+    size_t n;
+    int rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &discovery, error);
+
+    if (rc == 0) rc = vet_node_wide(c, discovery, error);
+    if (rc == 0)
+        rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX, exporters,
+                         &n, error);
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = vet_node_wide(c, exporters[i], error);
+    if (rc != 0) return rc;
+    c->discovery_plugin = discovery;
+    c->n_exporters = n;
+    for (size_t i = 0; i < n; i++) c->exporter_plugins[i] = exporters[i];
+    return 0;
+}
+
+int config_choose_plugins(struct config *c, struct error *error)
+{
+    const char *files = c->plugins.load;
+    char file[PATH_MAX];
+    int rc = registry_create(c->plugins.path, &c->registry, error);
+
+    if (rc == LOOM_E_CONFIG) return config_blame(c, "plugins.path", rc, error);
+    while (rc == 0 && config_next_word(&files, file, sizeof file))
+        rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
+    if (rc != 0) return rc;
+    if (strcmp(c->storage.backend, "memory") != 0 &&
+        (rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error)))
+        return config_blame(c, "storage.backend", rc, error);
+    if ((rc = config_find_policy(c, &c->eviction_plugin, &c->only_expiring, error)))
+        return config_blame(c, "eviction.policy", rc, error);
+    if ((rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &c->discovery_plugin,
+                                 error)))
+        return config_blame(c, "discovery.plugin", rc, error);
+    if ((rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX,
+                          c->exporter_plugins, &c->n_exporters, error)))
+        return config_blame(c, "exporter.plugins", rc, error);
+    rc = choose_list(c, PLUGIN_COMMAND, c->plugins.commands, CONFIG_COMMANDS_MAX,
+                     c->command_plugins, &c->n_commands, error);
+    return config_blame(c, "plugins.commands", rc, error);
+}
+
+int config_check_chosen(const struct config *config, struct error *error)
+{
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+
+        if (config_uses(config, plugin)) rc = config_check_plugin(config, plugin, error);
+    }
+    return rc;
+}

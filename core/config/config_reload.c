@@ -1,0 +1,125 @@
+/* config_reload.c - SIGHUP: the file is read again, and what differs is applied or reported. */
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/config/config_private.h"
+
+struct reload {
+    struct config *config;
+    struct ini sources; /* the file as it is now, the rest as it was at the start */
+    struct config_change changes[CONFIG_KEYS_MAX]; /* keys that the sources give another value */
+    enum config_origin origins[CONFIG_KEYS_MAX];
+    size_t n;
+    void (*said)(void *arg, enum loom_log_level level, const char *sentence);
+    void *arg;
+};
+
+/* All live changes together must make sense before the first is applied. */
+static int reload_stage(struct reload *r, struct error *error)
+{
+    struct config_change live[CONFIG_ROWS_MAX];
+    size_t n_live = 0;
+
+    const struct config_state *state = r->config->state;
+
+    /* From the plugins' keys on: a plugin that is chosen anew starts with its new settings. */
+    for (size_t i = 0; i < state->n_keys; i++) {
+        struct config_key *key = &r->config->state->keys[(state->n_rows + i) % state->n_keys];
+        if (key->row.section == NULL) continue;
+        struct config_change *change = &r->changes[r->n];
+        const char *text = config_source_text(&r->sources, &key->row, &r->origins[r->n]);
+        int rc = config_stage(key, text, change, error);
+        if (rc != 0) return rc;
+        if (strcmp(change->text, key->loaded) == 0) {
+            /* A required option may be given the very value of its example. */
+            if (key->plugin != NULL && key->origin == CONFIG_FROM_DEFAULT)
+                key->origin = r->origins[r->n];
+            mem_free(MEM_CONFIG, change->text);
+            continue;
+        }
+        if (key->row.apply != NULL) live[n_live++] = *change;
+        r->n++;
+    }
+    return config_verify(r->config, live, n_live, error);
+}
+
+/* How many changes, from this one on, make sense only together: a certificate and its key. */
+static size_t reload_span(const struct reload *r, size_t first)
+{
+    size_t end = first;
+
+    while (end < r->n && r->changes[end].key->row.with_section) end++;
+    return end > first ? end - first : 1;
+}
+
+/* LOOM_E_NOMEM only: a refusal is reported, and the next reload tries again. */
+static int reload_apply(struct reload *r, size_t first, size_t n, struct error *error)
+{
+    struct config_change *changes = &r->changes[first];
+    enum loom_log_level level = LOOM_LOG_WARN;
+    const char *outcome = "needs a restart";
+    struct error why = {0};
+    char sentence[768];
+    size_t at;
+
+    if (config_is_live(r->config, changes->key)) {
+        int rc = config_commit(r->config, changes, n, r->origins[first], &at, &why);
+        level = rc == 0 ? LOOM_LOG_INFO : LOOM_LOG_ERROR;
+        outcome = rc == 0 ? "is applied" : "is not applied: ";
+    }
+    for (size_t i = 0; i < n; i++) {
+        struct config_key *key = changes[i].key;
+        const char *text = level == LOOM_LOG_INFO ? key->text : changes[i].text;
+
+        snprintf(sentence, sizeof sentence, "[%s] %s = %.200s %s%.300s", key->row.section,
+                 key->row.option.key, key->row.secret ? "***" : text, outcome, why.text);
+        r->said(r->arg, level, sentence);
+        if (level != LOOM_LOG_INFO) continue;
+        char *loaded = mem_strdup(MEM_CONFIG, text);
+
+        if (loaded == NULL) return config_no_memory(error);
+        mem_free(MEM_CONFIG, key->loaded);
+        key->loaded = loaded;
+    }
+    return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
+}
+
+void config_on_reload(struct config *config, struct server *server)
+{
+    config->state->server = server;
+}
+
+int config_reload(struct config *config,
+                  void (*said)(void *arg, enum loom_log_level level, const char *sentence),
+                  void *arg, struct error *error)
+{
+    const struct ini *at_start = &config->state->sources;
+    struct reload r = {.config = config, .said = said, .arg = arg};
+    int rc;
+
+    config_lock(config);
+    rc = at_start->file ? ini_load(at_start->file, &r.sources, error) : 0;
+    for (size_t i = 0; i < at_start->n && rc == 0; i++)
+        if (at_start->entries[i].rank != CONFIG_FROM_FILE &&
+            at_start->entries[i].line != CONFIG_SECRET_LINE)
+            rc = ini_add(&r.sources, &at_start->entries[i], error);
+    if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
+    if (rc == 0) rc = config_check_rows(config, &r.sources, error);
+    if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
+    if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0) rc = reload_stage(&r, error);
+    for (size_t i = 0; i < r.n && rc == 0; i += reload_span(&r, i))
+        rc = reload_apply(&r, i, reload_span(&r, i), error);
+    for (size_t i = 0; i < config->state->n_tables && rc == 0; i++) {
+        const struct config_table *table = config->state->tables[i];
+        struct error why;
+
+        if (table->reloaded != NULL && config->state->server != NULL &&
+            table->reloaded(config->state->server, &r.sources, &why) != 0)
+            said(arg, LOOM_LOG_ERROR, why.text);
+    }
+    config_unlock(config);
+    for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);
+    ini_free(&r.sources);
+    return rc;
+}

@@ -1,0 +1,135 @@
+/* config_rewrite.c - CONFIG REWRITE: what clients changed goes into the file, and nothing else of
+ * the file changes.
+ *
+ * A key that has a line keeps the line, its indentation and its comment.  Another goes to the end
+ * of its section, or into a new section at the end of the file.  The new text is read back before
+ * it replaces the old one: a value that an INI file cannot hold is refused, not garbled. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/disk.h"
+#include "core/base/mem.h"
+#include "core/config/config_private.h"
+
+#define LINE_MAX_BYTES (OPTION_TEXT_MAX + 256) /* what one key adds, a new section included */
+
+struct draft {
+    char *at; /* room for the largest file, and a line for each key */
+    size_t bytes;
+};
+
+/* Put text in the place of old, which lies in the draft. */
+static void draft_replace(struct draft *draft, struct slice old, const char *text)
+{
+    size_t offset = (size_t)(old.at - draft->at), n = strlen(text);
+
+    memmove(draft->at + offset + n, old.at + old.bytes, draft->bytes - offset - old.bytes);
+    memcpy(draft->at + offset, text, n);
+    draft->bytes = draft->bytes - old.bytes + n;
+}
+
+static void draft_set(struct draft *draft, const struct config_key *key)
+{
+    const char *name = key->row.option.key, *section_end = NULL, *at;
+    char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
+    struct slice rest = slice_of(draft->at, draft->bytes);
+    bool in_section = false;
+
+    snprintf(header, sizeof header, "[%s]", key->row.section);
+    snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
+    while (rest.bytes > 0) {
+        struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
+        size_t n = 0;
+        if (line.bytes > 0 && *line.at == '[') in_section = slice_equal_text(line, header);
+        /* Blank lines stay behind a new key, comments before it. */
+        if (!in_section || line.at == whole.at + whole.bytes) continue;
+        section_end = rest.at;
+        while (n < line.bytes && line.at[n] != '=' && line.at[n] != ':') n++;
+        if (!slice_equal_text(ini_strip(slice_of(line.at, n)), name)) continue;
+        draft_replace(draft, line, setting);
+        return;
+    }
+    at = section_end ? section_end : rest.at;
+    const char *line_end = at > draft->at && at[-1] != '\n' ? "\n" : "";
+    const char *gap = at > draft->at ? "\n" : "";
+
+    if (section_end != NULL) snprintf(added, sizeof added, "%s%s\n", line_end, setting);
+    else snprintf(added, sizeof added, "%s%s%s\n%s\n", line_end, gap, header, setting);
+    draft_replace(draft, slice_of(at, 0), added);
+}
+
+/* The proof: an INI reader finds every changed value in the new text. */
+static int draft_read_back(const struct draft *draft, const struct config_state *state,
+                           struct error *error)
+{
+    struct ini ini = {0};
+    int rc = ini_load_text(state->sources.file, draft->at, draft->bytes, &ini, error);
+
+    for (size_t i = 0; i < state->n_keys && rc == 0; i++) {
+        const struct config_key *key = &state->keys[i];
+        if (key->origin != CONFIG_FROM_CLIENT) continue;
+        const struct ini_entry *entry = ini_find(&ini, key->row.section, key->row.option.key);
+        if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "the value of [%s] %s cannot be written into an INI file: a blank at either "
+                       "end, or a ';' behind a blank, would be lost",
+                       key->row.section, key->row.option.key);
+    }
+    ini_free(&ini);
+    return rc;
+}
+
+static int draft_install(const struct draft *draft, const char *path, struct error *error)
+{
+    const char *step;
+    int rc = disk_rewrite(path, draft->at, draft->bytes, &step);
+
+    if (rc == 0) return 0;
+    return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", step, path, strerror(-rc));
+}
+
+/* From now on the value is the file's: unless the environment or the command line says otherwise,
+ * a reload finds it unchanged. */
+static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
+{
+    if (key->origin != CONFIG_FROM_CLIENT) return 0;
+    const struct ini_entry *entry = ini_find(sources, key->row.section, key->row.option.key);
+
+    if (entry == NULL || entry->rank == CONFIG_FROM_FILE) {
+        char *copy = mem_strdup(MEM_CONFIG, key->text);
+        if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+        mem_free(MEM_CONFIG, key->loaded);
+        key->loaded = copy;
+    }
+    key->origin = CONFIG_FROM_FILE;
+    return 0;
+}
+
+int config_rewrite(struct config *config, struct error *error)
+{
+    struct config_state *state = config->state;
+    const char *file = config_file(config);
+    struct draft draft = {0};
+    char path[PATH_MAX];
+    int rc;
+
+    if (file == NULL)
+        return error_set(error, LOOM_E_UNSUPPORTED,
+                         "the node was started without a configuration file");
+    if (realpath(file, path) == NULL)
+        return error_set(error, LOOM_E_IO, "cannot find %.300s: %s", file, strerror(errno));
+    draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + CONFIG_KEYS_MAX * LINE_MAX_BYTES);
+    if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    config_lock(config);
+    rc = ini_read(path, draft.at, &draft.bytes, error);
+    for (size_t i = 0; i < state->n_keys && rc == 0; i++)
+        if (state->keys[i].origin == CONFIG_FROM_CLIENT) draft_set(&draft, &state->keys[i]);
+    if (rc == 0) rc = draft_read_back(&draft, state, error);
+    if (rc == 0) rc = draft_install(&draft, path, error);
+    for (size_t i = 0; i < state->n_keys && rc == 0; i++)
+        rc = rewrite_adopt(&state->keys[i], &state->sources, error);
+    config_unlock(config);
+    mem_free(MEM_CONFIG, draft.at);
+    return rc;
+}

@@ -1,0 +1,73 @@
+/* config_secret.c - secrets from files: every secret KEY, a plugin's too, has a KEY_file.
+ *
+ * Such an entry of the sources brings one for KEY, with the file's text, and is passed over by all
+ * else.  KEY_file is no key: a client can neither read it nor make the node read a file.
+ */
+#include <string.h>
+
+#include "core/base/secret.h"
+#include "core/config/config_private.h"
+
+#define SUFFIX "_file"
+
+/* key_before_suffix - "requirepass" of "requirepass_file". */
+static bool key_before_suffix(const char *key, char ret[CONFIG_NAME_MAX])
+{
+    size_t n = strlen(key);
+
+    if (n < sizeof SUFFIX || strcmp(key + n - strlen(SUFFIX), SUFFIX) != 0) return false;
+    snprintf(ret, CONFIG_NAME_MAX, "%.*s", (int)(n - strlen(SUFFIX)), key);
+    return true;
+}
+
+bool config_names_secret_file(const struct plugin *plugin, const char *key)
+{
+    char own[CONFIG_NAME_MAX];
+    const struct loom_option *option =
+        key_before_suffix(key, own) ? options_find(plugin->options, own) : NULL;
+
+    return option != NULL && (option->flags & LOOM_SECRET) && !options_find(plugin->options, key);
+}
+
+bool config_is_secret_file(const struct config *config, const struct ini_entry *entry)
+{
+    char own[CONFIG_NAME_MAX];
+    const struct plugin *plugin;
+    enum plugin_kind kind;
+    const char *plugin_name = config_section_plugin(entry->section, &kind);
+
+    if (!key_before_suffix(entry->key, own)) return false;
+    if (plugin_name != NULL)
+        return config->registry != NULL &&
+               registry_find(config->registry, kind, plugin_name, &plugin, &(struct error){0}) ==
+                   0 &&
+               config_names_secret_file(plugin, entry->key);
+    const struct config_key *key = config_find_in(config, entry->section, own);
+
+    return key != NULL && key->row.secret && !config_find_in(config, entry->section, entry->key);
+}
+
+int config_read_secrets(const struct config *config, struct ini *sources, struct error *error)
+{
+    int rc = 0;
+
+    for (size_t i = 0; i < sources->n && rc == 0; i++) {
+        const struct ini_entry *entry = &sources->entries[i];
+        char own[CONFIG_NAME_MAX], text[OPTION_TEXT_MAX];
+
+        if (!key_before_suffix(entry->key, own) || !config_is_secret_file(config, entry)) continue;
+        const struct ini_entry *plain = ini_find(sources, entry->section, own);
+        /* Beside it, KEY holds unless it is empty: that is what CONFIG REWRITE has written. */
+        bool is_outranked = plain != NULL && plain->rank >= entry->rank && *plain->value != '\0';
+
+        rc = is_outranked ? 0 : secret_read(entry->value, text, sizeof text, error);
+        if (rc != 0) error_wrap(error, "%.150s: [%s] %s", entry->place, entry->section, entry->key);
+        if (rc == 0 && !is_outranked)
+            rc = ini_add(sources,
+                         &(struct ini_entry){entry->section, own, text, entry->place, entry->rank,
+                                             CONFIG_SECRET_LINE},
+                         error);
+        explicit_bzero(text, sizeof text);
+    }
+    return rc;
+}

@@ -1,0 +1,287 @@
+/* config_sources.c - what the file, the environment and the command line say: one list of texts,
+ * each with its place and rank.  Outranked entries are checked too: an override may go away. */
+#include <ctype.h>
+#include <string.h>
+
+#include "core/config/config_private.h"
+
+#define PREFIX "LOOMCACHE_"
+#define STARTS(text, literal) (strncmp(text, literal, sizeof literal - 1) == 0)
+
+const char *config_source_text(const struct ini *sources, const struct config_row *row,
+                               enum config_origin *ret_origin)
+{
+    const struct ini_entry *entry = ini_find(sources, row->section, row->option.key);
+
+    *ret_origin = entry ? (enum config_origin)entry->rank : CONFIG_FROM_DEFAULT;
+    return entry ? entry->value : row->option.preset;
+}
+
+const struct ini *config_sources(const struct config *config) { return &config->state->sources; }
+
+int config_imply(struct config *config, const char *name, const char *value, const char *place,
+                 struct error *error)
+{
+    const struct config_row *row = &config_find(config, name)->row;
+    struct ini_entry entry = {row->section, row->option.key, value, place, CONFIG_FROM_DEFAULT, 0};
+
+    return ini_add(&config->state->sources, &entry, error);
+}
+
+int config_blame(const struct config *config, const char *name, int rc, struct error *error)
+{
+    const struct config_key *key = config_find(config, name);
+    const char *section = key->row.section, *own = key->row.option.key;
+    const struct ini_entry *entry = ini_find(&config->state->sources, section, own);
+
+    if (rc != 0) option_wrap(error, entry ? entry->place : "default", section, own, key->text);
+    return rc;
+}
+
+/* --- the environment -------------------------------------------------------------------------- */
+
+struct variable {
+    char name[CONFIG_NAME_MAX], place[CONFIG_NAME_MAX + 16];
+    const char *value;
+    bool service_link;            /* "tcp://...", which Kubernetes sets for some Service */
+    const struct config_row *row; /* NULL: it sets no row */
+    char key[OPTION_KEY_MAX + 8]; /* the row's, or that of its file: config_secret.c */
+};
+
+/* false: not a variable of the configuration. */
+static bool variable_parse(const struct config_state *state, const char *text, struct variable *ret)
+{
+    const char *equals = strchr(text, '=');
+    char name[CONFIG_NAME_MAX];
+
+    if (equals == NULL || !STARTS(text, PREFIX)) return false;
+    /* Kubernetes sets the first two for a Service named loomcache; env discovery reads the rest. */
+    if (STARTS(text, PREFIX "SERVICE_") || STARTS(text, PREFIX "PORT") ||
+        STARTS(text, PREFIX "NODES=") || STARTS(text, PREFIX "SEEDS="))
+        return false;
+    *ret = (struct variable){.value = equals + 1, .service_link = STARTS(equals, "=tcp://")};
+    snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
+    snprintf(ret->place, sizeof ret->place, "environment %.*s", (int)(equals - text), text);
+    for (size_t i = 0; i < state->n_rows && !ret->service_link; i++) {
+        const struct config_row *row = &state->keys[i].row;
+        option_env_name(row->section, row->option.key, name, sizeof name);
+        if (strncmp(name, ret->name, strlen(name)) != 0) continue;
+        const char *rest = ret->name + strlen(name);
+
+        if (*rest != '\0' && !(row->secret && strcmp(rest, "_FILE") == 0)) continue;
+        ret->row = row;
+        snprintf(ret->key, sizeof ret->key, "%s%s", row->option.key, *rest != '\0' ? "_file" : "");
+    }
+    return true;
+}
+
+static int variable_add(struct config *config, const struct variable *var, const char *section,
+                        const char *key, struct error *error)
+{
+    struct ini_entry entry = {section, key, var->value, var->place, CONFIG_FROM_ENVIRONMENT, 0};
+
+    return ini_add(&config->state->sources, &entry, error);
+}
+
+static void variable_warn_unknown(struct config *config, const char *unknown)
+{
+    char name[CONFIG_NAME_MAX], near[CONFIG_NAME_MAX] = "";
+
+    for (size_t i = 0; i < config->state->n_rows; i++) {
+        const struct config_row *row = &config->state->keys[i].row;
+        option_env_name(row->section, row->option.key, name, sizeof name);
+        bytes_suggest(unknown, name, near, sizeof near);
+    }
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+        for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++)
+            bytes_suggest(unknown, option_env_name(plugin->section, o->key, name, sizeof name),
+                          near, sizeof near);
+    }
+    bytes_suggest(unknown, PREFIX "NODES", near, sizeof near);
+    bytes_suggest(unknown, PREFIX "SEEDS", near, sizeof near);
+    config_warn(config, "the environment variable %s is not known and is ignored%s%s%s", unknown,
+                DID_YOU_MEAN(near));
+}
+
+/* EVICTION_LRU_SAMPLED_SAMPLES: which of its underscores ends the plugin's name?  The one where
+ * there is a plugin that has the rest as a key. */
+static int variable_add_for_plugin(struct config *config, const struct variable *var,
+                                   struct error *error)
+{
+    char lower[CONFIG_NAME_MAX] = "", *name = lower + strlen(PREFIX);
+    const struct plugin *plugin;
+    enum plugin_kind kind;
+
+    for (size_t i = 0; var->name[i] != '\0'; i++) lower[i] = (char)tolower((uint8_t)var->name[i]);
+    bool has_kind = plugin_kind_of(strsep(&name, "_"), &kind) && name != NULL;
+
+    for (size_t end = has_kind ? strlen(name) : 0; end-- > 0;) {
+        const char *key = name + end + 1;
+        if (name[end] != '_') continue;
+        name[end] = '\0';
+        if (registry_has(config->registry, kind, name)) {
+            int rc = registry_find(config->registry, kind, name, &plugin, error);
+            if (rc != 0) {
+                error_wrap(error, "%s", var->place);
+                return rc;
+            }
+            if (options_find(plugin->options, key) != NULL || config_names_secret_file(plugin, key))
+                return variable_add(config, var, plugin->section, key, error);
+        }
+        name[end] = '_';
+    }
+    variable_warn_unknown(config, var->name);
+    return 0;
+}
+
+int config_read_plugin_variables(struct config *config, char *const *environment,
+                                 struct error *error)
+{
+    struct variable var;
+    int rc = 0;
+
+    for (; *environment != NULL && rc == 0; environment++) {
+        if (!variable_parse(config->state, *environment, &var) || var.row != NULL) continue;
+        if (!var.service_link) rc = variable_add_for_plugin(config, &var, error);
+        else
+            config_warn(config,
+                        "the environment variable %s is ignored: its value is what Kubernetes sets "
+                        "for a Service; name the Service otherwise, or set enableServiceLinks: "
+                        "false",
+                        var.name);
+    }
+    return rc;
+}
+
+/* --- all three -------------------------------------------------------------------------------- */
+
+/* "eviction.s3fifo.small_ratio=0.1": the key is what stands behind the last dot. */
+static int config_read_set(struct ini *sources, const char *set, struct error *error)
+{
+    const char *equals = strchr(set, '=');
+    const char *dot = equals ? memrchr(set, '.', (size_t)(equals - set)) : NULL;
+    char section[2 * OPTION_KEY_MAX], key[OPTION_KEY_MAX];
+
+    if (dot == NULL || dot == set || equals == dot + 1 || (size_t)(dot - set) >= sizeof section ||
+        equals - dot > OPTION_KEY_MAX)
+        return error_set(error, LOOM_E_CONFIG,
+                         "command line: --set %s: expected section.key=value, such as "
+                         "--set server.port=7654",
+                         PRINTABLE(64, set));
+    snprintf(section, sizeof section, "%.*s", (int)(dot - set), set);
+    snprintf(key, sizeof key, "%.*s", (int)(equals - dot - 1), dot + 1);
+    struct ini_entry entry = {section, key, equals + 1, "command line", CONFIG_FROM_COMMAND_LINE,
+                              0};
+
+    return ini_add(sources, &entry, error);
+}
+
+int config_read_sources(struct config *config, const struct config_args *args,
+                        char *const *environment, struct error *error)
+{
+    int rc = args->file ? ini_load(args->file, &config->state->sources, error) : 0;
+    struct variable var;
+
+    for (; *environment != NULL && rc == 0; environment++)
+        if (variable_parse(config->state, *environment, &var) && var.row != NULL)
+            rc = variable_add(config, &var, var.row->section, var.key, error);
+    for (size_t i = 0; i < args->n_sets && rc == 0; i++)
+        rc = config_read_set(&config->state->sources, args->sets[i], error);
+    return rc;
+}
+
+/* --- checks ----------------------------------------------------------------------------------- */
+
+const char *config_section_plugin(const char *section, enum plugin_kind *ret_kind)
+{
+    const char *dot = strchr(section, '.');
+    char kind[16];
+
+    if (dot == NULL || dot[1] == '\0') return NULL;
+    snprintf(kind, sizeof kind, "%.*s", (int)(dot - section), section);
+    return plugin_kind_of(kind, ret_kind) ? dot + 1 : NULL;
+}
+
+static int section_unknown(const struct config_state *state, const struct ini_entry *entry,
+                           struct error *error)
+{
+    char shown[64], near[CONFIG_NAME_MAX] = "";
+
+    for (size_t i = 0; i < state->n_rows; i++)
+        bytes_suggest(entry->section, state->keys[i].row.section, near, sizeof near);
+    option_printable(entry->section, shown, sizeof shown);
+    if (*near != '\0')
+        return error_set(error, LOOM_E_CONFIG, "%.200s: unknown section [%s]; did you mean [%s]?",
+                         entry->place, shown, near);
+    return error_set(error, LOOM_E_CONFIG,
+                     "%.200s: unknown section [%s]; a plugin's is [eviction.<name>], "
+                     "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
+                     entry->place, shown);
+}
+
+static int config_check_entry(const struct config_state *state, const struct ini_entry *entry,
+                              struct error *error)
+{
+    const struct config_row *found = NULL;
+    char near[CONFIG_NAME_MAX] = "";
+    struct option_value value;
+    bool has_section = false;
+
+    for (size_t i = 0; i < state->n_tables; i++) {
+        const struct config_table *table = state->tables[i];
+
+        if (table->open_section == NULL || strcmp(table->open_section, entry->section) != 0)
+            continue;
+        if (table->check_entry(entry, error) == 0) return 0;
+        option_wrap(error, entry->place, entry->section, entry->key, "***");
+        return LOOM_E_CONFIG;
+    }
+    for (size_t i = 0; i < state->n_rows; i++) {
+        const struct config_row *row = &state->keys[i].row;
+        if (strcmp(row->section, entry->section) != 0) continue;
+        has_section = true;
+        if (strcmp(row->option.key, entry->key) == 0) found = row;
+        else bytes_suggest(entry->key, row->option.key, near, sizeof near);
+    }
+    if (!has_section) return section_unknown(state, entry, error);
+    if (found == NULL && *near != '\0')
+        error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    else if (found == NULL)
+        error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all of them");
+    else if (config_row_parse(found, entry->value, &value, error) == 0) return 0;
+    option_wrap(error, entry->place, entry->section, entry->key,
+                found != NULL && found->secret ? "***" : entry->value);
+    return LOOM_E_CONFIG;
+}
+
+int config_check_rows(const struct config *config, const struct ini *sources, struct error *error)
+{
+    enum plugin_kind kind;
+    int rc = 0;
+
+    for (size_t i = 0; i < sources->n && rc == 0; i++)
+        if (config_section_plugin(sources->entries[i].section, &kind) == NULL &&
+            !config_is_secret_file(config, &sources->entries[i]))
+            rc = config_check_entry(config->state, &sources->entries[i], error);
+    return rc;
+}
+
+int config_check_plugins(const struct config *config, const struct ini *sources,
+                         struct error *error)
+{
+    const struct plugin *plugin;
+    enum plugin_kind kind;
+    int rc = 0;
+
+    for (size_t i = 0; i < sources->n && rc == 0; i++) {
+        const struct ini_entry *entry = &sources->entries[i];
+        const struct option_setting setting = {entry->key, entry->value, entry->place};
+        const char *name = config_section_plugin(entry->section, &kind);
+        if (name == NULL || config_is_secret_file(config, entry)) continue;
+        rc = registry_find(config->registry, kind, name, &plugin, error);
+        if (rc == 0) rc = options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
+        else error_wrap(error, "%.200s: [%.100s]", entry->place, entry->section);
+    }
+    return rc;
+}

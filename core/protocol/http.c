@@ -1,0 +1,139 @@
+/* http.c - see http.h. */
+#include "core/protocol/http.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/error.h"
+
+static struct slice http_skip(struct slice s, size_t n) { return slice_of(s.at + n, s.bytes - n); }
+
+/* How many bytes come before the first of the stops. */
+static size_t http_span_until(struct slice s, const char *stops)
+{
+    size_t n = 0;
+
+    while (n < s.bytes && strchr(stops, s.at[n]) == NULL) n++;
+    return n;
+}
+
+/* A method or a header's name (RFC 9110 5.6.2) and the mark that ends it, off the front of line.
+ * Empty: there is none. */
+static struct slice http_take_token(struct slice *line, char mark)
+{
+    struct slice token = slice_of(line->at, http_span_until(*line, " \"(),/:;<=>?@[\\]{}"));
+
+    if (token.bytes == line->bytes || line->at[token.bytes] != mark) return slice_of("", 0);
+    for (size_t i = 0; i < token.bytes; i++)
+        if (!isgraph((unsigned char)token.at[i])) return slice_of("", 0);
+    *line = http_skip(*line, token.bytes + 1);
+    return token;
+}
+
+/* "/path?query", "http://host/path?query" or "*". */
+static int http_parse_target(struct slice target, struct slice *ret_path)
+{
+    size_t n = http_span_until(target, ":") + strlen("://");
+    struct slice scheme = slice_of(target.at, n <= target.bytes ? n : 0);
+
+    for (size_t i = 0; i < target.bytes; i++)
+        if (iscntrl((unsigned char)target.at[i])) return 400;
+    if (slice_is(scheme, "http://") || slice_is(scheme, "https://"))
+        target = http_skip(target, n + http_span_until(http_skip(target, n), "/?"));
+    else if (target.bytes == 0 || (*target.at != '/' && !slice_is(target, "*"))) return 400;
+    n = http_span_until(target, "?");
+    *ret_path = n > 0 ? slice_of(target.at, n) : slice_of_text("/"); /* "http://host" */
+    return HTTP_OK;
+}
+
+static int http_parse_request_line(struct slice line, struct http_request *ret)
+{
+    struct slice method = http_take_token(&line, ' ');
+    struct slice target = slice_of(line.at, http_span_until(line, " "));
+    const unsigned char *version = (const unsigned char *)line.at + target.bytes;
+
+    if (method.bytes == 0 || line.bytes - target.bytes != strlen(" HTTP/1.1")) return 400;
+    if (memcmp(version, " HTTP/", 6) != 0) return 400;
+    if (!isdigit(version[6]) || version[7] != '.' || !isdigit(version[8])) return 400;
+    if (version[6] != '1') return 505;
+    /* Methods are told apart by case (RFC 9110 9.1). */
+    ret->head = slice_equal(method, slice_of_text("HEAD"));
+    if (!ret->head && !slice_equal(method, slice_of_text("GET"))) return 405;
+    return http_parse_target(target, &ret->path);
+}
+
+static int http_check_header(struct slice line)
+{
+    struct slice value = line, name = http_take_token(&value, ':');
+    uint64_t body_bytes = 0;
+
+    /* No blank before the colon, no folded lines: both have been used to smuggle requests. */
+    if (name.bytes == 0) return 400;
+    for (size_t i = 0; i < value.bytes; i++)
+        if (iscntrl((unsigned char)value.at[i]) && value.at[i] != '\t') return 400;
+    while (value.bytes > 0 && isblank((unsigned char)*value.at)) value = http_skip(value, 1);
+    while (value.bytes > 0 && isblank((unsigned char)value.at[value.bytes - 1])) value.bytes--;
+    if (slice_is(name, "content-length") && !bytes_to_u64(value, &body_bytes)) return 400;
+    return body_bytes > 0 || slice_is(name, "transfer-encoding") ? 413 : HTTP_OK;
+}
+
+int http_parse(struct slice bytes, struct http_request *ret)
+{
+    struct http_request request = {0};
+
+    for (size_t at = 0, n; at < bytes.bytes; at += n) {
+        struct slice line = http_skip(bytes, at);
+        const char *newline = memchr(line.at, '\n', line.bytes);
+        bool first = request.path.bytes == 0;
+
+        /* The limit that is passed first decides, however many bytes are there already. */
+        n = newline ? (size_t)(newline + 1 - line.at) : line.bytes;
+        if (first && n > HTTP_LINE_BYTES && at + HTTP_LINE_BYTES <= HTTP_REQUEST_BYTES) return 414;
+        if (at + n > HTTP_REQUEST_BYTES) return 431;
+        if (newline == NULL) break;
+        /* RFC 9112 2.2 allows LF without CR, and blank lines before the request. */
+        line.bytes = n - 1 - (n > 1 && newline[-1] == '\r');
+        if (line.bytes > 0) {
+            int status = first ? http_parse_request_line(line, &request) : http_check_header(line);
+            if (status != HTTP_OK) return status;
+        } else if (!first) {
+            *ret = request;
+            return HTTP_OK;
+        }
+    }
+    return HTTP_MORE;
+}
+
+const char *http_reason(int status)
+{
+    switch (status) {
+    case 200: return "OK";
+    case 400: return "Bad Request";
+    case 404: return "Not Found";
+    case 405: return "Method Not Allowed";
+    case 408: return "Request Timeout";
+    case 413: return "Content Too Large";
+    case 414: return "URI Too Long";
+    case 431: return "Request Header Fields Too Large";
+    case 500: return "Internal Server Error";
+    case 503: return "Service Unavailable";
+    case 505: return "HTTP Version Not Supported";
+    default: return "Unknown";
+    }
+}
+
+size_t http_head(char *at, int status, const char *content_type, uint64_t body_bytes)
+{
+    int n;
+
+    LOOM_ASSERT(strlen(content_type) <= 128);
+    n = snprintf(at, HTTP_HEAD_BYTES,
+                 "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %" PRIu64 "\r\n%s"
+                 "Cache-Control: no-store\r\nConnection: close\r\n\r\n",
+                 status, http_reason(status), content_type, body_bytes,
+                 status == 405 ? "Allow: GET, HEAD\r\n" : "");
+    LOOM_ASSERT(n > 0 && n < HTTP_HEAD_BYTES);
+    return (size_t)n;
+}

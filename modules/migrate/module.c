@@ -1,9 +1,0 @@
-/* module.c - what the module "migrate" hands to the server. */
-#include "core/server/module.h"
-
-#include "modules/migrate/migration.h"
-
-const struct module migrate_module = {
-    .name = "migrate",
-    .commands = (const struct command *const[]){command_rows_migrate, NULL},
-};

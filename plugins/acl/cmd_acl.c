@@ -1,0 +1,254 @@
+/* cmd_acl.c - ACL.  What changes users, or their file, is the keeper's to do. */
+
+#include "core/base/random.h"
+#include "core/command/call.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/acl/acl.h"
+
+#define GENPASS_BITS 256
+#define GENPASS_BITS_MAX 4096
+
+static struct directory *directory_of(const struct call *call)
+{
+    return &acl_of(server_of(call))->directory;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void take_change(struct call *call, enum change_kind kind)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < call->argc; i++) bytes += call->argv[i].bytes + 1;
+    if (bytes > 2 * USER_LINE_MAX)
+        call_error(call, "a change of users is at most %u bytes", 2 * USER_LINE_MAX);
+    else if (kind >= CHANGE_LOAD && *directory_of(call)->path == '\0')
+        call_error(call,
+                   "This instance is not configured to use an ACL file. Name one as acl.file.");
+    else keeper_take(call, kind);
+}
+
+static void run_setuser(struct call *call) { take_change(call, CHANGE_SETUSER); }
+static void run_deluser(struct call *call) { take_change(call, CHANGE_DELUSER); }
+static void run_load(struct call *call) { take_change(call, CHANGE_LOAD); }
+static void run_save(struct call *call) { take_change(call, CHANGE_SAVE); }
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static void run_whoami(struct call *call)
+{
+    reply_text(call->reply, login_name(conn_of(call->session)));
+}
+
+static void reply_users(struct call *call, bool with_rules)
+{
+    struct users users = {0};
+    int rc = directory_list(directory_of(call), &users);
+
+    if (rc != 0) call_failed(call, rc);
+    else reply_array(call->reply, users.n);
+    for (uint32_t i = 0; rc == 0 && i < users.n; i++) {
+        struct slice line = users.all[i]->line;
+
+        if (!with_rules) {
+            reply_text(call->reply, users.all[i]->name);
+            continue;
+        }
+        reply_head_only(call->reply, '$', 5 + line.bytes);
+        reply_raw(call->reply, "user ", 5);
+        reply_raw(call->reply, line.at, line.bytes);
+        reply_raw(call->reply, "\r\n", 2);
+    }
+    users_free(&users);
+}
+
+static void run_users(struct call *call) { reply_users(call, false); }
+static void run_list(struct call *call) { reply_users(call, true); }
+
+/* reply_part - a pair of a map; text is scratch. */
+static void reply_part(struct reply *reply, const char *name, const struct selector *selector,
+                       void (*write)(const struct selector *selector, struct text *to),
+                       struct text *text)
+{
+    text->used = 0;
+    write(selector, text);
+    reply_text(reply, name);
+    reply_bulk(reply, text->at, text->used);
+}
+
+static void reply_selector(struct reply *reply, const struct selector *selector, struct text *text)
+{
+    reply_part(reply, "commands", selector, selector_write_commands, text);
+    reply_part(reply, "keys", selector, selector_write_keys, text);
+    reply_part(reply, "channels", selector, selector_write_channels, text);
+}
+
+static void run_getuser(struct call *call)
+{
+    struct user *user = directory_find(directory_of(call), call->argv[2], NULL);
+    struct reply *reply = call->reply;
+    size_t before = reply->bytes;
+    struct text text = {0};
+
+    if (user == NULL) {
+        reply_null(reply);
+        return;
+    }
+    reply_map(reply, 7);
+    reply_text(reply, "flags");
+    reply_set(reply, 2u + user->needs_no_password);
+    reply_text(reply, user->is_on ? "on" : "off");
+    if (user->needs_no_password) reply_text(reply, "nopass");
+    reply_text(reply, user->skips_sanitizing ? "skip-sanitize-payload" : "sanitize-payload");
+    reply_text(reply, "passwords");
+    reply_array(reply, user->n_hashes);
+    for (uint32_t i = 0; i < user->n_hashes; i++)
+        reply_bulk(reply, user_hash_at(user, i).at, LOGIN_HASH_BYTES);
+    reply_selector(reply, user->rights->selectors, &text);
+    reply_text(reply, "selectors");
+    reply_array(reply, user->rights->n_selectors - 1);
+    for (uint32_t i = 1; i < user->rights->n_selectors; i++) {
+        reply_map(reply, 4);
+        reply_selector(reply, &user->rights->selectors[i], &text);
+        reply_part(reply, "databases", &user->rights->selectors[i], selector_write_dbs, &text);
+    }
+    /* Last, unlike Valkey 9.1: node-redis finds the selectors by their place. */
+    reply_part(reply, "databases", user->rights->selectors, selector_write_dbs, &text);
+    if (text.failed) {
+        reply_rewind(reply, before);
+        call_failed(call, LOOM_E_NOMEM);
+    }
+    text_free(&text);
+    user_drop(user);
+}
+
+static void run_dryrun(struct call *call)
+{
+    struct user *user = directory_find(directory_of(call), call->argv[2], NULL);
+    const struct slice *argv = call->argv + 3;
+    const struct command *row = command_find(argv[0]);
+    uint32_t argc = call->argc - 3;
+    char text[REFUSAL_TEXT_BYTES];
+    struct refusal refusal;
+
+    if (row != NULL && row->children != NULL && argc > 1) row = command_child(row, argv[1]);
+    if (user == NULL) call_error(call, "User '%.*s' not found", CMD_SHOWN(call->argv[2], 128));
+    else if (row == NULL) call_error(call, "Command '%.*s' not found", CMD_SHOWN(argv[0], 128));
+    else if (!command_takes(row, argc))
+        call_error(call, "wrong number of arguments for '%s' command", row->name);
+    else if (rights_allow(user->rights, row, argc, argv, call->session->db, &refusal))
+        reply_ok(call->reply);
+    else reply_text(call->reply, refusal_text(&refusal, user->rights, true, text));
+    user_drop(user);
+}
+
+static uint64_t cat_row(struct reply *reply, const struct command *row, enum category category)
+{
+    uint64_t n = category_bits(row) >> category & 1;
+
+    if (n > 0) reply_text(reply, row->name);
+    for (const struct command *child = row->children; child != NULL && child->name != NULL; child++)
+        n += cat_row(reply, child, category);
+    return n;
+}
+
+static void run_cat(struct call *call)
+{
+    enum category category = call->argc == 3 ? category_find(call->argv[2]) : 0;
+
+    if (call->argc > 3) {
+        call_bad_subcommand(call, "ACL");
+    } else if (call->argc == 2) {
+        reply_array(call->reply, CATEGORIES);
+        for (; category < CATEGORIES; category++)
+            reply_text(call->reply, category_name(category) + 1);
+    } else if (category == CATEGORIES) {
+        call_error(call, "Unknown category '%.*s'", CMD_SHOWN(call->argv[2], 128));
+    } else {
+        size_t place = reply_later(call->reply);
+        uint64_t n = 0;
+
+        for (size_t i = 0; i < command_count(); i++)
+            n += cat_row(call->reply, command_at(i), category);
+        reply_array_at(call->reply, place, n);
+    }
+}
+
+static void run_log(struct call *call)
+{
+    struct denials *denials = &acl_of(server_of(call))->denials;
+    int64_t n = 10;
+
+    if (call->argc > 3) {
+        call_bad_subcommand(call, "ACL");
+    } else if (call->argc == 3 && slice_is(call->argv[2], "reset")) {
+        denials_clear(denials);
+        reply_ok(call->reply);
+    } else if (call->argc == 2 || call_i64(call, 2, &n)) {
+        denials_reply(denials, n, call->reply);
+    }
+}
+
+static void run_genpass(struct call *call)
+{
+    unsigned char digits[GENPASS_BITS_MAX / 4];
+    int64_t bits = GENPASS_BITS;
+
+    if (call->argc > 3) {
+        call_bad_subcommand(call, "ACL");
+        return;
+    }
+    if (call->argc == 3 && !call_i64(call, 2, &bits)) return;
+    if (bits <= 0 || bits > GENPASS_BITS_MAX) {
+        call_error(call,
+                   "ACL GENPASS argument must be the number of bits for the output password, a "
+                   "positive number up to %d",
+                   GENPASS_BITS_MAX);
+        return;
+    }
+    size_t n = (size_t)(bits + 3) / 4;
+
+    random_entropy(digits, n);
+    for (size_t i = 0; i < n; i++) digits[i] = (unsigned char)"0123456789abcdef"[digits[i] & 15];
+    reply_bulk(call->reply, digits, n);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define ROW(name_, run_, arity_, flags_, syntax_, summary_)                                        \
+    CMD_ROW("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
+            summary_, .epoch = ACL_EPOCH)
+/* Of those that every epoch has. */
+#define FIRST_ROW(name, run, arity, flags, syntax, summary)                                        \
+    CMD_ROW("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \
+            summary)
+#define LOOKS (COMMAND_ADMIN | COMMAND_LOADING)
+#define CHANGES (COMMAND_ADMIN | COMMAND_NO_MULTI)
+
+static const struct command acl_rows[] = {
+    FIRST_ROW("cat", run_cat, -2, COMMAND_LOADING, "[category]",
+              "Replies the categories of commands, or the commands of one."),
+    ROW("deluser", run_deluser, -3, CHANGES, "username [username ...]",
+        "Deletes users, and closes their connections at every node."),
+    ROW("dryrun", run_dryrun, -4, LOOKS | COMMAND_NO_SLOWLOG, "username command [arg [arg ...]]",
+        "Tells whether a user may run a command, without running it."),
+    ROW("genpass", run_genpass, -2, COMMAND_LOADING, "[bits]", "Replies a random password."),
+    ROW("getuser", run_getuser, 3, LOOKS, "username", "Replies the rules of a user."),
+    FIRST_ROW("help", cmd_help, 2, COMMAND_LOADING, "", "Lists the subcommands."),
+    ROW("list", run_list, 2, LOOKS, "",
+        "Replies all users with their rules, as lines of an ACL file."),
+    ROW("load", run_load, 2, CHANGES, "",
+        "Replaces the users, at every node, with those of this node's ACL file."),
+    ROW("log", run_log, -2, LOOKS, "[count | RESET]", "Replies what this node has refused lately."),
+    ROW("save", run_save, 2, CHANGES, "", "Writes the users into this node's ACL file."),
+    ROW("setuser", run_setuser, -3, CHANGES | COMMAND_NO_SLOWLOG, "username [rule [rule ...]]",
+        "Creates or changes a user; that is in force at every node when it answers."),
+    FIRST_ROW("users", run_users, 2, LOOKS, "", "Replies the names of all users."),
+    FIRST_ROW("whoami", run_whoami, 2, COMMAND_LOADING, "", "Replies the connection's user."),
+    CMD_END,
+};
+
+const struct command command_rows_acl[] = {
+    CMD_CONTAINER("acl", acl_rows, "server", "6.0.0", "Who may do what."),
+    CMD_END,
+};

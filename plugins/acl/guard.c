@@ -1,0 +1,424 @@
+/* guard.c - who a connection is, and whether it may run a command: core/server/login.h.
+ *
+ * A connection of a user who may do everything is not judged again until the node's lease ends, or
+ * a sweep has been here.  Thread: the connection's.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/command/transaction.h"
+#include "core/server/audit.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/conn_requests.h"
+#include "core/server/conn_stranger.h"
+#include "core/server/conn_tls.h"
+#include "core/server/module.h"
+#include "plugins/acl/acl.h"
+
+#define CLIENT_BYTES 768
+#define ERROR_BYTES (REFUSAL_TEXT_BYTES + 16)
+
+/* ---- a connection's user --------------------------------------------------------------------- */
+
+/* conn_become - user is held, and now the connection's; NULL: none. */
+static void conn_become(struct conn *conn, struct user *user)
+{
+    struct user *was = conn->login.user;
+
+    pthread_mutex_lock(&conn->loop->conns_lock);
+    conn->login.user = user;
+    conn->login.name = user != NULL ? user->name : NULL;
+    pthread_mutex_unlock(&conn->loop->conns_lock);
+    conn->session.rights = user != NULL ? user->limits : NULL;
+    conn->session.unjudged_until_ns = 0;
+    user_drop(was);
+}
+
+/* conn_follow - its user as that is now.  false: it has been deleted. */
+static bool conn_follow(struct acl *acl, struct conn *conn)
+{
+    uint32_t generation = __atomic_load_n(&acl->directory.generation, __ATOMIC_ACQUIRE);
+    struct conn_login *login = &conn->login;
+
+    if (login->user != NULL && login->generation == generation) return true;
+    bool is_own;
+    struct user *user = directory_find(
+        &acl->directory, login->user != NULL ? user_name(login->user) : USER_DEFAULT, &is_own);
+
+    if (user == NULL || (login->user != NULL && user->born != login->user->born)) {
+        user_drop(user);
+        return false;
+    }
+    conn_become(conn, user);
+    login->generation = generation;
+    login->is_own = is_own;
+    return true;
+}
+
+static void guard_end(struct conn *conn)
+{
+    conn_become(conn, NULL);
+    conn->login.is_proved = conn->login.is_unnamed = false;
+    conn->login.print = 0;
+}
+
+/* conn_is_mistaken - it was let in, with or without a login, before the node knew better. */
+static bool conn_is_mistaken(struct acl *acl, const struct conn *conn)
+{
+    const struct conn_login *login = &conn->login;
+
+    if (login->is_proved || login->is_own) return false;
+    if (login->print == 0) return directory_keeps_closed(&acl->directory);
+    return METRIC_READ(acl->ledger.version) >= VERSION_FIRST &&
+           login->print != user_login_print(login->user);
+}
+
+static bool subscriber_may_stay(struct acl *acl, struct conn *conn)
+{
+    if (conn_is_mistaken(acl, conn) ||
+        (!conn->login.is_own && METRIC_READ(acl->keeper.is_outdated) &&
+         (session_is_subscribed(&conn->session) || conn->session.monitors)))
+        return false;
+    MODULES_EACH (module)
+        if (conn->session.rights != NULL && module->subscriber_is_allowed != NULL &&
+            !module->subscriber_is_allowed(conn))
+            return false;
+    return true;
+}
+
+void guard_sweep(struct acl *acl, struct loop *loop)
+{
+    for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
+        const struct session *session = &conn->session;
+
+        next = LIST_NEXT(conn, link);
+        if (conn->login.is_unnamed) conn_tls_log_in(conn);
+        if (conn->login.user == NULL) continue; /* it is judged in any case, or it is the node's */
+        conn->session.unjudged_until_ns = 0;
+        if (conn_follow(acl, conn) &&
+            (session->subscriber == NULL || subscriber_may_stay(acl, conn)))
+            continue;
+        /* It may be the one that has asked for this, and is owed the reply. */
+        if (conn_has_requests(conn) && conn->blocked == NULL && session->subscriber == NULL)
+            conn_finish(conn);
+        else conn_close(conn, "its user, or a right that it was using, is gone");
+    }
+}
+
+/* ---- refusals -------------------------------------------------------------------------------- */
+
+static void guard_record(const struct call *call, struct denial denial)
+{
+    struct server *server = server_of(call);
+    struct audit_event event = {denial.reason == DENIED_AUTH ? AUDIT_LOGIN : AUDIT_ACCESS,
+                                AUDIT_DENIED, call->detached ? NULL : call->session,
+                                .user = denial.user};
+    char client[CLIENT_BYTES];
+
+    if (call->detached) { /* a script out of the log, perhaps of another node's client */
+        snprintf(client, sizeof client, "cmd=%s user=%.*s", call->command->name,
+                 CMD_SHOWN(denial.user, USER_NAME_MAX));
+    } else {
+        METRIC_SET(call->session->last_command, (uint16_t)command_index(call->command));
+        conn_describe(conn_of(call->session), client, sizeof client);
+    }
+    denial.client = client;
+    denials_add(&acl_of(server)->denials, &denial);
+    if (denial.reason == DENIED_AUTH) audit_report(server, &event, "wrong password");
+    else
+        audit_report(server, &event, "%s: %s %.*s", call->command->name,
+                     denial_reason_name(denial.reason), CMD_SHOWN(denial.object, 256));
+}
+
+static void record_refusal(const struct call *call, const struct refusal *refusal,
+                           const char *context)
+{
+    static const enum denial_reason reasons[] = {[REFUSED_DATABASE] = DENIED_DB,
+                                                 [REFUSED_COMMAND] = DENIED_COMMAND,
+                                                 [REFUSED_KEY] = DENIED_KEY,
+                                                 [REFUSED_PATTERN] = DENIED_KEY,
+                                                 [REFUSED_CHANNEL] = DENIED_CHANNEL};
+
+    guard_record(call, (struct denial){reasons[refusal->kind], context, refusal->object,
+                                       .user = call->session->rights->name});
+}
+
+static void guard_script_refused(const struct call *script, const struct refusal *refusal)
+{
+    record_refusal(script, refusal, "lua");
+}
+
+static bool is_exec(const struct call *call)
+{
+    return session_in_multi(call->session) && strcmp(call->command->name, "exec") == 0;
+}
+
+/* guard_holds - an error must not overtake the replies that are under way. */
+static bool guard_holds(struct call *call)
+{
+    if (call->session->waiting == SESSION_CLEAR) return false;
+    call->session->reply_skip_next = call->silent && !call->session->reply_off;
+    call->executor->hooks.hold(call->executor->hooks.arg, call);
+    return true;
+}
+
+static enum execute_way guard_refuse(struct call *call, const char *error)
+{
+    if (guard_holds(call)) return EXECUTE_HOLD;
+    if (!is_exec(call)) {
+        reply_error(call->reply, "%s", error);
+        return EXECUTE_TAKEN;
+    }
+    reply_error(call->reply, "EXECABORT Transaction discarded because of: %s", error);
+    transaction_free(call->session);
+    return EXECUTE_TAKEN;
+}
+
+/* guard_postpones - one that EXEC runs cannot wait; a blocked one is tried again by itself. */
+static bool guard_postpones(struct call *call)
+{
+    struct conn *conn = conn_of(call->session);
+
+    return !call->locked && call->reply == &conn->loop->reply && conn->blocked == NULL &&
+           requests_postpone(call);
+}
+
+/* guard_wait - the node does not know whether its users are the log's. */
+static enum execute_way guard_wait(struct acl *acl, struct call *call)
+{
+    if (!METRIC_READ(acl->server->serving))
+        return guard_refuse(call, "LOADING LoomCache is loading the dataset in memory");
+    if (METRIC_READ(acl->ledger.unsure_ns) < acl->ledger.wait_ns && guard_postpones(call))
+        return EXECUTE_HOLD;
+    return guard_refuse(call, USERS_UNCONFIRMED);
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+/* goes_by_files - a node that is not sure, and has never been told of other users.  Once it has a
+ * cluster to ask, what is about data or messages waits for the answer. */
+static bool goes_by_files(const struct acl *acl, bool is_about_data)
+{
+    const struct cluster *cluster = acl->server->cluster;
+
+    if (!__atomic_load_n(&acl->ledger.is_provisional, __ATOMIC_ACQUIRE)) return false;
+    return !is_about_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
+           !acl->server->broadcast->carries(cluster, BROADCAST_USERS);
+}
+
+static bool is_about_data(const struct call *call)
+{
+    return (call->command->flags & COMMAND_ROUTED) || is_exec(call) ||
+           (category_bits(call->command) & CATEGORY_BIT(PUBSUB));
+}
+
+static uint8_t db_after(const struct command *row, const struct slice *argv, uint8_t db)
+{
+    int64_t chosen;
+
+    if (category_shape(row) != SHAPE_SELECT || !bytes_to_i64(argv[1], &chosen)) return db;
+    return chosen >= 0 && chosen < STORE_DBS ? (uint8_t)chosen : db;
+}
+
+/* judge_queue - EXEC: the rights may have changed since its commands were queued. */
+static enum execute_way judge_queue(struct call *call)
+{
+    static const char *const reasons[] = {
+        [REFUSED_DATABASE] = "no permission to access the database",
+        [REFUSED_COMMAND] = "no permission to execute the command or subcommand",
+        [REFUSED_KEY] = "no permission to touch the specified keys",
+        [REFUSED_PATTERN] = "no permission to touch the specified keys",
+        [REFUSED_CHANNEL] = "no permission to access one of the channels used as arguments"};
+    struct transaction *t = call->session->transaction;
+    uint8_t db = call->session->db;
+    char error[ERROR_BYTES];
+    struct refusal refusal;
+
+    for (struct queued *q = t->first; q != NULL && !t->spoiled; q = q->next) {
+        if (q->said) continue;
+        if (rights_allow(call->session->rights, q->command, q->argc, q->argv, db, &refusal)) {
+            db = db_after(q->command, q->argv, db);
+            continue;
+        }
+        record_refusal(call, &refusal, "multi");
+        snprintf(error, sizeof error,
+                 "NOPERM ACLs rules changed between the moment the transaction was accumulated and "
+                 "the EXEC call. This command is no longer allowed for the following reason: %s",
+                 reasons[refusal.kind]);
+        if (transaction_answer(t, q, error) != 0) return guard_refuse(call, REQUEST_NO_MEMORY);
+    }
+    return EXECUTE_NOW;
+}
+
+static enum execute_way judge_rights(struct call *call)
+{
+    struct session *session = call->session;
+    struct transaction *t = session_in_multi(session) ? session->transaction : NULL;
+    uint8_t db = t != NULL && t->selected != 0 ? (uint8_t)(t->selected - 1) : session->db;
+    char text[REFUSAL_TEXT_BYTES], error[ERROR_BYTES];
+    struct refusal refusal;
+
+    if (rights_allow(session->rights, call->command, call->argc, call->argv, db, &refusal)) {
+        if (t != NULL) t->selected = (uint8_t)(db_after(call->command, call->argv, db) + 1);
+        return t != NULL && is_exec(call) ? judge_queue(call) : EXECUTE_NOW;
+    }
+    if (guard_holds(call)) return EXECUTE_HOLD;
+    record_refusal(call, &refusal, t != NULL ? "multi" : "toplevel");
+    snprintf(error, sizeof error, "%s %s", refusal.kind == REFUSED_PATTERN ? "ERR" : "NOPERM",
+             refusal_text(&refusal, session->rights, false, text));
+    return guard_refuse(call, error);
+}
+
+/* judge_stranger - it is none of the users after all. */
+static enum execute_way judge_stranger(struct call *call, bool closes)
+{
+    struct conn *conn = conn_of(call->session);
+
+    if (guard_holds(call)) return EXECUTE_HOLD;
+    guard_refuse(call, "NOAUTH Authentication required.");
+    conn->session.authenticated = false;
+    conn->session.close_after_reply |= closes || conn->session.subscriber != NULL;
+    if (!conn->stranger.listed) stranger_add(conn);
+    return EXECUTE_TAKEN;
+}
+
+/* Whether the node is sure is read before its users: they are replaced before it is. */
+static enum execute_way guard_judge(struct call *call)
+{
+    struct conn *conn = conn_of(call->session);
+    struct acl *acl = acl_of(conn->loop->server);
+    uint64_t until_ns = __atomic_load_n(&acl->ledger.sure_until_ns, __ATOMIC_ACQUIRE);
+
+    if (conn->login.is_trusted) conn->session.unjudged_until_ns = FOR_EVER;
+    if (conn->login.is_trusted || (call->command->flags & COMMAND_NO_AUTH)) return EXECUTE_NOW;
+    if (!conn_follow(acl, conn)) return judge_stranger(call, true);
+    if (conn->login.is_own) until_ns = FOR_EVER;
+    if (until_ns == FOR_EVER || clock_monotonic_ns() < until_ns) {
+        if (conn_is_mistaken(acl, conn)) return judge_stranger(call, false);
+        conn->login.is_proved = true;
+    } else if (!goes_by_files(acl, is_about_data(call))) {
+        if (until_ns != METRIC_READ(acl->ledger.sure_until_ns)) return guard_judge(call);
+        enum execute_way way = guard_wait(acl, call);
+
+        conn->session.attended = false; /* no module has been shown it */
+        return way;
+    }
+    if (conn->session.rights != NULL) return judge_rights(call);
+    conn->session.unjudged_until_ns = until_ns;
+    return EXECUTE_NOW;
+}
+
+static bool guard_permits(const struct call *call)
+{
+    struct conn *conn = conn_of(call->session);
+    struct acl *acl = acl_of(conn->loop->server);
+    bool is_sure = ledger_is_sure(&acl->ledger, clock_monotonic_ns());
+
+    if (conn->login.is_trusted) return true;
+    if (!conn_follow(acl, conn) || conn_is_mistaken(acl, conn)) return false;
+    if (!is_sure && !conn->login.is_own && !goes_by_files(acl, false)) return false;
+    return conn->session.rights == NULL ||
+           rights_allow(conn->session.rights, call->command, call->argc, call->argv,
+                        conn->session.db, &(struct refusal){0});
+}
+
+/* ---- logins ---------------------------------------------------------------------------------- */
+
+/* conn_admit - user is held, and given away.  false: the audit record cannot take it. */
+static bool conn_admit(struct conn *conn, struct user *user, bool is_sure, const char *how)
+{
+    const struct audit_event event = {AUDIT_LOGIN, AUDIT_ACCEPTED, &conn->session,
+                                      .user = user_name(user)};
+    struct acl *acl = acl_of(conn->loop->server);
+
+    if (!audit_report(acl->server, &event, "by %s", how)) {
+        user_drop(user);
+        return false;
+    }
+    conn_become(conn, user);
+    conn->login.generation = 0; /* that of no directory: its next command looks again */
+    conn->login.is_proved = is_sure;
+    conn->login.is_unnamed = false;
+    conn->login.print = user_login_print(user);
+    conn->session.authenticated = true;
+    stranger_remove(conn);
+    return true;
+}
+
+static bool guard_as(struct conn *conn, struct slice name)
+{
+    struct acl *acl = acl_of(conn->loop->server);
+    bool is_sure = ledger_is_sure(&acl->ledger, clock_monotonic_ns());
+    struct user *user = directory_find(&acl->directory, name, NULL);
+
+    if (user != NULL && user->is_on) return conn_admit(conn, user, is_sure, "certificate");
+    user_drop(user);
+    conn->login.is_unnamed = !is_sure;
+    return false;
+}
+
+/* attempt_may_begin - false: it is answered, or comes again. */
+static bool attempt_may_begin(struct acl *acl, struct call *call, struct slice name, uint64_t key)
+{
+    const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, call->session, .user = name};
+    enum throttle_answer answer = throttle_ask(&acl->throttle, key, clock_boot_ms());
+
+    if (answer == THROTTLE_TRY) return true;
+    if (answer == THROTTLE_WAIT && guard_postpones(call)) return false;
+    audit_report(acl->server, &event, "not tried: too many have failed");
+    reply_error(call->reply, "TRYAGAIN too many logins from this address have failed");
+    return false;
+}
+
+static bool guard_by_password(struct call *call, struct slice name, struct slice password)
+{
+    struct conn *conn = conn_of(call->session);
+    struct acl *acl = acl_of(conn->loop->server);
+    bool is_sure = ledger_is_sure(&acl->ledger, clock_monotonic_ns()), is_own;
+    struct user *user = directory_find(&acl->directory, name, &is_own);
+    struct sockaddr_storage from = {0};
+
+    getpeername(conn->fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
+    uint64_t key = throttle_key(&acl->throttle, &from, user != NULL ? name : slice_of("", 0));
+
+    if (!is_sure && !is_own && !goes_by_files(acl, user == NULL)) {
+        guard_wait(acl, call);
+    } else if (attempt_may_begin(acl, call, name, key)) {
+        if (user_takes(user, password)) {
+            if (conn_admit(conn, user, is_sure, "password")) return true;
+            reply_error(call->reply, AUDIT_REFUSAL);
+            return false;
+        }
+        throttle_count_failure(&acl->throttle, key, clock_boot_ms());
+        guard_record(call, (struct denial){DENIED_AUTH, call->locked ? "multi" : "toplevel",
+                                           slice_of_text("AUTH"), .user = name});
+        reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
+    }
+    user_drop(user);
+    return false;
+}
+
+static bool guard_exists(struct server *server, struct slice name)
+{
+    struct user *user = directory_find(&acl_of(server)->directory, name, NULL);
+
+    user_drop(user);
+    return user != NULL;
+}
+
+static int guard_set_password(struct server *server, struct error *error)
+{
+    int rc = directory_set_password(&acl_of(server)->directory, error);
+
+    keeper_wake(acl_of(server));
+    return rc;
+}
+
+const struct login_ops guard_ops = {.as = guard_as,
+                                    .by_password = guard_by_password,
+                                    .judge = guard_judge,
+                                    .permits = guard_permits,
+                                    .script_refused = guard_script_refused,
+                                    .end = guard_end,
+                                    .exists = guard_exists,
+                                    .set_password = guard_set_password};

@@ -1,0 +1,65 @@
+/* throttle.c - see throttle.h. */
+#include "plugins/acl/throttle.h"
+
+#include <netinet/in.h>
+
+#include "core/base/hash.h"
+#include "core/base/metric.h"
+
+#define COUNTED_MS 50u /* less than between two questions of one attempt */
+
+uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *from,
+                      struct slice user)
+{
+    const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)from)->sin6_addr;
+    struct slice address = slice_of("", 0);
+
+    if (from->ss_family == AF_INET)
+        address = slice_of(&((const struct sockaddr_in *)(const void *)from)->sin_addr, 4);
+    else if (from->ss_family == AF_INET6)
+        address = IN6_IS_ADDR_V4MAPPED(six) ? slice_of(six->s6_addr + 12, 4) : slice_of(six, 8);
+    return hash_key(user.at, user.bytes, 0, hash_key(address.at, address.bytes, 0, t->seed));
+}
+
+/* throttle_place - the key's, or else the one to take for it. */
+static struct throttle_place *throttle_place(struct throttle *t, uint64_t key)
+{
+    struct throttle_place *set = t->places[key % THROTTLE_SETS], *least = set;
+
+    for (struct throttle_place *at = set; at < set + THROTTLE_WAYS; at++) {
+        if (at->key == key) return at;
+        if (at->forgiven_ms < least->forgiven_ms) least = at;
+    }
+    return least;
+}
+
+enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now_ms)
+{
+    uint64_t delay_ms = METRIC_READ(t->delay_ms);
+    enum throttle_answer answer = THROTTLE_TRY;
+
+    pthread_mutex_lock(&t->lock);
+    struct throttle_place *place = throttle_place(t, key);
+
+    if (delay_ms != 0 && place->key == key &&
+        place->forgiven_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
+        if (now_ms >= place->counted_ms + COUNTED_MS) place->n_waiting = 0;
+        if (place->n_waiting == 0) place->counted_ms = now_ms;
+        answer = place->n_waiting++ < THROTTLE_WAITING_MAX ? THROTTLE_WAIT : THROTTLE_REFUSE;
+        METRIC_ADD(t->n_waits, answer == THROTTLE_WAIT);
+        METRIC_ADD(t->n_refusals, answer == THROTTLE_REFUSE);
+    }
+    pthread_mutex_unlock(&t->lock);
+    return answer;
+}
+
+void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms)
+{
+    pthread_mutex_lock(&t->lock);
+    struct throttle_place *place = throttle_place(t, key);
+
+    if (place->key != key || place->forgiven_ms < now_ms)
+        *place = (struct throttle_place){.key = key, .forgiven_ms = now_ms};
+    place->forgiven_ms += METRIC_READ(t->delay_ms);
+    pthread_mutex_unlock(&t->lock);
+}

@@ -1,0 +1,137 @@
+/* cmd_config.c - CONFIG: the configuration, read and changed while the node runs.
+ *
+ * Inside MULTI it runs before the other commands: EXEC holds locks of partitions, and a change of
+ * the memory limit wants them while it holds the configuration's. */
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/base/text.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/conn.h"
+#include "plugins/admin/admin.h"
+
+/* ---- GET ------------------------------------------------------------------------------------- */
+
+struct got {
+    struct reply *reply;
+    struct text names; /* of those replied so far, each with its NUL */
+    uint64_t n;
+};
+
+static bool seen(const struct got *got, const char *name)
+{
+    const char *at = got->names.at, *end = at + got->names.used;
+
+    for (; at < end; at += strlen(at) + 1)
+        if (strcmp(at, name) == 0) return true;
+    return false;
+}
+
+static void get_one(void *arg, const char *name, const char *value)
+{
+    struct got *got = arg;
+
+    if (seen(got, name)) return;
+    text_add_bytes(&got->names, name, strlen(name) + 1);
+    reply_text(got->reply, name);
+    reply_text(got->reply, value);
+    got->n++;
+}
+
+static void run_get(struct call *call)
+{
+    struct got got = {.reply = call->reply};
+    size_t before = call->reply->bytes;
+    size_t place = reply_later(call->reply);
+    int rc = 0;
+
+    for (uint32_t i = 2; rc == 0 && i < call->argc; i++)
+        rc = config_get(server_of(call)->config, call->argv[i], get_one, &got);
+    if (rc != 0 || got.names.failed) {
+        reply_rewind(call->reply, before);
+        call_failed(call, LOOM_E_NOMEM);
+    } else {
+        reply_map_at(call->reply, place, got.n);
+    }
+    text_free(&got.names);
+}
+
+/* ---- SET ------------------------------------------------------------------------------------- */
+
+static void reply_refused(struct call *call, struct slice name, int code, const struct error *error)
+{
+    if (code == LOOM_E_UNSUPPORTED)
+        call_error(call, "Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                   CMD_SHOWN(name, 128));
+    else
+        call_error(call, "CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                   CMD_SHOWN(name, 128), error->text);
+}
+
+static void run_set(struct call *call)
+{
+    size_t n = (call->argc - 2) / 2, at = 0;
+    struct config_pair *pairs;
+    struct error error = {0};
+    int code;
+
+    if (call->argc % 2 != 0) {
+        call_syntax_error(call);
+        return;
+    }
+    pairs = mem_alloc(MEM_CONFIG, n * sizeof *pairs);
+    if (pairs == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    for (size_t i = 0; i < n; i++)
+        pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
+    code = config_set(server_of(call)->config, pairs, n, &at, &error);
+    if (code == 0) reply_ok(call->reply);
+    else reply_refused(call, pairs[at < n ? at : n - 1].name, code, &error);
+    mem_free(MEM_CONFIG, pairs);
+}
+
+/* ---- the others ------------------------------------------------------------------------------ */
+
+static void run_rewrite(struct call *call)
+{
+    struct error error = {0};
+    int code;
+
+    if (config_file(server_of(call)->config) == NULL) {
+        call_error(call, "The server is running without a config file");
+        return;
+    }
+    code = config_rewrite(server_of(call)->config, &error);
+    if (code == 0) reply_ok(call->reply);
+    else call_error(call, "Rewriting config file: %s", error.text);
+}
+
+static void run_resetstat(struct call *call)
+{
+    int rc = 0;
+
+    MODULES_EACH (module)
+        if (rc == 0 && module->reset_stats != NULL)
+            rc = module->reset_stats(server_of(call), conn_of(call->session)->loop);
+    if (rc == 0) reply_ok(call->reply);
+    else call_failed(call, rc);
+}
+
+#define ROW(name, run, arity, flags, syntax, summary)                                              \
+    CMD_ROW("config|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",       \
+            "2.0.0", syntax, summary)
+
+const struct command cmd_rows_config[] = {
+    ROW("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
+        "Replies the settings that glob patterns match, by our names and by Redis'."),
+    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    ROW("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
+        "Counts what INFO shows from zero again."),
+    ROW("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",
+        "Writes what CONFIG SET changed into the configuration file."),
+    ROW("set", run_set, -4, COMMAND_UNLOCKED | COMMAND_NO_SLOWLOG,
+        "parameter value [parameter value ...]", "Changes settings: all of them or none."),
+    CMD_END,
+};

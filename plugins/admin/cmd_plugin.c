@@ -1,0 +1,246 @@
+/* cmd_plugin.c - PLUGIN: which plugins are loaded, with what settings, what they count, and swaps.
+ *
+ * A plugin has as many instances as there are partitions, or one; numbers are sums over them. */
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/config/config_table.h"
+#include "core/plugin/blame.h"
+#include "core/plugin/host.h"
+#include "core/plugin/options.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/server.h"
+
+#define SWAP_OPTIONS_MAX 32u
+
+/* ---- what the instances say ------------------------------------------------------------------ */
+
+struct counted {
+    char name[PLUGIN_COUNTER_NAME_MAX]; /* a copy: the instance may end meanwhile */
+    uint64_t value;
+};
+
+struct gathered {
+    const struct plugin *plugin;
+    uint32_t n_instances;
+    uint64_t bytes;
+    struct counted counters[PLUGIN_COUNTERS_MAX];
+    uint32_t n_counters;
+    uint64_t n_faults;
+};
+
+static void add_counter(struct gathered *g, const struct plugin_counter *counter)
+{
+    uint32_t i = 0;
+
+    while (i < g->n_counters && strcmp(g->counters[i].name, counter->name) != 0) i++;
+    if (i == PLUGIN_COUNTERS_MAX) return;
+    if (i == g->n_counters) {
+        snprintf(g->counters[i].name, sizeof g->counters[i].name, "%s", counter->name);
+        g->n_counters++;
+    }
+    g->counters[i].value += METRIC_READ(counter->value);
+}
+
+static void gather(void *arg, const struct plugin_instance *instance)
+{
+    struct gathered *g = arg;
+    int64_t bytes = METRIC_READ(instance->used_bytes);
+
+    if (instance->plugin != g->plugin) return;
+    g->n_instances++;
+    g->n_faults += METRIC_READ(instance->n_faults);
+    if (bytes > 0) g->bytes += (uint64_t)bytes;
+    for (uint32_t i = 0; i < plugin_instance_counters(instance); i++)
+        add_counter(g, instance->counters[i]);
+}
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+#define IDENTITY 7
+static void reply_identity(struct reply *reply, const struct plugin *plugin)
+{
+    reply_pair_text(reply, "name", plugin->name);
+    reply_pair_text(reply, "kind", plugin_kind_name(plugin->kind));
+    reply_pair_text(reply, "version", plugin->version);
+    reply_pair_text(reply, "vendor", plugin->vendor);
+    reply_pair_text(reply, "license", plugin->license);
+    reply_pair_text(reply, "about", plugin->about);
+    reply_pair_text(reply, "file", plugin->file);
+}
+
+static void reply_options(struct reply *reply, const struct config *config,
+                          const struct plugin *plugin)
+{
+    reply_map(reply, options_count(plugin->options));
+    for (size_t i = 0; i < options_count(plugin->options); i++) {
+        const struct loom_option *option = &plugin->options[i];
+        const struct config_key *key = config_find_in(config, plugin->section, option->key);
+
+        reply_pair_text(reply, option->key, option_shown(option, key ? key->text : option->preset));
+    }
+}
+
+static void reply_plugin(struct reply *reply, const struct config *config,
+                         const struct plugin *plugin)
+{
+    struct gathered g = {.plugin = plugin};
+
+    plugin_instances_each(plugin->registry, gather, &g);
+    reply_map(reply, IDENTITY + 6);
+    reply_identity(reply, plugin);
+    reply_pair_int(reply, "instances", g.n_instances);
+    reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
+    reply_pair_int(reply, "faults", (int64_t)g.n_faults);
+    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(blame_record(plugin)->n_slow));
+    reply_text(reply, "options");
+    reply_options(reply, config, plugin);
+    reply_text(reply, "counters");
+    reply_map(reply, g.n_counters);
+    for (uint32_t i = 0; i < g.n_counters; i++) {
+        reply_pair_int(reply, g.counters[i].name, (int64_t)g.counters[i].value);
+    }
+}
+
+static void run_list(struct call *call)
+{
+    struct config *config = server_of(call)->config;
+    const struct registry *registry = config->registry;
+
+    config_lock(config);
+    size_t n = registry_count(registry);
+
+    reply_array(call->reply, n);
+    for (size_t i = 0; i < n; i++) {
+        reply_map(call->reply, IDENTITY);
+        reply_identity(call->reply, registry_at(registry, i));
+    }
+    config_unlock(config);
+}
+
+/* "sieve" or "eviction.sieve". */
+static bool is_named(const struct plugin *plugin, struct slice name)
+{
+    return slice_is(name, plugin->name) || slice_is(name, plugin->section);
+}
+
+static void run_plugin_info(struct call *call)
+{
+    struct config *config = server_of(call)->config;
+    const struct plugin *found = NULL;
+    struct slice name = call->argv[2];
+
+    config_lock(config);
+    for (size_t i = 0; found == NULL && i < registry_count(config->registry); i++)
+        if (is_named(registry_at(config->registry, i), name))
+            found = registry_at(config->registry, i);
+    if (found != NULL) reply_plugin(call->reply, config, found);
+    else call_error(call, "No such plugin '%.*s'", CMD_SHOWN(name, 128));
+    config_unlock(config);
+}
+
+/* ---- loading and swapping -------------------------------------------------------------------- */
+
+/* take_word - a client names files in [plugins] path only: what lies there is the operator's. */
+static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX * 2])
+{
+    struct slice word = call->argv[arg];
+
+    snprintf(ret, OPTION_KEY_MAX * 2, "%.*s", CMD_SHOWN(word, OPTION_KEY_MAX * 2 - 1));
+    if (strspn(ret, CONFIG_ID_LETTERS) == word.bytes) return true;
+    call_error(call,
+               "'%s' is no name: expected letters, digits, dots, dashes and underscores; a "
+               "plugin's file must lie in [plugins] path",
+               ret);
+    return false;
+}
+
+static void run_plugin_load(struct call *call)
+{
+    struct config *config = server_of(call)->config;
+    char file[OPTION_KEY_MAX * 2];
+    struct error error;
+
+    if (!take_word(call, 2, file)) return;
+    config_lock(config);
+    int rc = config_load_file(config, file, &error);
+
+    config_unlock(config);
+    if (rc == 0) reply_ok(call->reply);
+    else call_error(call, "%s", error.text);
+}
+
+/* swap_plugin - one CONFIG SET of its options and of the key that chooses it: all or none. */
+static int swap_plugin(struct call *call, enum plugin_kind kind, const char *name,
+                       struct error *error)
+{
+    static const char *const choosers[PLUGIN_KINDS] = {[PLUGIN_EVICTION] = "eviction.policy",
+                                                       [PLUGIN_DISCOVERY] = "discovery.plugin",
+                                                       [PLUGIN_EXPORTER] = "exporter.plugins"};
+    struct config *config = server_of(call)->config;
+    struct config_pair pairs[SWAP_OPTIONS_MAX + 1];
+    char keys[SWAP_OPTIONS_MAX][CONFIG_NAME_MAX];
+    const struct plugin *plugin = NULL;
+    size_t n = 0, at;
+
+    if (choosers[kind] == NULL)
+        return error_set(error, LOOM_E_UNSUPPORTED,
+                         "a %s cannot be swapped: name it in the file and restart",
+                         plugin_kind_noun(kind));
+    config_lock(config);
+    int rc = config_load_plugin(
+        config, kind, kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name, &plugin, error);
+
+    config_unlock(config);
+    for (uint32_t i = 4; rc == 0 && i < call->argc; i += 2, n++) {
+        snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
+                 CMD_SHOWN(call->argv[i], OPTION_KEY_MAX));
+        pairs[n] = (struct config_pair){slice_of_text(keys[n]), call->argv[i + 1]};
+    }
+    pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), call->argv[3]};
+    if (rc == 0 && (rc = config_set(config, pairs, n, &at, error)) != 0 && at + 1 < n)
+        error_wrap(error, "%s", keys[at]);
+    return rc;
+}
+
+static void run_plugin_swap(struct call *call)
+{
+    char kind_name[OPTION_KEY_MAX * 2], name[OPTION_KEY_MAX * 2];
+    enum plugin_kind kind;
+    struct error error;
+
+    if (!take_word(call, 2, kind_name) || !take_word(call, 3, name)) return;
+    for (char *c = kind_name; *c != '\0'; c++) *c = (char)tolower((unsigned char)*c);
+    if (!plugin_kind_of(kind_name, &kind) || call->argc % 2 != 0 ||
+        call->argc > 4 + 2 * SWAP_OPTIONS_MAX) {
+        call_error(call,
+                   "expected eviction, discovery or exporter, a name, and up to %u options "
+                   "with their values",
+                   SWAP_OPTIONS_MAX);
+        return;
+    }
+    int rc = swap_plugin(call, kind, name, &error);
+
+    if (rc == 0) reply_ok(call->reply);
+    else call_error(call, "%s", error.text);
+}
+
+/* NO_MULTI: the configuration's lock comes before those of partitions. */
+#define ROW(name, run, arity, flags, syntax, summary)                                              \
+    CMD_ROW("plugin|" name, run, arity,                                                            \
+            COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \
+            syntax, summary)
+
+const struct command cmd_rows_plugin[] = {
+    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    ROW("info", run_plugin_info, 3, 0, "name",
+        "Replies one plugin's settings, memory and counters; name as sieve or eviction.sieve."),
+    ROW("list", run_list, 2, 0, "", "Replies which plugins are loaded."),
+    ROW("load", run_plugin_load, 3, 0, "file",
+        "Loads a file of [plugins] path, so that what it offers can be chosen."),
+    ROW("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
+        "kind name [option value [option value ...]]",
+        "Puts another eviction policy, discovery plugin or exporter in charge at this node."),
+    CMD_END,
+};

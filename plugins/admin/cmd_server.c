@@ -1,0 +1,89 @@
+/* cmd_server.c - commands about the node as a whole: its clock, its version, stopping it. */
+
+#include "core/base/clock.h"
+#include "core/base/text.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/admin/admin.h"
+
+static void run_time(struct call *call)
+{
+    uint64_t us = clock_unix_us();
+
+    reply_array(call->reply, 2);
+    reply_bulk_int(call->reply, (int64_t)(us / 1000000));
+    reply_bulk_int(call->reply, (int64_t)(us % 1000000));
+}
+
+static void run_lolwut(struct call *call)
+{
+    struct text text = {0};
+
+    text_add(&text, "LoomCache ver. %s, as Redis ver. %s\n", LOOM_VERSION, SERVER_REDIS_VERSION);
+    text_reply(call, &text);
+}
+
+/* ---- SHUTDOWN -------------------------------------------------------------------------------- */
+
+/* Success is not answered: the connection ends, as clients expect. */
+static void run_shutdown(struct call *call)
+{
+    bool save = false, no_save = false, cancel = false, unknown = false;
+
+    for (uint32_t i = 1; i < call->argc; i++) {
+        if (slice_is(call->argv[i], "save")) save = true;
+        else if (slice_is(call->argv[i], "nosave")) no_save = true;
+        else if (slice_is(call->argv[i], "abort")) cancel = true;
+        else unknown |= !slice_is(call->argv[i], "now") && !slice_is(call->argv[i], "force");
+    }
+    if (unknown || (save && no_save) || (cancel && call->argc > 2)) {
+        call_syntax_error(call);
+        return;
+    }
+    if (cancel) {
+        call_error(call, "No shutdown in progress.");
+        return;
+    }
+    if (save && server_of(call)->log == NULL) {
+        call_error(call, "SHUTDOWN SAVE is not possible: persistence is off "
+                         "(server.persistence_enabled)");
+        return;
+    }
+    METRIC_SET(server_of(call)->stop_save, save);
+    server_stop(server_of(call), "SHUTDOWN command");
+    call->session->close_after_reply = true;
+}
+
+/* ---- MODULE ---------------------------------------------------------------------------------- */
+
+static void run_modules(struct call *call) { reply_array(call->reply, 0); }
+
+static const struct command cmd_rows_module[] = {
+    CMD_ROW("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",
+            "Lists the subcommands."),
+    CMD_ROW("module|list", run_modules, 2, COMMAND_ADMIN, "server", "4.0.0", "",
+            "Replies an empty list: see PLUGIN LIST."),
+    CMD_END,
+};
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+    CMD_ROW(name, run, arity, flags, "server", since, syntax, summary)
+#define ADMIN COMMAND_ADMIN
+#define LOADING COMMAND_LOADING
+#define FAST (COMMAND_FAST | COMMAND_LOADING)
+
+const struct command command_rows_server[] = {
+    ROW("time", run_time, 1, FAST, "2.6.0", "",
+        "Replies the clock: seconds since 1970, and microseconds."),
+    ROW("lolwut", run_lolwut, -1, COMMAND_FAST, "5.0.0", "[VERSION version]",
+        "Replies the version."),
+    ROW("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
+        "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+        "Stops the node in order; SAVE takes a snapshot before."),
+    CMD_CONTAINER("config", cmd_rows_config, "server", "2.0.0", "Reads and changes settings."),
+    CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0", "For test suites."),
+    CMD_CONTAINER("module", cmd_rows_module, "server", "4.0.0", "There are none: see PLUGIN."),
+    CMD_CONTAINER("plugin", cmd_rows_plugin, "server", "1.0.0", "Which plugins are loaded."),
+    CMD_END,
+};

@@ -1,0 +1,10 @@
+/* module.c - what the module "admin" hands to the server. */
+#include "plugins/admin/admin.h"
+
+const struct module admin_module = {
+    .name = "admin",
+    .commands = (const struct command *const[]){command_rows_connection, command_rows_server, NULL},
+    .state_bytes = sizeof(struct pause),
+    .tick = pause_tick,
+    .command_arrived = pause_lets_through,
+};

@@ -1,0 +1,168 @@
+/* chain.c - lines and the names of files; see chain.h. */
+#include "plugins/audit/chain.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <openssl/hmac.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "core/base/mem.h"
+
+#define TIME_BYTES 24u
+#define SEQ_DIGITS 16
+#define MEMBER_BYTES (sizeof ",\"prev\":\"\"" - 1 + CHAIN_SEAL_BYTES) /* of each of the last two */
+
+const char *chain_name(enum chain chain)
+{
+    static const char *const names[CHAINS] = {"changes", "clients", "strangers"};
+
+    return names[chain];
+}
+
+static bool compute_seal(const char *key, struct slice text, char ret[CHAIN_SEAL_BYTES + 1])
+{
+    const uint8_t *bytes = (const uint8_t *)text.at;
+    uint8_t sum[CHAIN_SEAL_BYTES / 2];
+
+    if (*key != '\0' ? !HMAC(EVP_sha256(), key, (int)strlen(key), bytes, text.bytes, sum, NULL)
+                     : !EVP_Digest(bytes, text.bytes, sum, NULL, EVP_sha256(), NULL))
+        return false;
+    bytes_to_hex(ret, sum, sizeof sum);
+    ret[CHAIN_SEAL_BYTES] = '\0';
+    return true;
+}
+
+size_t chain_append(enum chain chain, const char *key, struct chain_head *head, uint64_t unix_ms,
+                    struct slice body, char *at)
+{
+    struct chain_head next = {head->seq + 1, head->first != 0 ? head->first : head->seq + 1, ""};
+    time_t seconds = (time_t)(unix_ms / 1000);
+    char when[32] = "", prev[CHAIN_SEAL_BYTES + 1] = "";
+    struct tm parts;
+
+    LOOM_ASSERT(body.bytes <= CHAIN_BODY_BYTES);
+    if (gmtime_r(&seconds, &parts) != NULL) strftime(when, sizeof when, "%FT%T", &parts);
+    if (*head->seal != '\0') memcpy(prev, head->seal, CHAIN_SEAL_BYTES);
+    else memset(prev, '0', CHAIN_SEAL_BYTES);
+    size_t n = (size_t)snprintf(at, CHAIN_LINE_BYTES,
+                                "{\"time\":\"%19.19s.%03uZ\",\"chain\":\"%s\",\"seq\":%" PRIu64
+                                ",\"first\":%" PRIu64 ",%.*s,\"prev\":\"%s\"",
+                                when, (unsigned)(unix_ms % 1000), chain_name(chain), next.seq,
+                                next.first, (int)body.bytes, body.at, prev);
+
+    if (!compute_seal(key, slice_of(at, n), next.seal)) return 0;
+    *head = next;
+    return n + (size_t)snprintf(at + n, CHAIN_LINE_BYTES - n, ",\"%s\":\"%s\"}\n",
+                                *key != '\0' ? "hmac" : "hash", next.seal);
+}
+
+/* ---- taking a line apart --------------------------------------------------------------------- */
+
+static bool take_bytes(struct slice *rest, size_t n)
+{
+    if (rest->bytes < n) return false;
+    *rest = slice_of(rest->at + n, rest->bytes - n);
+    return true;
+}
+
+static bool take_seq(struct slice *rest, uint64_t *ret)
+{
+    size_t n = 0;
+
+    while (n < rest->bytes && rest->at[n] >= '0' && rest->at[n] <= '9') n++;
+    return n <= SEQ_DIGITS && bytes_to_u64(slice_of(rest->at, n), ret) && *ret != 0 &&
+           take_bytes(rest, n);
+}
+
+static bool take_seal(struct slice *rest, const char *before, char ret[CHAIN_SEAL_BYTES + 1])
+{
+    if (!slice_take(rest, before) || rest->bytes < CHAIN_SEAL_BYTES) return false;
+    memcpy(ret, rest->at, CHAIN_SEAL_BYTES);
+    ret[CHAIN_SEAL_BYTES] = '\0';
+    return take_bytes(rest, CHAIN_SEAL_BYTES) && slice_take(rest, "\"");
+}
+
+int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
+                char ret_prev[CHAIN_SEAL_BYTES + 1], struct error *error)
+{
+    char right[CHAIN_SEAL_BYTES + 1];
+    struct chain_head head = {0};
+    struct slice rest = line;
+    bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
+                   slice_take(&rest, "\",\"chain\":\"") && slice_take(&rest, chain_name(chain)) &&
+                   slice_take(&rest, "\",\"seq\":") && take_seq(&rest, &head.seq) &&
+                   slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
+                   rest.bytes > 2 * MEMBER_BYTES &&
+                   take_bytes(&rest, rest.bytes - 2 * MEMBER_BYTES - 1) &&
+                   take_seal(&rest, ",\"prev\":\"", ret_prev);
+    struct slice sealed = slice_of(line.at, line.bytes - rest.bytes);
+    bool is_keyed = is_line && memcmp(rest.at, ",\"hmac", 6) == 0;
+
+    if (!is_line || !take_seal(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.seal) ||
+        !slice_take(&rest, "}"))
+        return error_set(error, LOOM_E_CORRUPT, "this is no line of the chain %s",
+                         chain_name(chain));
+    if (is_keyed && *key == '\0')
+        return error_set(error, LOOM_E_CONFIG, "it is sealed with audit.key, and none is given");
+    if (!is_keyed && *key != '\0')
+        return error_set(error, LOOM_E_CORRUPT, "it is sealed without a key: anybody can do that");
+    if (!compute_seal(key, sealed, right))
+        return error_set(error, LOOM_E_NOMEM, "SHA-256 cannot be computed");
+    if (memcmp(right, head.seal, CHAIN_SEAL_BYTES) != 0)
+        return error_set(error, LOOM_E_CORRUPT, "it was edited%s: its seal does not fit",
+                         is_keyed ? ", or this is another key" : "");
+    *ret = head;
+    return 0;
+}
+
+char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHAIN_ANCHOR_BYTES])
+{
+    snprintf(ret, CHAIN_ANCHOR_BYTES, "%s:%" PRIu64 ":%s", chain_name(chain), head->seq,
+             head->seal);
+    return ret;
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%.4000s/%s-%0*" PRIu64 ".jsonl", dir, chain_name(chain), SEQ_DIGITS,
+             seq);
+    return ret;
+}
+
+/* seq_of_file - 0: not a file of this chain. */
+static uint64_t seq_of_file(enum chain chain, const char *name)
+{
+    struct slice rest = slice_of_text(name);
+
+    if (!slice_take(&rest, chain_name(chain)) || !slice_take(&rest, "-") ||
+        strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)
+        return 0;
+    return strtoull(rest.at, NULL, 10);
+}
+
+int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
+               struct error *error)
+{
+    struct dirent **entries = NULL;
+    int n = scandir(dir, &entries, NULL, alphasort);
+
+    if (n < 0)
+        return error_set(error, LOOM_E_IO, "%.300s: cannot be read: %s", dir, strerror(errno));
+    uint64_t *all = mem_alloc(MEM_OTHER, ((size_t)n + 1) * sizeof *all);
+
+    *ret_n = 0;
+    for (int i = 0; i < n; i++) {
+        uint64_t seq = seq_of_file(chain, entries[i]->d_name);
+
+        if (all != NULL && seq != 0) all[(*ret_n)++] = seq;
+        free(entries[i]);
+    }
+    free(entries);
+    *ret = all;
+    return all != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory for a list of files");
+}

@@ -1,0 +1,336 @@
+/* recorder.c - see recorder.h. */
+#include "plugins/audit/recorder.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/audit/entry.h"
+
+#define AGAIN_MS 1000u /* a disk that has refused; a line about drops */
+#define ADDRESS_SLOTS 1024u
+
+enum verdict { VERDICT_OPEN, VERDICT_DURABLE, VERDICT_REFUSED };
+
+struct queue {
+    struct entry entries[RECORDER_QUEUE];   /* from n_taken to n_added they are the thread's */
+    enum verdict *verdicts[RECORDER_QUEUE]; /* of the thread that waits for it; or NULL */
+    uint64_t n_added, n_taken;
+    uint64_t n_unsaid; /* drops that no line tells of yet */
+    uint64_t say_at_ms, retry_at_ms;
+    uint64_t second; /* in which the following refusals were let in */
+    uint32_t n_refusals;
+    uint8_t n_refusals_from[ADDRESS_SLOTS];
+    struct error failure;
+    struct trail trail; /* the thread's alone */
+};
+
+struct recorder {
+    struct trail_settings settings;
+    const char *node_id;
+    int dir_fd; /* locked */
+    pthread_t thread;
+    bool running;
+    pthread_mutex_t lock; /* of what follows */
+    pthread_cond_t work, decided;
+    bool stopping;
+    struct recorder_status status;
+    struct queue queues[CHAINS];
+};
+
+static uint64_t monotonic_ms(void) { return clock_monotonic_ns() / 1000000; }
+
+/* wait_until - false: the time has come. */
+static bool wait_until(struct recorder *r, pthread_cond_t *condition, uint64_t ms)
+{
+    const struct timespec until = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
+
+    return pthread_cond_clockwait(condition, &r->lock, CLOCK_MONOTONIC, &until) == 0;
+}
+
+/* ---- reporting ------------------------------------------------------------------------------- */
+
+/* is_flood - by address, so that one who floods does not hide the others. */
+static bool is_flood(struct queue *queue, const char *from)
+{
+    const char *port = strrchr(from, ':');
+    uint64_t second = monotonic_ms() / 1000;
+    uint32_t slot = 0;
+
+    if (second != queue->second) {
+        queue->second = second;
+        queue->n_refusals = 0;
+        memset(queue->n_refusals_from, 0, sizeof queue->n_refusals_from);
+    }
+    for (; *from != '\0' && from != port; from++) slot = slot * 31 + (uint8_t)*from;
+    uint8_t *n = &queue->n_refusals_from[slot % ADDRESS_SLOTS];
+
+    if (*n >= RECORDER_REFUSALS_EACH || queue->n_refusals >= RECORDER_REFUSALS_MAX) return true;
+    ++*n;
+    queue->n_refusals++;
+    return false;
+}
+
+static bool await_verdict(struct recorder *r, struct queue *queue, uint64_t place)
+{
+    uint64_t until_ms = monotonic_ms() + RECORDER_WAIT_MS;
+    enum verdict verdict = VERDICT_OPEN;
+
+    queue->verdicts[place] = &verdict;
+    queue->retry_at_ms = 0;
+    while (verdict == VERDICT_OPEN && wait_until(r, &r->decided, until_ms)) continue;
+    if (verdict == VERDICT_OPEN) queue->verdicts[place] = NULL;
+    return verdict == VERDICT_DURABLE;
+}
+
+bool recorder_add(struct recorder *r, enum chain chain, const struct audit_event *event, bool wait)
+{
+    struct queue *queue = &r->queues[chain];
+    bool is_kept = false;
+
+    pthread_mutex_lock(&r->lock);
+    if (event->outcome == AUDIT_DENIED && is_flood(queue, event->from)) r->status.n_thinned++;
+    else if (queue->n_added - queue->n_taken == RECORDER_QUEUE) r->status.n_overflowed++;
+    else is_kept = true;
+    if (is_kept || queue->n_unsaid++ == 0) pthread_cond_signal(&r->work);
+    if (is_kept) {
+        uint64_t place = queue->n_added++ % RECORDER_QUEUE;
+
+        entry_fill(&queue->entries[place], event);
+        if (wait) is_kept = await_verdict(r, queue, place);
+    }
+    r->status.n_refused += wait && !is_kept;
+    pthread_mutex_unlock(&r->lock);
+    return is_kept;
+}
+
+void recorder_status(struct recorder *r, struct recorder_status *ret)
+{
+    pthread_mutex_lock(&r->lock);
+    *ret = r->status;
+    for (int i = 0; i < CHAINS && ret->failure.code == 0; i++) ret->failure = r->queues[i].failure;
+    pthread_mutex_unlock(&r->lock);
+}
+
+char *recorder_anchor(const struct recorder_status *status, char ret[CHAINS * CHAIN_ANCHOR_BYTES])
+{
+    char *at = ret;
+
+    *at = '\0';
+    for (int i = 0; i < CHAINS; i++) {
+        if (status->heads[i].seq == 0) continue;
+        if (at != ret) *at++ = ',';
+        at += strlen(chain_anchor(i, &status->heads[i], at));
+    }
+    return ret;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static void gather_entry(const struct recorder *r, struct trail *trail, const struct entry *entry)
+{
+    char body[CHAIN_BODY_BYTES];
+
+    trail_add(trail, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
+}
+
+static void gather_note(const struct recorder *r, struct trail *trail, const char *sentence)
+{
+    struct entry entry;
+
+    entry_fill(&entry,
+               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .what = sentence});
+    gather_entry(r, trail, &entry);
+}
+
+/* write_entries - without the lock; *end comes back as the end of those that had room. */
+static int write_entries(const struct recorder *r, struct queue *queue, uint64_t *end,
+                         uint64_t n_dropped, bool sync, struct error *error)
+{
+    struct trail *trail = &queue->trail;
+    uint64_t at = queue->n_taken;
+    char sentence[64];
+    int rc = trail_begin(trail, error);
+
+    if (rc != 0) return rc;
+    if (*trail->finding != '\0') {
+        LOG_WARN("audit", "%s: %s", chain_name(trail->chain), trail->finding);
+        gather_note(r, trail, trail->finding);
+    }
+    snprintf(sentence, sizeof sentence, "%" PRIu64 " events were dropped", n_dropped);
+    if (n_dropped > 0) gather_note(r, trail, sentence);
+    while (at < *end && trail_has_room(trail))
+        gather_entry(r, trail, &queue->entries[at++ % RECORDER_QUEUE]);
+    *end = at;
+    return trail_write(trail, sync, error);
+}
+
+static void tell_verdicts(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
+{
+    for (uint64_t at = queue->n_taken; at < end; at++) {
+        enum verdict **verdict = &queue->verdicts[at % RECORDER_QUEUE];
+
+        if (*verdict == NULL) continue;
+        **verdict = is_durable ? VERDICT_DURABLE : VERDICT_REFUSED;
+        *verdict = NULL;
+        if (!is_durable) queue->entries[at % RECORDER_QUEUE].outcome = AUDIT_DENIED;
+    }
+    pthread_cond_broadcast(&r->decided);
+}
+
+/* write_queue - one batch.  The lock is held, but not meanwhile.  false: the disk has refused. */
+static bool write_queue(struct recorder *r, enum chain chain)
+{
+    struct queue *queue = &r->queues[chain];
+    uint64_t end = queue->n_added, now_ms = monotonic_ms();
+    uint64_t n_dropped = now_ms >= queue->say_at_ms || r->stopping ? queue->n_unsaid : 0;
+    bool sync = chain == CHAIN_CHANGES || r->stopping, had_failed = queue->failure.code != 0;
+    struct error error = {0};
+
+    for (uint64_t at = queue->n_taken; at < end && !sync; at++)
+        sync = queue->verdicts[at % RECORDER_QUEUE] != NULL;
+    pthread_mutex_unlock(&r->lock);
+    int rc = write_entries(r, queue, &end, n_dropped, sync, &error);
+
+    if (rc != 0 && !had_failed) LOG_ERROR("audit", "%s; events wait in memory", error.text);
+    if (rc == 0 && had_failed) LOG_INFO("audit", "%s is written again", chain_name(chain));
+    pthread_mutex_lock(&r->lock);
+    queue->failure = error;
+    queue->retry_at_ms = rc == 0 ? 0 : monotonic_ms() + AGAIN_MS;
+    tell_verdicts(r, queue, rc == 0 ? end : queue->n_added, rc == 0);
+    if (rc != 0) return false;
+    r->status.n_written += end - queue->n_taken;
+    r->status.heads[chain] = queue->trail.head;
+    queue->n_taken = end;
+    queue->n_unsaid -= n_dropped;
+    if (n_dropped > 0) queue->say_at_ms = now_ms + AGAIN_MS;
+    return true;
+}
+
+/* due_ms - when the queue wants its next batch; UINT64_MAX: it has nothing. */
+static uint64_t due_ms(const struct queue *queue)
+{
+    if (queue->n_added > queue->n_taken) return queue->retry_at_ms;
+    if (queue->n_unsaid == 0) return UINT64_MAX;
+    return queue->say_at_ms > queue->retry_at_ms ? queue->say_at_ms : queue->retry_at_ms;
+}
+
+static void *recorder_main(void *arg)
+{
+    struct recorder *r = arg;
+
+    pthread_setname_np(pthread_self(), "audit");
+    pthread_mutex_lock(&r->lock);
+    while (!r->stopping) {
+        uint64_t next_ms = UINT64_MAX;
+
+        for (int i = 0; i < CHAINS; i++)
+            if (due_ms(&r->queues[i]) <= monotonic_ms()) write_queue(r, i);
+        for (int i = 0; i < CHAINS; i++)
+            if (due_ms(&r->queues[i]) < next_ms) next_ms = due_ms(&r->queues[i]);
+        if (r->stopping || next_ms <= monotonic_ms()) continue;
+        if (next_ms == UINT64_MAX) pthread_cond_wait(&r->work, &r->lock);
+        else wait_until(r, &r->work, next_ms);
+    }
+    for (int i = 0; i < CHAINS; i++)
+        while (due_ms(&r->queues[i]) != UINT64_MAX && write_queue(r, i)) continue;
+    pthread_mutex_unlock(&r->lock);
+    return NULL;
+}
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+static struct recorder *recorder_new(const struct trail_settings *settings, const char *node_id)
+{
+    struct recorder *r = mem_zalloc(MEM_OTHER, sizeof *r);
+
+    if (r == NULL) return NULL;
+    r->settings = *settings;
+    r->node_id = node_id;
+    r->dir_fd = -1;
+    pthread_mutex_init(&r->lock, NULL);
+    pthread_cond_init(&r->work, NULL);
+    pthread_cond_init(&r->decided, NULL);
+    for (int i = 0; i < CHAINS; i++) {
+        r->queues[i].trail.settings = &r->settings;
+        r->queues[i].trail.chain = i;
+        r->queues[i].trail.fd = -1;
+    }
+    return r;
+}
+
+static int lock_dir(struct recorder *r, struct error *error)
+{
+    const char *dir = r->settings.dir;
+
+    if (mkdir(dir, 0750) == 0 || errno == EEXIST)
+        r->dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (r->dir_fd >= 0 && faccessat(r->dir_fd, ".", W_OK, AT_EACCESS) == 0 &&
+        flock(r->dir_fd, LOCK_EX | LOCK_NB) == 0)
+        return 0;
+    if (errno == EWOULDBLOCK)
+        return error_set(error, LOOM_E_BUSY,
+                         "audit.dir = %.300s is another node's: give each a folder of its own",
+                         dir);
+    return error_set(error, LOOM_E_IO, "audit.dir = %.300s cannot be used: %s", dir,
+                     strerror(errno));
+}
+
+int recorder_open(const struct trail_settings *settings, const char *node_id, bool is_required,
+                  const char *sentence, struct recorder **ret, struct error *error)
+{
+    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = sentence};
+    struct recorder *r = recorder_new(settings, node_id);
+
+    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the audit record");
+    int rc = lock_dir(r, error);
+
+    for (int i = 0; rc == 0 && i < CHAINS; i++) {
+        recorder_add(r, i, &start, false);
+        pthread_mutex_lock(&r->lock);
+        if (!write_queue(r, i) && is_required)
+            rc = error_set(error, LOOM_E_IO, "%.450s; audit.required is set",
+                           r->queues[i].failure.text);
+        pthread_mutex_unlock(&r->lock);
+    }
+    if (rc == 0 && pthread_create(&r->thread, NULL, recorder_main, r) != 0)
+        rc = error_set(error, LOOM_E_IO, "cannot start the audit thread: the limit on threads?");
+    r->running = rc == 0;
+    if (rc == 0) *ret = r;
+    else recorder_close(r);
+    return rc;
+}
+
+void recorder_close(struct recorder *r)
+{
+    char anchor[CHAINS * CHAIN_ANCHOR_BYTES];
+
+    if (r == NULL) return;
+    pthread_mutex_lock(&r->lock);
+    r->stopping = true;
+    pthread_cond_signal(&r->work);
+    pthread_mutex_unlock(&r->lock);
+    if (r->running) {
+        pthread_join(r->thread, NULL);
+        LOG_INFO("audit", "the record ends at the anchor %s", recorder_anchor(&r->status, anchor));
+    }
+    for (int i = 0; i < CHAINS; i++) {
+        struct queue *queue = &r->queues[i];
+        uint64_t n_lost = queue->n_added - queue->n_taken + queue->n_unsaid;
+
+        if (r->running && n_lost > 0)
+            LOG_ERROR("audit", "%" PRIu64 " events of %s are lost", n_lost, chain_name(i));
+        trail_close(&queue->trail);
+    }
+    if (r->dir_fd >= 0) close(r->dir_fd);
+    pthread_cond_destroy(&r->work);
+    pthread_cond_destroy(&r->decided);
+    pthread_mutex_destroy(&r->lock);
+    mem_free(MEM_OTHER, r);
+}

@@ -1,0 +1,43 @@
+/* broadcast.c - the cluster, as the table that other modules know. */
+#include <string.h>
+
+#include "core/base/hash.h"
+#include "plugins/cluster/clustering.h"
+
+static size_t list_others(struct cluster *cluster, struct broadcast_node ret[CLUSTER_NODES_MAX])
+{
+    struct cluster_node all[CLUSTER_NODES_MAX];
+    size_t n_all = cluster_nodes(cluster, all, CLUSTER_NODES_MAX), n = 0;
+
+    for (const struct cluster_node *node = all; node < all + n_all; node++)
+        if (!node->self) ret[n++] = (struct broadcast_node){node->id, node->linked, node->leaving};
+    return n;
+}
+
+static bool view_group(struct cluster *cluster, uint32_t index, struct broadcast_group *ret)
+{
+    struct cluster_group group;
+
+    if (!cluster_group(cluster, index, &group)) return false;
+    *ret = (struct broadcast_group){.term = group.term,
+                                    .leader = group.leader,
+                                    .n_voters = group.n_voters,
+                                    .is_last = group.slot_last == HASH_SLOTS - 1};
+    LOOM_STATIC_ASSERT(sizeof ret->voters == sizeof group.members, "voters stand first there");
+    memcpy(ret->voters, group.members, sizeof ret->voters);
+    return true;
+}
+
+const struct broadcast_ops clustering_broadcast = {
+    .listen = cluster_listen,
+    .to_all = cluster_broadcast,
+    .to_one = cluster_send,
+    .relay = cluster_relay,
+    .carries = cluster_carries,
+    .refusal = cluster_broadcast_refusal,
+    .fence_cleared = cluster_fence_cleared,
+    .self = cluster_self,
+    .others = list_others,
+    .leads = cluster_leads,
+    .group = view_group,
+};

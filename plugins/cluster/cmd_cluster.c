@@ -1,0 +1,312 @@
+/* cmd_cluster.c - CLUSTER, READONLY, READWRITE, ASKING: what clients of Redis Cluster ask.  What
+ * they would change is the cluster's own affair here; operators have loomctl cluster. */
+#include "plugins/cluster/clustering.h"
+
+#include <string.h>
+
+#define STEPS_PER_LOCK 256u
+
+bool clustered(struct call *call)
+{
+    if (server_of(call)->cluster != NULL) return true;
+    if (strncmp(call->command->name, "loom.", 5) == 0)
+        call_error(call, "this node is not part of a cluster: cluster.enabled = no");
+    else call_error(call, "This instance has cluster support disabled");
+    return false;
+}
+
+struct topology *topology_asked(struct call *call)
+{
+    struct topology *t;
+
+    if (!clustered(call)) return NULL;
+    t = topology_new(server_of(call)->cluster);
+    if (t == NULL) call_failed(call, LOOM_E_NOMEM);
+    return t;
+}
+
+void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply))
+{
+    struct topology *t = topology_asked(call);
+
+    if (t != NULL) form(t, call->reply);
+    topology_free(t);
+}
+
+static void reply_lines(struct call *call, void (*form)(const struct topology *t, struct text *out))
+{
+    struct topology *t = topology_asked(call);
+    struct text text = {0};
+
+    if (t == NULL) return;
+    form(t, &text);
+    text_reply(call, &text);
+    topology_free(t);
+}
+
+/* ---- the map --------------------------------------------------------------------------------- */
+
+/* A client that asks for the map, in any form, knows what MOVED means from now on. */
+static void run_map(struct call *call)
+{
+    if (!clustered(call)) return;
+    call->session->cluster_client = true;
+    if (slice_is(call->argv[1], "slots")) reply_topology(call, topology_reply_slots);
+    else if (slice_is(call->argv[1], "shards")) reply_topology(call, topology_reply_shards);
+    else reply_lines(call, topology_write_nodes);
+}
+
+/* named - the node of argv[2]; NULL: the reply says that there is none. */
+static const struct cluster_node *named(struct call *call, const struct topology *t)
+{
+    const struct cluster_node *node = topology_of_id(t, call->argv[2]);
+
+    if (node == NULL) call_error(call, "Unknown node %.*s", CMD_SHOWN(call->argv[2], 64));
+    return node;
+}
+
+static void reply_replicas(struct call *call, const struct topology *t,
+                           const struct cluster_node *master)
+{
+    size_t place = reply_later(call->reply);
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < t->n_nodes; i++) {
+        struct text text = {0};
+
+        if (!topology_follows(t, &t->nodes[i], master)) continue;
+        topology_write_node(t, &t->nodes[i], &text);
+        reply_bulk(call->reply, text.at, text.failed ? 0 : text.used);
+        text_free(&text);
+        n++;
+    }
+    reply_array_at(call->reply, place, n);
+}
+
+static void run_replicas(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    const struct cluster_node *node = t != NULL ? named(call, t) : NULL;
+
+    if (node != NULL && topology_master(t, node) != NULL)
+        call_error(call, "The specified node is not a master");
+    else if (node != NULL) reply_replicas(call, t, node);
+    topology_free(t);
+}
+
+/* ---- oneself ------------------------------------------------------------------------------- */
+
+static void run_info(struct call *call) { reply_lines(call, topology_write_info); }
+static void run_links(struct call *call) { reply_topology(call, topology_reply_links); }
+
+/* Also MYSHARDID: a shard has the name of the node that leads it. */
+static void run_myid(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    const struct cluster_node *self = t != NULL ? topology_self(t) : NULL, *master = NULL;
+
+    if (self != NULL && slice_is(call->argv[1], "myshardid")) master = topology_master(t, self);
+    if (self != NULL) reply_text(call->reply, master != NULL ? master->id_text : self->id_text);
+    else if (t != NULL) call_error(call, "this node has no id yet");
+    topology_free(t);
+}
+
+static void run_failure_reports(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+
+    if (t != NULL && named(call, t) != NULL) reply_int(call->reply, 0);
+    topology_free(t);
+}
+
+static void run_role(struct call *call)
+{
+    if (server_of(call)->cluster != NULL) reply_topology(call, topology_reply_role);
+    else topology_reply_role(&topology_empty, call->reply);
+}
+
+static void run_replicaof(struct call *call)
+{
+    if (slice_is(call->argv[1], "no") && slice_is(call->argv[2], "one")) reply_ok(call->reply);
+    else if (server_of(call)->cluster != NULL)
+        call_error(call, "REPLICAOF not allowed in cluster mode.");
+    else call_error(call, "REPLICAOF is not supported: this node is always a master");
+}
+
+/* ---- slots --------------------------------------------------------------------------------- */
+
+static void run_keyslot(struct call *call)
+{
+    reply_int(call->reply, hash_slot(call->argv[2].at, call->argv[2].bytes));
+}
+
+static bool parse_slot(struct call *call, uint16_t *ret)
+{
+    int64_t slot;
+
+    if (bytes_to_i64(call->argv[2], &slot) && slot >= 0 && slot < HASH_SLOTS) {
+        *ret = (uint16_t)slot;
+        return true;
+    }
+    call_error(call, "Invalid slot");
+    return false;
+}
+
+/* Keys of one slot lie among those of its partition. */
+struct search {
+    uint16_t slot;
+    uint8_t db;
+    uint64_t n, max;
+    struct reply *reply; /* NULL: they are counted only */
+};
+
+static void search_each(void *arg, loom_entry *e)
+{
+    struct search *search = arg;
+
+    if (search->n >= search->max || loom_entry_db(e) != search->db) return;
+    if (hash_slot(loom_entry_key(e), e->key_bytes) != search->slot) return;
+    if (search->reply != NULL) reply_bulk(search->reply, loom_entry_key(e), e->key_bytes);
+    search->n++;
+}
+
+static void search_slot(const struct call *call, struct search *search)
+{
+    struct partition *p = store_partition_of_slot(call->store, search->slot);
+    uint64_t cursor = 0;
+
+    do {
+        call_lock(call, p);
+        search->db = store_db(call->store, 0);
+        for (uint32_t i = 0; i < STEPS_PER_LOCK; i++) {
+            cursor = partition_scan(p, cursor, search_each, search);
+            if (cursor == 0) break;
+        }
+        call_unlock(call, p);
+    } while (cursor != 0 && search->n < search->max);
+}
+
+static void run_count_keys(struct call *call)
+{
+    struct search search = {.max = UINT64_MAX};
+
+    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    search_slot(call, &search);
+    reply_int(call->reply, (int64_t)search.n);
+}
+
+static void run_get_keys(struct call *call)
+{
+    struct search search = {.reply = call->reply};
+    int64_t max;
+
+    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    if (!bytes_to_i64(call->argv[3], &max) || max < 0) {
+        call_error(call, "Invalid number of keys");
+        return;
+    }
+    search.max = (uint64_t)max;
+    size_t place = reply_later(call->reply);
+
+    if (max > 0) search_slot(call, &search);
+    reply_array_at(call->reply, place, search.n);
+}
+
+/* ---- what the cluster does by itself ------------------------------------------------------- */
+
+static void run_by_itself(struct call *call)
+{
+    const char *name = strchr(call->command->name, '|') + 1;
+
+    if (!clustered(call)) return;
+    call_error(call,
+               "CLUSTER %s is not possible here: slots, members and leaders are moved by the "
+               "cluster itself, and by operators with: loomctl cluster",
+               name);
+}
+
+/* ---- connections --------------------------------------------------------------------------- */
+
+static void run_readonly(struct call *call)
+{
+    if (!clustered(call)) return;
+    call->session->cluster_client = call->session->readonly = true;
+    reply_ok(call->reply);
+}
+
+static void run_readwrite(struct call *call)
+{
+    if (!clustered(call)) return;
+    call->session->readonly = false;
+    reply_ok(call->reply);
+}
+
+/* Slots are never half moved here: nothing is ever asked with it. */
+static void run_asking(struct call *call)
+{
+    if (clustered(call)) reply_ok(call->reply);
+}
+
+/* ---- the table ----------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, since, syntax, summary)                                              \
+    CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, summary)
+#define REFUSED(name, since)                                                                       \
+    CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
+            "Refused: see loomctl cluster.")
+
+static const struct command cmd_rows_cluster[] = {
+    ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
+    ROW("myid", run_myid, 2, "3.0.0", "", "Replies this node's id."),
+    ROW("myshardid", run_myid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
+    ROW("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
+    ROW("slots", run_map, 2, "3.0.0", "", "Replies which nodes have which slots."),
+    ROW("shards", run_map, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
+    ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node."),
+    ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS."),
+    ROW("links", run_links, 2, "7.0.0", "", "Lists the links to other nodes."),
+    ROW("keyslot", run_keyslot, 3, "3.0.0", "key", "Replies the slot of a key."),
+    CMD_ROW("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+            "slot", "Counts the keys that this node has of a slot, by looking at many."),
+    CMD_ROW("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+            "slot count", "Lists keys that this node has of a slot, by looking at many."),
+    ROW("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
+        "Replies 0: nodes do not vote on each other's failures."),
+    REFUSED("addslots", "3.0.0"),
+    REFUSED("addslotsrange", "7.0.0"),
+    REFUSED("bumpepoch", "3.0.0"),
+    REFUSED("delslots", "3.0.0"),
+    REFUSED("delslotsrange", "7.0.0"),
+    REFUSED("failover", "3.0.0"),
+    REFUSED("flushslots", "3.0.0"),
+    REFUSED("forget", "3.0.0"),
+    REFUSED("meet", "3.0.0"),
+    REFUSED("replicate", "3.0.0"),
+    REFUSED("reset", "3.0.0"),
+    REFUSED("saveconfig", "3.0.0"),
+    REFUSED("set-config-epoch", "3.0.0"),
+    REFUSED("setslot", "3.0.0"),
+    ROW("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
+    CMD_END,
+};
+
+#define FAST (COMMAND_FAST | COMMAND_LOADING)
+
+const struct command command_rows_cluster[] = {
+    CMD_CONTAINER("cluster", cmd_rows_cluster, "cluster", "3.0.0",
+                  "Which node has what, for clients that know several."),
+    CMD_CONTAINER("loom.cluster", cmd_rows_loom_cluster, "cluster", "1.0.0",
+                  "Looks after the cluster, for loomctl cluster."),
+    CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
+            "Lets followers answer this connection's reads, with what they have."),
+    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back."),
+    CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
+            "Accepted, without effect: slots do not move key by key."),
+    CMD_ROW("role", run_role, 1, FAST, "server", "2.8.12", "",
+            "Replies whether this node leads anything, and who follows."),
+    CMD_ROW("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
+            "NO ONE is accepted, anything else refused."),
+    CMD_ROW("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
+            "The same as REPLICAOF."),
+    CMD_END,
+};

@@ -1,0 +1,480 @@
+/* cmd_cluster_admin.c - LOOM.CLUSTER: what loomctl cluster shows and what it asks for.  Replies are
+ * maps of names and values, lists of those, and lines for people. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "plugins/cluster/clustering.h"
+#include "plugins/wal/replica/check/check.h"
+
+#define LAG_MANY 10000u
+#define INSTALLS_SHOWN 8
+
+/* ---- STATUS, MEMBERS ----------------------------------------------------------------------- */
+
+static const char *state_of(const struct cluster_node *node)
+{
+    if (node->leaving) return "leaving";
+    if (node->joining) return "joining";
+    if (node->self) return "this node";
+    if (!node->linked) return "unreachable";
+    return node->phi >= SUSPECT_PHI ? "suspected" : "up";
+}
+
+static void reply_member(const struct topology *t, const struct cluster_node *node,
+                         struct reply *reply)
+{
+    static const char *const breakers[] = {"closed", "open", "half open"};
+    char phi[32];
+
+    snprintf(phi, sizeof phi, "%.2f", node->phi);
+    reply_map(reply, 11);
+    reply_pair_text(reply, "name", node->name);
+    reply_pair_text(reply, "id", node->id_text);
+    reply_pair_text(reply, "host", node->host);
+    reply_pair_int(reply, "port", node->client_port);
+    reply_pair_int(reply, "peer_port", node->peer_port);
+    reply_pair_text(reply, "state", state_of(node));
+    reply_pair_int(reply, "leads", topology_leads(t, node));
+    reply_pair_int(reply, "groups", node->n_member);
+    reply_pair_int(reply, "lag", node->lag);
+    reply_pair_text(reply, "phi", phi);
+    reply_pair_text(reply, "breaker", breakers[node->breaker % 3]);
+}
+
+static void reply_members(const struct topology *t, struct reply *reply)
+{
+    reply_array(reply, t->n_nodes);
+    for (size_t i = 0; i < t->n_nodes; i++) reply_member(t, &t->nodes[i], reply);
+}
+
+static void run_members(struct call *call) { reply_topology(call, reply_members); }
+
+static const char *name_of(const struct topology *t, uint64_t id)
+{
+    const struct cluster_node *node = id != 0 ? topology_node(t, id) : NULL;
+
+    return node != NULL ? node->name : "";
+}
+
+static void reply_group(const struct topology *t, const struct cluster_group *group,
+                        struct reply *reply)
+{
+    uint32_t n = group->n_members < 8 ? group->n_members : 8;
+    const char *who = name_of(t, group->plan_node);
+    char plan[CLUSTER_NAME_BYTES + 100];
+
+    snprintf(plan, sizeof plan, "%s%s%s", group->plan, *who != '\0' ? ": " : "", who);
+    reply_map(reply, 9);
+    reply_pair_int(reply, "group", group->group);
+    reply_pair_text(reply, "leader", name_of(t, group->leader));
+    reply_pair_int(reply, "term", group->term);
+    reply_pair_int(reply, "commit", group->commit);
+    reply_pair_int(reply, "first_slot", group->slot_first);
+    reply_pair_int(reply, "last_slot", group->slot_last);
+    reply_pair_text(reply, "plan", plan);
+    reply_text(reply, "voters");
+    reply_array(reply, group->n_voters < n ? group->n_voters : n);
+    for (uint32_t i = 0; i < n && i < group->n_voters; i++)
+        reply_text(reply, name_of(t, group->members[i]));
+    reply_text(reply, "learners");
+    reply_array(reply, n > group->n_voters ? n - group->n_voters : 0);
+    for (uint32_t i = group->n_voters; i < n; i++) reply_text(reply, name_of(t, group->members[i]));
+}
+
+/* Snapshots of groups on their way from or to this node. */
+static void write_installs(struct cluster *cluster, const struct topology *t, struct text *out)
+{
+    struct cluster_install all[INSTALLS_SHOWN];
+    size_t n = cluster_installs(cluster, all, INSTALLS_SHOWN);
+
+    for (size_t i = 0; i < n; i++) {
+        uint64_t percent = all[i].all_bytes ? all[i].done_bytes * 100 / all[i].all_bytes : 0;
+
+        text_add(out, "the snapshot of group %u %s %s: %s, %" PRIu64 " %% of %.1f MiB\n",
+                 all[i].group, all[i].sending ? "goes to" : "comes from", name_of(t, all[i].peer),
+                 all[i].doing, percent, (double)all[i].all_bytes / (1 << 20));
+    }
+}
+
+/* Each in a line of its own; what there is none of is not mentioned. */
+static void write_progress(struct cluster *cluster, const struct topology *t, struct text *out)
+{
+    struct cluster_progress now;
+
+    cluster_progress(cluster, &now);
+    if (now.n_joining > 0)
+        text_add(out, "%u %s\n", now.n_joining, now.n_joining > 1 ? "nodes join" : "node joins");
+    if (now.n_leaving > 0)
+        text_add(out, "%u %s\n", now.n_leaving, now.n_leaving > 1 ? "nodes leave" : "node leaves");
+    if (now.n_moving > 0) text_add(out, "%u of the groups get other members\n", now.n_moving);
+    if (now.n_away > 0)
+        text_add(out, "%u of the groups are led by another node than the one they should\n",
+                 now.n_away);
+    if (now.n_unknown > 0)
+        text_add(out, "%u of the groups have not said yet how far they are\n", now.n_unknown);
+    write_installs(cluster, t, out);
+}
+
+static void run_status(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    struct reply *reply = call->reply;
+    struct text progress = {0};
+
+    if (t == NULL) return;
+    const struct cluster_view *v = &t->view;
+
+    write_progress(server_of(call)->cluster, t, &progress);
+    reply_map(reply, 15);
+    reply_pair_text(reply, "cluster", v->id_text);
+    reply_pair_int(reply, "formed", v->formed);
+    reply_pair_int(reply, "quorum", v->quorum);
+    reply_pair_text(reply, "why", v->why);
+    reply_pair_int(reply, "epoch", v->epoch);
+    reply_pair_int(reply, "elections", v->elections);
+    reply_pair_int(reply, "forwards", v->forwards);
+    reply_pair_int(reply, "transfers", v->transfers);
+    reply_pair_int(reply, "reads_index", v->reads_index);
+    reply_pair_int(reply, "reads_lease", v->reads_lease);
+    reply_pair_int(reply, "uncertain", v->uncertain);
+    reply_text(reply, "progress");
+    reply_bulk(reply, progress.at, progress.failed ? 0 : progress.used);
+    text_free(&progress);
+    reply_text(reply, "nodes");
+    reply_members(t, reply);
+    reply_text(reply, "groups");
+    reply_array(reply, t->n_groups);
+    for (uint32_t i = 0; i < t->n_groups; i++) reply_group(t, &t->groups[i], reply);
+    reply_text(reply, "registry"); /* one, as those are */
+    reply_array(reply, 1);
+    reply_group(t, &t->registry, reply);
+    topology_free(t);
+}
+
+/* ---- DOCTOR -------------------------------------------------------------------------------- */
+
+/* Lines that begin with ok, warn or bad. */
+struct findings {
+    struct reply *reply;
+    uint64_t n;
+};
+
+static void report(struct findings *f, const char *format, ...) LOOM_PRINTF(2, 3);
+static void report(struct findings *f, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    reply_text(f->reply, line);
+    f->n++;
+}
+
+static void look_at_nodes(struct findings *f, const struct topology *t)
+{
+    for (size_t i = 0; i < t->n_nodes; i++) {
+        const struct cluster_node *node = &t->nodes[i];
+
+        if (!node_is_reachable(node))
+            report(f, "bad %s (%s:%u) cannot be reached: is it running, and is its port open?",
+                   node->name, node->host, node->peer_port);
+        else if (node->phi >= SUSPECT_PHI)
+            report(f, "warn %s has been silent for longer than it usually is (phi %.1f)",
+                   node->name, node->phi);
+        if (node->lag >= LAG_MANY)
+            report(f, "warn %s is %" PRIu64 " entries behind: is its disk, or the way to it, slow?",
+                   node->name, node->lag);
+        if (node->breaker == 1)
+            report(f, "warn commands are not forwarded to %s for now: too many have failed",
+                   node->name);
+    }
+}
+
+/* One kind of trouble, in some of the groups. */
+struct trouble {
+    uint32_t n, first;
+};
+
+static void troubled(struct trouble *trouble, uint32_t group)
+{
+    if (trouble->n++ == 0) trouble->first = group;
+}
+
+static void look_at_groups(struct findings *f, const struct topology *t)
+{
+    struct trouble no_leader = {0}, thin = {0}, pairs = {0};
+
+    for (uint32_t k = 0; k < t->n_groups; k++) {
+        const struct cluster_group *g = &t->groups[k];
+        uint32_t up = 0;
+
+        for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++)
+            up += node_is_reachable(topology_node(t, g->members[i]));
+        const struct cluster_node *leader = topology_leader(t, k);
+
+        if (!node_is_reachable(leader) || (g->n_voters > 0 && up <= g->n_voters / 2))
+            troubled(&no_leader, k);
+        if (g->n_voters > 1 && up == g->n_voters / 2 + 1 && up < g->n_voters) troubled(&thin, k);
+        if (g->n_voters == 2) troubled(&pairs, k);
+    }
+    if (no_leader.n > 0)
+        report(f,
+               "bad %u groups have no leader, or no majority, that can be reached, the first is "
+               "%u: keys of theirs cannot be used",
+               no_leader.n, no_leader.first);
+    if (thin.n > 0)
+        report(f,
+               "warn %u groups, the first is %u, have no more members within reach than they "
+               "need: one more lost, and they stop",
+               thin.n, thin.first);
+    if (pairs.n > 0)
+        report(f,
+               "warn %u groups, the first is %u, have two members: they stop when either is lost",
+               pairs.n, pairs.first);
+}
+
+static void look_at_balance(struct findings *f, const struct topology *t)
+{
+    uint32_t least = UINT32_MAX, most = 0, n_nodes = 0;
+
+    for (size_t i = 0; i < t->n_nodes; i++) {
+        uint32_t n = topology_leads(t, &t->nodes[i]);
+
+        if (t->nodes[i].leaving || t->nodes[i].joining || !node_is_reachable(&t->nodes[i]))
+            continue;
+        n_nodes++;
+        if (n < least) least = n;
+        if (n > most) most = n;
+    }
+    if (n_nodes > 1 && most - least > 2 + t->n_groups / n_nodes / 2)
+        report(f, "warn leaders are spread unevenly, %u to %u of a node: loomctl cluster rebalance",
+               least, most);
+}
+
+static void look_at_copies(struct findings *f, const struct check_view *view)
+{
+    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) {
+        if (view->states[i] == CHECK_QUARANTINED)
+            report(f,
+                   "bad group %u differs here from the majority: this copy serves nobody until "
+                   "it is reinstalled, which needs a majority of equal members within reach",
+                   i);
+        if (view->states[i] == CHECK_DISPUTED)
+            report(f,
+                   "bad the members of group %u differ and no majority agrees: nothing is "
+                   "overwritten; choose a copy with loomctl cluster reinstall",
+                   i);
+    }
+}
+
+static void run_check(struct call *call)
+{
+    struct findings f = {.reply = call->reply};
+    char line[CHECK_EVIDENCE_BYTES];
+    struct check_view view;
+
+    if (!clustered(call)) return;
+    size_t place = reply_later(call->reply);
+
+    check_view(server_of(call)->cluster, &view);
+    look_at_copies(&f, &view);
+    if (f.n == 0)
+        report(&f,
+               "ok no group is known to differ here; %" PRIu64 " checksums of entries and %" PRIu64
+               " scrubs have agreed since the start",
+               view.n_compared, view.n_scrubs);
+    for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++)
+        report(&f, "note %s", line);
+    reply_array_at(call->reply, place, f.n);
+}
+
+static void run_doctor(struct call *call)
+{
+    struct topology *t = topology_asked(call);
+    struct findings f = {.reply = call->reply};
+    struct check_view checks;
+
+    if (t == NULL) return;
+    size_t place = reply_later(call->reply);
+
+    if (!t->view.formed) report(&f, "bad %s", t->view.why);
+    look_at_nodes(&f, t);
+    look_at_groups(&f, t);
+    look_at_balance(&f, t);
+    check_view(server_of(call)->cluster, &checks);
+    look_at_copies(&f, &checks);
+    if (checks.n_divergences > 0)
+        report(&f,
+               "warn this node has differed from others since the start: loomctl cluster check");
+    if (t->view.uncertain > 0)
+        report(&f,
+               "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
+               "lost while they were under way",
+               t->view.uncertain);
+    if (f.n == 0)
+        report(&f, "ok %zu nodes, %u %s with a leader; nothing is wrong", t->n_nodes, t->n_groups,
+               t->n_groups == 1 ? "group" : "groups, each");
+    reply_array_at(call->reply, place, f.n);
+    topology_free(t);
+}
+
+/* ---- what operators ask for ---------------------------------------------------------------- */
+
+static const char *text_of(struct slice from, char at[CLUSTER_NAME_BYTES])
+{
+    snprintf(at, CLUSTER_NAME_BYTES, "%.*s", CMD_SHOWN(from, CLUSTER_NAME_BYTES));
+    return at;
+}
+
+static void reply_outcome(struct call *call, int rc, const struct error *error)
+{
+    if (rc == 0) reply_ok(call->reply);
+    else call_error(call, "%s", error->text);
+}
+
+static void run_remove(struct call *call)
+{
+    char name[CLUSTER_NAME_BYTES];
+    struct error error = {0};
+
+    if (!clustered(call)) return;
+    text_of(call->argv[2], name);
+    reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
+}
+
+/* may_lead - false: the reply says that it has nothing of the group, and who has. */
+static bool may_lead(struct call *call, uint32_t group, const char *name)
+{
+    struct topology *t = topology_asked(call);
+    struct text members = {0};
+    bool may = t != NULL && (group >= t->n_groups || t->groups[group].n_voters == 0);
+
+    if (t == NULL) return false;
+    for (uint32_t i = 0; !may && i < t->groups[group].n_voters && i < 8; i++) {
+        const char *member = name_of(t, t->groups[group].members[i]);
+
+        may = strcmp(member, name) == 0;
+        text_add(&members, "%s'%s'", i > 0 ? ", " : "", member);
+    }
+    if (!may && topology_named(t, name) == NULL) call_error(call, "no member is called '%s'", name);
+    else if (!may)
+        call_error(call, "'%s' does not vote in group %u and cannot lead it; these do: %s", name,
+                   group, members.failed ? "" : members.at);
+    text_free(&members);
+    topology_free(t);
+    return may;
+}
+
+static bool group_asked(struct call *call, int64_t *ret)
+{
+    if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < REPLICA_GROUPS_MAX) return true;
+    call_error(call, "a group is a number from 0 to %u", REPLICA_GROUPS_MAX - 1);
+    return false;
+}
+
+static void run_transfer(struct call *call)
+{
+    char name[CLUSTER_NAME_BYTES];
+    struct error error = {0};
+    int64_t group;
+
+    if (!clustered(call) || !group_asked(call, &group)) return;
+    text_of(call->argv[3], name);
+    if (!may_lead(call, (uint32_t)group, name)) return;
+    reply_outcome(call, cluster_transfer(server_of(call)->cluster, (uint32_t)group, name, &error),
+                  &error);
+}
+
+static void run_rebalance(struct call *call)
+{
+    struct error error = {0};
+
+    if (!clustered(call)) return;
+    reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
+}
+
+static void run_drain(struct call *call)
+{
+    char name[CLUSTER_NAME_BYTES];
+    struct error error = {0};
+    bool on = slice_is(call->argv[3], "on");
+
+    if (!clustered(call)) return;
+    if (!on && !slice_is(call->argv[3], "off")) {
+        call_syntax_error(call);
+        return;
+    }
+    text_of(call->argv[2], name);
+    reply_outcome(call, cluster_drain(server_of(call)->cluster, name, on, &error), &error);
+}
+
+static void run_scrub(struct call *call)
+{
+    if (!clustered(call)) return;
+    check_ask_scrub(server_of(call)->cluster);
+    reply_ok(call->reply);
+}
+
+static void run_reinstall(struct call *call)
+{
+    char name[CLUSTER_NAME_BYTES];
+    struct error error = {0};
+    int64_t group;
+    struct topology *t = group_asked(call, &group) ? topology_asked(call) : NULL;
+    int rc;
+
+    if (t == NULL) return;
+    const struct cluster_node *source = topology_named(t, text_of(call->argv[3], name));
+
+    if (source == NULL) rc = error_set(&error, LOOM_E_INVALID, "no member is called '%s'", name);
+    else rc = check_ask_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
+    reply_outcome(call, rc, &error);
+    topology_free(t);
+}
+
+static void run_recover(struct call *call)
+{
+    struct error error = {0};
+
+    if (!clustered(call)) return;
+    bool partial = call->argc == 4 && slice_is(call->argv[3], "partial");
+
+    if (call->argc > 4 || (call->argc == 4 && !partial)) {
+        call_syntax_error(call);
+        return;
+    }
+    if (!slice_is(call->argv[2], "unsafe")) {
+        call_error(call, "RECOVER gives up what only the lost nodes have; if that is what you want "
+                         "say UNSAFE");
+        return;
+    }
+    reply_outcome(call, cluster_recover_unsafe(server_of(call)->cluster, partial, &error), &error);
+}
+
+/* ---- the table ----------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, syntax, summary)                                                     \
+    CMD_ROW("loom.cluster|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI,  \
+            "cluster", "1.0.0", syntax, summary)
+
+const struct command cmd_rows_loom_cluster[] = {
+    ROW("status", run_status, 2, "", "Replies nodes, groups and what is under way, as a map."),
+    ROW("members", run_members, 2, "", "Lists the nodes, as maps."),
+    ROW("doctor", run_doctor, 2, "", "Lists what is wrong: lines with ok, warn or bad."),
+    ROW("check", run_check, 2, "", "Lists where this node differs from others, and the evidence."),
+    ROW("scrub", run_scrub, 2, "", "Compares this node's groups among their members now."),
+    ROW("reinstall", run_reinstall, 4, "group name",
+        "Replaces this node's copy of a group that differs by a member's."),
+    ROW("remove", run_remove, 3, "name", "Lets a member leave for good."),
+    ROW("transfer", run_transfer, 4, "group name", "Hands a group's leadership to a member."),
+    ROW("drain", run_drain, 4, "name <ON | OFF>", "Lets a member lead nothing, until OFF."),
+    ROW("rebalance", run_rebalance, 2, "", "Spreads groups and leaders evenly."),
+    ROW("recover", run_recover, -3, "UNSAFE [PARTIAL]",
+        "Goes on alone, without the members that are lost and what only they had."),
+    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
+    CMD_END,
+};

@@ -1,0 +1,128 @@
+/* cmd_wait.c - WAIT and WAITAOF: how many copies there are of all that has been answered.
+ *
+ * Of a group's copies one counts as the master's ("local"), the others as replicas.  A standalone
+ * node has none of those, and waiting would not bring any: it waits for its disk at most. */
+#include "core/base/mem.h"
+#include "core/server/conn_requests.h"
+#include "plugins/cluster/clustering.h"
+#include "plugins/wal/durable.h"
+
+#define LOOK_MAX_MS 100u
+
+/* A client that waits; the others are served meanwhile. */
+struct waiting {
+    uv_timer_t timer;
+    struct loop *loop;
+    struct promise *request;
+    uint64_t n_wanted; /* copies */
+    uint64_t round;    /* copies.h; on a standalone node a position in the log */
+    uint64_t began_ms, timeout_ms;
+    bool on_disk;
+};
+
+static uint32_t waiting_count(const struct waiting *w)
+{
+    struct server *server = w->loop->server;
+
+    if (server->cluster != NULL) return copies_count(server, w->round, w->on_disk);
+    if (!w->on_disk || server->replica == NULL) return !w->on_disk;
+    return durable_sync(server) == LOG_SYNC_ALWAYS ||
+           (w->round != 0 && replica_is_synced(server->replica, w->round));
+}
+
+static void reply_copies(struct reply *reply, bool on_disk, uint32_t n)
+{
+    if (on_disk) {
+        reply_array(reply, 2);
+        reply_int(reply, n > 0);
+    }
+    reply_int(reply, n > 0 ? n - 1 : 0);
+}
+
+static void on_waiting_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
+
+/* The longer it has waited, the less often it looks. */
+static void on_waiting_look(uv_timer_t *timer)
+{
+    struct waiting *w = timer->data;
+    struct server *server = w->loop->server;
+    uint64_t waited_ms = clock_boot_ms() - w->began_ms, next_ms = 1 + waited_ms / 8;
+    uint32_t n = waiting_count(w);
+    struct reply reply = {0};
+
+    if (n < w->n_wanted && w->request->owner != NULL && !METRIC_READ(server->stopping) &&
+        (w->timeout_ms == 0 || waited_ms < w->timeout_ms)) {
+        if (server->cluster != NULL) copies_ask(server);
+        uv_timer_start(timer, on_waiting_look, next_ms < LOOK_MAX_MS ? next_ms : LOOK_MAX_MS, 0);
+        return;
+    }
+    reply_copies(&reply, w->on_disk, n);
+    requests_answer(w->request, w->loop, &reply);
+    uv_close((uv_handle_t *)timer, on_waiting_closed);
+}
+
+/* wait_for - inside a transaction nothing waits, and no group may be locked: EXEC may hold
+ * partitions. */
+static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t timeout_ms)
+{
+    struct loop *loop = conn_of(call->session)->loop;
+    struct server *server = server_of(call);
+    struct waiting first = {.loop = loop, .on_disk = on_disk}, *w;
+    uint32_t n = call->locked && server->cluster != NULL ? 0 : waiting_count(&first);
+
+    if (server->cluster == NULL && n_wanted > 1) n_wanted = server->replica != NULL;
+    if (n >= n_wanted || call->locked || call->reply != &loop->reply) {
+        reply_copies(call->reply, on_disk, n);
+        return;
+    }
+    if ((w = mem_alloc(MEM_CONN, sizeof *w)) == NULL ||
+        (first.request = requests_defer(call)) == NULL) {
+        mem_free(MEM_CONN, w);
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    call->session->waiting = SESSION_HELD;
+    *w = first;
+    w->n_wanted = n_wanted;
+    w->round = server->cluster != NULL ? copies_begin(server) : replica_sync_soon(server->replica);
+    w->began_ms = clock_boot_ms();
+    w->timeout_ms = (uint64_t)timeout_ms;
+    uv_timer_init(&loop->uv, &w->timer);
+    w->timer.data = w;
+    uv_timer_start(&w->timer, on_waiting_look, 0, 0);
+}
+
+static void run_wait(struct call *call)
+{
+    int64_t n_replicas, timeout_ms;
+
+    if (call_i64(call, 1, &n_replicas) && call_timeout(call, 2, &timeout_ms))
+        wait_for(call, n_replicas > 0 ? (uint64_t)n_replicas + 1 : 0, false, timeout_ms);
+}
+
+static void run_waitaof(struct call *call)
+{
+    int64_t local, n_replicas, timeout_ms;
+
+    if (!call_i64(call, 1, &local)) return;
+    if (local < 0 || local > 1) {
+        call_error(call, "value is out of range, value must between 0 and 1");
+    } else if (!bytes_to_i64(call->argv[2], &n_replicas) || n_replicas < 0) {
+        call_error(call, "value is out of range, must be positive");
+    } else if (!call_timeout(call, 3, &timeout_ms)) {
+        return;
+    } else if (local != 0 && server_of(call)->replica == NULL) {
+        call_error(call, "WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
+    } else {
+        wait_for(call, n_replicas > 0 ? (uint64_t)n_replicas + 1 : (uint64_t)local, true,
+                 timeout_ms);
+    }
+}
+
+const struct command command_rows_wait[] = {
+    CMD_ROW("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
+            "Waits until so many replicas have all writes that were answered; a majority has."),
+    CMD_ROW("waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
+            "The same for their disks, whatever persistence.sync says."),
+    CMD_END,
+};

@@ -1,0 +1,148 @@
+/* copies.c - see copies.h. */
+#include "plugins/cluster/copies.h"
+
+#include "core/base/pack.h"
+#include "plugins/cluster/clustering.h"
+#include "plugins/wal/durable.h"
+
+enum { COPIES_ASK = 1, COPIES_HAVE };
+
+static struct copies *copies_of(const struct server *server)
+{
+    return &clustering_of(server)->copies;
+}
+
+/* copies_node - the lock is held.  A new one takes the place that has been silent the longest. */
+static struct copies_node *copies_node(struct copies *all, uint64_t id)
+{
+    struct copies_node *place = all->nodes;
+
+    for (size_t i = 0; i <= CLUSTER_NODES_MAX && place->id != id; i++)
+        if (all->nodes[i].id == id || all->nodes[i].heard_ms < place->heard_ms)
+            place = &all->nodes[i];
+    if (place->id != id) *place = (struct copies_node){.id = id};
+    place->heard_ms = clock_boot_ms();
+    return place;
+}
+
+/* asker_step - one round at a time; the next is the newest that is asked for by then. */
+static void asker_step(struct server *server, struct copies_asker *asker, uint64_t run,
+                       uint64_t round)
+{
+    if (asker->run != run) *asker = (struct copies_asker){.run = run};
+    if (asker->running > asker->applied &&
+        cluster_barrier_reached(server->cluster, asker->barrier)) {
+        asker->applied = asker->running;
+        asker->position = replica_sync_soon(server->replica);
+    }
+    if (asker->applied > asker->synced && replica_is_synced(server->replica, asker->position))
+        asker->synced = asker->applied;
+    if (asker->running == asker->synced && round > asker->running) {
+        asker->running = round;
+        asker->barrier = cluster_barrier(server->cluster);
+    }
+}
+
+static struct pack copies_pack(const struct server *server, char at[40], uint8_t what, uint64_t run,
+                               uint64_t round)
+{
+    struct pack p = pack_into(at, 40);
+
+    pack_u8(&p, what);
+    pack_u64(&p, cluster_self(server->cluster));
+    pack_u64(&p, run);
+    pack_u64(&p, round);
+    return p;
+}
+
+uint64_t copies_begin(struct server *server)
+{
+    struct copies *all = copies_of(server);
+
+    pthread_mutex_lock(&all->lock);
+    if (all->round == 0) random_entropy(&all->run, sizeof all->run);
+    uint64_t round = ++all->round;
+
+    pthread_mutex_unlock(&all->lock);
+    return round;
+}
+
+void copies_ask(struct server *server)
+{
+    struct copies *all = copies_of(server);
+    uint64_t now_ms = clock_boot_ms();
+    char at[40];
+
+    pthread_mutex_lock(&all->lock);
+    if (now_ms > all->asked_ms) { /* once a millisecond, however many clients wait */
+        struct copies_node *self = copies_node(all, cluster_self(server->cluster));
+        const struct pack p = copies_pack(server, at, COPIES_ASK, all->run, all->round);
+
+        all->asked_ms = now_ms;
+        asker_step(server, &self->asker, all->run, all->round);
+        self->applied = self->asker.applied;
+        self->synced = self->asker.synced;
+        cluster_broadcast(server->cluster, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
+    }
+    pthread_mutex_unlock(&all->lock);
+}
+
+int copies_heard(void *arg, struct slice payload)
+{
+    struct server *server = arg;
+    struct copies *all = copies_of(server);
+    struct unpack u = unpack_of(payload);
+    uint8_t what = unpack_u8(&u);
+    uint64_t id = unpack_u64(&u), run = unpack_u64(&u), round = unpack_u64(&u);
+    uint64_t synced = what == COPIES_HAVE ? unpack_u64(&u) : 0;
+    char at[40];
+
+    if (u.bad || id == 0) return LOOM_E_INVALID;
+    pthread_mutex_lock(&all->lock);
+    struct copies_node *node = copies_node(all, id);
+
+    if (what == COPIES_ASK) {
+        asker_step(server, &node->asker, run, round);
+        struct pack p = copies_pack(server, at, COPIES_HAVE, run, node->asker.applied);
+
+        pack_u64(&p, node->asker.synced);
+        cluster_send(server->cluster, id, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
+    } else if (what == COPIES_HAVE && run == all->run) {
+        node->applied = round;
+        node->synced = synced;
+    }
+    pthread_mutex_unlock(&all->lock);
+    return 0;
+}
+
+static uint32_t voters_count(struct copies *all, const struct cluster_group *group, uint64_t round,
+                             bool on_disk)
+{
+    uint32_t n = 0;
+
+    pthread_mutex_lock(&all->lock);
+    for (const struct copies_node *node = all->nodes; node <= all->nodes + CLUSTER_NODES_MAX;
+         node++)
+        for (uint32_t i = 0; i < group->n_voters; i++)
+            n += node->id == group->members[i] && (on_disk ? node->synced : node->applied) >= round;
+    pthread_mutex_unlock(&all->lock);
+    return n;
+}
+
+uint32_t copies_count(struct server *server, uint64_t round, bool on_disk)
+{
+    bool majority_has = !on_disk || durable_sync(server) == LOG_SYNC_ALWAYS;
+    struct cluster_group group = {0};
+    uint32_t fewest = UINT32_MAX;
+
+    for (uint32_t i = 0; group.slot_last < HASH_SLOTS - 1; i++) {
+        if (!cluster_group(server->cluster, i, &group)) return 0;
+        /* Of an even number, one voter may have been added since. */
+        uint32_t n = majority_has ? (group.n_voters + 1) / 2 : 0;
+        uint32_t known = round != 0 ? voters_count(copies_of(server), &group, round, on_disk) : 0;
+
+        if (known > n) n = known;
+        if (n < fewest) fewest = n;
+    }
+    return fewest;
+}

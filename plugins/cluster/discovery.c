@@ -1,0 +1,165 @@
+/* discovery.c - the discovery plugin, and which of the peers that it finds the mesh is to dial. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/hash.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/plugin/slow.h"
+#include "core/server/plugins.h"
+#include "plugins/cluster/clustering.h"
+#include "plugins/wal/replica/transport/vetted.h"
+
+_Static_assert(PEERS_MAX <= VETTED_MAX, "all of them are looked at");
+
+struct vetting {
+    struct vetted_peer peers[PEERS_MAX];
+    uint16_t cluster_ports[PEERS_MAX];
+    struct vetted verdicts[PEERS_MAX];
+    struct cluster_target targets[PEERS_MAX];
+};
+
+/* Returns how many targets there are.  Says what is wrong with the other peers, unless the same was
+ * said of the last set. */
+static size_t choose_targets(struct clustering *c, struct vetting *v, const char *self)
+{
+    size_t n = 0, n_targets = 0;
+
+    for (size_t i = 0; i < c->peers.n; i++) {
+        const struct loom_peer *peer = &c->peers.all[i];
+
+        v->cluster_ports[n] = peer->cluster_port;
+        if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
+            v->peers[n++] = (struct vetted_peer){peer->name, peer->host, peer->port};
+    }
+    vetted_check(v->peers, n, self, v->verdicts);
+    uint64_t hash = c->peers.n - n;
+
+    for (size_t i = 0; i < n; i++)
+        hash = hash_key(v->verdicts[i].text, strlen(v->verdicts[i].text), 0, hash);
+    bool warn = hash != c->warnings_hash;
+
+    c->warnings_hash = hash;
+    for (size_t i = 0; i < n; i++) {
+        const struct vetted_peer *peer = &v->peers[i];
+
+        if (warn && *v->verdicts[i].text) LOG_WARN("cluster", "discovery: %s", v->verdicts[i].text);
+        if (!vetted_is_used(v->verdicts[i].verdict)) continue;
+        if (v->cluster_ports[i] != 0 || peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
+            struct cluster_target *target = &v->targets[n_targets++];
+
+            snprintf(target->name, sizeof target->name, "%s", peer->name);
+            snprintf(target->host, sizeof target->host, "%s", peer->host);
+            target->port = v->cluster_ports[i] != 0 ? v->cluster_ports[i]
+                                                    : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
+        } else if (warn) {
+            LOG_WARN("cluster",
+                     "discovery: '%s' at port %u has no port for peers, %u more: it is left out "
+                     "until it connects by itself",
+                     peer->name, peer->port, CLUSTER_PORT_OFFSET);
+        }
+    }
+    if (warn && n < c->peers.n)
+        LOG_WARN("cluster", "discovery: %zu peers with a name or host of more than %u bytes",
+                 c->peers.n - n, CLUSTER_NAME_BYTES - 1);
+    return n_targets;
+}
+
+static int tell_mesh(struct clustering *c, const char *self)
+{
+    struct vetting *v = mem_zalloc(MEM_OTHER, sizeof *v);
+    int rc = v ? mesh_discovered(c->mesh, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
+
+    mem_free(MEM_OTHER, v);
+    return rc;
+}
+
+static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
+{
+    struct discovery *from = to;
+    struct server *server = from->services.server;
+    struct clustering *c = clustering_of(server);
+
+    if (from != c->in_charge && !from->is_new) return;
+    if (from->is_new && c->in_charge != NULL) METRIC_SET(server->plugins_changed, true);
+    from->is_new = false; /* the other one ends at the next look, not from within this one */
+    c->in_charge = from;
+    int rc = peers_set(&c->peers, all, n);
+
+    if (rc == 0 && c->mesh != NULL) rc = tell_mesh(c, server->config->node.id);
+    if (rc != 0) LOG_WARN("discovery", "no memory for %zu peers: the last set stays in force", n);
+}
+
+static void on_discovery_failed(void *to, int code, const char *sentence)
+{
+    (void)to;
+    LOG_WARN("discovery", "%s; the last set stays in force",
+             sentence && *sentence ? sentence : error_name(code));
+}
+
+static const struct plugin *plugin_of(const struct discovery *d)
+{
+    return d->services.instance != NULL ? d->services.instance->plugin : NULL;
+}
+
+static int start_discovery(struct server *server, struct discovery *d, const struct plugin *plugin,
+                           struct error *error)
+{
+    const struct loom_discovery_ops *ops = plugin->ops;
+    struct discovery *before = clustering_of(server)->in_charge;
+    int rc = host_services_open(&d->services, server, plugin, error);
+
+    if (rc != 0) return rc;
+    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d};
+    d->is_new = true;
+    SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
+    if (rc == 0) return 0;
+    clustering_of(server)->in_charge = before;
+    return host_services_failed(&d->services, rc, error);
+}
+
+int discovery_open(struct server *server, struct error *error)
+{
+    const struct plugin *plugin = server->config->discovery_plugin;
+    struct clustering *c = clustering_of(server);
+    int rc = plugin != NULL ? start_discovery(server, &c->discoveries[0], plugin, error) : 0;
+
+    if (plugin != NULL && rc == 0) c->in_charge = &c->discoveries[0];
+    return rc;
+}
+
+void discovery_swap(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+    struct discovery *old = c->in_charge;
+    struct error error;
+
+    if (old == NULL) return;
+    struct discovery *other = &c->discoveries[old == &c->discoveries[0]];
+
+    config_lock(server->config);
+    const struct plugin *wanted = server->config->discovery_plugin;
+
+    config_unlock(server->config);
+    old->is_new = false;
+    host_services_update(&old->services);
+    if (plugin_of(other) == wanted && other->is_new && !host_services_is_stale(&other->services)) {
+        host_services_update(&other->services);
+        return;
+    }
+    host_services_close(&other->services);
+    if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
+    if (start_discovery(server, other, wanted, &error) == 0) return;
+    old->services.digest = host_services_digest(&old->services); /* or it is tried for ever */
+    plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
+}
+
+void discovery_close(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+
+    host_services_close(&c->discoveries[1].services);
+    host_services_close(&c->discoveries[0].services);
+    c->in_charge = NULL;
+    peers_free(&c->peers);
+}

@@ -1,0 +1,440 @@
+/* mesh_conn.c - one connection to a peer: hello, then frames in and frames out; see mesh.h. */
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "core/base/mem.h"
+#include "core/server/audit.h"
+#include "plugins/cluster/mesh_private.h"
+
+#define KEEPALIVE_S 5
+#define USER_TIMEOUT_MS 5000     /* sent, and nothing of it acknowledged */
+#define UNSENT_BYTES (512 << 10) /* in the kernel: what comes later should not wait long */
+#define YOUNG_MS 1000            /* a link of so short a life */
+#define ROUNDS_MAX 16            /* of writing to one peer in one turn */
+
+_Static_assert(MESH_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() has room");
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial)
+{
+    struct mesh_conn *conn = mem_zalloc(MEM_CONN, sizeof *conn);
+
+    if (conn != NULL) conn->in = link_in_new();
+    if (conn == NULL || conn->in == NULL || uv_tcp_init(&mesh->uv, &conn->tcp) != 0) {
+        if (conn != NULL) link_in_free(conn->in);
+        mem_free(MEM_CONN, conn);
+        return NULL;
+    }
+    conn->mesh = mesh;
+    conn->dial = dial;
+    conn->tcp.data = conn;
+    LIST_INSERT_HEAD(&mesh->conns, conn, link);
+    conn->stranger = dial == NULL;
+    mesh->n_strangers += conn->stranger;
+    return conn;
+}
+
+void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES])
+{
+    if (uv_ip_name(address, at, MESH_AT_BYTES) != 0) snprintf(at, MESH_AT_BYTES, "somewhere");
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    struct mesh_conn *conn = handle->data;
+
+    LIST_REMOVE(conn, link);
+    link_in_free(conn->in);
+    mem_free(MEM_CONN, conn->hello);
+    tls_session_close(conn->tls);
+    mem_free(MEM_CONN, conn);
+}
+
+/* "node-2 at 10.0.0.2" */
+static const char *who(const struct mesh_conn *conn, char *at, size_t room)
+{
+    if (conn->name[0] != '\0') snprintf(at, room, "%s at %s", conn->name, conn->at);
+    else snprintf(at, room, "the peer at %s", conn->at);
+    return at;
+}
+
+static void no_stranger(struct mesh_conn *conn)
+{
+    conn->mesh->n_strangers -= conn->stranger;
+    conn->stranger = false;
+}
+
+void mesh_conn_close(struct mesh_conn *conn, const char *why)
+{
+    struct mesh *mesh = conn->mesh;
+    bool linked = conn->state == MESH_LINKED;
+    char name[CLUSTER_NAME_BYTES + MESH_AT_BYTES + 16];
+
+    if (conn->state == MESH_CLOSING) return;
+    conn->state = MESH_CLOSING;
+    no_stranger(conn);
+    who(conn, name, sizeof name);
+    if (linked) {
+        LOOM_ASSERT(mesh->links[conn->peer] == conn);
+        mesh->links[conn->peer] = NULL;
+        METRIC_SET(mesh->stats.n_links, mesh->stats.n_links - 1);
+        mesh->calls->link_down(mesh->cluster, conn->peer, mesh->now_ms);
+        mesh->next_look_ms = 0;
+    }
+    if (why != NULL && linked) /* two that dial each other give up one soon */
+        mesh_say(mesh, mesh->now_ms - conn->since_ms < YOUNG_MS ? LOOM_LOG_INFO : LOOM_LOG_WARN,
+                 "the link with %s is gone: %s", name, why);
+    else if (why != NULL) /* with a good hello: likewise */
+        mesh_say(mesh, conn->hello != NULL ? LOOM_LOG_INFO : LOOM_LOG_WARN, "no link with %s: %s",
+                 name, why);
+    if (conn->dial != NULL) mesh_dial_over(conn->dial, conn, linked ? conn->since_ms : 0);
+    conn->dial = NULL;
+    uv_close((uv_handle_t *)&conn->tcp, on_closed);
+}
+
+/* ---- meeting --------------------------------------------------------------------------------- */
+
+/* The hello is judged.  Not 0: close it. */
+static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
+{
+    struct mesh *mesh = conn->mesh;
+    struct mesh_conn *older;
+    uint32_t peer = 0;
+    bool dialled = conn->dial != NULL;
+    char name[CLUSTER_NAME_BYTES + MESH_AT_BYTES + 16];
+
+    switch (mesh->calls->meet(mesh->cluster, hello, dialled, mesh->now_ms, &peer, error)) {
+    case CLUSTER_MEET_REFUSED: METRIC_ADD(mesh->stats.refused, 1); return LOOM_E_INVALID;
+    case CLUSTER_MEET_SECOND:
+        error->text[0] = '\0'; /* quietly */
+        return LOOM_E_BUSY;
+    case CLUSTER_MEET_KEEP: break;
+    }
+    LOOM_ASSERT(peer < CLUSTER_NODES_MAX);
+    older = mesh->links[peer];
+    if (older != NULL) mesh_conn_close(older, NULL);
+    no_stranger(conn);
+    conn->state = MESH_LINKED;
+    conn->peer = peer;
+    conn->since_ms = conn->heard_ms = mesh->now_ms;
+    mesh->links[peer] = conn;
+    METRIC_SET(mesh->stats.n_links, mesh->stats.n_links + 1);
+    mesh->calls->link_up(mesh->cluster, peer, mesh->now_ms);
+    mesh->next_look_ms = 0;
+    /* Whose link it is the cluster says. */
+    mesh_say(mesh, LOOM_LOG_DEBUG, "linked with %s, %s", who(conn, name, sizeof name),
+             dialled ? "dialled" : "accepted");
+    return 0;
+}
+
+static int vet_refuse(struct mesh_conn *conn, const struct error *error)
+{
+    struct server *server = conn->mesh->settings.server;
+
+    METRIC_ADD(conn->mesh->stats.refused, 1);
+    if (server != NULL)
+        audit_report(server, &(struct audit_event){AUDIT_MEMBER, AUDIT_DENIED, .from = conn->at},
+                     "%.300s", error->text);
+    return LOOM_E_INVALID;
+}
+
+/* A connection that we have accepted stays a stranger until it has proven that it knows
+ * cluster.secret: its hello is kept here, and the cluster meets it only then.  Not 0: close it. */
+static int vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error)
+{
+    if (cluster_vet(conn->mesh->cluster, hello, error) != 0) return vet_refuse(conn, error);
+    conn->hello = mem_alloc(MEM_CONN, hello.bytes);
+    if (conn->hello == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for its hello");
+    memcpy(conn->hello, hello.at, hello.bytes);
+    conn->hello_bytes = hello.bytes;
+    return 0;
+}
+
+/* vet_proof - judge the frame after that hello. */
+static int vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload,
+                     struct error *error)
+{
+    struct slice hello = slice_of(conn->hello, conn->hello_bytes);
+    int rc = cluster_vet_proof(conn->mesh->cluster, hello, conn->nonce, kind, payload, error) == 0
+                 ? meet(conn, hello, error)
+                 : vet_refuse(conn, error);
+
+    mem_free(MEM_CONN, conn->hello);
+    conn->hello = NULL;
+    return rc;
+}
+
+static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+{
+    struct mesh_conn *conn = arg;
+    struct mesh *mesh = conn->mesh;
+
+    if (conn->hello != NULL) {
+        int rc = vet_proof(conn, kind, payload, error);
+
+        if (rc != 0) return rc;
+    }
+    if (conn->state == MESH_LINKED)
+        return mesh->calls->frame(mesh->cluster, conn->peer, kind, stream, payload, mesh->now_ms,
+                                  error);
+    if (kind != LINK_HELLO)
+        return error_set(error, LOOM_E_CORRUPT, "it does not begin with a hello");
+    if (conn->tls != NULL && mesh_tls_admit(conn, payload, error) != 0) return error->code;
+    if (conn->stranger && mesh->settings.has_secret) return vet_hello(conn, payload, error);
+    return meet(conn, payload, error);
+}
+
+/* The hello comes byte by byte: what follows it has another limit.  It is short. */
+static int feed(struct mesh_conn *conn, struct slice bytes, struct error *error)
+{
+    int rc = 0;
+
+    while (rc == 0 && bytes.bytes > 0 && conn->state == MESH_GREETING) {
+        rc = link_feed(conn->in, slice_of(bytes.at, 1), MESH_HELLO_BYTES, each, conn, error);
+        bytes = slice_of(bytes.at + 1, bytes.bytes - 1);
+    }
+    if (rc != 0 || bytes.bytes == 0) return rc;
+    return link_feed(conn->in, bytes, LINK_MESSAGE_MAX, each, conn, error);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *ret)
+{
+    struct mesh_conn *conn = handle->data;
+
+    (void)wanted;
+    *ret = uv_buf_init(conn->mesh->read_buffer, MESH_READ_BYTES);
+}
+
+static void say_hello(struct mesh_conn *conn);
+static void send_sealed(struct mesh_conn *conn);
+
+static int feed_sealed(struct mesh_conn *conn, struct slice bytes, struct error *error)
+{
+    char text[TLS_RECORD_BYTES];
+    ssize_t n = TLS_MORE;
+
+    tls_feed(conn->tls, bytes);
+    int rc = mesh_tls_shake(conn, error);
+
+    send_sealed(conn); /* also the alert of a failure */
+    if (rc != 0 || !tls_is_established(conn->tls)) return rc;
+    say_hello(conn);
+    while (rc == 0 && conn->state != MESH_CLOSING &&
+           (n = tls_read(conn->tls, text, sizeof text)) > 0)
+        rc = feed(conn, slice_of(text, (size_t)n), error);
+    return n < 0 ? error_set(error, LOOM_E_IO, "TLS: %s", tls_failure(conn->tls)) : rc;
+}
+
+static int take_bytes(struct mesh_conn *conn, struct slice bytes, struct error *error)
+{
+    if (conn->tls == NULL && !conn->has_greeted) {
+        if (mesh_tls_open(conn, bytes, error) != 0) return error->code;
+        if (conn->tls == NULL) say_hello(conn);
+    }
+    if (conn->state == MESH_CLOSING) return 0;
+    return conn->tls != NULL ? feed_sealed(conn, bytes, error) : feed(conn, bytes, error);
+}
+
+static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
+{
+    struct mesh_conn *conn = stream->data;
+    struct error error = {0};
+
+    if (n == 0 || conn->state == MESH_CLOSING) return;
+    conn->mesh->now_ms = clock_boot_ms();
+    if (n < 0) {
+        mesh_conn_close(conn, n == UV_EOF ? "the other side closed it" : uv_strerror((int)n));
+        return;
+    }
+    conn->heard_ms = conn->mesh->now_ms;
+    if (take_bytes(conn, slice_of(buffer->base, (size_t)n), &error) != 0)
+        mesh_conn_close(conn, error.text[0] != '\0' ? error.text : NULL);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static struct mesh_write *write_get(struct mesh *mesh)
+{
+    struct mesh_write *write = mesh->writes;
+
+    if (write == NULL) return mem_alloc(MEM_BUFFER, sizeof *write);
+    mesh->writes = write->next;
+    mesh->n_writes--;
+    return write;
+}
+
+static void write_put(struct mesh *mesh, struct mesh_write *write)
+{
+    if (mesh->n_writes == MESH_WRITES_KEPT) {
+        mem_free(MEM_BUFFER, write);
+        return;
+    }
+    write->next = mesh->writes;
+    mesh->writes = write;
+    mesh->n_writes++;
+}
+
+void mesh_writes_free(struct mesh *mesh)
+{
+    while (mesh->writes != NULL) mem_free(MEM_BUFFER, write_get(mesh));
+}
+
+static void on_written(uv_write_t *req, int status)
+{
+    struct mesh_write *write = req->data;
+    struct mesh_conn *conn = write->conn;
+
+    conn->n_writes--;
+    write_put(conn->mesh, write);
+    conn->mesh->now_ms = clock_boot_ms();
+    if (status != 0) mesh_conn_close(conn, uv_strerror(status));
+}
+
+static bool write_failed(struct mesh_conn *conn, struct mesh_write *write, int rc)
+{
+    write_put(conn->mesh, write);
+    if (conn->mesh->is_stalled) conn->write_error = rc;
+    else mesh_conn_close(conn, uv_strerror(rc));
+    return false;
+}
+
+/* Write n bytes that lie in write->at, now or later.  false: the connection is closed. */
+static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
+{
+    uv_buf_t buffer = uv_buf_init(write->at, (unsigned)n);
+    int taken = UV_EAGAIN, rc;
+
+    if (conn->n_writes == 0) taken = uv_try_write((uv_stream_t *)&conn->tcp, &buffer, 1);
+    if (taken == (int)n) {
+        write_put(conn->mesh, write);
+        return true;
+    }
+    if (taken > 0) buffer = uv_buf_init(write->at + taken, (unsigned)n - (unsigned)taken);
+    write->conn = conn;
+    write->req.data = write;
+    rc = taken < 0 && taken != UV_EAGAIN
+             ? taken
+             : uv_write(&write->req, (uv_stream_t *)&conn->tcp, &buffer, 1, on_written);
+    if (rc != 0) return write_failed(conn, write, rc);
+    conn->n_writes++;
+    return true;
+}
+
+/* The same for n bytes of frames, which TLS replaces by its output. */
+static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t n)
+{
+    if (conn->tls == NULL) return put(conn, write, n);
+    bool well = n == 0 || tls_write(conn->tls, write->at, n);
+    struct slice sealed = tls_output(conn->tls);
+
+    if (!well || sealed.bytes > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
+    memcpy(write->at, sealed.at, sealed.bytes);
+    tls_sent(conn->tls, sealed.bytes);
+    return put(conn, write, sealed.bytes);
+}
+
+/* What TLS has to say of its own accord. */
+static void send_sealed(struct mesh_conn *conn)
+{
+    if (tls_output(conn->tls).bytes == 0 || conn->n_writes >= MESH_WRITES_MAX) return;
+    struct mesh_write *write = write_get(conn->mesh);
+
+    if (write != NULL) put_frames(conn, write, 0);
+    else mesh_conn_close(conn, "no memory");
+}
+
+void mesh_conn_send(struct mesh_conn *conn)
+{
+    struct mesh *mesh = conn->mesh;
+    struct link_out *out = mesh->calls->out(mesh->cluster, conn->peer);
+
+    if (conn->write_error != 0) {
+        if (!mesh->is_stalled) mesh_conn_close(conn, uv_strerror(conn->write_error));
+        return;
+    }
+    for (int i = 0; conn->n_writes < MESH_WRITES_MAX && link_waiting(out); i++) {
+        struct mesh_write *write = i < ROUNDS_MAX ? write_get(mesh) : NULL;
+        size_t n;
+
+        if (write == NULL) { /* others have their turn first */
+            waker_wake(&mesh->waker);
+            return;
+        }
+        n = link_take(out, write->at, MESH_WRITE_BYTES);
+        if (n == 0) {
+            write_put(mesh, write);
+            return;
+        }
+        if (!put_frames(conn, write, n)) return;
+    }
+}
+
+/* ---- the hello ------------------------------------------------------------------------------- */
+
+static void set_options(struct mesh_conn *conn)
+{
+    static const struct {
+        int level, name, value;
+    } options[] = {
+        {IPPROTO_TCP, TCP_NODELAY, 1},
+        {SOL_SOCKET, SO_KEEPALIVE, 1},
+        {IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_S},
+        {IPPROTO_TCP, TCP_KEEPINTVL, 1},
+        {IPPROTO_TCP, TCP_KEEPCNT, 3},
+        {IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUT_MS},
+        {IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES},
+    };
+    uv_os_fd_t fd;
+
+    if (uv_fileno((uv_handle_t *)&conn->tcp, &fd) != 0) return;
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+        setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof(int));
+}
+
+static void say_hello(struct mesh_conn *conn)
+{
+    struct mesh *mesh = conn->mesh;
+    char hello[MESH_HELLO_BYTES];
+
+    if (conn->has_greeted || conn->state == MESH_CLOSING) return;
+    conn->has_greeted = true;
+    struct mesh_write *write = write_get(mesh);
+
+    if (write == NULL) {
+        mesh_conn_close(conn, "no memory");
+        return;
+    }
+    random_entropy(conn->nonce, sizeof conn->nonce);
+    struct slice part =
+        slice_of(hello, mesh->calls->hello(mesh->cluster, conn->nonce, hello, sizeof hello));
+
+    link_out_open(mesh->greeter);
+    link_put(mesh->greeter, LINK_HELLO, LINK_STREAM_CONTROL, &part, 1);
+    put_frames(conn, write, link_take(mesh->greeter, write->at, MESH_WRITE_BYTES));
+    link_out_shut(mesh->greeter);
+}
+
+void mesh_conn_greet(struct mesh_conn *conn)
+{
+    struct error error = {0};
+    int rc = uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+
+    if (rc != 0) {
+        mesh_conn_close(conn, uv_strerror(rc));
+        return;
+    }
+    set_options(conn);
+    conn->state = MESH_GREETING;
+    conn->until_ms = conn->mesh->now_ms + MESH_HELLO_MS;
+    /* The side that dials speaks first, so its bytes can say whether this is TLS. */
+    if (conn->dial == NULL && mesh_tls_mode(conn->mesh) != TLS_OFF) return;
+    if (conn->dial != NULL) rc = mesh_tls_open(conn, (struct slice){0}, &error);
+    if (rc == 0 && conn->tls != NULL) rc = feed_sealed(conn, (struct slice){0}, &error);
+    if (rc != 0) mesh_conn_close(conn, error.text);
+    else if (conn->tls == NULL) say_hello(conn);
+}

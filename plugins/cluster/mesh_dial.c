@@ -1,0 +1,270 @@
+/* mesh_dial.c - peers that are sought: names resolved, addresses tried, attempts spaced; see
+ * mesh.h. */
+#include <netdb.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "plugins/cluster/mesh_private.h"
+
+#define BACKOFF_MIN_MS 50
+#define BACKOFF_MAX_MS 2000
+#define BACKOFF_WANTED_MS 500 /* of a member */
+#define NEXT_ADDRESS_MS 250
+#define CONNECT_MS 2000
+#define YIELD_MS 500  /* for the other side to dial first */
+#define LIVED_MS 2000 /* a link that was good: its end is news, not one more failure */
+
+/* ---- attempts -------------------------------------------------------------------------------- */
+
+static bool idle(const struct mesh_dial *dial)
+{
+    return !dial->resolving && dial->n_connecting == 0 && dial->n_tried == dial->n_addresses &&
+           dial->conn == NULL;
+}
+
+static void again_later(struct mesh_dial *dial)
+{
+    uint32_t most = dial->target.wanted ? BACKOFF_WANTED_MS : BACKOFF_MAX_MS;
+    uint32_t ms = dial->backoff_ms < most ? dial->backoff_ms : most;
+
+    dial->next_ms = dial->mesh->now_ms + ms / 2 + random_below(&dial->mesh->random, ms / 2 + 1);
+    dial->backoff_ms = ms * 2;
+}
+
+/* Connections of this attempt that have not answered are given up. */
+static void give_up(struct mesh_dial *dial)
+{
+    dial->n_tried = dial->n_addresses;
+    for (struct mesh_conn *conn = LIST_FIRST(&dial->mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link))
+        if (conn->dial == dial && conn->state == MESH_CONNECTING) {
+            conn->dial = NULL;
+            dial->n_connecting--;
+            mesh_conn_close(conn, NULL);
+        }
+}
+
+static void failed(struct mesh_dial *dial, const char *why)
+{
+    give_up(dial);
+    mesh_say(dial->mesh, dial->target.wanted ? LOOM_LOG_WARN : LOOM_LOG_INFO,
+             "cannot reach %s at %s port %u: %s", dial->target.name, dial->target.host,
+             dial->target.port, why);
+    again_later(dial);
+}
+
+static void next_address(struct mesh_dial *dial);
+
+static void on_connect(uv_connect_t *req, int status)
+{
+    struct mesh_conn *conn = req->handle->data;
+    struct mesh_dial *dial = conn->dial;
+
+    if (conn->state != MESH_CONNECTING || dial == NULL) return; /* given up */
+    conn->mesh->now_ms = clock_boot_ms();
+    dial->n_connecting--;
+    if (status != 0) {
+        snprintf(dial->why, sizeof dial->why, "%s: %s", conn->at, uv_strerror(status));
+        conn->dial = NULL;
+        mesh_conn_close(conn, NULL);
+        next_address(dial);
+        return;
+    }
+    conn->state = MESH_GREETING;
+    dial->conn = conn;
+    give_up(dial);
+    mesh_conn_greet(conn);
+}
+
+static void connect_to(struct mesh_dial *dial, const struct sockaddr *address)
+{
+    struct mesh_conn *conn = mesh_conn_new(dial->mesh, dial);
+    int rc;
+
+    if (conn == NULL) {
+        snprintf(dial->why, sizeof dial->why, "no memory for a connection");
+        return;
+    }
+    mesh_conn_at(address, conn->at);
+    snprintf(conn->name, sizeof conn->name, "%s", dial->target.name);
+    rc = uv_tcp_connect(&conn->connect, &conn->tcp, address, on_connect);
+    if (rc == 0) {
+        dial->n_connecting++;
+        return;
+    }
+    snprintf(dial->why, sizeof dial->why, "%s: %s", conn->at, uv_strerror(rc));
+    conn->dial = NULL;
+    mesh_conn_close(conn, NULL);
+}
+
+/* The next one that can be tried; when there is none and no attempt is pending: failed. */
+static void next_address(struct mesh_dial *dial)
+{
+    uint32_t before = dial->n_connecting;
+
+    while (dial->n_tried < dial->n_addresses && dial->n_connecting == before)
+        connect_to(dial, (struct sockaddr *)&dial->addresses[dial->n_tried++]);
+    dial->next_address_ms = dial->mesh->now_ms + NEXT_ADDRESS_MS;
+    if (dial->n_connecting == 0) failed(dial, dial->why);
+}
+
+static void take_addresses(struct mesh_dial *dial, const struct addrinfo *all)
+{
+    dial->n_addresses = dial->n_tried = 0;
+    for (; all != NULL && dial->n_addresses < MESH_ADDRESSES_MAX; all = all->ai_next)
+        if (all->ai_addrlen <= sizeof dial->addresses[0])
+            memcpy(&dial->addresses[dial->n_addresses++], all->ai_addr, all->ai_addrlen);
+}
+
+static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *all)
+{
+    struct mesh_dial *dial = req->data;
+    struct mesh *mesh = dial->mesh;
+
+    mesh->now_ms = clock_boot_ms();
+    dial->resolving = false;
+    if (status == 0) take_addresses(dial, all);
+    uv_freeaddrinfo(all);
+    if (!dial->listed || dial->target.linked || mesh->closed_all) {
+        dial->n_tried = dial->n_addresses;
+        return;
+    }
+    if (status != 0 || dial->n_addresses == 0) {
+        failed(dial, status != 0 ? uv_strerror(status) : "the name has no address");
+        return;
+    }
+    snprintf(dial->why, sizeof dial->why, "no answer");
+    dial->until_ms = mesh->now_ms + CONNECT_MS;
+    next_address(dial);
+}
+
+static void begin(struct mesh_dial *dial)
+{
+    const struct addrinfo hints = {
+        .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
+    char port[8];
+    int rc;
+
+    METRIC_ADD(dial->mesh->stats.dialled, 1);
+    snprintf(port, sizeof port, "%u", dial->target.port);
+    dial->resolve.data = dial;
+    rc = uv_getaddrinfo(&dial->mesh->uv, &dial->resolve, on_resolved, dial->target.host, port,
+                        &hints);
+    if (rc == 0) dial->resolving = true;
+    else failed(dial, uv_strerror(rc));
+}
+
+void mesh_dial_over(struct mesh_dial *dial, struct mesh_conn *conn, uint64_t linked_ms)
+{
+    if (dial->conn != conn) return;
+    dial->conn = NULL;
+    dial->without_tls = conn->tls != NULL && linked_ms == 0;
+    if (linked_ms > 0 && dial->mesh->now_ms - linked_ms >= LIVED_MS)
+        dial->backoff_ms = BACKOFF_MIN_MS;
+    again_later(dial);
+}
+
+/* ---- targets --------------------------------------------------------------------------------- */
+
+static bool same(const struct cluster_target *a, const struct cluster_target *b)
+{
+    return a->port == b->port && strcmp(a->host, b->host) == 0 && strcmp(a->name, b->name) == 0;
+}
+
+static void list(struct mesh *mesh, const struct cluster_target *target)
+{
+    struct mesh_dial *dial = mesh->dials;
+
+    while (dial != NULL && !same(&dial->target, target)) dial = dial->next;
+    if (dial == NULL && mesh->n_dials < 2 * MESH_DIALS_MAX) { /* old ones may not have ended */
+        dial = mem_zalloc(MEM_CONN, sizeof *dial);
+        if (dial == NULL) return;
+        dial->mesh = mesh;
+        dial->backoff_ms = BACKOFF_MIN_MS;
+        dial->next_ms = mesh->now_ms;
+        dial->next = mesh->dials;
+        mesh->dials = dial;
+        mesh->n_dials++;
+    }
+    if (dial == NULL) return;
+    /* When both dial at once, two links come and one goes, with the commands that are on it. */
+    if (target->dials && dial->target.linked && !target->linked)
+        dial->next_ms = mesh->now_ms + YIELD_MS;
+    dial->target = *target;
+    dial->listed = true;
+}
+
+static void look(struct mesh *mesh)
+{
+    size_t n = mesh->calls->targets(mesh->cluster, mesh->targets, MESH_DIALS_MAX);
+
+    for (struct mesh_dial *dial = mesh->dials; dial != NULL; dial = dial->next)
+        dial->listed = false;
+    for (size_t i = 0; i < n; i++) list(mesh, &mesh->targets[i]);
+    for (struct mesh_dial **at = &mesh->dials, *dial; (dial = *at) != NULL;) {
+        if (dial->listed || !idle(dial)) {
+            at = &dial->next;
+            continue;
+        }
+        *at = dial->next;
+        mesh->n_dials--;
+        mem_free(MEM_CONN, dial);
+    }
+}
+
+/* One attempt's next step; when the one after that is due. */
+static uint64_t step(struct mesh_dial *dial)
+{
+    uint64_t now_ms = dial->mesh->now_ms;
+
+    if (dial->resolving || dial->conn != NULL) return UINT64_MAX;
+    if (dial->target.linked && !idle(dial)) give_up(dial); /* the other side was faster */
+    if (!idle(dial)) {
+        if (now_ms >= dial->until_ms) failed(dial, dial->why);
+        else if (dial->n_tried < dial->n_addresses && now_ms >= dial->next_address_ms)
+            next_address(dial);
+    }
+    if (dial->conn == NULL && idle(dial)) {
+        if (!dial->listed || dial->target.linked) return UINT64_MAX;
+        if (now_ms < dial->next_ms) return dial->next_ms;
+        begin(dial);
+        return UINT64_MAX;
+    }
+    return dial->n_tried < dial->n_addresses && dial->next_address_ms < dial->until_ms
+               ? dial->next_address_ms
+               : dial->until_ms;
+}
+
+uint64_t mesh_dial_turn(struct mesh *mesh)
+{
+    uint64_t next_ms = mesh->next_look_ms;
+
+    if (mesh->now_ms >= mesh->next_look_ms) {
+        look(mesh);
+        next_ms = mesh->next_look_ms = mesh->now_ms + MESH_LOOK_MS;
+    }
+    for (struct mesh_dial *dial = mesh->dials; dial != NULL; dial = dial->next) {
+        uint64_t ms = step(dial);
+
+        if (ms < next_ms) next_ms = ms;
+    }
+    return next_ms;
+}
+
+void mesh_dial_stop(struct mesh *mesh)
+{
+    for (struct mesh_dial *dial = mesh->dials; dial != NULL; dial = dial->next) {
+        give_up(dial);
+        if (dial->resolving) uv_cancel((uv_req_t *)&dial->resolve);
+    }
+}
+
+void mesh_dial_free(struct mesh *mesh)
+{
+    for (struct mesh_dial *dial = mesh->dials, *next; dial != NULL; dial = next) {
+        next = dial->next;
+        mem_free(MEM_CONN, dial);
+    }
+    mesh->dials = NULL;
+}

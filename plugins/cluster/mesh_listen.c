@@ -1,0 +1,114 @@
+/* mesh_listen.c - the peers' port: taken early, so that a port in use is known at once, listened to
+ * when the data are there: until then a peer is refused by the kernel, and comes again. */
+#include <arpa/inet.h>
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/server/listen.h"
+#include "plugins/cluster/mesh_private.h"
+
+#define BACKLOG 1024
+
+static uint16_t port_of(int fd)
+{
+    struct sockaddr_in6 at = {0}; /* the port is where IPv4 has it */
+
+    getsockname(fd, (struct sockaddr *)&at, &(socklen_t){sizeof at});
+    return ntohs(at.sin6_port);
+}
+
+static int open_one(struct mesh *mesh, struct config_address *address, bool optional,
+                    struct error *error)
+{
+    /* Any port: the first address chooses, the others follow. */
+    int fd = listen_on(address, mesh->port, 0);
+
+    if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) && optional) return 0;
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s%s",
+                         address->text, mesh->port, strerror(errno),
+                         errno == EADDRINUSE
+                             ? "; stop the other program, or choose another cluster.port"
+                             : "; check cluster.bind and cluster.port");
+    if (mesh->port == 0) mesh->port = port_of(fd);
+    uv_tcp_t *tcp = &mesh->listeners[mesh->n_listeners].tcp;
+
+    memcpy(mesh->listeners[mesh->n_listeners++].at, address->text, sizeof mesh->listeners->at);
+    uv_tcp_init(&mesh->uv, tcp);
+    tcp->data = mesh;
+    int rc = uv_tcp_open(tcp, fd);
+
+    if (rc == 0) return 0;
+    close(fd);
+    return error_set(error, LOOM_E_IO, "cannot watch a listener for peers: %s", uv_strerror(rc));
+}
+
+int mesh_listen_open(struct mesh *mesh, struct error *error)
+{
+    struct config_address all[CONFIG_ADDRESSES_MAX];
+    bool optional = strcmp(mesh->settings.bind, "localhost") == 0;
+    int n = config_addresses(mesh->settings.bind, all, CONFIG_ADDRESSES_MAX, error), rc = 0;
+
+    if (n < 0) return n;
+    mesh->port = mesh->settings.port;
+    for (int i = 0; rc == 0 && i < n && i < SERVER_LISTENERS_MAX; i++)
+        rc = open_one(mesh, &all[i], optional, error);
+    if (rc == 0 && mesh->n_listeners == 0)
+        return error_set(error, LOOM_E_IO, "no address of cluster.bind = %s can be used",
+                         mesh->settings.bind);
+    return rc;
+}
+
+/* A peer says hello at once: the connection that has waited longest is least likely to be one. */
+static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
+{
+    struct mesh_conn *oldest = NULL;
+
+    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link))
+        if (conn->stranger) oldest = conn;
+    return oldest;
+}
+
+static void on_connection(uv_stream_t *listener, int status)
+{
+    struct mesh *mesh = listener->data;
+    struct mesh_conn *conn;
+    struct sockaddr_storage from;
+    int bytes = sizeof from;
+
+    mesh->now_ms = clock_boot_ms();
+    conn = status == 0 ? mesh_conn_new(mesh, NULL) : NULL;
+    if (conn == NULL) return;
+    METRIC_ADD(mesh->stats.accepted, 1);
+    if (uv_accept(listener, (uv_stream_t *)&conn->tcp) != 0) {
+        mesh_conn_close(conn, NULL);
+        return;
+    }
+    if (uv_tcp_getpeername(&conn->tcp, (struct sockaddr *)&from, &bytes) == 0)
+        mesh_conn_at((struct sockaddr *)&from, conn->at);
+    if (mesh->n_strangers > MESH_STRANGERS_MAX) {
+        METRIC_ADD(mesh->stats.refused, 1);
+        mesh_conn_close(oldest_stranger(mesh), "too many connections wait to be identified");
+    }
+    mesh_conn_greet(conn);
+}
+
+int mesh_listen_start(struct mesh *mesh, struct error *error)
+{
+    for (uint32_t i = 0; i < mesh->n_listeners; i++) {
+        int rc = uv_listen((uv_stream_t *)&mesh->listeners[i].tcp, BACKLOG, on_connection);
+
+        if (rc != 0)
+            return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s",
+                             mesh->listeners[i].at, mesh->port, uv_strerror(rc));
+    }
+    return 0;
+}
+
+void mesh_listen_close(struct mesh *mesh)
+{
+    while (mesh->n_listeners > 0)
+        uv_close((uv_handle_t *)&mesh->listeners[--mesh->n_listeners].tcp, NULL);
+}

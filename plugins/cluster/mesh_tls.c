@@ -1,0 +1,153 @@
+/* mesh_tls.c - whether a connection between nodes has TLS, and whom a certificate lets in.
+ *
+ * An authority signs for more than this cluster: clients, other services.  So the certificate must
+ * be good for a server, and bear the name that the hello gives, NAME or NAME.DOMAIN; and that must
+ * be enrolled: a member, named by discovery, or matched by tls.peer_names.  A domain counts only as
+ * this node knows it, never as the hello says it.
+ *
+ * Where TLS is optional a node dials with it, and once without after an attempt that has failed.
+ */
+#include <fnmatch.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "plugins/cluster/mesh_private.h"
+
+/* Heartbeats share this thread.  Beyond the budget a peer's call fails like a stranger's; this
+ * node's own calls, which are not counted, still link the two. */
+#define BUDGET_WINDOW_MS 200
+#define BUDGET_NS 50000000u
+
+enum tls_mode mesh_tls_mode(const struct mesh *mesh)
+{
+    return certificates_mode(mesh->settings.certificates, TLS_FOR_PEERS);
+}
+
+static int refuse_peer(struct mesh_conn *conn, const char *why, struct error *error)
+{
+    METRIC_ADD(conn->mesh->stats.refused, 1);
+    certificates_refused(conn->mesh->settings.certificates, TLS_FOR_PEERS, conn->at, why);
+    return error_set(error, LOOM_E_INVALID, "TLS: %s", why);
+}
+
+static int check_budget(struct mesh_conn *conn, struct error *error)
+{
+    struct mesh *mesh = conn->mesh;
+
+    if (mesh->now_ms - mesh->handshakes_since_ms >= BUDGET_WINDOW_MS) {
+        mesh->handshakes_since_ms = mesh->now_ms;
+        mesh->handshakes_ns = 0;
+    }
+    if (conn->dial != NULL || mesh->handshakes_ns < BUDGET_NS) return 0;
+    return refuse_peer(conn, "too many handshakes at once", error);
+}
+
+int mesh_tls_open(struct mesh_conn *conn, struct slice first, struct error *error)
+{
+    enum tls_mode mode = mesh_tls_mode(conn->mesh);
+    bool dials = conn->dial != NULL;
+    bool is_plain = dials ? mode == TLS_EITHER && conn->dial->without_tls : !tls_is_opening(first);
+
+    if (is_plain && mode == TLS_ON)
+        return refuse_peer(conn, "it speaks none, and this node has tls.peers = on", error);
+    if (is_plain || mode == TLS_OFF) return 0;
+    if (check_budget(conn, error) != 0) return error->code;
+    conn->tls = certificates_session(conn->mesh->settings.certificates, TLS_FOR_PEERS,
+                                     dials ? TLS_DIALS : TLS_ACCEPTS);
+    return conn->tls != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory for TLS");
+}
+
+int mesh_tls_shake(struct mesh_conn *conn, struct error *error)
+{
+    if (tls_is_established(conn->tls)) return 0;
+    if (check_budget(conn, error) != 0) return error->code;
+    uint64_t began_ns = clock_monotonic_ns();
+    enum tls_result result = tls_handshake(conn->tls);
+
+    if (conn->dial == NULL) conn->mesh->handshakes_ns += clock_monotonic_ns() - began_ns;
+    return result == TLS_FAILED ? refuse_peer(conn, tls_failure(conn->tls), error) : 0;
+}
+
+/* ---- enrolment ------------------------------------------------------------------------------- */
+
+/* "cache-0" and "cache-0.example.org" are the node cache-0's. */
+static bool is_host_of(const char *host, const char *name)
+{
+    size_t n = strlen(name);
+
+    return strncmp(host, name, n) == 0 && (host[n] == '\0' || host[n] == '.');
+}
+
+static bool is_a_target(struct mesh_conn *conn, const char *name)
+{
+    struct mesh *mesh = conn->mesh;
+    size_t n = mesh->calls->targets(mesh->cluster, mesh->targets, MESH_DIALS_MAX);
+
+    for (const struct cluster_target *t = mesh->targets; t < mesh->targets + n; t++) {
+        bool by_host = is_host_of(t->host, name) && strspn(name, "0123456789.") < strlen(name);
+
+        if (by_host && tls_has_own_name(conn->tls, t->host)) return true;
+        if ((by_host || strcmp(t->name, name) == 0) && tls_has_own_name(conn->tls, name))
+            return true;
+    }
+    return false;
+}
+
+static bool is_a_peer_name(struct mesh_conn *conn, const char *name)
+{
+    char patterns[CERTIFICATES_NAMES_BYTES], host[CLUSTER_NAME_BYTES + sizeof patterns], *rest;
+
+    certificates_peer_names(conn->mesh->settings.certificates, patterns);
+    for (char *at = strtok_r(patterns, ", ", &rest); at != NULL; at = strtok_r(NULL, ", ", &rest)) {
+        char *dot = strchr(at, '.');
+
+        if (fnmatch(at, name, 0) == 0 && tls_has_name(conn->tls, name)) return true;
+        if (dot == NULL || strchr(name, '.') != NULL) continue;
+        snprintf(host, sizeof host, "%s%s", name, dot);
+        *dot = '\0';
+        if (fnmatch(at, name, 0) == 0 && tls_has_name(conn->tls, host)) return true;
+    }
+    return false;
+}
+
+int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *error)
+{
+    struct mesh *mesh = conn->mesh;
+    char name[CLUSTER_NAME_BYTES], shown[CLUSTER_NAME_BYTES], why[400];
+    bool is_own;
+
+    if (cluster_hello_name(mesh->cluster, hello, name, &is_own, error) != 0) return error->code;
+    if (is_own) return 0; /* discovery has led here; the cluster refuses it, and says so */
+    if (!tls_may_serve(conn->tls))
+        return refuse_peer(conn, "its certificate is for a client only, not for a node", error);
+    if (is_a_target(conn, name) || is_a_peer_name(conn, name)) {
+        certificates_accepted(mesh->settings.certificates, TLS_FOR_PEERS);
+        return 0;
+    }
+    snprintf(
+        why, sizeof why,
+        tls_has_name(conn->tls, name)
+            ? "'%s' is not enrolled: no member, not named by discovery, not in tls.peer_names"
+            : "its certificate is not for the name '%s', nor for an enrolled host of that name",
+        option_printable(name, shown, sizeof shown));
+    return refuse_peer(conn, why, error);
+}
+
+void mesh_tls_review(struct mesh *mesh)
+{
+    enum tls_mode mode = mesh_tls_mode(mesh);
+    struct error error;
+
+    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+         conn = LIST_NEXT(conn, link)) {
+        if (conn->state == MESH_CLOSING || !conn->has_greeted) continue;
+        if (conn->tls == NULL && mode == TLS_ON) {
+            mesh_conn_close(conn, "it has no TLS, and this node has tls.peers = on now");
+        } else if (conn->tls != NULL &&
+                   certificates_revoke(mesh->settings.certificates, TLS_FOR_PEERS, conn->tls,
+                                       &conn->seen)) {
+            refuse_peer(conn, "certificate revoked", &error);
+            mesh_conn_close(conn, error.text);
+        }
+    }
+}

@@ -1,0 +1,224 @@
+/* module.c - what the module "cluster" hands to the server. */
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/server/audit.h"
+#include "core/server/config_tls.h"
+#include "core/server/process.h"
+#include "plugins/cluster/clustering.h"
+#include "plugins/cluster/options.h"
+#include "plugins/wal/options.h"
+
+#define TRANSFER_MS 2000
+#define CLOSE_PEERS_MS 3000
+#define SILENT_ELECTIONS 5u /* election timeouts; in them others have long been elected */
+#define SILENT_MIN_MS 1000u /* a busy machine may be silent for so long */
+
+_Static_assert(CLUSTER_PORT_OFFSET == 10000, "what options.c and the files say");
+
+/* ---- this node's name for the others --------------------------------------------------------- */
+
+/* NULL: discovery does not know the node. */
+static const char *discovered_host(const struct peers *peers, const char *id)
+{
+    size_t n = strlen(id);
+
+    for (size_t i = 0; i < peers->n; i++)
+        if (strcmp(peers->all[i].name, id) == 0) return peers->all[i].host;
+    if (strspn(id, "0123456789.") == n) return NULL; /* node 10 is not at 10.0.0.1 */
+    /* A pod named cache-0 is listed as cache-0.service, and only that resolves for the others. */
+    for (size_t i = 0; i < peers->n; i++) {
+        const char *host = peers->all[i].host;
+
+        if (strncmp(host, id, n) == 0 && (host[n] == '\0' || host[n] == '.')) return host;
+    }
+    return NULL;
+}
+
+static void own_host(struct server *server, char *ret, size_t room)
+{
+    const struct config *config = server->config;
+    const char *host = cluster_config(config)->host;
+
+    if (*host == '\0') host = discovered_host(&clustering_of(server)->peers, config->node.id);
+    if (host != NULL) snprintf(ret, room, "%s", host);
+    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, room, "localhost");
+    else if (gethostname(ret, room) != 0 || ret[0] == '\0')
+        snprintf(ret, room, "%s", config->node.id);
+    ret[room - 1] = '\0';
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+/* A member goes on, with a warning: its cluster must be able to upgrade node by node. */
+static int check_open_peers(const struct config *config, struct error *error)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/cluster", durable_config(config)->persistence.dir);
+    if (!config_cluster_is_open(config) || config->server.allow_open || access(path, F_OK) == 0)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "other machines could join this cluster at port %u, and so read and write "
+                     "without a password: set [cluster] secret or [tls] peers = on, or [server] "
+                     "allow_open = true if that network is trusted",
+                     config_cluster_port(config));
+}
+
+static int clustering_open(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    struct mesh_settings settings = {.server = server, .calls = &mesh_calls_cluster};
+
+    if (!cluster_config(config)->enabled) return 0;
+    if (check_open_peers(config, error) != 0) return error->code;
+    server->routes_reads = true;
+    server->broadcast = &clustering_broadcast;
+    settings.certificates = server->certificates;
+    settings.bind = config_cluster_bind(config);
+    settings.has_secret = *cluster_config(config)->secret != '\0';
+    settings.port = (uint16_t)config_cluster_port(config);
+    settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
+    if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
+    return mesh_open(&settings, &clustering_of(server)->mesh, error);
+}
+
+static void report_members(void *server, const char *sentence)
+{
+    audit_report(server, &(struct audit_event){AUDIT_MEMBER, .outcome = AUDIT_DONE}, "%s",
+                 sentence);
+}
+
+static int clustering_join(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    const struct cluster_config *own = cluster_config(config);
+    struct mesh *mesh = clustering_of(server)->mesh;
+    char host[CLUSTER_NAME_BYTES];
+    struct cluster_settings settings = {.host = host,
+                                        .client_port = (uint16_t)config_client_port(config),
+                                        .expect = own->expect,
+                                        .replicas = own->replicas,
+                                        .election_ms = own->election_timeout_ms,
+                                        .heartbeat_ms = own->heartbeat_ms,
+                                        .wait_ms = own->wait_ms,
+                                        .max_staleness_ms = own->max_staleness_ms,
+                                        .replace_after_ms = own->replace_after_ms,
+                                        .scrub_interval_ms = own->scrub_interval_ms,
+                                        .transfer_rate_bytes = own->transfer_rate_bytes,
+                                        .lease = own->lease,
+                                        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
+                                        .restart = process_restart,
+                                        .secret = *own->secret != '\0' ? own->secret : NULL,
+                                        .wake = mesh_wake,
+                                        .arg = mesh,
+                                        .members_changed = report_members,
+                                        .owner = server};
+    int rc = discovery_open(server, error); /* first: it may know our host */
+
+    if (rc != 0 || mesh == NULL) return rc;
+    own_host(server, host, sizeof host);
+    settings.peer_port = mesh_port(mesh);
+    rc = cluster_open(server->replica, &settings, &server->cluster, error);
+    if (rc == 0) rc = mesh_attach(mesh, server->cluster, error);
+    if (rc == 0)
+        LOG_INFO("cluster", "this node is %s at %s port %u for its peers, %u for clients",
+                 config->node.id, host, settings.peer_port, settings.client_port);
+    return rc;
+}
+
+static int clustering_start(struct server *server, struct error *error)
+{
+    struct mesh *mesh = clustering_of(server)->mesh;
+
+    if (mesh != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_heard, server);
+    return mesh != NULL ? mesh_start(mesh, error) : 0;
+}
+
+/* ---- stopping -------------------------------------------------------------------------------- */
+
+static uint32_t begin_transfer(struct shutdown *s)
+{
+    bool standalone = clustering_of(s->server)->mesh == NULL;
+
+    shutdown_say(s, standalone ? "this node is the only voter" : "nothing is led here");
+    return TRANSFER_MS;
+}
+
+/* The mesh's thread hands the groups over, from the first time that it is asked. */
+static bool is_transferred(struct shutdown *s, bool late)
+{
+    struct mesh *mesh = clustering_of(s->server)->mesh;
+    uint32_t n = mesh != NULL ? mesh_transfer(mesh) : 0;
+
+    if (late && n == UINT32_MAX) shutdown_say(s, "nothing is known of it");
+    else if (late && n > 0) shutdown_say(s, "%u groups are still led here, the others elect", n);
+    return n == 0;
+}
+
+static uint32_t close_peers(struct shutdown *s)
+{
+    struct mesh *mesh = clustering_of(s->server)->mesh;
+
+    if (mesh == NULL) {
+        shutdown_say(s, "this node is the only voter");
+        return 0;
+    }
+    shutdown_say(s, "links: %u", METRIC_READ(mesh_stats(mesh)->n_links));
+    mesh_stop(mesh);
+    return CLOSE_PEERS_MS;
+}
+
+static bool peers_are_closed(struct shutdown *s, bool late)
+{
+    struct mesh *mesh = clustering_of(s->server)->mesh;
+
+    if (mesh == NULL || mesh_ended(mesh)) return true;
+    if (late) shutdown_say(s, "the peers' thread does not end");
+    s->phase_failed = late;
+    return false;
+}
+
+/* Before and after the phases of the log. */
+static const struct shutdown_phase cluster_phases[] = {
+    {SHUTDOWN_DRAIN + 10, "transfer leadership", begin_transfer, is_transferred},
+    {SHUTDOWN_CLOSE_CLIENTS + 20, "close peer connections", close_peers, peers_are_closed},
+    {0},
+};
+
+static void clustering_halt(struct server *server)
+{
+    struct mesh *mesh = clustering_of(server)->mesh;
+
+    if (mesh == NULL) return;
+    mesh_stop(mesh);
+    while (!mesh_ended(mesh)) uv_sleep(1);
+}
+
+static void clustering_close(struct server *server)
+{
+    if (server->cluster != NULL) cluster_close(server->cluster);
+    server->cluster = NULL;
+    mesh_close(clustering_of(server)->mesh);
+}
+
+const struct module cluster_module = {
+    .name = "cluster",
+    .options = &cluster_options,
+    .state_bytes = sizeof(struct clustering),
+    .commands = (const struct command *const[]){command_rows_cluster, command_rows_sentinel,
+                                                command_rows_wait, NULL},
+    .facts = cluster_facts,
+    .phases = cluster_phases,
+    .tick = sentinel_tick,
+    .start = {[MODULE_OPEN] = clustering_open,
+              [MODULE_ATTACH] = clustering_join,
+              [MODULE_SERVE] = clustering_start},
+    .plugins_changed = discovery_swap,
+    .stop = {[MODULE_DETACH] = discovery_close,
+             [MODULE_HALT] = clustering_halt,
+             [MODULE_CLOSE] = clustering_close},
+};

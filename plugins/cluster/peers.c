@@ -1,0 +1,175 @@
+/* peers.c - see peers.h. */
+#include "plugins/cluster/peers.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+
+#define PORT_DEFAULT 7654
+#define TEXT_MAX 255 /* of a name or host, as DNS has it */
+#define PEER_BYTES_1_0 24u
+#define SAID_MAX 16 /* changes that are told one by one */
+
+void peers_free(struct peers *peers)
+{
+    mem_free(MEM_OTHER, peers->all);
+    *peers = (struct peers){0};
+}
+
+static bool text_is_fine(const char *text)
+{
+    size_t n = text ? strnlen(text, TEXT_MAX + 1) : 0;
+
+    return n > 0 && n <= TEXT_MAX;
+}
+
+/* peer_at - the plugin's struct may be longer or shorter than ours. */
+static const struct loom_peer *peer_at(const struct loom_peer *all, size_t i)
+{
+    return (const struct loom_peer *)(const void *)((const char *)all + i * all->struct_size);
+}
+
+static bool is_peer(const struct loom_peer *peer)
+{
+    return peer->struct_size >= PEER_BYTES_1_0 && text_is_fine(peer->name) &&
+           text_is_fine(peer->host);
+}
+
+static int by_name(const struct loom_peer *a, const struct loom_peer *b)
+{
+    return strcmp(a->name, b->name);
+}
+
+static int by_place(const struct loom_peer *a, const struct loom_peer *b)
+{
+    int order = strcmp(a->host, b->host);
+
+    return order != 0 ? order : (int)a->port - (int)b->port;
+}
+
+static int by_name_and_place(const void *a, const void *b)
+{
+    int order = by_name(a, b);
+
+    return order != 0 ? order : by_place(a, b);
+}
+
+/* Sorted, each once.  Several places may have one name: what stands behind a DNS name. */
+static void sort_and_unite(struct peers *set)
+{
+    size_t n = 0;
+
+    qsort(set->all, set->n, sizeof set->all[0], by_name_and_place);
+    for (size_t i = 0; i < set->n; i++)
+        if (n == 0 || by_name_and_place(&set->all[n - 1], &set->all[i]) != 0)
+            set->all[n++] = set->all[i];
+    set->n = n;
+}
+
+/* One block: the peers, then their texts.  false: no memory. */
+static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
+{
+    size_t bytes = 0, n_good = 0;
+    char *texts;
+
+    for (size_t i = 0; i < n && n_good < PEERS_MAX; i++) {
+        const struct loom_peer *from = peer_at(all, i);
+        if (!is_peer(from)) continue;
+        bytes += sizeof set->all[0] + strlen(from->name) + strlen(from->host) + 2;
+        n_good++;
+    }
+    *set = (struct peers){.all = mem_alloc(MEM_OTHER, bytes)};
+    if (set->all == NULL) return false;
+    texts = (char *)&set->all[n_good];
+    for (size_t i = 0; i < n && set->n < n_good; i++) {
+        const struct loom_peer *from = peer_at(all, i);
+        if (!is_peer(from)) continue;
+        struct loom_peer *peer = &set->all[set->n++];
+        *peer = (struct loom_peer){sizeof *peer, from->port, from->cluster_port, .name = texts};
+        peer->host = texts = stpcpy(texts, from->name) + 1;
+        texts = stpcpy(texts, from->host) + 1;
+        if (peer->port == 0) peer->port = PORT_DEFAULT;
+    }
+    sort_and_unite(set);
+    return true;
+}
+
+/* ---- changes -------------------------------------------------------------------------------- */
+
+struct changes {
+    size_t n_came, n_gone, n_moved;
+};
+
+static void say_change(const struct changes *changes, const char *what,
+                       const struct loom_peer *peer)
+{
+    if (changes->n_came + changes->n_gone + changes->n_moved <= SAID_MAX)
+        LOG_INFO("discovery", "peer %s at %s port %u %s", peer->name, peer->host, peer->port, what);
+}
+
+static bool has_one_place(const struct peers *set, size_t i)
+{
+    return (i == 0 || by_name(&set->all[i - 1], &set->all[i]) != 0) &&
+           (i + 1 == set->n || by_name(&set->all[i], &set->all[i + 1]) != 0);
+}
+
+/* Below 0: the old one is gone; above: the new one came; 0: they are one peer, which may have
+ * moved.  A name with one place, then and now, is one peer; of a name with several, places come and
+ * go. */
+static int match(const struct peers *old, size_t i, const struct peers *new, size_t k)
+{
+    int order;
+
+    if (i == old->n) return 1;
+    if (k == new->n) return -1;
+    order = by_name(&old->all[i], &new->all[k]);
+    if (order == 0 && !(has_one_place(old, i) && has_one_place(new, k)))
+        order = by_place(&old->all[i], &new->all[k]);
+    return order;
+}
+
+/* Both are sorted: walk them side by side. */
+static struct changes compare(const struct peers *old, const struct peers *new)
+{
+    size_t i = 0, k = 0;
+    struct changes changes = {0, 0, 0};
+
+    while (i < old->n || k < new->n) {
+        int order = match(old, i, new, k);
+        if (order < 0) {
+            changes.n_gone++;
+            say_change(&changes, "is gone", &old->all[i++]);
+        } else if (order > 0) {
+            changes.n_came++;
+            say_change(&changes, "was found", &new->all[k++]);
+        } else {
+            const struct loom_peer *a = &old->all[i++], *b = &new->all[k++];
+            if (by_place(a, b) == 0) continue;
+            changes.n_moved++;
+            say_change(&changes, "has moved", b);
+        }
+    }
+    return changes;
+}
+
+int peers_set(struct peers *peers, const struct loom_peer *all, size_t n)
+{
+    struct peers new;
+    struct changes changes;
+
+    if (!copy_peers(&new, all, n)) return LOOM_E_NOMEM;
+    if (new.n < n)
+        LOG_WARN("discovery",
+                 "%zu of %zu peers were left out: no name or host, the same one "
+                 "twice, or more than %d",
+                 n - new.n, n, PEERS_MAX);
+    changes = compare(peers, &new);
+    if (changes.n_came + changes.n_gone + changes.n_moved > 0)
+        LOG_INFO("discovery", "%zu peers: %zu new, %zu gone, %zu moved", new.n, changes.n_came,
+                 changes.n_gone, changes.n_moved);
+    peers_free(peers);
+    *peers = new;
+    return 0;
+}

@@ -1,0 +1,242 @@
+/* field.c - the fields of a hash and their times, kept alike in its three sequences. */
+#include "plugins/command_hashes/hashes.h"
+
+#define SWEEP_FIELDS 16 /* part of what a log means: every replica removes the same */
+#define TIME_BYTES 8
+
+static const struct loom_span nothing = {"", 0};
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+int hashes_open(struct hash *hash, struct loom_call *call)
+{
+    int rc = collection_open(&hash->all, call, 0, &hashes_type);
+
+    hash->is_new = collection_is_packed(&hash->all);
+    hash->has_times = !hash->is_new && collection_count(&hash->all, HASH_QUEUE) > 0;
+    hash->changed = false;
+    return rc;
+}
+
+uint64_t hashes_expired(struct hash *hash)
+{
+    struct cursor at;
+
+    if (!hash->has_times) return 0;
+    collection_find(&hash->all, HASH_QUEUE, hash->all.call->now_ms + 1, nothing, &at);
+    return at.rank;
+}
+
+uint64_t hashes_count(struct hash *hash)
+{
+    return collection_count(&hash->all, HASH_VALUES) - hashes_expired(hash);
+}
+
+uint64_t hashes_time_of(struct collection *all, const struct element *element)
+{
+    struct cursor at;
+    uint64_t ms = 0;
+
+    if (collection_is_packed(all) || collection_count(all, HASH_TIMES) == 0 ||
+        !collection_find(all, HASH_TIMES, element->order, element->name, &at))
+        return 0;
+    for (size_t i = at.element.value.bytes; i-- > 0;)
+        ms = ms << 8 | (uint8_t)at.element.value.at[i];
+    return ms;
+}
+
+bool hashes_hides(struct collection *all, const struct element *element)
+{
+    uint64_t ms = hashes_time_of(all, element);
+
+    return ms != 0 && ms <= all->call->now_ms;
+}
+
+bool field_find(struct hash *hash, struct loom_span name, struct field *ret)
+{
+    struct collection *all = &hash->all;
+    bool packed = collection_is_packed(all);
+
+    ret->wanted.name = name;
+    ret->wanted.order = packed ? 0 : collection_hash(name);
+    ret->is_stored = packed ? collection_search(all, HASH_VALUES, name, &ret->at)
+                            : collection_find(all, HASH_VALUES, ret->wanted.order, name, &ret->at);
+    ret->expires_ms = hash->has_times && ret->is_stored ? hashes_time_of(all, &ret->wanted) : 0;
+    ret->exists = ret->is_stored && (ret->expires_ms == 0 || ret->expires_ms > all->call->now_ms);
+    return ret->exists;
+}
+
+void field_reply(struct loom_call *call, const struct field *field)
+{
+    const struct loom_span *value = &field->at.element.value;
+
+    if (field->exists) loom_reply_bulk(call, value->at, value->bytes);
+    else loom_reply_null(call);
+}
+
+/* ---- removing -------------------------------------------------------------------------------- */
+
+/* In all three sequences or in none.  By ranks: the name may go with the first change. */
+static int remove_timed(struct collection *all, const struct field *field, bool only_prepare)
+{
+    uint64_t ranks[COLLECTION_SEQUENCES];
+    struct cursor at;
+    int rc = 0;
+
+    for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++) {
+        collection_find(all, i, i == HASH_QUEUE ? field->expires_ms : field->wanted.order,
+                        field->wanted.name, &at);
+        ranks[i] = at.rank;
+    }
+    for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0; i++)
+        if (collection_seek(all, i, ranks[i], &at)) rc = cursor_prepare_removal(&at);
+    for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0 && !only_prepare; i++)
+        if (collection_seek(all, i, ranks[i], &at)) rc = cursor_remove(&at, 1);
+    return rc;
+}
+
+int field_prepare_removal(struct hash *hash, struct field *field)
+{
+    return field->expires_ms == 0 ? cursor_prepare_removal(&field->at)
+                                  : remove_timed(&hash->all, field, true);
+}
+
+int field_remove(struct hash *hash, struct field *field)
+{
+    int rc = field->expires_ms == 0 ? cursor_remove(&field->at, 1)
+                                    : remove_timed(&hash->all, field, false);
+
+    hash->changed |= rc == 0;
+    return rc;
+}
+
+/* ---- setting --------------------------------------------------------------------------------- */
+
+static int unpack_around(struct hash *hash, struct field *field)
+{
+    int rc = collection_unpack_hashed(&hash->all, HASH_VALUES);
+
+    if (rc == 0) field_find(hash, field->wanted.name, field);
+    return rc;
+}
+
+static int set_value(struct hash *hash, struct field *field, struct loom_span value)
+{
+    field->wanted.value = value;
+    if (collection_is_packed(&hash->all) &&
+        !(field->is_stored ? cursor_value_fits(&field->at, value)
+                           : collection_fits(&hash->all, HASH_VALUES, &field->wanted))) {
+        int rc = unpack_around(hash, field);
+
+        if (rc != 0) return rc;
+    }
+    return field->is_stored ? cursor_set_value(&field->at, value)
+                            : cursor_insert(&field->at, &field->wanted);
+}
+
+/* Of an element that was inserted or prepared by this command, so it cannot fail. */
+static void drop_element(struct collection *all, unsigned sequence, uint64_t order,
+                         struct loom_span name)
+{
+    struct cursor at;
+
+    if (collection_find(all, sequence, order, name, &at)) cursor_remove(&at, 1);
+}
+
+/* First all that needs memory and can be taken back, then the value, then what cannot fail. */
+static int set_with_time(struct hash *hash, struct field *field, const struct loom_span *value,
+                         uint64_t new_ms)
+{
+    struct collection *all = &hash->all;
+    uint64_t old_ms = field->expires_ms, order = field->wanted.order;
+    struct loom_span name = field->wanted.name;
+    char bytes[TIME_BYTES];
+    struct element time = {order, name, {bytes, sizeof bytes}};
+    struct cursor at;
+    int rc = old_ms != 0 ? remove_timed(all, field, true) : 0;
+
+    for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (char)(new_ms >> 8 * i);
+    if (rc == 0 && new_ms != 0) {
+        collection_find(all, HASH_QUEUE, new_ms, name, &at);
+        rc = cursor_insert(&at, &(struct element){new_ms, name, nothing});
+    }
+    if (rc == 0 && old_ms == 0) {
+        collection_find(all, HASH_TIMES, order, name, &at);
+        rc = cursor_insert(&at, &time);
+    }
+    if (rc == 0 && value != NULL) {
+        collection_find(all, HASH_VALUES, order, name, &field->at);
+        rc = set_value(hash, field, *value);
+    }
+    if (rc == 0 && old_ms != 0 && new_ms != 0) { /* in its place: the leaf is private by now */
+        collection_find(all, HASH_TIMES, order, name, &at);
+        rc = cursor_set_value(&at, time.value);
+    }
+    drop_element(all, HASH_QUEUE, rc == 0 ? old_ms : new_ms, name);
+    if ((rc == 0 ? new_ms : old_ms) == 0) drop_element(all, HASH_TIMES, order, name);
+    return rc;
+}
+
+int field_set(struct hash *hash, struct field *field, const struct loom_span *value,
+              uint64_t expires_ms)
+{
+    int rc = 0;
+
+    if (expires_ms == LOOM_KEEP_TTL) expires_ms = field->exists ? field->expires_ms : 0;
+    if (expires_ms == field->expires_ms) {
+        if (value == NULL) return 0;
+        rc = set_value(hash, field, *value);
+    } else {
+        if (collection_is_packed(&hash->all)) rc = unpack_around(hash, field);
+        if (rc == 0) rc = set_with_time(hash, field, value, expires_ms);
+        hash->has_times |= rc == 0;
+    }
+    hash->changed |= rc == 0;
+    return rc;
+}
+
+/* ---- the beginning and the end of a write ---------------------------------------------------- */
+
+/* A command can add no more fields than it has arguments, so what has expired does not pile up. */
+int hashes_open_to_write(struct hash *hash, struct loom_call *call)
+{
+    int rc = hashes_open(hash, call);
+    struct field field;
+    struct cursor first;
+
+    if (!hash->has_times) return rc;
+    for (uint64_t i = 0; i < SWEEP_FIELDS + (uint64_t)call->argc && rc == 0; i++) {
+        if (!collection_seek(&hash->all, HASH_QUEUE, 0, &first) ||
+            first.element.order > call->now_ms)
+            break;
+        field.wanted =
+            (struct element){collection_hash(first.element.name), first.element.name, nothing};
+        field.expires_ms = first.element.order;
+        rc = remove_timed(&hash->all, &field, false);
+    }
+    return rc != 0 ? rc : collection_commit_as(&hash->all, LOOM_EVENT_HASH, "hexpired");
+}
+
+int hashes_commit(struct hash *hash, int rc)
+{
+    struct collection *all = &hash->all;
+    struct cursor last;
+
+    if (!hash->changed || (rc != 0 && hash->is_new)) return rc;
+    int own_rc = collection_commit(all);
+    if (own_rc != 0 || !hash->has_times) return rc != 0 ? rc : own_rc;
+    uint64_t n = collection_count(all, HASH_VALUES);
+    /* The queue is that long only if every field has a time. */
+    uint64_t ends_ms = collection_seek(all, HASH_QUEUE, n - 1, &last) ? last.element.order : 0;
+
+    if (ends_ms != 0 && ends_ms <= all->call->now_ms) loom_remove(all->call, 0);
+    else if (!collection_is_packed(all)) own_rc = loom_end_at(all->call, 0, ends_ms);
+    return rc != 0 ? rc : own_rc;
+}
+
+int hashes_commit_as(struct hash *hash, int rc, const char *event)
+{
+    rc = hashes_commit(hash, rc);
+    if (rc == 0 && hash->changed) loom_notify(hash->all.call, 0, LOOM_EVENT_HASH, event);
+    return rc;
+}

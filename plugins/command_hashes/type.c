@@ -1,0 +1,141 @@
+/* type.c - the type "hash": its encodings in Redis' RDB, and the module's table. */
+#include "plugins/command_hashes/hashes.h"
+#include "plugins/common/collection/rdb_value.h"
+
+enum {
+    RDB_HASH = 4,
+    RDB_HASH_ZIPMAP = 9,
+    RDB_HASH_ZIPLIST = 13,
+    RDB_HASH_LISTPACK = 16,
+    /* Valkey 9: field, value, time in 8 bytes (-1: none).  Only release candidates of Redis 7.4
+     * meant something else by this byte. */
+    RDB_HASH_VALKEY = 22,
+    /* Redis 7.4: both begin with the soonest time.  Then 1 + the distance from it (0: none), field,
+     * value; or a listpack of field, value, time (0: none). */
+    RDB_HASH_METADATA = 24,
+    RDB_HASH_LISTPACK_EX = 25
+};
+#define RDB_VERSION_VALKEY_9 80
+#define RDB_NO_TIME UINT64_MAX
+
+static const char *hashes_encoding(struct loom_call *call)
+{
+    struct hash hash;
+
+    return hashes_open(&hash, call) == 0 && collection_is_packed(&hash.all) ? "listpack"
+                                                                            : "hashtable";
+}
+
+static int hashes_dump(struct loom_call *call, struct loom_writer *to)
+{
+    struct hash hash;
+    struct cursor at;
+    int rc = hashes_open(&hash, call);
+
+    if (rc != 0) return rc;
+    bool with_times = collection_count(&hash.all, HASH_QUEUE) > hashes_expired(&hash);
+    rdb_write_byte(to, with_times ? RDB_HASH_VALKEY : RDB_HASH);
+    rdb_write_length(to, hashes_count(&hash));
+    for (collection_seek(&hash.all, HASH_VALUES, 0, &at); at.valid; cursor_next(&at)) {
+        uint64_t ms = hash.has_times ? hashes_time_of(&hash.all, &at.element) : 0;
+
+        if (ms != 0 && ms <= call->now_ms) continue;
+        rdb_write_string(to, at.element.name);
+        rdb_write_string(to, at.element.value);
+        if (with_times) rdb_write_little(to, ms != 0 ? ms : RDB_NO_TIME, 8);
+    }
+    return with_times ? RDB_VERSION_VALKEY_9 : 1;
+}
+
+/* A payload that is being read into a new hash. */
+struct restoring {
+    struct rdb_reader reader;
+    struct hash hash;
+    uint64_t n_read;
+};
+
+/* One whose time has come is left out. */
+static void restore_field(struct restoring *s, struct loom_span name, struct loom_span value,
+                          uint64_t ms)
+{
+    struct field field;
+
+    if (s->reader.rc != 0) return;
+    s->n_read++;
+    if ((ms != RDB_NO_TIME && ms > INT64_MAX) || field_find(&s->hash, name, &field))
+        s->reader.rc = LOOM_E_CORRUPT;
+    else if (ms > s->reader.call->now_ms)
+        s->reader.rc = field_set(&s->hash, &field, &value, ms == RDB_NO_TIME ? 0 : ms);
+}
+
+static void restore_items(struct restoring *s, enum rdb_container kind, bool with_times)
+{
+    char digits[3][SPAN_DIGITS_BYTES];
+    struct loom_span name, value, time;
+    struct rdb_items items;
+
+    rdb_items_begin(&items, &s->reader, kind);
+    while (rdb_items_next(&items, digits[0], &name)) {
+        int64_t ms = 0;
+
+        if (!rdb_items_next(&items, digits[1], &value) ||
+            (with_times &&
+             !(rdb_items_next(&items, digits[2], &time) && span_to_int(time, &ms) && ms >= 0))) {
+            if (s->reader.rc == 0) s->reader.rc = LOOM_E_CORRUPT;
+            return;
+        }
+        restore_field(s, name, value, ms != 0 ? (uint64_t)ms : RDB_NO_TIME);
+    }
+}
+
+static void restore_table(struct restoring *s, bool of_valkey)
+{
+    struct rdb_reader *r = &s->reader;
+    uint64_t soonest_ms = of_valkey ? 0 : rdb_read_little(r, 8);
+
+    for (uint64_t n = rdb_read_length(r); n > 0 && r->rc == 0; n--) {
+        uint64_t distance = of_valkey ? 0 : rdb_read_length(r);
+        struct loom_span name = rdb_read_string(r), value = rdb_read_string(r);
+
+        if (of_valkey) restore_field(s, name, value, rdb_read_little(r, 8));
+        else if (distance == 0) restore_field(s, name, value, RDB_NO_TIME);
+        else if ((distance | soonest_ms) <= INT64_MAX)
+            restore_field(s, name, value, soonest_ms + distance - 1);
+        else if (r->rc == 0) r->rc = LOOM_E_CORRUPT;
+    }
+}
+
+static int hashes_restore(struct loom_call *call, struct loom_span rdb)
+{
+    struct restoring s = {.reader = {call, rdb, 0}, .hash.is_new = true};
+
+    collection_new(&s.hash.all, call, &hashes_type);
+    switch (rdb_read_byte(&s.reader)) {
+    case RDB_HASH: restore_items(&s, RDB_PAIRS, false); break;
+    case RDB_HASH_ZIPMAP: restore_items(&s, RDB_ZIPMAP, false); break;
+    case RDB_HASH_ZIPLIST: restore_items(&s, RDB_ZIPLIST, false); break;
+    case RDB_HASH_LISTPACK: restore_items(&s, RDB_LISTPACK, false); break;
+    case RDB_HASH_VALKEY: restore_table(&s, true); break;
+    case RDB_HASH_METADATA: restore_table(&s, false); break;
+    case RDB_HASH_LISTPACK_EX:
+        rdb_read_little(&s.reader, 8); /* the soonest time */
+        restore_items(&s, RDB_LISTPACK, true);
+        break;
+    default: return LOOM_E_UNSUPPORTED;
+    }
+    if (rdb_read_end(&s.reader) != 0) return s.reader.rc;
+    return s.n_read > 0 ? hashes_commit(&s.hash, collection_store(&s.hash.all, 0, 0))
+                        : LOOM_E_CORRUPT;
+}
+
+const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS, .version = 1,
+                                      .name = "hash",         .encoding = hashes_encoding,
+                                      .dump = hashes_dump,    .restore = hashes_restore};
+
+static const struct loom_command *const tables[] = {hashes_read_rows, hashes_write_rows,
+                                                    hashes_expire_rows, NULL};
+
+const struct loom_command_ops hashes_commands = {.struct_size = sizeof hashes_commands,
+                                                 LOOM_COMMANDS(tables),
+                                                 .type = &hashes_type,
+                                                 .group = "hash"};

@@ -1,0 +1,26 @@
+/* lists.h - a list is sequence 0 of a collection; its elements have a value alone. */
+#ifndef PLUGINS_COMMAND_LISTS_LISTS_H
+#define PLUGINS_COMMAND_LISTS_LISTS_H
+
+#include "plugins/common/collection/argument.h"
+#include "plugins/common/collection/collection.h"
+
+extern const struct loom_type list_type;
+extern const struct loom_command list_end_rows[], list_inside_rows[];
+
+static inline int list_open(struct collection *list, struct loom_call *call, uint32_t key)
+{
+    return collection_open(list, call, key, &list_type);
+}
+
+static inline uint64_t list_length(const struct collection *list)
+{
+    return collection_count(list, 0);
+}
+
+static inline void list_reply_element(struct loom_call *call, const struct cursor *at)
+{
+    loom_reply_bulk(call, at->element.value.at, at->element.value.bytes);
+}
+
+#endif

@@ -1,0 +1,107 @@
+/* dispatch.c - redis.call: the stack as a command's words, and its reply as a value. */
+#include <stdlib.h>
+
+#include "plugins/command_lua/convert.h"
+#include "plugins/command_lua/library.h"
+
+#define ARGUMENT_STEPS 5
+#define FRACTION_STEPS 400
+
+/* dispatch_push_digits - a number as an argument: whole, or as short as reads back the same. */
+static void dispatch_push_digits(lua_State *lua, double x)
+{
+    char text[32];
+
+    if (x != x) {
+        lua_pushliteral(lua, "nan");
+    } else if (fabs(x) < 0x1p62 && x == (double)(int64_t)x) {
+        const struct loom_span digits = span_from_int(text, (int64_t)x);
+
+        lua_pushlstring(lua, digits.at, digits.bytes);
+    } else {
+        engine_charge(engine_of(lua), FRACTION_STEPS);
+        for (int n_digits = 15; n_digits <= 17; n_digits++) {
+            snprintf(text, sizeof text, "%.*g", n_digits, x);
+            if (strtod(text, NULL) == x) break;
+        }
+        lua_pushstring(lua, text);
+    }
+}
+
+/* dispatch_parse - the stack into the engine's argv; they stay on it.  Returns an error's text, and
+ * there are no words then; or NULL. */
+static const char *dispatch_parse(lua_State *lua, struct engine *e, uint32_t *ret_argc)
+{
+    const int n = lua_gettop(lua);
+
+    *ret_argc = 0;
+    if (n > LOOM_SCRIPT_ARGS) return "Too many arguments for a command from script";
+    for (int i = 1; i <= n; i++) {
+        if (lua_type(lua, i) == LUA_TNUMBER) {
+            dispatch_push_digits(lua, lua_tonumber(lua, i));
+            lua_replace(lua, i);
+        }
+        e->argv[i - 1].at = lua_tolstring(lua, i, &e->argv[i - 1].bytes);
+        if (e->argv[i - 1].at == NULL) return "Command arguments must be strings or integers";
+        engine_charge(e, ARGUMENT_STEPS + e->argv[i - 1].bytes / LOOM_SCRIPT_STEP_BYTES);
+    }
+    *ret_argc = (uint32_t)n;
+    return NULL;
+}
+
+bool dispatch_would_allow(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+    uint32_t argc;
+
+    if (!e->run.script->is_restricted) return true;
+    dispatch_parse(lua, e, &argc);
+    int rc = e->run.script->may_run(e->run.script, argc, e->argv);
+
+    if (rc < 0) engine_abort(e, ENGINE_CANCELLED);
+    return rc;
+}
+
+/* dispatch_push_refusal - in Redis' words, where it is SORT itself that refuses its patterns. */
+static void dispatch_push_refusal(lua_State *lua, const char *why, bool is_denied)
+{
+    if (is_denied)
+        why = lua_pushfstring(lua, "%s%s",
+                              strstr(why, " of SORT ") ? "" : "ACL failure in script: ", why);
+    lua_pushfstring(lua, "ERR %s", why);
+    convert_wrap(lua, "err");
+}
+
+/* dispatch_pay_for_keys - the host sorts what KEYS finds.  That once took this much of Lua's heap,
+ * whose addresses are part of what a log means. */
+static void dispatch_pay_for_keys(lua_State *lua, struct loom_span said)
+{
+    struct loom_element array;
+
+    engine_of(lua)->run.script->take(&said, &array);
+    lua_newuserdata(lua, (size_t)array.n * sizeof said);
+}
+
+bool dispatch_command(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+    struct loom_span said;
+    uint32_t argc;
+    const char *error = dispatch_parse(lua, e, &argc);
+    /* Also without words: a call that fails here costs what any does. */
+    int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &said);
+
+    if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);
+    if (rc != 0) {
+        dispatch_push_refusal(lua, error != NULL ? error : said.at, rc == LOOM_E_DENIED);
+        return false;
+    }
+    const bool good = *said.at != LOOM_SIMPLE_ERROR,
+               is_keys = argc == 2 && span_is(e->argv[0], "keys");
+
+    lua_settop(lua, 0);
+    if (good && is_keys) dispatch_pay_for_keys(lua, said);
+    convert_from_reply(lua, &said);
+    if (good && is_keys) lua_replace(lua, -2);
+    return good;
+}

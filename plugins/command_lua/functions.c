@@ -1,0 +1,193 @@
+/* functions.c - see functions.h. */
+#include "plugins/command_lua/functions.h"
+
+#include <ctype.h>
+
+#include "plugins/command_lua/library.h"
+
+#define WHO "server.register_function"
+#define REGISTER_STEPS 200
+#define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
+#define BAD_NAME                                                                                   \
+    "Library names can only contain letters, numbers, or underscores(_) and must be at least one " \
+    "character long"
+#define DESCRIBED 128
+
+/* By the bits of enum loom_function_flag. */
+static const char *const flag_names[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster",
+                                         "allow-cross-slot-keys"};
+#define FLAGS (sizeof flag_names / sizeof *flag_names)
+
+/* ---- redis.register_function: its upvalue is the table --------------------------------------- */
+
+enum { AT_NAME = 1, AT_CALLBACK, AT_DESCRIPTION, AT_FLAGS, AT_NAMED };
+
+static unsigned functions_parse_flags(lua_State *lua)
+{
+    unsigned flags = 0;
+
+    for (int i = 1; lua_rawgeti(lua, AT_FLAGS, i), !lua_isnil(lua, -1); lua_pop(lua, 1), i++) {
+        struct loom_span word = lua_isstring(lua, -1) ? library_string(lua, -1) : span_of("", 0);
+        unsigned bit = 0;
+
+        while (bit < FLAGS && !span_is(word, flag_names[bit])) bit++;
+        if (bit == FLAGS) api_raise(lua, "unknown flag given");
+        engine_charge(engine_of(lua), 10);
+        flags |= 1u << bit;
+    }
+    return flags;
+}
+
+/* functions_spread - the one table of named arguments becomes the places of the enum. */
+static void functions_spread(lua_State *lua)
+{
+    static const struct {
+        const char *name, *complaint;
+        int type;
+    } places[AT_NAMED] = {
+        [AT_NAME] = {"function_name", "function_name argument given to " WHO " must be a string",
+                     LUA_TSTRING},
+        [AT_CALLBACK] = {"callback", "callback argument given to " WHO " must be a function",
+                         LUA_TFUNCTION},
+        [AT_DESCRIPTION] = {"description", "description argument given to " WHO " must be a string",
+                            LUA_TSTRING},
+        [AT_FLAGS] = {"flags",
+                      "flags argument to " WHO " must be a table representing function flags",
+                      LUA_TTABLE}};
+
+    if (!lua_istable(lua, 1))
+        api_raise(lua, "calling " WHO " with a single argument is only applicable to Lua table "
+                       "(representing named arguments).");
+    lua_settop(lua, AT_NAMED);
+    lua_pushvalue(lua, 1);
+    lua_replace(lua, AT_NAMED);
+    lua_pushnil(lua);
+    lua_replace(lua, AT_NAME);
+    for (lua_pushnil(lua); lua_next(lua, AT_NAMED);) {
+        int at = AT_NAME;
+
+        if (lua_type(lua, -2) != LUA_TSTRING) api_raise(lua, "unknown argument given to " WHO);
+        while (at < AT_NAMED && !span_is(library_string(lua, -2), places[at].name)) at++;
+        if (at == AT_NAMED) api_raise(lua, "unknown argument given to " WHO);
+        else if (places[at].type == LUA_TSTRING ? !lua_isstring(lua, -1)
+                                                : lua_type(lua, -1) != places[at].type)
+            api_raise(lua, places[at].complaint);
+        lua_replace(lua, at);
+    }
+    if (lua_isnil(lua, AT_NAME)) api_raise(lua, WHO " must get a function name argument");
+    if (lua_isnil(lua, AT_CALLBACK)) api_raise(lua, WHO " must get a callback argument");
+}
+
+static void functions_append(lua_State *lua, int table)
+{
+    lua_rawseti(lua, table, (int)lua_objlen(lua, table) + 1);
+}
+
+static int functions_register(lua_State *lua)
+{
+    const int table = lua_upvalueindex(1), n = lua_gettop(lua);
+    char lower[LOOM_FUNCTION_NAME_BYTES];
+
+    if (!engine_of(lua)->run.is_loading)
+        return api_raise(lua, WHO " can only be called on FUNCTION LOAD command");
+    if (n < 1 || n > 2) return api_raise(lua, "wrong number of arguments to " WHO);
+    if (n == 1) functions_spread(lua);
+    if (!lua_isstring(lua, AT_NAME))
+        return api_raise(lua, "first argument to " WHO " must be a string");
+    if (!lua_isfunction(lua, AT_CALLBACK))
+        return api_raise(lua, "second argument to " WHO " must be a function");
+    lua_settop(lua, AT_FLAGS);
+    const struct loom_span name = library_string(lua, AT_NAME);
+    bool is_described = !lua_isnil(lua, AT_DESCRIPTION);
+    char flags = (char)((lua_isnil(lua, AT_FLAGS) ? 0 : functions_parse_flags(lua)) |
+                        (is_described ? DESCRIBED : 0));
+
+    engine_charge(engine_of(lua), REGISTER_STEPS + name.bytes);
+    if (name.bytes == 0 || name.bytes > sizeof lower || strspn(name.at, NAME_LETTERS) != name.bytes)
+        return api_raise(lua, BAD_NAME);
+    for (size_t i = 0; i < name.bytes; i++) lower[i] = (char)tolower(name.at[i]);
+    lua_pushlstring(lua, lower, name.bytes);
+    lua_pushvalue(lua, -1);
+    lua_rawget(lua, table);
+    if (!lua_isnil(lua, -1)) return api_raise(lua, "Function already exists in the library");
+    lua_pushlstring(lua, &flags, 1);
+    lua_pushvalue(lua, AT_NAME);
+    if (is_described) lua_pushvalue(lua, AT_DESCRIPTION);
+    lua_concat(lua, 2 + is_described);
+    lua_pushvalue(lua, -3); /* the name in lower case, nil, the body, that name */
+    lua_pushvalue(lua, -1);
+    functions_append(lua, table);
+    lua_pushvalue(lua, AT_CALLBACK);
+    lua_rawset(lua, table);
+    functions_append(lua, table);
+    return 0;
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+/* functions_swap_globals - the table on top and the one behind _G change places. */
+static void functions_swap_globals(lua_State *lua)
+{
+    lua_getmetatable(lua, LUA_GLOBALSINDEX);
+    lua_getfield(lua, -1, "__index");
+    lua_insert(lua, -3);
+    lua_insert(lua, -2);
+    lua_setfield(lua, -2, "__index");
+    lua_pop(lua, 1);
+}
+
+/* functions_push_globals - all that a library sees while it is loaded: no data, time or chance. */
+static void functions_push_globals(lua_State *lua, int table)
+{
+    lua_newtable(lua);
+    sandbox_forbid_unknown(lua, lua_gettop(lua));
+    lua_newtable(lua);
+    api_open_loading(lua);
+    lua_pushvalue(lua, table);
+    lua_pushcclosure(lua, functions_register, 1);
+    lua_setfield(lua, -2, "register_function");
+    sandbox_forbid_unknown(lua, lua_gettop(lua));
+    sandbox_protect(lua);
+    lua_pushvalue(lua, -1);
+    lua_setfield(lua, -3, "server");
+    lua_setfield(lua, -2, "redis");
+}
+
+bool functions_load(lua_State *lua)
+{
+    const int table = lua_gettop(lua);
+
+    lua_newtable(lua);
+    lua_insert(lua, table);
+    functions_push_globals(lua, table);
+    functions_swap_globals(lua);
+    lua_insert(lua, -2);
+    if (lua_pcall(lua, 0, 0, 0) != 0) return false;
+    lua_pushnil(lua); /* a function has them as its arguments */
+    lua_setfield(lua, -2, "KEYS");
+    lua_pushnil(lua);
+    lua_setfield(lua, -2, "ARGV");
+    functions_swap_globals(lua);
+    lua_settop(lua, table);
+    return true;
+}
+
+bool functions_list(lua_State *lua)
+{
+    const struct run *run = &engine_of(lua)->run;
+    const int table = lua_gettop(lua), n = (int)lua_objlen(lua, table);
+
+    for (int i = 1; i < n; i += 2, lua_settop(lua, table)) {
+        lua_rawgeti(lua, table, i);
+        lua_rawgeti(lua, table, i + 1);
+        const struct loom_span about = library_string(lua, -1);
+        const struct loom_span name = span_of(about.at + 1, lua_objlen(lua, -2));
+        const unsigned flags = (unsigned char)*about.at;
+        const struct loom_span description =
+            span_of(flags & DESCRIBED ? name.at + name.bytes : NULL, about.bytes - 1 - name.bytes);
+
+        if (run->source->add_function(run->call, run->source, name, description, flags % DESCRIBED))
+            return false;
+    }
+    return true;
+}

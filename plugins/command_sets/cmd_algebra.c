@@ -1,0 +1,165 @@
+/* cmd_algebra.c - intersection, union and difference of sets: answered, counted or stored. */
+#include "plugins/command_sets/sets.h"
+
+enum operation { INTERSECTION, UNION, DIFFERENCE };
+
+/* The sources are only read until the result is whole, so the destination may be one of them. */
+struct algebra {
+    struct loom_call *call;
+    struct loom_held *sources;
+    uint32_t n_sources;
+    struct collection *result; /* NULL: members are not kept */
+    bool answer;               /* each member, as it is found */
+    uint64_t count, limit;     /* limit 0: none */
+};
+
+/* The keys from this one on.  Every one must be a set or absent, also where the result is clear. */
+static int look_at_sources(struct algebra *a, uint32_t first_key)
+{
+    a->n_sources = a->call->n_keys - first_key;
+    a->sources = loom_scratch(a->call, a->n_sources * sizeof *a->sources);
+    if (a->sources == NULL) return LOOM_E_NOMEM;
+    for (uint32_t i = 0; i < a->n_sources; i++)
+        if (loom_look(a->call, first_key + i, &set_type, &a->sources[i]) != 0)
+            return LOOM_E_INVALID;
+    return 0;
+}
+
+static void put_smallest_first(struct algebra *a)
+{
+    uint64_t least = UINT64_MAX;
+    struct collection set;
+
+    for (uint32_t i = 0; i < a->n_sources; i++) {
+        struct loom_held held = a->sources[i];
+
+        collection_view(&set, a->call, &held);
+        if (set_size(&set) >= least) continue;
+        least = set_size(&set);
+        a->sources[i] = a->sources[0];
+        a->sources[0] = held;
+    }
+}
+
+/* Is the member in all (wanted) or in none (!wanted) of the sources but the first? */
+static bool others_agree(const struct algebra *a, struct loom_span member, bool wanted)
+{
+    struct collection set;
+    struct cursor at;
+
+    for (uint32_t i = 1; i < a->n_sources; i++) {
+        collection_view(&set, a->call, &a->sources[i]);
+        if (set_find(&set, member, &at) != wanted) return false;
+    }
+    return true;
+}
+
+static int walk_source(struct algebra *a, uint32_t source, enum operation operation)
+{
+    struct collection set;
+    struct member member;
+
+    collection_view(&set, a->call, &a->sources[source]);
+    for (bool more = member_seek(&set, 0, &member); more; more = member_next(&set, &member)) {
+        if (operation != UNION && !others_agree(a, member.text, operation == INTERSECTION))
+            continue;
+        if (a->result != NULL && set_add(a->result, member.text) < 0) return LOOM_E_NOMEM;
+        if (a->answer) loom_reply_bulk(a->call, member.text.at, member.text.bytes);
+        if (++a->count == a->limit || (a->answer && loom_reply_full(a->call))) break;
+    }
+    return 0;
+}
+
+static int compute(struct algebra *a, uint32_t first_key, enum operation operation)
+{
+    int rc = look_at_sources(a, first_key);
+
+    if (rc == 0 && operation == INTERSECTION) put_smallest_first(a);
+    for (uint32_t i = 0; rc == 0 && i < (operation == UNION ? a->n_sources : 1); i++)
+        rc = walk_source(a, i, operation);
+    return rc;
+}
+
+static void run_sinter(struct loom_call *call)
+{
+    struct algebra a = {.call = call, .answer = true};
+    size_t place = loom_reply_later(call);
+
+    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, place, LOOM_SET, a.count);
+}
+
+/* Through a set of its own, so that a result of integers comes in their order. */
+static void answer_result(struct loom_call *call, enum operation operation)
+{
+    struct collection result;
+    struct algebra a = {.call = call, .result = &result};
+
+    collection_new(&result, call, &set_type);
+    if (compute(&a, 0, operation) == 0) set_reply(&result, true);
+}
+
+static void run_sunion(struct loom_call *call) { answer_result(call, UNION); }
+static void run_sdiff(struct loom_call *call) { answer_result(call, DIFFERENCE); }
+
+static void store_result(struct loom_call *call, enum operation operation)
+{
+    struct collection result;
+    struct algebra a = {.call = call, .result = &result};
+
+    collection_new(&result, call, &set_type);
+    if (compute(&a, 1, operation) != 0 || collection_store(&result, 0, 0) != 0) return;
+    if (set_size(&result) > 0) loom_notify(call, 0, LOOM_EVENT_SET, call->name);
+    loom_reply_int(call, (int64_t)set_size(&result));
+}
+
+static void run_sinterstore(struct loom_call *call) { store_result(call, INTERSECTION); }
+static void run_sunionstore(struct loom_call *call) { store_result(call, UNION); }
+static void run_sdiffstore(struct loom_call *call) { store_result(call, DIFFERENCE); }
+
+static int parse_intercard(struct loom_call *call, int64_t *ret_limit)
+{
+    int64_t n_keys;
+    int rc = argument_range(call, 1, 1, INT64_MAX, "numkeys should be greater than 0", &n_keys);
+
+    if (rc != 0) return rc;
+    if (n_keys > call->argc - 2)
+        return loom_reply_error(call, "ERR Number of keys can't be greater than number of args");
+    for (uint32_t i = 2 + (uint32_t)n_keys; i < call->argc && rc == 0; i += 2) {
+        if (i + 1 == call->argc || !span_is(call->argv[i], "limit"))
+            return argument_syntax_error(call);
+        rc = argument_range(call, i + 1, 0, INT64_MAX, "LIMIT can't be negative", ret_limit);
+    }
+    return rc;
+}
+
+static void run_sintercard(struct loom_call *call)
+{
+    int64_t limit = 0;
+
+    if (parse_intercard(call, &limit) != 0) return;
+    struct algebra a = {.call = call, .limit = (uint64_t)limit};
+    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_int(call, (int64_t)a.count);
+}
+
+#define READ {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}
+#define STORE {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}
+
+/* clang-format off */
+const struct loom_command set_algebra_rows[] = {
+    {"sinter", run_sinter, -2, 0, READ, "1.0.0", "key [key ...]",
+     "The members that all of these sets have.", NULL},
+    {"sunion", run_sunion, -2, 0, READ, "1.0.0", "key [key ...]",
+     "The members that any of these sets has.", NULL},
+    {"sdiff", run_sdiff, -2, 0, READ, "1.0.0", "key [key ...]",
+     "The members that only the first of these sets has.", NULL},
+    {"sinterstore", run_sinterstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
+     "destination key [key ...]", "Store the intersection of sets.", NULL},
+    {"sunionstore", run_sunionstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
+     "destination key [key ...]", "Store the union of sets.", NULL},
+    {"sdiffstore", run_sdiffstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
+     "destination key [key ...]", "Store the difference of sets.", NULL},
+    {"sintercard", run_sintercard, -3, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "7.0.0",
+     "numkeys key [key ...] [LIMIT limit]", "How many members all of these sets have.", NULL},
+    {0},
+};
+/* clang-format on */

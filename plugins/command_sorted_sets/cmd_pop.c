@@ -1,0 +1,104 @@
+/* cmd_pop.c - taking the lowest or highest members, at once or when there are some. */
+#include "plugins/command_sorted_sets/sorted_set.h"
+
+#define POP_LINE 'z' /* all that wait for members compete with each other */
+
+/* Answers before it removes, as the names lie in the set. */
+static void pop_members(struct collection *set, uint32_t key, bool highest, uint64_t most,
+                        enum member_form form)
+{
+    uint64_t count = sorted_set_count(set), n = most < count ? most : count;
+    uint64_t first = highest ? count - n : 0;
+    sorted_set_reply(set, first, n, highest, form);
+    sorted_set_cut(set, key, first, n, highest ? "zpopmax" : "zpopmin");
+}
+
+static void pop_from_key(struct loom_call *call, bool highest)
+{
+    struct collection set;
+    int64_t most = 1;
+    if (call->argc > 3) {
+        argument_syntax_error(call);
+        return;
+    }
+    if (call->argc == 3 &&
+        argument_range(call, 2, 0, INT64_MAX, "value is out of range, must be positive", &most))
+        return;
+    if (sorted_set_open(&set, call, 0)) return;
+    pop_members(&set, 0, highest, (uint64_t)most,
+                call->argc == 3 ? member_form_of(call, true) : MEMBER_SCORED);
+}
+
+/* Opens the first key that has members.  false: the reply has been written. */
+static bool open_first(struct loom_call *call, const struct loom_wait *wait, struct collection *set,
+                       uint32_t *ret_key)
+{
+    for (*ret_key = 0; *ret_key < call->n_keys; ++*ret_key) {
+        if (sorted_set_open(set, call, *ret_key)) return false;
+        if (sorted_set_count(set)) return true;
+    }
+    if (wait) loom_block(call, wait);
+    loom_reply_null_array(call);
+    return false;
+}
+
+static void pop_one_or_wait(struct loom_call *call, bool highest)
+{
+    struct loom_wait wait = {.line = POP_LINE};
+    struct collection set;
+    struct cursor at;
+    uint32_t key;
+    if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms)) return;
+    if (!open_first(call, &wait, &set, &key)) return;
+    uint64_t rank = highest ? sorted_set_count(&set) - 1 : 0;
+    collection_seek(&set, SORTED_SET_BY_SCORE, rank, &at);
+    loom_reply_array(call, 3);
+    loom_reply_bulk(call, call->argv[1 + key].at, call->argv[1 + key].bytes);
+    member_reply(call, member_at(&at), MEMBER_SCORED);
+    sorted_set_cut(&set, key, rank, 1, highest ? "zpopmax" : "zpopmin");
+}
+
+static void pop_many(struct loom_call *call, bool blocks)
+{
+    struct loom_wait wait = {.line = POP_LINE};
+    struct collection set;
+    uint32_t count_at = blocks ? 2 : 1, key;
+    int64_t most;
+    bool highest;
+    if (argument_mpop(call, count_at, "min", "max", &highest, &most)) return;
+    if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms)) return;
+    if (!open_first(call, blocks ? &wait : NULL, &set, &key)) return;
+    struct loom_span name = call->argv[count_at + 1 + key];
+    loom_reply_array(call, 2);
+    loom_reply_bulk(call, name.at, name.bytes);
+    pop_members(&set, key, highest, (uint64_t)most, MEMBER_PAIRED);
+}
+
+static void run_zpopmin(struct loom_call *call) { pop_from_key(call, false); }
+static void run_zpopmax(struct loom_call *call) { pop_from_key(call, true); }
+static void run_bzpopmin(struct loom_call *call) { pop_one_or_wait(call, false); }
+static void run_bzpopmax(struct loom_call *call) { pop_one_or_wait(call, true); }
+static void run_zmpop(struct loom_call *call) { pop_many(call, false); }
+static void run_bzmpop(struct loom_call *call) { pop_many(call, true); }
+
+/* clang-format off */
+const struct loom_command sorted_set_pop_commands[] = {
+    {"zpopmin", run_zpopmin, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
+     "key [count]", "Take the members with the lowest scores.", NULL},
+    {"zpopmax", run_zpopmax, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
+     "key [count]", "Take the members with the highest scores.", NULL},
+    {"bzpopmin", run_bzpopmin, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
+     {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
+     "key [key ...] timeout", "Take the member with the lowest score, or wait for one.", NULL},
+    {"bzpopmax", run_bzpopmax, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
+     {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
+     "key [key ...] timeout", "Take the member with the highest score, or wait for one.", NULL},
+    {"zmpop", run_zmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
+     "numkeys key [key ...] MIN|MAX [COUNT count]",
+     "Take members from the first sorted set that has some.", NULL},
+    {"bzmpop", run_bzmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
+     "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
+     "Take members from the first sorted set that has some, or wait for one.", NULL},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,185 @@
+/* geohash.c - cells of the grid, and distances on a sphere. */
+#include "plugins/command_sorted_sets/geohash.h"
+
+#include <math.h>
+#include <stdint.h>
+
+#define STEPS 26
+#define LONGITUDE_LIMIT 180.0
+#define LATITUDE_LIMIT 85.05112878 /* where the Mercator square ends */
+#define EARTH_RADIUS_M 6372797.560856
+#define MERCATOR_LIMIT_M 20037726.37
+#define DEGREE (3.14159265358979323846 / 180.0)
+
+/* One of 2^steps by 2^steps. */
+struct cell {
+    uint32_t x, y;
+    int steps;
+};
+
+static uint32_t index_of(double degrees, double limit, int steps)
+{
+    return (uint32_t)((degrees + limit) / (2 * limit) * (double)(1u << steps));
+}
+
+static double edge_of(uint32_t index, double limit, int steps)
+{
+    return -limit + index / (double)(1u << steps) * (2 * limit);
+}
+
+static struct cell cell_of(struct place place, double latitude_limit, int steps)
+{
+    return (struct cell){index_of(place.longitude, LONGITUDE_LIMIT, steps),
+                         index_of(place.latitude, latitude_limit, steps), steps};
+}
+
+static uint64_t cell_bits(struct cell cell)
+{
+    uint64_t bits = 0;
+    for (int i = 0; i <= STEPS; i++) /* one more, for a place on the far edge */
+        bits |= (uint64_t)((cell.x >> i & 1) << 1 | (cell.y >> i & 1)) << 2 * i;
+    return bits;
+}
+
+static uint32_t even_bits(uint64_t bits)
+{
+    bits &= UINT64_C(0x5555555555555555);
+    bits = (bits | bits >> 1) & UINT64_C(0x3333333333333333);
+    bits = (bits | bits >> 2) & UINT64_C(0x0f0f0f0f0f0f0f0f);
+    bits = (bits | bits >> 4) & UINT64_C(0x00ff00ff00ff00ff);
+    bits = (bits | bits >> 8) & UINT64_C(0x0000ffff0000ffff);
+    return (uint32_t)(bits | bits >> 16);
+}
+
+static double middle_of(uint32_t index, double limit)
+{
+    double middle = (edge_of(index, limit, STEPS) + edge_of(index + 1, limit, STEPS)) / 2;
+    return fmax(-limit, fmin(middle, limit));
+}
+
+/* ---- places --------------------------------------------------------------------------------- */
+
+bool place_is_valid(struct place place)
+{
+    return fabs(place.longitude) <= LONGITUDE_LIMIT && fabs(place.latitude) <= LATITUDE_LIMIT;
+}
+
+double place_to_score(struct place place)
+{
+    return (double)cell_bits(cell_of(place, LATITUDE_LIMIT, STEPS));
+}
+
+struct place place_of_score(double score)
+{
+    uint64_t bits = score >= 0 && score < 0x1p64 ? (uint64_t)score : 0;
+    return (struct place){middle_of(even_bits(bits >> 1), LONGITUDE_LIMIT),
+                          middle_of(even_bits(bits), LATITUDE_LIMIT)};
+}
+
+void place_to_text(struct place place, char ret[GEOHASH_TEXT_BYTES])
+{
+    uint64_t bits = cell_bits(cell_of(place, 90, STEPS));
+    for (int i = 0; i < 10; i++)
+        ret[i] = "0123456789bcdefghjkmnpqrstuvwxyz"[bits >> (2 * STEPS - 5 * (i + 1)) & 31];
+    ret[10] = '0'; /* 52 bits do not reach so far */
+}
+
+static double meridian_distance_m(double from_latitude, double to_latitude)
+{
+    return EARTH_RADIUS_M * fabs(to_latitude * DEGREE - from_latitude * DEGREE);
+}
+
+double place_distance_m(struct place a, struct place b)
+{
+    double v = sin((b.longitude * DEGREE - a.longitude * DEGREE) / 2);
+    if (fabs(v) <= 1e-15) return meridian_distance_m(a.latitude, b.latitude);
+    double u = sin((b.latitude * DEGREE - a.latitude * DEGREE) / 2);
+    double haversine = u * u + cos(a.latitude * DEGREE) * cos(b.latitude * DEGREE) * v * v;
+    return 2.0 * EARTH_RADIUS_M * asin(sqrt(fmin(haversine, 1)));
+}
+
+/* ---- areas ---------------------------------------------------------------------------------- */
+
+bool area_contains(const struct area *area, struct place place, double *ret_distance_m)
+{
+    if (area->is_box) {
+        struct place abreast = {area->center.longitude, place.latitude};
+        if (meridian_distance_m(place.latitude, area->center.latitude) >
+                area->height * area->unit_m / 2 ||
+            place_distance_m(place, abreast) > area->width * area->unit_m / 2)
+            return false;
+    }
+    *ret_distance_m = place_distance_m(area->center, place);
+    return area->is_box || *ret_distance_m <= area->radius * area->unit_m;
+}
+
+/* How fine a grid has cells about as large as the area. */
+static int estimate_steps(const struct area *area)
+{
+    double x = area->width / 2, y = area->height / 2, latitude = fabs(area->center.latitude);
+    double reach_m = (area->is_box ? sqrt(x * x + y * y) : area->radius) * area->unit_m;
+    int steps = -1 - (latitude > 66) - (latitude > 80);
+    if (reach_m == 0) return STEPS;
+    for (; reach_m < MERCATOR_LIMIT_M && steps < STEPS; reach_m *= 2) steps++;
+    return steps < 1 ? 1 : steps;
+}
+
+struct bounds {
+    double west, east, south, north;
+};
+
+static struct bounds area_bounds(const struct area *area)
+{
+    struct place c = area->center;
+    double x_m = area->unit_m * (area->is_box ? area->width / 2 : area->radius);
+    double y_m = area->unit_m * (area->is_box ? area->height / 2 : area->radius);
+    double y = y_m / EARTH_RADIUS_M / DEGREE;
+    double x =
+        x_m / EARTH_RADIUS_M / cos((c.latitude + (c.latitude < 0 ? -y : y)) * DEGREE) / DEGREE;
+    return (struct bounds){c.longitude - x, c.longitude + x, c.latitude - y, c.latitude + y};
+}
+
+/* Indexes wrap around, as the earth does from east to west. */
+static struct cell cell_beside(struct cell cell, int east, int north)
+{
+    uint32_t mask = (1u << cell.steps) - 1;
+    return (struct cell){east ? (cell.x + (uint32_t)east) & mask : cell.x,
+                         north ? (cell.y + (uint32_t)north) & mask : cell.y, cell.steps};
+}
+
+/* The outer edges of the neighbours so far away; 0: of the cell itself. */
+static struct bounds cell_bounds(struct cell cell, int reach)
+{
+    struct cell low = cell_beside(cell, -reach, -reach), high = cell_beside(cell, reach, reach);
+    return (struct bounds){edge_of(low.x, LONGITUDE_LIMIT, cell.steps),
+                           edge_of(high.x + 1, LONGITUDE_LIMIT, cell.steps),
+                           edge_of(low.y, LATITUDE_LIMIT, cell.steps),
+                           edge_of(high.y + 1, LATITUDE_LIMIT, cell.steps)};
+}
+
+size_t area_cover(const struct area *area, struct score_range ret[AREA_CELLS])
+{
+    /* East and north.  The order is that of an unsorted reply. */
+    static const int moves[AREA_CELLS][2] = {{0, 0}, {0, 1},  {0, -1}, {1, 0},  {-1, 0},
+                                             {1, 1}, {-1, 1}, {1, -1}, {-1, -1}};
+    struct cell middle = cell_of(area->center, LATITUDE_LIMIT, estimate_steps(area));
+    struct bounds wanted = area_bounds(area), has = cell_bounds(middle, 1);
+    if (middle.steps > 1 && (has.north < wanted.north || has.south > wanted.south ||
+                             has.east < wanted.east || has.west > wanted.west))
+        middle = cell_of(area->center, LATITUDE_LIMIT, middle.steps - 1);
+    has = cell_bounds(middle, 0);
+    size_t n = 0;
+    for (size_t i = 0; i < AREA_CELLS; i++) {
+        int east = moves[i][0], north = moves[i][1], shift = 2 * (STEPS - middle.steps);
+        bool needless =
+            (north < 0 && has.south < wanted.south) || (north > 0 && has.north > wanted.north) ||
+            (east < 0 && has.west < wanted.west) || (east > 0 && has.east > wanted.east);
+        if (needless && middle.steps >= 2) continue;
+        uint64_t bits = cell_bits(cell_beside(middle, east, north));
+        ret[n] = (struct score_range){(double)(bits << shift), (double)((bits + 1) << shift)};
+        size_t same = 0;
+        while (ret[same].min != ret[n].min) same++;
+        n += same == n;
+    }
+    return n;
+}

@@ -1,0 +1,38 @@
+/* module.c - the type "zset" and its commands, as the door takes them. */
+#include "plugins/command_sorted_sets/geo.h"
+
+static const char *sorted_set_encoding(struct loom_call *call)
+{
+    struct collection set;
+    return !sorted_set_open(&set, call, 0) && collection_is_packed(&set) ? "listpack" : "skiplist";
+}
+
+const struct loom_type sorted_sets_type = {
+    COLLECTION_TYPE_FIELDS,  .version = 1,
+    .name = "zset",          .encoding = sorted_set_encoding,
+    .dump = sorted_set_dump, .restore = sorted_set_restore,
+};
+
+static const struct loom_command *const tables[] = {
+    sorted_set_member_commands,
+    sorted_set_range_commands,
+    sorted_set_pop_commands,
+    sorted_set_combine_commands,
+    NULL,
+};
+
+const struct loom_command_ops sorted_sets_commands = {
+    .struct_size = sizeof(struct loom_command_ops),
+    .group = "sorted-set",
+    LOOM_COMMANDS(tables),
+    .type = &sorted_sets_type,
+};
+
+static const struct loom_command *const geo_tables[] = {geo_place_commands, geo_search_commands,
+                                                        NULL};
+
+const struct loom_command_ops geo_commands = {
+    .struct_size = sizeof(struct loom_command_ops),
+    .group = "geo",
+    LOOM_COMMANDS(geo_tables),
+};

@@ -1,0 +1,203 @@
+/* cmd_info.c - XINFO: a stream, its groups and their consumers. */
+#include "plugins/command_streams/group.h"
+
+#include <string.h>
+
+#define DEFAULT_FULL_COUNT 10
+
+static void say_label(struct loom_call *call, const char *label)
+{
+    loom_reply_bulk(call, label, strlen(label));
+}
+
+static void say_number(struct loom_call *call, const char *label, uint64_t number)
+{
+    say_label(call, label);
+    loom_reply_int(call, (int64_t)number);
+}
+
+static void say_id(struct loom_call *call, const char *label, struct stream_id id)
+{
+    say_label(call, label);
+    stream_id_reply(call, id);
+}
+
+static void begin_named(struct loom_call *call, uint64_t n_pairs, struct loom_span name)
+{
+    loom_reply_map(call, n_pairs);
+    say_label(call, "name");
+    loom_reply_bulk(call, name.at, name.bytes);
+}
+
+/* Three pairs. */
+static void say_progress(struct stream *s, const struct group *group)
+{
+    struct loom_call *call = s->call;
+    int64_t lag;
+    say_id(call, "last-delivered-id", group->state.last);
+    say_label(call, "entries-read");
+    if (group->state.read != READ_UNKNOWN) loom_reply_int(call, group->state.read);
+    else loom_reply_null(call);
+    say_label(call, "lag");
+    if (stream_group_lag(s, group, &lag)) loom_reply_int(call, lag);
+    else loom_reply_null(call);
+}
+
+static int open_described(struct stream *s, struct loom_call *call)
+{
+    int rc = stream_open(s, call, 0);
+    return rc || s->exists ? rc : loom_reply_error(call, "ERR no such key");
+}
+
+static void run_groups(struct loom_call *call)
+{
+    struct stream s;
+    struct cursor at;
+    if (open_described(&s, call)) return;
+    uint64_t n = stream_list_seek(&s, STREAM_RECORDS, GROUPS_LIST, &at);
+    for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
+        struct group group = stream_group_at(&at);
+        begin_named(call, 6, group.name);
+        say_number(call, "consumers", stream_list_count(&s, STREAM_RECORDS, group.state.list));
+        say_number(call, "pending", stream_list_count(&s, STREAM_PENDING, group.state.list));
+        say_progress(&s, &group);
+    }
+}
+
+static void run_consumers(struct loom_call *call)
+{
+    struct stream s;
+    struct group group;
+    struct cursor at;
+    if (open_described(&s, call) || stream_group_of_subcommand(&s, &group)) return;
+    uint64_t n = stream_list_seek(&s, STREAM_RECORDS, group.state.list, &at);
+    for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
+        struct consumer consumer = consumer_at(&at);
+        int64_t idle_ms = elapsed_ms(call, consumer.state.seen_ms);
+        int64_t active_ms = consumer.state.active_ms;
+        begin_named(call, 4, consumer.name);
+        say_number(call, "pending", stream_list_count(&s, STREAM_PENDING, consumer.state.list));
+        say_number(call, "idle", idle_ms < 0 ? 0 : (uint64_t)idle_ms);
+        say_label(call, "inactive");
+        loom_reply_int(call, active_ms == NEVER_ACTIVE ? -1 : elapsed_ms(call, active_ms));
+    }
+}
+
+/* ---- XINFO STREAM --------------------------------------------------------------------------- */
+
+/* Two pairs, of the group's list or of a consumer's. */
+static void say_pending(struct stream *s, const struct group *group, uint64_t list, uint64_t most)
+{
+    struct loom_call *call = s->call;
+    bool with_owner = list == group->state.list;
+    struct cursor at;
+    uint64_t n = stream_list_seek(s, STREAM_PENDING, list, &at);
+    say_number(call, "pel-count", n);
+    say_label(call, "pending");
+    if (most && n > most) n = most;
+    for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
+        struct stream_id id = stream_id_from_raw(at.element.name);
+        struct delivery delivery;
+        pending_find(s, group, id, &delivery);
+        loom_reply_array(call, 3 + (uint64_t)with_owner);
+        stream_id_reply(call, id);
+        if (with_owner) {
+            struct loom_span owner = consumer_name(s, delivery.owner);
+            loom_reply_bulk(call, owner.at, owner.bytes);
+        }
+        loom_reply_int(call, delivery.time_ms);
+        loom_reply_int(call, (int64_t)delivery.count);
+    }
+}
+
+static void say_whole_group(struct stream *s, const struct group *group, uint64_t most)
+{
+    struct loom_call *call = s->call;
+    struct cursor at;
+    begin_named(call, 7, group->name);
+    say_progress(s, group);
+    say_pending(s, group, group->state.list, most);
+    say_label(call, "consumers");
+    uint64_t n = stream_list_seek(s, STREAM_RECORDS, group->state.list, &at);
+    for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
+        struct consumer consumer = consumer_at(&at);
+        begin_named(call, 5, consumer.name);
+        say_number(call, "seen-time", (uint64_t)consumer.state.seen_ms);
+        say_number(call, "active-time", (uint64_t)consumer.state.active_ms);
+        say_pending(s, group, consumer.state.list, most);
+    }
+}
+
+static void say_contents(struct stream *s, uint64_t most)
+{
+    struct walk walk;
+    struct cursor at;
+    say_label(s->call, "entries");
+    stream_walk_begin(&walk, s, ID_ZERO, ID_MAX, false);
+    stream_walk_reply(s->call, &walk, most);
+    say_label(s->call, "groups");
+    uint64_t n = stream_list_seek(s, STREAM_RECORDS, GROUPS_LIST, &at);
+    for (loom_reply_array(s->call, n); n; n--, cursor_next(&at)) {
+        struct group group = stream_group_at(&at);
+        say_whole_group(s, &group, most);
+    }
+}
+
+static void say_edge(struct stream *s, bool last)
+{
+    struct walk walk;
+    say_label(s->call, last ? "last-entry" : "first-entry");
+    stream_walk_begin(&walk, s, ID_ZERO, ID_MAX, last);
+    if (stream_walk_next(&walk)) entry_reply(s->call, &walk.chunk, &walk.entry);
+    else loom_reply_null(s->call);
+}
+
+static void run_stream(struct loom_call *call)
+{
+    bool full = call->argc > 3, counted = call->argc == 6 && span_is(call->argv[4], "count");
+    int64_t most = DEFAULT_FULL_COUNT;
+    struct stream s;
+    if (open_described(&s, call)) return;
+    if (full && (!span_is(call->argv[3], "full") || (call->argc > 4 && !counted))) {
+        stream_subcommand_error(call, "XINFO");
+        return;
+    }
+    if (counted && argument_int(call, 5, &most)) return;
+    uint64_t n_chunks = collection_count(&s.data, STREAM_CHUNKS);
+    loom_reply_map(call, full ? 9 : 10);
+    say_number(call, "length", s.header.length);
+    say_number(call, "radix-tree-keys", n_chunks);
+    say_number(call, "radix-tree-nodes", n_chunks + 1); /* the real tree differs among replicas */
+    say_id(call, "last-generated-id", s.header.last);
+    say_id(call, "max-deleted-entry-id", s.header.max_deleted);
+    say_number(call, "entries-added", s.header.added);
+    say_id(call, "recorded-first-entry-id", stream_edge(&s, false));
+    if (full) {
+        say_contents(&s, most < 0 ? DEFAULT_FULL_COUNT : (uint64_t)most);
+        return;
+    }
+    say_number(call, "groups", stream_list_count(&s, STREAM_RECORDS, GROUPS_LIST));
+    say_edge(&s, false);
+    say_edge(&s, true);
+}
+
+#define READS_SECOND {LOOM_KEY(LOOM_KEY_READ, 2)}
+/* clang-format off */
+static const struct loom_command subcommands[] = {
+    {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
+     "key [FULL [COUNT count]]", "Describe a stream.", NULL},
+    {"xinfo|groups", run_groups, 3, 0, READS_SECOND, "5.0.0",
+     "key", "Describe the consumer groups of a stream.", NULL},
+    {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
+     "key group", "Describe the consumers of a group.", NULL},
+    /* Without a function: the core writes it, from these rows. */
+    {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
+    {0},
+};
+
+const struct loom_command stream_info_commands[] = {
+    {.name = "xinfo", .arity = -2, .since = "5.0.0", .syntax = "subcommand [argument ...]",
+     .summary = "Describe streams, groups and consumers.", .children = subcommands},
+    {0},
+};
+/* clang-format on */

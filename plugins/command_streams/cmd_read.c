@@ -1,0 +1,286 @@
+/* cmd_read.c - XREAD and XREADGROUP: what is new in several streams, at once or when it comes. */
+#include "plugins/command_streams/group.h"
+
+#include <string.h>
+
+#define XREAD_SEARCH_FROM 1
+#define XREADGROUP_SEARCH_FROM 4 /* behind GROUP group consumer */
+#define DELIVERY_BATCH 128       /* ids that are noted between two changes of the stream */
+/* A read that finds nothing changes the stream to say that its consumer was seen, and a change
+ * wakes those that wait.  So a read that will wait says it only when this has passed. */
+#define WAITING_SEEN_STEP_MS 1000
+
+struct reading {
+    struct loom_call *call;
+    bool grouped, no_ack, blocks;
+    struct loom_span group, consumer;
+    uint64_t most; /* entries of each stream; 0: all */
+    uint64_t timeout_ms;
+    uint32_t keys_at, n_streams;
+    struct stream_id *after; /* for each stream; ID_MAX in a group: ">" */
+    bool relative;           /* one of them was "$" or "+" */
+    uint32_t n_answered;
+    size_t place; /* of the reply, if n_answered */
+};
+
+/* ---- arguments ------------------------------------------------------------------------------ */
+
+static int refuse_option(struct loom_call *call, const char *option)
+{
+    return loom_reply_error(
+        call, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
+        option);
+}
+
+static int check_keys(struct reading *r)
+{
+    struct loom_call *call = r->call;
+    uint32_t found = r->grouped ? XREADGROUP_SEARCH_FROM : XREAD_SEARCH_FROM;
+    if (!r->keys_at) return argument_syntax_error(call);
+    if ((call->argc - r->keys_at) % 2)
+        return loom_reply_error(call,
+                                "ERR Unbalanced '%s' list of streams: for each stream key an ID or "
+                                "'%c' must be specified.",
+                                call->name, r->grouped ? '>' : '$');
+    if (r->grouped && !r->group.at)
+        return loom_reply_error(call, "ERR Missing GROUP option for XREADGROUP");
+    r->n_streams = (call->argc - r->keys_at) / 2;
+    while (found < r->keys_at && !span_is(call->argv[found], "streams")) found++;
+    if (found + 1 == r->keys_at && r->n_streams == call->n_keys) return 0;
+    return loom_reply_error(call, "ERR GROUP must be the first option where the group or the "
+                                  "consumer is called 'streams'");
+}
+
+static int parse_reading(struct reading *r)
+{
+    struct loom_call *call = r->call;
+    for (uint32_t arg = 1; arg < call->argc && !r->keys_at; arg++) {
+        struct loom_span word = call->argv[arg];
+        uint32_t left = call->argc - arg - 1;
+        int64_t most;
+        if (left && span_is(word, "streams")) {
+            r->keys_at = arg + 1;
+        } else if (left && span_is(word, "count")) {
+            if (argument_int(call, ++arg, &most)) return LOOM_E_INVALID;
+            r->most = most < 0 ? 0 : (uint64_t)most;
+        } else if (left && span_is(word, "block")) {
+            if (argument_timeout(call, ++arg, false, &r->timeout_ms)) return LOOM_E_INVALID;
+            r->blocks = true;
+        } else if (left >= 2 && span_is(word, "group")) {
+            if (!r->grouped) return refuse_option(call, "GROUP");
+            r->group = call->argv[++arg];
+            r->consumer = call->argv[++arg];
+        } else if (span_is(word, "noack")) {
+            if (!r->grouped) return refuse_option(call, "NOACK");
+            r->no_ack = true;
+        } else {
+            return argument_syntax_error(call);
+        }
+    }
+    return check_keys(r);
+}
+
+/* Checks a stream, its group and its id, and sets r->after[key]. */
+static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct group *ret_group)
+{
+    struct loom_call *call = r->call;
+    uint32_t arg = r->keys_at + r->n_streams + key;
+    struct loom_span text = call->argv[arg];
+    char sign = text.bytes == 1 ? text.at[0] : 0;
+    if (r->grouped && !stream_group_find(s, r->group, ret_group))
+        return loom_reply_error(call,
+                                "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP "
+                                "with GROUP option",
+                                QUOTED(call->argv[r->keys_at + key]), QUOTED(r->group));
+    if (sign == '>') {
+        r->after[key] = ID_MAX;
+        if (r->grouped) return 0;
+        return loom_reply_error(call, "ERR The > ID can be specified only when calling XREADGROUP "
+                                      "using the GROUP <group> <consumer> option.");
+    }
+    if (sign != '$' && sign != '+') return stream_id_argument(call, arg, &r->after[key]);
+    if (r->grouped)
+        return loom_reply_error(call,
+                                "ERR The %c ID is meaningless in the context of XREADGROUP: you "
+                                "want to read the history of this consumer by specifying a proper "
+                                "ID, or use the > ID to get new messages. The %c ID would just "
+                                "return an empty result set.",
+                                sign, sign);
+    r->relative = true;
+    r->after[key] = s->header.last;
+    if (sign == '+' && s->header.length) stream_id_decrement(&r->after[key]);
+    return 0;
+}
+
+/* ---- serving -------------------------------------------------------------------------------- */
+
+/* The array of the stream's entries is to follow. */
+static void answer_stream(struct reading *r, uint32_t key)
+{
+    struct loom_span name = r->call->argv[r->keys_at + key];
+    if (!r->n_answered++) r->place = loom_reply_later(r->call);
+    if (!r->call->resp3) loom_reply_array(r->call, 2);
+    loom_reply_bulk(r->call, name.at, name.bytes);
+}
+
+/* A walk that is at the first entry above an id. */
+static bool walk_after(struct walk *walk, struct stream *s, struct stream_id id)
+{
+    if (stream_id_compare(id, s->header.last) >= 0) return false;
+    stream_id_increment(&id);
+    stream_walk_begin(walk, s, id, ID_MAX, false);
+    return stream_walk_next(walk);
+}
+
+static void serve_reader(struct reading *r, struct stream *s, uint32_t key)
+{
+    struct walk walk;
+    uint64_t n = 0;
+    if (!walk_after(&walk, s, r->after[key])) return;
+    answer_stream(r, key);
+    size_t place = loom_reply_later(r->call);
+    do entry_reply(r->call, &walk.chunk, &walk.entry);
+    while (++n != r->most && !loom_reply_full(r->call) && stream_walk_next(&walk));
+    loom_reply_end(r->call, place, LOOM_ARRAY, n);
+}
+
+/* Entries that the group has not had.  1: there were some; 0; or an error. */
+static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct group *group,
+                       const struct consumer *consumer)
+{
+    struct delivery delivery = {consumer->state.list, (int64_t)r->call->now_ms, 1};
+    struct walk walk;
+    uint64_t n = 0;
+    int rc;
+    if (!walk_after(&walk, s, group->state.last)) return 0;
+    struct stream_id first = stream_edge(s, false), ids[DELIVERY_BATCH];
+    answer_stream(r, key);
+    size_t place = loom_reply_later(r->call);
+    for (bool more = true; more;) {
+        unsigned n_ids = 0;
+        do {
+            entry_reply(r->call, &walk.chunk, &walk.entry);
+            stream_group_advance(s, first, group, walk.entry.id);
+            ids[n_ids++] = walk.entry.id;
+            more = ++n != r->most && n < s->header.length;
+        } while (more && n_ids < DELIVERY_BATCH && (more = stream_walk_next(&walk)));
+        for (unsigned i = 0; i < n_ids && !r->no_ack; i++)
+            if ((rc = pending_put(s, group, ids[i], delivery))) return rc;
+        more = more && walk_after(&walk, s, group->state.last);
+    }
+    loom_reply_end(r->call, place, LOOM_ARRAY, n);
+    return (rc = stream_group_save(s, group)) ? rc : 1;
+}
+
+/* Entries that the consumer has had, and has not acknowledged. */
+static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
+                         const struct group *group, const struct consumer *consumer)
+{
+    struct loom_call *call = r->call;
+    struct stream_id id = r->after[key];
+    uint64_t list = consumer->state.list, n = 0;
+    answer_stream(r, key);
+    size_t place = loom_reply_later(call);
+    for (; (!r->most || n < r->most) && stream_id_increment(&id); n++) {
+        struct delivery delivery;
+        struct cursor at;
+        struct walk walk;
+        if (!pending_next(s, list, &id, &at)) break;
+        if (!stream_find(s, id, &walk)) {
+            loom_reply_array(call, 2);
+            stream_id_reply(call, id);
+            loom_reply_null_array(call);
+            continue;
+        }
+        entry_reply(call, &walk.chunk, &walk.entry);
+        pending_find(s, group, id, &delivery);
+        int rc = pending_put(s, group, id,
+                             (struct delivery){list, (int64_t)call->now_ms, delivery.count + 1});
+        if (rc) return rc;
+    }
+    loom_reply_end(call, place, LOOM_ARRAY, n);
+    return 0;
+}
+
+static int serve_consumer(struct reading *r, struct stream *s, uint32_t key, struct group *group)
+{
+    int64_t now_ms = (int64_t)r->call->now_ms;
+    bool is_new = !stream_id_compare(r->after[key], ID_MAX);
+    struct consumer consumer;
+    int rc = consumer_enter(s, key, group, r->consumer, &consumer);
+    if (rc < 0) return rc;
+    struct consumer_state old = consumer.state;
+    rc = is_new ? deliver_new(r, s, key, group, &consumer)
+                : deliver_again(r, s, key, group, &consumer);
+    if (rc < 0) return rc;
+    if (rc && !r->no_ack) consumer.state.active_ms = now_ms;
+    if (r->n_answered || !r->blocks || elapsed_ms(r->call, old.seen_ms) >= WAITING_SEEN_STEP_MS)
+        consumer.state.seen_ms = now_ms;
+    if (memcmp(&old, &consumer.state, sizeof old) && (rc = consumer_save(s, group, &consumer)))
+        return rc;
+    return collection_commit(&s->data);
+}
+
+/* ---- waiting -------------------------------------------------------------------------------- */
+
+static int wait_for_entries(const struct reading *r)
+{
+    struct loom_call *call = r->call;
+    struct loom_wait wait = {.timeout_ms = r->timeout_ms, .on_removal = r->grouped};
+    if (r->grouped) wait.line = UINT64_C(1) << 32 | collection_hash(r->group);
+    if (r->relative) { /* "$" is what is last now, not when the command runs again */
+        struct loom_span *argv =
+            loom_scratch(call, call->argc * sizeof *argv + r->n_streams * (size_t)ID_TEXT_BYTES);
+        if (!argv) return LOOM_E_NOMEM;
+        char *digits = (char *)(argv + call->argc);
+        memcpy(argv, call->argv, call->argc * sizeof *argv);
+        for (uint32_t key = 0; key < r->n_streams; key++, digits += ID_TEXT_BYTES)
+            argv[r->keys_at + r->n_streams + key] = stream_id_to_text(digits, r->after[key]);
+        wait.argc = call->argc;
+        wait.argv = argv;
+    }
+    loom_block(call, &wait);
+    return 0;
+}
+
+static void read_streams(struct loom_call *call, bool grouped)
+{
+    struct reading r = {.call = call, .grouped = grouped};
+    struct stream_id few[4];
+    struct group group;
+    struct stream s;
+    if (parse_reading(&r)) return;
+    r.after = r.n_streams <= 4 ? few : loom_scratch(call, r.n_streams * sizeof *r.after);
+    if (!r.after) return;
+    for (uint32_t key = 0; key < r.n_streams; key++) /* every error before any change */
+        if (stream_open(&s, call, key) || resolve_id(&r, &s, key, &group)) return;
+    for (uint32_t key = 0; key < r.n_streams; key++) {
+        if (r.n_streams > 1 && (stream_open(&s, call, key) || resolve_id(&r, &s, key, &group)))
+            return;
+        if (!grouped) serve_reader(&r, &s, key);
+        else if (serve_consumer(&r, &s, key, &group)) return;
+    }
+    if (r.n_answered)
+        loom_reply_end(call, r.place, call->resp3 ? LOOM_MAP : LOOM_ARRAY, r.n_answered);
+    else if (!r.blocks || !wait_for_entries(&r)) loom_reply_null_array(call);
+}
+
+static void run_xread(struct loom_call *call) { read_streams(call, false); }
+static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
+
+/* clang-format off */
+#define STREAMS(access_, from_) \
+    {{.access = access_, .first = 1, .last = -1, .half = true, .search_from = from_, \
+      .after = "streams"}}
+const struct loom_command stream_read_commands[] = {
+    {"xread", run_xread, -4, LOOM_CMD_BLOCKS, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
+     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+     "The entries of streams above given ids; it may wait for some.", NULL},
+    {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKS,
+     STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
+     "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "
+     "STREAMS key [key ...] id [id ...]",
+     "Deliver new or pending entries to a consumer of a group; it may wait for some.", NULL},
+    {0},
+};
+/* clang-format on */

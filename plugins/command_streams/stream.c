@@ -1,0 +1,297 @@
+/* stream.c - adds, finds and removes entries, chunk by chunk. */
+#include "plugins/command_streams/stream.h"
+
+#include <string.h>
+
+/* ---- the header ----------------------------------------------------------------------------- */
+
+void stream_record_read(struct loom_span value, void *ret, size_t bytes)
+{
+    if (value.bytes < bytes) memset(ret, 0, bytes);
+    if (value.bytes) memcpy(ret, value.at, value.bytes < bytes ? value.bytes : bytes);
+}
+
+int stream_record_write(struct stream *s, unsigned sequence, struct element element)
+{
+    struct cursor at;
+    return collection_find(&s->data, sequence, element.order, element.name, &at)
+               ? cursor_set_value(&at, element.value)
+               : cursor_insert(&at, &element);
+}
+
+static void stream_init(struct stream *s, struct loom_call *call)
+{
+    struct cursor at;
+    s->call = call;
+    s->buffer = NULL;
+    s->buffer_bytes = 0;
+    s->exists = collection_seek(&s->data, STREAM_RECORDS, 0, &at);
+    stream_record_read(s->exists ? at.element.value : span_of("", 0), &s->header, sizeof s->header);
+}
+
+int stream_open(struct stream *s, struct loom_call *call, uint32_t key)
+{
+    int rc = collection_open(&s->data, call, key, &streams_type);
+    if (!rc) stream_init(s, call);
+    return rc;
+}
+
+void stream_new(struct stream *s, struct loom_call *call)
+{
+    collection_new(&s->data, call, &streams_type);
+    stream_init(s, call);
+}
+
+int stream_save(struct stream *s)
+{
+    s->exists = true;
+    return stream_record_write(
+        s, STREAM_RECORDS,
+        (struct element){0, span_of("", 0), span_of(&s->header, sizeof s->header)});
+}
+
+/* ---- walking -------------------------------------------------------------------------------- */
+
+/* To the chunk in which the id would be, or to the first one. */
+static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret)
+{
+    char raw[ID_RAW_BYTES];
+    if (!collection_find(&s->data, STREAM_CHUNKS, id.ms, stream_id_to_raw(raw, id), ret) &&
+        ret->rank)
+        cursor_previous(ret);
+    return ret->valid;
+}
+
+static void enter_chunk(struct walk *walk)
+{
+    walk->n_places = 0;
+    walk->rest = span_of("", 0);
+    if (!walk->cursor.valid) return;
+    chunk_read(&walk->cursor.element, &walk->chunk);
+    walk->rest = walk->chunk.entries;
+    while (walk->reverse && walk->n_places < CHUNK_ENTRIES &&
+           chunk_next(&walk->chunk, &walk->rest, &walk->entry) &&
+           stream_id_compare(walk->entry.id, walk->end) <= 0)
+        walk->places[walk->n_places++] = walk->entry.whole.at;
+}
+
+void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id start,
+                       struct stream_id end, bool reverse)
+{
+    walk->start = start;
+    walk->end = end;
+    walk->reverse = reverse;
+    seek_chunk(s, reverse ? end : start, &walk->cursor);
+    enter_chunk(walk);
+}
+
+static bool walk_back(struct walk *walk)
+{
+    while (!walk->n_places) {
+        if (!walk->cursor.valid || !cursor_previous(&walk->cursor)) return false;
+        enter_chunk(walk);
+    }
+    const char *at = walk->places[--walk->n_places];
+    walk->rest = span_of(at, (size_t)(walk->chunk.entries.at + walk->chunk.entries.bytes - at));
+    chunk_next(&walk->chunk, &walk->rest, &walk->entry);
+    return stream_id_compare(walk->entry.id, walk->start) >= 0;
+}
+
+bool stream_walk_next(struct walk *walk)
+{
+    if (walk->reverse) return walk_back(walk);
+    while (walk->cursor.valid) {
+        if (chunk_next_from(&walk->chunk, &walk->rest, walk->start, &walk->entry))
+            return stream_id_compare(walk->entry.id, walk->end) <= 0;
+        cursor_next(&walk->cursor);
+        enter_chunk(walk);
+    }
+    return false;
+}
+
+bool stream_find(struct stream *s, struct stream_id id, struct walk *ret)
+{
+    stream_walk_begin(ret, s, id, id, false);
+    return stream_walk_next(ret);
+}
+
+struct stream_id stream_edge(struct stream *s, bool last)
+{
+    struct walk walk;
+    stream_walk_begin(&walk, s, ID_ZERO, ID_MAX, last);
+    return stream_walk_next(&walk) ? walk.entry.id : ID_ZERO;
+}
+
+void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t most)
+{
+    size_t place = loom_reply_later(call);
+    uint64_t n = 0;
+    for (; (!most || n < most) && stream_walk_next(walk) && !loom_reply_full(call); n++)
+        entry_reply(call, &walk->chunk, &walk->entry);
+    loom_reply_end(call, place, LOOM_ARRAY, n);
+}
+
+/* ---- changing ------------------------------------------------------------------------------- */
+
+/* One buffer for all the chunks that a command rewrites.  NULL: the error has been written. */
+static char *buffer_of(struct stream *s, size_t bytes)
+{
+    if (bytes > s->buffer_bytes) {
+        s->buffer_bytes = bytes > 2 * s->buffer_bytes ? bytes : 2 * s->buffer_bytes;
+        if (!(s->buffer = loom_scratch(s->call, s->buffer_bytes))) s->buffer_bytes = 0;
+    }
+    return s->buffer;
+}
+
+static int begin_chunk(struct stream *s, struct stream_id id, struct words words)
+{
+    size_t head_bytes = chunk_write_head(NULL, words);
+    size_t bytes = head_bytes + chunk_write_entry(NULL, id, id, words, false);
+    char raw[ID_RAW_BYTES], *to = buffer_of(s, bytes);
+    if (!to) return LOOM_E_NOMEM;
+    chunk_write_head(to, words);
+    chunk_write_entry(to + head_bytes, id, id, words, false);
+    to[CHUNK_LIVE_AT] = to[CHUNK_ADDED_AT] = 1;
+    return collection_append(
+        &s->data, STREAM_CHUNKS,
+        &(struct element){id.ms, stream_id_to_raw(raw, id), span_of(to, bytes)});
+}
+
+static int append_entry(struct stream *s, struct stream_id id, struct words words)
+{
+    uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS);
+    struct cursor at;
+    struct chunk chunk;
+    if (!n_chunks) return begin_chunk(s, id, words);
+    collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
+    chunk_read(&at.element, &chunk);
+    bool own_names = !chunk_has_names(&chunk, words);
+    size_t bytes = chunk_write_entry(NULL, chunk.id, id, words, own_names);
+    if (chunk.added >= CHUNK_ENTRIES || chunk.entries.bytes + bytes > CHUNK_ENTRIES_BYTES)
+        return begin_chunk(s, id, words);
+    char *in_place = NULL;
+    /* A damaged chunk may be too short for its counts. */
+    int rc = chunk.whole.at == at.element.value.at ? cursor_extend_value(&at, bytes, &in_place) : 0;
+    char *to = rc || in_place ? in_place : buffer_of(s, chunk.whole.bytes + bytes);
+    if (!to) return rc ? rc : LOOM_E_NOMEM;
+    if (!in_place) {
+        chunk_read(&at.element, &chunk); /* its leaf may have been copied */
+        memcpy(to, chunk.whole.at, chunk.whole.bytes);
+    }
+    chunk_write_entry(to + chunk.whole.bytes, chunk.id, id, words, own_names);
+    to[CHUNK_LIVE_AT]++;
+    to[CHUNK_ADDED_AT]++;
+    return in_place ? 0 : cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
+}
+
+/* The header is written first: if there is no memory for the rest, the old one still fits. */
+static int settle_header(struct stream *s, const struct stream_header *old, int rc)
+{
+    if (!rc) return 0;
+    s->header = *old;
+    stream_save(s);
+    return rc;
+}
+
+int stream_append(struct stream *s, struct stream_id id, struct words words)
+{
+    struct stream_header old = s->header;
+    s->header.length++;
+    s->header.added++;
+    s->header.last = id;
+    int rc = stream_save(s);
+    return rc ? rc : settle_header(s, &old, append_entry(s, id, words));
+}
+
+/* Cuts out so many bytes at an offset, which are n entries, from the chunk of this rank. */
+static int cut_entries(struct stream *s, uint64_t rank, size_t offset, size_t bytes, unsigned n)
+{
+    struct cursor at;
+    struct chunk chunk;
+    collection_seek(&s->data, STREAM_CHUNKS, rank, &at);
+    chunk_read(&at.element, &chunk);
+    if (bytes == chunk.entries.bytes) return cursor_remove(&at, 1);
+    char *to = buffer_of(s, chunk.whole.bytes - bytes);
+    if (!to) return LOOM_E_NOMEM;
+    memcpy(to, chunk.whole.at, offset);
+    memcpy(to + offset, chunk.whole.at + offset + bytes, chunk.whole.bytes - offset - bytes);
+    to[CHUNK_LIVE_AT] = (char)(chunk.live - n);
+    return cursor_set_value(&at, span_of(to, chunk.whole.bytes - bytes));
+}
+
+int stream_delete(struct stream *s, struct stream_id id)
+{
+    struct stream_header old = s->header;
+    struct walk walk;
+    if (!stream_find(s, id, &walk)) return 0;
+    size_t offset = (size_t)(walk.entry.whole.at - walk.chunk.whole.at);
+    s->header.length--;
+    if (stream_id_compare(id, old.max_deleted) > 0) s->header.max_deleted = id;
+    int rc = stream_save(s);
+    if (rc) return rc;
+    rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.bytes, 1);
+    return settle_header(s, &old, rc) ? rc : 1;
+}
+
+/* How many of a chunk's first entries a trim would have go, and their bytes. */
+static unsigned count_unwanted(const struct chunk *chunk, const struct trim *trim, uint64_t length,
+                               size_t *ret_bytes)
+{
+    struct loom_span rest = chunk->entries;
+    struct entry entry;
+    uint64_t excess = length > (uint64_t)trim->max_length ? length - (uint64_t)trim->max_length : 0;
+    unsigned n = 0;
+    *ret_bytes = 0;
+    if (trim->by == TRIM_MAXLEN && excess >= chunk->live) {
+        *ret_bytes = rest.bytes;
+        return chunk->live;
+    }
+    if (trim->by == TRIM_MAXLEN && trim->approximate) return 0;
+    for (; chunk_next(chunk, &rest, &entry); n++) {
+        if (trim->by == TRIM_MAXLEN ? n == excess : stream_id_compare(entry.id, trim->min_id) >= 0)
+            break;
+        *ret_bytes += entry.whole.bytes;
+    }
+    return n;
+}
+
+static int remove_chunks(struct stream *s, uint64_t n_chunks, uint64_t n_entries)
+{
+    struct stream_header old = s->header;
+    struct cursor at;
+    s->header.length -= n_entries;
+    int rc = stream_save(s);
+    if (rc) return rc;
+    collection_seek(&s->data, STREAM_CHUNKS, 0, &at);
+    return settle_header(s, &old, cursor_remove(&at, n_chunks));
+}
+
+int64_t stream_trim(struct stream *s, const struct trim *trim)
+{
+    uint64_t removed = 0, n_chunks = 0;
+    unsigned n = 0; /* of the first chunk that stays */
+    size_t offset = 0, bytes = 0;
+    struct cursor at;
+    int rc;
+    if (trim->by == TRIM_NONE) return 0;
+    for (collection_seek(&s->data, STREAM_CHUNKS, 0, &at); at.valid; cursor_next(&at)) {
+        struct chunk chunk;
+        chunk_read(&at.element, &chunk);
+        if (trim->limit && removed + chunk.live > (uint64_t)trim->limit) break;
+        unsigned unwanted = count_unwanted(&chunk, trim, s->header.length - removed, &bytes);
+        if (bytes < chunk.entries.bytes) {
+            n = trim->approximate ? 0 : unwanted;
+            offset = chunk.whole.bytes - chunk.entries.bytes;
+            break;
+        }
+        removed += unwanted;
+        n_chunks++;
+    }
+    if (n_chunks && (rc = remove_chunks(s, n_chunks, removed))) return rc;
+    if (!n) return (int64_t)removed;
+    struct stream_header old = s->header;
+    s->header.length -= n;
+    if ((rc = stream_save(s)) || (rc = settle_header(s, &old, cut_entries(s, 0, offset, bytes, n))))
+        return rc;
+    return (int64_t)(removed + n);
+}

@@ -1,0 +1,125 @@
+/* cmd_whole.c - one key and its whole value: GET, SET and the commands that are a SET or a GET with
+ * one more effect.
+ *
+ * GET and SET without options are what a cache does all day: they are straight lines, everything
+ * else is out of their way.  A SET only peeks at the old value, since the write counts as the one
+ * access it is.  What answers with the old value does so first, while that lives; an error of the
+ * write takes the answer's place.
+ */
+#include "plugins/command_strings/given.h"
+#include "plugins/command_strings/strings.h"
+#include "plugins/common/collection/argument.h"
+
+void string_get(struct loom_call *call) { loom_reply_string(call, 0, LOOM_AS_READ); }
+
+/* ---- SET ------------------------------------------------------------------------------------- */
+
+/* equals_argument - 1 or 0, which it also is for an absent key; negative: the reply says why. */
+static int equals_argument(struct loom_call *call, uint32_t arg)
+{
+    struct loom_span value;
+    int rc = loom_read(call, 0, LOOM_AS_PEEK, &value);
+
+    return rc != 0 ? rc : value.at != NULL && span_equal(value, call->argv[arg]);
+}
+
+/* may_set - likewise. */
+static int may_set(struct loom_call *call, const struct given *given)
+{
+    /* NX GET of a present key writes nothing: it is a GET, and counts as one. */
+    enum loom_as as = given->options & GIVEN_GET ? LOOM_AS_READ : LOOM_AS_PEEK;
+
+    if (given->options & GIVEN_IFEQ) return equals_argument(call, given->expected_arg);
+    if (given->options & GIVEN_NX) return loom_find(call, 0, as, NULL) == LOOM_HOLDS_NOTHING;
+    if (given->options & GIVEN_XX)
+        return loom_find(call, 0, LOOM_AS_PEEK, NULL) != LOOM_HOLDS_NOTHING;
+    return 1;
+}
+
+/* noinline: else a plain SET pays for this frame. */
+__attribute__((noinline)) static void set_with_options(struct loom_call *call)
+{
+    struct given given;
+    uint64_t expires_ms;
+
+    if (given_parse(call, 3, GIVEN_TIME | GIVEN_KEEPTTL | GIVEN_IF | GIVEN_GET, &given) != 0)
+        return;
+    if (given_expiry(call, &given, &expires_ms) != 0) return;
+    int may = may_set(call, &given);
+
+    if (may < 0) return;
+    if (given.options & GIVEN_GET) {
+        if (loom_reply_string(call, 0, LOOM_AS_PEEK) && may) string_put(call, 0, 2, expires_ms);
+    } else if (!may) {
+        loom_reply_null(call);
+    } else if (string_put(call, 0, 2, expires_ms) == 0) {
+        loom_reply_ok(call);
+    }
+}
+
+void string_set(struct loom_call *call)
+{
+    if (__builtin_expect(call->argc != 3, 0)) set_with_options(call);
+    else if (string_put(call, 0, 2, 0) == 0) loom_reply_ok(call);
+}
+
+void string_setnx(struct loom_call *call)
+{
+    bool is_absent = loom_find(call, 0, LOOM_AS_PEEK, NULL) == LOOM_HOLDS_NOTHING;
+
+    if (!is_absent || string_put(call, 0, 2, 0) == 0) loom_reply_int(call, is_absent);
+}
+
+static void set_expiring(struct loom_call *call, uint32_t unit)
+{
+    const struct given given = {.options = unit, .time_arg = 2};
+    uint64_t expires_ms;
+
+    if (given_expiry(call, &given, &expires_ms) == 0 && string_put(call, 0, 3, expires_ms) == 0)
+        loom_reply_ok(call);
+}
+
+void string_setex(struct loom_call *call) { set_expiring(call, GIVEN_EX); }
+void string_psetex(struct loom_call *call) { set_expiring(call, GIVEN_PX); }
+
+void string_delifeq(struct loom_call *call)
+{
+    int equals = equals_argument(call, 2);
+
+    if (equals > 0) loom_remove(call, 0);
+    if (equals >= 0) loom_reply_int(call, equals);
+}
+
+/* ---- GET with an effect ---------------------------------------------------------------------- */
+
+void string_getset(struct loom_call *call)
+{
+    if (loom_reply_string(call, 0, LOOM_AS_PEEK)) string_put(call, 0, 2, 0);
+}
+
+void string_getdel(struct loom_call *call)
+{
+    if (loom_reply_string(call, 0, LOOM_AS_READ)) loom_remove(call, 0);
+}
+
+void string_getex(struct loom_call *call)
+{
+    struct given given;
+    struct loom_found found;
+    uint64_t expires_ms = 0;
+
+    if (given_parse(call, 2, GIVEN_TIME | GIVEN_PERSIST, &given) != 0) return;
+    enum loom_holds holds = loom_find_string(call, 0, LOOM_AS_READ, &found);
+
+    if (holds == LOOM_HOLDS_OTHER) return;
+    if (holds == LOOM_HOLDS_STRING && given_expiry(call, &given, &expires_ms) != 0) return;
+    if (expires_ms != 0 && expires_ms <= call->now_ms) {
+        if (loom_reply_string(call, 0, LOOM_AS_PEEK)) loom_remove(call, 0);
+        return;
+    }
+    if (expires_ms != 0 || ((given.options & GIVEN_PERSIST) && found.expires_ms != 0)) {
+        if (loom_expire(call, 0, expires_ms) != 0) return;
+        loom_notify(call, 0, LOOM_EVENT_GENERIC, expires_ms != 0 ? "expire" : "persist");
+    }
+    loom_reply_string(call, 0, LOOM_AS_PEEK);
+}

@@ -1,0 +1,103 @@
+/* lcs.c - see lcs.h.
+ *
+ *   L(i, j)  the length for the first i bytes of a and the first j of b
+ *   row i    bit j - 1 clear  <=>  L(i, j) = L(i, j - 1) + 1
+ *
+ * One row follows from the one above it by an addition whose carries do the work of the inner
+ * loop.  The length is the number of clear bits in the last row.
+ */
+#include "plugins/command_strings/lcs.h"
+
+#include <string.h>
+
+#define SYMBOLS 256
+
+/* Gives each symbol of s a number, from 1 on; returns how many there are. */
+static size_t number_symbols(struct loom_span s, uint16_t numbers[SYMBOLS])
+{
+    uint16_t n = 0;
+
+    for (size_t i = 0; i < s.bytes; i++)
+        if (numbers[(unsigned char)s.at[i]] == 0) numbers[(unsigned char)s.at[i]] = ++n;
+    return n;
+}
+
+/* to and from may be the same row. */
+static void row_step(uint64_t *to, const uint64_t *from, const uint64_t *match, size_t n_words)
+{
+    uint64_t carry = 0;
+
+    for (size_t w = 0; w < n_words; w++) {
+        uint64_t v = from[w], u = v & match[w], sum;
+        bool over = __builtin_add_overflow(v, u, &sum);
+        over |= __builtin_add_overflow(sum, carry, &sum);
+        carry = over;
+        to[w] = sum | (v & ~u);
+    }
+}
+
+static uint64_t clear_bits(const uint64_t *row, size_t bits)
+{
+    uint64_t n = 0;
+
+    for (size_t j = 0; j < bits; j += 64) {
+        uint64_t valid = bits - j >= 64 ? ~0ull : (1ull << (bits - j)) - 1;
+        n += (uint64_t)__builtin_popcountll(~row[j / 64] & valid);
+    }
+    return n;
+}
+
+int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_trace,
+             void *(*take)(void *arg, size_t bytes), void *arg)
+{
+    uint16_t numbers[SYMBOLS] = {0};
+    size_t n_words = (b.bytes + 63) / 64, n_rows = want_trace ? a.bytes : 1;
+
+    *lcs = (struct lcs){.a = a, .b = b, .n_words = n_words};
+    if (a.bytes == 0 || b.bytes == 0) return 0;
+    if (a.bytes > LCS_CELLS_MAX / b.bytes) return LOOM_E_LIMIT;
+
+    /* Where each symbol of a stands in b, as a bit row by its number; row 0 is for all others. */
+    size_t n_places = 1 + number_symbols(a, numbers);
+    uint64_t *places = take(arg, (n_places + n_rows) * n_words * sizeof *places);
+    if (places == NULL) return LOOM_E_NOMEM;
+    memset(places, 0, n_places * n_words * sizeof *places);
+    for (size_t j = 0; j < b.bytes; j++)
+        places[numbers[(unsigned char)b.at[j]] * n_words + j / 64] |= 1ull << (j % 64);
+    uint64_t *last = lcs->trace = places + n_places * n_words;
+    memset(last, 0xff, n_words * sizeof *last);
+    for (size_t i = 0; i < a.bytes; i++) {
+        uint64_t *to = want_trace ? lcs->trace + i * n_words : last;
+        row_step(to, last, places + numbers[(unsigned char)a.at[i]] * n_words, n_words);
+        last = to;
+    }
+    lcs->length = clear_bits(last, b.bytes);
+    return 0;
+}
+
+/* At a pair of unequal bytes: is L(i - 1, j) the larger neighbour?  It is when byte j of b made row
+ * i longer, since without a match the new length can only have come down from the row above. */
+static bool from_above(const struct lcs *lcs, uint64_t i, uint64_t j)
+{
+    const uint64_t *row = lcs->trace + (i - 1) * lcs->n_words;
+
+    return (row[(j - 1) / 64] >> ((j - 1) % 64) & 1) == 0;
+}
+
+bool lcs_next(const struct lcs *lcs, struct lcs_walk *walk, struct lcs_match *ret)
+{
+    const char *a = lcs->a.at, *b = lcs->b.at;
+    uint64_t i = walk->a, j = walk->b, bytes = 0;
+
+    while (i > 0 && j > 0 && a[i - 1] != b[j - 1]) {
+        if (from_above(lcs, i, j)) i--;
+        else j--;
+    }
+    for (; i > 0 && j > 0 && a[i - 1] == b[j - 1]; bytes++) {
+        i--;
+        j--;
+    }
+    *walk = (struct lcs_walk){i, j};
+    if (bytes != 0) *ret = (struct lcs_match){i, j, bytes};
+    return bytes != 0;
+}

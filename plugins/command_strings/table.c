@@ -1,0 +1,83 @@
+/* table.c - the module's rows. */
+#include "plugins/command_strings/strings.h"
+
+#define SLOW LOOM_CMD_STRINGS
+#define FAST (LOOM_CMD_STRINGS | LOOM_CMD_FAST)
+#define GROWS LOOM_CMD_GROWS
+#define EXPANDS (LOOM_CMD_GROWS | LOOM_CMD_EXPANDS)
+#define REPLACES (LOOM_CMD_GROWS | LOOM_CMD_BLIND)
+#define PAIRS (REPLACES | LOOM_CMD_PAIRS)
+#define AT LOOM_CMD_AT_OPTION
+
+/* clang-format off */
+#define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
+#define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
+#define OVERWRITE {LOOM_KEY(LOOM_KEY_OVERWRITE, 1)}
+#define OVERWRITE_ALL {LOOM_KEYS(LOOM_KEY_OVERWRITE, 1, -1)}
+
+static const struct loom_command rows[] = {
+    {"get", string_get, 2, FAST, READ, "1.0.0", "key", "Returns the value of a key.", NULL},
+    /* With GET or IFEQ it reads what it overwrites; the core knows, and fetches that. */
+    {"set", string_set, -3, FAST | PAIRS | AT, OVERWRITE, "1.0.0",
+     "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | "
+     "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+     "Sets the value of a key, whatever it held; on conditions and with a time to live if asked.",
+     NULL},
+    {"append", string_append, 3, FAST | EXPANDS, UPDATE, "2.0.0", "key value",
+     "Adds bytes to the end of a value; creates an absent key.", NULL},
+    {"delifeq", string_delifeq, 3, FAST | LOOM_CMD_SINCE(2), UPDATE, "9.0.0", "key value",
+     "Deletes a key if it has this value.", NULL},
+    {"getdel", string_getdel, 2, FAST, UPDATE, "6.2.0", "key",
+     "Returns the value of a key and deletes it.", NULL},
+    {"getex", string_getex, -2, FAST | AT, UPDATE, "6.2.0",
+     "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | "
+     "PERSIST]",
+     "Returns the value of a key and sets or removes its time to live.", NULL},
+    {"getrange", string_getrange, 4, SLOW, READ, "2.4.0", "key start end",
+     "Returns a part of a value; negative positions count from its end.", NULL},
+    {"getset", string_getset, 3, FAST | GROWS, UPDATE, "1.0.0", "key value",
+     "Sets the value of a key and returns the one it had.", NULL},
+    {"lcs", string_lcs, -3, SLOW, {LOOM_KEYS(LOOM_KEY_READ, 1, 2)}, "7.0.0",
+     "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+     "Finds the longest common subsequence of two values.", NULL},
+    {"mget", string_mget, -2, FAST, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "1.0.0", "key [key ...]",
+     "Returns the values of several keys at one moment.", NULL},
+    {"mset", string_mset, -3, SLOW | PAIRS, OVERWRITE_ALL, "1.0.1", "key value [key value ...]",
+     "Sets several keys at one moment.", NULL},
+    {"msetex", string_msetex, -4, SLOW | PAIRS | AT | LOOM_CMD_SINCE(2),
+     {LOOM_KEYS_COUNTED(LOOM_KEY_OVERWRITE, 1)}, "9.1.0",
+     "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | "
+     "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+     "Sets several keys at one moment, with one time to live; on a condition if asked.", NULL},
+    {"msetnx", string_msetnx, -3, SLOW | PAIRS, OVERWRITE_ALL, "1.0.1", "key value [key value ...]",
+     "Sets several keys at one moment, unless one of them exists.", NULL},
+    {"psetex", string_psetex, 4, FAST | REPLACES, OVERWRITE, "2.6.0", "key milliseconds value",
+     "Sets the value of a key and its time to live in milliseconds.", NULL},
+    {"setex", string_setex, 4, FAST | REPLACES, OVERWRITE, "2.0.0", "key seconds value",
+     "Sets the value of a key and its time to live in seconds.", NULL},
+    {"setnx", string_setnx, 3, FAST | REPLACES, OVERWRITE, "1.0.0", "key value",
+     "Sets the value of a key that is absent.", NULL},
+    {"setrange", string_setrange, 4, SLOW | EXPANDS, UPDATE, "2.2.0", "key offset value",
+     "Writes over a part of a value, with zero bytes in a gap; creates an absent key.", NULL},
+    {"strlen", string_strlen, 2, FAST | LOOM_CMD_BLIND, READ, "2.2.0", "key",
+     "Returns the length of a value in bytes; 0 for an absent key.", NULL},
+    {"substr", string_getrange, 4, SLOW, READ, "1.0.0", "key start end",
+     "Returns a part of a value: the old name of GETRANGE.", NULL},
+    {"decr", string_decr, 2, FAST | GROWS, UPDATE, "1.0.0", "key",
+     "Subtracts one from the integer value of a key; an absent key counts as 0.", NULL},
+    {"decrby", string_decrby, 3, FAST | GROWS, UPDATE, "1.0.0", "key decrement",
+     "Subtracts a number from the integer value of a key; an absent key counts as 0.", NULL},
+    {"incr", string_incr, 2, FAST | GROWS, UPDATE, "1.0.0", "key",
+     "Adds one to the integer value of a key; an absent key counts as 0.", NULL},
+    {"incrby", string_incrby, 3, FAST | GROWS, UPDATE, "1.0.0", "key increment",
+     "Adds a number to the integer value of a key; an absent key counts as 0.", NULL},
+    {"incrbyfloat", string_incrbyfloat, 3, FAST | GROWS, UPDATE, "2.6.0", "key increment",
+     "Adds a floating-point number to the value of a key; an absent key counts as 0.", NULL},
+    {0},
+};
+/* clang-format on */
+
+static const struct loom_command *const tables[] = {rows, NULL};
+
+const struct loom_command_ops strings_commands = {
+    .struct_size = sizeof strings_commands, LOOM_COMMANDS(tables), .group = "string"};

@@ -1,0 +1,239 @@
+/* block.h - up to 255 elements in one run of bytes: a leaf of a tree, or a packed sequence.
+ *
+ *   | count | widths | body's bytes | shift | base | slots ... | body ... |
+ *   | 1     | 1      | 2            | 1     | 8    |           |          |
+ *
+ *   slot     (order - base) >> shift, the name's length, the value's: each as wide as the block's
+ *            widest needs, which may be 0 bytes.  Where all orders are 0, shift and base are absent
+ *   body     names and values, in the order of their slots
+ *
+ * Slots have one size, so orders are found by bisection and either neighbour in O(1).  A field is
+ * read by a load that ends with it: the head before the slots makes that safe.
+ *
+ * Private to this folder.  Functions that write need room behind the block; none of them fails.
+ */
+#ifndef PLUGINS_COMMON_COLLECTION_BLOCK_H
+#define PLUGINS_COMMON_COLLECTION_BLOCK_H
+
+#include <endian.h>
+#include <stdatomic.h>
+#include <string.h>
+
+#include <loomcache/type.h>
+
+#define BLOCK_ELEMENTS 255u
+#define BLOCK_HEAD_BYTES 4u
+#define BLOCK_BASE_BYTES 9u
+#define BLOCK_FAR 0x8000u /* in a name's length: the body has the address of a struct far */
+#define BLOCK_INLINE static inline __attribute__((always_inline))
+
+/* A part that is 0 or empty takes no room, or next to none. */
+struct element {
+    uint64_t order;         /* compared first */
+    struct loom_span name;  /* then this, as by memcmp(), the shorter one first */
+    struct loom_span value; /* not compared */
+};
+
+/* A large element's name and value, outside of its leaf.  Never changed while it is shared. */
+struct far {
+    atomic_uint references;
+    uint32_t name_bytes, value_bytes;
+    char bytes[];
+};
+
+struct block_format {
+    uint64_t base;
+    uint8_t shift, order_width, name_width, value_width;
+};
+
+/* A block's head, taken apart. */
+struct block {
+    char *head, *slots, *body;
+    struct block_format format;
+    uint32_t count, body_bytes, stride, name_mask;
+    uint8_t name_shift, value_shift; /* in the last four bytes of a slot */
+};
+
+/* An element as a block keeps it.  far: the name is the address of a struct far. */
+struct item {
+    struct element element;
+    bool far;
+};
+
+/* What a format must be able to say.  Begin with BLOCK_NEEDS_NOTHING. */
+struct block_needs {
+    uint64_t least, most, first, differences;
+    uint32_t count, body_bytes, name_bits, value_bits;
+};
+#define BLOCK_NEEDS_NOTHING {.least = UINT64_MAX}
+
+BLOCK_INLINE uint32_t block_head_bytes(const struct block_format *f)
+{
+    return BLOCK_HEAD_BYTES + (f->order_width ? BLOCK_BASE_BYTES : 0);
+}
+
+BLOCK_INLINE uint32_t block_stride(const struct block_format *f)
+{
+    return (uint32_t)f->order_width + f->name_width + f->value_width;
+}
+
+BLOCK_INLINE uint64_t block_load64(const char *at)
+{
+    uint64_t bits;
+
+    memcpy(&bits, at, sizeof bits);
+    return le64toh(bits);
+}
+
+BLOCK_INLINE uint32_t block_load32(const char *at)
+{
+    uint32_t bits;
+
+    memcpy(&bits, at, sizeof bits);
+    return le32toh(bits);
+}
+
+BLOCK_INLINE void block_open(struct block *b, const char *head)
+{
+    uint32_t bits = block_load32(head);
+    struct block_format f = {
+        .order_width = bits >> 12 & 15, .name_width = bits >> 10 & 3, .value_width = bits >> 8 & 3};
+
+    if (f.order_width) {
+        f.shift = (uint8_t)head[BLOCK_HEAD_BYTES];
+        f.base = block_load64(head + BLOCK_HEAD_BYTES + 1);
+    }
+    b->format = f;
+    b->count = bits & 255;
+    b->body_bytes = bits >> 16;
+    b->stride = block_stride(&f);
+    b->value_shift = (uint8_t)(32 - 8 * f.value_width);
+    b->name_shift = (uint8_t)(b->value_shift - 8 * f.name_width);
+    b->name_mask = (1u << 8 * f.name_width) - 1;
+    b->head = (char *)head;
+    b->slots = b->head + block_head_bytes(&f);
+    b->body = b->slots + b->count * b->stride;
+}
+
+BLOCK_INLINE uint32_t block_bytes(const struct block *b)
+{
+    return (uint32_t)(b->body - b->head) + b->body_bytes;
+}
+
+BLOCK_INLINE uint64_t block_order(const struct block *b, uint32_t index)
+{
+    unsigned width = b->format.order_width;
+
+    if (width == 0) return 0;
+    uint64_t field = block_load64(b->slots + index * b->stride + width - 8) >> (64 - 8 * width);
+    return b->format.base + (field << b->format.shift);
+}
+
+struct block_lengths {
+    uint32_t name, value; /* name: with BLOCK_FAR */
+};
+
+BLOCK_INLINE struct block_lengths block_lengths(const struct block *b, uint32_t index)
+{
+    uint64_t bits = block_load32(b->slots + (index + 1) * b->stride - 4);
+
+    return (struct block_lengths){(uint32_t)(bits >> b->name_shift) & b->name_mask,
+                                  (uint32_t)(bits >> b->value_shift)};
+}
+
+/* block_size - what an element takes of the body. */
+BLOCK_INLINE uint32_t block_size(const struct block *b, uint32_t index)
+{
+    struct block_lengths lengths = block_lengths(b, index);
+
+    return (lengths.name & ~BLOCK_FAR) + lengths.value;
+}
+
+BLOCK_INLINE uint32_t block_sizes(const struct block *b, uint32_t from, uint32_t to)
+{
+    uint32_t sum = 0;
+
+    if (b->body_bytes == 0) return 0;
+    for (uint32_t i = from; i < to; i++) sum += block_size(b, i);
+    return sum;
+}
+
+/* block_offset - where an element begins in the body; counted from the nearer end. */
+BLOCK_INLINE uint32_t block_offset(const struct block *b, uint32_t index)
+{
+    if (2 * index <= b->count) return block_sizes(b, 0, index);
+    return b->body_bytes - block_sizes(b, index, b->count);
+}
+
+BLOCK_INLINE struct far *block_far(const struct block *b, uint32_t offset)
+{
+    struct far *far;
+
+    memcpy(&far, b->body + offset, sizeof far);
+    return far;
+}
+
+/* block_read - returns the element's block_size(). */
+BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t offset,
+                                 struct element *ret)
+{
+    struct block_lengths lengths = block_lengths(b, index);
+    uint32_t size = lengths.name + lengths.value;
+    const char *at = b->body + offset;
+
+    ret->order = block_order(b, index);
+    if (__builtin_expect(lengths.name & BLOCK_FAR, 0)) {
+        const struct far *far = block_far(b, offset);
+
+        at = far->bytes;
+        lengths = (struct block_lengths){far->name_bytes, far->value_bytes};
+        size = sizeof(struct far *);
+    }
+    ret->name = (struct loom_span){at, lengths.name};
+    ret->value = (struct loom_span){at + lengths.name, lengths.value};
+    return size;
+}
+
+BLOCK_INLINE size_t item_size(const struct item *item)
+{
+    return item->element.name.bytes + item->element.value.bytes;
+}
+
+/* block_admits - can the block's format say this? */
+BLOCK_INLINE bool block_admits(const struct block *b, const struct item *item)
+{
+    const struct block_format *f = &b->format;
+    const struct element *e = &item->element;
+    uint64_t distance = e->order - f->base, field = distance >> f->shift;
+
+    if ((item->far ? BLOCK_FAR : e->name.bytes) > b->name_mask) return false;
+    if (e->value.bytes >> 8 * f->value_width) return false;
+    if (e->order < f->base || field << f->shift != distance) return false;
+    return f->order_width == 8 || field >> 8 * f->order_width == 0;
+}
+
+void block_need_item(struct block_needs *needs, const struct item *item);
+void block_need_range(struct block_needs *needs, const struct block *b, uint32_t from, uint32_t to);
+/* block_plan - the narrowest format for these needs; returns the bytes of such a block. */
+uint32_t block_plan(const struct block_needs *needs, struct block_format *ret);
+
+/* block_create - an empty one at head. */
+void block_create(struct block *b, char *head, const struct block_format *format);
+/* block_extend - by elements of another block, which its format admits. */
+void block_extend(struct block *b, const struct block *source, uint32_t from, uint32_t to);
+/* These four move the `trailing` bytes behind the block along with its end. */
+void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct item *item,
+                  uint32_t trailing);
+void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing);
+void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32_t bytes,
+                        uint32_t trailing);
+void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_span value,
+                     uint32_t trailing);
+
+/* block_find - the index of the first element that is not less, in a sorted block. */
+uint32_t block_find(const struct block *b, uint64_t order, struct loom_span name,
+                    uint32_t *ret_offset);
+/* block_check - the bytes of the block that untrusted ones begin with, if none is far; or 0. */
+uint32_t block_check(struct loom_span bytes);
+
+#endif

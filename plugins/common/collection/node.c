@@ -1,0 +1,288 @@
+/* node.c - see node.h. */
+#include "plugins/common/collection/node.h"
+
+#define FAR_ROUNDED_BYTES 8192u
+
+static void *take(const struct owner *owner, size_t bytes)
+{
+    void *at = owner->heap->alloc(owner->heap, bytes);
+
+    if (at != NULL) owner->forest->bytes += bytes;
+    return at;
+}
+
+static void give_back(const struct owner *owner, void *at, size_t bytes)
+{
+    owner->forest->bytes -= bytes;
+    owner->heap->free(owner->heap, at, bytes);
+}
+
+static void disown(const struct owner *owner, size_t bytes)
+{
+    owner->forest->bytes -= bytes;
+    owner->heap->disown(owner->heap, bytes);
+}
+
+static void retain(atomic_uint *references)
+{
+    atomic_fetch_add_explicit(references, 1, memory_order_relaxed);
+}
+
+/* true: it was the last reference, and stays: the caller frees.  false: hands off from now on. */
+static bool let_go(atomic_uint *references)
+{
+    if (atomic_load_explicit(references, memory_order_acquire) == 1) return true;
+    if (atomic_fetch_sub_explicit(references, 1, memory_order_acq_rel) != 1) return false;
+    atomic_store_explicit(references, 1, memory_order_relaxed);
+    return true;
+}
+
+/* ---- far elements --------------------------------------------------------------------------- */
+
+/* A small one has all of the allocator's size, into which its value may grow. */
+size_t far_bytes_for(size_t bytes)
+{
+    bytes += sizeof(struct far);
+    if (bytes > FAR_ROUNDED_BYTES) return bytes;
+    return sizeof(struct node) + leaf_room_for((uint32_t)(bytes - sizeof(struct node)));
+}
+
+static size_t far_bytes(const struct far *far)
+{
+    return far_bytes_for((size_t)far->name_bytes + far->value_bytes);
+}
+
+struct far *far_new(const struct owner *owner, const struct element *element)
+{
+    struct loom_span name = element->name, value = element->value;
+    struct far *far = take(owner, far_bytes_for(name.bytes + value.bytes));
+
+    if (far == NULL) return NULL;
+    atomic_init(&far->references, 1);
+    far->name_bytes = (uint32_t)name.bytes;
+    far->value_bytes = (uint32_t)value.bytes;
+    if (name.bytes) memcpy(far->bytes, name.at, name.bytes);
+    if (value.bytes) memcpy(far->bytes + name.bytes, value.at, value.bytes);
+    return far;
+}
+
+void far_release(const struct owner *owner, struct far *far)
+{
+    size_t bytes = far_bytes(far);
+
+    if (let_go(&far->references)) give_back(owner, far, bytes);
+    else disown(owner, bytes);
+}
+
+/* Collects the far ones among n elements; returns how many. */
+static uint32_t fars_of(const struct block *b, uint32_t index, uint32_t offset, uint32_t n,
+                        struct far *ret[BLOCK_ELEMENTS])
+{
+    uint32_t found = 0;
+
+    if (b->format.name_width < 2) return 0;
+    for (uint32_t i = index; i < index + n; offset += block_size(b, i++))
+        if (block_lengths(b, i).name & BLOCK_FAR) ret[found++] = block_far(b, offset);
+    return found;
+}
+
+uint32_t far_release_range(const struct owner *owner, const struct block *b, uint32_t index,
+                           uint32_t offset, uint32_t n)
+{
+    struct far *fars[BLOCK_ELEMENTS];
+    uint32_t found = fars_of(b, index, offset, n, fars);
+
+    for (uint32_t i = 0; i < found; i++) far_release(owner, fars[i]);
+    return found;
+}
+
+/* ---- nodes ---------------------------------------------------------------------------------- */
+
+static struct node *node_new(const struct owner *owner, uint8_t height, size_t bytes)
+{
+    struct node *node = take(owner, bytes);
+
+    if (node == NULL) return NULL;
+    atomic_init(&node->references, 1);
+    node->bytes = (uint16_t)bytes;
+    node->height = height;
+    node->count = 0;
+    return node;
+}
+
+/* jemalloc's sizes: multiples of 16, and four to each doubling. */
+uint32_t leaf_room_for(uint32_t bytes)
+{
+    uint32_t last = bytes + sizeof(struct node) - 1;
+    uint32_t step = last < 128 ? 16 : 1u << (29 - __builtin_clz(last));
+
+    return (last | (step - 1)) + 1 - sizeof(struct node);
+}
+
+struct node *leaf_new(const struct owner *owner, uint32_t room)
+{
+    return node_new(owner, 0, sizeof(struct node) + leaf_room_for(room));
+}
+
+struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t branches)
+{
+    uint32_t room = 7;
+
+    while (room < branches) room = 2 * room + 1;
+    struct inner *inner =
+        (struct inner *)node_new(owner, height, sizeof *inner + room * sizeof(struct branch));
+
+    if (inner != NULL) inner->leaves_bytes = 0;
+    return inner;
+}
+
+void node_free(const struct owner *owner, struct node *node)
+{
+    give_back(owner, node, node->bytes);
+}
+
+/* Adds to the references of all that a node points to; none of them comes to 0. */
+static void count_references(const struct node *node, int more)
+{
+    struct far *fars[BLOCK_ELEMENTS];
+    struct block b;
+
+    if (node->height > 0) {
+        const struct inner *inner = (const struct inner *)node;
+
+        for (uint32_t i = 0; i < node->count; i++)
+            atomic_fetch_add(&inner->branches[i].child->references, (unsigned)more);
+        return;
+    }
+    block_open(&b, leaf_head(node));
+    for (uint32_t i = fars_of(&b, 0, 0, b.count, fars); i-- > 0;)
+        atomic_fetch_add(&fars[i]->references, (unsigned)more);
+}
+
+struct node *node_unshare(const struct owner *owner, struct node *node)
+{
+    struct node *copy = node_new(owner, node->height, node->bytes);
+
+    if (copy == NULL) return NULL;
+    copy->count = node->count;
+    memcpy(copy + 1, node + 1, node->bytes - sizeof *node);
+    count_references(copy, 1);
+    if (let_go(&node->references)) { /* the other forests have gone meanwhile */
+        count_references(copy, -1);
+        node_free(owner, node);
+    } else {
+        disown(owner, copy->bytes);
+    }
+    return copy;
+}
+
+uint32_t leaf_release(const struct owner *owner, struct node *leaf)
+{
+    struct far *fars[BLOCK_ELEMENTS];
+    struct block b;
+    size_t bytes = leaf->bytes;
+
+    block_open(&b, leaf_head(leaf));
+    uint32_t found = fars_of(&b, 0, 0, b.count, fars);
+    for (uint32_t i = 0; i < found; i++) bytes += far_bytes(fars[i]);
+    if (!let_go(&leaf->references)) {
+        disown(owner, bytes);
+        return 1;
+    }
+    for (uint32_t i = 0; i < found; i++) far_release(owner, fars[i]);
+    node_free(owner, leaf);
+    return 1 + found;
+}
+
+/* Its first tree is a chain of inner nodes, each the first branch of the next. */
+static struct inner *room_in_chain(const struct owner *to)
+{
+    struct inner *newest = (struct inner *)to->forest->trees[0].root, *inner;
+
+    if (newest != NULL && newest->node.count < INNER_BRANCHES) return newest;
+    if ((inner = inner_new(to, UINT8_MAX, INNER_BRANCHES)) == NULL) return NULL;
+    if (newest != NULL) inner->branches[inner->node.count++].child = &newest->node;
+    to->forest->trees[0].root = &inner->node;
+    return inner;
+}
+
+static void move_charge(const struct owner *from, const struct owner *to, size_t bytes)
+{
+    disown(from, bytes);
+    to->forest->bytes += bytes;
+}
+
+uint64_t inner_weigh_leaves(struct inner *inner)
+{
+    struct far *fars[BLOCK_ELEMENTS];
+    struct block b;
+    uint64_t bytes = 0;
+
+    if (inner->leaves_bytes != 0) return inner->leaves_bytes;
+    for (uint32_t i = 0; i < inner->node.count; i++) __builtin_prefetch(inner->branches[i].child);
+    for (uint32_t i = 0; i < inner->node.count; i++) {
+        const struct node *leaf = inner->branches[i].child;
+
+        block_open(&b, leaf_head(leaf));
+        for (uint32_t k = fars_of(&b, 0, 0, b.count, fars); k-- > 0;) bytes += far_bytes(fars[k]);
+        bytes += leaf->bytes;
+    }
+    if (bytes <= UINT32_MAX) inner->leaves_bytes = (uint32_t)bytes;
+    return bytes;
+}
+
+bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner)
+{
+    struct inner *chain = room_in_chain(to);
+
+    if (chain == NULL) return false;
+    move_charge(from, to, inner_weigh_leaves(inner) + inner->node.bytes);
+    chain->branches[chain->node.count++].child = &inner->node;
+    return true;
+}
+
+/* ---- forests -------------------------------------------------------------------------------- */
+
+/* From the last branch down, so that what is left is where the next call goes on.  true: gone. */
+static bool release_below(const struct owner *owner, struct node *node, int64_t *budget)
+{
+    struct inner *inner = (struct inner *)node;
+
+    if (node->height == 0) {
+        *budget -= leaf_release(owner, node);
+        return true;
+    }
+    if (!let_go(&node->references)) {
+        --*budget;
+        return true;
+    }
+    for (; node->count > 0; node->count--)
+        if (*budget <= 0 || !release_below(owner, inner->branches[node->count - 1].child, budget))
+            return false;
+    node_free(owner, node);
+    return true;
+}
+
+bool collection_release(void *object, struct loom_heap *heap, uint32_t budget)
+{
+    struct owner owner = {object, heap};
+    int64_t left = budget ? budget : 1;
+
+    for (unsigned i = 0; i < FOREST_TREES; i++) {
+        struct tree *tree = &owner.forest->trees[i];
+
+        if (tree->root != NULL && !release_below(&owner, tree->root, &left)) return false;
+        *tree = (struct tree){0};
+    }
+    if (owner.forest->bytes > 0) disown(&owner, owner.forest->bytes); /* the shared subtrees */
+    return true;
+}
+
+void collection_share(const void *object, void *copy)
+{
+    struct forest *forest = copy;
+
+    *forest = *(const struct forest *)object;
+    for (unsigned i = 0; i < FOREST_TREES; i++)
+        if (forest->trees[i].root != NULL) retain(&forest->trees[i].root->references);
+}

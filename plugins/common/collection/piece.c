@@ -1,0 +1,113 @@
+/* piece.c - a collection in snapshots: the check of packed bytes, and a forest as pieces.
+ *
+ *   piece     | sequence, 1 byte | element ... |
+ *   element   | order less the one before | name's length | value's length | name | value |
+ *
+ * Numbers are LEB128; orders count modulo 2^64, from 0 in each piece.
+ */
+#include "core/base/pack.h"
+#include "plugins/common/collection/argument.h"
+#include "plugins/common/collection/collection.h"
+
+#define NUMBERS_BYTES (3 * VARINT_BYTES)
+
+bool collection_check(struct loom_span packed)
+{
+    unsigned count = 0;
+
+    if (packed.bytes > COLLECTION_PACKED_BYTES) return false;
+    for (unsigned i = 0; i < COLLECTION_SEQUENCES && packed.bytes > 0; i++) {
+        uint32_t bytes = block_check(packed);
+
+        if (bytes == 0) return false;
+        count = (uint8_t)packed.at[0];
+        if (count > COLLECTION_PACKED_ELEMENTS) return false;
+        packed = span_of(packed.at + bytes, packed.bytes - bytes);
+    }
+    return packed.bytes == 0 && count > 0;
+}
+
+uint64_t collection_fingerprint(const void *object)
+{
+    const struct forest *forest = object;
+    uint64_t sum = 0;
+
+    for (unsigned i = COLLECTION_SEQUENCES; i-- > 0;)
+        sum = sum * UINT64_C(0x9e3779b97f4a7c15) + forest->trees[i].count;
+    return sum;
+}
+
+/* Up to the element that fills the piece.  Small ones are gathered, to call the writer less. */
+static void encode_elements(struct cursor *from, struct loom_writer *to)
+{
+    char buffer[4096], *at = buffer;
+    uint64_t order = 0;
+
+    for (size_t bytes = 0; from->valid && bytes < LOOM_PIECE_BYTES; cursor_next(from)) {
+        const struct element *e = &from->element;
+        size_t size = e->name.bytes + e->value.bytes; /* they lie side by side */
+        const char *begin = at;
+
+        at =
+            varint_put(varint_put(varint_put(at, e->order - order), e->name.bytes), e->value.bytes);
+        order = e->order;
+        bytes += (size_t)(at - begin) + size;
+        if (size + NUMBERS_BYTES <= (size_t)(buffer + sizeof buffer - at)) {
+            at = (char *)memcpy(at, e->name.at, size) + size;
+            continue;
+        }
+        to->write(to, buffer, (size_t)(at - buffer));
+        to->write(to, e->name.at, size);
+        at = buffer;
+    }
+    if (at > buffer) to->write(to, buffer, (size_t)(at - buffer));
+}
+
+/* A place is a sequence above a rank of 32 bits.  Moves it to an element; false: there is none. */
+static bool settle(const struct forest *forest, uint64_t *place)
+{
+    for (; *place >> 32 < COLLECTION_SEQUENCES; *place = ((*place >> 32) + 1) << 32)
+        if ((uint32_t)*place < forest->trees[*place >> 32].count) return true;
+    *place = 0;
+    return false;
+}
+
+void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to)
+{
+    struct forest *forest = (struct forest *)object;
+    struct cursor from;
+
+    if (!settle(forest, cursor)) return;
+    uint8_t sequence = (uint8_t)(*cursor >> 32);
+    to->write(to, &sequence, 1);
+    tree_seek(&forest->trees[sequence], (uint32_t)*cursor, &from);
+    encode_elements(&from, to);
+    *cursor = (uint64_t)sequence << 32 | from.rank;
+    settle(forest, cursor);
+}
+
+int collection_decode(void *object, struct loom_heap *heap, struct loom_span piece)
+{
+    struct owner owner = {object, heap};
+    struct cursor end;
+    uint64_t order = 0, step, name, value;
+
+    if (piece.bytes < 2 || (uint8_t)piece.at[0] >= COLLECTION_SEQUENCES) return LOOM_E_CORRUPT;
+    struct tree *tree = &owner.forest->trees[(uint8_t)piece.at[0]];
+    struct unpack rest = unpack_of(slice_of(piece.at + 1, piece.bytes - 1));
+    tree_seek(tree, tree->count, &end);
+    while (rest.at < rest.end) {
+        if (!varint_take(&rest.at, rest.end, &step) || !varint_take(&rest.at, rest.end, &name) ||
+            !varint_take(&rest.at, rest.end, &value) || (name | value) > UINT32_MAX ||
+            name + value > unpack_left(&rest) || tree->count == TREE_ELEMENTS)
+            return LOOM_E_CORRUPT;
+        order += step;
+        struct element element = {order, {rest.at, name}, {rest.at + name, value}};
+        if (tree_insert(&owner, &end, &element) != 0) return LOOM_E_NOMEM;
+        end.rank++;
+        end.index++;
+        end.offset += end.size;
+        rest.at += name + value;
+    }
+    return 0;
+}

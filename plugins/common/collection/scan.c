@@ -1,0 +1,188 @@
+/* scan.c - see scan.h.
+ *
+ * A cursor below 2^32 is a hash of names; a larger one stands for a number.  All of them are
+ * below 2^53, since some clients keep a cursor in a double.
+ */
+#include "plugins/common/collection/scan.h"
+
+#include "core/base/glob.h"
+#include "plugins/common/collection/argument.h"
+
+#define ZERO (UINT64_C(1) << 52) /* the cursor of the number 0 */
+#define EXACT_BITS 46
+#define FEW_NUMBERS 512 /* Redis answers an intset at once */
+
+struct scan {
+    struct loom_call *call;
+    const struct scan_shape *shape;
+    struct collection collection;
+    struct loom_span pattern; /* at NULL: all match */
+    uint64_t cursor, count;
+    size_t longest; /* of the names that are given */
+    bool values;
+};
+
+/* Like a floating-point number, rounded down: large neighbours share a cursor. */
+static uint64_t cursor_of_number(int64_t number)
+{
+    uint64_t size = number < 0 ? ~(uint64_t)number : (uint64_t)number;
+    unsigned dropped = size >> EXACT_BITS ? 64 - EXACT_BITS - (unsigned)__builtin_clzll(size) : 0;
+    uint64_t code = ((uint64_t)dropped << EXACT_BITS) + (size >> dropped);
+
+    return number < 0 ? ZERO - 1 - code : ZERO + code;
+}
+
+static uint64_t cursor_of_element(const struct cursor *at, bool numbers)
+{
+    return numbers ? cursor_of_number(scan_number_of(at->element.order)) : at->element.order;
+}
+
+/* The least order whose cursor is not less than this one. */
+static uint64_t order_of_cursor(uint64_t cursor)
+{
+    uint64_t low = 0, high = UINT64_MAX;
+
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+
+        if (cursor_of_number(scan_number_of(middle)) < cursor) low = middle + 1;
+        else high = middle;
+    }
+    return low;
+}
+
+static int parse_options(struct scan *scan)
+{
+    struct loom_call *call = scan->call;
+    const char *without = scan->shape->without_values;
+    int64_t count;
+
+    for (uint32_t i = 3; i < call->argc; i++) {
+        struct loom_span word = call->argv[i];
+
+        if (span_is(word, "count") && i + 1 < call->argc) {
+            if (argument_int(call, ++i, &count) != 0) return LOOM_E_INVALID;
+            if (count < 1) return argument_syntax_error(call);
+            scan->count = (uint64_t)count;
+        } else if (span_is(word, "match") && i + 1 < call->argc) {
+            scan->pattern = call->argv[++i];
+        } else if (without != NULL && span_is(word, without)) {
+            scan->values = false;
+        } else if (span_is(word, "novalues")) {
+            return loom_reply_error(call, "ERR NOVALUES option can only be used in HSCAN");
+        } else if (span_is(word, "noscores")) {
+            return loom_reply_error(call, "ERR NOSCORES option can only be used in ZSCAN");
+        } else {
+            return argument_syntax_error(call);
+        }
+    }
+    return 0;
+}
+
+static struct loom_span name_of(struct scan *scan, const struct element *element)
+{
+    if (scan->shape->tree_name == NULL || collection_is_packed(&scan->collection))
+        return element->name;
+    return scan->shape->tree_name(&scan->collection, element);
+}
+
+/* What one call gives of one sequence: n elements from a place on. */
+struct stretch {
+    struct cursor from;
+    uint64_t n;
+    bool numbers;
+};
+
+/* Takes up to the count that is left, or all.  Returns the next cursor; 0: that was the last. */
+static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
+{
+    struct cursor at = stretch->from;
+    uint64_t last = 0;
+
+    for (; at.valid; stretch->n++, cursor_next(&at)) {
+        uint64_t cursor = cursor_of_element(&at, stretch->numbers);
+
+        if (!all && scan->count == 0 && cursor != last) return cursor;
+        last = cursor;
+        scan->count -= scan->count > 0;
+        size_t bytes = name_of(scan, &at.element).bytes;
+        if (bytes > scan->longest) scan->longest = bytes;
+    }
+    return 0;
+}
+
+/* Returns the next cursor. */
+static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct stretch *numbers)
+{
+    struct collection *c = &scan->collection;
+    const struct scan_shape *shape = scan->shape;
+    struct loom_span none = span_of(NULL, 0);
+    bool all = collection_is_packed(c);
+
+    if (all) collection_seek(c, shape->packed_sequence, 0, &names->from);
+    else collection_find(c, shape->tree_sequence, scan->cursor, none, &names->from);
+    uint64_t next = measure(scan, names, all);
+    if (next != 0 || shape->number_sequence == 0) return next;
+    uint64_t order = all || scan->cursor == 0 ? 0 : order_of_cursor(scan->cursor);
+    collection_find(c, shape->number_sequence, order, none, &numbers->from);
+    return measure(scan, numbers, collection_count(c, shape->number_sequence) <= FEW_NUMBERS);
+}
+
+/* Returns how many replies it has written. */
+static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct glob *glob)
+{
+    struct loom_call *call = scan->call;
+    char digits[SPAN_DIGITS_BYTES];
+    uint64_t n = 0;
+
+    for (uint64_t i = 0; i < stretch->n && !loom_reply_full(call);
+         i++, cursor_next(&stretch->from)) {
+        const struct element *e = &stretch->from.element;
+        struct loom_span name =
+            stretch->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
+
+        if (scan->shape->hides != NULL && scan->shape->hides(&scan->collection, e)) continue;
+        if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
+        loom_reply_bulk(call, name.at, name.bytes);
+        if (scan->values)
+            scan->shape->reply_value(call, e, collection_is_packed(&scan->collection));
+        n += 1u + scan->values;
+    }
+    return n;
+}
+
+void scan_run(struct loom_call *call, const struct scan_shape *shape)
+{
+    struct scan scan;
+    struct stretch names = {.numbers = false}, numbers = {.numbers = true};
+    char digits[SPAN_DIGITS_BYTES];
+    struct glob *glob = NULL;
+
+    scan.call = call;
+    scan.shape = shape;
+    scan.pattern = span_of(NULL, 0);
+    scan.count = 10;
+    scan.longest = SPAN_DIGITS_BYTES;
+    scan.values = shape->without_values != NULL;
+    if (!span_to_unsigned(call->argv[2], &scan.cursor)) {
+        loom_reply_error(call, "ERR invalid cursor");
+        return;
+    }
+    if (collection_open(&scan.collection, call, 0, shape->type) != 0) return;
+    /* The options of a scan of no key are not looked at. */
+    if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
+    uint64_t next = plan_stretches(&scan, &names, &numbers);
+    if (scan.pattern.at != NULL) {
+        glob = glob_compile(slice_of(scan.pattern.at, scan.pattern.bytes), scan.longest, false);
+        if (glob == NULL) {
+            loom_reply_nomem(call);
+            return;
+        }
+    }
+    loom_reply_array(call, 2);
+    loom_reply_bulk(call, digits, bytes_from_u64(digits, next));
+    size_t place = loom_reply_later(call);
+    uint64_t n = reply_stretch(&scan, &names, glob);
+    loom_reply_end(call, place, LOOM_ARRAY, n + reply_stretch(&scan, &numbers, glob));
+    glob_free(glob);
+}

@@ -1,0 +1,124 @@
+/* tree.c - finding a place in a tree; see tree.h. */
+#include "plugins/common/collection/tree.h"
+
+#include "plugins/common/collection/argument.h"
+
+#define COLD_ELEMENTS 4096 /* the two lowest levels of a larger tree are seldom in the cache */
+
+BLOCK_INLINE void enter_leaf(struct cursor *cursor, struct node *leaf)
+{
+    static const char empty[BLOCK_HEAD_BYTES];
+
+    cursor->leaf = leaf;
+    block_open(&cursor->block, leaf ? leaf_head(leaf) : empty);
+}
+
+/* The last branch that does not begin behind this rank. */
+static uint32_t branch_by_rank(const struct inner *inner, uint32_t rank)
+{
+    const struct branch *branches = inner->branches;
+    uint32_t first = branches[0].rank, low = 0, n = inner->node.count;
+
+    if (rank == 0) return 0;
+    if (branches[n - 1].rank - first <= rank) return n - 1;
+    while (n > 1) {
+        uint32_t half = n / 2;
+
+        low = branches[low + half].rank - first <= rank ? low + half : low;
+        n -= half;
+    }
+    return low;
+}
+
+bool tree_seek(struct tree *tree, uint64_t rank, struct cursor *ret)
+{
+    struct node *node = tree->root;
+    unsigned depth = 0;
+
+    ret->tree = tree;
+    ret->rank = rank < tree->count ? rank : tree->count;
+    uint32_t rest = (uint32_t)ret->rank;
+    for (; node != NULL && node->height > 0; depth++) {
+        struct inner *inner = (struct inner *)node;
+        uint32_t turn = branch_by_rank(inner, rest);
+
+        ret->path[depth] = inner;
+        ret->turns[depth] = (uint8_t)turn;
+        rest -= inner->branches[turn].rank - inner->branches[0].rank;
+        node = inner->branches[turn].child;
+    }
+    ret->depth = depth;
+    enter_leaf(ret, node);
+    ret->index = rest;
+    ret->offset = block_offset(&ret->block, rest);
+    return cursor_load(ret);
+}
+
+static bool begins_before(const struct branch *branch, uint64_t order, struct loom_span name)
+{
+    const struct node *node = branch->child;
+    struct element first;
+    struct block block;
+
+    if (branch->order != order) return branch->order < order;
+    while (node->height > 0) node = ((const struct inner *)node)->branches[0].child;
+    block_open(&block, leaf_head(node));
+    block_read(&block, 0, 0, &first);
+    return span_compare(first.name, name) < 0;
+}
+
+/* The last branch whose first element is less, or else the first.  Inner nodes have no names: only
+ * where branches begin with this very order are their leaves asked. */
+static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struct loom_span name)
+{
+    const struct branch *branches = inner->branches, *at = branches;
+    uint32_t high = inner->node.count;
+
+    for (uint32_t n = high; n > 1;) {
+        uint32_t half = n / 2;
+
+        at = at[half].order < order ? at + half : at;
+        n -= half;
+    }
+    uint32_t low = (uint32_t)(at - branches);
+    if (low + 1 == high || at[1].order != order || name.bytes == 0) return low;
+    while (high - low > 1) {
+        uint32_t middle = (low + high) / 2;
+
+        if (begins_before(&branches[middle], order, name)) low = middle;
+        else high = middle;
+    }
+    return low;
+}
+
+/* A bisection would wait for one line after the other.  This is most of a node of either kind. */
+BLOCK_INLINE void prefetch_node(const struct node *node)
+{
+#pragma GCC unroll 14
+    for (uintptr_t line = 0; line < 14; line++)
+        __builtin_prefetch((const void *)((uintptr_t)node + 64 * line));
+}
+
+void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct cursor *ret)
+{
+    struct node *node = tree->root;
+    unsigned depth = node ? node->height : 0;
+    uint32_t rank = 0;
+
+    for (unsigned level = 0; level < depth; level++) {
+        struct inner *inner = (struct inner *)node;
+        uint32_t turn = branch_by_order(inner, order, name);
+
+        ret->path[level] = inner;
+        ret->turns[level] = (uint8_t)turn;
+        rank += inner->branches[turn].rank - inner->branches[0].rank;
+        node = inner->branches[turn].child;
+        if (tree->count >= COLD_ELEMENTS && depth - level <= 2) prefetch_node(node);
+    }
+    ret->tree = tree;
+    ret->depth = depth;
+    enter_leaf(ret, node);
+    ret->index = block_find(&ret->block, order, name, &ret->offset);
+    ret->rank = rank + ret->index;
+    if (!cursor_load(ret) && ret->rank < tree->count) tree_seek(tree, ret->rank, ret);
+}

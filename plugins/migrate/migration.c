@@ -1,0 +1,130 @@
+/* migration.c - see migration.h. */
+#include "plugins/migrate/migration.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define ROUNDS_MAX 3
+#define WORD(text) ((struct slice){text, sizeof text - 1})
+#define WORDS(...)                                                                                 \
+    sizeof((struct slice[]){__VA_ARGS__}) / sizeof(struct slice), (struct slice[]) { __VA_ARGS__ }
+
+/* note_failure - the first one is the reply. */
+static bool note_failure(struct migration *m, const char *before, const char *text,
+                         const char *after)
+{
+    if (m->reply[0] == '\0') snprintf(m->reply, sizeof m->reply, "-%s%s%s", before, text, after);
+    return false;
+}
+
+static bool ask_own(struct migration *m, struct heard *ret, uint32_t argc, const struct slice *argv)
+{
+    dialogue_say(&m->own, argc, argv);
+    if (dialogue_hear(&m->own, ret) == '-') return note_failure(m, "", ret->line, "");
+    return ret->kind != '\0' ||
+           note_failure(m, "IOERR the migration has lost its connection to this node", "", "");
+}
+
+static bool ask_target(struct migration *m, uint32_t argc, const struct slice *argv)
+{
+    struct heard heard;
+
+    dialogue_say(&m->target, argc, argv);
+    if (dialogue_hear(&m->target, &heard) == '-')
+        return note_failure(m, "ERR Target instance replied with error: ", heard.line, "");
+    return heard.kind != '\0' ||
+           note_failure(m, "IOERR error or timeout ", m->target.failed, " to target instance");
+}
+
+/* reach_target - not before there is a key to send. */
+static bool reach_target(struct migration *m)
+{
+    struct error why = {0};
+
+    if (m->target.fd >= 0) return m->target.failed == NULL;
+    if (!dialogue_connect(&m->target, m->host, m->port, &why))
+        return note_failure(m, "IOERR error or timeout connecting to the client",
+                            why.code != 0 ? ": " : "", why.text);
+    if ((m->n_auth == 0 || ask_target(m, m->n_auth, m->auth)) &&
+        ask_target(m, WORDS(WORD("SELECT"), m->target_db)))
+        return true;
+    if (m->target.failed == NULL) m->target.failed = "writing";
+    return false;
+}
+
+/* send_key - false: no further key is to be tried. */
+static bool send_key(struct migration *m, uint32_t i)
+{
+    struct slice key = m->keys[i];
+    struct heard ttl, dump;
+    char digits[24];
+
+    if (!ask_own(m, &ttl, WORDS(WORD("PTTL"), key)) || !ask_own(m, &dump, WORDS(WORD("DUMP"), key)))
+        return false;
+    bool had = m->sent[i];
+
+    m->sent[i] = false;
+    if (ttl.number == -2 || dump.number < 0) /* what an earlier round has sent is deleted since */
+        return !had || ask_target(m, WORDS(WORD("DEL"), key));
+    if (!reach_target(m)) return false;
+    int64_t ttl_ms = ttl.number < 0 ? 0 : ttl.number == 0 ? 1 : ttl.number;
+    const struct slice restore[] = {WORD("RESTORE"), key,
+                                    slice_of(digits, bytes_from_i64(digits, ttl_ms)), dump.bulk,
+                                    WORD("REPLACE")};
+
+    m->sent[i] = ask_target(m, m->replace || had ? 5 : 4, restore);
+    return m->target.failed == NULL;
+}
+
+/* ask_about_keys - a command with all keys, or with those that are sent. */
+static bool ask_about_keys(struct migration *m, struct slice name, bool all)
+{
+    struct heard heard;
+    uint32_t n = 1;
+
+    m->words[0] = name;
+    for (uint32_t i = 0; i < m->n_keys; i++)
+        if (all || m->sent[i]) m->words[n++] = m->keys[i];
+    return ask_own(m, &heard, n, m->words);
+}
+
+/* delete_sent - false: a key has changed since it was sent, and none is deleted. */
+static bool delete_sent(struct migration *m)
+{
+    struct heard heard;
+
+    if (!ask_own(m, &heard, WORDS(WORD("MULTI"))) || !ask_about_keys(m, WORD("DEL"), false) ||
+        !ask_own(m, &heard, WORDS(WORD("EXEC"))))
+        return true;
+    if (heard.number < 0) return false;
+    if (dialogue_hear(&m->own, &heard) == '-') note_failure(m, "", heard.line, "");
+    return true;
+}
+
+/* run_round - false: it has to be done again. */
+static bool run_round(struct migration *m)
+{
+    uint32_t i = 0, n_sent = 0;
+
+    if (!m->copy && !ask_about_keys(m, WORD("WATCH"), true)) return true;
+    for (; i < m->n_keys && send_key(m, i); i++) n_sent += m->sent[i];
+    /* What the target has from an earlier round may be out of date: those keys stay. */
+    for (; i < m->n_keys; i++) m->sent[i] = false;
+    if (n_sent > 0) return m->copy || delete_sent(m) || m->reply[0] != '\0';
+    if (m->reply[0] == '\0') strcpy(m->reply, "+NOKEY");
+    return true;
+}
+
+void migration_run(struct migration *m)
+{
+    struct heard heard;
+    bool done = !ask_own(m, &heard, WORDS(WORD("SELECT"), m->own_db));
+
+    for (int round = 0; !done && round < ROUNDS_MAX; round++) done = run_round(m);
+    if (!done)
+        note_failure(m, "TRYAGAIN the keys kept changing while they were sent: ",
+                     "they are still here, and the target has older copies", "");
+    if (m->reply[0] == '\0') strcpy(m->reply, "+OK");
+    dialogue_close(&m->own);
+    dialogue_close(&m->target);
+}

@@ -1,0 +1,9 @@
+/* module.c - what the module "migrate" hands to the server. */
+#include "core/server/module.h"
+
+#include "plugins/migrate/migration.h"
+
+const struct module migrate_module = {
+    .name = "migrate",
+    .commands = (const struct command *const[]){command_rows_migrate, NULL},
+};

@@ -1,0 +1,168 @@
+/* cmd_latency.c - LATENCY: spikes that events.h remembers, and the commands' own histograms. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/text.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/monitoring/info.h"
+#include "plugins/monitoring/observe.h"
+
+/* ---- spikes ---------------------------------------------------------------------------------- */
+
+static void run_latest(struct call *call)
+{
+    struct events *events = observe_lock_events(call);
+    size_t place = reply_later(call->reply), n = 0;
+
+    for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
+        if (r->n == 0) continue;
+        reply_array(call->reply, 4);
+        reply_text(call->reply, r->name);
+        reply_int(call->reply, r->newest->unix_s);
+        reply_int(call->reply, r->newest->took_us / 1000);
+        reply_int(call->reply, r->worst_us / 1000);
+        n++;
+    }
+    pthread_mutex_unlock(&events->lock);
+    reply_array_at(call->reply, place, n);
+}
+
+static void run_history(struct call *call)
+{
+    struct events *events = observe_lock_events(call);
+    struct event_ring found = {0};
+
+    for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++)
+        if (r->n > 0 && slice_is(call->argv[2], r->name)) found = *r;
+    reply_array(call->reply, found.n);
+    for (const struct event *event = found.oldest; event != NULL; event = event->newer) {
+        reply_array(call->reply, 2);
+        reply_int(call->reply, event->unix_s);
+        reply_int(call->reply, event->took_us / 1000);
+    }
+    pthread_mutex_unlock(&events->lock);
+}
+
+static void run_reset(struct call *call)
+{
+    struct events *events = observe_lock_events(call);
+    int64_t n = 0;
+
+    for (struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
+        bool named = call->argc == 2;
+        if (r->n == 0) continue;
+        for (uint32_t i = 2; i < call->argc; i++) named |= slice_is(call->argv[i], r->name);
+        if (named) event_ring_trim(r, 0);
+        n += named;
+    }
+    pthread_mutex_unlock(&events->lock);
+    reply_int(call->reply, n);
+}
+
+/* ---- DOCTOR ---------------------------------------------------------------------------------- */
+
+static const char *advice(const char *event)
+{
+    if (strcmp(event, "command") == 0)
+        return "SLOWLOG GET names the commands.  KEYS over many keys is better done by SCAN.";
+    if (strcmp(event, "expire-cycle") == 0)
+        return "Many keys expire at the same moment: spread their times to live.";
+    return "";
+}
+
+static void doctor_ring(struct text *text, size_t number, const struct event_ring *ring)
+{
+    double span_s = (double)(ring->newest->unix_s - ring->oldest->unix_s);
+    int64_t sum_ms = 0, deviation_ms = 0;
+
+    for (const struct event *e = ring->oldest; e != NULL; e = e->newer) sum_ms += e->took_us / 1000;
+    for (const struct event *e = ring->oldest; e != NULL; e = e->newer)
+        deviation_ms += imaxabs(e->took_us / 1000 - sum_ms / ring->n);
+    text_add(text,
+             "%zu. %s: %u latency spikes (average %" PRId64 "ms, mean deviation %" PRId64
+             "ms, period %.2f sec). Worst all time event %" PRId64 "ms.\n   %s\n",
+             number, ring->name, ring->n, sum_ms / ring->n, deviation_ms / ring->n,
+             ring->n > 1 ? span_s / (ring->n - 1) : 0.0, ring->worst_us / 1000, advice(ring->name));
+}
+
+static void run_doctor(struct call *call)
+{
+    struct events *events = observe_lock_events(call);
+    struct text text = {0};
+    size_t n = 0;
+
+    for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++)
+        if (r->n > 0) doctor_ring(&text, ++n, r);
+    if (n == 0 && events->spike_ns == UINT64_MAX)
+        text_add(&text, "Spikes are not watched for: CONFIG SET latency-monitor-threshold "
+                        "<milliseconds> switches that on.\n");
+    else if (n == 0)
+        text_add(&text, "Nothing took %u ms or longer since the last reset.\n",
+                 (unsigned)(events->spike_ns / 1000000));
+    pthread_mutex_unlock(&events->lock);
+    text_reply(call, &text);
+}
+
+/* ---- HISTOGRAM ------------------------------------------------------------------------------- */
+
+/* Upper edges are powers of two of 1.024 us, as clients' parsers have learned from Redis. */
+static bool reply_histogram(struct call *call, const struct command *command)
+{
+    struct reply *reply = call->reply;
+    struct command_stats sum;
+    struct histogram latency = {0};
+    uint64_t before = 0, n = 0;
+    size_t place;
+
+    info_command(server_of(call), command_index(command), &sum, &latency);
+    if (latency.count == 0) return false;
+    reply_text(reply, command->name);
+    reply_map(reply, 2);
+    reply_text(reply, "calls");
+    reply_int(reply, (int64_t)latency.count);
+    reply_text(reply, "histogram_usec");
+    place = reply_later(reply);
+    for (uint64_t edge_ns = 1024; before < latency.count; edge_ns *= 2) {
+        bool last = edge_ns >= UINT64_C(1) << 34; /* what is slower is in the last bucket */
+        uint64_t up_to = last ? latency.count : histogram_up_to(&latency, edge_ns - 1);
+
+        if (up_to == before) continue;
+        reply_int(reply, (int64_t)(edge_ns / 1000));
+        reply_int(reply, (int64_t)up_to);
+        before = up_to;
+        n++;
+    }
+    reply_map_at(reply, place, n);
+    return true;
+}
+
+static void run_histogram(struct call *call)
+{
+    size_t place = reply_later(call->reply);
+    uint64_t n = 0;
+
+    for (size_t i = 0; call->argc == 2 && i < command_count(); i++)
+        n += reply_histogram(call, command_at(i));
+    for (uint32_t i = 2; i < call->argc; i++) {
+        const struct command *command = command_find(call->argv[i]);
+
+        if (command != NULL) n += reply_histogram(call, command);
+    }
+    reply_map_at(call->reply, place, n);
+}
+
+#define ROW(name, run, arity, since, syntax, summary)                                              \
+    CMD_ROW("latency|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", since, syntax, \
+            summary)
+
+const struct command cmd_rows_latency[] = {
+    ROW("doctor", run_doctor, 2, "2.8.13", "", "Says in sentences what the spikes were."),
+    ROW("help", cmd_help, 2, "2.8.13", "", "Lists the subcommands."),
+    ROW("histogram", run_histogram, -2, "7.0.0", "[command [command ...]]",
+        "Replies how many calls took at most so many microseconds, by command."),
+    ROW("history", run_history, 3, "2.8.13", "event", "Replies the spikes of one kind."),
+    ROW("latest", run_latest, 2, "2.8.13", "",
+        "Replies each kind of spike: when last, how long, and the longest."),
+    ROW("reset", run_reset, -2, "2.8.13", "[event [event ...]]", "Forgets spikes."),
+    CMD_END,
+};

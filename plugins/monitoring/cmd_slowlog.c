@@ -1,0 +1,63 @@
+/* cmd_slowlog.c - SLOWLOG: the slow commands that events.h remembers. */
+#include "core/server/cmd_rows.h"
+#include "core/server/server.h"
+#include "plugins/monitoring/observe.h"
+
+#define GET_DEFAULT 10
+
+static void slowlog_get(struct call *call)
+{
+    int64_t count = GET_DEFAULT;
+
+    if (call->argc > 3) {
+        call_wrong_args(call);
+        return;
+    }
+    if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &count) || count < -1)) {
+        call_error(call, "count should be greater than or equal to -1");
+        return;
+    }
+    struct events *events = observe_lock_events(call);
+
+    if (count < 0 || count > events->slow.n) count = events->slow.n;
+    reply_array(call->reply, (uint64_t)count);
+    for (const struct event *event = events->slow.newest; count-- > 0; event = event->older) {
+        reply_array(call->reply, 6);
+        reply_int(call->reply, event->id);
+        reply_int(call->reply, event->unix_s);
+        reply_int(call->reply, event->took_us);
+        reply_raw(call->reply, event->detail, event->detail_bytes);
+    }
+    pthread_mutex_unlock(&events->lock);
+}
+
+static void slowlog_len(struct call *call)
+{
+    struct events *events = observe_lock_events(call);
+
+    reply_int(call->reply, events->slow.n);
+    pthread_mutex_unlock(&events->lock);
+}
+
+static void slowlog_reset(struct call *call)
+{
+    struct events *events = observe_lock_events(call);
+
+    event_ring_trim(&events->slow, 0);
+    pthread_mutex_unlock(&events->lock);
+    reply_ok(call->reply);
+}
+
+#define ROW(name, run, arity, syntax, summary)                                                     \
+    CMD_ROW("slowlog|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", "2.2.12",      \
+            syntax, summary)
+
+const struct command cmd_rows_slowlog[] = {
+    ROW("get", slowlog_get, -2, "[count]",
+        "Replies the newest slow commands, 10 or count: number, time, microseconds, arguments, "
+        "address and name of the client."),
+    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
+    ROW("len", slowlog_len, 2, "", "Counts the slow commands that are remembered."),
+    ROW("reset", slowlog_reset, 2, "", "Forgets them."),
+    CMD_END,
+};

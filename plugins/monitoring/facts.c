@@ -1,0 +1,441 @@
+/* facts.c - what every node says of itself: process, clients, memory, store, commands, plugins.
+ * Outside the section LoomCache, names and forms of fields are Redis', since tools parse them. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include "core/base/mem.h"
+#include "core/plugin/blame.h"
+#include "core/plugin/host.h"
+#include "core/server/certificates.h"
+#include "core/store/policy.h"
+#include "core/store/waiter.h"
+#include "plugins/monitoring/info.h"
+#include "plugins/monitoring/observe.h"
+
+struct store_sample {
+    struct partition_stats stats;
+    uint64_t max_bytes, max_items, n_partitions;
+    bool refuses_writes;
+};
+
+static struct store_sample sample_store(const struct store *store)
+{
+    struct store_sample sample = {0};
+
+    if (store == NULL) return sample;
+    store_stats(store, &sample.stats);
+    sample.max_bytes = store_max_memory(store);
+    sample.max_items = store_max_items(store);
+    sample.n_partitions = store_n_partitions(store);
+    sample.refuses_writes = !store_can_write(store);
+    return sample;
+}
+
+/* ---- the process ----------------------------------------------------------------------------- */
+
+static void server_facts(struct facts *f)
+{
+    const struct server *server = f->server;
+    const struct config *config = server->config;
+    uint64_t up_ms = server_uptime_ms(server);
+    struct utsname os = {.sysname = "unknown"};
+    struct rlimit files = {0};
+    char executable[1024] = "", policy[CONFIG_POLICY_BYTES];
+
+    getrlimit(RLIMIT_NOFILE, &files);
+    FACT(f, NULL, 1, GAUGE("loomcache_info", "Always 1; what this node is, as labels."),
+         LABELS("version,node,policy,storage", LOOM_VERSION, config->node.id,
+                config_policy(config, policy), config->storage.backend));
+    FACT(f, NULL, up_ms, .unit = FACT_MS,
+         GAUGE("loomcache_uptime_seconds", "Time since the node started."));
+    FACT(f, NULL, server->started_ms, .unit = FACT_MS,
+         GAUGE("process_start_time_seconds", "When the node started, in unix time."));
+    FACT(f, NULL, files.rlim_cur, GAUGE("process_max_fds", "Limit on open files."));
+    if (f->info == NULL) return;
+    uname(&os);
+    uv_exepath(executable, &(size_t){sizeof executable});
+    facts_line(f, "redis_version:" SERVER_REDIS_VERSION);
+    facts_line(f, "server_name:loomcache");
+    facts_line(f, "loomcache_version:%s", LOOM_VERSION);
+    facts_line(f, "redis_mode:%s", server->cluster != NULL ? "cluster" : "standalone");
+    facts_line(f, "os:%s %s %s", os.sysname, os.release, os.machine);
+    FACT(f, "arch_bits", 8 * sizeof(void *));
+    facts_line(f, "monotonic_clock:POSIX clock_gettime");
+    facts_line(f, "multiplexing_api:libuv %s", uv_version_string());
+    facts_line(f, "gcc_version:%d.%d.%d", __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__);
+    FACT(f, "process_id", getpid());
+    facts_line(f, "run_id:%s", server->run_id);
+    FACT(f, "tcp_port", config->server.enabled ? config_client_port(config) : 0);
+    FACT(f, "server_time_usec", clock_unix_us());
+    FACT(f, "uptime_in_seconds", up_ms / 1000);
+    FACT(f, "uptime_in_days", up_ms / 1000 / 86400);
+    FACT(f, "hz", info_hz(server));
+    FACT(f, "configured_hz", info_hz(server));
+    facts_line(f, "executable:%s", executable);
+    facts_line(f, "config_file:%s", config_file(config) ? config_file(config) : "");
+    FACT(f, "io_threads_active", server->n_loops > 1);
+}
+
+static double seconds_of(struct timeval t) { return (double)t.tv_sec + (double)t.tv_usec / 1e6; }
+
+static void cpu_facts(struct facts *f)
+{
+    struct rusage self = {0}, children = {0};
+
+    getrusage(RUSAGE_SELF, &self);
+    getrusage(RUSAGE_CHILDREN, &children);
+    facts_line(f, "used_cpu_sys:%f", seconds_of(self.ru_stime));
+    facts_line(f, "used_cpu_user:%f", seconds_of(self.ru_utime));
+    facts_line(f, "used_cpu_sys_children:%f", seconds_of(children.ru_stime));
+    facts_line(f, "used_cpu_user_children:%f", seconds_of(children.ru_utime));
+    FACT(f, NULL, seconds_of(self.ru_stime) + seconds_of(self.ru_utime),
+         COUNTER("process_cpu_seconds_total", "User and system time of the process."));
+}
+
+static void memory_facts(struct facts *f)
+{
+    uint64_t pages = (uint64_t)sysconf(_SC_PHYS_PAGES), page = (uint64_t)sysconf(_SC_PAGESIZE);
+    const struct info_memory m = info_memory(f->server);
+    uint64_t beyond_start = m.used > m.startup ? m.used - m.startup : 0;
+    const char *version;
+
+    FACT(f, "used_memory", m.used, .unit = FACT_SIZE);
+    FACT(f, "used_memory_rss", m.rss, .unit = FACT_SIZE,
+         GAUGE("loomcache_rss_bytes", "Resident memory of the process."));
+    FACT(f, "used_memory_peak", m.peak, .unit = FACT_SIZE);
+    facts_line(f, "used_memory_peak_perc:%.2f%%", 100 * info_ratio(m.used, m.peak));
+    FACT(f, "used_memory_overhead", m.used - m.dataset);
+    FACT(f, "used_memory_startup", m.startup);
+    FACT(f, "used_memory_dataset", m.dataset);
+    facts_line(f, "used_memory_dataset_perc:%.2f%%",
+               m.dataset < beyond_start ? 100 * info_ratio(m.dataset, beyond_start) : 100.0);
+    FACT(f, "allocator_allocated", m.used);
+    FACT(f, "allocator_active", m.active);
+    FACT(f, "allocator_resident", m.rss);
+    FACT(f, "total_system_memory", pages * page, .unit = FACT_SIZE);
+    FACT(f, "maxmemory", sample_store(f->server->store).max_bytes, .unit = FACT_SIZE,
+         GAUGE("loomcache_max_bytes", "storage.max_memory; 0: no limit."));
+    facts_line(f, "maxmemory_policy:%s",
+               config_redis_policy(f->server->config, (char[CONFIG_POLICY_BYTES]){0}));
+    facts_line(f, "allocator_frag_ratio:%.2f", info_ratio(m.arena_spans, m.arena_used));
+    FACT(f, "allocator_frag_bytes", m.active - m.used);
+    facts_line(f, "mem_fragmentation_ratio:%.2f", info_ratio(m.rss, m.used));
+    FACT(f, "mem_fragmentation_bytes", (int64_t)(m.rss - m.used));
+    FACT(f, "mem_not_counted_for_evict", m.used - m.dataset);
+    facts_zeros(f, "mem_replication_backlog mem_clients_slaves");
+    FACT(f, "mem_clients_normal", m.clients);
+    facts_zeros(f, "mem_cluster_links mem_aof_buffer");
+    if (mallctl != NULL && mallctl("version", &version, &(size_t){sizeof version}, NULL, 0) == 0)
+        facts_line(f, "mem_allocator:jemalloc-%.*s", (int)strcspn(version, "-"), version);
+    else facts_line(f, "mem_allocator:libc");
+    facts_zeros(f, "active_defrag_running lazyfree_pending_objects");
+}
+
+/* ---- clients and their commands -------------------------------------------------------------- */
+
+static void client_facts(struct facts *f)
+{
+    uint32_t n = METRIC_READ(f->server->n_clients),
+             max = METRIC_READ(f->server->limits.max_clients);
+
+    FACT(f, "connected_clients", n, GAUGE("loomcache_connections", "Clients connected."));
+    facts_zeros(f, "cluster_connections");
+    FACT(f, "maxclients", max, GAUGE("loomcache_max_connections", "server.max_clients."));
+    FACT(f, "client_query_buffer_bytes", info_totals(f->server).query_buffer_bytes,
+         GAUGE("loomcache_query_buffer_bytes", "Held by unfinished commands."));
+    FACT(f, "blocked_clients", info_totals(f->server).n_blocked,
+         GAUGE("loomcache_blocked_clients", "Clients that wait in a blocking command."));
+    FACT(f, "total_blocking_keys", f->describing ? 0 : waiters_count_keys(f->server->store, false),
+         GAUGE("loomcache_blocking_keys", "Keys that blocked clients wait for."));
+    FACT(f, "total_blocking_keys_on_nokey",
+         f->describing ? 0 : waiters_count_keys(f->server->store, true),
+         GAUGE("loomcache_blocking_keys_on_removal", "Of those, keys whose removal ends a wait."));
+    facts_zeros(f, "clients_in_timeout_table");
+}
+
+#define NETWORK_BYTES                                                                              \
+    COUNTER("loomcache_network_bytes_total", "Bytes from (in) and to (out) clients.")
+
+static void stats_facts(struct facts *f)
+{
+    const struct server *server = f->server;
+    const struct partition_stats s = sample_store(server->store).stats;
+    const struct info_totals t = info_totals(server);
+    const struct info_rates rates = info_rates(server);
+    uint64_t received, rejected; /* since CONFIG RESETSTAT, which leaves their metrics alone */
+
+    info_connections(server, &received, &rejected);
+    FACT(f, "total_connections_received", received);
+    FACT(f, NULL, METRIC_READ(server->stats.connections_received),
+         COUNTER("loomcache_connections_received_total",
+                 "Client connections accepted by the listeners."));
+    FACT(f, "total_commands_processed", t.commands);
+    FACT(f, "instantaneous_ops_per_sec", rates.commands);
+    FACT(f, "total_net_input_bytes", t.bytes_in, NETWORK_BYTES, LABELS("direction", "in"));
+    FACT(f, "total_net_output_bytes", t.bytes_out, NETWORK_BYTES, LABELS("direction", "out"));
+    facts_zeros(f, "total_net_repl_input_bytes total_net_repl_output_bytes");
+    facts_line(f, "instantaneous_input_kbps:%.2f", (double)rates.bytes_in / 1024);
+    facts_line(f, "instantaneous_output_kbps:%.2f", (double)rates.bytes_out / 1024);
+    FACT(f, "rejected_connections", rejected);
+    FACT(f, NULL, METRIC_READ(server->stats.connections_rejected),
+         COUNTER("loomcache_connections_rejected_total",
+                 "Client connections refused: too many clients, or no file descriptors."));
+    facts_zeros(f, "sync_full sync_partial_ok sync_partial_err");
+    FACT(f, "expired_keys", s.expired,
+         COUNTER("loomcache_expired_total", "Keys removed because their time was up."));
+    FACT(f, "evicted_keys", s.evictions,
+         LABELS("policy", config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0})),
+         COUNTER("loomcache_evictions_total", "Keys evicted to make room."));
+    facts_zeros(f, "evicted_clients");
+    FACT(f, "keyspace_hits", s.hits,
+         COUNTER("loomcache_cache_hits_total", "Keys that a read has found."));
+    FACT(f, "keyspace_misses", s.misses,
+         COUNTER("loomcache_cache_misses_total", "Keys that a read has not found."));
+    FACT(f, NULL, s.inserts, COUNTER("loomcache_inserts_total", "New keys stored."));
+    FACT(f, NULL, s.overwrites,
+         COUNTER("loomcache_overwrites_total", "Values replaced by another one."));
+    FACT(f, NULL, s.deletes, COUNTER("loomcache_deletes_total", "Keys removed by a command."));
+    facts_zeros(f, "latest_fork_usec total_forks");
+    facts_zeros(f, "migrate_cached_sockets");
+    FACT(f, "total_error_replies", t.errors);
+    FACT(f, "client_output_buffer_limit_disconnections", t.output_overruns,
+         COUNTER("loomcache_output_overruns_total",
+                 "Clients cut because they read too slowly (server.output_buffer_max)."));
+}
+
+/* Only commands that a client has sent: a hundred others would be zeros for ever. */
+static void command_facts(struct facts *f)
+{
+    FACTS_EACH (f, i, command_count()) {
+        const char *name = f->describing ? "" : command_at(i)->name;
+        struct command_stats sum;
+
+        info_command(f->server, i, &sum, NULL);
+        if (!facts_if(f, sum.calls + sum.rejected + sum.failed > 0)) continue;
+        facts_line(f,
+                   "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64 ",usec_per_call=%.2f,"
+                   "rejected_calls=%" PRIu64 ",failed_calls=%" PRIu64,
+                   name, sum.calls, sum.ns / 1000, info_ratio(sum.ns, sum.calls) / 1000,
+                   sum.rejected, sum.failed);
+        FACT(f, NULL, sum.calls, LABELS("command", name),
+             COUNTER("loomcache_commands_total", "Commands run, by name."));
+        FACT(f, NULL, sum.failed, LABELS("command", name),
+             COUNTER("loomcache_command_failures_total",
+                     "Commands that ran and answered with an error."));
+        FACT(f, NULL, sum.rejected, LABELS("command", name),
+             COUNTER("loomcache_command_rejections_total",
+                     "Commands refused before they ran: wrong arguments, no authentication."));
+    }
+}
+
+static void duration_facts(struct facts *f)
+{
+    static const uint64_t bounds_ns[FACT_BOUNDS] = {500, 1e3,  2e3, 5e3, 1e4, 25e3,
+                                                    1e5, 25e4, 1e6, 1e7, 1e8, 1e9};
+
+    FACTS_EACH (f, i, command_count()) {
+        const char *name = f->describing ? "" : command_at(i)->name;
+        struct histogram ns = {0};
+        struct command_stats sum;
+
+        info_command(f->server, i, &sum, &ns);
+        if (!facts_if(f, ns.count > 0)) continue;
+        facts_line(f, "latency_percentiles_usec_%s:p50=%.3f,p99=%.3f,p99.9=%.3f", name,
+                   histogram_quantile(&ns, 0.5) / 1e3, histogram_quantile(&ns, 0.99) / 1e3,
+                   histogram_quantile(&ns, 0.999) / 1e3);
+        FACT(f, NULL, 0, .histogram = &ns, .bounds = bounds_ns, .unit = FACT_NS,
+             LABELS("command", name),
+             HISTOGRAM("loomcache_command_duration_seconds",
+                       "Time to run a command; short ones of one batch share its time."));
+    }
+}
+
+static void error_facts(struct facts *f)
+{
+    struct error_stats sum;
+
+    info_errors(f->server, &sum);
+    for (uint32_t i = 0; i < sum.n; i++)
+        facts_line(f, "errorstat_%s:count=%" PRIu64, sum.all[i].code, sum.all[i].count);
+}
+
+/* ---- the store ------------------------------------------------------------------------------- */
+
+static void keyspace_facts(struct facts *f)
+{
+    for (uint8_t db = 0; f->info != NULL && db < STORE_DBS; db++) {
+        uint64_t expiring, n = store_db_items(f->server->store, db, &expiring);
+
+        if (n > 0)
+            facts_line(f, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0", db, n, expiring);
+    }
+}
+
+#define ARENA_BYTES                                                                                \
+    GAUGE("loomcache_arena_bytes",                                                                 \
+          "Memory of entries: used by them, and taken from the system in spans to hold them.")
+
+static void loomcache_facts(struct facts *f)
+{
+    const struct server *server = f->server;
+    const struct store_sample store = sample_store(server->store);
+    const struct partition_stats *s = &store.stats;
+    const struct info_memory m = info_memory(server);
+    const struct info_totals t = info_totals(server);
+
+    facts_line(f, "node_id:%s", server->config->node.id);
+    facts_line(f, "eviction_policy:%s",
+               config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0}));
+    FACT(f, "eviction_swap_left", server->store != NULL ? store_swap_left(server->store) : 0,
+         GAUGE("loomcache_eviction_swap_left",
+               "Entries that the former eviction policy still has."));
+    FACT(f, "eviction_swap_lock_max_us",
+         server->store != NULL ? store_swap_step_max_ns(server->store) / 1000 : 0);
+    facts_line(f, "storage_backend:%s", server->config->storage.backend);
+    FACT(f, "io_threads", server->n_loops);
+    FACT(f, "partitions", store.n_partitions);
+    FACT(f, "items", s->n_items,
+         GAUGE("loomcache_items", "Keys stored, expired ones included until removed."));
+    FACT(f, "items_expiring", s->n_expiring,
+         GAUGE("loomcache_items_expiring", "Keys stored that have an expiry."));
+    FACT(f, "max_items", store.max_items,
+         GAUGE("loomcache_max_items", "storage.max_items; 0: no limit."));
+    FACT(f, "stored_bytes", s->used_bytes,
+         GAUGE("loomcache_used_bytes",
+               "Entries, large values and index, as the memory limit counts them."));
+    FACT(f, "arena_used_bytes", m.arena_used, ARENA_BYTES, LABELS("state", "used"));
+    FACT(f, "arena_span_bytes", m.arena_spans, ARENA_BYTES, LABELS("state", "span"));
+    FACT(f, "arena_fragmentation_ratio", m.arena_used ? info_ratio(m.arena_spans, m.arena_used) : 1,
+         .unit = FACT_RATIO);
+    FACT(f, "compressed_raw_bytes", s->raw_bytes,
+         GAUGE("loomcache_compressed_raw_bytes",
+               "Values that are kept compressed: their bytes before."));
+    FACT(f, "compressed_packed_bytes", s->packed_bytes,
+         GAUGE("loomcache_compressed_packed_bytes",
+               "Values that are kept compressed: their bytes after."));
+    FACT(
+        f, "compression_ratio", s->packed_bytes ? info_ratio(s->raw_bytes, s->packed_bytes) : 1,
+        .unit = FACT_RATIO,
+        GAUGE(
+            "loomcache_compression_ratio",
+            "Bytes before by bytes after, of values that are kept compressed; 1: there are none."));
+    FACT(f, "evict_fallbacks", s->evict_fallbacks,
+         COUNTER("loomcache_evict_fallback_total",
+                 "Evictions for which the policy had no victim, so that one was drawn at random."));
+    FACT(f, "oom_errors", s->oom,
+         COUNTER("loomcache_oom_total", "Writes refused for lack of room."));
+    FACT(f, "writes_refused", store.refuses_writes,
+         GAUGE("loomcache_writes_refused", "1 while the resident memory is over storage.rss_max."));
+    FACT(f, "protocol_errors", t.protocol_errors,
+         COUNTER("loomcache_protocol_errors_total",
+                 "Connections closed because of malformed requests."));
+    FACT(f, "idle_closed", t.idle_closed,
+         COUNTER("loomcache_connections_idle_closed_total",
+                 "Client connections closed after server.idle_timeout."));
+    FACT(f, "turn_max_usec", t.turn_max_ns, .unit = FACT_NS,
+         GAUGE("loomcache_loop_turn_max_seconds",
+               "Longest batch of commands or housekeeping step of any I/O thread."));
+    FACT(f, "lock_max_usec", s->lock_max_ns, .unit = FACT_NS,
+         GAUGE("loomcache_lock_hold_max_seconds",
+               "Longest time that housekeeping has held a partition's lock."));
+    FACT(f, "audit_events", METRIC_READ(server->stats.audit_events),
+         COUNTER("loomcache_audit_events_total",
+                 "Logins, refusals, changes of the configuration and administrative commands."));
+}
+
+/* Apart from the numbers, so that a probe adds nothing up and opens no file. */
+static void limit_problems(struct facts *f)
+{
+    const struct server *server = f->server;
+    uint32_t max = METRIC_READ(server->limits.max_clients);
+
+    if (server->store != NULL && !store_can_write(server->store))
+        facts_problem(
+            f, PROBLEM_WARNING,
+            "the resident memory is over storage.rss_max: writes that need memory are refused");
+    if (max > 0 && METRIC_READ(server->n_clients) >= max)
+        facts_problem(f, PROBLEM_WARNING,
+                      "all %u client connections (server.max_clients) are in use", max);
+}
+
+static void purpose_facts(struct facts *f)
+{
+    for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++) {
+        char field[48];
+
+        snprintf(field, sizeof field, "memory_%s", mem_purpose_name(i));
+        FACT(f, field, mem_used(i), LABELS("purpose", mem_purpose_name(i)),
+             GAUGE("loomcache_memory_bytes", "Memory beside the entries, by what it is for."));
+    }
+}
+
+/* ---- plugins --------------------------------------------------------------------------------- */
+
+/* The instances of a plugin have the same labels, so their values add up. */
+static void instance_facts(void *facts, const struct plugin_instance *instance)
+{
+    const char *kind = plugin_kind_name(instance->plugin->kind), *plugin = instance->plugin->name;
+    char name[160];
+
+    if (instance->env.quiet) return;
+    FACT(facts, NULL, METRIC_READ(instance->used_bytes), LABELS("kind,plugin", kind, plugin),
+         GAUGE("loomcache_plugin_memory_bytes", "Memory that a plugin's instances hold."));
+    FACT(facts, NULL, METRIC_READ(instance->n_faults), LABELS("kind,plugin", kind, plugin),
+         COUNTER("loomcache_plugin_faults_total",
+                 "Victims and replies of a plugin that were refused."));
+    for (uint32_t i = 0; i < plugin_instance_counters(instance); i++) {
+        const struct plugin_counter *counter = instance->counters[i];
+
+        uint64_t value = METRIC_READ(counter->value);
+
+        snprintf(name, sizeof name, "loomcache_plugin_%.64s_%s%s", plugin, counter->name,
+                 counter->is_gauge ? "" : "_total");
+        if (counter->is_gauge)
+            FACT(facts, NULL, value, LABELS("kind", kind), GAUGE(name, counter->help));
+        else FACT(facts, NULL, value, LABELS("kind", kind), COUNTER(name, counter->help));
+    }
+}
+
+static void slow_facts(void *facts, const struct plugin *plugin)
+{
+    if (plugin->kind == PLUGIN_STORAGE) return;
+    FACT(facts, NULL, METRIC_READ(blame_record(plugin)->n_slow),
+         LABELS("kind,plugin", plugin_kind_name(plugin->kind), plugin->name),
+         COUNTER("loomcache_plugin_slow_total",
+                 "Calls of a plugin that computed for longer than plugins.slow."));
+}
+
+static void plugin_facts(struct facts *f)
+{
+    static const struct plugin any = {.name = ""};
+
+    if (f->describing) {
+        instance_facts(f, &(struct plugin_instance){.plugin = &any});
+        slow_facts(f, &any);
+    } else if (f->metric != NULL) {
+        plugin_instances_each(f->server->config->registry, instance_facts, f);
+        blame_each(f->server->config->registry, slow_facts, f);
+    }
+}
+
+const struct fact_source observe_facts[] = {
+    {FACTS_SERVER, .state = server_facts},
+    {FACTS_LOOMCACHE, .state = loomcache_facts},
+    {FACTS_LOOMCACHE, .state = limit_problems, .health = true},
+    {FACTS_LOOMCACHE, .state = certificates_facts, .health = true},
+    {FACTS_LOOMCACHE, .state = purpose_facts},
+    {FACTS_LOOMCACHE, .state = plugin_facts},
+    {FACTS_CLIENTS, .state = client_facts},
+    {FACTS_MEMORY, .state = memory_facts},
+    {FACTS_STATS, .state = stats_facts},
+    {FACTS_CPU, .state = cpu_facts},
+    {FACTS_COMMANDSTATS, .state = command_facts},
+    {FACTS_ERRORSTATS, .state = error_facts},
+    {FACTS_LATENCYSTATS, .state = duration_facts},
+    {FACTS_KEYSPACE, .state = keyspace_facts},
+    {0},
+};

@@ -1,0 +1,546 @@
+/* httpd.c - see httpd.h.
+ *
+ *   READING --request, or 408--> WRITING --all sent--> LINGERING --the client has closed--> closed
+ *
+ * Each state has a deadline, which a byte now and then does not renew.  The answer is followed by a
+ * half-close, and what the client still sends is dropped: closing with bytes unread would reset the
+ * connection and could take the answer away from the client.
+ *
+ * Sockets are only polled by libuv, so nothing is in flight when one is closed.  Each object begins
+ * with its one handle, and is freed when that has closed.
+ */
+#include "plugins/monitoring/httpd.h"
+
+#include <netinet/tcp.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/plugin/slow.h"
+#include "core/protocol/http.h"
+#include "core/protocol/reply.h"
+#include "core/server/certificates.h"
+#include "core/server/listen.h"
+
+#define BACKLOG 4096                 /* a connection that finds the queue full loses a second */
+#define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
+#define SEAL_BYTES 65536u
+#define SWEEP_MS 50
+#define HANDSHAKES_NS UINT64_C(20000000) /* from sweep to sweep: this thread accepts clients, too */
+#define CROWD_CLIENTS 8
+#define TRIP_NS UINT64_C(1000000000)
+#define SHARED_NS UINT64_C(100000000)
+
+enum client_state { CLIENT_READING, CLIENT_WRITING, CLIENT_LINGERING };
+
+struct httpd_client {
+    uv_poll_t poll;
+    int fd;
+    struct httpd_listener *listener;
+    uint32_t slot; /* in the listener's clients */
+    enum client_state state;
+    uint64_t since_ns; /* in this state */
+    size_t in_bytes, sent_bytes;
+    struct tls_session *tls; /* NULL: plaintext, or not heard yet */
+    bool is_answered;        /* its ClientHello */
+    bool is_paused;          /* its ClientHello waits for the next sweep */
+    bool is_sealed;          /* the next piece of out is in its output */
+    struct reply out;
+    char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
+};
+
+struct httpd_listener {
+    uv_poll_t poll;
+    int fd;
+    struct httpd *httpd;
+    uint32_t bit; /* 1 << its slot in the httpd */
+    struct config_address address;
+    bool any; /* opened for "*", which is 0.0.0.0 without IPv6 */
+    uint32_t port, n_clients;
+    uint32_t n_burst; /* accepted in this turn of the loop; they may have left already */
+    struct httpd_client *clients[HTTPD_CLIENTS_MAX];
+};
+
+struct httpd_page {
+    struct httpd_page *next;
+    struct httpd_route route; /* its bind and path are not kept */
+    char path[HTTPD_PATH_MAX];
+    uint32_t listeners; /* their bits */
+    struct reply body;  /* the last rendering, kept only for a crowd */
+    int status;
+    uint64_t shared_until_ns;
+};
+
+struct httpd {
+    uv_timer_t sweep; /* runs while there are clients, or a listener has paused */
+    struct httpd_settings settings;
+    struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* NULL: free */
+    struct httpd_page *pages;
+    struct httpd_stats stats;
+    uint64_t handshakes_ns; /* since the last sweep */
+};
+
+static void httpd_free_handle(uv_handle_t *handle) { mem_free(MEM_OTHER, handle); }
+
+/* An object of that size whose handle polls fd.  NULL: no memory, and fd is closed. */
+static void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes)
+{
+    uv_poll_t *poll = mem_zalloc(MEM_OTHER, bytes);
+
+    if (poll != NULL && uv_poll_init(httpd->settings.uv, poll, fd) == 0) return poll;
+    mem_free(MEM_OTHER, poll);
+    close(fd);
+    return NULL;
+}
+
+/* ---- pages ----------------------------------------------------------------------------------- */
+
+static struct httpd_page *page_find(const struct httpd_listener *listener, struct slice path)
+{
+    for (struct httpd_page *page = listener->httpd->pages; page != NULL; page = page->next)
+        if ((page->listeners & listener->bit) && slice_equal_text(path, page->path)) return page;
+    return NULL;
+}
+
+/* A crowd shares one rendering for a moment: the metrics take milliseconds, on the thread that also
+ * accepts clients and answers probes.  false: there is no body to send. */
+static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
+{
+    if (uv_hrtime() >= page->shared_until_ns) {
+        bool crowd = listener->n_clients >= CROWD_CLIENTS || listener->n_burst >= CROWD_CLIENTS;
+        struct loom_sink sink = {reply_sink_write, &page->body};
+
+        reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
+        SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
+        page->shared_until_ns = crowd ? uv_hrtime() + SHARED_NS : 0;
+    }
+    if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;
+    LOG_WARN("httpd", "%s could not be rendered: %s", page->path,
+             page->body.failed ? "no memory, or the body is too large" : "the exporter says so");
+    return false;
+}
+
+/* ---- clients --------------------------------------------------------------------------------- */
+
+static void client_close(struct httpd_client *client)
+{
+    struct httpd_listener *listener = client->listener;
+
+    listener->clients[client->slot] = listener->clients[--listener->n_clients];
+    listener->clients[client->slot]->slot = client->slot;
+    listener->httpd->stats.n_clients--;
+    reply_free(&client->out);
+    tls_session_close(client->tls);
+    uv_close((uv_handle_t *)&client->poll, httpd_free_handle);
+    close(client->fd);
+}
+
+static void client_on_ready(uv_poll_t *poll, int status, int events);
+
+static void client_enter(struct httpd_client *client, enum client_state state)
+{
+    client->state = state;
+    client->since_ns = uv_hrtime();
+    uv_poll_start(&client->poll, state == CLIENT_WRITING ? UV_WRITABLE : UV_READABLE,
+                  client_on_ready);
+}
+
+/* As send(), of what is left of the answer.  With TLS a piece counts when all of it has left. */
+static ssize_t client_send(struct httpd_client *client)
+{
+    const char *at = client->out.at + client->sent_bytes;
+    size_t left = client->out.bytes - client->sent_bytes, n = left < SEAL_BYTES ? left : SEAL_BYTES;
+
+    if (client->tls == NULL) return send(client->fd, at, left, MSG_NOSIGNAL);
+    if (!client->is_sealed && tls_write(client->tls, at, n)) {
+        if (n == left) tls_end(client->tls);
+        client->is_sealed = true;
+    }
+    errno = client->is_sealed ? tls_send(client->tls, client->fd) : EPROTO;
+    client->is_sealed = tls_output(client->tls).bytes > 0;
+    return errno != 0 ? -1 : client->is_sealed ? 0 : (ssize_t)n;
+}
+
+/* This and the next ones return false when the client is to be closed. */
+static bool client_write(struct httpd_client *client)
+{
+    ssize_t n = client_send(client);
+
+    if (n < 0) return errno == EAGAIN || errno == EINTR;
+    client->sent_bytes += (size_t)n;
+    if (client->sent_bytes < client->out.bytes) return true;
+    reply_free(&client->out);
+    client_enter(client, CLIENT_LINGERING);
+    return shutdown(client->fd, SHUT_WR) == 0;
+}
+
+/* With the page if status is HTTP_OK, else with the status and its name. */
+static bool client_answer(struct httpd_client *client, int status, struct http_request request)
+{
+    struct httpd_page *page = status == HTTP_OK ? page_find(client->listener, request.path) : NULL;
+    const char *type = "text/plain; charset=utf-8";
+    char head[HTTP_HEAD_BYTES], name[64];
+    struct slice body;
+
+    if (page != NULL && page_render(page, client->listener)) {
+        status = page->status;
+        type = page->route.content_type;
+        body = slice_of(page->body.at, page->body.bytes);
+    } else {
+        if (status == HTTP_OK) status = page != NULL ? 500 : 404;
+        snprintf(name, sizeof name, "%d %s\n", status, http_reason(status));
+        body = slice_of_text(name);
+    }
+    size_t head_bytes = http_head(head, status, type, body.bytes);
+
+    reply_raw(&client->out, head, head_bytes);
+    if (!request.head && body.bytes > 0) reply_raw(&client->out, body.at, body.bytes);
+    if (page != NULL && page->shared_until_ns == 0) reply_free(&page->body);
+    client->listener->httpd->stats.requests++;
+    client_enter(client, CLIENT_WRITING);
+    return !client->out.failed && client_write(client);
+}
+
+static bool client_refuse(const struct httpd_client *client, const char *why)
+{
+    struct sockaddr_storage from = {0};
+    socklen_t bytes = sizeof from;
+    char text[64] = "";
+
+    if (getpeername(client->fd, (struct sockaddr *)&from, &bytes) == 0)
+        uv_ip_name((struct sockaddr *)&from, text, sizeof text);
+    certificates_refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text, why);
+    return false;
+}
+
+static bool client_read_sealed(struct httpd_client *client)
+{
+    struct http_request request = {0};
+    char input[TLS_RECORD_BYTES];
+    struct httpd *httpd = client->listener->httpd;
+    bool was_established = tls_is_established(client->tls);
+    uint64_t began_ns = uv_hrtime();
+
+    client->is_paused = !client->is_answered && httpd->handshakes_ns >= HANDSHAKES_NS;
+    if (client->is_paused) return uv_poll_stop(&client->poll) == 0;
+    ssize_t n = recv(client->fd, input, sizeof input, 0);
+
+    if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+    tls_feed(client->tls, slice_of(input, (size_t)n));
+    n = tls_read(client->tls, client->in + client->in_bytes, sizeof client->in - client->in_bytes);
+    tls_feed(client->tls, (struct slice){0}); /* what is left is beyond the largest request */
+    if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
+    client->is_answered |= tls_output(client->tls).bytes > 0;
+    if (tls_send(client->tls, client->fd) != 0) return false;
+    if (!tls_is_established(client->tls) && n != TLS_MORE)
+        return client_refuse(client, tls_failure(client->tls));
+    if (!was_established && tls_is_established(client->tls))
+        certificates_accepted(httpd->settings.certificates, TLS_FOR_HTTP);
+    /* A handshake fits into a fresh socket's buffer. */
+    if (n <= 0) return n == TLS_MORE && tls_output(client->tls).bytes == 0;
+    client->in_bytes += (size_t)n;
+    int status = http_parse(slice_of(client->in, client->in_bytes), &request);
+
+    return status == HTTP_MORE || client_answer(client, status, request);
+}
+
+static bool client_read_plain(struct httpd_client *client)
+{
+    size_t kept = client->state == CLIENT_READING ? client->in_bytes : 0;
+    ssize_t n = recv(client->fd, client->in + kept, sizeof client->in - kept, 0);
+    struct http_request request = {0};
+
+    if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+    client->in_bytes += (size_t)n;
+    if (client->state == CLIENT_LINGERING) return client->in_bytes <= INPUT_MAX_BYTES;
+    int status = http_parse(slice_of(client->in, client->in_bytes), &request);
+
+    return status == HTTP_MORE || client_answer(client, status, request);
+}
+
+static bool client_read(struct httpd_client *client)
+{
+    struct certificates *certificates = client->listener->httpd->settings.certificates;
+    enum tls_mode mode = certificates_mode(certificates, TLS_FOR_HTTP);
+    char first[3];
+
+    if (client->state != CLIENT_READING) return client_read_plain(client); /* it is dropped */
+    if (client->tls != NULL) return client_read_sealed(client);
+    if (mode == TLS_OFF || client->in_bytes > 0) return client_read_plain(client);
+    ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
+
+    if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+    if (tls_is_opening(slice_of(first, (size_t)n))) {
+        client->tls = certificates_session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
+        return client->tls != NULL && client_read_sealed(client);
+    }
+    if (mode == TLS_EITHER) return client_read_plain(client);
+    return client_refuse(client, "the client speaks no TLS, and this port nothing else");
+}
+
+static void client_on_ready(uv_poll_t *poll, int status, int events)
+{
+    struct httpd_client *client = (struct httpd_client *)poll;
+
+    (void)events;
+    if (status != 0 ||
+        !(client->state == CLIENT_WRITING ? client_write(client) : client_read(client)))
+        client_close(client);
+}
+
+static void client_check_deadline(struct httpd_client *client, struct httpd *httpd)
+{
+    const uint32_t limits_ms[] = {[CLIENT_READING] = httpd->settings.request_ms,
+                                  [CLIENT_WRITING] = httpd->settings.write_ms,
+                                  [CLIENT_LINGERING] = httpd->settings.linger_ms};
+    bool half_open = client->state == CLIENT_READING && client->in_bytes > 0;
+
+    if (client->is_paused) uv_poll_start(&client->poll, UV_READABLE, client_on_ready);
+    if ((uv_hrtime() - client->since_ns) / 1000000 < limits_ms[client->state]) return;
+    if (half_open || client->state == CLIENT_WRITING) httpd->stats.timeouts++;
+    if (!half_open || !client_answer(client, 408, (struct http_request){0})) client_close(client);
+}
+
+/* A probe by TLS needs a second round trip, and must outlast a crowd that only connects. */
+static uint64_t client_rank_ns(const struct httpd_client *client)
+{
+    return client->since_ns +
+           (client->state == CLIENT_READING && client->is_answered ? TRIP_NS : 0);
+}
+
+/* Where places have run out, in that of the client that has been in its state for longest. */
+static void client_open(struct httpd_listener *listener, int fd)
+{
+    struct httpd *httpd = listener->httpd;
+    struct httpd_client *client = httpd_adopt(httpd, fd, sizeof *client);
+
+    if (client == NULL) return;
+    if (listener->n_clients == httpd->settings.clients_max) {
+        struct httpd_client *slowest = listener->clients[0];
+        for (uint32_t i = 1; i < listener->n_clients; i++)
+            if (client_rank_ns(listener->clients[i]) < client_rank_ns(slowest))
+                slowest = listener->clients[i];
+        httpd->stats.displaced++;
+        client_close(slowest);
+    }
+    client->fd = fd;
+    client->listener = listener;
+    client->slot = listener->n_clients++;
+    listener->clients[client->slot] = client;
+    httpd->stats.n_clients++;
+    client_enter(client, CLIENT_READING);
+    /* Now: a queue of others may take its place before the loop comes back to it. */
+    if (!client_read(client)) client_close(client);
+}
+
+/* ---- listeners ------------------------------------------------------------------------------- */
+
+static void httpd_sweep(uv_timer_t *timer);
+
+static void listener_on_ready(uv_poll_t *poll, int status, int events)
+{
+    struct httpd_listener *listener = (struct httpd_listener *)poll;
+    uv_timer_t *sweep = &listener->httpd->sweep;
+    int fd = 0;
+
+    (void)status, (void)events;
+    while (fd >= 0 && listener->n_burst++ < HTTPD_CLIENTS_MAX) {
+        /* cppcheck-suppress nullPointer ; accept4() takes NULL for "no address wanted" */
+        fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (fd >= 0) client_open(listener, fd);
+    }
+    listener->n_burst = 0;
+    /* Out of descriptors or memory: connections wait in the kernel until the next sweep. */
+    if (fd < 0 && errno != EAGAIN && errno != ECONNABORTED) uv_poll_stop(poll);
+    if (!uv_is_active((uv_handle_t *)sweep)) uv_timer_start(sweep, httpd_sweep, SWEEP_MS, SWEEP_MS);
+}
+
+static void httpd_sweep(uv_timer_t *timer)
+{
+    struct httpd *httpd = (struct httpd *)timer;
+
+    httpd->handshakes_ns = 0;
+    for (size_t i = 0; i < HTTPD_LISTENERS_MAX; i++) {
+        struct httpd_listener *listener = httpd->listeners[i];
+        if (listener == NULL) continue;
+        for (uint32_t j = listener->n_clients; j-- > 0;)
+            client_check_deadline(listener->clients[j], httpd);
+        uv_poll_start(&listener->poll, UV_READABLE, listener_on_ready);
+    }
+    if (httpd->stats.n_clients == 0) uv_timer_stop(timer);
+}
+
+/* The listener of an address, opened if there is none yet.  0 with *ret untouched: this machine has
+ * no such loopback address, which is no failure as long as it has another one of the list. */
+static int listener_get(struct httpd *httpd, const struct config_address *address, uint32_t port,
+                        struct httpd_listener **ret, struct error *error)
+{
+    struct config_address bound = *address;
+    struct httpd_listener *listener;
+    int fd, slot = -1, seconds = 1;
+
+    for (int i = 0; i < HTTPD_LISTENERS_MAX; i++) {
+        listener = httpd->listeners[i];
+        if (listener == NULL) {
+            slot = i;
+        } else if (listener->port == port && (strcmp(listener->address.text, address->text) == 0 ||
+                                              (address->dual && listener->any))) {
+            *ret = listener;
+            return 0;
+        }
+    }
+    if (slot < 0)
+        return error_set(error, LOOM_E_LIMIT, "more than %d HTTP listeners", HTTPD_LISTENERS_MAX);
+    fd = listen_on(&bound, port, BACKLOG);
+    if (fd < 0 && address->loopback && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return 0;
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", bound.text, port,
+                         uv_strerror(-errno),
+                         errno == EADDRINUSE
+                             ? "; stop the other program, or choose another port (0: none)"
+                             : "");
+    /* The kernel keeps a connection until its first bytes have come, for a second: so a probe
+     * cannot lose its place between connecting and asking, however many others connect. */
+    setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
+    listener = httpd_adopt(httpd, fd, sizeof *listener);
+    if (listener == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for an HTTP listener");
+    listener->fd = fd;
+    listener->httpd = httpd;
+    listener->bit = 1u << slot;
+    listener->address = bound;
+    listener->any = address->dual;
+    listener->port = port;
+    uv_poll_start(&listener->poll, UV_READABLE, listener_on_ready);
+    httpd->stats.n_listeners++;
+    *ret = httpd->listeners[slot] = listener;
+    return 0;
+}
+
+static void httpd_close_unused(struct httpd *httpd)
+{
+    uint32_t used = 0;
+
+    for (const struct httpd_page *page = httpd->pages; page; page = page->next)
+        used |= page->listeners;
+    for (size_t i = 0; i < HTTPD_LISTENERS_MAX; i++) {
+        struct httpd_listener *listener = httpd->listeners[i];
+        if (listener == NULL || (used & listener->bit)) continue;
+        while (listener->n_clients > 0) client_close(listener->clients[0]);
+        uv_close((uv_handle_t *)&listener->poll, httpd_free_handle);
+        close(listener->fd);
+        httpd->listeners[i] = NULL;
+        httpd->stats.n_listeners--;
+    }
+}
+
+/* ---- routes ---------------------------------------------------------------------------------- */
+
+static int check_route(const struct httpd *httpd, const struct httpd_route *route,
+                       struct error *error)
+{
+    size_t n_path = strlen(route->path);
+
+    if (route->path[0] != '/' || n_path >= HTTPD_PATH_MAX || strpbrk(route->path, " ?#\r\n\t"))
+        return error_set(error, LOOM_E_CONFIG,
+                         "the path \"%.40s\" cannot be served: expected /, then at most %d "
+                         "letters, no blanks, no ? and #",
+                         route->path, HTTPD_PATH_MAX - 2);
+    if (strlen(route->content_type) > 128 || strpbrk(route->content_type, "\r\n"))
+        return error_set(error, LOOM_E_CONFIG, "the content type of %s is not acceptable",
+                         route->path);
+    if (route->port > 65535)
+        return error_set(error, LOOM_E_CONFIG, "there is no port %u", route->port);
+    if (!httpd->settings.allow_open && config_is_remote(route->bind))
+        return error_set(error, LOOM_E_CONFIG,
+                         "bind = %.100s would show %s port %u to other machines, and "
+                         "no password is set: set server.requirepass, or server.allow_open = "
+                         "true if that network is trusted",
+                         route->bind, route->path, route->port);
+    return 0;
+}
+
+static int page_attach(struct httpd_page *page, const struct httpd_listener *listener,
+                       struct error *error)
+{
+    uint32_t n = 0;
+
+    if (page_find(listener, slice_of_text(page->path)) != NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "%s on %s port %u is served already: choose another port or path",
+                         page->path, listener->address.text, listener->port);
+    for (const struct httpd_page *other = listener->httpd->pages; other; other = other->next)
+        n += (other->listeners & listener->bit) != 0;
+    if (n == HTTPD_ROUTES_MAX)
+        return error_set(error, LOOM_E_LIMIT, "more than %u paths on %s port %u", n,
+                         listener->address.text, listener->port);
+    page->listeners |= listener->bit;
+    return 0;
+}
+
+int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct error *error)
+{
+    struct config_address all[CONFIG_ADDRESSES_MAX];
+    struct httpd_page *page;
+    int n, rc;
+
+    if (route->port == 0) return 0;
+    n = config_addresses(route->bind, all, CONFIG_ADDRESSES_MAX, error);
+    if (n < 0) return error_wrap(error, "bind = %.100s", route->bind);
+    page = mem_alloc(MEM_OTHER, sizeof *page);
+    if (page == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to serve %s", route->path);
+    *page = (struct httpd_page){.next = httpd->pages, .route = *route};
+    snprintf(page->path, sizeof page->path, "%s", route->path);
+    rc = check_route(httpd, route, error);
+    for (int i = 0; i < n && rc == 0; i++) {
+        struct httpd_listener *listener = NULL;
+        rc = listener_get(httpd, &all[i], route->port, &listener, error);
+        if (listener != NULL) rc = page_attach(page, listener, error);
+    }
+    if (rc == 0 && page->listeners == 0)
+        rc = error_set(error, LOOM_E_IO, "this machine has none of the addresses of bind = %.100s",
+                       route->bind);
+    if (rc != 0) {
+        mem_free(MEM_OTHER, page);
+        httpd_close_unused(httpd);
+        return rc;
+    }
+    httpd->pages = page;
+    LOG_INFO("httpd", "serving %s on %s port %u", route->path, route->bind, route->port);
+    return 0;
+}
+
+void httpd_forget(struct httpd *httpd, const void *owner)
+{
+    for (struct httpd_page **at = &httpd->pages, *page; (page = *at) != NULL;) {
+        if (page->route.owner != owner) {
+            at = &page->next;
+            continue;
+        }
+        *at = page->next;
+        reply_free(&page->body);
+        mem_free(MEM_OTHER, page);
+    }
+    httpd_close_unused(httpd);
+}
+
+int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct error *error)
+{
+    struct httpd *httpd = mem_zalloc(MEM_OTHER, sizeof *httpd);
+
+    LOOM_ASSERT(settings->clients_max > 0 && settings->clients_max <= HTTPD_CLIENTS_MAX);
+    if (httpd == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the HTTP server");
+    httpd->settings = *settings;
+    uv_timer_init(settings->uv, &httpd->sweep);
+    *ret = httpd;
+    return 0;
+}
+
+void httpd_close(struct httpd *httpd)
+{
+    if (httpd == NULL) return;
+    while (httpd->pages != NULL) httpd_forget(httpd, httpd->pages->route.owner);
+    uv_close((uv_handle_t *)&httpd->sweep, httpd_free_handle);
+}
+
+void httpd_stats(const struct httpd *httpd, struct httpd_stats *ret) { *ret = httpd->stats; }

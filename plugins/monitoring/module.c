@@ -1,0 +1,230 @@
+/* module.c - what the module "observe" hands to the server. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/plugin/slow.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/conn.h"
+#include "core/server/plugins.h"
+#include "plugins/monitoring/health.h"
+#include "plugins/monitoring/info.h"
+#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/options.h"
+
+/* ---- what was slow --------------------------------------------------------------------------- */
+
+static void on_slow_command(const struct call *call, uint64_t ns)
+{
+    struct events *events = &observe_of(server_of(call))->events;
+    char peer[64] = "";
+
+    events_add_spike(events, "command", ns, clock_unix_ms());
+    if (call->command == NULL) return;
+    if (!call->detached) conn_peer(conn_of(call->session), peer, sizeof peer);
+    events_add_command(events, call, ns, peer, call->detached ? NULL : call->session->name);
+}
+
+static void on_keys_expired(struct server *server, uint64_t ns)
+{
+    events_add_spike(&observe_of(server)->events, "expire-cycle", ns, clock_unix_ms());
+}
+
+/* ---- HTTP: health, and the pages of plugins -------------------------------------------------- */
+
+static int health_body(void *arg, const struct loom_sink *out)
+{
+    const struct health_page *page = arg;
+
+    return health_render(page->server, slice_of_text(page->path), out);
+}
+
+static int open_health(struct server *server, struct error *error)
+{
+    static const char *const health_paths[HEALTH_PATHS] = {"/health", "/livez", "/readyz"};
+    struct observe *observe = observe_of(server);
+    const struct config *config = server->config;
+    int rc = 0;
+
+    for (size_t i = 0; i < HEALTH_PATHS && rc == 0; i++) {
+        observe->pages[i] = (struct health_page){server, health_paths[i]};
+        rc = httpd_serve(observe->httpd,
+                         &(struct httpd_route){.bind = observe_config(config)->health.bind,
+                                               .port = observe_config(config)->health.port,
+                                               .path = health_paths[i],
+                                               .content_type = HEALTH_CONTENT_TYPE,
+                                               .body = health_body,
+                                               .arg = &observe->pages[i],
+                                               .owner = observe},
+                         error);
+    }
+    return rc == 0 ? 0 : error_wrap(error, "[health]");
+}
+
+static int host_serve(const struct loom_host *host, const char *bind, uint32_t port,
+                      const char *path, const char *content_type,
+                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+{
+    const struct host_services *services = plugin_host_arg(host);
+    const struct httpd_route route = {.bind = bind,
+                                      .port = port,
+                                      .path = path,
+                                      .content_type = content_type,
+                                      .body = body,
+                                      .arg = arg,
+                                      .owner = services};
+    struct error error;
+    int rc = httpd_serve(observe_of(services->server)->httpd, &route, &error);
+
+    return rc == 0 ? 0 : host->fail(host, rc, NULL, "%s", error.text);
+}
+
+static const void *http_extension(const char *id)
+{
+    static const struct loom_http http = {.struct_size = sizeof http, .serve = host_serve};
+
+    return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
+}
+
+static void on_plugin_closed(struct server *server, const void *services)
+{
+    httpd_forget(observe_of(server)->httpd, services);
+}
+
+/* ---- exporters ------------------------------------------------------------------------------- */
+
+static const struct loom_metric *const *sample_for_exporter(void *server, size_t *ret_n)
+{
+    return metrics_sample(&observe_of(server)->metrics, server, ret_n);
+}
+
+#define EXPORTER_PLACES (2 * CONFIG_EXPORTERS_MAX)
+
+/* find_exporter - plugin NULL: an empty place. */
+static struct host_services *find_exporter(struct server *server, const struct plugin *plugin)
+{
+    struct host_services *all = observe_of(server)->exporters;
+
+    for (size_t i = 0; i < EXPORTER_PLACES; i++)
+        if ((all[i].instance != NULL ? all[i].instance->plugin : NULL) == plugin) return &all[i];
+    return NULL;
+}
+
+static int open_exporter(struct server *server, const struct plugin *plugin, struct error *error)
+{
+    struct host_services *exporter = find_exporter(server, NULL);
+    const struct loom_exporter_ops *ops = plugin->ops;
+    int rc = host_services_open(exporter, server, plugin, error);
+
+    if (rc != 0) return rc;
+    struct plugin_instance *instance = exporter->instance;
+
+    SLOW_CALL(rc = ops->init(instance->self, &instance->host, &observe_of(server)->source));
+    return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
+}
+
+/* keep_exporters - all but these end. */
+static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
+{
+    for (size_t i = EXPORTER_PLACES, k; i-- > 0;) {
+        struct host_services *exporter = &observe_of(server)->exporters[i];
+
+        if (exporter->instance == NULL) continue;
+        for (k = 0; k < n && kept[k] != exporter->instance->plugin;) k++;
+        if (k < n) host_services_update(exporter);
+        else host_services_close(exporter);
+    }
+}
+
+static void close_exporters(struct server *server) { keep_exporters(server, NULL, 0); }
+
+/* swap_exporters - new ones start beside the old; where one does not, all stays as it was. */
+static void swap_exporters(struct server *server)
+{
+    const struct plugin *old[EXPORTER_PLACES], *wanted[CONFIG_EXPORTERS_MAX];
+    char names[EXPORTER_PLACES * OPTION_KEY_MAX] = "";
+    size_t n_old = 0, bytes = 0;
+    struct error error;
+    int rc = 0;
+
+    for (size_t i = 0; i < EXPORTER_PLACES; i++) {
+        struct host_services *exporter = &observe_of(server)->exporters[i];
+
+        if (exporter->instance != NULL && host_services_is_stale(exporter))
+            host_services_close(exporter);
+        const struct plugin_instance *instance = exporter->instance;
+
+        if (instance == NULL) continue;
+        old[n_old++] = instance->plugin;
+        bytes +=
+            (size_t)sprintf(names + bytes, "%s%s", bytes > 0 ? "," : "", instance->plugin->name);
+    }
+    config_lock(server->config);
+    size_t n = server->config->n_exporters;
+
+    memcpy(wanted, server->config->exporter_plugins, sizeof wanted);
+    config_unlock(server->config);
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        if (find_exporter(server, wanted[i]) == NULL) rc = open_exporter(server, wanted[i], &error);
+    keep_exporters(server, rc == 0 ? wanted : old, rc == 0 ? n : n_old);
+    if (rc != 0) plugins_take_back(server, "exporter.plugins", names, &error);
+}
+
+/* ---- the module ------------------------------------------------------------------------------ */
+
+static int observe_open(struct server *server, struct error *error)
+{
+    struct observe *observe = observe_of(server);
+    struct httpd_settings settings = HTTPD_SETTINGS;
+
+    observe->events = (struct events)EVENTS_OFF;
+    observe->source =
+        (struct loom_metrics_source){sizeof observe->source, sample_for_exporter, server};
+    settings.uv = &server->uv;
+    settings.certificates = server->certificates;
+    settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
+    return httpd_open(&settings, &observe->httpd, error);
+}
+
+static int observe_attach(struct server *server, struct error *error)
+{
+    int rc = open_health(server, error);
+
+    if (rc == 0) rc = observe_apply_thresholds(server, error);
+    for (size_t i = 0; rc == 0 && i < server->config->n_exporters; i++)
+        rc = open_exporter(server, server->config->exporter_plugins[i], error);
+    return rc;
+}
+
+static void observe_close(struct server *server)
+{
+    httpd_close(observe_of(server)->httpd);
+    metrics_free(&observe_of(server)->metrics);
+    events_free(&observe_of(server)->events);
+}
+
+static const struct command observe_commands[] = {
+    CMD_ROW("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
+            "Replies what the node says of itself, as lines of name:value in sections."),
+    CMD_CONTAINER("latency", cmd_rows_latency, "server", "2.8.13", "When the node was slow."),
+    CMD_CONTAINER("memory", cmd_rows_memory, "server", "4.0.0", "Where the memory is."),
+    CMD_CONTAINER("slowlog", cmd_rows_slowlog, "server", "2.2.12", "Commands that were slow."),
+    CMD_END,
+};
+
+const struct module observe_module = {
+    .name = "observe",
+    .options = &observe_options,
+    .state_bytes = sizeof(struct observe),
+    .commands = (const struct command *const[]){observe_commands, NULL},
+    .facts = observe_facts,
+    .start = {[MODULE_OPEN] = observe_open, [MODULE_ATTACH] = observe_attach},
+    .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = observe_close},
+    .tick = info_tick,
+    .keys_expired = on_keys_expired,
+    .slow_command = on_slow_command,
+    .reset_stats = info_reset,
+    .http_page = health_render,
+    .extension = http_extension,
+    .plugins_changed = swap_exporters,
+    .plugin_closed = on_plugin_closed,
+};

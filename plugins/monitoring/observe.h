@@ -1,0 +1,49 @@
+/* observe.h - what the files of this module share. */
+#ifndef PLUGINS_MONITORING_OBSERVE_H
+#define PLUGINS_MONITORING_OBSERVE_H
+
+#include "core/server/host_services.h"
+#include "core/server/module.h"
+#include "plugins/monitoring/events.h"
+#include "plugins/monitoring/httpd.h"
+#include "plugins/monitoring/info.h"
+#include "plugins/monitoring/metrics.h"
+
+#define HEALTH_PATHS 3
+
+struct health_page {
+    struct server *server;
+    const char *path;
+};
+
+struct observe {
+    struct events events;
+    struct info_history history;
+    struct httpd *httpd;
+    struct health_page pages[HEALTH_PATHS];
+    struct metrics metrics;
+    struct loom_metrics_source source; /* lent to the exporters until fini() */
+    struct host_services exporters[2 * CONFIG_EXPORTERS_MAX]; /* in a swap old and new; or empty */
+};
+
+extern const struct module observe_module;
+extern const struct fact_source observe_facts[];
+extern const struct command cmd_rows_latency[], cmd_rows_memory[], cmd_rows_slowlog[];
+
+static inline struct observe *observe_of(const struct server *server)
+{
+    return module_state(server, &observe_module);
+}
+
+/* observe_lock_events - for a command that reads them; it unlocks events->lock. */
+static inline struct events *observe_lock_events(const struct call *call)
+{
+    struct events *events = &observe_of(server_of(call))->events;
+
+    pthread_mutex_lock(&events->lock);
+    return events;
+}
+
+void info_run(struct call *call);
+
+#endif

@@ -1,0 +1,79 @@
+/* options.c - [health], and the thresholds of the slow log and the latency monitor. */
+#include "plugins/monitoring/options.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/server/server.h"
+#include "plugins/monitoring/observe.h"
+
+int observe_apply_thresholds(struct server *server, struct error *error)
+{
+    const struct observe_config *own = observe_config(server->config);
+    uint64_t ns = events_configure(&observe_of(server)->events, own->slowlog_threshold_us,
+                                   own->slowlog_len, own->latency_threshold_ms);
+
+    (void)error;
+    for (uint32_t i = 0; i < server->n_loops; i++)
+        METRIC_SET(server->loops[i]->executor.slow_ns, ns);
+    return 0;
+}
+
+static int check_health_port(const struct config *config, struct error *error)
+{
+    struct config_address mine[CONFIG_ADDRESSES_MAX], other[CONFIG_ADDRESSES_MAX];
+    uint32_t port = observe_config(config)->health.port;
+    int n, m;
+
+    if (!config->server.enabled || port == 0 || port != config->server.port) return 0;
+    n = config_addresses(config->server.bind, mine, CONFIG_ADDRESSES_MAX, error);
+    m = config_addresses(observe_config(config)->health.bind, other, CONFIG_ADDRESSES_MAX, error);
+    for (int i = 0; i < n; i++)
+        for (int j = 0; j < m; j++)
+            if (mine[i].dual || other[j].dual || strcmp(mine[i].text, other[j].text) == 0)
+                return error_set(error, LOOM_E_CONFIG,
+                                 "[server] port and [health] port are both %u on %s: change one, "
+                                 "or set the health port to 0 (the client port answers GET /health "
+                                 "too)",
+                                 config->server.port, mine[i].text);
+    return 0;
+}
+
+static int set_microseconds(const char *value, struct config_translation *ret, struct error *error)
+{
+    uint64_t n;
+
+    if (*value == '-') strcpy(ret->text, "off");
+    else if (bytes_to_u64(slice_of_text(value), &n))
+        snprintf(ret->text, sizeof ret->text, "%" PRIu64 "us", n);
+    else
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected a whole number of microseconds, or -1 for none");
+    return 0;
+}
+
+#define CONFIG_VALUES struct observe_config
+/* clang-format off */
+static const struct config_row rows[] = {
+    CONFIG_ROW("server", "slowlog_threshold", US, slowlog_threshold_us, "10ms", 0, 0,
+        "Commands that take longer are kept for SLOWLOG; 0: all, off: none.",
+        .apply = observe_apply_thresholds, .redis = "slowlog-log-slower-than",
+        .set = set_microseconds),
+    CONFIG_ROW("server", "slowlog_len", U32, slowlog_len, "128", 0, 100000,
+        "Slow commands that are remembered.",
+        .apply = observe_apply_thresholds, .redis = "slowlog-max-len"),
+    CONFIG_ROW("server", "latency_threshold", MS, latency_threshold_ms, "0", 0, DAY_MS,
+        "Events that take at least this long are kept for LATENCY; 0: off.",
+        .apply = observe_apply_thresholds, .redis = "latency-monitor-threshold"),
+
+    CONFIG_ROW("health", "port", U32, health.port, "8080", 0, 65535,
+        "HTTP port for /health, /livez and /readyz; 0: no listener."),
+    CONFIG_ROW("health", "bind", STR, health.bind, "localhost", 0, 1024,
+        "Addresses of that port, as in [server] bind.",
+        .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND),
+    {0},
+};
+/* clang-format on */
+
+const struct config_table observe_options = {
+    .rows = rows, .values_bytes = sizeof(struct observe_config), .check = check_health_port};

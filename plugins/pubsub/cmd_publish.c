@@ -1,0 +1,147 @@
+/* cmd_publish.c - PUBLISH and SPUBLISH, here and to the other nodes; PUBSUB. */
+#include "core/base/glob.h"
+#include "core/command/call.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/pubsub/pubsub.h"
+
+#define HEAD_BYTES 3u
+
+int publish_heard(void *arg, struct slice payload)
+{
+    const uint8_t *head = (const uint8_t *)payload.at;
+
+    if (payload.bytes < HEAD_BYTES || (head[0] != TOPIC_CHANNEL && head[0] != TOPIC_SHARD))
+        return LOOM_E_INVALID;
+    size_t n = head[1] | (size_t)head[2] << 8, left = payload.bytes - HEAD_BYTES;
+
+    if (n > left) return LOOM_E_INVALID;
+    broker_publish(arg, NULL, head[0], slice_of(head + HEAD_BYTES, n),
+                   slice_of(head + HEAD_BYTES + n, left - n));
+    return 0;
+}
+
+static void publish_message(struct call *call, enum topic_kind kind)
+{
+    struct server *server = server_of(call);
+    struct slice channel = call->argv[1], text = call->argv[2];
+    const uint8_t head[HEAD_BYTES] = {kind, (uint8_t)channel.bytes, (uint8_t)(channel.bytes >> 8)};
+    const struct slice parts[] = {slice_of(head, sizeof head), channel, text};
+
+    if (channel.bytes > BROKER_NAME_MAX) {
+        call_error(call, "channel is too long: %zu bytes, the limit is %u", channel.bytes,
+                   BROKER_NAME_MAX);
+        return;
+    }
+    if (server == NULL) { /* another member, or a recovery, applies the script */
+        reply_int(call->reply, 0);
+        return;
+    }
+    struct broker *b = broker_of(server);
+
+    if (server->cluster != NULL) {
+        const char *refusal = call->applying ? NULL : server->broadcast->refusal(server->cluster);
+
+        if (refusal != NULL) {
+            reply_error(call->reply, "%s", refusal);
+            return;
+        }
+        uint32_t n_dropped =
+            server->broadcast->to_all(server->cluster, BROADCAST_MESSAGE, parts, 3);
+
+        if (n_dropped > 0) __atomic_fetch_add(&b->n_dropped, n_dropped, __ATOMIC_RELAXED);
+    }
+    struct loop *own = call->detached ? NULL : conn_of(call->session)->loop;
+
+    reply_int(call->reply, (int64_t)broker_publish(b, own, kind, channel, text));
+}
+
+static void run_publish(struct call *call) { publish_message(call, TOPIC_CHANNEL); }
+static void run_spublish(struct call *call) { publish_message(call, TOPIC_SHARD); }
+
+/* ---- PUBSUB ---------------------------------------------------------------------------------- */
+
+static void topics_list(struct call *call, enum topic_kind kind)
+{
+    struct broker *b = broker_of(server_of(call));
+    struct glob *glob = NULL;
+    const struct topic *topic;
+    uint64_t n = 0;
+
+    if (call->argc > 3) {
+        call_bad_subcommand(call, "PUBSUB");
+        return;
+    }
+    if (call->argc == 3 && (glob = glob_compile(call->argv[2], BROKER_NAME_MAX, false)) == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    size_t place = reply_later(call->reply);
+
+    pthread_mutex_lock(&b->lock);
+    LIST_FOREACH (topic, &b->all[kind], of_kind) {
+        if (glob != NULL && !glob_match(glob, topic_name(topic))) continue;
+        reply_bulk(call->reply, topic->name, topic->bytes);
+        n++;
+    }
+    pthread_mutex_unlock(&b->lock);
+    reply_array_at(call->reply, place, n);
+    glob_free(glob);
+}
+
+static void topics_count(struct call *call, enum topic_kind kind)
+{
+    struct broker *b = broker_of(server_of(call));
+
+    reply_array(call->reply, 2 * (uint64_t)(call->argc - 2));
+    pthread_mutex_lock(&b->lock);
+    for (uint32_t i = 2; i < call->argc; i++) {
+        const struct topic *topic = broker_find(b, kind, call->argv[i]);
+
+        reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
+        reply_int(call->reply,
+                  topic != NULL ? (int64_t)(topic->n_subscriptions + topic->n_elsewhere) : 0);
+    }
+    pthread_mutex_unlock(&b->lock);
+}
+
+static void run_channels(struct call *call) { topics_list(call, TOPIC_CHANNEL); }
+static void run_shardchannels(struct call *call) { topics_list(call, TOPIC_SHARD); }
+static void run_numsub(struct call *call) { topics_count(call, TOPIC_CHANNEL); }
+static void run_shardnumsub(struct call *call) { topics_count(call, TOPIC_SHARD); }
+
+static void run_numpat(struct call *call)
+{
+    const struct broker *b = broker_of(server_of(call));
+
+    reply_int(call->reply, (int64_t)METRIC_READ(b->n_topics[TOPIC_PATTERN]));
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+    CMD_ROW(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, summary)
+#define PUBLISHES (COMMAND_FAST | COMMAND_PUBLISHES | COMMAND_PROTOCOL_2)
+
+static const struct command pubsub_rows[] = {
+    ROW("pubsub|channels", run_channels, -2, 0, "2.8.0", "[pattern]",
+        "Lists the channels that have a subscriber at any node."),
+    ROW("pubsub|numpat", run_numpat, 2, 0, "2.8.0", "",
+        "Counts the patterns that have a subscriber at any node."),
+    ROW("pubsub|numsub", run_numsub, -2, 0, "2.8.0", "[channel [channel ...]]",
+        "Counts the subscribers of each channel at all nodes."),
+    ROW("pubsub|shardchannels", run_shardchannels, -2, 0, "7.0.0", "[pattern]",
+        "Lists the shard channels that have a subscriber at any node."),
+    ROW("pubsub|shardnumsub", run_shardnumsub, -2, 0, "7.0.0", "[shardchannel [shardchannel ...]]",
+        "Counts the subscribers of each shard channel at all nodes."),
+    ROW("pubsub|help", cmd_help, 2, 0, "6.2.0", "", "Lists the subcommands."),
+    CMD_END,
+};
+
+const struct command command_rows_publish[] = {
+    ROW("publish", run_publish, 3, PUBLISHES, "2.0.0", "channel message",
+        "Sends a message to the channel's subscribers at every node."),
+    ROW("spublish", run_spublish, 3, PUBLISHES, "7.0.0", "shardchannel message",
+        "Sends a message to the shard channel's subscribers at every node."),
+    CMD_CONTAINER("pubsub", pubsub_rows, "pubsub", "2.8.0", "Commands about subscriptions."),
+    CMD_END,
+};

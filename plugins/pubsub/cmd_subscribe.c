@@ -1,0 +1,173 @@
+/* cmd_subscribe.c - SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and their opposites: a confirmation for each
+ * name, in place of a reply. */
+#include "core/base/mem.h"
+#include "core/command/rights.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/pubsub/outbox.h"
+#include "plugins/pubsub/pubsub.h"
+
+void subscriber_flush(struct conn *conn)
+{
+    struct broker *b = broker_of(conn->loop->server);
+
+    pthread_mutex_lock(&b->lock);
+    outbox_move(conn->session.subscriber, &conn->loop->reply);
+    pthread_mutex_unlock(&b->lock);
+}
+
+void subscriber_end(struct conn *conn)
+{
+    struct broker *b = broker_of(conn->loop->server);
+    struct subscriber *s = conn->session.subscriber;
+
+    outbox_end_loan(b, s, NULL);
+    for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
+        while (!LIST_EMPTY(&s->subscriptions[kind])) {
+            pthread_mutex_lock(&b->lock); /* for each: there may be a million */
+            broker_unsubscribe(b, s, kind, topic_name(LIST_FIRST(&s->subscriptions[kind])->topic));
+            pthread_mutex_unlock(&b->lock);
+        }
+    pthread_mutex_lock(&b->lock);
+    monitor_end(b, s);
+    outbox_discard(s);
+    pthread_mutex_unlock(&b->lock);
+    mem_free(MEM_CONN, s);
+    conn->session.subscriber = NULL;
+}
+
+/* Only its own thread changes its lists, and a topic's name never changes: no lock is needed. */
+bool subscriber_keeps_rights(struct conn *conn)
+{
+    static const struct slice monitor = {"monitor", 7};
+    const struct session *session = &conn->session;
+    const struct subscription *each;
+
+    for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
+        LIST_FOREACH (each, &session->subscriber->subscriptions[kind], of_subscriber)
+            if (!rights_allow_channel(session->rights, topic_name(each->topic),
+                                      kind == TOPIC_PATTERN))
+                return false;
+    return !session->monitors || rights_allow(session->rights, command_find(monitor), 1, &monitor,
+                                              session->db, &(struct refusal){0});
+}
+
+struct subscriber *subscriber_get(struct call *call)
+{
+    struct session *session = call->session;
+
+    if (session->subscriber == NULL) {
+        session->subscriber = mem_zalloc(MEM_CONN, sizeof *session->subscriber);
+        if (session->subscriber == NULL) call_failed(call, LOOM_E_NOMEM);
+        else session->subscriber->conn = conn_of(session);
+    }
+    return session->subscriber;
+}
+
+/* confirmation_begin - all but its count.  It follows the messages that came before it, except
+ * inside EXEC's array; and like them it is sent in spite of CLIENT REPLY OFF. */
+static struct reply *confirmation_begin(struct broker *b, struct call *call,
+                                        const struct slice *name)
+{
+    struct subscriber *s = call->session->subscriber;
+    struct reply *out = call->silent ? outbox_open(b, s) : call->reply;
+
+    if (out == &s->conn->loop->reply && !call->locked) outbox_move(s, out);
+    reply_push(out, 3);
+    reply_text(out, call->command->name);
+    if (name != NULL) reply_bulk(out, name->at, name->bytes);
+    else reply_null(out);
+    return out;
+}
+
+static int64_t confirmation_count(const struct session *session, enum topic_kind kind)
+{
+    const uint32_t *n = session->n_subscriptions;
+
+    return kind == TOPIC_SHARD ? n[TOPIC_SHARD] : n[TOPIC_CHANNEL] + n[TOPIC_PATTERN];
+}
+
+static void subscribe_all(struct call *call, enum topic_kind kind)
+{
+    struct broker *b = broker_of(server_of(call));
+    struct subscriber *s;
+
+    for (uint32_t i = 1; i < call->argc; i++)
+        if (call->argv[i].bytes > BROKER_NAME_MAX) {
+            call_error(call, "channel or pattern is too long: %zu bytes, the limit is %u",
+                       call->argv[i].bytes, BROKER_NAME_MAX);
+            return;
+        }
+    s = subscriber_get(call);
+    for (uint32_t i = 1; s != NULL && i < call->argc; i++) {
+        pthread_mutex_lock(&b->lock);
+        int rc = broker_subscribe(b, s, kind, call->argv[i]);
+
+        if (rc == 0)
+            reply_int(confirmation_begin(b, call, &call->argv[i]),
+                      confirmation_count(call->session, kind));
+        pthread_mutex_unlock(&b->lock);
+        if (rc == LOOM_E_LIMIT)
+            call_error(call, "too many subscriptions: those of one client may take %u bytes",
+                       SUBSCRIBER_BYTES_MAX);
+        else if (rc != 0) call_failed(call, rc);
+    }
+}
+
+/* unsubscribe_one - name: NULL if there was nothing to give up; it may be the topic's own. */
+static void unsubscribe_one(struct call *call, enum topic_kind kind, const struct slice *name)
+{
+    struct broker *b = broker_of(server_of(call));
+    struct session *session = call->session;
+
+    pthread_mutex_lock(&b->lock);
+    struct reply *out = confirmation_begin(b, call, name);
+
+    if (name != NULL) broker_unsubscribe(b, session->subscriber, kind, *name);
+    reply_int(out, confirmation_count(session, kind));
+    /* After an EXEC: a client of RESP2 would take what is left for replies. */
+    if (session->proto == 2 && !session_is_subscribed(session) && call->locked)
+        outbox_discard(session->subscriber);
+    pthread_mutex_unlock(&b->lock);
+}
+
+static void unsubscribe_all(struct call *call, enum topic_kind kind)
+{
+    const struct subscriber *s = subscriber_get(call);
+
+    if (s == NULL) return;
+    for (uint32_t i = 1; i < call->argc; i++) unsubscribe_one(call, kind, &call->argv[i]);
+    if (call->argc > 1) return;
+    if (LIST_EMPTY(&s->subscriptions[kind])) unsubscribe_one(call, kind, NULL);
+    while (!LIST_EMPTY(&s->subscriptions[kind])) {
+        const struct slice name = topic_name(LIST_FIRST(&s->subscriptions[kind])->topic);
+
+        unsubscribe_one(call, kind, &name);
+    }
+}
+
+static void run_subscribe(struct call *call) { subscribe_all(call, TOPIC_CHANNEL); }
+static void run_psubscribe(struct call *call) { subscribe_all(call, TOPIC_PATTERN); }
+static void run_ssubscribe(struct call *call) { subscribe_all(call, TOPIC_SHARD); }
+static void run_unsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_CHANNEL); }
+static void run_punsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_PATTERN); }
+static void run_sunsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_SHARD); }
+
+#define ROW(name, run, arity, since, syntax, summary)                                              \
+    CMD_ROW(name, run, arity, COMMAND_LOADING | COMMAND_SUBSCRIBED, "pubsub", since, syntax,       \
+            summary)
+
+const struct command command_rows_subscribe[] = {
+    ROW("subscribe", run_subscribe, -2, "2.0.0", "channel [channel ...]",
+        "Listens for messages that are published to the channels."),
+    ROW("psubscribe", run_psubscribe, -2, "2.0.0", "pattern [pattern ...]",
+        "Listens for messages to all channels that match the patterns."),
+    ROW("ssubscribe", run_ssubscribe, -2, "7.0.0", "shardchannel [shardchannel ...]",
+        "Listens for messages that are published to the shard channels."),
+    ROW("unsubscribe", run_unsubscribe, -1, "2.0.0", "[channel [channel ...]]",
+        "Stops listening to the channels, or to all."),
+    ROW("punsubscribe", run_punsubscribe, -1, "2.0.0", "[pattern [pattern ...]]",
+        "Stops listening to the patterns, or to all."),
+    ROW("sunsubscribe", run_sunsubscribe, -1, "7.0.0", "[shardchannel [shardchannel ...]]",
+        "Stops listening to the shard channels, or to all."),
+    CMD_END,
+};

@@ -1,0 +1,228 @@
+/* keyspace.c - see keyspace.h. */
+#include "plugins/pubsub/keyspace.h"
+
+#include <stdio.h>
+
+#include "core/base/mem.h"
+#include "core/base/pack.h"
+#include "plugins/pubsub/broker.h"
+
+#define TELL_EVERY_MS 1000u
+#define CHANNEL_HEAD_BYTES 24u /* "__keyspace@15__:" */
+
+enum { KEYSPACE_SETTING = 1, KEYSPACE_APPLIED, KEYSPACE_MISSED };
+enum { ON_KEYSPACE = 1 << 16, ON_KEYEVENT = 1 << 17 };
+#define CLASSES_ALL (0xff | EVENT_EXPIRED | EVENT_EVICTED)
+
+/* ---- the setting ----------------------------------------------------------------------------- */
+
+/* In the order in which Redis spells them. */
+static const struct {
+    char letter;
+    uint32_t flags;
+} letters_of[] = {{'A', CLASSES_ALL},           {'g', LOOM_EVENT_GENERIC}, {'$', LOOM_EVENT_STRING},
+                  {'l', LOOM_EVENT_LIST},       {'s', LOOM_EVENT_SET},     {'h', LOOM_EVENT_HASH},
+                  {'z', LOOM_EVENT_SORTED_SET}, {'x', EVENT_EXPIRED},      {'e', EVENT_EVICTED},
+                  {'t', LOOM_EVENT_STREAM},     {'d', LOOM_EVENT_MODULE},  {'n', EVENT_NEW},
+                  {'K', ON_KEYSPACE},           {'E', ON_KEYEVENT},        {'m', EVENT_MISS}};
+#define N_LETTERS (sizeof letters_of / sizeof *letters_of)
+
+static uint32_t flags_parse(const char *letters)
+{
+    uint32_t flags = 0;
+
+    for (size_t i = 0; i < N_LETTERS; i++)
+        if (strchr(letters, letters_of[i].letter) != NULL) flags |= letters_of[i].flags;
+    return flags;
+}
+
+/* flags_spell - into N_LETTERS + 1 bytes. */
+static void flags_spell(uint32_t flags, char *ret)
+{
+    for (size_t i = 0; i < N_LETTERS; i++) {
+        if ((flags & letters_of[i].flags) != letters_of[i].flags) continue;
+        *ret++ = letters_of[i].letter;
+        flags &= ~letters_of[i].flags;
+    }
+    *ret = '\0';
+}
+
+static bool are_letters(const char *text) { return text[strspn(text, KEYSPACE_LETTERS)] == '\0'; }
+
+int keyspace_verify(const struct option_value *value, struct error *error)
+{
+    if (are_letters(value->as.text)) return 0;
+    return error_set(error, LOOM_E_CONFIG, "expected letters out of " KEYSPACE_LETTERS);
+}
+
+void keyspace_get(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    flags_spell(flags_parse(key->text), ret);
+}
+
+int keyspace_set(const char *value, struct config_translation *ret, struct error *error)
+{
+    if (!are_letters(value))
+        return error_set(error, LOOM_E_CONFIG,
+                         "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+    flags_spell(flags_parse(value), ret->text);
+    return 0;
+}
+
+static void keyspace_ask(struct server *server)
+{
+    const struct keyspace *k = keyspace_of(server);
+    uint32_t flags = METRIC_READ(k->flags);
+
+    if (METRIC_READ(k->is_live))
+        store_ask_events(server->store, flags & (ON_KEYSPACE | ON_KEYEVENT) ? flags : 0);
+}
+
+/* ---- one setting for a cluster: the newest wins ---------------------------------------------- */
+
+static _Thread_local bool adopting; /* this thread applies what another node has said */
+
+static void setting_tell(struct server *server)
+{
+    struct keyspace *k = keyspace_of(server);
+    char at[16];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, KEYSPACE_SETTING);
+    pack_u64(&p, __atomic_load_n(&k->stamp_us, __ATOMIC_ACQUIRE)); /* first: the flags are as new */
+    pack_u32(&p, METRIC_READ(k->flags));
+    server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
+    METRIC_SET(k->told_ms, clock_boot_ms());
+}
+
+void keyspace_apply(struct server *server, const char *letters)
+{
+    struct keyspace *k = keyspace_of(server);
+    uint64_t now_us = clock_unix_us(), stamp_us = METRIC_READ(k->stamp_us);
+
+    METRIC_SET(k->flags, flags_parse(letters));
+    keyspace_ask(server);
+    if (adopting || server->cluster == NULL) return;
+    __atomic_store_n(&k->stamp_us, now_us > stamp_us ? now_us : stamp_us + 1, __ATOMIC_RELEASE);
+    setting_tell(server);
+}
+
+void keyspace_tick(struct server *server)
+{
+    const struct keyspace *k = keyspace_of(server);
+
+    if (METRIC_READ(k->stamp_us) != 0 && clock_boot_ms() >= METRIC_READ(k->told_ms) + TELL_EVERY_MS)
+        setting_tell(server);
+}
+
+static void setting_heard(struct server *server, uint64_t stamp_us, uint32_t flags)
+{
+    static const char name[] = "server.keyspace_events";
+    struct keyspace *k = keyspace_of(server);
+    uint64_t own_us = METRIC_READ(k->stamp_us);
+    char letters[N_LETTERS + 1];
+    struct error error = {0};
+    size_t at;
+
+    if (stamp_us < own_us || (stamp_us == own_us && flags <= METRIC_READ(k->flags))) return;
+    flags_spell(flags, letters);
+    const struct config_pair pair = {slice_of(name, sizeof name - 1),
+                                     slice_of(letters, strlen(letters))};
+
+    adopting = true;
+    if (config_set(server->config, &pair, 1, &at, &error) == 0) /* else it is told again */
+        __atomic_store_n(&k->stamp_us, stamp_us, __ATOMIC_RELEASE);
+    adopting = false;
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static void publish_on(struct broker *b, const char *kind, uint8_t db, struct slice tail,
+                       struct slice text)
+{
+    char small[256], *at = small;
+
+    if (tail.bytes > sizeof small - CHANNEL_HEAD_BYTES)
+        at = mem_alloc(MEM_BUFFER, CHANNEL_HEAD_BYTES + tail.bytes);
+    if (at == NULL) {
+        __atomic_fetch_add(&b->n_dropped, 1, __ATOMIC_RELAXED);
+        return;
+    }
+    size_t n = (size_t)(stpcpy(at, kind) - at);
+
+    if (db >= 10) at[n++] = '1';
+    at[n++] = (char)('0' + db % 10);
+    n = (size_t)(stpcpy(at + n, "__:") - at);
+    memcpy(at + n, tail.at, tail.bytes);
+    broker_publish(b, NULL, TOPIC_CHANNEL, slice_of(at, n + tail.bytes), text);
+    if (at != small) mem_free(MEM_BUFFER, at);
+}
+
+static void event_publish(struct server *server, uint8_t db, struct slice name, struct slice key)
+{
+    struct broker *b = broker_of(server);
+    uint32_t flags = METRIC_READ(keyspace_of(server)->flags);
+
+    if (METRIC_READ(b->n_clients) == 0) return;
+    if (flags & ON_KEYSPACE) publish_on(b, "__keyspace@", db, key, name);
+    if (flags & ON_KEYEVENT) publish_on(b, "__keyevent@", db, name, key);
+}
+
+static void on_event(void *arg, const struct key_event *event)
+{
+    struct server *server = arg;
+    bool is_miss = event->event_class == EVENT_MISS;
+    const struct slice name = slice_of(event->name, strnlen(event->name, UINT8_MAX));
+    const uint8_t head[] = {is_miss ? KEYSPACE_MISSED : KEYSPACE_APPLIED, event->db,
+                            (uint8_t)name.bytes};
+    const struct slice parts[] = {slice_of(head, sizeof head), name, event->key};
+
+    if (is_miss && store_writer.replays) return; /* the node that answers tells all */
+    event_publish(server, event->db, name, event->key);
+    if (server->cluster == NULL) return;
+    if (is_miss) server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, parts, 3);
+    else server->broadcast->relay(server->cluster, event->partition, BROADCAST_EVENTS, parts, 3);
+}
+
+static int keyspace_heard(void *arg, struct slice payload)
+{
+    struct server *server = arg;
+    struct unpack u = unpack_of(payload);
+    uint8_t what = unpack_u8(&u);
+
+    if (what == KEYSPACE_SETTING) {
+        uint64_t stamp_us = unpack_u64(&u);
+        uint32_t flags = unpack_u32(&u);
+
+        if (!u.bad) setting_heard(server, stamp_us, flags);
+    } else if (what == KEYSPACE_APPLIED || what == KEYSPACE_MISSED) {
+        uint8_t db = unpack_u8(&u);
+        const struct slice name = unpack_slice(&u, unpack_u8(&u)), key = unpack_rest(&u);
+
+        if (u.bad || db >= STORE_DBS || key.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
+        event_publish(server, db, name, key);
+    }
+    return u.bad ? LOOM_E_INVALID : 0;
+}
+
+void keyspace_attach(struct server *server, const char *letters)
+{
+    struct observers *observers = store_observers(server->store);
+
+    observers->event = on_event;
+    observers->event_arg = server;
+    METRIC_SET(keyspace_of(server)->flags, flags_parse(letters));
+    if (server->cluster != NULL)
+        server->broadcast->listen(server->cluster, BROADCAST_EVENTS, keyspace_heard, server);
+}
+
+int keyspace_serve(struct server *server, struct error *error)
+{
+    (void)error;
+    config_lock(server->config); /* CONFIG SET is allowed while the data are loaded */
+    METRIC_SET(keyspace_of(server)->is_live, true);
+    keyspace_ask(server);
+    config_unlock(server->config);
+    return 0;
+}

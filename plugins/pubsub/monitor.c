@@ -1,0 +1,132 @@
+/* monitor.c - MONITOR: a subscriber that gets a line for each command of this node's clients, as it
+ * arrives.  Its outbox has the limit of any other. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/server/cmd_rows.h"
+#include "plugins/pubsub/outbox.h"
+#include "plugins/pubsub/pubsub.h"
+
+#define SHOWN_BYTES 16384u /* of a command's arguments together; the rest is only counted */
+
+/* is_secret - AUTH and its kin show their name alone; HELLO hides the two words after AUTH. */
+static bool is_secret(const struct call *call, uint32_t i)
+{
+    if (i == 0 || !(call->command->flags & COMMAND_NO_SLOWLOG)) return false;
+    if (strcmp(call->command->name, "hello") != 0) return true;
+    return slice_is(call->argv[i - 1], "auth") || (i > 1 && slice_is(call->argv[i - 2], "auth"));
+}
+
+static void line_quote(struct reply *line, struct slice word)
+{
+    static const char plain[] = "\\\"\n\r\t\a\b", escaped[] = "\\\"nrtab";
+    char *at = reply_reserve(line, 4 * word.bytes + 4);
+
+    if (at == NULL) return;
+    at = stpcpy(at, " \"");
+    for (size_t i = 0; i < word.bytes; i++) {
+        const char *special = memchr(plain, word.at[i], sizeof plain - 1);
+
+        if (special != NULL) at += sprintf(at, "\\%c", escaped[special - plain]);
+        else if (word.at[i] >= ' ' && word.at[i] <= '~') *at++ = word.at[i];
+        else at += sprintf(at, "\\x%02x", (unsigned char)word.at[i]);
+    }
+    *at++ = '"';
+    reply_commit(line, at);
+}
+
+static void line_write(struct reply *line, const struct call *call, const char *origin)
+{
+    uint64_t now_us = clock_unix_us(), room = SHOWN_BYTES, hidden_bytes = 0;
+    char text[128] = "";
+
+    reply_raw(line, text,
+              (size_t)snprintf(text, sizeof text, "+%" PRIu64 ".%06" PRIu64 " [%u %s]",
+                               now_us / 1000000, now_us % 1000000, call->session->db, origin));
+    for (uint32_t i = 0; i < call->argc; i++) {
+        struct slice word = is_secret(call, i) ? slice_of("(redacted)", 10) : call->argv[i];
+        size_t bytes = word.bytes < room ? word.bytes : room;
+
+        if (room > 0) line_quote(line, slice_of(word.at, bytes));
+        hidden_bytes += word.bytes - bytes;
+        room -= bytes < room ? bytes + 1 : room;
+    }
+    if (hidden_bytes > 0)
+        reply_raw(
+            line, text,
+            (size_t)snprintf(text, sizeof text, " \"... (%" PRIu64 " more bytes)\"", hidden_bytes));
+    reply_raw(line, "\r\n", 2);
+}
+
+static void monitors_show(const struct call *call, const char *origin)
+{
+    struct broker *b = broker_of(server_of(call));
+    struct reply line = {0};
+    struct subscriber *s = NULL;
+
+    line_write(&line, call, origin);
+    pthread_mutex_lock(&b->lock);
+    LIST_FOREACH (s, &b->monitors, of_monitors) {
+        struct reply *out = outbox_open(b, s);
+
+        if (line.failed == REPLY_WELL) reply_raw(out, line.at, line.bytes);
+        else reply_simple(out, "(no memory to show a command)");
+    }
+    pthread_mutex_unlock(&b->lock);
+    reply_free(&line);
+}
+
+static bool is_watched(const struct call *call)
+{
+    return (METRIC_READ(call->executor->attention) & ATTEND_MONITOR) &&
+           !(call->command->flags & COMMAND_ADMIN);
+}
+
+bool monitor_arrived(struct call *call, bool again)
+{
+    char peer[64];
+
+    if (again || !is_watched(call)) return true;
+    conn_peer(conn_of(call->session), peer, sizeof peer);
+    monitors_show(call, peer);
+    return true;
+}
+
+void monitor_nested(const struct call *call)
+{
+    if (call->ordinal > 0 && !call->unannounced && is_watched(call)) monitors_show(call, "lua");
+}
+
+static void monitor_count(struct broker *b, struct conn *conn, bool on)
+{
+    METRIC_SET(conn->session.monitors, on);
+    METRIC_ADD(b->n_monitors, on ? 1 : UINT64_MAX);
+    server_attend(conn->loop->server, ATTEND_MONITOR, b->n_monitors > 0);
+}
+
+void monitor_end(struct broker *b, struct subscriber *s)
+{
+    if (!s->conn->session.monitors) return;
+    LIST_REMOVE(s, of_monitors);
+    monitor_count(b, s->conn, false);
+}
+
+/* A second one is not answered, as in Redis. */
+static void run_monitor(struct call *call)
+{
+    struct broker *b = broker_of(server_of(call));
+    struct subscriber *s = subscriber_get(call);
+
+    if (s == NULL || call->session->monitors) return;
+    pthread_mutex_lock(&b->lock);
+    LIST_INSERT_HEAD(&b->monitors, s, of_monitors);
+    monitor_count(b, s->conn, true);
+    pthread_mutex_unlock(&b->lock);
+    reply_ok(call->reply);
+}
+
+const struct command command_rows_monitor[] = {
+    CMD_ROW("monitor", run_monitor, 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, "server",
+            "1.0.0", "", "Streams the commands of this node's clients, without their secrets."),
+    CMD_END,
+};

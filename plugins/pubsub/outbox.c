@@ -1,0 +1,228 @@
+/* outbox.c - see outbox.h. */
+#include "plugins/pubsub/outbox.h"
+
+#include <inttypes.h>
+#include <sched.h>
+#include <sys/socket.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/server/conn_requests.h"
+
+#define BORROWED_MAX 4u /* sockets of one thread; for more it is woken */
+#define BORROWED_PIECES 16
+
+void outbox_discard(struct subscriber *s)
+{
+    if (s->is_ready) LIST_REMOVE(s, ready);
+    s->is_ready = false;
+    reply_free(&s->outbox);
+    s->outbox = (struct reply){0};
+}
+
+void outbox_move(struct subscriber *s, struct reply *to)
+{
+    if (!s->is_ready || s->outbox.failed != REPLY_WELL) return;
+    reply_move_rest(to, &s->outbox, 0);
+    outbox_discard(s);
+}
+
+static void outbox_cut_off(struct broker *b, struct conn *conn)
+{
+    METRIC_ADD(conn->loop->stats.output_overruns, 1);
+    LOG_WARN("pubsub",
+             "client %" PRIu64 " reads too slowly: more than %" PRIu64 " bytes of messages wait "
+             "(server.subscriber_buffer_max), or there is no memory for them: closed",
+             conn->session.id, METRIC_READ(b->buffer_max_bytes));
+    conn_close(conn, "messages over their limit");
+}
+
+static void await_borrower(struct broker *b, const struct subscriber *s)
+{
+    while (METRIC_READ(s->loan) == SOCKET_BORROWED) { /* for one write that does not block */
+        pthread_mutex_unlock(&b->lock);
+        sched_yield();
+        pthread_mutex_lock(&b->lock);
+    }
+}
+
+void outbox_end_loan(struct broker *b, struct subscriber *s, struct reply *to)
+{
+    if (__atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) == SOCKET_OWNED) return;
+    pthread_mutex_lock(&b->lock);
+    await_borrower(b, s);
+    struct reply *unsent = s->unsent;
+
+    s->unsent = NULL;
+    METRIC_SET(s->loan, SOCKET_OWNED);
+    pthread_mutex_unlock(&b->lock);
+    if (unsent == NULL) return;
+    if (to != NULL) reply_move_rest(to, unsent, 0);
+    reply_free(unsent);
+    mem_free(MEM_BUFFER, unsent);
+}
+
+void outbox_reclaim(struct conn *conn)
+{
+    outbox_end_loan(broker_of(conn->loop->server), conn->session.subscriber, &conn->loop->reply);
+}
+
+static void outbox_lend(struct conn *conn)
+{
+    if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
+        __atomic_store_n(&conn->session.subscriber->loan, SOCKET_LENT, __ATOMIC_RELEASE);
+}
+
+/* outbox_send_next - false: there was none.  No lock is held while a socket is written to. */
+static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
+{
+    pthread_mutex_lock(&b->lock);
+    struct subscriber *s = LIST_FIRST(&mailbox->sending);
+    struct reply pushes = {0};
+
+    if (s != NULL) {
+        /* No borrower may take later messages before these are out. */
+        await_borrower(b, s);
+        if (s->unsent == NULL) METRIC_SET(s->loan, SOCKET_OWNED);
+        pushes = s->outbox;
+        s->outbox = (struct reply){0};
+        outbox_discard(s);
+        METRIC_ADD(b->n_cut_off, pushes.failed != REPLY_WELL);
+    }
+    pthread_mutex_unlock(&b->lock);
+    if (s == NULL) return false;
+    struct conn *conn = s->conn; /* s ends with it */
+
+    if (pushes.failed != REPLY_WELL) {
+        outbox_cut_off(b, conn);
+    } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
+        reply_move_rest(&conn->loop->reply, &pushes, 0);
+        conn_send_reply(conn, false);
+        outbox_lend(conn);
+    }
+    reply_free(&pushes);
+    return true;
+}
+
+/* outbox_send_all - to those that are ready now: publishers that go on cannot keep the thread. */
+static void outbox_send_all(struct loop *loop, void *arg)
+{
+    struct broker *b = arg;
+    struct mailbox *mailbox = &b->mailboxes[loop->index];
+
+    conn_serve_turn(loop); /* a confirmation may still wait for the end of the turn */
+    pthread_mutex_lock(&b->lock);
+    mailbox->posted = false;
+    for (struct subscriber *s = LIST_FIRST(&mailbox->ready), *next; s != NULL; s = next) {
+        next = LIST_NEXT(s, ready);
+        /* Replies that the store's fence keeps back may hold confirmations and earlier messages. */
+        if (loop->queue == NULL && requests_are_under_way(s->conn)) continue;
+        LIST_REMOVE(s, ready);
+        LIST_INSERT_HEAD(&mailbox->sending, s, ready);
+    }
+    pthread_mutex_unlock(&b->lock);
+    while (outbox_send_next(b, mailbox)) continue;
+}
+
+static void outbox_wake(struct broker *b, struct loop *loop)
+{
+    struct mailbox *mailbox = &b->mailboxes[loop->index];
+
+    if (!mailbox->posted && !LIST_EMPTY(&mailbox->ready))
+        mailbox->posted = loop_post(loop, outbox_send_all, b) == 0;
+}
+
+struct reply *outbox_open(struct broker *b, struct subscriber *s)
+{
+    struct conn *conn = s->conn;
+
+    if (!s->is_ready) {
+        uint64_t max = METRIC_READ(b->buffer_max_bytes), unsent = METRIC_READ(conn->output_bytes);
+
+        reply_begin(&s->outbox, 2, unsent < max ? max - unsent : 1);
+        LIST_INSERT_HEAD(&b->mailboxes[conn->loop->index].ready, s, ready);
+        s->is_ready = true;
+        if (!b->wakes_later) outbox_wake(b, conn->loop);
+    }
+    s->outbox.proto = METRIC_READ(conn->session.proto);
+    return &s->outbox;
+}
+
+/* may_borrow - the sockets of all subscribers that are ready, if they are few.  Invalidations must
+ * not be overtaken, and a session of TLS is its thread's alone. */
+static bool may_borrow(const struct mailbox *mailbox)
+{
+    const struct subscriber *s = NULL;
+    uint32_t n = 0;
+
+    LIST_FOREACH (s, &mailbox->ready, ready)
+        if (++n > BORROWED_MAX || __atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
+            s->unsent != NULL || s->outbox.failed != REPLY_WELL ||
+            METRIC_READ(s->conn->tracker) != NULL || s->conn->tls != NULL)
+            return false;
+    return n > 0 && !mailbox->posted;
+}
+
+/* borrow_and_write - without the lock meanwhile: the subscriber cannot end during its loan. */
+static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *own,
+                             struct reply *pushes)
+{
+    struct iovec pieces[BORROWED_PIECES];
+
+    *pushes = s->outbox;
+    s->outbox = (struct reply){0};
+    outbox_discard(s);
+    METRIC_SET(s->loan, SOCKET_BORROWED);
+    pthread_mutex_unlock(&b->lock);
+    const struct msghdr message = {.msg_iov = pieces,
+                                   .msg_iovlen = reply_iovecs(pushes, 0, pieces, BORROWED_PIECES)};
+    ssize_t n = sendmsg(s->conn->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+
+    if (n > 0) {
+        METRIC_ADD(own->stats.bytes_out, (uint64_t)n);
+        reply_cut(pushes, (size_t)n);
+    }
+    pthread_mutex_lock(&b->lock);
+    METRIC_SET(s->loan, SOCKET_LENT);
+    if (reply_waiting(pushes) > 0) {
+        s->unsent = pushes; /* or an error, which its own thread will meet too */
+        outbox_open(b, s);
+    } else {
+        reply_free(pushes);
+        mem_free(MEM_BUFFER, pushes);
+    }
+}
+
+void outbox_dispatch(struct loop *loop)
+{
+    struct server *server = loop->server;
+    struct broker *b = broker_of(server);
+    struct reply *pushes;
+
+    pthread_mutex_lock(&b->lock);
+    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
+        struct mailbox *mailbox = &b->mailboxes[i];
+
+        if (i == loop->index) continue;
+        for (uint32_t n = 0; n < BORROWED_MAX && may_borrow(mailbox); n++)
+            if ((pushes = mem_alloc(MEM_BUFFER, sizeof *pushes)) != NULL)
+                borrow_and_write(b, LIST_FIRST(&mailbox->ready), loop, pushes);
+        outbox_wake(b, server->loops[i]);
+    }
+    bool has_own =
+        !b->mailboxes[loop->index].posted && !LIST_EMPTY(&b->mailboxes[loop->index].ready);
+
+    pthread_mutex_unlock(&b->lock);
+    if (has_own) outbox_send_all(loop, b);
+}
+
+void outbox_tick(struct server *server, uint64_t every_ms)
+{
+    struct broker *b = broker_of(server);
+
+    (void)every_ms;
+    if (METRIC_READ(b->n_clients) == 0 && METRIC_READ(b->n_monitors) == 0) return;
+    pthread_mutex_lock(&b->lock);
+    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) outbox_wake(b, server->loops[i]);
+    pthread_mutex_unlock(&b->lock);
+}

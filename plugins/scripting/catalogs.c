@@ -1,0 +1,50 @@
+/* catalogs.c - the catalogs that a call is about; see scripting.h. */
+#include "core/store/digest.h"
+#include "plugins/scripting/scripting.h"
+
+#define CATALOG_EPOCH 2
+
+bool catalogs_are_in_force(const struct call *call)
+{
+    return METRIC_READ(call->executor->epochs->of[EPOCH_OWN_SET]) >= CATALOG_EPOCH;
+}
+
+int catalogs_change(struct call *call, int (*change)(struct catalog *c, void *arg), void *arg)
+{
+    int rc = 0;
+
+    for (uint32_t i = call_first(call); rc == 0 && i < call_end(call); i++) {
+        struct partition *p = store_partition(call->store, i);
+
+        if (p->catalog == NULL) continue;
+        rc = change(p->catalog, arg);
+        digest_add_catalog(p);
+    }
+    return rc;
+}
+
+bool catalogs_are_all_locked(struct call *call)
+{
+    if (!call->locked || call_end(call) - call_first(call) == store_n_partitions(call->store))
+        return true;
+    return call_error(call, "this command is for all Raft groups, and a transaction runs in one");
+}
+
+struct catalogs_count catalogs_count(const struct store *store)
+{
+    struct catalogs_count most = {0};
+
+    for (uint32_t i = 0; store != NULL && i < store_n_partitions(store); i++) {
+        const struct catalog *c = store_partition(store, i)->catalog;
+
+        if (c == NULL) continue;
+        for (unsigned kind = 0; kind < CATALOG_KINDS; kind++) {
+            uint64_t n = METRIC_READ(c->n[kind]);
+
+            if (n > most.n[kind]) most.n[kind] = n;
+        }
+        most.bytes += METRIC_READ(c->script_bytes) + METRIC_READ(c->library_bytes);
+        most.n_evicted += METRIC_READ(c->n_evicted);
+    }
+    return most;
+}

@@ -1,0 +1,205 @@
+/* cmd_eval.c - EVAL, EVALSHA, FCALL and their forms that only read.
+ *
+ * A hash or a function's name is looked up where the command runs, in the catalog of its group.
+ * Only the hash of a script that this node alone knows (known.h) gives way to the text on arrival.
+ */
+#include "core/command/normalize.h"
+#include "core/server/cmd_rows.h"
+#include "core/store/digest.h"
+#include "core/store/logged.h"
+#include "plugins/scripting/functions.h"
+#include "plugins/scripting/scripting.h"
+
+#define FIRST_KEY 3u
+
+static bool eval_is_write(const struct call *call) { return call->command->flags & COMMAND_WRITE; }
+
+/* ---- on arrival ------------------------------------------------------------------------------ */
+
+/* eval_remember - what no catalog will; one that cannot be kept runs all the same. */
+static int eval_remember(struct call *call, struct normalized *n)
+{
+    char sha[SHA_BYTES + 1];
+
+    (void)n;
+    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
+    if (!eval_is_write(call) || !catalogs_are_in_force(call))
+        known_add(known_of(server_of(call)), call->argv[1], CATALOG_EVAL, sha);
+    return 0;
+}
+
+static int eval_resolve(struct call *call, struct normalized *n)
+{
+    struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
+
+    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
+    n->payload = known_find(known_of(server_of(call)), call->argv[1],
+                            eval_is_write(call) && catalogs_are_in_force(call));
+    if (n->payload == NULL) return 0;
+    int rc = normalize_replace(call, n, 0, name, NULL);
+
+    if (rc != 0) return rc;
+    return normalize_replace(call, n, 1, slice_of(loom_blob_at(n->payload), n->payload->bytes),
+                             n->payload);
+}
+
+/* ---- running --------------------------------------------------------------------------------- */
+
+static bool eval_count_keys(struct call *call, uint32_t *ret)
+{
+    int64_t n;
+
+    if (!call_i64(call, FIRST_KEY - 1, &n)) return false;
+    if (n < 0 || n > call->argc - FIRST_KEY)
+        return call_error(call, n < 0 ? "Number of keys can't be negative"
+                                      : "Number of keys can't be greater than number of args");
+    for (uint32_t i = FIRST_KEY; i < FIRST_KEY + n; i++)
+        if (call->argv[i].bytes > STORE_KEY_MAX)
+            return call_error(call, "key is too long: %zu bytes, the limit is %u",
+                              call->argv[i].bytes, STORE_KEY_MAX);
+    *ret = (uint32_t)n;
+    return true;
+}
+
+static bool eval_is_old(const struct call *call)
+{
+    return call->applying && eval_is_write(call) && !catalogs_are_in_force(call);
+}
+
+/* eval_may_learn - a read need not run on every member, so it leaves a log's catalog as it is. */
+static bool eval_may_learn(const struct call *call)
+{
+    return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);
+}
+
+/* eval_start - false: it was refused, or did not compile. */
+static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
+{
+    struct loom_source *source = &script->source;
+    struct script_terms *terms = &script->terms;
+    bool has_flags = source->code.at != source->text.at;
+    bool declares_writes = has_flags && !terms->read_only;
+
+    source->keys = (const struct loom_span *)(const void *)(call->argv + FIRST_KEY);
+    source->n_keys = n_keys;
+    source->args = source->keys + n_keys;
+    source->n_args = call->argc - FIRST_KEY - n_keys;
+    terms->read_only |= !eval_is_write(call);
+    /* The leader has renamed the command, not its row: the longer names are LOOM.*_FULL. */
+    terms->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
+    if (declares_writes && !eval_is_write(call))
+        return call_error(call, "Can not execute a script with write flag using *_ro command.");
+    if (declares_writes && terms->is_full && !terms->allows_oom)
+        return call_failed(call, LOOM_E_NOSPACE);
+    return language_run(script->language, call, source, *terms);
+}
+
+static void eval_learn(struct call *call, size_t reply_start)
+{
+    char sha[SHA_BYTES + 1];
+    int rc = LOOM_E_NOMEM;
+
+    if (sha_of(call->argv[1], sha))
+        rc = catalog_add(catalog_of(call), CATALOG_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
+    digest_add_catalog(store_partition(call->store, call_first(call)));
+    if (rc != LOOM_E_NOMEM || !call->applying) return;
+    reply_rewind(call->reply, reply_start); /* other members know it */
+    call_failed(call, rc);
+}
+
+static void run_evalsha(struct call *call)
+{
+    struct script script;
+    uint32_t n_keys = 0;
+
+    if (!eval_count_keys(call, &n_keys)) return;
+    struct catalog_item *item =
+        eval_is_old(call) ? NULL : sha_find(catalog_of(call), call->argv[1]);
+
+    if (item == NULL) {
+        reply_error(call->reply, SCRIPT_UNKNOWN);
+        return;
+    }
+    if (eval_may_learn(call)) catalog_touch(catalog_of(call), item);
+    if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
+}
+
+static void run_eval(struct call *call)
+{
+    const size_t reply_start = call->reply->bytes;
+    struct script script;
+    uint32_t n_keys = 0;
+
+    if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
+    script.terms.is_old = eval_is_old(call);
+    if (eval_start(call, &script, n_keys) && eval_may_learn(call)) eval_learn(call, reply_start);
+}
+
+/* run_sha_or_text - eval_resolve() changes the words, not the row. */
+static void run_sha_or_text(struct call *call)
+{
+    if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro") ||
+        slice_is(call->argv[0], COMMAND_EVAL_FULL))
+        run_eval(call);
+    else run_evalsha(call);
+}
+
+static void run_fcall(struct call *call)
+{
+    const struct catalog_item *function = functions_find(catalog_of(call), call->argv[1]);
+    struct script script;
+    struct slice library;
+    uint32_t n_keys = 0;
+
+    if (function == NULL) {
+        call_error(call, "Function not found");
+        return;
+    }
+    if (!bytes_to_i64(call->argv[FIRST_KEY - 1], &(int64_t){0})) {
+        call_error(call, "Bad number of keys provided");
+        return;
+    }
+    if (!eval_count_keys(call, &n_keys) ||
+        !script_parse_library(call, function->library->body, function->library->hash, &script,
+                              &library))
+        return;
+    const struct registered about = functions_read(function);
+
+    script.source.function = (struct loom_span){function->name.at, function->name.bytes};
+    script.terms.read_only = about.flags & LOOM_FUNCTION_NO_WRITES;
+    script.terms.allows_oom = about.flags & LOOM_FUNCTION_ALLOW_OOM;
+    eval_start(call, &script, n_keys);
+}
+
+#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, summary_)                    \
+    CMD_ROW(name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,     \
+            "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", summary_,      \
+            CMD_KEYS(1, -1, 1),                                                                    \
+            .key_groups =                                                                          \
+                (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},          \
+            .normalize = normalize_)
+#define WRITES (COMMAND_WRITE | COMMAND_GROWS)
+#define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
+#define FCALL COMMAND_PROTOCOL_3
+
+const struct command command_rows_eval[] = {
+    ROW("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
+        "Runs a Lua script, with no other command in between."),
+    ROW("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0", "sha1",
+        "Runs a Lua script that is known by its SHA-1."),
+    ROW("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0", "script",
+        "Runs a Lua script that only reads."),
+    ROW("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve, "7.0.0",
+        "sha1", "Runs a Lua script that only reads, and that is known by its SHA-1."),
+    ROW("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
+        "Runs a function of a library, with no other command in between."),
+    ROW("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0", "function",
+        "Runs a function that has the flag no-writes."),
+    ROW(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember, "1.0.0",
+        "script", "Runs a Lua script as on a node that has no room; the log holds EVAL so then."),
+    ROW(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE, COMMAND_WRITE | COMMAND_PROTOCOL_3,
+        NULL, "1.0.0", "sha1", "The same for EVALSHA."),
+    ROW(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL, "1.0.0",
+        "function", "The same for FCALL."),
+    CMD_END,
+};

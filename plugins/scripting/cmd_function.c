@@ -1,0 +1,352 @@
+/* cmd_function.c - FUNCTION: the libraries of the catalogs.
+ *
+ * New libraries are first loaded into a catalog of their own.  They move over when nothing stands
+ * in their way, so a command that fails has changed nothing.
+ */
+#include <ctype.h>
+
+#include "core/base/glob.h"
+#include "core/base/mem.h"
+#include "core/command/call.h"
+#include "core/command/rdb.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/scripting/functions.h"
+#include "plugins/scripting/scripting.h"
+
+enum function_policy { FUNCTION_APPEND, FUNCTION_REPLACE, FUNCTION_FLUSH };
+
+struct arrival {
+    struct call *call;
+    enum function_policy policy;
+    struct catalog libraries, copy;
+};
+
+static struct catalog_item *first_library(const struct catalog *c)
+{
+    return c->queues[CATALOG_LIBRARY].oldest;
+}
+
+/* ---- libraries that arrive: functions that return false or not 0 have said why --------------- */
+
+static int arrival_failed(struct call *call, int rc)
+{
+    if (rc != 0) functions_failed(call, rc);
+    return rc;
+}
+
+/* arrival_add - taken: NULL, or the catalog whose libraries' names it may not have either. */
+static bool arrival_add(struct arrival *a, struct slice body, const struct catalog *taken)
+{
+    struct script script;
+    struct slice name;
+
+    if (!script_parse_library(a->call, body, 0, &script, &name)) return false;
+    if (catalog_find(&a->libraries, CATALOG_LIBRARY, name) != NULL ||
+        (taken != NULL && catalog_find(taken, CATALOG_LIBRARY, name) != NULL))
+        return call_error(a->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
+    return arrival_failed(a->call, catalog_add(&a->libraries, CATALOG_LIBRARY, name, body)) == 0 &&
+           functions_compile(a->call, &script, &a->libraries);
+}
+
+static int arrival_check(const struct arrival *a, const struct catalog *c)
+{
+    uint64_t bytes = a->libraries.library_bytes + c->library_bytes;
+
+    for (const struct catalog_item *at = first_library(&a->libraries); at != NULL; at = at->newer) {
+        const struct catalog_item *old = catalog_find(c, at->kind, at->name);
+
+        if (old == NULL) continue;
+        if (old->kind == CATALOG_LIBRARY && a->policy == FUNCTION_REPLACE) {
+            bytes -= catalog_library_bytes(old);
+        } else if (old->kind == CATALOG_LIBRARY) {
+            call_error(a->call, "Library %.*s already exists", CMD_SHOWN(at->name, 128));
+            return LOOM_E_INVALID;
+        } else if (catalog_find(&a->libraries, CATALOG_LIBRARY, old->library->name) == NULL) {
+            call_error(a->call, "Function %.*s already exists",
+                       CMD_SHOWN(functions_read(at).name, 128));
+            return LOOM_E_INVALID;
+        }
+    }
+    return bytes <= CATALOG_BYTES_MAX ? 0 : arrival_failed(a->call, LOOM_E_LIMIT);
+}
+
+static int arrival_settle(struct catalog *c, void *arg)
+{
+    struct arrival *a = arg;
+    const struct catalog_item *first = first_library(&a->libraries);
+    int rc = a->policy == FUNCTION_FLUSH ? 0 : arrival_check(a, c);
+
+    for (const struct catalog_item *at = first; rc == 0 && at != NULL; at = at->newer)
+        rc = arrival_failed(a->call, catalog_add(&a->copy, at->kind, at->name, at->body));
+    if (rc != 0) return rc;
+    if (a->policy == FUNCTION_FLUSH) catalog_clear_libraries(c);
+    for (const struct catalog_item *at = first; at != NULL; at = at->newer)
+        if (at->kind == CATALOG_LIBRARY) catalog_remove(c, catalog_find(c, at->kind, at->name));
+    catalog_move_libraries(c, &a->copy);
+    return 0;
+}
+
+static bool arrival_may_begin(struct call *call)
+{
+    if (call->applying || !store_is_full(call->store)) return catalogs_are_all_locked(call);
+    return call_failed(call, LOOM_E_NOSPACE);
+}
+
+static void arrival_end(struct arrival *a)
+{
+    catalog_clear(&a->libraries);
+    catalog_clear(&a->copy);
+}
+
+static void run_function_load(struct call *call)
+{
+    struct arrival a = {.call = call};
+
+    for (uint32_t i = 2; i + 1 < call->argc; i++) {
+        if (!slice_is(call->argv[i], "replace")) {
+            call_error(call, "Unknown option given: %.*s", CMD_SHOWN(call->argv[i], 128));
+            return;
+        }
+        a.policy = FUNCTION_REPLACE;
+    }
+    if (arrival_may_begin(call) &&
+        arrival_add(&a, call->argv[call->argc - 1],
+                    a.policy == FUNCTION_APPEND ? catalog_of(call) : NULL) &&
+        catalogs_change(call, arrival_settle, &a) == 0)
+        reply_bulk(call->reply, first_library(&a.libraries)->name.at,
+                   first_library(&a.libraries)->name.bytes);
+    arrival_end(&a);
+}
+
+/* arrival_take - the library that the rest of a payload begins with. */
+static bool arrival_take(struct arrival *a, struct slice *rest)
+{
+    unsigned type = (unsigned char)*rest->at;
+    struct rdb_string code;
+    bool good = false;
+
+    *rest = slice_of(rest->at + 1, rest->bytes - 1);
+    if (type != RDB_TYPE_LIBRARY)
+        return call_error(a->call, type == RDB_TYPE_LIBRARY + 1
+                                       ? "Pre-GA function format not supported"
+                                       : "given type is not a function");
+    int rc = rdb_take(rest, CATALOG_BYTES_MAX, &code);
+
+    if (rc == 0 && !code.packed) return arrival_add(a, code.stored, NULL);
+    char *text = rc == 0 ? mem_alloc(MEM_BUFFER, code.bytes) : NULL;
+
+    if (rc == 0 && text == NULL) call_failed(a->call, LOOM_E_NOMEM);
+    else if (rc != 0 || lzf_unpack(code.stored, text, code.bytes) != 0)
+        call_error(a->call, "Failed loading library payload");
+    else good = arrival_add(a, slice_of(text, code.bytes), NULL);
+    mem_free(MEM_BUFFER, text);
+    return good;
+}
+
+static void run_function_restore(struct call *call)
+{
+    struct slice rest = call->argv[2],
+                 word = call->argc > 3 ? call->argv[3] : slice_of("append", 6);
+    struct arrival a = {.call = call,
+                        .policy = slice_is(word, "flush")     ? FUNCTION_FLUSH
+                                  : slice_is(word, "replace") ? FUNCTION_REPLACE
+                                                              : FUNCTION_APPEND};
+    bool good = false;
+
+    if (call->argc > 4) call_bad_subcommand(call, "FUNCTION");
+    else if (a.policy == FUNCTION_APPEND && !slice_is(word, "append"))
+        call_error(call,
+                   "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
+    else if (!rdb_verify(rest) && !rdb_is_newer(rest))
+        call_error(call, "DUMP payload version or checksum are wrong");
+    else good = arrival_may_begin(call);
+    if (good) rest.bytes -= RDB_TAIL_BYTES;
+    while (good && rest.bytes > 0) good = arrival_take(&a, &rest);
+    if (good && catalogs_change(call, arrival_settle, &a) == 0) reply_ok(call->reply);
+    arrival_end(&a);
+}
+
+/* ---- libraries that leave -------------------------------------------------------------------- */
+
+static int function_delete(struct catalog *c, void *name)
+{
+    catalog_remove(c, catalog_find(c, CATALOG_LIBRARY, *(struct slice *)name));
+    return 0;
+}
+
+static void run_function_delete(struct call *call)
+{
+    struct slice name = call->argv[2];
+
+    if (!catalogs_are_all_locked(call)) return;
+    if (catalog_find(catalog_of(call), CATALOG_LIBRARY, name) == NULL)
+        call_error(call, "Library not found");
+    else if (catalogs_change(call, function_delete, &name) == 0) reply_ok(call->reply);
+}
+
+static int function_clear(struct catalog *c, void *arg)
+{
+    (void)arg;
+    catalog_clear_libraries(c);
+    return 0;
+}
+
+static void run_function_flush(struct call *call)
+{
+    if (call->argc > 3) call_bad_subcommand(call, "FUNCTION");
+    else if (call->argc == 3 && !slice_is(call->argv[2], "sync") &&
+             !slice_is(call->argv[2], "async"))
+        call_error(call, "FUNCTION FLUSH only supports SYNC|ASYNC option");
+    else if (catalogs_are_all_locked(call) && catalogs_change(call, function_clear, NULL) == 0)
+        reply_ok(call->reply);
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static void reply_field(struct reply *reply, const char *name, struct slice value)
+{
+    reply_text(reply, name);
+    if (value.at != NULL) reply_bulk(reply, value.at, value.bytes);
+    else reply_null(reply);
+}
+
+static void function_describe(struct reply *reply, const struct catalog_item *function)
+{
+    const struct registered about = functions_read(function);
+
+    reply_map(reply, 3);
+    reply_field(reply, "name", about.name);
+    reply_field(reply, "description", about.description);
+    reply_text(reply, "flags");
+    reply_set(reply, (uint64_t)__builtin_popcount(about.flags));
+    for (unsigned i = 0; i < FUNCTIONS_FLAGS; i++)
+        if (about.flags >> i & 1) reply_simple(reply, functions_flags[i]);
+}
+
+static void library_describe(struct reply *reply, const struct catalog_item *library,
+                             bool with_code)
+{
+    const struct slice language = script_language_of(library->body);
+    char engine[32];
+    size_t bytes = 0;
+    uint64_t n = 0;
+
+    for (; bytes < language.bytes && bytes < sizeof engine; bytes++)
+        engine[bytes] = (char)toupper((unsigned char)language.at[bytes]);
+    reply_map(reply, 3u + with_code);
+    reply_field(reply, "library_name", library->name);
+    reply_field(reply, "engine", slice_of(engine, bytes));
+    reply_text(reply, "functions");
+    for (const struct catalog_item *at = library; (at = catalog_next_function(at)) != NULL;) n++;
+    reply_array(reply, n);
+    for (const struct catalog_item *at = library; (at = catalog_next_function(at)) != NULL;)
+        function_describe(reply, at);
+    if (with_code) reply_field(reply, "library_code", library->body);
+}
+
+static void run_function_list(struct call *call)
+{
+    struct slice pattern = {0};
+    bool with_code = false;
+    uint64_t n = 0;
+
+    for (uint32_t i = 2; i < call->argc; i++) {
+        if (!with_code && slice_is(call->argv[i], "withcode")) {
+            with_code = true;
+        } else if (pattern.at != NULL || !slice_is(call->argv[i], "libraryname")) {
+            call_error(call, "Unknown argument %.*s", CMD_SHOWN(call->argv[i], 128));
+            return;
+        } else if (++i == call->argc) {
+            call_error(call, "library name argument was not given");
+            return;
+        } else {
+            pattern = call->argv[i];
+        }
+    }
+    struct glob *glob = glob_compile(pattern.at != NULL ? pattern : slice_of("*", 1),
+                                     LOOM_FUNCTION_NAME_BYTES, true);
+
+    if (glob == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    size_t place = reply_later(call->reply);
+
+    for (const struct catalog_item *at = first_library(catalog_of(call)); at != NULL;
+         at = at->newer) {
+        if (at->kind != CATALOG_LIBRARY || !glob_match(glob, at->name)) continue;
+        library_describe(call->reply, at, with_code);
+        n++;
+    }
+    reply_array_at(call->reply, place, n);
+    glob_free(glob);
+}
+
+static void run_function_dump(struct call *call)
+{
+    const struct catalog *c = catalog_of(call);
+    /* A library is charged more than the head and the tail that rdb_dump() gives its code. */
+    char *payload = mem_alloc(MEM_BUFFER, c->library_bytes + RDB_TAIL_BYTES);
+    size_t bytes = 0;
+
+    if (payload == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    for (const struct catalog_item *at = first_library(c); at != NULL; at = at->newer) {
+        char *record = payload + bytes;
+
+        if (at->kind != CATALOG_LIBRARY) continue;
+        bytes += rdb_dump(record, at->body) - RDB_TAIL_BYTES;
+        *record = (char)RDB_TYPE_LIBRARY;
+    }
+    reply_bulk(call->reply, payload, rdb_seal(payload, bytes, RDB_VERSION_LIBRARY));
+    mem_free(MEM_BUFFER, payload);
+}
+
+static void run_function_stats(struct call *call)
+{
+    const struct catalogs_count count = catalogs_count(call->store);
+    struct reply *reply = call->reply;
+
+    reply_map(reply, 2);
+    reply_text(reply, "running_script");
+    busy_describe(reply);
+    reply_text(reply, "engines");
+    reply_map(reply, 1);
+    reply_text(reply, "LUA");
+    reply_map(reply, 2);
+    reply_pair_int(reply, "libraries_count", (int64_t)count.n[CATALOG_LIBRARY]);
+    reply_pair_int(reply, "functions_count", (int64_t)count.n[CATALOG_FUNCTION]);
+}
+
+#define ROW(name, run, arity, flags, syntax, summary)                                              \
+    CMD_ROW("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, summary)
+#define READS (COMMAND_READ | CATALOG_ROW)
+#define WRITES (COMMAND_WRITE | CATALOG_ROW)
+#define OF_NODE (COMMAND_LOADING | COMMAND_NO_SCRIPT)
+
+static const struct command function_rows[] = {
+    ROW("delete", run_function_delete, 3, WRITES, "library-name",
+        "Removes a library with its functions."),
+    ROW("dump", run_function_dump, 2, READS, "", "Replies all libraries, in Redis' format."),
+    ROW("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Removes all libraries."),
+    ROW("kill", busy_kill, 2, OF_NODE, "",
+        "Ends a function of this node that has not written and is no logged write."),
+    ROW("list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+        "Describes libraries and their functions."),
+    ROW("load", run_function_load, -3, WRITES | COMMAND_GROWS, "[REPLACE] function-code",
+        "Adds a library of functions, at every node."),
+    ROW("restore", run_function_restore, -3, WRITES | COMMAND_GROWS,
+        "serialized-value [FLUSH | APPEND | REPLACE]", "Adds the libraries of a FUNCTION DUMP."),
+    ROW("stats", run_function_stats, 2, OF_NODE, "",
+        "Tells which function runs at this node, and how many it has."),
+    ROW("help", cmd_help, 2, OF_NODE, "", "Lists the subcommands."),
+    CMD_END,
+};
+
+const struct command command_rows_function[] = {
+    CMD_CONTAINER("function", function_rows, "scripting", "7.0.0",
+                  "Commands about libraries of Lua functions."),
+    CMD_END,
+};

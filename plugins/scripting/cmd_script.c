@@ -1,0 +1,174 @@
+/* cmd_script.c - SCRIPT: the scripts of the catalogs.
+ *
+ * While a member of the cluster may run a release without catalogs, each subcommand becomes one
+ * about this node's own scripts (known.h), where it arrives.
+ */
+#include "core/server/cmd_rows.h"
+#include "plugins/scripting/scripting.h"
+
+static void script_reply_unknown(struct call *call)
+{
+    reply_error(call->reply, "NOSCRIPT No matching script.");
+}
+
+static bool script_flush_is_sound(const struct call *call)
+{
+    return call->argc == 2 || (call->argc == 3 && (slice_is(call->argv[2], "sync") ||
+                                                   slice_is(call->argv[2], "async")));
+}
+
+static bool script_compiles(struct call *call)
+{
+    struct script script;
+
+    return script_parse(call, call->argv[2], 0, &script) &&
+           language_run(script.language, call, &script.source,
+                        (struct script_terms){.only_compiles = true});
+}
+
+static void script_reply_loaded(struct call *call, int rc, const char *sha)
+{
+    if (rc == 0) reply_text(call->reply, sha);
+    else if (rc != LOOM_E_LIMIT) call_failed(call, rc);
+    else call_error(call, "a script that is kept has at most %u MiB", CATALOG_BYTES_MAX >> 20);
+}
+
+/* ---- this node's own ------------------------------------------------------------------------- */
+
+/* own_tell - a node that misses it answers NOSCRIPT, which clients know how to mend. */
+static void own_tell(const struct call *call, enum known_news news, struct slice body)
+{
+    const struct slice parts[] = {slice_of(&(char){(char)news}, 1), body};
+    struct cluster *cluster = server_of(call)->cluster;
+
+    if (cluster != NULL) server_of(call)->broadcast->to_all(cluster, BROADCAST_SCRIPT, parts, 2);
+}
+
+static void run_own_load(struct call *call)
+{
+    char sha[SHA_BYTES + 1];
+
+    if (!script_compiles(call)) return;
+    int rc = known_add(known_of(server_of(call)), call->argv[2], CATALOG_LOAD, sha);
+
+    if (rc == 0) own_tell(call, KNOWN_LOAD, call->argv[2]);
+    script_reply_loaded(call, rc, sha);
+}
+
+static void run_own_exists(struct call *call)
+{
+    reply_array(call->reply, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc; i++) {
+        struct loom_blob *body = known_find(known_of(server_of(call)), call->argv[i], false);
+
+        reply_int(call->reply, body != NULL);
+        loom_blob_drop(body);
+    }
+}
+
+static void run_own_show(struct call *call)
+{
+    struct loom_blob *body = known_find(known_of(server_of(call)), call->argv[2], false);
+
+    if (body == NULL) script_reply_unknown(call);
+    else reply_bulk(call->reply, loom_blob_at(body), body->bytes);
+    loom_blob_drop(body);
+}
+
+static void run_own_flush(struct call *call)
+{
+    if (script_flush_is_sound(call)) reply_ok(call->reply);
+    else call_error(call, "SCRIPT FLUSH only support SYNC|ASYNC option");
+}
+
+#define OWN(name, run) CMD_ROW(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
+
+/* script_arrives - this node's own scripts are flushed here in any case: no log knows them. */
+static int script_arrives(struct call *call, struct normalized *n)
+{
+    static const struct command rows[] = {
+        OWN("script|load", run_own_load), OWN("script|exists", run_own_exists),
+        OWN("script|show", run_own_show), OWN("script|flush", run_own_flush)};
+
+    (void)n;
+    if (server_of(call) == NULL) return 0;
+    if (slice_is(call->argv[1], "flush") && script_flush_is_sound(call)) {
+        known_clear(known_of(server_of(call)));
+        own_tell(call, KNOWN_FLUSH, slice_of("", 0));
+    }
+    for (size_t i = 0; !catalogs_are_in_force(call) && i < sizeof rows / sizeof *rows; i++)
+        if (strcmp(rows[i].name, call->command->name) == 0) call->command = &rows[i];
+    return 0;
+}
+
+/* ---- the catalogs' --------------------------------------------------------------------------- */
+
+static int script_add(struct catalog *c, void *name_and_body)
+{
+    const struct slice *parts = name_and_body;
+
+    return catalog_add(c, CATALOG_LOAD, parts[0], parts[1]);
+}
+
+static void run_load(struct call *call)
+{
+    char sha[SHA_BYTES + 1];
+    struct slice parts[] = {slice_of(sha, SHA_BYTES), call->argv[2]};
+
+    if (!script_compiles(call)) return;
+    script_reply_loaded(
+        call, sha_of(parts[1], sha) ? catalogs_change(call, script_add, parts) : LOOM_E_NOMEM, sha);
+}
+
+static void run_exists(struct call *call)
+{
+    reply_array(call->reply, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc; i++)
+        reply_int(call->reply, sha_find(catalog_of(call), call->argv[i]) != NULL);
+}
+
+static void run_show(struct call *call)
+{
+    const struct catalog_item *script = sha_find(catalog_of(call), call->argv[2]);
+
+    if (script == NULL) script_reply_unknown(call);
+    else reply_bulk(call->reply, script->body.at, script->body.bytes);
+}
+
+static int script_clear(struct catalog *c, void *arg)
+{
+    (void)arg;
+    catalog_clear_scripts(c);
+    return 0;
+}
+
+static void run_flush(struct call *call)
+{
+    if (!catalogs_are_all_locked(call)) return;
+    if (script_flush_is_sound(call)) catalogs_change(call, script_clear, NULL);
+    run_own_flush(call);
+}
+
+#define ROW(name_, run_, arity_, access_, since_, syntax_, summary_)                               \
+    CMD_ROW(name_, run_, arity_, (access_) | CATALOG_ROW | COMMAND_NORMALIZED, "scripting",        \
+            since_, syntax_, summary_, .normalize = script_arrives)
+
+static const struct command script_rows[] = {
+    ROW("script|exists", run_exists, -3, COMMAND_READ, "2.6.0", "sha1 [sha1 ...]",
+        "Tells which of the scripts are known."),
+    ROW("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
+        "Forgets all scripts, at every node."),
+    CMD_ROW("script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
+            "", "Ends a script of this node that has not written and is no logged write."),
+    ROW("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
+        "Makes a script known by its SHA-1, at every node."),
+    ROW("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1", "Replies the text of a script."),
+    CMD_ROW("script|help", cmd_help, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "5.0.0",
+            "", "Lists the subcommands."),
+    CMD_END,
+};
+
+const struct command command_rows_script[] = {
+    CMD_CONTAINER("script", script_rows, "scripting", "2.6.0", "Commands about Lua scripts."),
+    CMD_END,
+};

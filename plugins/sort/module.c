@@ -1,0 +1,9 @@
+/* module.c - what the module "sort" hands to the server. */
+#include "core/server/module.h"
+
+#include "plugins/sort/sort.h"
+
+const struct module sort_module = {
+    .name = "sort",
+    .commands = (const struct command *const[]){command_rows_sort, NULL},
+};

@@ -1,0 +1,14 @@
+/* tiering.h - the module "tiering": a node whose storage.backend is not "memory". */
+#ifndef PLUGINS_TIERING_TIERING_H
+#define PLUGINS_TIERING_TIERING_H
+
+#include "core/server/module.h"
+
+/* waiting.c: the events command_arrived and command_held. */
+bool waiting_arrived(struct call *call, bool again);
+void waiting_held(const struct call *call);
+
+/* facts.c */
+void tiering_facts(struct facts *f);
+
+#endif

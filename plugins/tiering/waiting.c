@@ -1,0 +1,75 @@
+/* waiting.c - a client's command waits, without a lock or a thread, until its values are in memory;
+ * one that adds to the memory, while the writer is behind. */
+#include <string.h>
+
+#include "core/command/fetch.h"
+#include "core/command/transaction_log.h"
+#include "core/server/conn_requests.h"
+#include "plugins/tiering/tiering.h"
+
+/* Values may leave again before the command gets to them.  Then it reads them itself. */
+#define SETBACKS_MAX 16
+
+enum verdict { RUNS, WAITS, REFUSED };
+
+static bool is_exec(const struct call *call)
+{
+    return session_in_multi(call->session) && slice_is(call->argv[0], "exec");
+}
+
+static bool adds_too_much(const struct call *call)
+{
+    if (!tier_is_behind(call->store)) return false;
+    if (is_exec(call)) return (transaction_flags(call->session) & COMMAND_GROWS) != 0;
+    return !session_in_multi(call->session) && (call->command->flags & COMMAND_GROWS);
+}
+
+/* refuse - before anything has been done or logged.  EXEC says itself that it was discarded. */
+static enum verdict refuse(struct call *call, const char *why)
+{
+    if (call->session->waiting != SESSION_CLEAR) return WAITS; /* replies keep their order */
+    transaction_spoil(call->session);
+    if (is_exec(call)) return RUNS;
+    reply_error(call->reply, "IOERR storage backend %s %s; the command was not run",
+                server_of(call)->config->storage.backend, why);
+    return REFUSED;
+}
+
+static enum verdict look_at(struct call *call)
+{
+    struct session *session = call->session;
+    const struct fetched now =
+        session->fetching.n_setbacks < SETBACKS_MAX ? fetch_call(call) : (struct fetched){0};
+    uint32_t now_ms = (uint32_t)call->now_ms, n_before = session->fetching.n_missing;
+
+    if (now.worst == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
+    if (now.worst == TIER_FAILED) return refuse(call, "does not give a value back");
+    if (now.n_missing != n_before || now.worst == TIER_ASKED) session->fetching.since_ms = now_ms;
+    if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_ASKED)
+        session->fetching.n_setbacks++;
+    session->fetching.n_missing = now.n_missing;
+    if (now_ms - session->fetching.since_ms <= server_of(call)->config->storage.timeout_ms)
+        return WAITS;
+    return refuse(call, "has not answered within storage.timeout");
+}
+
+bool waiting_arrived(struct call *call, bool again)
+{
+    struct session *session = call->session;
+
+    if (again || !store_has_tier(call->store)) return true;
+    enum verdict verdict = look_at(call);
+
+    if (verdict == WAITS && !requests_expect_wake(conn_of(session)->loop)) verdict = look_at(call);
+    if (verdict != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
+    return verdict == RUNS;
+}
+
+/* So the values of a pipeline are read side by side. */
+void waiting_held(const struct call *call)
+{
+    const struct command *command = call->command;
+
+    if (call->session->authenticated && command != NULL && command_takes(command, call->argc))
+        fetch_ahead(call->store, command, call->argc, call->argv, call->session->db, call->now_ms);
+}

@@ -1,0 +1,332 @@
+/* cmd_tracking.c - CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO; see tracking.h. */
+#include "core/base/mem.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/conn_requests.h"
+#include "plugins/tracking/tracking.h"
+
+#define FORGET_AT_ONCE 1024u /* interests, before other threads get the lock */
+
+/* ---- beginning and ending -------------------------------------------------------------------- */
+
+static struct tracker *reader_of(const struct call *call)
+{
+    return call->session->tracks ? conn_of(call->session)->tracker : NULL;
+}
+
+static void reader_stop(struct tracking *t, struct tracker *reader)
+{
+    pthread_mutex_lock(&t->lock);
+    for (uint32_t n = 1; !LIST_EMPTY(&reader->interests); n++) {
+        table_remove(t, LIST_FIRST(&reader->interests));
+        if (n % FORGET_AT_ONCE != 0) continue;
+        pthread_mutex_unlock(&t->lock);
+        pthread_mutex_lock(&t->lock);
+    }
+    if (reader->mode != 0) {
+        LIST_REMOVE(reader, of_readers);
+        METRIC_ADD(t->n_readers, UINT64_MAX);
+        tracking_observe(t);
+    }
+    reader->mode = 0;
+    reader->is_broken = reader->chosen = reader->chosen_next = false;
+    pthread_mutex_unlock(&t->lock);
+    METRIC_SET(reader->conn->session.tracks, false);
+}
+
+void tracker_end(struct conn *conn)
+{
+    struct tracking *t = tracking_of(conn->loop->server);
+    struct tracker *tracker = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
+
+    reader_stop(t, tracker);
+    if (conn->closing != CONN_CLOSED) return; /* RESET: others may still redirect to it */
+    pthread_mutex_lock(&t->lock);
+    index_remove(&t->trackers, &tracker->node);
+    notices_discard(t, tracker);
+    pthread_mutex_unlock(&t->lock);
+    conn->tracker = NULL;
+    mem_free(MEM_CONN, tracker);
+}
+
+/* A connection that is to have a tracker. */
+struct search {
+    struct tracking *t;
+    uint64_t id;
+    int rc; /* LOOM_E_INVALID: there is none such */
+};
+
+static void search_each(void *arg, struct conn *conn)
+{
+    struct search *search = arg;
+
+    if (conn->session.id != search->id) return;
+    pthread_mutex_lock(&search->t->lock);
+    search->rc = tracker_get(search->t, conn) != NULL ? 0 : LOOM_E_NOMEM;
+    pthread_mutex_unlock(&search->t->lock);
+}
+
+/* ---- TRACKING -------------------------------------------------------------------------------- */
+
+struct wish {
+    uint32_t mode, n_prefixes;
+    uint64_t redirect;
+    struct slice prefixes[PREFIXES_MAX];
+};
+
+static bool parse_redirect(struct call *call, uint32_t arg, struct wish *wish)
+{
+    struct search search = {tracking_of(server_of(call)), .rc = LOOM_E_INVALID};
+    int64_t id;
+
+    if (wish->redirect != 0)
+        return call_error(call, "A client can only redirect to a single other client");
+    if (!call_i64(call, arg, &id)) return false;
+    wish->redirect = search.id = (uint64_t)id;
+    conn_each(server_of(call), search_each, &search);
+    if (search.rc == LOOM_E_INVALID)
+        return call_error(call, "The client ID you want redirect to does not exist");
+    return search.rc == 0 || call_failed(call, search.rc);
+}
+
+static bool parse_prefix(struct call *call, struct slice prefix, struct wish *wish)
+{
+    if (prefix.bytes > PREFIX_BYTES_MAX || wish->n_prefixes == PREFIXES_MAX)
+        return call_error(call, "a client may have %u prefixes of %u bytes", PREFIXES_MAX,
+                          PREFIX_BYTES_MAX);
+    wish->prefixes[wish->n_prefixes++] = prefix;
+    return true;
+}
+
+static bool parse_wish(struct call *call, struct wish *wish)
+{
+    for (uint32_t i = 3; i < call->argc; i++) {
+        struct slice word = call->argv[i];
+        bool more = i + 1 < call->argc;
+
+        if (slice_is(word, "bcast")) wish->mode |= MODE_BCAST;
+        else if (slice_is(word, "optin")) wish->mode |= MODE_OPTIN;
+        else if (slice_is(word, "optout")) wish->mode |= MODE_OPTOUT;
+        else if (slice_is(word, "noloop")) wish->mode |= MODE_NOLOOP;
+        else if (more && slice_is(word, "redirect")) {
+            if (!parse_redirect(call, ++i, wish)) return false;
+        } else if (more && slice_is(word, "prefix")) {
+            if (!parse_prefix(call, call->argv[++i], wish)) return false;
+        } else {
+            return call_syntax_error(call);
+        }
+    }
+    return true;
+}
+
+/* wish_conflict - with itself, or with the mode that the client has.  NULL: there is none. */
+static const char *wish_conflict(const struct wish *wish, uint32_t old)
+{
+    uint32_t mode = wish->mode, opts = MODE_OPTIN | MODE_OPTOUT;
+
+    if (!(mode & MODE_BCAST) && wish->n_prefixes > 0)
+        return "PREFIX option requires BCAST mode to be enabled";
+    if (old != 0 && ((old ^ mode) & MODE_BCAST))
+        return "You can't switch BCAST mode on/off before disabling tracking for this client, and "
+               "then re-enabling it with a different mode.";
+    if ((mode & MODE_BCAST) && (mode & opts))
+        return "OPTIN and OPTOUT are not compatible with BCAST";
+    if ((mode & opts) == opts) return "You can't use both OPTIN and OPTOUT";
+    if (((mode | old) & opts) == opts)
+        return "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and "
+               "then re-enabling it with a different mode.";
+    return NULL;
+}
+
+static bool overlaps(struct call *call, struct slice prefix, struct slice other, const char *which)
+{
+    if (memcmp(prefix.at, other.at, prefix.bytes < other.bytes ? prefix.bytes : other.bytes) != 0)
+        return false;
+    call_error(
+        call,
+        "Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not "
+        "overlap.",
+        CMD_SHOWN(prefix, 128), which, CMD_SHOWN(other, 128));
+    return true;
+}
+
+/* prefixes_fit - a reader's prefixes are changed by its own thread only: no lock is needed. */
+static bool prefixes_fit(struct call *call, struct wish *wish, const struct tracker *reader)
+{
+    const struct interest *first = reader != NULL ? LIST_FIRST(&reader->interests) : NULL;
+    uint32_t n = wish->n_prefixes;
+
+    for (uint32_t i = 0; i < wish->n_prefixes; i++) {
+        for (const struct interest *old = first; old != NULL; old = LIST_NEXT(old, of_reader)) {
+            if (overlaps(call, wish->prefixes[i], subject_name(old->subject), "an existing"))
+                return false;
+            n += i == 0;
+        }
+        for (uint32_t k = i + 1; k < wish->n_prefixes; k++)
+            if (overlaps(call, wish->prefixes[i], wish->prefixes[k], "another provided"))
+                return false;
+    }
+    if (n > PREFIXES_MAX) call_error(call, "a client may have %u prefixes", PREFIXES_MAX);
+    if (n == 0) wish->prefixes[wish->n_prefixes++] = slice_of("", 0);
+    return n <= PREFIXES_MAX;
+}
+
+/* reader_begin - or go on with other options.  After a failure it has no new prefix. */
+static int reader_begin(struct tracking *t, struct conn *conn, const struct wish *wish)
+{
+    pthread_mutex_lock(&conn->loop->conns_lock);
+    pthread_mutex_lock(&t->lock);
+    struct tracker *reader = tracker_get(t, conn);
+    const struct interest *newest = reader != NULL ? LIST_FIRST(&reader->interests) : NULL;
+    int rc = reader != NULL ? 0 : LOOM_E_NOMEM;
+
+    pthread_mutex_unlock(&conn->loop->conns_lock);
+    for (uint32_t i = 0; rc == 0 && i < wish->n_prefixes; i++)
+        rc = table_add(t, reader, wish->prefixes[i], true);
+    while (rc != 0 && reader != NULL && LIST_FIRST(&reader->interests) != newest)
+        table_remove(t, LIST_FIRST(&reader->interests));
+    if (rc == 0) {
+        if (reader->mode == 0) LIST_INSERT_HEAD(&t->readers, reader, of_readers);
+        METRIC_ADD(t->n_readers, reader->mode == 0);
+        reader->mode = wish->mode;
+        reader->redirect = wish->redirect;
+        reader->is_broken = false;
+        METRIC_SET(conn->session.redirect, wish->redirect);
+        METRIC_SET(conn->session.tracks, true);
+        tracking_observe(t);
+    }
+    pthread_mutex_unlock(&t->lock);
+    return rc;
+}
+
+/* may_begin - the first reader of a cluster's node waits a moment for the other nodes to know of
+ * it, or it would be told to drop what it has just read.  false: it waits, or the reply says why.
+ * */
+static bool may_begin(struct tracking *t, struct call *call)
+{
+    struct cluster *cluster = t->server->cluster;
+
+    if (cluster == NULL) return true;
+    if (!t->server->broadcast->carries(cluster, BROADCAST_TRACKING)) {
+        reply_error(call->reply,
+                    "TRYAGAIN this command needs a cluster that has formed, and all of "
+                    "its nodes to be upgraded");
+        return false;
+    }
+    pthread_mutex_lock(&t->lock);
+    bool may = nodes_greet(t);
+
+    pthread_mutex_unlock(&t->lock);
+    return may || !requests_postpone(call);
+}
+
+static void run_tracking(struct call *call)
+{
+    struct tracking *t = tracking_of(server_of(call));
+    struct tracker *reader = reader_of(call);
+    struct wish wish = {.mode = MODE_ON};
+    const char *conflict;
+    int rc;
+
+    if (!parse_wish(call, &wish)) return;
+    if (slice_is(call->argv[2], "off")) {
+        if (reader != NULL) reader_stop(t, reader);
+        reply_ok(call->reply);
+    } else if (!slice_is(call->argv[2], "on")) {
+        call_syntax_error(call);
+    } else if ((conflict = wish_conflict(&wish, reader != NULL ? reader->mode : 0)) != NULL) {
+        call_error(call, "%s", conflict);
+    } else if ((!(wish.mode & MODE_BCAST) || prefixes_fit(call, &wish, reader)) &&
+               may_begin(t, call)) {
+        rc = reader_begin(t, conn_of(call->session), &wish);
+        if (rc == LOOM_E_LIMIT) call_error(call, "prefixes fill the table (tracking.max_memory)");
+        else if (rc != 0) call_failed(call, rc);
+        else reply_ok(call->reply);
+    }
+}
+
+/* ---- the others ------------------------------------------------------------------------------ */
+
+static void run_caching(struct call *call)
+{
+    struct tracker *reader = reader_of(call);
+    bool yes = slice_is(call->argv[2], "yes");
+
+    if (reader == NULL) {
+        call_error(call, "CLIENT CACHING can be called only when the client is in tracking mode "
+                         "with OPTIN or OPTOUT mode enabled");
+    } else if (!yes && !slice_is(call->argv[2], "no")) {
+        call_syntax_error(call);
+    } else if (!(reader->mode & (yes ? MODE_OPTIN : MODE_OPTOUT))) {
+        call_error(call, "CLIENT CACHING %s is only valid when tracking is enabled in %s mode.",
+                   yes ? "YES" : "NO", yes ? "OPTIN" : "OPTOUT");
+    } else {
+        *(reader->in_exec ? &reader->chosen : &reader->chosen_next) = true;
+        reply_ok(call->reply);
+    }
+}
+
+static int64_t redirect_of(const struct tracker *reader)
+{
+    return reader != NULL ? (int64_t)reader->redirect : -1;
+}
+
+static void run_getredir(struct call *call)
+{
+    reply_int(call->reply, redirect_of(reader_of(call)));
+}
+
+static void reply_flags(struct reply *reply, const struct tracker *reader)
+{
+    uint32_t mode = reader != NULL ? reader->mode : 0;
+    const char *flags[6] = {mode != 0 ? "on" : "off"};
+    size_t n = 1;
+
+    if (mode & MODE_BCAST) flags[n++] = "bcast";
+    if (mode & (MODE_OPTIN | MODE_OPTOUT)) flags[n++] = mode & MODE_OPTIN ? "optin" : "optout";
+    if (mode != 0 && reader->chosen_next)
+        flags[n++] = mode & MODE_OPTIN ? "caching-yes" : "caching-no";
+    if (mode & MODE_NOLOOP) flags[n++] = "noloop";
+    if (mode != 0 && reader->is_broken) flags[n++] = "broken_redirect";
+    reply_set(reply, n);
+    for (size_t i = 0; i < n; i++) reply_text(reply, flags[i]);
+}
+
+static void run_trackinginfo(struct call *call)
+{
+    struct tracking *t = tracking_of(server_of(call));
+    const struct tracker *reader = reader_of(call);
+    struct reply *reply = call->reply;
+    const struct interest *each = NULL;
+    uint64_t n = 0;
+
+    reply_map(reply, 3);
+    reply_text(reply, "flags");
+    pthread_mutex_lock(&t->lock);
+    reply_flags(reply, reader);
+    pthread_mutex_unlock(&t->lock);
+    reply_pair_int(reply, "redirect", redirect_of(reader));
+    reply_text(reply, "prefixes");
+    size_t place = reply_later(reply);
+
+    if (reader != NULL && (reader->mode & MODE_BCAST)) each = LIST_FIRST(&reader->interests);
+    for (; each != NULL; each = LIST_NEXT(each, of_reader), n++)
+        reply_bulk(reply, each->subject->name, each->subject->bytes);
+    reply_array_at(reply, place, n);
+}
+
+#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+    CMD_ROW("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
+            summary)
+
+const struct command command_rows_tracking[] = {
+    ROW("caching", run_caching, 3, 0, "6.0.0", "<YES | NO>",
+        "Whether the keys of the next command are tracked, with OPTIN or OPTOUT."),
+    ROW("getredir", run_getredir, 2, 0, "6.0.0", "",
+        "Replies the client that gets this one's invalidations; 0: itself; -1: it does not track."),
+    ROW("tracking", run_tracking, -3, COMMAND_NO_MULTI, "6.0.0",
+        "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] "
+        "[OPTOUT] [NOLOOP]",
+        "Has this client told when keys that it may have cached change, at whichever node."),
+    ROW("trackinginfo", run_trackinginfo, 2, 0, "6.2.0", "", "Describes this client's tracking."),
+    CMD_END,
+};

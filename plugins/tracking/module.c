@@ -1,0 +1,167 @@
+/* module.c - what the module "tracking" hands to the server. */
+#include "core/server/module.h"
+
+#include "plugins/tracking/tracking.h"
+
+#define TICK_MS 50u
+#define TRIM_AT_ONCE 1024u /* keys, before other threads get the lock */
+
+extern const struct module tracking_module;
+
+struct tracking *tracking_of(const struct server *server)
+{
+    return module_state(server, &tracking_module);
+}
+
+void tracking_observe(struct tracking *t)
+{
+    bool on = t->n_readers > 0 || t->n_audiences > 0;
+
+    server_attend(t->server, ATTEND_TRACKING, t->n_readers > 0);
+    if (on != t->is_observing) store_ask_changes(t->server->store, on);
+    t->is_observing = on;
+}
+
+/* In a cluster a change is told by the node that answers for it, or leads. */
+static void on_changed(void *arg, const struct partition *p, const struct slice *key)
+{
+    struct tracking *t = arg;
+    struct cluster *cluster = t->server->cluster;
+
+    if (cluster != NULL && !store_writer.answers && !t->server->broadcast->leads(cluster, p))
+        return;
+    pthread_mutex_lock(&t->lock);
+    table_invalidate(t, key, store_writer.node == 0 ? store_writer.client : 0);
+    nodes_tell(t, key);
+    /* Else when its client has been served: the keys of one MSET leave together. */
+    if (store_writer.client == 0 || store_writer.answers) notices_wake(t);
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+struct tracking_config {
+    uint32_t max_keys;         /* live */
+    uint64_t max_memory_bytes; /* live */
+    uint32_t lease_ms;
+};
+
+static int tracking_apply(struct server *server, struct error *error)
+{
+    const struct tracking_config *own = config_values(server->config, tracking_module.options);
+    struct tracking *t = tracking_of(server);
+
+    (void)error;
+    for (bool more = true; more;) {
+        pthread_mutex_lock(&t->lock);
+        if (t->server == NULL) t->server = server; /* others read it without the lock */
+        t->max_keys = own->max_keys;
+        t->max_bytes = own->max_memory_bytes;
+        more = table_trim(t, TRIM_AT_ONCE);
+        notices_wake(t);
+        pthread_mutex_unlock(&t->lock);
+    }
+    return 0;
+}
+
+#define CONFIG_VALUES struct tracking_config
+/* clang-format off */
+static const struct config_row tracking_settings[] = {
+    CONFIG_ROW("tracking", "max_keys", U32, max_keys, "1000000", 0, UINT32_MAX,
+        "Keys that clients may have cached; beyond, the oldest are invalidated. 0: no limit.",
+        .apply = tracking_apply, .redis = "tracking-table-max-keys"),
+    CONFIG_ROW("tracking", "max_memory", SIZE, max_memory_bytes, "256MiB",
+        64 * KIB_BYTES, TIB_BYTES,
+        "The same for the bytes of the table, which are not part of storage.max_memory.",
+        .apply = tracking_apply),
+    CONFIG_ROW("tracking", "lease", MS, lease_ms, "1000ms", 400, MINUTE_MS,
+        "Clients drop their caches when their node has not heard the leader for so long; writes "
+        "wait a quarter longer for a silent node that has such clients."),
+    {0},
+};
+/* clang-format on */
+
+/* ---- the node's life ------------------------------------------------------------------------- */
+
+static void on_timer(uv_timer_t *timer)
+{
+    struct tracking *t = timer->data;
+
+    if (t->server->cluster != NULL && METRIC_READ(t->server->serving)) nodes_tick(t);
+    pthread_mutex_lock(&t->lock);
+    tracking_observe(t);
+    notices_wake(t); /* if there was no memory for it */
+    fence_tick(t, clock_boot_ms());
+    pthread_mutex_unlock(&t->lock);
+}
+
+static int tracking_attach(struct server *server, struct error *error)
+{
+    const struct tracking_config *own = config_values(server->config, tracking_module.options);
+    struct observers *observers = store_observers(server->store);
+    struct tracking *t = tracking_of(server);
+
+    t->fence = store_fence(server->store);
+    t->lease_ms = own->lease_ms;
+    random_entropy(&t->seed, sizeof t->seed);
+    observers->changed = on_changed;
+    observers->changed_arg = t;
+    if (server->cluster != NULL)
+        server->broadcast->listen(server->cluster, BROADCAST_TRACKING, nodes_heard, t);
+    uv_timer_init(&server->uv, &t->timer);
+    t->timer.data = t;
+    uv_timer_start(&t->timer, on_timer, TICK_MS, TICK_MS);
+    return tracking_apply(server, error);
+}
+
+static void tracking_detach(struct server *server)
+{
+    struct tracking *t = tracking_of(server);
+
+    if (t->timer.data != NULL) uv_close((uv_handle_t *)&t->timer, NULL);
+}
+
+static void tracking_client_facts(struct facts *f)
+{
+    FACT(f, "tracking_clients", METRIC_READ(tracking_of(f->server)->n_readers),
+         GAUGE("loomcache_tracking_clients", "Clients that have CLIENT TRACKING on."));
+}
+
+static void tracking_stats_facts(struct facts *f)
+{
+    const struct tracking *t = tracking_of(f->server);
+
+    FACT(f, "tracking_total_keys", METRIC_READ(t->n_keys),
+         GAUGE("loomcache_tracking_keys", "Keys that clients may have cached."));
+    FACT(f, "tracking_total_items", METRIC_READ(t->n_items));
+    FACT(f, "tracking_total_prefixes", METRIC_READ(t->n_prefixes));
+    FACT(f, "tracking_used_memory", METRIC_READ(t->used_bytes),
+         GAUGE("loomcache_tracking_bytes", "Memory of the table of tracked keys and prefixes."));
+    FACT(f, "tracking_invalidations", METRIC_READ(t->n_notices),
+         COUNTER("loomcache_tracking_invalidations_total", "Invalidations handed to clients."));
+    FACT(f, "tracking_cache_drops", METRIC_READ(t->n_drops),
+         COUNTER("loomcache_tracking_drops_total",
+                 "Times that clients had to drop their caches for a partition or a new leader."));
+    FACT(f, "tracking_wait_timeouts", METRIC_READ(t->n_given_up),
+         COUNTER("loomcache_tracking_timeouts_total",
+                 "Times that writes gave up waiting for a silent node or thread."));
+}
+
+const struct module tracking_module = {
+    .name = "tracking",
+    .state_bytes = sizeof(struct tracking),
+    .options = &(const struct config_table){tracking_settings,
+                                            .values_bytes = sizeof(struct tracking_config)},
+    .commands = (const struct command *const[]){command_rows_tracking, NULL},
+    .facts =
+        (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = tracking_client_facts},
+                                     {.section = FACTS_STATS, .state = tracking_stats_facts},
+                                     {0}},
+    .start = {[MODULE_ATTACH] = tracking_attach},
+    .stop = {[MODULE_DETACH] = tracking_detach},
+    .tracker_addressed = notices_send,
+    .tracker_ended = tracker_end,
+    .command_arrived = reads_arrived,
+    .command_nested = reads_nested,
+    .client_served = reads_served,
+};

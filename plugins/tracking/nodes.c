@@ -1,0 +1,332 @@
+/* nodes.c - invalidations between nodes; see tracking.h and README.md.
+ *
+ * BROADCAST_TRACKING; each message begins with u8 what | u64 the sender's id.
+ *
+ *   ASK     u64 time | u32 lease          a node that has readers, to all, eight times a lease
+ *   ANSWER  series | u64 that time        behind all changes that were told before
+ *   CHANGE  series | u64 client | u8 all | key      from where the write is applied for its client
+ *   ACK     u64 session | u64 ticket      its notices have been written
+ *
+ *   series: u64 session | u64 how many changes it has had | u64 the newest ticket told
+ *
+ * A node that has sent ASK at a time, and got the ANSWER with no change missing, relies on that
+ * sender for a lease from that time.  The sender waits for its ACKs a quarter longer.
+ */
+#include "core/base/pack.h"
+#include "core/server/conn_requests.h"
+#include "plugins/tracking/tracking.h"
+
+#define HEAD_BYTES 48u
+#define ASKS_PER_LEASE 8u
+#define LEASE_MAX_MS 60000u
+
+enum { NODES_ASK = 1, NODES_ANSWER, NODES_CHANGE, NODES_ACK };
+
+static uint64_t with_margin(uint64_t lease_ms) { return lease_ms + lease_ms / 4; }
+
+static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], uint8_t what)
+{
+    struct pack p = pack_into(at, HEAD_BYTES);
+
+    pack_u8(&p, what);
+    pack_u64(&p, t->server->broadcast->self(t->server->cluster));
+    return p;
+}
+
+static void message_send(const struct tracking *t, const struct tracking_node *to,
+                         const struct pack *head, struct slice rest)
+{
+    t->server->broadcast->to_one(t->server->cluster, to->id, BROADCAST_TRACKING,
+                                 (struct slice[]){packed(head), rest}, rest.bytes > 0 ? 2 : 1);
+}
+
+static struct tracking_node *node_find(struct tracking *t, uint64_t id)
+{
+    for (uint32_t i = 0; i < t->n_nodes; i++)
+        if (t->nodes[i].id == id) return &t->nodes[i];
+    return NULL;
+}
+
+/* node_get - in the place of one that has been silent for longer than any lease.  NULL: no room. */
+static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t now_ms)
+{
+    struct tracking_node *node = node_find(t, id);
+
+    for (uint32_t i = 0; node == NULL && i < CLUSTER_NODES_MAX; i++) {
+        if (i < t->n_nodes &&
+            (t->nodes[i].audience.session != 0 || now_ms < t->nodes[i].heard_ms + 2 * LEASE_MAX_MS))
+            continue;
+        t->nodes[i] = (struct tracking_node){.id = id};
+        node = &t->nodes[i];
+        if (i == t->n_nodes) t->n_nodes++;
+    }
+    if (node != NULL) node->heard_ms = now_ms;
+    return node;
+}
+
+/* ---- telling --------------------------------------------------------------------------------- */
+
+static void pack_series(struct pack *p, const struct audience *audience)
+{
+    pack_u64(p, audience->session);
+    pack_u64(p, audience->n_told);
+    pack_u64(p, audience->told_ticket);
+}
+
+void nodes_tell(struct tracking *t, const struct slice *key)
+{
+    if (t->n_audiences == 0) return;
+    uint64_t ticket = fence_raise(t);
+
+    for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
+        struct audience *audience = &node->audience;
+        char at[HEAD_BYTES];
+        struct pack p = message_begin(t, at, NODES_CHANGE);
+
+        if (audience->session == 0) continue;
+        if (audience->acked_ticket >= audience->told_ticket) audience->acked_ticket = ticket - 1;
+        audience->told_ticket = ticket;
+        audience->n_told++; /* also if it is dropped: the next message shows the gap */
+        pack_series(&p, audience);
+        pack_u64(&p, store_writer.node == node->id ? store_writer.client : 0);
+        pack_u8(&p, key == NULL);
+        message_send(t, node, &p, key != NULL ? *key : slice_of("", 0));
+    }
+}
+
+static void ask_heard(struct tracking *t, struct tracking_node *node, struct unpack *u)
+{
+    struct audience *audience = &node->audience;
+    uint64_t asked_ms = unpack_u64(u), lease_ms = unpack_u32(u);
+    char at[HEAD_BYTES];
+    struct pack p = message_begin(t, at, NODES_ANSWER);
+
+    if (lease_ms > LEASE_MAX_MS) u->bad = true;
+    if (u->bad) return;
+    if (audience->session == 0) {
+        *audience = (struct audience){0};
+        random_entropy(&audience->session, sizeof audience->session);
+        audience->session |= 1;
+        t->n_audiences++;
+        tracking_observe(t);
+    }
+    audience->wait_ms = with_margin(lease_ms);
+    audience->until_ms = node->heard_ms + audience->wait_ms;
+    pack_series(&p, audience);
+    pack_u64(&p, asked_ms);
+    message_send(t, node, &p, slice_of("", 0));
+}
+
+static void ack_heard(struct audience *audience, struct unpack *u)
+{
+    uint64_t session = unpack_u64(u), ticket = unpack_u64(u);
+
+    if (!u->bad && session == audience->session && ticket > audience->acked_ticket)
+        audience->acked_ticket = ticket;
+}
+
+uint64_t nodes_wait_ms(const struct tracking *t)
+{
+    uint64_t ms = with_margin(t->lease_ms);
+
+    for (uint32_t i = 0; i < t->n_nodes; i++)
+        if (t->nodes[i].audience.session != 0 && t->nodes[i].audience.wait_ms > ms)
+            ms = t->nodes[i].audience.wait_ms;
+    return ms;
+}
+
+uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_ticket)
+{
+    uint64_t acked = UINT64_MAX;
+
+    for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
+        const struct audience *audience = &node->audience;
+        struct feed *feed = &node->feed;
+
+        while (feed->owed.ticket != 0 && feed->owed.own_ticket <= sent_ticket) {
+            char at[HEAD_BYTES];
+            struct pack p = message_begin(t, at, NODES_ACK);
+
+            pack_u64(&p, feed->session);
+            pack_u64(&p, feed->owed.ticket);
+            message_send(t, node, &p, slice_of("", 0));
+            feed->owed = feed->owed_next;
+            feed->owed_next = (struct owed){0};
+        }
+        if (audience->session != 0 && audience->acked_ticket < audience->told_ticket &&
+            audience->acked_ticket < acked)
+            acked = audience->acked_ticket;
+    }
+    return acked;
+}
+
+/* ---- being sure ------------------------------------------------------------------------------ */
+
+static void caches_drop(struct tracking *t)
+{
+    METRIC_ADD(t->n_drops, t->n_readers > 0);
+    table_invalidate(t, NULL, 0);
+    notices_wake(t);
+}
+
+bool nodes_are_heard(struct tracking *t)
+{
+    if (t->server->cluster == NULL) return true;
+    if (t->is_sure && clock_boot_ms() >= t->sure_until_ms) {
+        t->is_sure = false;
+        caches_drop(t);
+    }
+    return t->is_sure;
+}
+
+static uint64_t node_until_ms(struct tracking *t, uint64_t id)
+{
+    const struct tracking_node *node = node_find(t, id);
+
+    if (id == t->server->broadcast->self(t->server->cluster)) return UINT64_MAX;
+    return node != NULL ? node->feed.until_ms : 0;
+}
+
+/* group_until_ms - its leader must be heard; and a majority of its voters, or they could have
+ * another leader that this node knows nothing of. */
+static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group *group)
+{
+    uint64_t majority_ms = 0, leader_ms = node_until_ms(t, group->leader);
+
+    for (uint32_t i = 0; i < group->n_voters; i++) {
+        uint64_t ms = node_until_ms(t, group->voters[i]);
+        uint32_t n = 0;
+
+        for (uint32_t k = 0; k < group->n_voters; k++)
+            n += node_until_ms(t, group->voters[k]) >= ms;
+        if (n > group->n_voters / 2 && ms > majority_ms) majority_ms = ms;
+    }
+    return majority_ms < leader_ms ? majority_ms : leader_ms;
+}
+
+/* nodes_judge - without the lock: groups are locked to be looked at.  The last leader may have
+ * applied what it could not tell any more, so a new term drops the caches too. */
+static void nodes_judge(struct tracking *t)
+{
+    uint64_t until_ms = UINT64_MAX, print = 0, leaders = 0;
+    struct broadcast_group group = {0};
+
+    for (uint32_t i = 0; !group.is_last; i++) {
+        if (!t->server->broadcast->group(t->server->cluster, i, &group)) return;
+        pthread_mutex_lock(&t->lock);
+        const struct tracking_node *leader = node_find(t, group.leader);
+        uint64_t ms = group_until_ms(t, &group);
+
+        if (leader != NULL) leaders |= 1ull << (leader - t->nodes);
+        pthread_mutex_unlock(&t->lock);
+        until_ms = ms < until_ms ? ms : until_ms;
+        print = hash_key((uint64_t[]){group.term, group.leader}, 2 * sizeof(uint64_t), 0, print);
+    }
+    pthread_mutex_lock(&t->lock);
+    bool was_sure = nodes_are_heard(t), is_sure = clock_boot_ms() < until_ms;
+
+    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].feed.leads = leaders >> i & 1;
+    if (was_sure != is_sure || (is_sure && print != t->leaders_print)) caches_drop(t);
+    t->is_sure = is_sure;
+    t->sure_until_ms = until_ms;
+    t->leaders_print = print;
+    pthread_mutex_unlock(&t->lock);
+    if (is_sure && !was_sure) requests_wake(t->server);
+}
+LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 64, "nodes_judge() has a bit for each");
+
+static void nodes_ask(struct tracking *t, uint64_t now_ms)
+{
+    char at[HEAD_BYTES];
+    struct pack p = message_begin(t, at, NODES_ASK);
+
+    if (now_ms < t->asked_ms + t->lease_ms / ASKS_PER_LEASE) return;
+    t->asked_ms = now_ms;
+    pack_u64(&p, now_ms);
+    pack_u32(&p, (uint32_t)t->lease_ms);
+    t->server->broadcast->to_all(t->server->cluster, BROADCAST_TRACKING,
+                                 (struct slice[]){packed(&p)}, 1);
+}
+
+bool nodes_greet(struct tracking *t)
+{
+    uint64_t now_ms = clock_boot_ms();
+
+    if (nodes_are_heard(t) ||
+        !t->server->broadcast->carries(t->server->cluster, BROADCAST_TRACKING))
+        return true;
+    if (now_ms >= t->wanted_ms + 2 * t->lease_ms) t->wanted_ms = now_ms;
+    nodes_ask(t, now_ms);
+    return now_ms >= t->wanted_ms + t->lease_ms;
+}
+
+void nodes_tick(struct tracking *t)
+{
+    uint64_t now_ms = clock_boot_ms();
+
+    pthread_mutex_lock(&t->lock);
+    bool asks = t->n_readers > 0 || now_ms < t->wanted_ms + t->lease_ms;
+
+    for (uint32_t i = 0; i < t->n_nodes; i++) {
+        struct audience *audience = &t->nodes[i].audience;
+
+        if (audience->session == 0 || now_ms < audience->until_ms) continue;
+        METRIC_ADD(t->n_given_up, audience->acked_ticket < audience->told_ticket);
+        audience->session = 0;
+        t->n_audiences--;
+    }
+    if (asks) nodes_ask(t, now_ms);
+    else t->is_sure = false; /* it does not follow the leaders any more */
+    pthread_mutex_unlock(&t->lock);
+    if (asks) nodes_judge(t);
+}
+
+/* ---- hearing --------------------------------------------------------------------------------- */
+
+/* feed_heard - an ANSWER or a CHANGE.  A gap in what a node says that leads nothing, as far as is
+ * known here, is made up for when its term becomes known. */
+static void feed_heard(struct tracking *t, struct feed *feed, bool is_change, struct unpack *u)
+{
+    uint64_t session = unpack_u64(u), n_told = unpack_u64(u), ticket = unpack_u64(u);
+    uint64_t number = unpack_u64(u);
+    bool is_all = is_change && unpack_u8(u) != 0;
+    const struct slice key = unpack_rest(u);
+
+    if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
+    if (u->bad) return;
+    if (session != feed->session) feed->owed = feed->owed_next = (struct owed){0};
+    if ((session != feed->session || n_told != feed->n_heard + is_change) && t->is_sure &&
+        (feed->leads || n_told > 0))
+        caches_drop(t);
+    feed->session = session;
+    feed->n_heard = n_told;
+    if (is_change) table_invalidate(t, is_all ? NULL : &key, number);
+    else feed->until_ms = number + t->lease_ms;
+    notices_wake(t);
+    *(feed->owed.ticket == 0 ? &feed->owed : &feed->owed_next) =
+        (struct owed){ticket, METRIC_READ(t->fence->raised)};
+}
+
+int nodes_heard(void *arg, struct slice payload)
+{
+    struct tracking *t = arg;
+    struct unpack u = unpack_of(payload);
+    uint8_t what = unpack_u8(&u);
+    uint64_t id = unpack_u64(&u);
+
+    if (u.bad || id == 0) return LOOM_E_INVALID;
+    pthread_mutex_lock(&t->lock);
+    struct tracking_node *node = node_get(t, id, clock_boot_ms());
+
+    if (node == NULL) what = 0; /* it gets no answer, and so does not rely on this node */
+    if (what == NODES_ASK) ask_heard(t, node, &u);
+    if (what == NODES_ACK) ack_heard(&node->audience, &u);
+    if (what == NODES_ANSWER || what == NODES_CHANGE)
+        feed_heard(t, &node->feed, what == NODES_CHANGE, &u);
+    fence_advance(t);
+    bool may_be_sure = what == NODES_ANSWER && !t->is_sure;
+
+    pthread_mutex_unlock(&t->lock);
+    if (may_be_sure) nodes_judge(t);
+    return u.bad ? LOOM_E_INVALID : 0;
+}

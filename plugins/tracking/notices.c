@@ -1,0 +1,284 @@
+/* notices.c - from the thread that changes a key to the reader's socket; see tracking.h.
+ *
+ * Notices wait as records, since only the receiver's own thread knows in which protocol they are to
+ * be said.  Each that goes ahead has a ticket of the store's fence, which keeps back the replies to
+ * writes until that thread has written it.
+ */
+#include "core/server/conn_requests.h"
+#include "plugins/tracking/tracking.h"
+
+#define NOTICES_BYTES_MAX (4u << 20) /* of one receiver; more become one that names everything */
+
+enum notice_kind { NOTICE_KEY, NOTICE_ALL, NOTICE_BROKEN };
+
+struct notice { /* as it is kept, not aligned; its bytes follow */
+    uint32_t series;
+    uint16_t bytes;
+    uint16_t kind; /* enum notice_kind */
+};
+
+/* ---- the fence ------------------------------------------------------------------------------- */
+
+uint64_t fence_raise(struct tracking *t)
+{
+    return __atomic_add_fetch(&t->fence->raised, 1, __ATOMIC_SEQ_CST);
+}
+
+static uint64_t before_ticket(uint64_t sent, uint64_t waiting)
+{
+    return waiting != 0 && waiting <= sent ? waiting - 1 : sent;
+}
+
+void fence_advance(struct tracking *t)
+{
+    uint64_t sent = METRIC_READ(t->fence->raised);
+
+    for (uint32_t i = 0; i < t->server->n_loops; i++) {
+        sent = before_ticket(sent, t->mailboxes[i].ready_ticket);
+        sent = before_ticket(sent, t->mailboxes[i].sending_ticket);
+    }
+    uint64_t acked = nodes_acknowledge(t, sent), cleared = acked < sent ? acked : sent;
+
+    if (cleared < t->given_up_ticket) cleared = t->given_up_ticket;
+    if (cleared <= METRIC_READ(t->fence->cleared)) return;
+    __atomic_store_n(&t->fence->cleared, cleared, __ATOMIC_SEQ_CST);
+    requests_wake(t->server);
+    if (t->server->cluster != NULL) t->server->broadcast->fence_cleared(t->server->cluster);
+}
+
+/* A thread or a node that has stood still for so long writes its notices, or the one that names
+ * everything, before anything else. */
+void fence_tick(struct tracking *t, uint64_t now_ms)
+{
+    bool is_held = fence_holds(t->fence, t->marked_ticket);
+
+    if (!is_held || now_ms >= t->marked_ms + nodes_wait_ms(t)) {
+        METRIC_ADD(t->n_given_up, is_held);
+        t->given_up_ticket = t->marked_ticket;
+        t->marked_ticket = METRIC_READ(t->fence->raised);
+        t->marked_ms = now_ms;
+    }
+    fence_advance(t);
+}
+
+/* ---- keeping --------------------------------------------------------------------------------- */
+
+static void notice_write(struct reply *to, struct notice notice, const void *at)
+{
+    to->limit = NOTICES_BYTES_MAX;
+    reply_raw(to, &notice, sizeof notice);
+    reply_raw(to, at, notice.bytes);
+}
+
+/* is_repeated - a command may change its key in several steps. */
+static bool is_repeated(const struct reply *in, size_t last_at, struct notice notice,
+                        const void *at)
+{
+    return in->failed == REPLY_WELL && in->bytes == last_at + sizeof notice + notice.bytes &&
+           memcmp(in->at + last_at, &notice, sizeof notice) == 0 &&
+           memcmp(in->at + last_at + sizeof notice, at, notice.bytes) == 0;
+}
+
+static void notice_keep(struct tracking *t, struct tracker *receiver, struct notice notice,
+                        const void *at, bool behind)
+{
+    struct tracker_mailbox *mailbox = &t->mailboxes[receiver->conn->loop->index];
+    struct reply *to = behind ? &receiver->behind : &receiver->ahead;
+
+    if (is_repeated(to, receiver->last_at[behind], notice, at)) return;
+    receiver->last_at[behind] = to->bytes;
+    notice_write(to, notice, at);
+    METRIC_ADD(t->n_notices, 1);
+    if (!behind && mailbox->ready_ticket == 0) mailbox->ready_ticket = fence_raise(t);
+    if (!receiver->is_ready) LIST_INSERT_HEAD(&mailbox->ready, receiver, of_mailbox);
+    receiver->is_ready = true;
+}
+
+static void notice_broken(struct tracking *t, struct tracker *reader)
+{
+    reader->is_broken = true;
+    if (METRIC_READ(reader->conn->session.proto) == 3)
+        notice_keep(t, reader, (struct notice){0, sizeof reader->redirect, NOTICE_BROKEN},
+                    &reader->redirect, false);
+}
+
+void notice_add(struct tracking *t, struct tracker *reader, const struct slice *key,
+                uint32_t series, bool behind)
+{
+    struct tracker *receiver = reader->redirect != 0 ? tracker_find(t, reader->redirect) : reader;
+    struct notice notice = {series, key ? (uint16_t)key->bytes : 0, key ? NOTICE_KEY : NOTICE_ALL};
+
+    if (receiver == NULL) notice_broken(t, reader);
+    else if (reader->redirect != 0 || METRIC_READ(reader->conn->session.proto) == 3)
+        notice_keep(t, receiver, notice, key ? key->at : "", behind && receiver == reader);
+}
+
+/* notices_take - the receiver has none left. */
+static void notices_take(struct tracker *receiver, struct reply *ret_ahead,
+                         struct reply *ret_behind)
+{
+    *ret_ahead = receiver->ahead;
+    *ret_behind = receiver->behind;
+    receiver->ahead = receiver->behind = (struct reply){0};
+    if (receiver->is_ready) LIST_REMOVE(receiver, of_mailbox);
+    receiver->is_ready = false;
+}
+
+void notices_discard(struct tracking *t, struct tracker *receiver)
+{
+    struct reply ahead, behind;
+    struct tracker *reader;
+
+    if (!receiver->is_ready) return;
+    notices_take(receiver, &ahead, &behind);
+    reply_free(&ahead);
+    reply_free(&behind);
+    LIST_FOREACH (reader, &t->readers, of_readers)
+        if (reader->redirect == receiver->id && reader != receiver) notice_broken(t, reader);
+    notices_wake(t);
+}
+
+/* ---- saying ---------------------------------------------------------------------------------- */
+
+static void say_invalidate(struct reply *to)
+{
+    reply_push(to, to->proto == 3 ? 2 : 3);
+    if (to->proto != 3) reply_text(to, "message");
+    reply_text(to, to->proto == 3 ? "invalidate" : "__redis__:invalidate");
+}
+
+static struct notice notice_read(const struct reply *in, size_t at)
+{
+    struct notice notice;
+
+    memcpy(&notice, in->at + at, sizeof notice);
+    return notice;
+}
+
+/* say_keys - the notice at this place and the rest of its series; returns where the next begins. */
+static size_t say_keys(const struct reply *in, size_t at, struct reply *to)
+{
+    struct notice notice = notice_read(in, at);
+    uint32_t series = notice.series;
+    uint64_t n = 0;
+
+    say_invalidate(to);
+    size_t place = reply_later(to);
+
+    do {
+        reply_bulk(to, in->at + at + sizeof notice, notice.bytes);
+        at += sizeof notice + notice.bytes;
+        n++;
+    } while (series != 0 && at < in->bytes && (notice = notice_read(in, at)).series == series);
+    reply_array_at(to, place, n);
+    return at;
+}
+
+/* notices_say - a client of RESP2 can be told only while it is subscribed. */
+static void notices_say(const struct conn *conn, const struct reply *in, struct reply *to)
+{
+    if (conn->session.proto != 3 && !session_is_subscribed(&conn->session)) return;
+    to->proto = conn->session.proto;
+    for (size_t at = 0; at < in->bytes || in->failed != REPLY_WELL;) {
+        struct notice notice = {.kind = NOTICE_ALL};
+        int64_t id;
+
+        if (in->failed == REPLY_WELL) notice = notice_read(in, at);
+        if (notice.kind == NOTICE_KEY) {
+            at = say_keys(in, at, to);
+            continue;
+        }
+        if (notice.kind == NOTICE_ALL) {
+            say_invalidate(to);
+            reply_null(to);
+        } else if (to->proto == 3) {
+            memcpy(&id, in->at + at + sizeof notice, sizeof id);
+            reply_push(to, 2);
+            reply_text(to, "tracking-redir-broken");
+            reply_int(to, id);
+        }
+        if (in->failed != REPLY_WELL) return;
+        at += sizeof notice + notice.bytes;
+    }
+}
+
+/* A read that is under way may bring what a notice has just invalidated, and its key is not tracked
+ * any more: so the notice is said again behind it.  Waiting for the read instead could deadlock
+ * with a write before it, whose reply waits for another connection's notice. */
+void notices_send(struct conn *conn)
+{
+    struct tracking *t = tracking_of(conn->loop->server);
+    struct tracker *receiver = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
+    struct reply ahead, behind, later = {0};
+
+    pthread_mutex_lock(&t->lock);
+    if (t->n_readers > 0) nodes_are_heard(t);
+    if (conn->closing >= CONN_LINGERING) notices_discard(t, receiver);
+    notices_take(receiver, &ahead, &behind);
+    pthread_mutex_unlock(&t->lock);
+    if (!conn_has_requests(conn)) receiver->has_reads = false;
+    notices_say(conn, &ahead, &conn->loop->reply);
+    if (receiver->has_reads) notices_say(conn, &ahead, &later);
+    notices_say(conn, &behind, &later);
+    if (later.failed != REPLY_WELL) conn_close(conn, "no memory for its invalidations");
+    else if (reply_waiting(&later) > 0) requests_follow(conn, &later);
+    reply_free(&ahead);
+    reply_free(&behind);
+    reply_free(&later);
+}
+
+void notices_append(struct conn *conn)
+{
+    struct tracking *t = tracking_of(conn->loop->server);
+    struct tracker *receiver = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
+    struct reply behind = {0};
+
+    pthread_mutex_lock(&t->lock);
+    if (receiver != NULL && !requests_are_under_way(conn)) {
+        behind = receiver->behind;
+        receiver->behind = (struct reply){0};
+    }
+    notices_wake(t);
+    pthread_mutex_unlock(&t->lock);
+    notices_say(conn, &behind, &conn->loop->reply);
+    reply_free(&behind);
+}
+
+/* ---- the threads ----------------------------------------------------------------------------- */
+
+/* mailbox_send - to those that are ready now.  No lock is held while a socket is written to. */
+static void mailbox_send(struct loop *loop, void *arg)
+{
+    struct tracking *t = arg;
+    struct tracker_mailbox *mailbox = &t->mailboxes[loop->index];
+    struct tracker *receiver;
+
+    pthread_mutex_lock(&t->lock);
+    mailbox->posted = false;
+    mailbox->sending_ticket = mailbox->ready_ticket;
+    mailbox->ready_ticket = 0;
+    while ((receiver = LIST_FIRST(&mailbox->ready)) != NULL) {
+        LIST_REMOVE(receiver, of_mailbox);
+        LIST_INSERT_HEAD(&mailbox->sending, receiver, of_mailbox);
+    }
+    while ((receiver = LIST_FIRST(&mailbox->sending)) != NULL) {
+        struct conn *conn = receiver->conn;
+
+        pthread_mutex_unlock(&t->lock);
+        conn_begin_reply(conn); /* notices_send() */
+        pthread_mutex_lock(&t->lock);
+    }
+    mailbox->sending_ticket = 0;
+    fence_advance(t);
+    pthread_mutex_unlock(&t->lock);
+}
+
+void notices_wake(struct tracking *t)
+{
+    for (uint32_t i = 0; i < t->server->n_loops; i++) {
+        struct tracker_mailbox *mailbox = &t->mailboxes[i];
+
+        if (!mailbox->posted && (!LIST_EMPTY(&mailbox->ready) || mailbox->ready_ticket != 0))
+            mailbox->posted = loop_post(t->server->loops[i], mailbox_send, t) == 0;
+    }
+}

@@ -1,0 +1,85 @@
+/* reads.c - which keys a reader's commands make it track; see tracking.h.
+ *
+ * A key is tracked before it is read, wherever that happens: no change falls between the two.  On a
+ * node without a log the commands of EXEC and of scripts are seen as they run.  With a log they run
+ * elsewhere, or later: there a transaction's reads and a script's KEYS are tracked beforehand.
+ */
+#include "core/command/transaction.h"
+#include "core/store/logged.h"
+#include "plugins/tracking/tracking.h"
+
+#define TRIM_PER_KEY 2u
+
+static _Thread_local struct tracker *running; /* whose command this thread runs, without a log */
+
+static bool is_wanted(const struct tracker *reader)
+{
+    if (reader->mode & MODE_OPTIN) return reader->chosen;
+    return !(reader->mode & MODE_BCAST) && !((reader->mode & MODE_OPTOUT) && reader->chosen);
+}
+
+static void keys_track(struct tracker *reader, const struct command *row, uint32_t argc,
+                       const struct slice *argv)
+{
+    struct tracking *t = tracking_of(reader->conn->loop->server);
+    struct key_places places;
+
+    if (!command_key_places(row, argc, argv, &places) || places.n == 0) return;
+    reader->has_reads = true;
+    pthread_mutex_lock(&t->lock);
+    bool is_sure = nodes_are_heard(t);
+
+    for (uint32_t i = 0; i < places.n; i++) {
+        struct slice key = argv[key_places_at(&places, i)];
+
+        if (key.bytes > STORE_KEY_MAX) continue;
+        if (!is_sure || (is_wanted(reader) && table_add(t, reader, key, false) != 0))
+            notice_add(t, reader, &key, 0, true); /* it is not to be kept */
+        table_trim(t, TRIM_PER_KEY);
+    }
+    notices_wake(t);
+    pthread_mutex_unlock(&t->lock);
+}
+
+static void transaction_track(struct tracker *reader, const struct transaction *transaction)
+{
+    for (const struct queued *q = transaction->first; q != NULL; q = q->next) {
+        if (strcmp(q->command->name, "client|caching") == 0) reader->chosen = true;
+        if (q->command->flags & (COMMAND_READ | COMMAND_SCRIPT))
+            keys_track(reader, q->command, q->argc, q->argv);
+    }
+}
+
+bool reads_arrived(struct call *call, bool again)
+{
+    const struct command *row = call->command;
+    const struct session *session = call->session;
+    struct tracker *reader = session->tracks ? conn_of(call->session)->tracker : NULL;
+    bool is_logged = store_logged(call->store), in_multi = session_in_multi(session);
+
+    running = is_logged ? NULL : reader;
+    if (reader == NULL) return true;
+    reader->in_exec = in_multi && strcmp(row->name, "exec") == 0;
+    if (reader->in_exec && is_logged) transaction_track(reader, session->transaction);
+    if (in_multi) return true;
+    if (!again && strncmp(row->name, "client|", 7) != 0) {
+        reader->chosen = reader->chosen_next;
+        reader->chosen_next = false;
+    }
+    if (row->flags & COMMAND_SCRIPT ? is_logged : (row->flags & COMMAND_READ) != 0)
+        keys_track(reader, row, call->argc, call->argv);
+    return true;
+}
+
+void reads_nested(const struct call *call)
+{
+    if (running != NULL && running->mode != 0 &&
+        (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ)
+        keys_track(running, call->command, call->argc, call->argv);
+}
+
+void reads_served(struct conn *conn)
+{
+    running = NULL;
+    notices_append(conn);
+}

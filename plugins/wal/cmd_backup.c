@@ -1,0 +1,348 @@
+/* cmd_backup.c - see cmd_backup.h. */
+#include "plugins/wal/cmd_backup.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "core/base/clock.h"
+#include "core/base/disk.h"
+#include "core/base/mem.h"
+#include "core/server/audit.h"
+#include "core/server/cmd_rows.h"
+#include "plugins/wal/durable.h"
+#include "plugins/wal/replica/cluster.h"
+
+#define NAME_MAX_BYTES 128
+#define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
+
+static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
+
+/* ---- who has one under way ------------------------------------------------------------------- */
+
+static void drop(struct backup *backup)
+{
+    if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
+    __atomic_fetch_sub(&durable_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
+    *backup = (struct backup){0};
+}
+
+/* NULL: none. */
+static struct backup *find(struct backups *backups, uint64_t owner)
+{
+    for (uint32_t i = 0; i < BACKUPS_MAX; i++)
+        if (backups->all[i].owner == owner) return &backups->all[i];
+    return NULL;
+}
+
+/* A place that is free, or whose client has not been heard of for too long; NULL: none. */
+static struct backup *find_free(struct backups *backups)
+{
+    for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
+        if (backups->all[i].owner != 0 && now_ms() - backups->all[i].touched_ms > BACKUP_LEASE_MS)
+            drop(&backups->all[i]);
+        if (backups->all[i].owner == 0) return &backups->all[i];
+    }
+    return NULL;
+}
+
+/* The client's, or a new one; NULL: too many. */
+static struct backup *find_or_take(struct server *server, uint64_t owner)
+{
+    struct backups *backups = &durable_of(server)->backups;
+    struct backup *backup = find(backups, owner);
+
+    if (backup == NULL) {
+        backup = find_free(backups);
+        if (backup == NULL) return NULL;
+        *backup = (struct backup){server, .owner = owner};
+        __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
+        LOG_INFO("persistence", "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
+    }
+    backup->touched_ms = now_ms();
+    return backup;
+}
+
+void backup_client_gone(struct server *server, uint64_t client_id)
+{
+    struct backups *backups = &durable_of(server)->backups;
+    struct backup *backup;
+
+    if (__atomic_load_n(&backups->n, __ATOMIC_RELAXED) == 0) return;
+    pthread_mutex_lock(&backups->lock);
+    backup = find(backups, client_id);
+    if (backup != NULL) drop(backup);
+    pthread_mutex_unlock(&backups->lock);
+}
+
+/* ---- the snapshot's files -------------------------------------------------------------------- */
+
+struct file {
+    char name[NAME_MAX_BYTES];
+    uint64_t bytes;
+};
+struct files {
+    const char *dir;
+    uint64_t sequence;
+    struct text all; /* of struct file */
+};
+
+/* 0, or a negative errno. */
+static int add_file(void *arg, const char *name)
+{
+    struct files *files = arg;
+    char path[PATH_MAX];
+    struct stat about;
+
+    if (!snapshot_is_of(name, files->sequence)) return 0;
+    snprintf(path, sizeof path, "%s/%s", files->dir, name);
+    if (stat(path, &about) != 0) return -errno;
+    struct file file = {.bytes = (uint64_t)about.st_size};
+
+    snprintf(file.name, sizeof file.name, "%s", name);
+    text_add_bytes(&files->all, &file, sizeof file);
+    return files->all.failed ? -ENOMEM : 0;
+}
+
+static bool is_manifest(const char *name) { return strstr(name, ".manifest") != NULL; }
+
+/* The manifest last, as on disk: what has it has everything. */
+static int compare_files(const void *a, const void *b)
+{
+    const struct file *left = a, *right = b;
+    int order = is_manifest(left->name) - is_manifest(right->name);
+
+    return order != 0 ? order : strcmp(left->name, right->name);
+}
+
+/* ---- BEGIN ----------------------------------------------------------------------------------- */
+
+static bool is_on(struct call *call)
+{
+    if (server_of(call)->replica != NULL) return true;
+    call_error(call, "there is nothing to back up: persistence is off "
+                     "(server.persistence_enabled)");
+    return false;
+}
+
+static void reply_pending(struct call *call)
+{
+    struct replica_status status;
+
+    replica_status(server_of(call)->replica, &status);
+    reply_map(call->reply, 2);
+    reply_pair_text(call->reply, "state", "pending");
+    reply_pair_int(call->reply, "percent", status.snapshot_running ? status.snapshot_percent : 0);
+}
+
+static void reply_ready(struct call *call, uint64_t sequence)
+{
+    struct files files = {durable_dir(server_of(call)), .sequence = sequence};
+    int rc = disk_real()->ops->list(disk_real(), files.dir, add_file, &files);
+    struct file *all = (void *)files.all.at;
+    size_t n = files.all.used / sizeof *all;
+
+    if (rc != 0) {
+        call_error(call, "the snapshot's files cannot be listed: %s", strerror(-rc));
+    } else {
+        if (n > 0) qsort(all, n, sizeof *all, compare_files);
+        reply_map(call->reply, 3);
+        reply_pair_text(call->reply, "state", "ready");
+        reply_pair_int(call->reply, "sequence", (int64_t)sequence);
+        reply_text(call->reply, "files");
+        reply_array(call->reply, n);
+        for (size_t i = 0; i < n; i++) {
+            reply_array(call->reply, 2);
+            reply_text(call->reply, all[i].name);
+            reply_int(call->reply, (int64_t)all[i].bytes);
+        }
+    }
+    text_free(&files.all);
+}
+
+/* catch_up - this node is to hold everything acknowledged before BEGIN, by whichever node.  0: it
+ * does; LOOM_E_TIMEOUT: not yet; else the sentence says why not. */
+static int catch_up(struct backup *backup, struct error *error)
+{
+    struct cluster *cluster = backup->server->cluster;
+    int rc = backup->barrier == 0 ? cluster_holds_all(cluster, error) : 0;
+
+    if (rc != 0) return rc;
+    if (backup->barrier == 0) {
+        backup->barrier = cluster_barrier(cluster);
+        backup->begun_ms = now_ms();
+    }
+    /* A group that has moved away meanwhile was not waited for. */
+    if (cluster_barrier_reached(cluster, backup->barrier)) return cluster_holds_all(cluster, error);
+    if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
+    return error_set(
+        error, LOOM_E_STATE,
+        "for %u s this node could not catch up with the cluster: loomctl cluster status "
+        "shows whether every group has a leader; --partial takes what is here",
+        BARRIER_MS / 1000);
+}
+
+/* One step towards a pinned snapshot.  0: it is there; LOOM_E_TIMEOUT: not yet; else the sentence
+ * says why not.  A snapshot that was running at BEGIN is older than BEGIN: ours comes after it. */
+static int advance(struct backup *backup, bool partial, struct error *error)
+{
+    struct replica *replica = backup->server->replica;
+    bool whole = backup->server->cluster != NULL && !partial;
+    int rc;
+
+    if (backup->sequence == 0) {
+        if (!backup->started) {
+            rc = whole ? catch_up(backup, error) : 0;
+            if (rc != 0) return rc;
+            rc = replica_snapshot_start(replica, error);
+            backup->started = rc == 0;
+            return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
+        }
+        rc = replica_snapshot_wait(replica, 0, error);
+        if (rc == 0 && whole) rc = cluster_holds_all(backup->server->cluster, error);
+        if (rc != 0) return rc;
+    }
+    return replica_snapshot_pin(replica, backup->owner, backup->sequence, BACKUP_LEASE_MS,
+                                &backup->sequence, error);
+}
+
+/* is_recorded - a client asks until the snapshot is there: only the first time is an event. */
+static bool is_recorded(struct call *call, struct backups *backups, bool partial)
+{
+    const struct audit_event event = {AUDIT_BACKUP, AUDIT_ACCEPTED, .session = call->session};
+
+    pthread_mutex_lock(&backups->lock);
+    bool has_begun = find(backups, call->session->id) != NULL;
+
+    pthread_mutex_unlock(&backups->lock);
+    if (has_begun ||
+        audit_report(server_of(call), &event, "loom.backup|begin%s", partial ? " PARTIAL" : ""))
+        return true;
+    reply_error(call->reply, AUDIT_REFUSAL);
+    return false;
+}
+
+static void run_begin(struct call *call)
+{
+    struct backups *backups = &durable_of(server_of(call))->backups;
+    struct error error = {0};
+    struct backup *backup;
+    uint64_t sequence = 0;
+    int rc = LOOM_E_LIMIT;
+    bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
+
+    if (!is_on(call)) return;
+    if (call->argc > 3 || (call->argc == 3 && !partial)) {
+        call_syntax_error(call);
+        return;
+    }
+    if (!is_recorded(call, backups, partial)) return;
+    pthread_mutex_lock(&backups->lock);
+    backup = find_or_take(server_of(call), call->session->id);
+    if (backup == NULL)
+        error_set(&error, rc, "%u backups are under way already; try again later", BACKUPS_MAX);
+    else rc = advance(backup, partial, &error);
+    if (rc == 0) sequence = backup->sequence;
+    else if (backup != NULL && rc != LOOM_E_TIMEOUT) drop(backup);
+    pthread_mutex_unlock(&backups->lock);
+    if (rc == 0) reply_ready(call, sequence);
+    else if (rc == LOOM_E_TIMEOUT) reply_pending(call);
+    else call_error(call, "no backup: %s", *error.text ? error.text : error_name(rc));
+}
+
+/* ---- READ, END ------------------------------------------------------------------------------- */
+
+/* Is name one of the client's snapshot?  Prolongs its lease. */
+static bool may_read(struct call *call, const char *name)
+{
+    struct backups *backups = &durable_of(server_of(call))->backups;
+    const char *why = "no backup is ready on this connection: LOOM.BACKUP BEGIN comes first";
+    struct backup *backup;
+
+    pthread_mutex_lock(&backups->lock);
+    backup = find(backups, call->session->id);
+    if (backup != NULL && backup->sequence != 0) {
+        why = snapshot_is_of(name, backup->sequence) ? NULL : "this file is not part of the backup";
+        backup->touched_ms = now_ms();
+        if (why == NULL &&
+            replica_snapshot_pin(server_of(call)->replica, backup->owner, backup->sequence,
+                                 BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
+            drop(backup);
+            why = "the backup has expired: begin again";
+        }
+    }
+    pthread_mutex_unlock(&backups->lock);
+    if (why != NULL) call_error(call, "%s", why);
+    return why == NULL;
+}
+
+/* Straight from the file into the reply: its length is known before, and checked after. */
+static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
+{
+    struct disk *disk = disk_real();
+    int64_t bytes = disk->ops->size(disk, fd);
+    char *to, *body;
+    ssize_t got;
+
+    if (bytes < 0) return (int)bytes;
+    if (at >= (uint64_t)bytes) n = 0;
+    else if (n > (uint64_t)bytes - at) n = (uint64_t)bytes - at;
+    to = reply_reserve(reply, n + REPLY_HEAD_BYTES + 2);
+    if (to == NULL) return 0; /* the reply has failed, and its connection ends */
+    body = reply_head(to, '$', n);
+    got = n == 0 ? 0 : disk_read_all(disk, fd, at, body, n);
+    if (got < 0) return (int)got;
+    if ((uint64_t)got != n) return -EIO;
+    memcpy(body + n, "\r\n", 2);
+    reply_commit(reply, body + n + 2);
+    return 0;
+}
+
+static void run_read(struct call *call)
+{
+    struct slice given = call->argv[2];
+    char name[NAME_MAX_BYTES], path[PATH_MAX];
+    uint64_t at, n;
+    int fd, rc;
+
+    if (!is_on(call)) return;
+    if (!bytes_to_u64(call->argv[3], &at) || !bytes_to_u64(call->argv[4], &n)) {
+        call_error(call, "value is not an integer or out of range");
+        return;
+    }
+    /* Cut at NAME_MAX_BYTES or at a zero, it is no name of ours either. */
+    snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
+    if (!may_read(call, name)) return;
+    snprintf(path, sizeof path, "%s/%s", durable_dir(server_of(call)), name);
+    fd = disk_real()->ops->open(disk_real(), path, DISK_READ);
+    rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
+    if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
+    if (rc != 0) call_error(call, "%s cannot be read: %s", name, strerror(-rc));
+}
+
+static void run_end(struct call *call)
+{
+    if (!is_on(call)) return;
+    backup_client_gone(server_of(call), call->session->id);
+    reply_ok(call->reply);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, syntax, summary)                                                     \
+    CMD_ROW("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
+            syntax, summary)
+
+const struct command cmd_rows_backup[] = {
+    ROW("begin", run_begin, -2, "[PARTIAL]",
+        "Has a snapshot taken and pins it; replies its files once it is there."),
+    ROW("end", run_end, 2, "", "Lets go of the snapshot."),
+    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
+    ROW("read", run_read, 5, "name offset count",
+        "Replies bytes of one of its files, 1 MiB at most."),
+    CMD_END,
+};

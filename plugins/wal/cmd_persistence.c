@@ -1,0 +1,136 @@
+/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF.
+ *
+ * Redis' two files are one thing here: a snapshot lets the log before it be forgotten, so BGSAVE
+ * and BGREWRITEAOF both begin one.  Data are safe without: the log has every write. */
+#include "core/base/mem.h"
+#include "core/server/cmd_rows.h"
+#include "core/server/conn_requests.h"
+#include "plugins/wal/durable.h"
+
+/* As Redis: when there was none yet, when the node started. */
+static void run_lastsave(struct call *call)
+{
+    struct replica_status status = {0};
+
+    if (server_of(call)->replica != NULL) replica_status(server_of(call)->replica, &status);
+    if (status.snapshot_last_ms == 0) status.snapshot_last_ms = server_of(call)->started_ms;
+    reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
+}
+
+/* false: the reply says why not; busy, if one is being taken already. */
+static bool begin_snapshot(struct call *call, const char *busy)
+{
+    struct replica *replica = server_of(call)->replica;
+    struct error error = {0};
+
+    if (replica == NULL) {
+        call_error(call, "nothing can be saved: persistence is off (server.persistence_enabled)");
+        return false;
+    }
+    int rc = replica_snapshot_start(replica, &error);
+
+    if (rc == LOOM_E_BUSY) call_error(call, "%s", busy);
+    else if (rc != 0) call_error(call, "%s", error.text[0] != '\0' ? error.text : error_name(rc));
+    return rc == 0;
+}
+
+static void run_bgsave(struct call *call)
+{
+    if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "schedule"))) {
+        call_syntax_error(call);
+        return;
+    }
+    if (begin_snapshot(call, "Background save already in progress"))
+        reply_simple(call->reply, "Background saving started");
+}
+
+static void run_bgrewriteaof(struct call *call)
+{
+    if (begin_snapshot(call, "Background append only file rewriting already in progress"))
+        reply_simple(call->reply, "Background append only file rewriting started");
+}
+
+/* ---- SAVE ------------------------------------------------------------------------------------ */
+
+#define LOOK_MS 10
+
+/* A client that waits for its snapshot; the others are served meanwhile. */
+struct saving {
+    uv_timer_t timer;
+    struct loop *loop;
+    struct promise *request;
+    uint64_t n_taken, n_failed; /* before it */
+};
+
+static void on_closed(uv_handle_t *handle) { mem_free(MEM_CONN, handle->data); }
+
+static void on_look(uv_timer_t *timer)
+{
+    struct saving *saving = timer->data;
+    const struct server *server = saving->loop->server;
+    bool stopping = METRIC_READ(server->stopping);
+    struct replica_status status;
+    struct reply reply = {0};
+
+    replica_status(server->replica, &status);
+    bool failed = status.snapshot_failures > saving->n_failed;
+
+    if (status.snapshots == saving->n_taken && !failed && !stopping) return;
+    reply_begin(&reply, 2, 0);
+    if (status.snapshots > saving->n_taken) reply_ok(&reply);
+    else if (failed) reply_error(&reply, "ERR the snapshot failed: the log of the node says why");
+    else reply_error(&reply, "ERR the node stops before the snapshot is done");
+    requests_answer(saving->request, saving->loop, &reply);
+    uv_close((uv_handle_t *)timer, on_closed);
+}
+
+/* wait_for - the reply to this call comes when the snapshot that begins now is over. */
+static void wait_for(struct call *call, const struct replica_status *before)
+{
+    struct saving *saving = mem_zalloc(MEM_CONN, sizeof *saving);
+
+    if (saving == NULL || (saving->request = requests_defer(call)) == NULL) {
+        mem_free(MEM_CONN, saving);
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    saving->loop = conn_of(call->session)->loop;
+    saving->n_taken = before->snapshots;
+    saving->n_failed = before->snapshot_failures;
+    uv_timer_init(&saving->loop->uv, &saving->timer);
+    saving->timer.data = saving;
+    uv_timer_start(&saving->timer, on_look, LOOK_MS, LOOK_MS);
+}
+
+/* The counters are looked at after it began, so none of an earlier snapshot is taken for it. */
+static void run_save(struct call *call)
+{
+    struct replica_status status;
+
+    if (!begin_snapshot(call, "Background save already in progress")) return;
+    replica_status(server_of(call)->replica, &status);
+    if (!status.snapshot_running) { /* it is over already, and counted */
+        if (status.snapshot_last_ok) status.snapshots--;
+        else status.snapshot_failures--;
+    }
+    wait_for(call, &status);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+    CMD_ROW(name, run, arity, flags, "server", since, syntax, summary)
+
+const struct command command_rows_persistence[] = {
+    ROW("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
+        "Replies when the last snapshot was taken, or else when the node started."),
+    ROW("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
+        "Takes a snapshot and replies when it is done; other clients are served meanwhile."),
+    ROW("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
+        "Begins a snapshot; refused while one is being taken, and without persistence."),
+    ROW("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
+        "Begins a snapshot, after which the log before it can go."),
+    CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
+                  "Hands out a snapshot, for loomctl backup."),
+    CMD_END,
+};

@@ -1,0 +1,182 @@
+/* log_read.c - see log.h, "reading back": frames of a log that is being written.
+ *
+ *   released | in files ............... | write buffer | append buffer
+ *            ^ oldest            written ^                             ^ appended
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "plugins/wal/journal/log_private.h"
+
+#define AHEAD_BYTES (128u << 10)
+
+void log_reading_free(struct log_reading *reading)
+{
+    if (reading->open) reading->disk->ops->close(reading->disk, reading->fd);
+    mem_free(MEM_BUFFER, reading->at);
+    mem_free(MEM_BUFFER, reading->unpacked);
+    *reading = (struct log_reading){0};
+}
+
+static int reserve_reading(struct log_reading *reading, size_t bytes)
+{
+    char *grown;
+
+    if (bytes <= reading->room) return 0;
+    grown = mem_realloc(MEM_BUFFER, reading->at, bytes);
+    if (grown == NULL) return LOOM_E_NOMEM;
+    reading->at = grown;
+    reading->room = bytes;
+    return 0;
+}
+
+static int reading_no_memory(struct error *error)
+{
+    return error_set(error, LOOM_E_NOMEM, "no memory to read the log back");
+}
+
+/* unpack - the frame lies whole at at. */
+static int unpack(struct log_reading *reading, const char *at, const struct frame_head *head,
+                  uint64_t position, struct error *error)
+{
+    if (!frame_payload_good(head, at + FRAME_HEAD_BYTES) ||
+        frame_unpack(head, at + FRAME_HEAD_BYTES, &reading->unpacked, &reading->unpacked_room,
+                     &reading->frame) != 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "the log at position %" PRIu64 ": the payload does not check out",
+                         position);
+    reading->frame.position = position;
+    return 0;
+}
+
+/* ---- out of memory --------------------------------------------------------------------------- */
+
+/* copy_frame - [lock, writing] it begins at offset of a buffer. */
+static int copy_frame(struct log_reading *reading, const struct log_buffer *buffer, size_t offset)
+{
+    uint64_t bytes = frame_bytes(frame_head_peek(buffer->at + offset).stored_bytes);
+
+    reading->n = 0; /* what was read ahead is overwritten */
+    if (reserve_reading(reading, bytes) != 0) return LOOM_E_NOMEM;
+    memcpy(reading->at, buffer->at + offset, bytes);
+    return 1;
+}
+
+/* [writing] 1: copied; 0: it is in a file. */
+static int from_memory(struct log *log, uint64_t position, struct log_reading *reading)
+{
+    uint64_t written = log_load(&log->written), left = log->write.used - log->write_at;
+    int rc = 0;
+
+    if (position < written) return 0;
+    pthread_mutex_lock(&log->lock);
+    if (position - written < left)
+        rc = copy_frame(reading, &log->write, log->write_at + (position - written));
+    else if (position < log->appended)
+        rc = copy_frame(reading, &log->append, position - written - left);
+    else rc = LOOM_E_INVALID;
+    pthread_mutex_unlock(&log->lock);
+    return rc;
+}
+
+/* ---- out of files ---------------------------------------------------------------------------- */
+
+/* find - [writing] the segment that holds a position. */
+static const struct segment *find(const struct log *log, uint64_t position)
+{
+    for (size_t i = log->n_segments; i > 0; i--)
+        if (log->segments[i - 1].first <= position && position < log->segments[i - 1].end)
+            return &log->segments[i - 1];
+    return NULL;
+}
+
+static int open_segment(struct log *log, const struct segment *segment, struct log_reading *reading,
+                        struct error *error)
+{
+    struct segment opened;
+    int rc;
+
+    if (reading->open && reading->segment == segment->number) return 0;
+    if (reading->open) reading->disk->ops->close(reading->disk, reading->fd);
+    reading->open = false;
+    reading->n = 0;
+    rc = segment_open(log->settings.disk, log->dir, segment->number, DISK_READ, &opened,
+                      &reading->fd, error);
+    if (rc != 0) return rc;
+    reading->disk = log->settings.disk;
+    reading->open = true;
+    reading->segment = opened.number;
+    reading->first = opened.first;
+    reading->seed = opened.seed;
+    return 0;
+}
+
+/* need_log_bytes - bytes [offset, offset + bytes) of the file are in memory; what lies behind, too,
+ * but not beyond end: there nothing had been written yet. */
+static int need_log_bytes(struct log_reading *reading, uint64_t offset, size_t bytes, uint64_t end,
+                          struct error *error)
+{
+    size_t want = bytes > AHEAD_BYTES ? bytes : AHEAD_BYTES;
+    ssize_t got;
+
+    if (offset >= reading->from && offset + bytes <= reading->from + reading->n) return 0;
+    if (reserve_reading(reading, want) != 0) return reading_no_memory(error);
+    reading->n = 0;
+    got = disk_read_all(reading->disk, reading->fd, offset, reading->at, want);
+    if (got < 0)
+        return error_set(error, LOOM_E_IO, "segment %" PRIu64 " of the log cannot be read: %s",
+                         reading->segment, strerror((int)-got));
+    if ((uint64_t)got > end - offset) got = (ssize_t)(end - offset);
+    reading->from = offset;
+    reading->n = (size_t)got;
+    if ((size_t)got >= bytes) return 0;
+    return error_set(error, LOOM_E_CORRUPT, "segment %" PRIu64 " of the log ends too soon",
+                     reading->segment);
+}
+
+static int from_file(struct log_reading *reading, uint64_t position, uint64_t written,
+                     struct error *error)
+{
+    uint64_t offset = SEGMENT_HEADER_BYTES + (position - reading->first);
+    uint64_t end = SEGMENT_HEADER_BYTES + (written - reading->first);
+    struct frame_head head;
+    int rc = need_log_bytes(reading, offset, FRAME_HEAD_BYTES, end, error);
+
+    if (rc == 0 &&
+        !frame_head_get(reading->at + (offset - reading->from), reading->seed, position, &head))
+        rc = error_set(error, LOOM_E_CORRUPT,
+                       "the log at position %" PRIu64 ": no frame begins "
+                       "there",
+                       position);
+    if (rc == 0) rc = need_log_bytes(reading, offset, frame_bytes(head.stored_bytes), end, error);
+    if (rc == 0)
+        rc = unpack(reading, reading->at + (offset - reading->from), &head, position, error);
+    return rc;
+}
+
+int log_read(struct log *log, uint64_t position, struct log_reading *reading, struct error *error)
+{
+    const struct segment *segment = NULL;
+    struct frame_head head;
+    uint64_t written;
+    int rc;
+
+    pthread_mutex_lock(&log->writing);
+    written = log_load(&log->written);
+    rc = from_memory(log, position, reading);
+    if (rc == 0) {
+        segment = find(log, position);
+        if (segment == NULL) rc = LOOM_E_INVALID;
+        else rc = open_segment(log, segment, reading, error);
+    }
+    pthread_mutex_unlock(&log->writing);
+    if (rc == LOOM_E_INVALID)
+        return error_set(error, rc, "the log from %" PRIu64 " on is there, not position %" PRIu64,
+                         log_oldest(log), position);
+    if (rc == LOOM_E_NOMEM) return reading_no_memory(error);
+    if (rc < 0) return rc;
+    if (rc == 0) return from_file(reading, position, written, error);
+    head = frame_head_peek(reading->at);
+    return unpack(reading, reading->at, &head, position, error);
+}

@@ -1,0 +1,226 @@
+/* recover_read.c - see recover.h: every frame of a folder, in order, to the recovery's callback. */
+#include "plugins/wal/journal/recover.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/loan.h"
+#include "core/base/mem.h"
+
+#define PROGRESS_NS (50ull * 1000 * 1000)
+
+struct reading {
+    const struct log_settings *settings;
+    const struct log_recovery *recovery;
+    struct recovered *into;
+    struct log_report *report;
+    struct error *error;
+    uint64_t done_bytes, all_bytes, told_ns;
+};
+
+static void progress(struct reading *reading, uint64_t bytes)
+{
+    uint64_t now;
+
+    if (reading->recovery->progress == NULL) return;
+    now = clock_monotonic_ns();
+    if (now - reading->told_ns < PROGRESS_NS) return;
+    reading->told_ns = now;
+    reading->recovery->progress(reading->recovery->arg, reading->done_bytes + bytes,
+                                reading->all_bytes);
+}
+
+/* Hand over the frames of a bundle that is whole.  The segment that holds the first position wanted
+ * is read from its beginning: only so is it known that a frame begins there. */
+static int deliver(struct reading *reading, struct reader *reader, uint64_t offset,
+                   const struct bundle *bundle)
+{
+    uint64_t end = offset + bundle->bytes, from = reading->recovery->from;
+
+    if (segment_position(&reader->segment, end) <= from) return 0;
+    if (segment_position(&reader->segment, offset) < from)
+        return recover_damaged(reader, offset, "the log is needed from the middle of a frame on",
+                               reading->error);
+    while (offset < end) {
+        struct log_frame frame;
+        int rc = reader_frame(reader, &offset, &frame);
+
+        if (rc == LOOM_E_NOMEM) return error_set(reading->error, rc, "no memory for a payload");
+        if (rc != 0)
+            return recover_damaged(reader, offset, "a payload does not unpack", reading->error);
+        const struct slice read = frame.payload;
+
+        frame.payload = loan_begin(read);
+        rc = reading->recovery->each(reading->recovery->arg, &frame,
+                                     segment_position(&reader->segment, offset), offset == end,
+                                     reading->error);
+        loan_return(frame.payload, read);
+        if (rc != 0) return rc;
+    }
+    return 0;
+}
+
+/* Every bundle of one segment from an offset on; *bundle is what ended it. */
+static int read_segment(struct reading *reading, struct reader *reader, uint64_t *offset,
+                        struct bundle *bundle)
+{
+    uint64_t seen = 0;
+    int rc;
+
+    for (;;) {
+        rc = reader_bundle(reader, *offset, bundle, reading->error);
+        if (rc != 0 || bundle->bytes == 0) return rc;
+        rc = deliver(reading, reader, *offset, bundle);
+        if (rc != 0) return rc;
+        *offset += bundle->bytes;
+        reader->segment.n_frames += bundle->n_frames;
+        if (reader->read_bytes != seen) progress(reading, *offset);
+        seen = reader->read_bytes;
+    }
+}
+
+/* Every bundle that is wanted.  Damage before the first one loses nothing. */
+static int read_wanted(struct reading *reading, struct reader *reader, uint64_t *offset,
+                       struct bundle *bundle, bool *ret_stepped)
+{
+    int rc = read_segment(reading, reader, offset, bundle);
+
+    *ret_stepped = false;
+    if (rc == 0)
+        rc =
+            recover_step_over(reader, reading->recovery->from, offset, ret_stepped, reading->error);
+    if (rc != 0 || !*ret_stepped) return rc;
+    recover_covered(reader->dir, reader->segment.number, bundle->end_offset, bundle->fault,
+                    &reading->report->covered);
+    return read_segment(reading, reader, offset, bundle);
+}
+
+/* Every header, and which segment holds the position that reading begins at. */
+static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, size_t *ret_start)
+{
+    const struct log_settings *settings = reading->settings;
+    uint64_t from = reading->recovery->from;
+    struct error *error = reading->error;
+    struct recovered *into = reading->into;
+
+    into->segments = mem_zalloc(MEM_BUFFER, (n ? n : 1) * sizeof *into->segments);
+    if (into->segments == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for segments");
+    *ret_start = n;
+    for (size_t i = 0; i < n; i++) {
+        struct segment *segment = &into->segments[i];
+        int rc = segment_look(settings->disk, settings->dir, numbers[i], segment, error);
+
+        if (rc != 0) return rc;
+        if (memcmp(segment->node_uuid, settings->node_uuid, sizeof segment->node_uuid) != 0)
+            return error_set(error, LOOM_E_CORRUPT,
+                             "%s/%016" PRIx64 ".dat: offset 32: this segment belongs to the log of "
+                             "another node; move it out of this folder",
+                             settings->dir, numbers[i]);
+        if (i > 0 && segment->first < segment[-1].first)
+            return error_set(error, LOOM_E_CORRUPT,
+                             "%s/%016" PRIx64 ".dat: offset 24: this segment begins before the one "
+                             "before it: it does not belong to this log",
+                             settings->dir, numbers[i]);
+        /* Of several that begin there (empty ones) the first. */
+        if (segment->first <= from && (i == 0 || segment->first > segment[-1].first))
+            *ret_start = i;
+    }
+    into->n = n;
+    if (n > 0 && *ret_start == n)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "%s/%016" PRIx64 ".dat: offset 24: the oldest segment begins at position "
+                         "%" PRIu64 ", but the log is needed from %" PRIu64 " on: an older segment "
+                         "is missing; restore it, or a backup",
+                         settings->dir, numbers[0], into->segments[0].first, from);
+    return 0;
+}
+
+/* Segments after the one at hand belong to the log no more. */
+static int leave_orphans(struct recovered *into, const uint64_t *numbers, size_t first, size_t n,
+                         struct error *error)
+{
+    if (first == n) return 0;
+    into->orphans = mem_alloc(MEM_BUFFER, (n - first) * sizeof *into->orphans);
+    if (into->orphans == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for segments");
+    memcpy(into->orphans, numbers + first, (n - first) * sizeof *into->orphans);
+    into->n_orphans = n - first;
+    into->n = first;
+    return 0;
+}
+
+/* One segment: its frames, and the verdict on its end. */
+static int take_segment(struct reading *reading, const uint64_t *numbers, size_t i, size_t n)
+{
+    struct recovered *into = reading->into;
+    struct segment *segment = &into->segments[i];
+    struct recover_verdict *last = &into->last;
+    uint64_t offset = SEGMENT_HEADER_BYTES;
+    struct bundle bundle;
+    struct reader reader;
+    bool stepped;
+    int rc = reader_open(&reader, reading->settings->disk, reading->settings->dir, numbers[i],
+                         DISK_READ, reading->error);
+
+    if (rc != 0) return rc;
+    rc = read_wanted(reading, &reader, &offset, &bundle, &stepped);
+    if (rc == 0)
+        rc = recover_judge(&reader, offset, &bundle, numbers + i + 1, n - i - 1, last,
+                           reading->error);
+    if (rc == 0 && last->end == END_DAMAGED)
+        rc = recover_damaged(&reader, last->bad_offset, last->fault, reading->error);
+    if (rc == 0) {
+        *segment = reader.segment;
+        segment->end = into->end = segment_position(segment, offset);
+        segment->sealed = last->end == END_SEALED;
+        into->begin = segment->sealed || segment->copied || stepped;
+        reading->done_bytes += segment->bytes;
+        reading->report->n_segments++;
+    }
+    reader_close(&reader);
+    return rc;
+}
+
+/* No log at all: a new one, which begins where the snapshot ends.  That is how a node starts whose
+ * whole log was set aside; unless an operator did that on purpose, changes are missing, so it is
+ * said. */
+static void begin_at(struct recovered *into, uint64_t from, const char *dir,
+                     struct log_report *report)
+{
+    into->end = from;
+    if (from > 0)
+        snprintf(report->note, sizeof report->note,
+                 "%.200s holds no log: it begins anew at position %" PRIu64
+                 "; what happened after the snapshot is not there",
+                 dir, from);
+}
+
+int recover_read(const struct log_settings *settings, const struct log_recovery *recovery,
+                 struct recovered *ret, struct log_report *report, struct error *error)
+{
+    struct reading reading = {settings, recovery, ret, report, .error = error};
+    uint64_t *numbers = NULL;
+    size_t n = 0, start = 0;
+    int rc = segment_list(settings->disk, settings->dir, &numbers, &n, error);
+
+    *ret = (struct recovered){.begin = true};
+    if (rc == 0) rc = open_all(&reading, numbers, n, &start);
+    if (rc != 0) goto out;
+    if (n == 0) begin_at(ret, recovery->from, settings->dir, report);
+    for (size_t i = 0; i < n; i++) {
+        if (i >= start) reading.all_bytes += ret->segments[i].bytes;
+        if (i < start) ret->segments[i].end = ret->segments[i + 1].first;
+        if (i < start) ret->segments[i].sealed = true;
+    }
+    for (size_t i = start; i < ret->n && rc == 0; i++) {
+        rc = take_segment(&reading, numbers, i, n);
+        if (rc == 0 && ret->last.orphans) rc = leave_orphans(ret, numbers, i + 1, n, error);
+    }
+    if (rc == 0 && recovery->from > ret->end)
+        rc = recover_short(settings->dir, numbers[n - 1], ret->end, recovery->from, error);
+out:
+    mem_free(MEM_BUFFER, numbers);
+    if (rc != 0) recover_free(ret);
+    return rc;
+}

@@ -1,0 +1,294 @@
+/* verify.c - log_verify() and log_cut(): a log looked at, and shortened, while no node uses it. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "plugins/wal/journal/recover.h"
+
+#define LINE_BYTES 400
+
+struct verifying {
+    struct disk *disk;
+    const char *dir;
+    const uint64_t *numbers;
+    size_t n;
+    uint64_t from; /* before it, a snapshot holds everything */
+    size_t start;  /* the segment with that position: those before it are not read by a start */
+    void (*each)(void *arg, const char *line);
+    void (*progress)(void *arg, uint64_t done, uint64_t all);
+    void *arg;
+    uint64_t done_bytes, all_bytes, told_bytes;
+    uint64_t n_faults, n_covered, previous_first;
+    uint64_t end;                /* position after the last good frame */
+    struct error first, covered; /* the first fault of each sort */
+    bool has_uuid;
+    uint8_t uuid[16];
+};
+
+static void say(struct verifying *v, uint64_t number, const char *format, ...) LOOM_PRINTF(3, 4);
+static void say(struct verifying *v, uint64_t number, const char *format, ...)
+{
+    char line[LINE_BYTES];
+    size_t used;
+    va_list args;
+
+    segment_name(line, number);
+    used = strlen(line);
+    used += (size_t)snprintf(line + used, sizeof line - used, ": ");
+    va_start(args, format);
+    vsnprintf(line + used, sizeof line - used, format, args);
+    va_end(args);
+    if (v->each != NULL) v->each(v->arg, line);
+}
+
+/* A fault at a place, said and counted. */
+static void fault(struct verifying *v, uint64_t number, uint64_t offset, const char *what,
+                  uint64_t n_behind)
+{
+    if (n_behind > 0)
+        say(v, number, "offset %" PRIu64 ": %s; %" PRIu64 " frames behind it check out", offset,
+            what, n_behind);
+    else say(v, number, "offset %" PRIu64 ": %s", offset, what);
+    if (v->n_faults++ == 0) recover_sentence(v->dir, number, offset, what, &v->first);
+}
+
+/* The same of damage that a start does not meet, or steps over. */
+static void covered(struct verifying *v, uint64_t number, uint64_t offset, const char *what)
+{
+    say(v, number, "offset %" PRIu64 ": %s; the newest sound snapshot holds what was there", offset,
+        what);
+    if (v->n_covered++ == 0) recover_covered(v->dir, number, offset, what, &v->covered);
+}
+
+static void told(struct verifying *v, uint64_t bytes)
+{
+    if (v->progress == NULL || bytes - v->told_bytes < (1u << 20)) return;
+    v->told_bytes = bytes;
+    v->progress(v->arg, bytes, v->all_bytes);
+}
+
+static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, struct bundle *bundle,
+                struct error *error)
+{
+    for (;;) {
+        uint64_t at = *offset; /* stays at the first payload that does not unpack */
+        struct log_frame frame;
+        int rc = reader_bundle(reader, at, bundle, error);
+
+        if (rc != 0 || bundle->bytes == 0) return rc;
+        while (rc == 0 && at < bundle->end_offset) rc = reader_frame(reader, &at, &frame);
+        if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for a payload");
+        *offset += bundle->bytes;
+        if (rc != 0 && segment_position(&reader->segment, *offset) <= v->from)
+            covered(v, reader->segment.number, at, "a payload does not unpack");
+        else if (rc != 0) fault(v, reader->segment.number, at, "a payload does not unpack", 0);
+        reader->segment.n_frames += bundle->n_frames;
+        told(v, v->done_bytes + *offset);
+    }
+}
+
+/* All frames that can be had, as a start has them. */
+static int walk_all(struct verifying *v, size_t i, struct reader *reader, uint64_t *offset,
+                    struct bundle *bundle, struct error *error)
+{
+    int rc = walk(v, reader, offset, bundle, error);
+    bool stepped = false;
+
+    if (rc == 0 && i >= v->start) rc = recover_step_over(reader, v->from, offset, &stepped, error);
+    if (rc != 0 || !stepped) return rc;
+    covered(v, reader->segment.number, bundle->end_offset, bundle->fault);
+    return walk(v, reader, offset, bundle, error);
+}
+
+static int conclude(struct verifying *v, struct reader *reader,
+                    const struct recover_verdict *verdict, struct error *error)
+{
+    uint64_t number = reader->segment.number, n = reader->segment.n_frames;
+    struct rest rest;
+    int rc;
+
+    switch (verdict->end) {
+    case END_SEALED: say(v, number, "%" PRIu64 " frames, sealed", n); return 0;
+    case END_OPEN:
+        say(v, number, "%" PRIu64 " frames, %s", n, verdict->closed ? "closed in order" : "open");
+        return 0;
+    case END_TORN:
+        say(v, number,
+            "%" PRIu64 " frames, then %" PRIu64 " bytes of an interrupted write at "
+            "offset %" PRIu64 ": the next start cuts them",
+            n, verdict->used_end - verdict->offset, verdict->offset);
+        return 0;
+    case END_COPIED:
+        say(v, number,
+            "%" PRIu64 " frames up to offset %" PRIu64 ", where the folder was copied "
+            "while in use: the next start goes on from there",
+            n, verdict->offset);
+        return 0;
+    case END_DAMAGED: break;
+    }
+    rc = reader_rest(reader, verdict->bad_offset, &rest, error);
+    if (rc == 0) fault(v, number, verdict->bad_offset, verdict->fault, rest.n_frames);
+    return rc;
+}
+
+static int verify_one(struct verifying *v, size_t i, bool *orphans, struct error *error)
+{
+    uint64_t offset = SEGMENT_HEADER_BYTES;
+    struct recover_verdict verdict = {0};
+    struct reader reader;
+    struct bundle bundle;
+    struct error why = {0};
+    int rc = reader_open(&reader, v->disk, v->dir, v->numbers[i], DISK_READ, &why);
+
+    if (rc == LOOM_E_CORRUPT) {
+        fault(v, v->numbers[i], 0, "its header does not check out", 0);
+        return 0;
+    }
+    if (rc != 0) goto out;
+    if (reader.segment.first < v->previous_first)
+        fault(v, v->numbers[i], 24, "it begins before the one before it", 0);
+    v->previous_first = reader.segment.first;
+    if (!v->has_uuid) memcpy(v->uuid, reader.segment.node_uuid, sizeof v->uuid);
+    v->has_uuid = true;
+    if (memcmp(v->uuid, reader.segment.node_uuid, sizeof v->uuid) != 0)
+        fault(v, v->numbers[i], 32, "it belongs to the log of another node", 0);
+    rc = walk_all(v, i, &reader, &offset, &bundle, &why);
+    v->end = segment_position(&reader.segment, offset);
+    if (rc == 0)
+        rc = recover_judge(&reader, offset, &bundle, v->numbers + i + 1, v->n - i - 1, &verdict,
+                           &why);
+    if (rc == 0 && i < v->start && verdict.end != END_SEALED) {
+        covered(v, v->numbers[i], verdict.bad_offset, verdict.fault);
+    } else if (rc == 0) {
+        rc = conclude(v, &reader, &verdict, &why);
+        *orphans = verdict.orphans && verdict.end != END_DAMAGED;
+    } else if (rc == LOOM_E_CORRUPT) {
+        /* The header of one that follows: its own line will say so. */
+        say(v, v->numbers[i], "%" PRIu64 " frames", reader.segment.n_frames);
+        rc = 0;
+    }
+    v->done_bytes += reader.segment.bytes;
+    reader_close(&reader);
+out:
+    if (rc != 0 && error != NULL) *error = why;
+    return rc;
+}
+
+/* How much there is, and where a start begins to read. */
+static void look_ahead(struct verifying *v)
+{
+    uint64_t first = 0;
+
+    for (size_t i = 0; i < v->n; i++) {
+        struct segment segment;
+
+        if (segment_look(v->disk, v->dir, v->numbers[i], &segment, NULL) != 0) continue;
+        v->all_bytes += segment.bytes;
+        if (segment.first <= v->from && segment.first > first) v->start = i;
+        first = segment.first;
+    }
+}
+
+static int verify_all(struct verifying *v, struct error *error)
+{
+    bool orphans = false;
+    int rc = 0;
+
+    look_ahead(v);
+    for (size_t i = 0; i < v->n && rc == 0; i++) {
+        if (orphans)
+            say(v, v->numbers[i],
+                "not part of the log any more: the next start moves it to " SEGMENT_QUARANTINE "/");
+        else rc = verify_one(v, i, &orphans, error);
+    }
+    if (rc == 0 && v->progress != NULL) v->progress(v->arg, v->all_bytes, v->all_bytes);
+    return rc;
+}
+
+int log_verify(struct disk *disk, const char *dir, uint64_t from,
+               void (*each)(void *arg, const char *line),
+               void (*progress)(void *arg, uint64_t done, uint64_t all), void *arg,
+               uint64_t *ret_end, struct error *error)
+{
+    struct verifying v = {
+        .disk = disk, .dir = dir, .from = from, .each = each, .progress = progress, .arg = arg};
+    uint64_t *numbers = NULL;
+    int rc = segment_list(disk, dir, &numbers, &v.n, error);
+
+    if (rc != 0) return rc;
+    v.numbers = numbers;
+    rc = verify_all(&v, error);
+    mem_free(MEM_BUFFER, numbers);
+    if (rc == 0 && v.n_faults == 0 && ret_end != NULL) *ret_end = v.end;
+    if (rc != 0 || v.n_faults + v.n_covered == 0) return rc;
+    if (error != NULL) *error = v.n_faults > 0 ? v.first : v.covered;
+    return LOOM_E_CORRUPT;
+}
+
+/* ---- log_cut --------------------------------------------------------------------------------- */
+
+static int cut_inside(struct disk *disk, const char *dir, uint64_t number, uint64_t offset,
+                      struct error *error)
+{
+    char path[SEGMENT_PATH_BYTES];
+    int64_t size;
+    int fd, rc = segment_path(path, dir, number, NULL, error);
+
+    if (rc != 0) return rc;
+    fd = disk->ops->open(disk, path, DISK_WRITE);
+    if (fd < 0) return segment_io(error, dir, number, "cannot be opened", fd);
+    size = disk->ops->size(disk, fd);
+    if (size < 0) {
+        rc = segment_io(error, dir, number, "has no size", (int)size);
+    } else if (offset % 8 != 0 || offset > (uint64_t)size) {
+        rc = error_set(error, LOOM_E_INVALID,
+                       "%s: %" PRIu64 " is no offset of a frame: a multiple of 8, at most %" PRId64,
+                       path, offset, size);
+    } else {
+        rc = segment_quarantine_copy(disk, dir, number, fd, (uint64_t)size, error);
+        if (rc == 0 && (rc = disk_fill(disk, fd, offset, (uint64_t)size)) != 0)
+            rc = segment_io(error, dir, number, "cannot be cut", rc);
+    }
+    disk->ops->close(disk, fd);
+    return rc;
+}
+
+static int sync_folder(struct disk *disk, const char *dir, struct error *error)
+{
+    int rc = disk->ops->sync_dir(disk, dir);
+
+    if (rc == 0) return 0;
+    return error_set(error, LOOM_E_IO, "%s: cannot be synced: %s", dir, strerror(-rc));
+}
+
+int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
+            struct error *error)
+{
+    char path[SEGMENT_PATH_BYTES];
+    uint64_t *numbers = NULL;
+    size_t n = 0, at = 0;
+    int rc = segment_list(disk, dir, &numbers, &n, error);
+
+    if (rc != 0) return rc;
+    while (at < n && numbers[at] != segment) at++;
+    if (at == n) {
+        rc = error_set(error, LOOM_E_INVALID, "%s: there is no segment %016" PRIx64 " in it", dir,
+                       segment);
+        goto out;
+    }
+    /* Newest first: wherever this is interrupted, no number is missing in between.  A header cannot
+     * be cut: the segment goes as a whole. */
+    for (size_t i = n; i-- > at && rc == 0;) {
+        if (i > at || offset < SEGMENT_HEADER_BYTES)
+            rc = segment_quarantine(disk, dir, numbers[i], error);
+        else rc = cut_inside(disk, dir, segment, offset, error);
+    }
+    if (rc == 0) rc = segment_path(path, dir, 0, SEGMENT_QUARANTINE, error);
+    if (rc == 0) rc = sync_folder(disk, path, error);
+    if (rc == 0) rc = sync_folder(disk, dir, error);
+out:
+    mem_free(MEM_BUFFER, numbers);
+    return rc;
+}

@@ -1,0 +1,192 @@
+/* module.c - what the module "durable" hands to the server. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/server/audit.h"
+#include "core/server/run.h"
+#include "plugins/wal/cmd_backup.h"
+#include "plugins/wal/durable.h"
+#include "plugins/wal/replica/state/dedup.h"
+
+#define FLUSH_MS 10000
+#define SNAPSHOT_MS 60000 /* of SHUTDOWN SAVE, before the flush */
+#define REPLICATION_MS 10000
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+/* The node cannot go on.  Most often the log cannot be written any more: what the kernel kept of it
+ * is unknown, so nothing may be answered from here on.  The caller may hold locks. */
+static void on_fatal(void *arg, const struct error *error)
+{
+    (void)arg;
+    LOG_ERROR("persistence", "%s; the node ends at once", error->text);
+    fprintf(stderr, "loomcache: %s\n", error->text);
+    fflush(stderr);
+    _exit(EXIT_BROKEN);
+}
+
+/* `loomctl restore` runs without a node: the first start on its folder tells of it. */
+static void report_restore(struct server *server)
+{
+    struct replica_status status;
+
+    replica_status(server->replica, &status);
+    if (status.restored_ms == 0) return;
+    audit_report(server, &(struct audit_event){AUDIT_BACKUP, .outcome = AUDIT_DONE},
+                 "restore: %s holds a backup that was taken at %" PRIu64 " (unix ms)",
+                 durable_dir(server), status.restored_ms);
+}
+
+static int durable_open(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    const struct durable_config *own = durable_config(config);
+    const struct replica_settings settings = {.dir = own->persistence.dir,
+                                              .node_id = config->node.id,
+                                              .n_groups = own->groups,
+                                              .sync = (enum log_sync)own->persistence.sync,
+                                              .interval_ms = own->persistence.interval_ms,
+                                              .segment_bytes = own->persistence.segment_bytes,
+                                              .reserve_bytes = own->persistence.reserve_bytes,
+                                              .retain_ms = own->persistence.retain_ms,
+                                              .retain_bytes = own->persistence.retain_bytes,
+                                              .snapshot_entries = own->snapshot.entries,
+                                              .snapshot_memory_bytes = own->snapshot.memory_bytes,
+                                              .snapshot_rate_bytes = own->snapshot.rate_bytes,
+                                              .fatal = on_fatal,
+                                              .arg = server};
+
+    pthread_mutex_init(&durable_of(server)->backups.lock, NULL);
+    durable_of(server)->sync = own->persistence.sync;
+    if (!config->server.persistence_enabled) return 0;
+    server->n_loading++;
+    server->log = &durable_log;
+    int rc = replica_open(&settings, server->store, &server->replica, error);
+
+    if (rc == 0) report_restore(server);
+    return rc;
+}
+
+void durable_reconfigure(struct server *server)
+{
+    const struct durable_config *own = durable_config(server->config);
+
+    METRIC_SET(durable_of(server)->sync, own->persistence.sync);
+    if (server->replica == NULL || !replica_ready(server->replica)) return;
+    replica_set_sync(server->replica, (enum log_sync)own->persistence.sync,
+                     own->persistence.interval_ms);
+    replica_set_snapshot_entries(server->replica, own->snapshot.entries);
+}
+
+enum log_sync durable_sync(const struct server *server)
+{
+    return (enum log_sync)METRIC_READ(durable_of(server)->sync);
+}
+
+static int durable_serve(struct server *server, struct error *error)
+{
+    (void)error;
+    if (server->replica == NULL && server->config->storage_plugin == NULL)
+        LOG_INFO("persistence", "the data are in memory only and end with this process: "
+                                "server.persistence_enabled = false");
+    config_lock(server->config);
+    durable_reconfigure(server); /* what CONFIG SET has changed during the recovery */
+    config_unlock(server->config);
+    return 0;
+}
+
+/* ---- stopping -------------------------------------------------------------------------------- */
+
+static bool log_is_in_use(const struct server *server)
+{
+    return server->replica != NULL && !durable_of(server)->recovery.running &&
+           replica_ready(server->replica);
+}
+
+static void flush_log(struct shutdown *s)
+{
+    struct replica *replica = s->server->replica;
+    struct error error = {0};
+    int rc;
+
+    /* The log has everything that a snapshot has: its failure is no reason to stay. */
+    if (METRIC_READ(s->server->stop_save)) {
+        rc = replica_snapshot_start(replica, &error);
+        if (rc == 0 || rc == LOOM_E_BUSY) rc = replica_snapshot_wait(replica, SNAPSHOT_MS, &error);
+        if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE took no snapshot: %s", error.text);
+        s->phase_failed = rc != 0;
+    }
+    rc = replica_flush(replica, FLUSH_MS, &error);
+    if (rc == 0) shutdown_say(s, "everything is on disk");
+    else shutdown_say(s, "failed: %s", error.text);
+    s->phase_failed |= rc != 0;
+}
+
+static uint32_t begin_flush(struct shutdown *s)
+{
+    if (log_is_in_use(s->server)) shutdown_work(s, flush_log);
+    else if (s->server->replica == NULL) shutdown_say(s, "nothing is kept on disk");
+    else shutdown_say(s, "the data had not been read yet, nothing was written");
+    return FLUSH_MS + 1000 + (METRIC_READ(s->server->stop_save) ? SNAPSHOT_MS : 0);
+}
+
+static void stop_groups(struct shutdown *s)
+{
+    struct replica_status status;
+
+    replica_status(s->server->replica, &status);
+    replica_stop(s->server->replica);
+    shutdown_say(s, "%u group%s", status.n_groups, status.n_groups == 1 ? "" : "s");
+}
+
+static uint32_t stop_replication(struct shutdown *s)
+{
+    if (log_is_in_use(s->server)) shutdown_work(s, stop_groups);
+    else if (s->server->replica != NULL) shutdown_say(s, "the log was never in use");
+    else shutdown_say(s, "this node is the only voter");
+    return REPLICATION_MS;
+}
+
+static bool recovery_has_ended(struct shutdown *s, bool late)
+{
+    if (!durable_of(s->server)->recovery.running) return true;
+    if (late) shutdown_say(s, "the recovery does not end");
+    s->phase_failed = late;
+    return false;
+}
+
+static const struct shutdown_phase durable_phases[] = {
+    {SHUTDOWN_DRAIN + 20, "flush pending log entries", begin_flush, NULL},
+    {SHUTDOWN_CLOSE_CLIENTS + 10, "stop Raft replication", stop_replication, recovery_has_ended},
+    {0},
+};
+
+static void durable_halt(struct server *server)
+{
+    if (server->replica != NULL) replica_halt(server->replica);
+}
+
+static void durable_close(struct server *server)
+{
+    recovery_close(server);
+    if (server->replica != NULL) replica_close(server->replica);
+    server->replica = NULL;
+}
+
+const struct module durable_module = {
+    .name = "durable",
+    .options = &durable_options,
+    .state_bytes = sizeof(struct durable),
+    .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},
+    .facts = durable_facts,
+    .phases = durable_phases,
+    .start = {[MODULE_OPEN] = durable_open,
+              [MODULE_LOAD] = recovery_begin,
+              [MODULE_SERVE] = durable_serve},
+    .stop = {[MODULE_CANCEL] = recovery_cancel,
+             [MODULE_HALT] = durable_halt,
+             [MODULE_CLOSE] = durable_close},
+    .client_closed = backup_client_gone,
+};

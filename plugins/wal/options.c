@@ -1,0 +1,172 @@
+/* options.c - [persistence] and [snapshot], and Redis' names for them. */
+#include "plugins/wal/options.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "plugins/wal/durable.h"
+
+#define SNAPSHOT_CHANGES_MIN 10000 /* the default of snapshot.entries */
+
+static const char *const sync_choices[] = {[LOG_SYNC_ALWAYS] = "always",
+                                           [LOG_SYNC_INTERVAL] = "interval",
+                                           [LOG_SYNC_NEVER] = "never",
+                                           NULL};
+static const char *const sync_in_redis[] = {"always", "everysec", "no"};
+
+static int verify_dir(const struct option_value *value, struct error *error)
+{
+    if (*value->as.text != '\0') return 0;
+    return error_set(error, LOOM_E_CONFIG, "expected a folder; ./ is the working directory");
+}
+
+int durable_verify_rate(const struct option_value *value, struct error *error)
+{
+    if (value->as.whole == 0 || value->as.whole >= 1u << 20) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected 0 (no limit), or at least 1MiB a second: slower, a snapshot would "
+                     "not end before the next is due");
+}
+
+/* What is written for a node that keeps nothing on disk may wait for the day it does. */
+static int check_persistence(const struct config *config, struct error *error)
+{
+    const struct durable_config *own = durable_config(config);
+
+    if (!config->server.persistence_enabled) return 0;
+    if (own->persistence.retain_ms > 0 &&
+        own->persistence.retain_bytes < own->persistence.segment_bytes)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "[persistence] retain_size = %s is less than one file, segment_size = %s: nothing "
+            "would stay for retain = %s; set retain_size higher, or retain = 0",
+            config_find(config, "persistence.retain_size")->text,
+            config_find(config, "persistence.segment_size")->text,
+            config_find(config, "persistence.retain")->text);
+    if (own->groups > config->storage.partitions)
+        return error_set(error, LOOM_E_CONFIG,
+                         "[cluster] groups = %u is more than [storage] partitions = %u: a group "
+                         "is one or more whole partitions",
+                         own->groups, config->storage.partitions);
+    return 0;
+}
+
+static int apply_to_log(struct server *server, struct error *error)
+{
+    (void)error;
+    durable_reconfigure(server);
+    return 0;
+}
+
+/* --- Redis' spelling -------------------------------------------------------------------------- */
+
+static bool is_persistent(const struct config *config)
+{
+    return config->server.persistence_enabled;
+}
+
+/* Where the data are; without any, the working directory. */
+static void get_dir(const struct config *config, const struct config_key *key, char *ret)
+{
+    const char *dir = is_persistent(config) ? key->text : "";
+
+    if (strncmp(dir, "./", 2) == 0) dir += 2;
+    if (*dir == '/') snprintf(ret, OPTION_TEXT_MAX, "%s", dir);
+    else
+        snprintf(ret, OPTION_TEXT_MAX, "%.3000s%s%.1024s", config_folder(config), *dir ? "/" : "",
+                 dir);
+}
+
+static void get_appendfsync(const struct config *config, const struct config_key *key, char *ret)
+{
+    strcpy(ret, is_persistent(config) ? sync_in_redis[key->value.as.whole] : "no");
+}
+
+static int set_appendfsync(const char *value, struct config_translation *ret, struct error *error)
+{
+    for (int i = LOG_SYNC_ALWAYS; i <= LOG_SYNC_NEVER; i++) {
+        if (strcasecmp(sync_in_redis[i], value) != 0) continue;
+        strcpy(ret->text, sync_choices[i]);
+        if (i == LOG_SYNC_INTERVAL)
+            ret->also = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}};
+        return 0;
+    }
+    return error_set(error, LOOM_E_CONFIG, "expected always, everysec or no");
+}
+
+/* Ours counts writes alone: as Redis would say it, after any second with that many. */
+static void get_save(const struct config *config, const struct config_key *key, char *ret)
+{
+    if (!is_persistent(config) || key->value.as.whole == 0) *ret = '\0';
+    else snprintf(ret, OPTION_TEXT_MAX, "1 %s", key->text);
+}
+
+/* "seconds changes" any number of times: the fewest changes count.  "": by itself never.  A short
+ * period with few changes bounds what Redis loses; here the log keeps that, and a snapshot after
+ * each change would only cost.  With "1" for the seconds it is our own way to say it. */
+static int set_save(const char *value, struct config_translation *ret, struct error *error)
+{
+    unsigned long long seconds, changes, fewest = 0;
+    int used;
+
+    while (sscanf(value, " %llu %llu%n", &seconds, &changes, &used) == 2) {
+        if (seconds == 0 || changes == 0) break;
+        if (seconds > 1 && changes < SNAPSHOT_CHANGES_MIN) changes = SNAPSHOT_CHANGES_MIN;
+        if (fewest == 0 || changes < fewest) fewest = changes;
+        value += used;
+    }
+    if (value[strspn(value, " ")] != '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected \"<seconds> <changes>\", any number of times, or \"\": only "
+                         "the changes count here");
+    snprintf(ret->text, sizeof ret->text, "%llu", fewest);
+    return 0;
+}
+
+/* --- the rows --------------------------------------------------------------------------------- */
+
+#define CONFIG_VALUES struct durable_config
+/* clang-format off */
+static const struct config_row rows[] = {
+    CONFIG_ROW("persistence", "dir", STR, persistence.dir, "./data", 0, 1024,
+        "Folder of the log and the snapshots; made when it is not there, one node's alone.",
+        .verify = verify_dir, .accepts = "a folder", .redis = "dir", .get = get_dir),
+    CONFIG_ROW("persistence", "sync", CHOICE, persistence.sync, "always", 0, 0,
+        "When a write is on disk: always before its reply, interval soon after, never: when the "
+        "system likes.",
+        .option.choices = sync_choices, .apply = apply_to_log, .redis = "appendfsync",
+        .get = get_appendfsync, .set = set_appendfsync, .settable = is_persistent),
+    CONFIG_ROW("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
+        "With sync = interval: how often; what a power cut may cost.",
+        .apply = apply_to_log),
+    CONFIG_ROW("persistence", "segment_size", SIZE, persistence.segment_bytes, "64MiB", MIB_BYTES,
+        GIB_BYTES,
+        "Bytes of one file of the log, taken from the disk ahead of need."),
+    CONFIG_ROW("persistence", "reserve", SIZE, persistence.reserve_bytes, "64MiB", 0, TIB_BYTES,
+        "Free space to leave on the disk; below it writes are refused, reads are served."),
+    CONFIG_ROW("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
+        "How long files of the log stay that are no longer needed: a copy may be under way."),
+    CONFIG_ROW("persistence", "retain_size", SIZE, persistence.retain_bytes, "1GiB", 0,
+        1024 * TIB_BYTES,
+        "How many bytes of such files stay; the oldest leave early when there are more."),
+
+    CONFIG_ROW("snapshot", "entries", U32, snapshot.entries, "10000", 0, UINT32_MAX,
+        "Log entries of one group after which a snapshot is due; 0: only when asked for.",
+        .apply = apply_to_log, .redis = "save", .get = get_save, .set = set_save,
+        .settable = is_persistent),
+    CONFIG_ROW("snapshot", "memory", SIZE, snapshot.memory_bytes, "64MiB", MIB_BYTES,
+        1024 * TIB_BYTES,
+        "Memory for what is overwritten while a snapshot is taken."),
+    CONFIG_ROW("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
+        "Bytes a second that a snapshot writes at most; 0: no limit.",
+        .verify = durable_verify_rate, .accepts = DURABLE_ACCEPTS_RATE),
+
+    CONFIG_ROW("cluster", "groups", U32, groups, "1", 1, 256,
+        "Raft groups that share the partitions; a power of two, fixed by the first start.",
+        .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
+    {0},
+};
+/* clang-format on */
+
+const struct config_table durable_options = {
+    .rows = rows, .values_bytes = sizeof(struct durable_config), .check = check_persistence};

@@ -1,0 +1,126 @@
+/* check_quarantine.c - a member that differs from the majority: it stops serving, hands the group
+ * over, looks for the key, and asks a member whose copy a scrub has confirmed for its snapshot.
+ *
+ * Only the data are replaced.  The log is sound, and may be one of the two that hold an answered
+ * write; so the member goes on voting, and may even be elected: then it hands over again. */
+#include "plugins/wal/replica/check/check_private.h"
+
+void quarantine_forget_sums(struct check *check)
+{
+    check->sums.first = check->sums.end = check->sums.scrub_index = 0;
+    check->entry_ballot.index = check->scrub_ballot.index = 0;
+    check->confirmed_index = 0;
+    check->scrub.obsolete = true;
+    check->scrub.end_ms = 0;
+}
+
+void quarantine_set_state(struct check *check, enum check_state state, uint64_t index,
+                          const char *why)
+{
+    static const char *const words[] = {[CHECK_SOUND] = "sound again",
+                                        [CHECK_DISPUTED] = "no majority of equal members",
+                                        [CHECK_QUARANTINED] = "quarantined"};
+    struct cluster *c = check->all->c;
+
+    METRIC_SET(check->state, state);
+    check->differs_index = index;
+    check->source = 0;
+    check->forced = false;
+    if (state == CHECK_QUARANTINED) quarantine_forget_sums(check);
+    evidence_add(check, "%s: %s", words[state], why);
+    member_advance(NULL, check->group); /* which says whether it leads */
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    cluster_wake(c);
+}
+
+static void search_key(struct check *check, uint64_t now_ms)
+{
+    if (!digest_search(check->searched, &check->search)) {
+        check->all->look_ms = now_ms;
+        return;
+    }
+    if (check->search.found)
+        evidence_add(check, "the key that differs is '%.*s'", check->search.key_bytes,
+                     check->search.key);
+    check->searched = NULL;
+}
+
+/* choose_source - an equal checksum says nothing of a member's other keys: it takes a scrub, not
+ * older than the difference.  Without it: the source's own damage gets a majority. */
+static void choose_source(struct check *check, struct check_voter *const *voters, uint32_t n)
+{
+    uint64_t source = 0;
+    bool disputed = false;
+
+    for (uint32_t i = 0; i < n; i++) {
+        disputed |= voters[i]->state == CHECK_DISPUTED;
+        if (voters[i]->state == CHECK_SOUND && voters[i]->confirmed_index >= check->differs_index &&
+            (source == 0 || voters[i]->id == check->source))
+            source = voters[i]->id;
+    }
+    check->scrub.asked = source == 0 && !disputed;
+    check->source = check->searched == NULL ? source : 0;
+}
+
+uint64_t quarantine_turn(struct check *check, uint64_t now_ms)
+{
+    struct check_voter *voters[ADAPTER_MEMBERS_MAX];
+    const struct group *group = check->group;
+    uint64_t heir = 0;
+
+    if (check->searched != NULL) search_key(check, now_ms);
+    if (check->state == CHECK_SOUND) return 0;
+    if (group->member->voters.sole && !member_installing(group->member))
+        quarantine_set_state(check, CHECK_SOUND, 0, "no other copy is left");
+    if (check->state != CHECK_QUARANTINED) return 0;
+    uint32_t n = check_voters(check, true, voters);
+
+    if (adapter_state(group->adapter) != ADAPTER_LEADER) {
+        if (!check->forced) choose_source(check, voters, n);
+        return 0;
+    }
+    for (uint32_t i = 0; i < n; i++)
+        if (heir == 0 ||
+            adapter_match(group->adapter, voters[i]->id) > adapter_match(group->adapter, heir))
+            heir = voters[i]->id;
+    return heir;
+}
+
+/* ---- an operator decides --------------------------------------------------------------------- */
+
+static int reinstall_from(struct check *check, uint64_t source, struct error *error)
+{
+    const struct group *group = check->group;
+    const struct check_voter *voter = check_voter_of(check, source);
+
+    if (group->adapter == NULL || check->state == CHECK_SOUND)
+        return error_set(error, LOOM_E_STATE, "group %u is not known to differ on this node",
+                         group->index);
+    if (member_installing(group->member))
+        return error_set(error, LOOM_E_STATE, "group %u is being installed here", group->index);
+    if (source == group->replica->self) {
+        quarantine_forget_sums(check);
+        quarantine_set_state(check, CHECK_SOUND, 0, "an operator has chosen this copy");
+        return 0;
+    }
+    if (voter == NULL || voter->state == CHECK_QUARANTINED)
+        return error_set(error, LOOM_E_STATE, "that member %s group %u: choose another",
+                         voter == NULL ? "does not vote in" : "has quarantined", group->index);
+    quarantine_set_state(check, CHECK_QUARANTINED, check->differs_index,
+                         "an operator has chosen another member's copy");
+    check->source = source;
+    check->forced = true;
+    return 0;
+}
+
+int check_ask_reinstall(struct cluster *c, uint32_t group, uint64_t source, struct error *error)
+{
+    int rc;
+
+    if (group >= c->replica->n_groups)
+        return error_set(error, LOOM_E_INVALID, "there is no group %u", group);
+    stall_lock(&cluster_group_at(c, group)->lock);
+    rc = reinstall_from(&c->checks->groups[group], source, error);
+    pthread_mutex_unlock(&cluster_group_at(c, group)->lock);
+    return rc;
+}

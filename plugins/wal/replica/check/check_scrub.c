@@ -1,0 +1,180 @@
+/* check_scrub.c - every member makes a digest of the group as it was at one entry of the log.
+ *
+ * That entry is a barrier with a payload, which a release without scrubs takes for any barrier:
+ *
+ *   u8 version (1) | u64 stamp_ms | u32 within_ms
+ *
+ * The walk is spread over within_ms, in steps that are measured in work, not by a clock.
+ */
+#include "plugins/wal/replica/check/check_private.h"
+
+#define SCRUB_VERSION 1
+#define STEP_WORK (2 << 20) /* two thousand small entries: about half a millisecond */
+#define PAUSE_MAX_MS 200u   /* between two steps: a small group is done soon */
+#define BACKEND_MS 5u       /* while a step waits for values that are offloaded */
+#define ASKED_MS 1000u      /* between two scrubs that members ask for */
+
+static struct partition *scrub_partition(const struct check *check, uint32_t i)
+{
+    return store_partition(check->group->replica->store, check->group->first_partition + i);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+void check_ask_scrub(struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+        struct check *check = &c->checks->groups[i];
+
+        stall_lock(&check->group->lock);
+        check->scrub.asked = true;
+        pthread_mutex_unlock(&check->group->lock);
+    }
+}
+
+static bool scrub_is_asked(struct check *check)
+{
+    const struct member *m = check->group->member;
+
+    for (uint32_t i = 0; i < m->voters.n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, m->voters.others[i]);
+
+        if (voter != NULL && voter->asks_scrub &&
+            peer_reachable(peer_of_id(check->all->c, voter->id)))
+            return true;
+    }
+    return check->scrub.asked;
+}
+
+/* scrub_may_begin - a majority can take part, and no member is still at the last one. */
+static bool scrub_may_begin(struct check *check)
+{
+    struct check_voter *voters[ADAPTER_MEMBERS_MAX];
+    uint32_t n = check_voters(check, true, voters);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (voters[i]->scrubbing) return false;
+    return n > 0 && n + 1 >= check_majority(check) && check->scrub.index == 0 &&
+           log_accepts(check->group->replica->log);
+}
+
+void scrub_propose_if_due(struct check *check, uint64_t now_ms)
+{
+    struct cluster *c = check->all->c;
+    struct group *group = check->group;
+    bool asked = scrub_is_asked(check);
+    uint32_t every_ms = asked ? ASKED_MS : c->settings.scrub_interval_ms;
+    char payload[16];
+    struct pack p = pack_into(payload, sizeof payload);
+
+    if (asked) check->scrub.end_ms = now_ms; /* the one under way stands before it: hurry */
+    if (every_ms == 0 || now_ms < check->scrub.began_ms + every_ms || !member_leads(group) ||
+        !scrub_may_begin(check))
+        return;
+    pack_u8(&p, SCRUB_VERSION);
+    pack_u64(&p, group_stamp(group, c->queue->now_ms));
+    pack_u32(&p, asked ? 0 : every_ms / 2);
+    if (member_submit_barrier(group, packed(&p)) == 0) return;
+    check->scrub.began_ms = now_ms;
+    member_advance(c->queue, group);
+}
+
+/* ---- every member ---------------------------------------------------------------------------- */
+
+void scrub_begin(struct check *check, uint64_t index)
+{
+    struct group *group = check->group;
+    struct scrub *scrub = &check->scrub;
+    struct slice payload;
+    struct error error;
+
+    if (cache_payload(&group->member->cache, group->replica->log, group->index, index, &payload,
+                      &error) != 0)
+        return;
+    struct unpack u = unpack_of(payload);
+    uint8_t version = unpack_u8(&u);
+    uint64_t stamp_ms = unpack_u64(&u), within_ms = unpack_u32(&u);
+
+    if (u.bad || version != SCRUB_VERSION) return;
+    scrub->began_ms = scrub->end_ms = clock_boot_ms();
+    /* A walk that was given up would leave a mixture of marks: it is hurried to its end instead,
+     * and this member, which is catching up, has no part in the new one. */
+    if (scrub->index != 0) return;
+    scrub->index = index;
+    scrub->end_ms += within_ms;
+    scrub->work_left = 0;
+    scrub->asked = scrub->obsolete = false;
+    for (uint32_t i = 0; i < group->n_partitions; i++) {
+        digest_begin(scrub_partition(check, i), stamp_ms);
+        scrub->work_left += digest_work(scrub_partition(check, i));
+    }
+    __atomic_store_n(&scrub->step_ms, scrub->began_ms + 1, __ATOMIC_RELEASE);
+}
+
+static void scrub_end(struct check *check, uint64_t now_ms)
+{
+    struct digest_range ranges[DIGEST_RANGES];
+    size_t n = check->all->n_ranges;
+    bool whole = true;
+
+    ballots_count(check, now_ms); /* of the last one, before its digest goes */
+    for (uint32_t i = 0; i < check->group->n_partitions; i++)
+        whole &= digest_end(scrub_partition(check, i), ranges);
+    if (whole && !check->scrub.obsolete) {
+        memcpy(check->sums.ranges, &ranges[check->group->index * n], n * sizeof ranges[0]);
+        check->sums.scrub_index = check->scrub.index;
+        ballot_open_scrub(check);
+    }
+    check->scrub.index = 0;
+    METRIC_SET(check->scrub.step_ms, 0);
+}
+
+/* scrub_pause_ms - so that the steps that are left fill the time that is left. */
+static uint64_t scrub_pause_ms(const struct scrub *scrub, uint64_t now_ms)
+{
+    uint64_t left_ms = scrub->end_ms > now_ms ? scrub->end_ms - now_ms : 0;
+    uint64_t pause_ms = left_ms / (scrub->work_left / STEP_WORK + 2);
+
+    return pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
+}
+
+/* scrub_step - the group goes on meanwhile: one partition is locked at a time, and nothing else. */
+static void scrub_step(struct check *check, uint64_t now_ms)
+{
+    struct group *group = check->group;
+    struct scrub *scrub = &check->scrub;
+    int64_t budget = STEP_WORK;
+    bool holds = false, done = true;
+
+    for (uint32_t i = 0; i < group->n_partitions; i++)
+        holds |= !digest_step_held(scrub_partition(check, i), &budget);
+    for (uint32_t i = 0; done && i < group->n_partitions; i++)
+        done = digest_step(scrub_partition(check, i), &budget);
+    stall_lock(&group->lock);
+    scrub->work_left -= scrub->work_left < STEP_WORK ? scrub->work_left : STEP_WORK;
+    if (done) scrub_end(check, now_ms);
+    else if (budget > 0) METRIC_SET(scrub->step_ms, now_ms + BACKEND_MS);
+    else METRIC_SET(scrub->step_ms, now_ms + (holds ? 0 : scrub_pause_ms(scrub, now_ms)));
+    pthread_mutex_unlock(&group->lock);
+}
+
+uint64_t scrubs_step(struct checks *all, uint64_t now_ms)
+{
+    uint32_t n = all->c->replica->n_groups, first = all->next_group;
+    uint64_t next_ms = UINT64_MAX;
+    bool stepped = false;
+
+    for (uint32_t i = first; i < first + n; i++) {
+        struct check *check = &all->groups[i % n];
+        uint64_t step_ms = __atomic_load_n(&check->scrub.step_ms, __ATOMIC_ACQUIRE);
+
+        if (step_ms != 0 && step_ms <= now_ms && !stepped) {
+            scrub_step(check, now_ms);
+            stepped = true;
+            all->next_group = (i + 1) % n;
+            step_ms = METRIC_READ(check->scrub.step_ms);
+        }
+        if (step_ms != 0 && step_ms < next_ms) next_ms = step_ms;
+    }
+    return next_ms;
+}

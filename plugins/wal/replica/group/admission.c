@@ -1,0 +1,158 @@
+/* admission.c - see admission.h. */
+#include "plugins/wal/replica/group/admission.h"
+
+#include "core/command/admit.h"
+#include "core/command/fetch.h"
+#include "core/command/transaction_log.h"
+#include "plugins/wal/replica/group/group.h"
+
+struct measuring {
+    struct replica *replica;
+    const struct request *request;
+    struct stage *stage;
+    struct stage_filling values; /* of the request, where they have gone ahead */
+    struct dry_run dry;
+};
+
+/* admission_in_flight - may a change of one of the call's keys be proposed and not yet applied?
+ * mark: from now on one is.  Keys share places in the table, so it errs towards yes. */
+static bool admission_in_flight(const struct measuring *m, const struct call *call, bool mark)
+{
+    struct replica *r = m->replica;
+    struct key_places keys;
+    uint32_t n_places = REPLICA_CHANGED_PLACES / r->n_groups;
+    bool any = false;
+
+    command_key_places(call->command, call->argc, call->argv, &keys);
+    for (uint32_t i = 0; i < keys.n; i++) {
+        struct slice name = call->argv[key_places_at(&keys, i)];
+        uint16_t slot = m->request->hashed ? m->request->key.slot : hash_slot(name.at, name.bytes);
+        const struct group *group = group_of_slot(r, slot);
+        uint64_t *index = &r->changed_at[group->index * n_places +
+                                         (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_places];
+
+        any |= *index > group->applied;
+        if (mark) *index = group->last_index + 1;
+    }
+    return any;
+}
+
+static void admission_add(struct measuring *m, const struct call *call)
+{
+    struct dry_run *dry = &m->dry;
+
+    fetch_ahead(call->store, call->command, call->argc, call->argv, call->session->db,
+                call->now_ms);
+    if (call->command->flags & COMMAND_GROWS) {
+        uint32_t n_changes = dry->n_changes;
+        int64_t items = dry->items + 1;
+        int64_t bytes =
+            dry->bytes + logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
+        bool plain = m->request->hashed && !(call->command->flags & COMMAND_EXPANDS) &&
+                     bytes <= dry_run_large_bytes(call->store) &&
+                     logged_has_room(call->store, bytes, items);
+
+        /* A script cannot be tried out; SORT, which only locks like one, can. */
+        plain |= (call->command->flags & (COMMAND_SCRIPT | COMMAND_EXPANDS)) == COMMAND_SCRIPT;
+        if (!plain) execute_dry_run(call, dry);
+        if (plain || admission_in_flight(m, call, false)) {
+            if (dry->bytes < bytes) dry->bytes = bytes;
+            if (dry->items < items) dry->items = items;
+            dry->n_changes++;
+        }
+        if (dry->n_changes == n_changes) return;
+    }
+    admission_in_flight(m, call, true);
+}
+
+/* admission_write - as it will be applied: with its values, and out of its LOOM.ONCE. */
+static void admission_write(void *arg, const struct call *write)
+{
+    struct measuring *m = arg;
+    struct call call = *write, inner;
+    bool lent = m->values.staged != NULL && stage_lend(m->stage, &m->values, &call) == 0;
+    char why[200];
+
+    if (!dedup_is_command(call.command)) admission_add(m, &call);
+    else if (dedup_inner(&call, &inner, why, sizeof why) == NULL) admission_add(m, &inner);
+    if (lent) stage_release(m->stage);
+}
+
+/* admission_confine - a script is not refused for want of room, or no queue could ever be emptied.
+ * But applying never fails for the limit, so the entry says that there was none. */
+static bool admission_confine(const struct replica *r, const struct request *request,
+                              const struct call *call)
+{
+    const struct command *row = call->command;
+    const char *name = NULL;
+
+    if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    /* SORT and FUNCTION LOAD only lock like one; a plugin's has no second name. */
+    if (strcmp(row->group, "scripting") != 0 || row->first_key == 0 || row->door != NULL)
+        return false;
+    int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
+
+    if (logged_has_room(call->store, bytes, 1)) return false;
+    if (slice_is(request->argv[0], "eval")) name = COMMAND_EVAL_FULL;
+    if (slice_is(request->argv[0], "fcall")) name = COMMAND_FCALL_FULL;
+    if (slice_is(request->argv[0], "evalsha")) name = COMMAND_EVALSHA_FULL;
+    if (name != NULL && command_find_in(slice_of(name, strlen(name)), &r->epochs) != NULL)
+        request->argv[0] = slice_of(name, strlen(name));
+    return true;
+}
+
+int admission_measure(struct submit_queue *queue, const struct request *request, uint64_t stamp_ms,
+                      struct admission *ret)
+{
+    struct store *store = queue->replica->store;
+
+    *ret = (struct admission){0};
+    if (request->chunk_bytes != 0) return 0; /* the stage has a bound of its own */
+    if (!request->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
+    if (request->command->flags & COMMAND_WATCHES) return 0;
+    if (request->transaction != NULL && transaction_is_doomed(store, request->transaction))
+        return 0;
+    const struct call call = {.command = request->command,
+                              .executor = queue->executor,
+                              .store = store,
+                              .session = &queue->session,
+                              .argc = request->argc,
+                              .argv = request->argv,
+                              .blobs = request->blobs,
+                              .now_ms = stamp_ms};
+    struct measuring m;
+
+    if (admission_confine(queue->replica, request, &call)) return 0;
+    m.replica = queue->replica;
+    m.request = request;
+    m.stage = &group_of_partition(m.replica, request->first_partition)->stage;
+    m.values =
+        request->upload != 0 ? stage_look(m.stage, request->upload) : (struct stage_filling){0};
+    dry_run_init(&m.dry);
+    queue->session.db = request->db;
+    if (request->transaction != NULL)
+        admit_each_write(&call, request->transaction, admission_write, &m);
+    else admission_write(&m, &call);
+    ret->bytes = m.dry.bytes;
+    ret->items = m.dry.items;
+    if (m.dry.whole_bytes > dry_run_large_bytes(store))
+        return dry_run_admit(store, &m.dry, stamp_ms);
+    if (request->hashed) ret->payer = request->key.partition;
+    return 0;
+}
+
+int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
+                      struct logged_reservation *reservation)
+{
+    struct leaving leaving = {group, entry, RECORD_EVICT};
+
+    if (admission->bytes <= 0 && admission->items <= 0) return 0;
+    /* A victim's database must not be swapped away before its record is applied. */
+    if (METRIC_READ(group->replica->swaps_under_way) > 0) return 0;
+    if (admission->payer != NULL)
+        return logged_reserve(admission->payer, admission->bytes, admission->items, reservation,
+                              group_name_key, &leaving, entry->stamp_ms);
+    return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
+                                 admission->bytes, admission->items, reservation, group_name_key,
+                                 &leaving, entry->stamp_ms);
+}

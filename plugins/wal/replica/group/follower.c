@@ -1,0 +1,369 @@
+/* follower.c - see follower.h. */
+#include "plugins/wal/replica/group/follower.h"
+
+#include "core/base/random.h"
+#include "core/store/waiter.h"
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/group/member.h"
+
+enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
+
+#define READS_MAX 4096u /* that wait; more are forwarded */
+#define READ_BYTES_MAX (64u << 10)
+#define ASK_BYTES (32u << 10) /* hits that do not fit are not told */
+#define PAUSE_MS 1000u
+
+/* ---- which reads ----------------------------------------------------------------------------- */
+
+/* What every member answers alike.  SCAN's cursor and what OBJECT knows are one store's. */
+static const struct local_read {
+    const char *name;
+    bool hits; /* it is an access for the policy */
+} local_reads[] = {
+    {"get", true},         {"mget", true},         {"exists", false},     {"ttl", false},
+    {"pttl", false},       {"type", false},        {"strlen", true},      {"getrange", true},
+    {"substr", true},      {"getbit", true},       {"bitcount", true},    {"bitpos", true},
+    {"bitfield_ro", true}, {"pexpiretime", false}, {"expiretime", false}, {"dump", true}};
+
+static const struct local_read *local_read_of(const struct request *request)
+{
+    static const struct local_read of_type = {"", true};
+    const struct command *command = request->command;
+
+    if (command_is_of_type(command))
+        return request->hashed && command->first_key == 1 ? &of_type : NULL;
+    for (size_t i = 0; i < sizeof local_reads / sizeof local_reads[0]; i++)
+        if (strcmp(local_reads[i].name, request->command->name) == 0) return &local_reads[i];
+    return NULL;
+}
+
+/* may_stay - one that is repeated has waited enough, perhaps here. */
+static bool may_stay(const struct request *request)
+{
+    return !request->logged && !request->once && !request->repeated &&
+           request->bytes <= READ_BYTES_MAX && local_read_of(request) != NULL;
+}
+
+static bool follows_in(const struct group *group, uint64_t term)
+{
+    const struct member *m = group->member;
+
+    if (check_is_quarantined(group)) return false;
+    return m->voters.belongs && !member_installing(m) && group->adapter != NULL &&
+           adapter_term(group->adapter) == term &&
+           adapter_state(group->adapter) == ADAPTER_FOLLOWER && adapter_leader(group->adapter) != 0;
+}
+
+/* ---- the queue ------------------------------------------------------------------------------- */
+
+static void queue_read(struct follower *f, struct request *request)
+{
+    request->next = NULL;
+    if (f->first == NULL) f->first = request;
+    else f->last->next = request;
+    f->last = request;
+    f->n_of_client[request->client % FOLLOWER_CLIENTS]++;
+    METRIC_SET(f->n, f->n + 1);
+}
+
+/* unqueue_read - the one at this place goes to the end of a list. */
+static void unqueue_read(struct follower *f, struct request **at, struct request_list *to)
+{
+    struct request *request = *at;
+
+    *at = request->next;
+    f->n_of_client[request->client % FOLLOWER_CLIENTS]--;
+    METRIC_SET(f->n, f->n - 1);
+    request_list_add(to, request);
+}
+
+static struct request *unqueue_first(struct follower *f, uint32_t n)
+{
+    struct request_list taken = {NULL, &taken.first};
+
+    for (; n > 0; n--) unqueue_read(f, &f->first, &taken);
+    f->n_asked = 0;
+    return taken.first;
+}
+
+struct request *follower_take(struct follower *f) { return unqueue_first(f, f->n); }
+
+/* recall_reads - of one client.  Without it: a read sees more than one that was sent behind it. */
+static void recall_reads(struct follower *f, uint64_t client, struct request_list *to)
+{
+    uint32_t n_kept = 0;
+
+    if (f->n_of_client[client % FOLLOWER_CLIENTS] == 0) return;
+    for (struct request **at = &f->first; *at != NULL;) {
+        if ((*at)->client == client) {
+            if (n_kept < f->n_asked) f->n_asked--;
+            unqueue_read(f, at, to);
+        } else {
+            f->last = *at;
+            at = &(*at)->next;
+            n_kept++;
+        }
+    }
+}
+
+/* all_may_stay - the first request, and those of the same client right behind it. */
+static bool all_may_stay(const struct follower *f, const struct request *first)
+{
+    uint32_t n = f->n;
+
+    for (const struct request *t = first; t != NULL && t->client == first->client; t = t->next)
+        if (++n > READS_MAX || !may_stay(t)) return false;
+    return true;
+}
+
+struct request *follower_sort(struct group *group, uint64_t term, struct request *requests)
+{
+    struct cluster *c = group->replica->cluster;
+    struct follower *f = &group->member->follower;
+    struct request_list away = {NULL, &away.first};
+    bool open = protocol_in_force(c, PROTOCOL_2) && follows_in(group, term) &&
+                (f->n == 0 || f->term == term) && METRIC_READ(c->now_ms) >= f->pause_until_ms;
+
+    if (open) f->term = term;
+    while (requests != NULL) {
+        uint64_t client = requests->client;
+        /* What its client has under way may be with the leader, and must come first. */
+        bool behind =
+            requests->follows && (group->member->streams.n_batches > 0 || away.first != NULL);
+        bool stay = open && !behind && all_may_stay(f, requests);
+
+        if (!stay && requests->follows) recall_reads(f, client, &away);
+        while (requests != NULL && requests->client == client) {
+            if (stay) queue_read(f, request_pop(&requests));
+            else request_list_add(&away, request_pop(&requests));
+        }
+    }
+    if (f->n > 0 && f->n_asked == 0) cluster_wake(c);
+    return away.first;
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static void pack_hits(struct pack *p, const struct request *request)
+{
+    uint32_t end = request->command->last_key < 0 ? request->argc : 2;
+
+    if (request->no_touch || !local_read_of(request)->hits) return;
+    for (uint32_t i = 1; i < end && (size_t)(p->end - p->at) >= 3 + request->argv[i].bytes; i++) {
+        pack_u8(p, request->db);
+        pack_u16(p, (uint16_t)request->argv[i].bytes);
+        pack_bytes(p, request->argv[i].at, request->argv[i].bytes);
+    }
+}
+
+static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
+{
+    struct follower *f = &group->member->follower;
+    char at[ASK_BYTES];
+    struct pack p = pack_into(at, sizeof at);
+
+    /* Without it: an answer to what this node asked before it restarted is taken for this one. */
+    if (f->number == 0) random_entropy(&f->number, sizeof f->number);
+    f->n_asked = f->n;
+    f->asked_ms = now_ms;
+    f->index = 0;
+    pack_u8(&p, READ_ASK);
+    pack_u16(&p, group->index);
+    pack_u64(&p, ++f->number);
+    pack_u64(&p, f->term);
+    for (const struct request *request = f->first; request != NULL; request = request->next)
+        pack_hits(&p, request);
+    return peer_tell(leader, LINK_READ, packed(&p));
+}
+
+/* keep_waiting - false: the reads are better forwarded. */
+static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms)
+{
+    struct follower *f = &group->member->follower;
+    struct peer *leader =
+        follows_in(group, f->term) ? peer_of_id(c, adapter_leader(group->adapter)) : NULL;
+
+    if (!peer_reachable(leader)) return false;
+    if (f->n_asked == 0) return ask_index(group, leader, now_ms);
+    if (now_ms < f->asked_ms + c->settings.heartbeat_ms) return true;
+    f->pause_until_ms = now_ms + PAUSE_MS;
+    return false;
+}
+
+void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms)
+{
+    struct follower *f = &group->member->follower;
+
+    stall_lock(&group->lock);
+    if (f->n > 0 && !keep_waiting(c, group, now_ms))
+        streams_put_back(group, follower_take(f), true);
+    pthread_mutex_unlock(&group->lock);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static bool has_index(const struct group *group)
+{
+    const struct follower *f = &group->member->follower;
+
+    return f->n_asked > 0 && f->index != 0 && follows_in(group, f->term);
+}
+
+/* The answer says what the leader's next heartbeat would, up to a heartbeat's time
+ * later: so the engine gets it as one, once that entry is durable here. */
+static void commit_entry(struct group *group, uint64_t index, uint64_t index_term)
+{
+    const struct member *m = group->member;
+    const struct adapter_message heartbeat = {
+        .kind = ADAPTER_APPEND,
+        .peer = adapter_leader(group->adapter),
+        .term = adapter_term(group->adapter),
+        .append = {.prev_index = index, .prev_term = index_term, .commit = index}};
+    struct adapter_update update;
+    struct error error;
+    int rc;
+
+    if (adapter_persisted_index(group->adapter) < index || !cache_has(&m->cache, index) ||
+        cache_at(&m->cache, index)->term != index_term)
+        return;
+    rc = adapter_receive(group->adapter, &heartbeat, clock_boot_ms(), &update, &error);
+    if (rc == 0) member_handle_ready(group, &update);
+    else if (rc != LOOM_E_INVALID) replica_broken(group->replica, &error);
+}
+
+void follower_commit(struct group *group)
+{
+    const struct follower *f = &group->member->follower;
+
+    if (has_index(group) && group->commit < f->index) commit_entry(group, f->index, f->index_term);
+    if (group->commit < f->told_index && follows_in(group, f->told_term))
+        commit_entry(group, f->told_index, f->told_term);
+}
+
+void follower_run(struct submit_queue *queue, struct group *group)
+{
+    struct cluster *c = group->replica->cluster;
+    struct follower *f = &group->member->follower;
+
+    if (!has_index(group) || group->applied < f->index) return;
+    struct request *requests = unqueue_first(f, f->n_asked);
+
+    for (struct request *request = requests; request != NULL; request = request->next)
+        apply_request(queue, request, NULL, f->unix_ms);
+    request_deliver_all(queue, requests);
+    __atomic_fetch_add(&c->n_reads_index, 1, __ATOMIC_RELAXED);
+    if (f->n > 0) cluster_wake(c);
+}
+
+static void index_heard(struct submit_queue *queue, struct group *group, uint64_t number,
+                        struct unpack *u)
+{
+    struct follower *f = &group->member->follower;
+    uint64_t index = unpack_u64(u), term = unpack_u64(u), unix_ms = unpack_u64(u);
+
+    if (u->bad || number != f->number || f->n_asked == 0) return;
+    f->index = index;
+    f->index_term = term;
+    f->unix_ms = unix_ms;
+    member_advance(queue, group);
+}
+
+static void commit_heard(struct submit_queue *queue, struct group *group, uint64_t index,
+                         struct unpack *u)
+{
+    struct follower *f = &group->member->follower;
+    uint64_t term = unpack_u64(u);
+
+    if (u->bad || index <= f->told_index) return;
+    f->told_index = index;
+    f->told_term = term;
+    member_advance(queue, group);
+}
+
+/* ---- the leader's part ----------------------------------------------------------------------- */
+
+void follower_answer(const struct group *group, struct peer *peer, uint64_t number,
+                     uint64_t unix_ms)
+{
+    char at[40];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, READ_INDEX);
+    pack_u16(&p, group->index);
+    pack_u64(&p, number);
+    pack_u64(&p, group->applied);
+    pack_u64(&p, group->applied_term);
+    pack_u64(&p, unix_ms);
+    peer_tell(peer, LINK_READ, packed(&p));
+    cluster_wake(group->replica->cluster);
+}
+
+void follower_tell_commit(struct group *group)
+{
+    struct cluster *c = group->replica->cluster;
+    struct follower *f = &group->member->follower;
+    char at[24];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (!waiters_expected(group->replica->store) || group->applied != group->last_index ||
+        group->applied == f->told_index || group->member->metadata || !member_leads(group) ||
+        !protocol_in_force(c, PROTOCOL_2))
+        return;
+    f->told_index = group->applied;
+    pack_u8(&p, READ_COMMIT);
+    pack_u16(&p, group->index);
+    pack_u64(&p, group->applied);
+    pack_u64(&p, group->applied_term);
+    for (uint32_t i = 0; i < group->member->voters.n_others; i++)
+        peer_tell(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
+    cluster_wake(c);
+}
+
+static void ask_heard(struct submit_queue *queue, struct group *group, struct peer *peer,
+                      uint64_t number, struct unpack *u)
+{
+    uint64_t term = unpack_u64(u);
+
+    if (u->bad || !member_leads(group) || adapter_term(group->adapter) != term) return;
+    reads_confirm(queue, group, peer, number);
+    reads_run(queue, group);
+}
+
+static void hits_heard(const struct submit_queue *queue, struct unpack *u)
+{
+    while (!u->bad && unpack_left(u) > 0) {
+        uint8_t db = unpack_u8(u);
+        struct slice name = unpack_slice(u, unpack_u16(u));
+        struct store_key key;
+
+        if (db >= STORE_DBS) u->bad = true;
+        if (u->bad) return;
+        store_key_make(queue->replica->store, name, db, &key);
+        partition_lock(key.partition, queue->now_ms);
+        partition_find(&key, STORE_WRITE); /* an access; the follower counts the hit */
+        partition_unlock(key.partition);
+    }
+}
+
+int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint8_t what = unpack_u8(&u);
+    uint16_t i = unpack_u16(&u);
+    uint64_t number = unpack_u64(&u);
+
+    if (i >= c->replica->n_groups || what < READ_ASK || what > READ_COMMIT) u.bad = true;
+    if (!u.bad) {
+        struct group *group = cluster_group_at(c, i);
+
+        stall_lock(&group->lock);
+        if (what == READ_ASK) ask_heard(c->queue, group, peer, number, &u);
+        else if (what == READ_INDEX) index_heard(c->queue, group, number, &u);
+        else commit_heard(c->queue, group, number, &u);
+        pthread_mutex_unlock(&group->lock);
+    }
+    if (what == READ_ASK) hits_heard(c->queue, &u);
+    if (!u.bad) return 0;
+    return error_set(error, LOOM_E_INVALID, "'%s' speaks of a read index in words that cannot be",
+                     peer->name);
+}

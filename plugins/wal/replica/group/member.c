@@ -1,0 +1,369 @@
+/* member.c - one group on one node of a cluster: what the engine says is done, what is durable is
+ * told to it, what is committed is applied.
+ *
+ *   submit, receive, tick, persisted -> adapter -> member_handle_ready(): log, queue, messages
+ *                                               -> member_advance(): durable, apply, reads
+ *
+ * The cache (cache.h) holds the group's log.  The queue holds only entries that clients of this
+ * node wait for, with their requests; everything else is applied from its payload.
+ */
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/group/member.h"
+
+#define CACHE_BYTES (8u << 20) /* of payloads, per group; an only one has more */
+#define VOTERS_MIN 1u          /* operators may shrink a cluster; see loomctl cluster */
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+static int open_adapter(struct group *group, const struct adapter_boot *boot,
+                        struct adapter_update *update, struct error *error)
+{
+    struct replica *r = group->replica;
+    const struct cluster_settings *s = &r->cluster->settings;
+    struct adapter_settings settings = {.group = group->index,
+                                        .self = r->self,
+                                        .election_ms = s->election_ms,
+                                        .heartbeat_ms = s->heartbeat_ms,
+                                        .voters_min = VOTERS_MIN};
+    int rc;
+
+    random_entropy(&settings.seed, sizeof settings.seed);
+    snprintf(settings.address, sizeof settings.address, "%s", r->node_id);
+    rc = adapter_open(&settings, &group->adapter, error);
+    if (rc == 0) rc = adapter_start(group->adapter, boot, clock_boot_ms(), update, error);
+    return rc;
+}
+
+static struct member *member_new(struct group *group, struct error *error)
+{
+    struct member *m = mem_zalloc(MEM_OTHER, sizeof *m);
+
+    if (m != NULL) m->applier = applier_open(group->replica->store, error);
+    if (m == NULL || m->applier == NULL) {
+        mem_free(MEM_OTHER, m);
+        error_set(error, LOOM_E_NOMEM, "no memory for group %u", group->index);
+        return NULL;
+    }
+    cache_init(&m->cache, CACHE_BYTES * (group->replica->n_groups == 1 ? 4 : 1));
+    m->outbox.held_last = &m->outbox.held;
+    m->reads.last = &m->reads.first;
+    m->metadata = group->index == group->replica->n_groups;
+    return m;
+}
+
+int member_open(struct group *group, const struct member_boot *boot, struct error *error)
+{
+    struct member *m = group->member != NULL ? group->member : member_new(group, error);
+    struct adapter_boot known = boot->boot;
+    struct adapter_update update;
+    int rc;
+
+    if (m == NULL) return LOOM_E_NOMEM;
+    if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE); /* read unlocked */
+    cache_reset(&m->cache, boot->boot.snapshot_index);
+    for (uint64_t i = 0; i < boot->boot.n_entries; i++) {
+        const struct adapter_entry *e = &boot->boot.entries[i];
+
+        rc = cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload, boot->positions[i],
+                          boot->bundles[i]);
+        if (rc != 0) return error_set(error, rc, "no memory for the log of a group");
+    }
+    group->last_index = m->cache.last;
+    group->applied = boot->applied;
+    group->applied_term = boot->applied_term;
+    m->election.vote = boot->boot.vote;
+    m->lease.started_ms = clock_boot_ms();
+    /* Without it: a snapshot of what is applied gets the configuration of an earlier index. */
+    known.commit = boot->applied;
+    rc = open_adapter(group, &known, &update, error);
+    if (rc != 0) return rc;
+    group->commit = update.commit;
+    m->hinted = group->commit;
+    member_read_config(group);
+    member_handle_ready(group, &update);
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE); /* a sole voter's timer never rings */
+    return 0;
+}
+
+int member_bootstrap(struct group *group, const struct adapter_config *config, struct error *error)
+{
+    struct replica *r = group->replica;
+    char payload[8192];
+    size_t bytes = adapter_config_encode(config, payload, sizeof payload);
+    struct log_frame frames[2] = {{.kind = LOG_META, .group = group->index, .index = 0, .term = 1},
+                                  {.kind = LOG_ENTRY,
+                                   .type = ADAPTER_CONFIG,
+                                   .group = group->index,
+                                   .index = 1,
+                                   .term = 1,
+                                   .payload = slice_of(payload, bytes)}};
+    const struct adapter_entry first = {1, 1, ADAPTER_CONFIG, slice_of(payload, bytes)};
+    struct member_boot boot = {.boot = {.current_term = 1, .n_entries = 1, .entries = &first}};
+    int rc;
+
+    if (bytes == 0)
+        return error_set(error, LOOM_E_LIMIT, "group %u: a configuration of too many members",
+                         group->index);
+    if (replica_write_durably(r, frames, 2, error) != 0) return LOOM_E_IO;
+    boot.positions = &frames[1].position;
+    boot.bundles = &frames[0].position;
+    stall_lock(&group->lock);
+    adapter_close(group->adapter);
+    group->adapter = NULL;
+    rc = member_open(group, &boot, error);
+    pthread_mutex_unlock(&group->lock);
+    return rc;
+}
+
+void member_close(struct group *group)
+{
+    struct member *m = group->member;
+
+    if (m == NULL) return;
+    request_free_all(reads_take(group));
+    request_free_all(follower_take(&m->follower));
+    for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->streams.of[i].first);
+    member_unhold(m);
+    cache_free(&m->cache);
+    applier_close(m->applier);
+    mem_free(MEM_OTHER, m);
+    group->member = NULL;
+}
+
+/* ---- what comes ------------------------------------------------------------------------------ */
+
+/* renew_lease - how long a majority of voters has promised to elect no other leader: their timers
+ * were started after we read our clock, for at least an election timeout. */
+static void renew_lease(struct group *group)
+{
+    struct cluster *c = cluster_of(group);
+    struct member *m = group->member;
+    uint64_t times[ADAPTER_MEMBERS_MAX], term = adapter_term(group->adapter);
+    uint32_t n = 0, need = member_majority(m) - m->voters.self;
+
+    if (!c->settings.lease || !adapter_ready(group->adapter) || m->lease.forfeited_term == term ||
+        group->applied < m->ready_applied || m->ready_applied == 0)
+        return;
+    for (uint32_t i = 0; i < m->voters.n_others; i++) {
+        const struct peer *peer = peer_of_id(c, m->voters.others[i]);
+
+        if (peer == NULL || m->lease.echoes[peer->index].term != term) continue;
+        uint64_t ms = m->lease.echoes[peer->index].ms;
+        uint32_t k = n++;
+
+        for (; k > 0 && times[k - 1] < ms; k--) times[k] = times[k - 1];
+        times[k] = ms;
+    }
+    if (need == 0 || n < need) return;
+    METRIC_SET(m->lease.until_ms,
+               times[need - 1] + c->settings.election_ms * 9 / 10 - c->settings.election_ms / 50);
+}
+
+static void note_echo(struct echo *echo, uint64_t term, uint64_t ms)
+{
+    if (term != echo->term || ms > echo->ms) *echo = (struct echo){term, ms};
+}
+
+/* Without it: this node restarts within a leader's lease, forgets that it has promised to elect
+ * no other, and does. */
+static bool owes_a_lease(const struct group *group, const struct message_in *in, uint64_t now_ms)
+{
+    const struct cluster_settings *s = &cluster_of(group)->settings;
+
+    return s->lease && in->message.kind == ADAPTER_VOTE && !in->message.vote.disrupt &&
+           now_ms < group->member->lease.started_ms + s->election_ms + s->election_ms / 20;
+}
+
+/* said_ms - when the leader sent this, by our clock.  How far apart the two are, but for 1 ms in a
+ * second, shows the fastest message.  Without it: what is heard late counts as news. */
+static uint64_t said_ms(struct apart *apart, const struct message_in *in, uint64_t now_ms)
+{
+    uint64_t ms = now_ms - in->sent_ms, most_ms = apart->ms + (now_ms - apart->since_ms) / 1000;
+
+    if (apart->term == in->message.term && (int64_t)(ms - most_ms) > 0)
+        return in->sent_ms + most_ms;
+    *apart = (struct apart){.term = in->message.term, .ms = ms, .since_ms = now_ms};
+    return now_ms;
+}
+
+/* Without it: what a peer has garbled is in our log once it is committed, it cannot be applied, and
+ * this node ends, now and whenever it starts again. */
+static int member_check(struct group *group, const struct peer *peer,
+                        const struct adapter_message *message, struct error *error)
+{
+    struct members_command command;
+    struct error why = {0};
+    int rc = 0;
+
+    if (message->kind != ADAPTER_APPEND) return 0;
+    for (uint32_t i = 0; i < message->append.n; i++) {
+        const struct adapter_entry *entry = &message->append.entries[i];
+
+        if (entry->type != ADAPTER_COMMAND) continue;
+        rc = group->member->metadata ? members_command_decode(entry->payload, &command, &why)
+                                     : applier_check(group->member->applier, entry->payload, &why);
+        if (rc == LOOM_E_NOMEM) return error_set(error, rc, "%s", why.text);
+        if (rc != 0)
+            return error_set(error, LOOM_E_INVALID,
+                             "group %u: '%s' sends entry %" PRIu64 ", which no node can apply: %s",
+                             group->index, peer->name, entry->index, why.text);
+    }
+    return 0;
+}
+
+static int member_step(struct group *group, struct peer *peer, const struct message_in *in,
+                       uint64_t now_ms, struct error *error)
+{
+    struct member *m = group->member;
+    struct adapter_update update;
+    int rc;
+
+    if (owes_a_lease(group, in, now_ms)) return 0;
+    rc = member_check(group, peer, &in->message, error);
+    if (rc != 0) return rc;
+    if (in->message.kind == ADAPTER_APPEND && in->message.term >= adapter_term(group->adapter))
+        note_echo(&m->lease.echo, in->message.term, in->sent_ms);
+    if (in->message.kind == ADAPTER_APPEND_RESULT)
+        note_echo(&m->lease.echoes[peer->index], in->echo_term, in->echo_ms);
+    rc = adapter_receive(group->adapter, &in->message, now_ms, &update, error);
+    if (rc == LOOM_E_INVALID) return rc;
+    if (rc != 0) {
+        replica_broken(group->replica, error);
+        return rc;
+    }
+    if (in->message.kind == ADAPTER_APPEND && in->message.term == adapter_term(group->adapter)) {
+        m->staleness.commit = in->message.append.commit;
+        m->staleness.heard_ms = said_ms(&m->staleness.apart, in, now_ms);
+    }
+    member_handle_ready(group, &update);
+    if (in->message.kind == ADAPTER_APPEND_RESULT) renew_lease(group);
+    return 0;
+}
+
+int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
+                   struct slice payload, uint64_t now_ms, struct error *error)
+{
+    struct message_in *in = &cluster_of(group)->in;
+    int rc = message_parse(payload, in, error);
+
+    if (rc != 0) return rc;
+    in->message.peer = peer->id;
+    if (in->message.kind == ADAPTER_INSTALL) return 0; /* announced with its file: install.c */
+    stall_lock(&group->lock);
+    if (group->adapter != NULL) {
+        rc = member_step(group, peer, in, now_ms, error);
+        member_advance(queue, group);
+    }
+    pthread_mutex_unlock(&group->lock);
+    return rc;
+}
+
+/* is_excused - does a script explain the silence of the leader, or of a leader's members? */
+static bool is_excused(const struct group *group, uint64_t now_ms)
+{
+    const struct cluster *c = cluster_of(group);
+    bool leads = adapter_state(group->adapter) == ADAPTER_LEADER;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (now_ms < c->peers[i].excused_until_ms &&
+            (leads || c->peers[i].id == adapter_leader(group->adapter)))
+            return true;
+    return now_ms < c->excused_until_ms;
+}
+
+void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms)
+{
+    struct adapter_update update;
+    struct error error;
+
+    stall_lock(&group->lock);
+    if (group->adapter != NULL && now_ms >= group->member->election.deadline_ms) {
+        if (is_excused(group, now_ms)) adapter_postpone(group->adapter, now_ms);
+        if (adapter_tick(group->adapter, now_ms, &update, &error) != 0)
+            replica_broken(group->replica, &error);
+        else member_handle_ready(group, &update);
+    }
+    if (group->adapter != NULL) member_advance(queue, group);
+    pthread_mutex_unlock(&group->lock);
+}
+
+/* ---- members --------------------------------------------------------------------------------- */
+
+int member_change(struct submit_queue *queue, struct group *group, enum adapter_change change,
+                  const struct adapter_member *member, uint64_t now_ms, struct error *error)
+{
+    struct adapter_update update;
+    int rc;
+
+    stall_lock(&group->lock);
+    rc = adapter_change(group->adapter, change, member, now_ms, &update, error);
+    if (rc == 0) {
+        member_handle_ready(group, &update);
+        member_advance(queue, group);
+    }
+    pthread_mutex_unlock(&group->lock);
+    return rc;
+}
+
+int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
+                    struct error *error)
+{
+    struct adapter_update update;
+    int rc;
+
+    stall_lock(&group->lock);
+    rc = adapter_transfer(group->adapter, id, now_ms, &update, error);
+    if (rc == 0) {
+        /* A delayed TimeoutNow may end our lead at any time from here on. */
+        group->member->lease.forfeited_term = adapter_term(group->adapter);
+        METRIC_SET(group->member->lease.until_ms, 0);
+        member_handle_ready(group, &update);
+        member_advance(queue, group);
+    }
+    pthread_mutex_unlock(&group->lock);
+    return rc;
+}
+
+int member_forget(struct submit_queue *queue, struct group *group, struct error *error)
+{
+    struct replica *r = group->replica;
+    struct log_frame reset = {.kind = LOG_RESET, .group = group->index};
+    struct member_boot nothing = {0};
+    int rc;
+
+    stall_lock(&group->lock);
+    /* As the log has them (history.c): a member that forgot its vote could give another. */
+    nothing.boot.current_term = adapter_term(group->adapter);
+    nothing.boot.vote = group->member->election.vote;
+    if (member_installing(group->member)) { /* the engine is in the middle of it; soon it is over */
+        pthread_mutex_unlock(&group->lock);
+        return error_set(error, LOOM_E_BUSY, "group %u is being installed here", group->index);
+    }
+    reset.term = group->last_index; /* see history.c */
+    member_recall(group);
+    /* Without it: a READONLY client is told that there is nothing. */
+    METRIC_SET(group->member->voters.belongs, false);
+    METRIC_SET(group->member->staleness.fresh_ms, 0);
+    cache_reset(&group->member->cache, 0);
+    group_clear(group);
+    if (group->member->metadata) metadata_load(r->cluster, slice_of("", 0), NULL);
+    log_append(r->log, &reset, 1);
+    adapter_close(group->adapter);
+    group->adapter = NULL;
+    group->commit = group->applied = group->last_index = 0;
+    member_unhold(group->member);
+    rc = member_open(group, &nothing, error);
+    if (rc == 0) {
+        check_replaced(group);
+        member_advance(queue, group);
+    }
+    pthread_mutex_unlock(&group->lock);
+    return rc;
+}

@@ -1,0 +1,227 @@
+/* member_post.c - what a group's engine wants its other members to be told: entries out of the
+ * cache, and nothing before the term and the vote it speaks of are on disk. */
+#include <inttypes.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/snapshot/install.h"
+
+/* Of one group, while term and vote cannot be made durable: the disk is full, say. */
+#define HELD_MAX 1024u
+#define HELD_BYTES_MAX (4u << 20)
+
+/* One that must not be sent before the term and the vote it speaks of are on disk. */
+struct held_message {
+    struct held_message *next;
+    uint64_t peer;
+    size_t bytes;
+    char at[];
+};
+
+static void drop_oldest(struct member *m)
+{
+    struct held_message *h = m->outbox.held;
+
+    m->outbox.held = h->next;
+    if (m->outbox.held == NULL) m->outbox.held_last = &m->outbox.held;
+    m->outbox.n_held--;
+    m->outbox.held_bytes -= h->bytes;
+    mem_free(MEM_BUFFER, h);
+}
+
+void member_unhold(struct member *m)
+{
+    while (m->outbox.held != NULL) drop_oldest(m);
+}
+
+static bool meta_is_durable(const struct group *group)
+{
+    return log_durable_position(group->replica->log) >= group->member->outbox.meta_position;
+}
+
+static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < n; i++) bytes += parts[i].bytes;
+    struct held_message *h = mem_alloc(MEM_BUFFER, sizeof *h + bytes);
+
+    if (h == NULL) return false; /* it counts as lost on its way */
+    *h = (struct held_message){.peer = peer, .bytes = bytes};
+    struct pack p = pack_into(h->at, bytes);
+
+    for (size_t i = 0; i < n; i++) pack_bytes(&p, parts[i].at, parts[i].bytes);
+    *m->outbox.held_last = h;
+    m->outbox.held_last = &h->next;
+    m->outbox.n_held++;
+    m->outbox.held_bytes += bytes;
+    while (m->outbox.held != h &&
+           (m->outbox.n_held > HELD_MAX || m->outbox.held_bytes > HELD_BYTES_MAX))
+        drop_oldest(m);
+    return true;
+}
+
+/* outbox_post - false: it is lost on its way. */
+static bool outbox_post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
+{
+    struct member *m = group->member;
+
+    if (m->outbox.held != NULL || !meta_is_durable(group)) return outbox_hold(m, id, parts, n);
+    return peer_send(peer_of_id(cluster_of(group), id), LINK_RAFT,
+                     (uint16_t)(LINK_STREAM_GROUP + group->index), parts, n);
+}
+
+void member_release(struct group *group)
+{
+    struct member *m = group->member;
+
+    if (m->outbox.held == NULL || !meta_is_durable(group)) return;
+    for (; m->outbox.held != NULL; drop_oldest(m)) {
+        const struct slice part = slice_of(m->outbox.held->at, m->outbox.held->bytes);
+
+        peer_send(peer_of_id(cluster_of(group), m->outbox.held->peer), LINK_RAFT,
+                  (uint16_t)(LINK_STREAM_GROUP + group->index), &part, 1);
+    }
+    cluster_wake(cluster_of(group));
+}
+
+#define PIECE_ENTRIES 128u
+#define PIECE_BYTES (256u << 10)
+#define AGAIN_MIN_MS 1000u
+#define AGAIN_MAX_MS 4000u
+
+/* post_piece - n entries after index (of term), all in the cache.  false: they are lost. */
+static bool post_piece(struct group *group, const struct adapter_message *message, uint64_t index,
+                       uint64_t term, uint32_t n)
+{
+    struct cache *cache = &group->member->cache;
+    struct adapter_message piece = *message;
+    char head[MESSAGE_HEAD_MAX], heads[PIECE_ENTRIES][MESSAGE_ENTRY_HEAD];
+    struct slice parts[1 + 2 * PIECE_ENTRIES];
+    struct error error;
+    size_t n_parts = 1;
+
+    piece.append.prev_index = index;
+    piece.append.prev_term = term;
+    piece.append.n = n;
+    parts[0] = slice_of(head, message_head(&piece, clock_boot_ms(), 0, 0, head));
+    for (uint32_t i = 0; i < n; i++) {
+        const struct cached *at = cache_at(cache, index + 1 + i);
+
+        message_entry_head(at->term, at->type, at->bytes, heads[i]);
+        parts[n_parts++] = slice_of(heads[i], MESSAGE_ENTRY_HEAD);
+        if (cache_payload(cache, group->replica->log, group->index, index + 1 + i,
+                          &parts[n_parts++], &error) == 0)
+            continue;
+        LOG_WARN("replica", "cannot send: %s", error.text);
+        return false;
+    }
+    return outbox_post(group, message->peer, parts, n_parts);
+}
+
+/* piece_of - how many entries from index on go together: of those that lie on disk only one, they
+ * share a buffer. */
+static uint32_t piece_of(const struct cache *cache, uint64_t index, uint32_t n)
+{
+    uint64_t bytes = 0;
+    uint32_t i = 0;
+
+    for (; i < n && i < PIECE_ENTRIES; i++) {
+        const struct cached *at = cache_at(cache, index + i);
+        bool on_disk = at->payload == NULL && at->bytes > 0;
+
+        bytes += at->bytes;
+        if (i > 0 && (on_disk || bytes > PIECE_BYTES)) break;
+        if (on_disk) return 1;
+    }
+    return i;
+}
+
+/* count_already_sent - how many of the message's entries the peer has been sent already.
+ *
+ * Without it: a member whose disk is slow, or full, buries its leader.  The engine sends all that
+ * is not acknowledged anew with every heartbeat, as if it had been lost; but a connection loses
+ * nothing while it lasts.  What a member has thrown away, for want of memory say, comes again after
+ * a pause. */
+static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
+                                   const struct adapter_message *message, uint64_t now_ms)
+{
+    uint64_t first = message->append.prev_index + 1, last = first + message->append.n - 1;
+    uint64_t epoch = METRIC_READ(peer->epoch);
+    bool again = sent->epoch == epoch && sent->term == message->term && first >= sent->first &&
+                 first <= sent->last;
+    uint64_t until = sent->last < last ? sent->last : last;
+
+    if (again && now_ms < sent->ms + sent->pause_ms) {
+        if (last > sent->last) sent->last = last;
+        return (uint32_t)(until - first + 1);
+    }
+    if (!again && sent->epoch == epoch && sent->term == message->term && first == sent->last + 1) {
+        sent->last = last;
+        return 0;
+    }
+    uint32_t pause_ms = again && first == sent->first ? 2 * sent->pause_ms : AGAIN_MIN_MS;
+
+    *sent = (struct sent){.epoch = epoch,
+                          .term = message->term,
+                          .first = first,
+                          .last = last,
+                          .ms = now_ms,
+                          .pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS};
+    return 0;
+}
+
+static void post_append(struct group *group, const struct peer *peer,
+                        const struct adapter_message *message)
+{
+    struct cache *cache = &group->member->cache;
+    uint64_t index = message->append.prev_index, term = message->append.prev_term;
+    uint32_t left = message->append.n;
+
+    if (left > 0 && (!cache_has(cache, index + 1) || !cache_has(cache, index + left))) {
+        LOG_WARN("replica",
+                 "group %u: entries %" PRIu64 " to %" PRIu64 " are wanted, there are %" PRIu64
+                 " to %" PRIu64,
+                 group->index, index + 1, index + left, cache->first, cache->last);
+        return;
+    }
+    struct sent *sent = &group->member->outbox.sent[peer->index];
+    uint32_t n_known = left > 0 ? count_already_sent(sent, peer, message, clock_boot_ms()) : 0;
+
+    if (n_known > 0 && n_known < left) {
+        index += n_known;
+        term = cache_at(cache, index)->term;
+    }
+    left -= n_known; /* all of them: what is left is a heartbeat */
+    do {
+        uint32_t n = left > 0 ? piece_of(cache, index + 1, left) : 0;
+
+        if (!post_piece(group, message, index, term, n)) { /* the rest would be refused there */
+            sent->epoch = 0;
+            return;
+        }
+        index += n;
+        left -= n;
+        if (left > 0) term = cache_at(cache, index)->term;
+    } while (left > 0);
+}
+
+void member_send(struct group *group, const struct adapter_message *message)
+{
+    const struct member *m = group->member;
+    const struct peer *peer = peer_of_id(cluster_of(group), message->peer);
+    char head[MESSAGE_HEAD_MAX];
+
+    if (!peer_is_linked(peer)) return; /* lost on its way */
+    if (message->kind == ADAPTER_INSTALL) {
+        install_wanted(cluster_of(group), group, message);
+    } else if (message->kind == ADAPTER_APPEND) {
+        post_append(group, peer, message);
+    } else {
+        const struct slice part =
+            slice_of(head, message_head(message, 0, m->lease.echo.term, m->lease.echo.ms, head));
+
+        outbox_post(group, message->peer, &part, 1);
+    }
+}

@@ -1,0 +1,237 @@
+/* member_ready.c - what a group's engine says is done: entries logged, messages posted. */
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "core/command/transaction_log.h"
+#include "plugins/wal/replica/group/member.h"
+
+#define FRAMES_AT_ONCE 64u /* in one bundle of the log */
+#define BUNDLE_BYTES (1u << 20)
+#define IN_FLIGHT_MAX 1024u /* entries proposed and not committed */
+
+void member_read_config(struct group *group)
+{
+    struct member *m = group->member;
+    struct adapter_config config;
+    bool belongs = false;
+
+    m->voters.n_others = 0;
+    m->voters.self = false;
+    adapter_config_now(group->adapter, &config);
+    for (uint32_t i = 0; i < config.n; i++) {
+        bool self = config.members[i].id == group->replica->self;
+
+        if (self) belongs = true;
+        if (config.members[i].role != ADAPTER_VOTER) continue;
+        if (self) m->voters.self = true;
+        else m->voters.others[m->voters.n_others++] = config.members[i].id;
+    }
+    METRIC_SET(m->voters.belongs, belongs);
+    METRIC_SET(m->voters.sole, m->voters.self && m->voters.n_others == 0);
+}
+
+static void write_meta(struct group *group, const struct adapter_update *update)
+{
+    struct log_frame frame = {
+        .kind = LOG_META, .group = group->index, .index = update->vote, .term = update->term};
+    struct replica *r = group->replica;
+
+    group->member->election.vote = update->vote;
+    group->member->outbox.meta_position = log_gather(r->log, &frame, 1);
+    log_sync_soon(r->log);
+}
+
+static bool log_bundle(struct group *group, const struct adapter_entry *entries, size_t n)
+{
+    struct log_frame frames[FRAMES_AT_ONCE];
+    struct cache *cache = &group->member->cache;
+
+    for (size_t i = 0; i < n; i++)
+        frames[i] = (struct log_frame){.kind = LOG_ENTRY,
+                                       .type = (uint8_t)entries[i].type,
+                                       .group = group->index,
+                                       .index = entries[i].index,
+                                       .term = entries[i].term,
+                                       .payload = entries[i].payload};
+    if (log_gather(group->replica->log, frames, n) == 0) return false; /* the log says so itself */
+    for (size_t i = 0; i < n; i++)
+        if (cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
+                         frames[i].position, frames[0].position) != 0) {
+            struct error error;
+
+            error_set(&error, LOOM_E_NOMEM, "group %u: no memory for its log", group->index);
+            replica_broken(group->replica, &error);
+            return false;
+        }
+    return true;
+}
+
+/* recall_requests - blind: some change has no number, and so will not be repeated: then the
+ * reads beside it cannot be, which might see it. */
+static void recall_requests(struct group *group, struct request *requests, bool blind)
+{
+    for (struct request *t = requests; blind && t != NULL; t = t->next) t->once |= t->stream == 0;
+    streams_put_back(group, requests, true);
+}
+
+void member_recall(struct group *group)
+{
+    bool blind = false;
+
+    for (const struct entry *e = group->head; e != NULL; e = e->next)
+        for (const struct request *t = e->requests; t != NULL; t = t->next)
+            blind |= t->once && t->stream == 0;
+    for (struct entry *e; (e = group->head) != NULL;) {
+        group->head = e->next;
+        recall_requests(group, group_put_back(group, e), blind);
+    }
+    group->tail = &group->head;
+    recall_requests(group, reads_take(group), blind);
+}
+
+/* needs_proposer - another leader cannot finish it: without a number it cannot be asked for, and
+ * messages are published only by the node that answers. */
+static bool needs_proposer(const struct request *t)
+{
+    uint32_t flags = t->transaction != NULL ? transaction_flags_of(t->transaction)
+                     : t->command != NULL   ? t->command->flags
+                                            : 0;
+
+    return t->once && (t->stream == 0 || (flags & (COMMAND_PUBLISHES | COMMAND_SCRIPT)));
+}
+
+bool member_step_down(struct group *group)
+{
+    for (const struct entry *e = group->head; e != NULL; e = e->next)
+        for (const struct request *t = e->requests; t != NULL; t = t->next)
+            if (needs_proposer(t) && clock_boot_ms() <= t->until_ms) return false;
+    member_recall(group);
+    return true;
+}
+
+static void take_entries(struct group *group, const struct adapter_update *update)
+{
+    const struct adapter_entry *entries = update->entries;
+    size_t i = 0;
+
+    if (entries[0].index <= group->last_index) { /* another leader's take the place of these */
+        member_recall(group);
+        cache_truncate(&group->member->cache, entries[0].index);
+    }
+    while (i < update->n_entries) {
+        size_t n = 0, bytes = 0;
+
+        while (i + n < update->n_entries && n < FRAMES_AT_ONCE &&
+               (n == 0 || bytes + entries[i + n].payload.bytes <= BUNDLE_BYTES))
+            bytes += entries[i + n++].payload.bytes;
+        if (!log_bundle(group, entries + i, n)) return;
+        i += n;
+    }
+    group->last_index = group->member->cache.last;
+}
+
+/* count_election - the elections that this node begins, counted once each, won or lost.
+ *
+ * An election begins with a pre-vote, which is repeated until a majority agrees; the vote for a new
+ * term that follows is the same election.  Any other new term that the node stands for is one more.
+ */
+static void count_election(struct group *group, const struct adapter_update *update)
+{
+    struct member *m = group->member;
+    enum adapter_state state = adapter_state(group->adapter);
+    bool stands = state != ADAPTER_FOLLOWER && update->term > m->election.term;
+    bool asks = state == ADAPTER_CANDIDATE && update->state;
+
+    if ((stands || asks) && !m->election.pre_voting)
+        __atomic_fetch_add(&group->replica->cluster->n_elections, 1, __ATOMIC_RELAXED);
+    m->election.pre_voting =
+        state == ADAPTER_CANDIDATE && !stands && (asks || m->election.pre_voting);
+}
+
+static void on_state(struct group *group)
+{
+    struct cluster *c = cluster_of(group);
+    enum adapter_state state = adapter_state(group->adapter);
+    uint64_t term = adapter_term(group->adapter);
+
+    if (state == ADAPTER_LEADER) {
+        group->member->ready_applied = 0;
+        for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->streams.of[i].index = 0;
+        LOG_INFO("replica", "group %u: this node leads, term %" PRIu64, group->index, term);
+    } else {
+        METRIC_SET(group->member->lease.until_ms, 0);
+    }
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    cluster_wake(c);
+}
+
+static void tell_leader(struct group *group)
+{
+    struct member *m = group->member;
+    uint64_t id = adapter_leader(group->adapter), term = adapter_term(group->adapter);
+
+    if (id == 0 || (id == m->election.told.id && term == m->election.told.term)) return;
+    m->election.told = (struct leader_hint){term, id};
+    leader_heard(cluster_of(group), group->index, term, id);
+    if (m->streams.n_waiting > 0) cluster_wake(cluster_of(group));
+}
+
+void member_handle_ready(struct group *group, const struct adapter_update *update)
+{
+    struct member *m = group->member;
+    bool config = update->config;
+
+    for (size_t i = 0; i < update->n_entries; i++) /* a new configuration, or one may be voided */
+        config |= update->entries[i].type == ADAPTER_CONFIG ||
+                  update->entries[i].index <= group->last_index;
+    if (update->meta) write_meta(group, update);
+    if (update->n_entries > 0) take_entries(group, update);
+    if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
+    count_election(group, update);
+    /* Before anything is sent: a peer that is told of a vote must not be told of the term
+     * before. */
+    __atomic_store_n(&m->election.term, update->term, __ATOMIC_SEQ_CST);
+    for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
+    if (update->n_messages > 0) cluster_wake(cluster_of(group));
+    if (config) member_read_config(group);
+    METRIC_SET(m->election.deadline_ms, update->deadline_ms);
+    if (update->state) on_state(group);
+    tell_leader(group);
+}
+
+int member_submit(struct group *group, struct slice payload, struct entry *entry)
+{
+    const struct adapter_entry proposed = {.type = ADAPTER_COMMAND, .payload = payload};
+    struct adapter_update update;
+    struct error error;
+    int rc;
+
+    if (group->last_index - group->commit > IN_FLIGHT_MAX) return LOOM_E_BUSY;
+    rc = adapter_submit(group->adapter, &proposed, 1, clock_boot_ms(), &update, &error);
+    if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return rc;
+    if (rc != 0) {
+        replica_broken(group->replica, &error);
+        return rc;
+    }
+    if (entry != NULL) {
+        entry->index = update.entries[0].index;
+        entry->term = update.entries[0].term;
+        group_push(group, entry);
+    }
+    member_handle_ready(group, &update);
+    return 0;
+}
+
+uint64_t member_submit_barrier(struct group *group, struct slice payload)
+{
+    const struct adapter_entry barrier = {.type = ADAPTER_BARRIER, .payload = payload};
+    struct adapter_update update;
+    struct error error;
+
+    if (adapter_submit(group->adapter, &barrier, 1, clock_boot_ms(), &update, &error) != 0)
+        return 0;
+    uint64_t index = update.entries[0].index;
+
+    member_handle_ready(group, &update);
+    return index;
+}

@@ -1,0 +1,403 @@
+/* reads.c - reads that see every write that was answered before they began (Ongaro's dissertation,
+ * 6.4).
+ *
+ * ReadIndex: a read notes what is committed, and waits for two things: that this much is applied,
+ * and that a majority of voters says, after the read came, that it still is in our term.  Then
+ * no node can have led in a later term before the read came, so nothing newer was committed then.
+ *
+ *   reads of a turn -> batch, of the next round -> PING: (group, term) ...
+ *                                                  PONG: the groups in which it is in that term
+ *
+ * As few nodes are asked as make a majority everywhere, the quick ones; the others only if those do
+ * not answer soon, or no longer are in our term.
+ *
+ * One round serves all groups and everything that came before it began; the next one begins when it
+ * is over.  No clock is trusted.
+ *
+ * Lease (cluster.lease): a majority that has restarted its election timers after we read our clock
+ * elects no other leader for an election timeout; within nine tenths of it reads run at once.
+ * Clocks are trusted to run alike within a few percent, and nodes not to be stopped between the
+ * look at the clock and the reading: see README.md.
+ */
+
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/group/member.h"
+
+#define PING 1u
+#define PONG 2u
+
+#define OTHERS_MS 3u /* without an answer of those that are asked first */
+
+struct read_batch {
+    struct read_batch *next;
+    struct request *requests;
+    uint64_t index;    /* to be applied */
+    uint64_t round;    /* to be confirmed; 0: no round is needed */
+    uint64_t now_ms;   /* unix: what has expired is not found */
+    uint64_t last;     /* the leader's last entry when it came */
+    struct peer *peer; /* instead of requests: a follower that has asked, and its number */
+    uint64_t number;
+};
+
+struct rounds {
+    pthread_mutex_t lock;
+    uint64_t current; /* under way; 0: none.  Changes under the lock */
+    uint64_t next;    /* number of the one that begins next */
+    uint64_t began_ms;
+    uint64_t peers, answered, quick; /* a bit each: asked, have answered, had answered last time */
+    struct group_set wanted;         /* under lock: groups that wait for the next one */
+    struct group_set asked; /* of the current one, not confirmed yet; the cluster's thread's */
+    uint64_t terms[REPLICA_GROUPS_MAX]; /* of the groups asked about, when it began */
+};
+
+int rounds_open(struct cluster *c, struct error *error)
+{
+    c->rounds = mem_zalloc(MEM_OTHER, sizeof *c->rounds);
+    if (c->rounds == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    pthread_mutex_init(&c->rounds->lock, NULL);
+    c->rounds->next = 1;
+    return 0;
+}
+
+void rounds_close(struct cluster *c)
+{
+    if (c->rounds == NULL) return;
+    pthread_mutex_destroy(&c->rounds->lock);
+    mem_free(MEM_OTHER, c->rounds);
+    c->rounds = NULL;
+}
+
+/* ---- batches --------------------------------------------------------------------------------- */
+
+static uint64_t want_round(struct cluster *c, uint32_t group)
+{
+    struct rounds *rounds = c->rounds;
+    uint64_t round;
+    bool idle;
+
+    pthread_mutex_lock(&rounds->lock);
+    group_set_add(&rounds->wanted, group);
+    round = rounds->next;
+    idle = rounds->current == 0;
+    pthread_mutex_unlock(&rounds->lock);
+    if (idle) cluster_wake(c); /* else the end of the one under way will do */
+    return round;
+}
+
+static bool holds_lease(const struct group *group, uint64_t now_ms)
+{
+    const struct member *m = group->member;
+
+    if (!member_leads(group)) return false;
+    if (METRIC_READ(m->voters.sole)) return true;
+    return now_ms < METRIC_READ(m->lease.until_ms);
+}
+
+/* add_batch - agreed: a majority is known to be in our term.  NULL: no memory. */
+static struct read_batch *add_batch(const struct submit_queue *queue, struct group *group,
+                                    bool agreed)
+{
+    struct member *m = group->member;
+    struct read_batch *batch = mem_zalloc(MEM_CONN, sizeof *batch);
+
+    if (batch == NULL) return NULL;
+    batch->index = group->commit;
+    batch->last = group->last_index;
+    batch->now_ms = group_stamp_peek(group, queue->now_ms);
+    if (!agreed && !holds_lease(group, clock_boot_ms()))
+        batch->round = want_round(group->replica->cluster, group->index);
+    *m->reads.last = batch;
+    m->reads.last = &batch->next;
+    return batch;
+}
+
+void reads_add(struct submit_queue *queue, struct group *group, struct request *requests,
+               bool follows)
+{
+    struct read_batch *batch = add_batch(queue, group, false);
+
+    if (batch == NULL) {
+        while (requests != NULL) request_fail(queue, request_pop(&requests), REQUEST_NO_MEMORY);
+        return;
+    }
+    batch->requests = requests;
+    if (follows) batch->index = group->last_index;
+}
+
+/* The follower was in our term after its reads came, and so are we.  Of three voters that is a
+ * majority already. */
+void reads_confirm(struct submit_queue *queue, struct group *group, struct peer *peer,
+                   uint64_t number)
+{
+    const struct member *m = group->member;
+    uint32_t n_agreed = m->voters.self;
+
+    for (uint32_t i = 0; i < m->voters.n_others; i++) n_agreed += m->voters.others[i] == peer->id;
+    struct read_batch *batch = add_batch(queue, group, n_agreed >= member_majority(m));
+
+    if (batch == NULL) return; /* it will forward them */
+    batch->peer = peer;
+    batch->number = number;
+}
+
+static struct request *take_first(struct member *m)
+{
+    struct read_batch *batch = m->reads.first;
+    struct request *requests = batch->requests;
+
+    m->reads.first = batch->next;
+    if (m->reads.first == NULL) m->reads.last = &m->reads.first;
+    mem_free(MEM_CONN, batch);
+    return requests;
+}
+
+static void run_first(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+    const struct read_batch *batch = m->reads.first;
+    uint64_t now_ms = batch->now_ms;
+
+    if (batch->peer != NULL) follower_answer(group, batch->peer, batch->number, now_ms);
+    struct request *requests = take_first(m);
+
+    for (struct request *request = requests; request != NULL; request = request->next)
+        apply_request(queue, request, NULL, now_ms);
+    request_deliver_all(queue, requests);
+}
+
+void reads_run(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+
+    while (m->reads.first != NULL && member_leads(group)) {
+        struct read_batch *batch = m->reads.first;
+
+        if (batch->index > group->applied || batch->round > m->reads.confirmed_round) return;
+        if (batch->round != 0)
+            __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
+        run_first(queue, group);
+    }
+}
+
+/* The entry was proposed after those reads came, and is committed: so no node can have led in a
+ * later term and committed anything before they came, or the entry would have been lost.  That is
+ * what a round would tell. */
+void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry)
+{
+    const struct reads *reads = &group->member->reads;
+
+    while (reads->first != NULL && reads->first->last < entry->index) run_first(queue, group);
+}
+
+void reads_ask_again(struct group *group)
+{
+    for (struct read_batch *batch = group->member->reads.first; batch != NULL; batch = batch->next)
+        if (batch->round != 0) batch->round = want_round(group->replica->cluster, group->index);
+}
+
+struct request *reads_take(struct group *group)
+{
+    struct request *requests = NULL, **last = &requests;
+
+    while (group->member->reads.first != NULL) {
+        *last = take_first(group->member);
+        while (*last != NULL) last = &(*last)->next;
+    }
+    return requests;
+}
+
+/* What is committed may have been read at a follower already, before it is applied here. */
+bool reads_lease(const struct group *group, uint64_t now_ms)
+{
+    if (!holds_lease(group, now_ms)) return false;
+    uint64_t commit = __atomic_load_n(&group->commit, __ATOMIC_ACQUIRE);
+
+    return __atomic_load_n(&group->applied, __ATOMIC_ACQUIRE) >= commit;
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+/* round_count - group locked.  If a majority of its voters, ourselves included, is still in our
+ * term, the reads run that came before the round began.  true: the round is over for the group. */
+static bool round_count(struct cluster *c, struct group *group)
+{
+    struct rounds *rounds = c->rounds;
+    struct member *m = group->member;
+    uint32_t n_agreed = m->voters.self;
+
+    if (adapter_term(group->adapter) == rounds->terms[group->index] && member_leads(group)) {
+        for (uint32_t i = 0; i < m->voters.n_others; i++) {
+            const struct peer *peer = peer_of_id(c, m->voters.others[i]);
+
+            n_agreed += peer != NULL && peer->read_round == rounds->current &&
+                        group_set_has(&peer->read_agreed, group->index);
+        }
+        if (n_agreed < member_majority(m)) return false;
+        m->reads.confirmed_round = rounds->current;
+        reads_run(c->queue, group);
+    }
+    group_set_remove(&rounds->asked, group->index);
+    return true;
+}
+
+/* whom_to_ask - as few peers as make a majority of the group with us: those that are asked anyway
+ * (asked), those that were quick last time, others.  Group locked. */
+static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64_t asked)
+{
+    const struct member *m = group->member;
+    const uint64_t preferred[] = {asked, c->rounds->quick, UINT64_MAX};
+    uint32_t need = member_majority(m) - m->voters.self;
+
+    for (size_t k = 0; k < 3; k++)
+        for (uint32_t i = 0; i < m->voters.n_others && need > 0; i++) {
+            const struct peer *peer = peer_of_id(c, m->voters.others[i]);
+            uint64_t bit = peer != NULL ? 1ull << peer->index : 0;
+
+            if (!(preferred[k] & bit) || (k > 0 && asked & bit) || !peer_reachable(peer)) continue;
+            asked |= bit;
+            need--;
+        }
+    return asked;
+}
+
+/* round_ping - these peers, about every group that is not confirmed yet. */
+static void round_ping(struct cluster *c, uint64_t peers)
+{
+    const struct rounds *rounds = c->rounds;
+    char at[9 + REPLICA_GROUPS_MAX * 10];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, PING);
+    pack_u64(&p, rounds->current);
+    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+        if (!group_set_has(&rounds->asked, i)) continue;
+        pack_u16(&p, (uint16_t)i);
+        pack_u64(&p, rounds->terms[i]);
+    }
+    for (; peers != 0; peers &= peers - 1)
+        peer_tell(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, packed(&p));
+}
+
+static void begin_round(struct cluster *c, uint64_t now_ms)
+{
+    struct rounds *rounds = c->rounds;
+    uint64_t peers = 0;
+
+    pthread_mutex_lock(&rounds->lock);
+    rounds->asked = rounds->wanted;
+    memset(&rounds->wanted, 0, sizeof rounds->wanted);
+    rounds->current = rounds->next++;
+    pthread_mutex_unlock(&rounds->lock);
+    rounds->began_ms = now_ms;
+    rounds->answered = 0;
+    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
+         i = group_set_next(&rounds->asked, i + 1)) {
+        struct group *group = cluster_group_at(c, i);
+
+        stall_lock(&group->lock);
+        rounds->terms[i] = adapter_term(group->adapter);
+        /* A sole voter has its majority at once. */
+        if (!round_count(c, group)) peers = whom_to_ask(c, group, peers);
+        pthread_mutex_unlock(&group->lock);
+    }
+    rounds->peers = peers;
+    if (peers != 0) round_ping(c, peers);
+}
+
+/* round_widen - with a round that is not confirmed: ask the others as well, or give it up; then it
+ * is asked again.  false: there is nothing to do but to wait. */
+static bool round_widen(struct cluster *c, uint64_t now_ms)
+{
+    struct rounds *rounds = c->rounds;
+    bool said = (rounds->peers & ~rounds->answered) == 0;
+    uint64_t others = 0;
+
+    if (!said && now_ms < rounds->began_ms + OTHERS_MS) return false;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (peer_is_linked(&c->peers[i])) others |= (1ull << i) & ~rounds->peers;
+    if (others != 0) {
+        rounds->peers |= others;
+        round_ping(c, others);
+        return false;
+    }
+    return said || now_ms > rounds->began_ms + c->settings.heartbeat_ms;
+}
+
+static void end_round(struct rounds *rounds)
+{
+    if (rounds->answered != 0) rounds->quick = rounds->answered;
+    pthread_mutex_lock(&rounds->lock);
+    for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
+        rounds->wanted.bits[w] |= rounds->asked.bits[w];
+    rounds->current = 0;
+    pthread_mutex_unlock(&rounds->lock);
+    memset(&rounds->asked, 0, sizeof rounds->asked);
+}
+
+uint64_t reads_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct rounds *rounds = c->rounds;
+    bool wanted;
+
+    if (rounds->current != 0 &&
+        (group_set_next(&rounds->asked, 0) == REPLICA_GROUPS_MAX || round_widen(c, now_ms)))
+        end_round(rounds);
+    pthread_mutex_lock(&rounds->lock);
+    wanted = group_set_next(&rounds->wanted, 0) != REPLICA_GROUPS_MAX;
+    pthread_mutex_unlock(&rounds->lock);
+    if (wanted && rounds->current == 0) begin_round(c, now_ms);
+    return rounds->current != 0 ? now_ms + OTHERS_MS : UINT64_MAX;
+}
+
+static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, struct unpack *u)
+{
+    char at[9 + REPLICA_GROUPS_MAX * 2];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, PONG);
+    pack_u64(&p, round);
+    while (unpack_left(u) >= 10 && p.at < p.end) {
+        uint16_t i = unpack_u16(u);
+        uint64_t term = unpack_u64(u);
+
+        if (i < c->replica->n_groups &&
+            METRIC_READ(cluster_group_at(c, i)->member->election.term) == term)
+            pack_u16(&p, i);
+    }
+    peer_tell(peer, LINK_ECHO, packed(&p));
+}
+
+int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint8_t what = unpack_u8(&u);
+    uint64_t round = unpack_u64(&u);
+
+    if (u.bad || (what != PING && what != PONG))
+        return error_set(error, LOOM_E_INVALID, "a read round of %zu bytes", payload.bytes);
+    if (what == PING) {
+        answer_ping(c, peer, round, &u);
+        return 0;
+    }
+    if (round != c->rounds->current) return 0; /* of a round that is over */
+    peer->read_round = c->rounds->current;
+    c->rounds->answered |= 1ull << peer->index;
+    memset(&peer->read_agreed, 0, sizeof peer->read_agreed);
+    while (unpack_left(&u) >= 2) {
+        uint16_t group = unpack_u16(&u);
+
+        if (group < c->replica->n_groups) group_set_add(&peer->read_agreed, group);
+    }
+    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+        if (!group_set_has(&c->rounds->asked, i)) continue;
+        stall_lock(&cluster_group_at(c, i)->lock);
+        round_count(c, cluster_group_at(c, i));
+        pthread_mutex_unlock(&cluster_group_at(c, i)->lock);
+    }
+    reads_turn(c, now_ms);
+    return 0;
+}

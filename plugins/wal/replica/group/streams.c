@@ -1,0 +1,51 @@
+/* streams.c - see streams.h. */
+#include "plugins/wal/replica/group/streams.h"
+
+#include "plugins/wal/replica/group/member.h"
+
+static void stream_insert(struct streams *all, struct request *request)
+{
+    struct stream *s = &all->of[request->from];
+    struct request **at = &s->first;
+
+    if (s->first != NULL && s->last->order < request->order) at = &s->last->next;
+    else if (s->put_back != NULL && s->put_back->order < request->order) at = &s->put_back->next;
+    while (*at != NULL && (*at)->order < request->order) at = &(*at)->next;
+    request->next = *at;
+    *at = request;
+    if (request->next == NULL) s->last = request;
+    METRIC_SET(all->n_waiting, all->n_waiting + 1);
+}
+
+void streams_add(struct streams *all, struct request *request)
+{
+    request->order = ++all->last_order;
+    stream_insert(all, request);
+}
+
+struct request *streams_pop(struct streams *all, struct stream *stream)
+{
+    stream->put_back = NULL;
+    METRIC_SET(all->n_waiting, all->n_waiting - 1);
+    return request_pop(&stream->first);
+}
+
+void streams_put_back(struct group *group, struct request *requests, bool was_out)
+{
+    if (requests == NULL) return;
+    struct streams *all = &group->member->streams;
+    uint64_t until_ms = clock_boot_ms() + cluster_of(group)->settings.wait_ms;
+
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
+        /* Without it: a node that stood still for days repeats what the others have forgotten. */
+        uint64_t latest_ms = request->until_ms + STREAM_ANSWER_MS;
+
+        if (was_out && !request->repeated)
+            request->until_ms = until_ms < latest_ms ? until_ms : latest_ms;
+        request->repeated |= was_out;
+        stream_insert(all, request);
+        all->of[request->from].put_back = request;
+    }
+    cluster_wake(cluster_of(group));
+}

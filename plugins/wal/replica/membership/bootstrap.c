@@ -1,0 +1,297 @@
+/* bootstrap.c - how a cluster comes to be, exactly once, whatever crashes meanwhile: one node
+ * founds it as a cluster of one, and the others join that as any later node does (join.c).
+ *
+ *   file `cluster`             votes           has the votes         has begun every group
+ *   the founder      nothing <------> accepted -------------> formed -------+
+ *                            released                                       v       has opened
+ *   the others       nothing <------> accepted -------------------------> joined --------> started
+ *                       |                         stands in the registry                      ^
+ *                       +------------------- the same, of a cluster that has opened ----------+
+ *   peers are told   NONE             ACCEPTED, and the id ..............................  FORMED
+ *
+ * The empty node with the smallest name makes up an id that begins with its own, and votes for it,
+ * once it sees enough empty nodes: as many as are expected, and more than half of all that
+ * discovery names.  So of a cluster that has grown, a few that were wiped do not begin another one
+ * while they cannot see the rest.  Nor do they as soon as they start: discovery may name none but
+ * those few, and members that know them call within half a second.
+ *
+ * A node has one vote, which is durable, and which its gossip shows; the founder goes on when it
+ * has as many.  A founder that sees a cluster, or a smaller id, gives its own up for good, and only
+ * then releases those that voted for it.  So no node counts for two clusters, and votes that were
+ * split come together.
+ *
+ * Clients are let in when the expected nodes have joined and the groups have moved to them, or to
+ * enough of them.  The registry's leader decides that; the others hear it.
+ *
+ *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_RELEASED | id[16]
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/log.h"
+#include "plugins/wal/replica/membership/reconciler.h"
+
+#define WARN_EVERY_MS 30000u
+#define LISTEN_MS 1000u /* after the start: members of a cluster that is there call sooner */
+
+static bool may_warn(struct cluster *c, uint64_t now_ms)
+{
+    if (now_ms < c->next_warning_ms) return false;
+    c->next_warning_ms = now_ms + WARN_EVERY_MS;
+    return true;
+}
+
+/* ---- what the others do ---------------------------------------------------------------------- */
+
+struct survey {
+    uint32_t n_empty, n_votes;  /* that could vote, and that have our id; both with this node */
+    const struct peer *founder; /* of the smallest id that we could vote for */
+    bool first;                 /* of the empty nodes this one has the smallest name */
+    bool busy;                  /* a peer has voted, or more */
+    bool rival;                 /* for a smaller id than ours */
+    bool formed, ours_formed;   /* a peer is of a cluster that has opened; with our id */
+};
+
+static bool is_alike(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+{
+    uint32_t n_groups = c->replica->n_groups, replicas = c->settings.replicas;
+
+    if (peer->n_groups == n_groups && peer->replicas == replicas) return true;
+    if (may_warn(c, now_ms))
+        LOG_WARN("cluster",
+                 "'%s' has %u groups of %u replicas, this node %u of %u: cluster.groups and "
+                 "cluster.replicas must be the same on all nodes before a cluster can form",
+                 peer->name, peer->n_groups, peer->replicas, n_groups, replicas);
+    return false;
+}
+
+static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
+{
+    struct survey s = {.n_empty = 1, .n_votes = 1, .first = true};
+
+    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++) {
+        if (!peer_is_linked(peer)) continue;
+        s.busy |= peer->bootstrap != BOOTSTRAP_NONE;
+        s.n_votes += peer_is_ours(c, peer);
+        if (peer->bootstrap == BOOTSTRAP_FORMED) {
+            s.formed = true;
+            s.ours_formed |= peer_is_ours(c, peer);
+        } else if (peer->bootstrap == BOOTSTRAP_ACCEPTED) {
+            s.rival |= memcmp(peer->cluster_id, c->id, 16) < 0;
+            if (founder_of(peer->cluster_id) == peer->id && is_alike(c, peer, now_ms) &&
+                (s.founder == NULL || memcmp(peer->cluster_id, s.founder->cluster_id, 16) < 0))
+                s.founder = peer;
+        } else if (peer->pristine && is_alike(c, peer, now_ms)) {
+            s.n_empty++;
+            s.first &= strcmp(c->replica->node_id, peer->name) < 0;
+        }
+    }
+    return s;
+}
+
+static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
+{
+    uint32_t n_all = targets_n_nodes(c);
+
+    if (n >= c->settings.expect && 2 * n <= n_all && may_warn(c, now_ms))
+        LOG_WARN("cluster",
+                 "%u of the %u nodes that discovery names are here, all empty: they do not found a "
+                 "cluster before they are more than half",
+                 n, n_all);
+    return n >= c->settings.expect && 2 * n > n_all;
+}
+
+/* ---- votes ----------------------------------------------------------------------------------- */
+
+/* cast_vote - founder NULL: this node. */
+static void cast_vote(struct cluster *c, const struct peer *founder, uint64_t now_ms)
+{
+    struct folder next = folder_anew(c);
+
+    if (founder != NULL) memcpy(next.id, founder->cluster_id, 16);
+    else le_put((char *)next.id, c->replica->self, 8);
+    if (!folder_change(c, FOLDER_ACCEPTED, &next)) return;
+    LOG_INFO("cluster", "a cluster is being founded by '%s'",
+             founder != NULL ? founder->name : c->replica->node_id);
+    c->next_warning_ms = now_ms + WARN_EVERY_MS;
+}
+
+static void take_vote_back(struct cluster *c)
+{
+    if (folder_change(c, FOLDER_NOTHING, NULL))
+        LOG_INFO("cluster", "the founder has made way for another cluster: this node begins again");
+}
+
+void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
+{
+    char at[17] = {BOOTSTRAP_SAYS_RELEASED};
+
+    if (peer->bootstrap != BOOTSTRAP_ACCEPTED || founder_of(peer->cluster_id) != c->replica->self ||
+        peer_is_ours(c, peer))
+        return;
+    memcpy(at + 1, peer->cluster_id, 16);
+    peer_tell(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
+}
+
+void bootstrap_released(struct cluster *c, const struct peer *peer, struct slice id)
+{
+    if (c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == peer->id &&
+        slice_equal(id, slice_of(c->id, 16)))
+        take_vote_back(c);
+}
+
+void bootstrap_roster_heard(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+{
+    if (peer->bootstrap != BOOTSTRAP_FORMED && !cluster_belongs(c) && may_warn(c, now_ms))
+        LOG_ERROR("cluster",
+                  "'%s' founds a cluster as an earlier release does: a first start needs one "
+                  "release on all nodes; empty its folder, and update it",
+                  peer->name);
+}
+
+/* ---- a cluster of one ------------------------------------------------------------------------ */
+
+static void first_look(struct cluster *c)
+{
+    struct error error;
+    bool empty = true, sole_voter = true; /* of every group that is not empty */
+
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        struct group *group = cluster_group_at(c, i);
+
+        stall_lock(&group->lock);
+        if (group->last_index > 0 || group->applied > 0) {
+            empty = false;
+            sole_voter &= group->member != NULL && group->member->voters.sole;
+        }
+        pthread_mutex_unlock(&group->lock);
+    }
+
+    c->log_known = true;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_say(c, &c->peers[i]);
+    if (c->folder->state != FOLDER_NOTHING) return;
+    if (empty) {
+        folder_publish(c);
+    } else if (sole_voter) { /* the data of a standalone node: it needs no votes */
+        struct folder next = folder_anew(c);
+
+        next.single_until = c->recovered;
+        c->log_known = folder_change(c, FOLDER_FORMED, &next); /* or it is tried again */
+    } else {
+        error_set(
+            &error, LOOM_E_CORRUPT,
+            "%s: the file cluster is missing, and its groups have other members: put the file "
+            "back, or wipe the folder: the node joins as a new one",
+            c->replica->dir);
+        replica_broken(c->replica, &error);
+    }
+}
+
+/* begin_groups - may be done again after a crash: a group that has begun is left alone, and until
+ * this is over none moves away. */
+static void begin_groups(struct cluster *c)
+{
+    struct adapter_config config = {1, {{.id = c->replica->self, .role = ADAPTER_VOTER}}};
+    struct error error;
+    int rc = 0;
+
+    snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", c->replica->node_id);
+    for (uint32_t i = 0; rc == 0 && i < c->n_all; i++) {
+        struct group *group = cluster_group_at(c, i);
+
+        stall_lock(&group->lock);
+        bool empty = group->last_index == 0 && group->applied == 0;
+        pthread_mutex_unlock(&group->lock);
+        if (empty) rc = member_bootstrap(group, &config, &error);
+    }
+    if (rc == 0) folder_change(c, FOLDER_JOINED, NULL);
+    else if (rc != LOOM_E_NOMEM) replica_broken(c->replica, &error);
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+/* n_expected - c->lock is held.  A standalone node's cluster has no founder, and waits for none. */
+static uint32_t n_expected(const struct cluster *c)
+{
+    return members_state(c->members, founder_of(c->id)) != MEMBER_UNKNOWN ? c->settings.expect : 1;
+}
+
+bool bootstrap_has_all(struct cluster *c)
+{
+    pthread_mutex_lock(&c->lock);
+    bool all = bootstrap_state(c) == BOOTSTRAP_FORMED || c->members->n_joined >= n_expected(c);
+    pthread_mutex_unlock(&c->lock);
+    return all;
+}
+
+/* may_open - every group has moved as far as it can.  But while a member is away, which may last,
+ * it is enough that a majority of each is as many disks as it will be. */
+static bool may_open(struct cluster *c)
+{
+    bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
+    bool all_here = true;
+
+    pthread_mutex_lock(&c->lock);
+    uint32_t n_voters = c->members->replicas < n_expected(c) ? c->members->replicas : n_expected(c);
+
+    for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
+         node++)
+        all_here &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
+    for (uint32_t i = 0; may && i < c->n_all; i++) {
+        const struct report *report = &c->reconciler->reports[i];
+        enum plan_step step = report->plan.step;
+
+        may = report_is_current(c, report) && step != PLAN_WAIT_COMMIT && report->n_voters > 0 &&
+              report->n_voters / 2 >= n_voters / 2 &&
+              (!all_here || step == PLAN_DONE || step >= PLAN_WAIT_NODE);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return may;
+}
+
+static void open_cluster(struct cluster *c)
+{
+    char id[ID_TEXT_BYTES];
+
+    id_text(c->id, id);
+    if (folder_change(c, FOLDER_STARTED, NULL))
+        LOG_INFO("cluster", "the cluster %s has formed, with %u groups of %u replicas", id,
+                 c->folder->n_groups, c->folder->replicas);
+}
+
+/* ---- the turn -------------------------------------------------------------------------------- */
+
+void bootstrap_turn(struct cluster *c, uint64_t now_ms)
+{
+    if (!c->log_known) {
+        c->listen_until_ms = now_ms + LISTEN_MS;
+        if (c->folder->state != FOLDER_NOTHING) c->next_warning_ms = now_ms + WARN_EVERY_MS;
+        first_look(c);
+    }
+    bool founds = c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
+
+    /* A folder that is FORMED has data, or soon will: it asks no other cluster to take it. */
+    if (!founds && c->folder->state != FOLDER_FORMED &&
+        (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
+        join_turn(c, now_ms);
+    if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
+    const struct survey s = survey_peers(c, now_ms);
+
+    if (c->pristine && !s.formed) {
+        if (s.founder != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
+                                  are_enough(c, s.n_empty, now_ms) && s.first))
+            cast_vote(c, s.founder, now_ms);
+    } else if (founds) {
+        if (s.formed || s.rival) take_vote_back(c);
+        else if (now_ms >= c->listen_until_ms && are_enough(c, s.n_votes, now_ms))
+            folder_change(c, FOLDER_FORMED, NULL);
+    } else if (c->folder->state == FOLDER_JOINED && (s.ours_formed || may_open(c))) {
+        open_cluster(c);
+    }
+    if (c->folder->state == FOLDER_FORMED) begin_groups(c);
+    if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && may_warn(c, now_ms))
+        LOG_WARN("cluster",
+                 "the cluster that %016" PRIx64 " founds has not opened: it needs %u nodes of this "
+                 "release, of which %u are here; loomctl cluster status says what it waits for",
+                 founder_of(c->id), c->settings.expect, s.n_votes);
+}

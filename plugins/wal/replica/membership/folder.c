@@ -1,0 +1,272 @@
+/* folder.c - the file `cluster`, and the protocol version and epochs that it pins; see folder.h. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "plugins/wal/replica/membership/membership.h"
+
+#define RETRY_MS 5000u /* after the file could not be written */
+#define FILE_NAME "cluster"
+#define FILE_BYTES 32768u /* earlier releases listed up to 64 members */
+
+static const char *const state_names[] = {"nothing", "accepted", "formed",
+                                          "joined",  "started",  "alone"};
+
+/* ---- the file: as text ----------------------------------------------------------------------- */
+
+static size_t write_text(const struct cluster *c, const struct folder *folder, char *at,
+                         size_t room)
+{
+    const struct cluster_settings *s = &c->settings;
+    char id[ID_TEXT_BYTES], uuid[ID_TEXT_BYTES];
+    size_t n =
+        (size_t)snprintf(at, room, "loomcache cluster 1\nstate %s\n", state_names[folder->state]);
+
+    id_text(folder->id, id);
+    id_text(c->replica->uuid, uuid);
+    if (folder->state != FOLDER_NOTHING)
+        n += (size_t)snprintf(at + n, room - n,
+                              "id %s\ngroups %u\nreplicas %u\n"
+                              "member %016" PRIx64 " %s %u %u %.127s %.127s\n",
+                              id, folder->n_groups, folder->replicas, c->replica->self, uuid,
+                              s->peer_port, s->client_port, s->host, c->replica->node_id);
+    if (folder->protocol > PROTOCOL_1)
+        n += (size_t)snprintf(at + n, room - n, "protocol %u\n", folder->protocol);
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (folder->epochs.of[i] != 0)
+            n += (size_t)snprintf(at + n, room - n, "commands %s %u\n", epoch_set_at(i)->name,
+                                  folder->epochs.of[i]);
+    if (folder->single_until > 0)
+        n += (size_t)snprintf(at + n, room - n, "single %" PRIu64 "\n", folder->single_until);
+    for (uint32_t i = group_set_next(&folder->forced, 0); i < REPLICA_GROUPS_MAX;
+         i = group_set_next(&folder->forced, i + 1))
+        n += (size_t)snprintf(at + n, room - n, "lone %u\n", i);
+    n += (size_t)snprintf(at + n, room - n, "crc %08x\n", crc32c(0, at, n));
+    LOOM_ASSERT(n < room); /* every text has its limit */
+    return n;
+}
+
+/* parse_epoch - what this node cannot run it forgets: its peers refuse it while they know better,
+ * and a plugin is given up by starting all nodes without it. */
+static bool parse_epoch(const char *line, struct folder *ret)
+{
+    char name[EPOCH_NAME_BYTES];
+    unsigned epoch;
+
+    if (sscanf(line, "commands %47s %u", name, &epoch) != 2) return false;
+    int i = epoch_set_find(slice_of(name, strlen(name)));
+
+    if (i >= 0 && epoch >= epoch_set_at((uint32_t)i)->least &&
+        epoch <= epoch_set_at((uint32_t)i)->newest)
+        ret->epochs.of[i] = (uint8_t)epoch;
+    return true;
+}
+
+static bool parse_line(const char *line, struct folder *ret, uint32_t *n_members)
+{
+    char text[33] = {0};
+    uint32_t group;
+
+    if (sscanf(line, "state %32s", text) == 1) {
+        for (int i = FOLDER_NOTHING; i <= FOLDER_DETACHED; i++)
+            if (strcmp(text, state_names[i]) == 0) {
+                ret->state = (enum folder_state)i;
+                return true;
+            }
+        return false;
+    }
+    if (sscanf(line, "groups %u", &ret->n_groups) == 1) return true;
+    if (sscanf(line, "replicas %u", &ret->replicas) == 1) return true;
+    if (sscanf(line, "protocol %u", &ret->protocol) == 1) return ret->protocol <= PROTOCOL_NEWEST;
+    if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
+    if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
+    if (sscanf(line, "lone %u", &group) == 1) {
+        if (group < REPLICA_GROUPS_MAX) group_set_add(&ret->forced, group);
+        return group < REPLICA_GROUPS_MAX;
+    }
+    if (sscanf(line, "id %32s", text) == 1) return id_parse(text, ret->id);
+    if (strncmp(line, "member ", 7) == 0) return ++*n_members > 0;
+    return strncmp(line, "refused ", 8) == 0; /* of an earlier release */
+}
+
+static int folder_parse(const char *dir, char *text, struct folder *ret, struct error *error)
+{
+    char *crc_line = strstr(text, "\ncrc "), *line, *next;
+    unsigned crc = 0;
+    uint32_t n_members = 0;
+
+    if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
+    if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "%s/cluster: offset 0: its CRC does not fit: the file is damaged; put back the one "
+            "of a copy of this folder, or wipe the folder: the node joins as a new one",
+            dir);
+    crc_line[1] = '\0';
+    line = strchr(text, '\n');
+    if (line == NULL || strncmp(text, "loomcache cluster 1\n", 20) != 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "%s/cluster: offset 0: not a cluster file this program knows", dir);
+    for (line++; *line != '\0'; line = next) {
+        next = strchr(line, '\n') + 1; /* each ends with one */
+        next[-1] = '\0';
+        if (!parse_line(line, ret, &n_members))
+            return error_set(
+                error, LOOM_E_CORRUPT,
+                "%s/cluster: offset %td: a line that this program does not know: %.60s", dir,
+                line - text, line);
+    }
+    /* One of several founders, of an earlier release: its groups' leaders bring what it lacks. */
+    if (ret->state == FOLDER_FORMED && n_members > 1) ret->state = FOLDER_STARTED;
+    return 0;
+}
+
+/* ---- the file: on disk ----------------------------------------------------------------------- */
+
+static int folder_read(const struct replica *r, struct folder *ret, struct error *error)
+{
+    char *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
+    ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
+    int rc = bytes >= 0 ? folder_parse(r->dir, text, ret, error) : 0;
+
+    mem_free(MEM_OTHER, text);
+    if (bytes < 0 && bytes != -ENOENT)
+        return error_set(error, LOOM_E_IO, "%s/cluster: cannot be read: %s", r->dir,
+                         strerror((int)-bytes));
+    if (rc == 0 && ret->state != FOLDER_NOTHING && ret->n_groups != r->n_groups)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "%s: the file cluster speaks of %u groups, the file node of %u: they are "
+                         "not of the same folder",
+                         r->dir, ret->n_groups, r->n_groups);
+    return rc;
+}
+
+int folder_open(struct cluster *c, struct error *error)
+{
+    int rc;
+
+    for (const char *at = c->replica->node_id; *at != '\0'; at++)
+        if ((unsigned char)*at <= ' ' || *at == 0x7f)
+            return error_set(error, LOOM_E_CONFIG,
+                             "node.id '%s' has blanks in it: nodes of a "
+                             "cluster must have names without",
+                             c->replica->node_id);
+    c->folder = mem_zalloc(MEM_OTHER, sizeof *c->folder);
+    if (c->folder == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    rc = folder_read(c->replica, c->folder, error);
+    if (rc == 0) folder_publish(c);
+    return rc;
+}
+
+void folder_close(struct cluster *c) { mem_free(MEM_OTHER, c->folder); }
+
+/* folder_write - where it fails and a restart could find either, what we say until then might be
+ * wrong: the node ends. */
+static bool folder_write(struct cluster *c, const struct folder *folder)
+{
+    struct replica *r = c->replica;
+    char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
+    struct error error;
+    bool either = false;
+    int rc = text != NULL ? disk_replace(r->disk, r->dir, FILE_NAME, text,
+                                         write_text(c, folder, text, FILE_BYTES), &either)
+                          : -ENOMEM;
+
+    mem_free(MEM_OTHER, text);
+    if (rc == 0) return true;
+    error_set(&error, LOOM_E_IO, "%s/cluster: cannot be written: %s", r->dir, strerror(-rc));
+    if (either) replica_broken(r, &error);
+    else LOG_ERROR("cluster", "%s", error.text);
+    return false;
+}
+
+/* ---- what this node goes by ------------------------------------------------------------------ */
+
+void folder_publish(struct cluster *c)
+{
+    static const uint8_t none[16];
+    const struct folder *folder = c->folder;
+    bool has_id = folder->state != FOLDER_NOTHING && folder->state != FOLDER_DETACHED;
+    bool open = folder->state == FOLDER_STARTED;
+    const uint8_t *id = has_id ? folder->id : none;
+
+    /* Once the node belongs others read this: it is not written again. */
+    if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
+    METRIC_SET(c->pristine, folder->state == FOLDER_NOTHING && c->log_known);
+    __atomic_store_n(&c->protocol, folder->protocol != 0 ? folder->protocol : PROTOCOL_1,
+                     __ATOMIC_RELEASE);
+    epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, (uint8_t)(c->protocol - 1));
+    for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
+        epochs_raise(&c->replica->epochs, i, folder->epochs.of[i]);
+    __atomic_store_n(&c->belongs, open || folder->state == FOLDER_JOINED, __ATOMIC_RELEASE);
+    __atomic_store_n(&c->formed,
+                     open     ? BOOTSTRAP_FORMED
+                     : has_id ? BOOTSTRAP_ACCEPTED
+                              : BOOTSTRAP_NONE,
+                     __ATOMIC_RELEASE);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
+
+struct folder folder_anew(const struct cluster *c)
+{
+    struct folder next = *c->folder;
+
+    random_entropy(next.id, sizeof next.id);
+    next.n_groups = c->replica->n_groups;
+    if (next.state == FOLDER_NOTHING) next.replicas = c->settings.replicas;
+    return next;
+}
+
+bool folder_change(struct cluster *c, enum folder_state state, const struct folder *next)
+{
+    struct folder folder = next != NULL ? *next : *c->folder;
+
+    folder.state = state;
+    if (state == FOLDER_STARTED) { /* not before: a founder would decide for those yet to join */
+        struct agreement agreed = agreement_now(c, folder.id);
+
+        folder.protocol = agreed.protocol;
+        folder.epochs = agreed.epochs;
+    }
+    if (!folder_write(c, &folder)) return false;
+    *c->folder = folder;
+    folder_publish(c);
+    return true;
+}
+
+/* is_settled - there is nothing newer that could come into force. */
+static bool is_settled(const struct cluster *c, const struct agreement *best)
+{
+    return protocol_in_force(c, (enum protocol)best->protocol) &&
+           memcmp(&c->folder->epochs.of[1], &best->epochs.of[1], EPOCH_SETS_MAX - 1) == 0;
+}
+
+void protocol_turn(struct cluster *c, uint64_t now_ms)
+{
+    const struct agreement before = {c->protocol, c->folder->epochs};
+    struct agreement agreed = {PROTOCOL_NEWEST, *epochs_newest()};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms ||
+        is_settled(c, &agreed))
+        return;
+    agreed = agreement_now(c, c->id);
+    if (is_settled(c, &agreed)) return;
+    if (!folder_change(c, FOLDER_STARTED, NULL)) {
+        c->next_protocol_ms = now_ms + RETRY_MS;
+        return;
+    }
+    if (c->protocol != before.protocol)
+        LOG_INFO("cluster",
+                 "all members speak version %u of the peer protocol: it is in force, and older "
+                 "releases are turned away from now on",
+                 c->protocol);
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (c->folder->epochs.of[i] != before.epochs.of[i])
+            LOG_INFO("cluster",
+                     "all members know epoch %u of the command plugin %s: it is in force",
+                     c->folder->epochs.of[i], epoch_set_at(i)->name);
+}

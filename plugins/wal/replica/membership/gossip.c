@@ -1,0 +1,158 @@
+/* gossip.c - what nodes tell each other about themselves, and about the groups that they lead.
+ *
+ *   LINK_GOSSIP  u8 flags | u8 enum bootstrap_state | cluster id[16] | u64 epoch of the registry |
+ *                u16 n | n x (u16 group | u64 term)    that it leads, and is ready in
+ *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force,
+ *                8 PROTOCOL_3 is, 16 PROTOCOL_4 is, 32 PROTOCOL_5 is
+ *
+ * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
+ *
+ * Gossip goes to all peers, every heartbeat, and at once when something has changed.  It guides
+ * forwarding and what operators see; Raft does not depend on it.
+ */
+#include <inttypes.h>
+
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/membership/reconciler.h"
+
+#define FAREWELL_MS 3000u /* for a removed node to learn that it was */
+#define FLAG_STOPPING 1u
+#define FLAG_EMPTY 2u
+#define FLAG_PROTOCOL(version) (1u << (version))
+#define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
+
+/* it_leads - exactly these; of the others that we took it to lead, the leader is unknown. */
+static void it_leads(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
+{
+    bool leads[CLUSTER_GROUPS_MAX] = {false};
+
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t group = unpack_u16(u);
+        uint64_t term = unpack_u64(u);
+
+        if (u->bad || group >= c->n_all) return;
+        leads[group] = true;
+        leader_heard(c, group, term, peer->id);
+    }
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < c->n_all; i++)
+        if (c->leaders[i].id == peer->id && !leads[i]) c->leaders[i].id = 0;
+    pthread_mutex_unlock(&c->lock);
+}
+
+static size_t write_gossip(struct cluster *c, char *at, size_t room)
+{
+    struct pack p = pack_into(at, room);
+    bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0);
+    char *n_at;
+    uint16_t n = 0;
+
+    for (enum protocol v = PROTOCOL_2; protocol_in_force(c, v); v++) flags |= FLAG_PROTOCOL(v);
+    pack_u8(&p, (uint8_t)flags);
+    pack_u8(&p, (uint8_t)bootstrap_state(c));
+    pack_bytes(&p, c->id, 16);
+    pack_u64(&p, metadata_epoch(c));
+    n_at = p.at;
+    pack_u16(&p, 0);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        const struct member *m = cluster_group_at(c, i)->member;
+
+        if (m == NULL || !METRIC_READ(m->leads)) continue;
+        pack_u16(&p, (uint16_t)i);
+        pack_u64(&p, METRIC_READ(m->election.term));
+        n++;
+    }
+    le_put(n_at, n, 2);
+    return packed(&p).bytes;
+}
+
+void peer_gossip(struct cluster *c, uint64_t now_ms)
+{
+    char at[GOSSIP_BYTES];
+    struct slice parts[2];
+
+    if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
+        return;
+    c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
+    parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        parts[1] = check_report(c, &c->peers[i], now_ms);
+        peer_send(&c->peers[i], LINK_GOSSIP, LINK_STREAM_CONTROL, parts, 2);
+    }
+}
+
+/* check_belongs - they may have become members of clusters, or been removed, since they met.  Who
+ * was removed, be it while it was down, hears of it from us before the link ends. */
+static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, struct error *error)
+{
+    enum member_state state;
+    uint64_t epoch;
+
+    if (!cluster_belongs(c)) return 0;
+    if (peer->version < c->protocol)
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' speaks version %u of the peer protocol, the cluster %u: update it",
+                         peer->name, peer->version, c->protocol);
+    if (agreement_check(c, peer->name, &peer->epochs, error) != 0) return LOOM_E_INVALID;
+    if (peer->bootstrap == BOOTSTRAP_FORMED && !peer_is_ours(c, peer))
+        return error_set(error, LOOM_E_INVALID, "'%s' has become a member of another cluster",
+                         peer->name);
+    pthread_mutex_lock(&c->lock);
+    state = members_state(c->members, peer->id);
+    epoch = c->members->epoch;
+    pthread_mutex_unlock(&c->lock);
+    METRIC_SET(peer->removed, state == MEMBER_REMOVED);
+    if (peer_is_ours(c, peer) && peer->members_epoch < epoch) registry_send(c, peer, now_ms);
+    if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= FAREWELL_MS &&
+        (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * FAREWELL_MS))
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' (%016" PRIx64 ") was removed from the cluster", peer->name,
+                         peer->id);
+    return 0;
+}
+
+int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                      struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint8_t flags = unpack_u8(&u), bootstrap = unpack_u8(&u), id[16];
+    uint64_t epoch;
+    uint32_t n;
+
+    unpack_bytes(&u, id, 16);
+    epoch = unpack_u64(&u);
+    n = unpack_u16(&u);
+    if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX || unpack_left(&u) < n * 10)
+        return error_set(error, LOOM_E_INVALID, "gossip of %zu bytes is damaged", payload.bytes);
+    if (epoch > peer->members_epoch) c->next_join_ms = 0; /* its registry may have us now */
+    pthread_mutex_lock(&c->lock);
+    detector_heartbeat(&peer->detector, now_ms);
+    peer->bootstrap = bootstrap;
+    memcpy(peer->cluster_id, id, 16);
+    peer->members_epoch = epoch;
+    peer->protocol = peer->version;
+    while (peer->protocol > PROTOCOL_1 && !(flags & FLAG_PROTOCOL(peer->protocol)))
+        peer->protocol--;
+    METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
+    METRIC_SET(peer->pristine, (flags & FLAG_EMPTY) != 0);
+    pthread_mutex_unlock(&c->lock);
+    bootstrap_vote_seen(c, peer);
+    if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
+        it_leads(c, peer, &u, n);
+        if (check_report_heard(c, peer, &u, error) != 0) return LOOM_E_INVALID;
+    }
+    return check_belongs(c, peer, now_ms, error);
+}
+
+void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,
+                    const uint64_t *numbers, size_t n)
+{
+    char at[3 + 3 * 8];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, (uint8_t)kind);
+    pack_u16(&p, (uint16_t)group);
+    for (size_t i = 0; i < n; i++) pack_u64(&p, numbers[i]);
+    peer_tell(peer, LINK_RECONCILE, packed(&p));
+}

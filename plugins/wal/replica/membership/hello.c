@@ -1,0 +1,394 @@
+/* hello.c - the first words on a connection between two nodes: who is there, may we talk, and which
+ * of two connections stays.
+ *
+ *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
+ *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
+ *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
+ *               u8 n | n x u64 ids it is connected to | command plugins (agreement.c)
+ *   version:    the newest it speaks, and the oldest: between two nodes it is the newest that both
+ *               do, so that a cluster can be updated one node after the other.  What stands before
+ *               flags never changes; what a later version adds comes behind the rest
+ *   flags:      1 it has a secret, 2 it reads by leases, 4 its folder is empty, 8 it was removed
+ *               from its cluster, and knows it
+ *
+ * Where there is a secret, both sides then prove that they know it (a challenge and an answer,
+ * after ISO 9798-4): the answer to a hello's nonce is HMAC-SHA-256 of the secret over who proves,
+ * to whom, and that nonce.  Each nonce is good for one answer, so an answer that was overheard is
+ * worth nothing.  Until then nothing else is believed, and nothing else is said.  Who has dialled
+ * answers first (cluster_vet()), or a stranger could have one node answer another's nonce.  Without
+ * TLS, what follows is neither encrypted nor authenticated: the secret keeps strangers out, not
+ * who sits on the wire.
+ */
+#include "plugins/wal/replica/membership/membership.h"
+
+#include <inttypes.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <stdio.h>
+
+#define MAGIC "LOOM"
+#define FLAG_SECRET 1u
+#define FLAG_LEASE 2u
+#define FLAG_EMPTY 4u
+#define FLAG_GONE 8u
+#define PROOF_BYTES 32u
+#define PROOF_LABEL "loomcache peer 1"
+#define SETTLED_MS 3000u /* a connection so old is none of two that were begun at the same time */
+#define YOUNG_MS 1000u
+
+struct hello {
+    uint16_t version, flags; /* version: the one to speak */
+    uint64_t id;
+    uint8_t uuid[16], cluster_id[16], nonce[16];
+    uint8_t bootstrap;
+    uint16_t n_groups, replicas, peer_port, client_port;
+    uint32_t election_ms, heartbeat_ms;
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    uint16_t protocol; /* that is in force in its cluster */
+    struct peer_epochs epochs;
+    struct slice plugins; /* borrowed */
+    bool has_us;          /* it is connected to this node, it says */
+};
+
+/* ---- ours ------------------------------------------------------------------------------------ */
+
+static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
+{
+    memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
+}
+
+size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
+{
+    const struct cluster_settings *s = &c->settings;
+    const struct replica *r = c->replica;
+    uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
+                     (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
+                     (cluster_is_removed(c) ? FLAG_GONE : 0);
+    struct pack p = pack_into(at, room);
+
+    remember_nonce(c, nonce);
+    pack_bytes(&p, MAGIC, 4);
+    pack_u16(&p, PROTOCOL_NEWEST);
+    pack_u16(&p, (uint16_t)METRIC_READ(c->protocol));
+    pack_u16(&p, (uint16_t)flags);
+    pack_u64(&p, r->self);
+    pack_bytes(&p, r->uuid, 16);
+    pack_bytes(&p, c->id, 16);
+    pack_u8(&p, (uint8_t)bootstrap_state(c));
+    pack_u16(&p, (uint16_t)r->n_groups);
+    pack_u16(&p, (uint16_t)s->replicas);
+    pack_u16(&p, s->peer_port);
+    pack_u16(&p, s->client_port);
+    pack_u32(&p, s->election_ms);
+    pack_u32(&p, s->heartbeat_ms);
+    pack_bytes(&p, nonce, 16);
+    pack_text(&p, r->node_id);
+    pack_text(&p, s->host);
+    uint8_t n_connected = 0;
+
+    for (uint32_t i = 0; i < c->n_peers; i++) n_connected += c->peers[i].link != PEER_DOWN;
+    pack_u8(&p, n_connected);
+    for (uint32_t i = 0; i < c->n_peers; i++)
+        if (c->peers[i].link != PEER_DOWN) pack_u64(&p, c->peers[i].id);
+    agreement_offer(c, &p);
+    return packed(&p).bytes;
+}
+
+/* ---- theirs ---------------------------------------------------------------------------------- */
+
+static int hello_parse(const struct cluster *c, struct slice payload, struct hello *ret,
+                       struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint16_t newest, oldest;
+    char magic[4];
+
+    *ret = (struct hello){0};
+    unpack_bytes(&u, magic, 4);
+    newest = unpack_u16(&u);
+    oldest = unpack_u16(&u);
+    if (u.bad || memcmp(magic, MAGIC, 4) != 0)
+        return error_set(error, LOOM_E_INVALID, "the other end is no node of loomcache");
+    ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
+    if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
+        return error_set(error, LOOM_E_INVALID,
+                         "it speaks versions %u to %u of the peer protocol, this node %u to %u: "
+                         "update one release at a time",
+                         oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
+    ret->protocol = oldest;
+    ret->flags = unpack_u16(&u);
+    ret->id = unpack_u64(&u);
+    unpack_bytes(&u, ret->uuid, 16);
+    unpack_bytes(&u, ret->cluster_id, 16);
+    ret->bootstrap = unpack_u8(&u);
+    ret->n_groups = unpack_u16(&u);
+    ret->replicas = unpack_u16(&u);
+    ret->peer_port = unpack_u16(&u);
+    ret->client_port = unpack_u16(&u);
+    ret->election_ms = unpack_u32(&u);
+    ret->heartbeat_ms = unpack_u32(&u);
+    unpack_bytes(&u, ret->nonce, 16);
+    unpack_text(&u, ret->name, sizeof ret->name);
+    unpack_text(&u, ret->host, sizeof ret->host);
+    for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
+        if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
+    for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80; /* as the registry */
+    ret->plugins = unpack_rest(&u);
+    if (newest >= PROTOCOL_3 && ret->plugins.bytes == 0) u.bad = true;
+    if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
+        ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
+        return 0; /* what a later version adds comes behind */
+    return error_set(error, LOOM_E_INVALID, "its hello of %zu bytes is damaged", payload.bytes);
+}
+
+int cluster_hello_name(const struct cluster *c, struct slice payload, char ret[CLUSTER_NAME_BYTES],
+                       bool *ret_is_own, struct error *error)
+{
+    struct hello h;
+    int rc = hello_parse(c, payload, &h, error);
+
+    if (rc != 0) return rc;
+    memcpy(ret, h.name, CLUSTER_NAME_BYTES);
+    *ret_is_own = strcmp(h.name, c->replica->node_id) == 0;
+    return 0;
+}
+
+static int check_settings(const struct cluster *c, const struct hello *h, struct error *error)
+{
+    const struct cluster_settings *s = &c->settings;
+
+    if (((h->flags & FLAG_SECRET) != 0) != (s->secret != NULL))
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' has %s cluster.secret, and this node has %s: it must be the same on "
+                         "all nodes",
+                         h->name, s->secret != NULL ? "no" : "a",
+                         s->secret != NULL ? "one" : "none");
+    if (h->election_ms != s->election_ms && (s->lease || (h->flags & FLAG_LEASE)))
+        return error_set(
+            error, LOOM_E_INVALID,
+            "'%s' has an election timeout of %u ms, this node one of %u ms: with reads "
+            "by lease it must be the same on all nodes",
+            h->name, h->election_ms, s->election_ms);
+    return 0;
+}
+
+/* Is this the node that it says it is, as far as can be seen from here? */
+static int check_name(struct cluster *c, const struct hello *h, struct error *error)
+{
+    const struct members_node *named = members_named(c->members, h->name);
+    const struct peer *holder =
+        named != NULL && named->id != h->id ? peer_of_id(c, named->id) : NULL;
+
+    if (members_state(c->members, h->id) == MEMBER_REMOVED) {
+        /* It was down when that happened: it is let in, and told so (gossip.c). */
+        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_GONE)) return 0;
+        return error_set(error, LOOM_E_INVALID,
+                         "'%s' (%016" PRIx64
+                         ") was removed from this cluster, its disk was retired: "
+                         "wipe its folder, and it may join as a new node",
+                         h->name, h->id);
+    }
+    if (peer_is_linked(holder) && named->state != MEMBER_LEAVING)
+        return error_set(error, LOOM_E_INVALID,
+                         "two nodes are called '%s': %016" PRIx64
+                         " at %s, which is a member and is "
+                         "there, and %016" PRIx64 " at %s:%u; give one another name",
+                         h->name, named->id, named->peer, h->id, h->host, h->peer_port);
+    return 0;
+}
+
+/* hello_check - parse it, and judge it. */
+static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
+                       struct error *error)
+{
+    char ours[ID_TEXT_BYTES], theirs[ID_TEXT_BYTES];
+    int rc = hello_parse(c, payload, h, error);
+
+    if (rc != 0) return rc;
+    if (h->id == c->replica->self)
+        return error_set(error, LOOM_E_INVALID,
+                         memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
+                                 strcmp(h->name, c->replica->node_id) == 0
+                             ? "this is the node itself"
+                             : "another node has this node's id: a folder was copied");
+    if (cluster_is_removed(c)) return error_set(error, LOOM_E_INVALID, "%s", CLUSTER_REMOVED);
+    if (strcmp(h->name, c->replica->node_id) == 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "two nodes are called '%s': this one and the one at %s:%u; give one "
+                         "another name",
+                         h->name, h->host, h->peer_port);
+    if (cluster_belongs(c) && h->bootstrap == BOOTSTRAP_FORMED &&
+        memcmp(c->id, h->cluster_id, 16) != 0) {
+        id_text(c->id, ours);
+        id_text(h->cluster_id, theirs);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "'%s' belongs to the cluster %s, this node to %s: two clusters never become "
+            "one; wipe the folder of the node that is wrong here",
+            h->name, theirs, ours);
+    }
+    rc = check_settings(c, h, error);
+    if (rc != 0) return rc;
+    pthread_mutex_lock(&c->lock);
+    rc = check_name(c, h, error);
+    pthread_mutex_unlock(&c->lock);
+    return rc != 0 ? rc : agreement_meet(c, h->name, h->plugins, &h->epochs, error);
+}
+
+int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
+{
+    return hello_check(c, payload, &(struct hello){0}, error);
+}
+
+/* ---- two connections ------------------------------------------------------------------------- */
+
+/* new_link_wins - is the new connection better than the one there is?  Both sides must come to the
+ * same answer, each from what it knows, or both connections are closed. */
+static bool new_link_wins(const struct cluster *c, const struct peer *peer, const struct hello *h,
+                          bool dialled, uint64_t now_ms)
+{
+    uint64_t age_ms = now_ms - peer->connected_ms;
+
+    if (dialled == peer->dialled) {
+        if (dialled) return false; /* two addresses of one node */
+        /* It dials again: is the old one dead, or has it not noticed who it is? */
+        return !h->has_us && age_ms >= YOUNG_MS;
+    }
+    if (dialled == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
+    return !h->has_us && age_ms >= SETTLED_MS;
+}
+
+static void hello_record(struct cluster *c, struct peer *peer, const struct hello *h, bool dialled)
+{
+    pthread_mutex_lock(&c->lock);
+    memcpy(peer->uuid, h->uuid, 16);
+    snprintf(peer->name, sizeof peer->name, "%s", h->name);
+    snprintf(peer->host, sizeof peer->host, "%s", h->host);
+    peer->peer_port = h->peer_port;
+    peer->client_port = h->client_port;
+    peer->version = h->version;
+    peer->protocol = h->protocol;
+    peer->epochs = h->epochs;
+    peer->bootstrap = h->bootstrap;
+    memcpy(peer->cluster_id, h->cluster_id, 16);
+    memcpy(peer->nonce, h->nonce, 16);
+    peer->pristine = (h->flags & FLAG_EMPTY) != 0;
+    peer->n_groups = h->n_groups;
+    peer->replicas = h->replicas;
+    peer->dialled = dialled;
+    pthread_mutex_unlock(&c->lock);
+}
+
+enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool dialled,
+                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error)
+{
+    struct hello h;
+    struct peer *peer;
+
+    if (hello_check(c, payload, &h, error) != 0) return CLUSTER_MEET_REFUSED;
+    peer = peer_place(c, h.id, now_ms);
+    if (peer == NULL) {
+        error_set(error, LOOM_E_LIMIT, "'%s' is one node too many: the limit is %u", h.name,
+                  CLUSTER_NODES_MAX);
+        return CLUSTER_MEET_REFUSED;
+    }
+    *ret_peer = peer->index;
+    if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, dialled, now_ms))
+        return CLUSTER_MEET_SECOND;
+    hello_record(c, peer, &h, dialled);
+    return CLUSTER_MEET_KEEP;
+}
+
+/* ---- the secret ------------------------------------------------------------------------------ */
+
+/* compute_proof - false: the library has no memory, or no SHA-256.  Then no peer is believed. */
+static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
+                          const uint8_t nonce[16], uint8_t ret[PROOF_BYTES])
+{
+    const char *secret = c->settings.secret;
+    char text[sizeof PROOF_LABEL + 32];
+    struct pack p = pack_into(text, sizeof text);
+
+    pack_bytes(&p, PROOF_LABEL, sizeof PROOF_LABEL);
+    pack_u64(&p, from);
+    pack_u64(&p, to);
+    pack_bytes(&p, nonce, 16);
+    return HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
+                packed(&p).bytes, ret, NULL) != NULL;
+}
+
+/* is_proof - the message is that node's answer to our nonce. */
+static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
+                     struct slice message)
+{
+    uint8_t right[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+
+    return compute_proof(c, from, c->replica->self, nonce, right + 1) &&
+           bytes_equal_secret(message, slice_of(right, sizeof right));
+}
+
+void hello_prove(struct cluster *c, struct peer *peer)
+{
+    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    const struct slice message = slice_of(proof, sizeof proof);
+
+    compute_proof(c, c->replica->self, peer->id, peer->nonce, proof + 1);
+    link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &message, 1);
+}
+
+int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
+                      struct error *error)
+{
+    static const uint8_t spent[16];
+
+    if (c->settings.secret == NULL || peer_is_linked(peer)) return 0;
+    for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
+        if (memcmp(c->nonces[i], spent, 16) == 0 || !is_proof(c, peer->id, c->nonces[i], message))
+            continue;
+        memset(c->nonces[i], 0, 16);
+        hello_accept(c, peer, now_ms);
+        return 0;
+    }
+    return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
+}
+
+int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16], uint8_t kind,
+                      struct slice payload, struct error *error)
+{
+    struct hello h;
+
+    if (hello_parse(c, hello, &h, error) != 0) return LOOM_E_INVALID;
+    if (kind != LINK_BOOTSTRAP)
+        return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
+                         h.name);
+    if (!is_proof(c, h.id, nonce, payload))
+        return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", h.name);
+    /* The hellos to a crowd of strangers may have pushed it out. */
+    for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
+        if (memcmp(c->nonces[i], nonce, 16) == 0) return 0;
+    remember_nonce(c, nonce);
+    return 0;
+}
+
+void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    pthread_mutex_lock(&c->lock);
+    peer->linked_ms = now_ms;
+    peer->members_epoch = peer->members_sent_ms = 0;
+    METRIC_SET(peer->removed, members_state(c->members, peer->id) == MEMBER_REMOVED);
+    METRIC_SET(peer->stopping, false);
+    peer->detector = (struct detector){0};
+    detector_heartbeat(&peer->detector, now_ms);
+    pthread_mutex_unlock(&c->lock);
+    pthread_mutex_lock(&peer->forward_lock);
+    peer->breaker = (struct breaker){0};
+    pthread_mutex_unlock(&peer->forward_lock);
+    METRIC_SET(peer->suspected, false);
+    peer_set_link(peer, PEER_LINKED);
+    LOG_INFO("cluster", "'%s' (%016" PRIx64 ") is there, at %s:%u", peer->name, peer->id,
+             peer->host, peer->peer_port);
+    log_loss_remember(c, peer);
+    if (c->log_known) log_loss_say(c, peer);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    cluster_wake(c);
+}

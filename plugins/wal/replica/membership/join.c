@@ -1,0 +1,179 @@
+/* join.c - how an empty node becomes a member of a cluster that is there.
+ *
+ *   LINK_JOIN  u64 id | uuid[16] | u16 peer port | u16 client port | host | name
+ *              as in its hello; earlier releases read it here
+ *
+ * It asks any member, again and again; that one has the registry's leader add it, or let it take
+ * the place of the member that had its name (whose disk is gone).  Members send their registry to
+ * the node that asks; once it stands in there, the folder belongs to the cluster.
+ */
+
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "plugins/wal/replica/membership/reconciler.h"
+#include "plugins/wal/replica/recovery/identity.h"
+
+#define ASK_EVERY_MS 500u
+#define SENTENCE_BYTES 400u
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+void join_pack(const struct cluster *c, struct pack *p)
+{
+    pack_u64(p, c->replica->self);
+    pack_bytes(p, c->replica->uuid, 16);
+    pack_u16(p, c->settings.peer_port);
+    pack_u16(p, c->settings.client_port);
+    pack_text(p, c->settings.host);
+    pack_text(p, c->replica->node_id);
+}
+
+/* adopt_group_count - the folder is empty but made for another number of groups. */
+static void adopt_group_count(struct cluster *c, const struct peer *peer)
+{
+    struct replica *r = c->replica;
+    uint32_t n_mine = r->n_groups;
+    struct error error;
+
+    if (peer->n_groups > store_n_partitions(r->store)) {
+        LOG_ERROR("cluster",
+                  "'%s' belongs to a cluster of %u groups: storage.partitions of this "
+                  "node must be at least that, it is %u",
+                  peer->name, peer->n_groups, store_n_partitions(r->store));
+        return;
+    }
+    if (!c->pristine && !folder_change(c, FOLDER_NOTHING, NULL)) return; /* a vote names them */
+    if (identity_write(r, peer->n_groups, &error) == 0) {
+        LOG_INFO("cluster", "the cluster has %u groups: this empty node starts anew with as many",
+                 peer->n_groups);
+        if (c->settings.restart != NULL) c->settings.restart();
+        error_set(&error, LOOM_E_CONFIG,
+                  "the cluster has %u groups, and this node's empty folder was made for %u: it has "
+                  "been adapted; start the node again",
+                  peer->n_groups, n_mine);
+    }
+    replica_broken(r, &error);
+}
+
+/* may_ask - it is of the cluster that we have voted for, or of one that has opened.  That has come
+ * to be without our vote, and one that still counts on it opens no sooner for losing us. */
+static bool may_ask(const struct cluster *c, const struct peer *peer)
+{
+    if (!peer_is_linked(peer)) return false;
+    if (peer_is_ours(c, peer)) return peer->members_epoch > 0;
+    return peer->bootstrap == BOOTSTRAP_FORMED && !cluster_belongs(c);
+}
+
+/* choose_member - a member to ask, another one each time; NULL: no peer belongs to a cluster, or
+ * they do to different ones. */
+static struct peer *choose_member(struct cluster *c, uint64_t turn)
+{
+    struct peer *members[CLUSTER_NODES_MAX];
+    uint32_t n = cluster_n_peers(c), n_members = 0;
+
+    for (uint32_t i = 0; i < n; i++)
+        if (may_ask(c, &c->peers[i])) members[n_members++] = &c->peers[i];
+    for (uint32_t i = 1; i < n_members; i++)
+        if (memcmp(members[i]->cluster_id, members[0]->cluster_id, 16) != 0) {
+            LOG_ERROR("cluster",
+                      "'%s' and '%s' belong to different clusters: this node joins "
+                      "neither",
+                      members[0]->name, members[i]->name);
+            return NULL;
+        }
+    return n_members > 0 ? members[turn % n_members] : NULL;
+}
+
+void join_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct peer *peer = choose_member(c, now_ms / ASK_EVERY_MS);
+    const struct members *m = c->members;
+    char at[2 * 256 + 32];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (peer == NULL) return;
+    struct folder next = {.n_groups = peer->n_groups};
+
+    memcpy(next.id, peer->cluster_id, 16);
+    pthread_mutex_lock(&c->lock);
+    bool known = memcmp(m->cluster, next.id, 16) == 0 &&
+                 members_state(m, c->replica->self) != MEMBER_UNKNOWN;
+    next.replicas = m->replicas;
+    pthread_mutex_unlock(&c->lock);
+    if (!cluster_belongs(c) && next.n_groups != c->replica->n_groups) {
+        adopt_group_count(c, peer);
+    } else if (!known && now_ms >= c->next_join_ms) {
+        c->next_join_ms = now_ms + ASK_EVERY_MS;
+        join_pack(c, &p);
+        peer_tell(peer, LINK_JOIN, packed(&p));
+    } else if (known && !cluster_belongs(c) &&
+               folder_change(c,
+                             peer->bootstrap == BOOTSTRAP_FORMED ? FOLDER_STARTED : FOLDER_JOINED,
+                             &next)) {
+        LOG_INFO("cluster", "this node is a member of the cluster of '%s' now", peer->name);
+    }
+}
+
+void join_refused(struct cluster *c, const struct peer *peer, struct slice sentence)
+{
+    if (cluster_belongs(c)) return;
+    LOG_ERROR("cluster", "'%s' does not let this node join: %.*s", peer->name,
+              (int)(sentence.bytes < SENTENCE_BYTES ? sentence.bytes : SENTENCE_BYTES),
+              sentence.at);
+}
+
+/* ---- being asked ----------------------------------------------------------------------------- */
+
+static void say_no(struct peer *peer, const struct error *error)
+{
+    const uint8_t what = BOOTSTRAP_SAYS_SENTENCE;
+    const struct slice parts[] = {slice_of(&what, 1), slice_of(error->text, strlen(error->text))};
+
+    peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
+}
+
+/* join_decide - what is to become of it: *ret is to be proposed (0), it is a member already (1), or
+ * no, for which error has the reason. */
+static int join_decide(struct cluster *c, const struct peer *peer, struct members_command *ret,
+                       struct error *error)
+{
+    const struct members_node *named = members_named(c->members, peer->name);
+    const struct peer *holder;
+
+    switch (members_state(c->members, peer->id)) {
+    case MEMBER_UNKNOWN: break;
+    case MEMBER_REMOVED:
+        return error_set(error, LOOM_E_STATE,
+                         "node %016" PRIx64 " ('%s') was removed, its disk was retired: wipe its "
+                         "folder, and it joins as a new one",
+                         peer->id, peer->name);
+    default: return 1;
+    }
+    *ret = registry_command(c, MEMBERS_ADD, peer);
+    if (named == NULL) return 0;
+    holder = peer_of_id(c, named->id);
+    if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
+        return error_set(error, LOOM_E_STATE,
+                         "two nodes are called '%s': %016" PRIx64
+                         ", which is a member and is there, "
+                         "and %016" PRIx64 ", which wants to join; give it another name",
+                         peer->name, named->id, peer->id);
+    ret->kind = MEMBERS_REPLACE;
+    ret->old = named->id;
+    return 0;
+}
+
+void join_heard(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    struct members_command command;
+    struct error why;
+    int rc;
+
+    if (!cluster_belongs(c) || metadata_epoch(c) == 0) return; /* it asks again */
+    pthread_mutex_lock(&c->lock);
+    rc = join_decide(c, peer, &command, &why);
+    pthread_mutex_unlock(&c->lock);
+    if (rc == 1) registry_send(c, peer, now_ms);
+    else if (rc != 0 || registry_propose(c, &command, &why) == LOOM_E_INVALID) say_no(peer, &why);
+}

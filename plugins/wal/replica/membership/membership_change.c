@@ -1,0 +1,286 @@
+/* membership_change.c - each group that is led here is looked at, and the step that plan.h names is
+ * taken.  The engine refuses what it finds unsafe all the same; then the next turn tries again. */
+#include "plugins/wal/replica/membership/reconciler.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/log.h"
+#include "plugins/wal/replica/check/check.h"
+
+#define MOVING_MAX 2u   /* groups that catch up at once, of those led here */
+#define STEADY_MS 2000u /* for which the preferred node must have been able to lead */
+#define ASK_EVERY_MS 2000u
+#define SILENT_ELECTIONS 4u /* election timeouts without a leader's word */
+
+/* A group that is led here, as it is now. */
+struct group_view {
+    struct plan_view plan;
+    struct adapter_config config;
+    uint64_t term;
+};
+
+/* ---- the view -------------------------------------------------------------------------------- */
+
+/* is_lost - another node has its name, or it was removed. */
+static bool is_lost(struct cluster *c, uint64_t id)
+{
+    pthread_mutex_lock(&c->lock);
+    const struct members_node *node = members_find(c->members, id);
+    bool lost = node != NULL ? members_named(c->members, node->name) != node
+                             : members_state(c->members, id) == MEMBER_REMOVED;
+    pthread_mutex_unlock(&c->lock);
+    return lost;
+}
+
+/* view_node - the group's lock is held. */
+static void view_node(const struct group *group, uint64_t id, enum plan_role role, uint64_t now_ms,
+                      struct group_view *view)
+{
+    struct cluster *c = cluster_of(group);
+    const struct peer *peer = peer_of_id(c, id);
+    struct plan_node *node = &view->plan.nodes[view->plan.n++];
+
+    *node = (struct plan_node){.id = id, .role = role, .lost = is_lost(c, id)};
+    if (role == PLAN_STANDBY) node->catching = adapter_catch_up(group->adapter, id);
+    if (!peer_is_present(peer)) return;
+    node->linked = true;
+    if (role == PLAN_OUTSIDE) return;
+    const struct echo *echo = &group->member->lease.echoes[peer->index];
+
+    node->lag = group->last_index - adapter_match(group->adapter, id);
+    node->answers = echo->term == view->term && echo->ms + c->settings.election_ms >= now_ms;
+    node->willing = !peer->stopping && check_may_lead(group, id);
+}
+
+static bool is_committed(const struct group *group, const struct adapter_config *config)
+{
+    struct adapter_config committed;
+    struct slice payload;
+    bool same = adapter_config_committed(group->adapter, group->commit, &payload) > 0 &&
+                adapter_config_decode(payload, &committed, NULL) == 0 && committed.n == config->n;
+
+    for (uint32_t i = 0; same && i < config->n; i++)
+        same = committed.members[i].id == config->members[i].id &&
+               committed.members[i].role == config->members[i].role;
+    return same;
+}
+
+/* view_group - false: it is not led here. */
+static bool view_group(struct group *group, const struct plan_wish *wish, uint64_t now_ms,
+                       struct group_view *ret)
+{
+    uint64_t self = group->replica->self;
+
+    if (group->member == NULL ||
+        (!member_leads(group) && leader_of(cluster_of(group), group->index) != self))
+        return false;
+    stall_lock(&group->lock);
+    bool transferring = group->adapter != NULL && adapter_transferring(group->adapter);
+    bool leads = transferring || (group->adapter != NULL && member_leads(group));
+
+    if (leads) {
+        adapter_config_now(group->adapter, &ret->config);
+        ret->term = adapter_term(group->adapter);
+        ret->plan = (struct plan_view){.self = self,
+                                       .transferring = transferring,
+                                       .changing = !is_committed(group, &ret->config)};
+        for (uint32_t i = 0; i < ret->config.n; i++) {
+            const struct adapter_member *at = &ret->config.members[i];
+
+            view_node(group, at->id, at->role == ADAPTER_VOTER ? PLAN_VOTER : PLAN_STANDBY, now_ms,
+                      ret);
+        }
+        for (uint32_t i = 0; i < wish->n; i++)
+            if (plan_find(&ret->plan, wish->ids[i]) == NULL)
+                view_node(group, wish->ids[i], PLAN_OUTSIDE, now_ms, ret);
+    }
+    pthread_mutex_unlock(&group->lock);
+    return leads;
+}
+
+/* ---- one step -------------------------------------------------------------------------------- */
+
+/* name_of - a member's address in a group: its name; where its predecessor still has that one, with
+ * its id. */
+static void name_of(struct cluster *c, const struct adapter_config *config, uint64_t id, char *ret)
+{
+    const struct members_node *node;
+
+    pthread_mutex_lock(&c->lock);
+    node = members_find(c->members, id);
+    snprintf(ret, ADAPTER_ADDRESS_BYTES, "%s", node != NULL ? node->name : "");
+    pthread_mutex_unlock(&c->lock);
+    for (uint32_t i = 0; i < config->n; i++)
+        if (strcmp(config->members[i].address, ret) == 0) {
+            ret[ADAPTER_ADDRESS_BYTES - 20] = '\0';
+            snprintf(ret + strlen(ret), 20, ".%016" PRIx64, id);
+            return;
+        }
+}
+
+static void take_step(struct group *group, const struct group_view *view, struct plan plan,
+                      uint64_t now_ms)
+{
+    static const enum adapter_change changes[] = {[PLAN_ADD] = ADAPTER_ADD,
+                                                  [PLAN_CATCH_UP] = ADAPTER_CATCH_UP,
+                                                  [PLAN_PROMOTE] = ADAPTER_PROMOTE,
+                                                  [PLAN_REMOVE] = ADAPTER_REMOVE};
+    struct cluster *c = cluster_of(group);
+    struct adapter_member member = {.id = plan.id};
+    struct error error;
+    int rc;
+
+    if (plan.step == PLAN_DONE || plan.step > PLAN_TRANSFER) return;
+    if (plan.step == PLAN_ADD) name_of(c, &view->config, plan.id, member.address);
+    if (plan.step == PLAN_TRANSFER) rc = member_transfer(c->queue, group, plan.id, now_ms, &error);
+    else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
+    if (rc == 0)
+        LOG_DEBUG("cluster", "group %u %s: %016" PRIx64, group->index, plan_text(plan.step),
+                  plan.id);
+    else if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID)
+        LOG_DEBUG("cluster", "not now: %s", error.text);
+    else replica_broken(c->replica, &error);
+}
+
+/* ---- all groups ------------------------------------------------------------------------------ */
+
+static bool is_moving(const struct membership_change *change)
+{
+    enum plan_step step = change->report.plan.step;
+
+    return step == PLAN_ADD || step == PLAN_CATCH_UP || step == PLAN_WAIT_CATCH_UP ||
+           step == PLAN_WAIT_COMMIT;
+}
+
+static struct report report_of(const struct group_view *view, const struct plan_wish *wish,
+                               struct plan plan, uint64_t now_ms)
+{
+    struct report report = {.heard_ms = now_ms,
+                            .term = view->term,
+                            .done = plan_is_placed(&view->plan, wish),
+                            .plan = plan};
+
+    for (uint32_t i = 0; i < view->config.n && i < RECONCILE_MEMBERS_MAX; i++) {
+        report.ids[report.n++] = view->config.members[i].id;
+        report.n_voters += view->config.members[i].role == ADAPTER_VOTER;
+    }
+    return report;
+}
+
+bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
+{
+    struct membership_change *changes = c->reconciler->changes;
+    bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
+    bool stopping = METRIC_READ(c->stopping), transferred = false, news = false;
+    bool hurry = bootstrap_state(c) != BOOTSTRAP_FORMED; /* no data to copy, no client to spare */
+    uint32_t n_moving = 0;
+    struct group_view view;
+
+    for (uint32_t i = 0; i < c->n_all; i++) n_moving += is_moving(&changes[i]);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        struct membership_change *change = &changes[i];
+        struct plan_wish wish = {.resign = stopping || reconciler_drained(c)};
+        struct plan plan = {PLAN_DONE, 0};
+        const struct report before = change->report;
+
+        if (rebalance) METRIC_SET(change->hold_until_ms, 0);
+        if (rebalance) change->unsteady_ms = 0;
+        if (fresh && !stopping) wish.n = reconciler_wants(c, i, &wish.ids);
+        n_moving -= is_moving(change);
+        change->report = (struct report){0};
+        if (view_group(cluster_group_at(c, i), &wish, now_ms, &view)) {
+            wish.asked = __atomic_exchange_n(&change->asked, 0, __ATOMIC_RELAXED);
+            wish.held = now_ms < METRIC_READ(change->hold_until_ms);
+            view.plan.steady = hurry || now_ms - change->unsteady_ms > STEADY_MS;
+            view.plan.may_add = hurry || n_moving < MOVING_MAX;
+            view.plan.may_transfer = hurry || !transferred;
+            plan = plan_group(&view.plan, &wish);
+            take_step(cluster_group_at(c, i), &view, plan, now_ms);
+            change->report = report_of(&view, &wish, plan, now_ms);
+        }
+        if (plan.step != PLAN_WAIT_STEADY && plan.step != PLAN_WAIT_TURN)
+            change->unsteady_ms = now_ms;
+        n_moving += is_moving(change);
+        transferred |= plan.step == PLAN_TRANSFER;
+        news |= plan.step != before.plan.step || plan.id != before.plan.id ||
+                change->report.term != before.term;
+    }
+    return news;
+}
+
+uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
+{
+    uint32_t n = 0;
+
+    if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
+    if (!__atomic_exchange_n(&c->stopping, 1, __ATOMIC_RELAXED)) {
+        __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+        peer_gossip(c, now_ms);
+    }
+    membership_turn(c, false, now_ms);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        enum plan_step step = c->reconciler->changes[i].report.plan.step;
+
+        n += step == PLAN_TRANSFER || step == PLAN_WAIT_TRANSFER || step == PLAN_WAIT_HEIR;
+    }
+    return n;
+}
+
+/* ---- groups that this node has left ---------------------------------------------------------- */
+
+/* is_remainder - the group's data are here, the ring does not want them here, and no leader has
+ * said anything for a while. */
+static bool is_remainder(struct cluster *c, uint32_t i, uint64_t now_ms)
+{
+    struct group *group = cluster_group_at(c, i);
+    struct plan_wish wish = {0};
+    bool remainder;
+
+    wish.n = reconciler_wants(c, i, &wish.ids);
+    if (wish.n == 0 || plan_wants(&wish, c->replica->self)) return false;
+    stall_lock(&group->lock);
+    remainder =
+        group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
+        adapter_state(group->adapter) != ADAPTER_LEADER &&
+        (group->last_index > 0 || group->applied > 0) &&
+        now_ms - group->member->staleness.heard_ms > SILENT_ELECTIONS * c->settings.election_ms;
+    pthread_mutex_unlock(&group->lock);
+    return remainder;
+}
+
+void membership_forget(struct cluster *c, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        struct membership_change *change = &c->reconciler->changes[i];
+        struct peer *peer;
+
+        if (now_ms - change->asked_ms < ASK_EVERY_MS || !is_remainder(c, i, now_ms)) continue;
+        peer = peer_of_id(c, leader_of(c, i));
+        if (peer == NULL) continue;
+        change->asked_ms = now_ms;
+        reconcile_tell(peer, RECONCILE_ASK, i, &now_ms, 1);
+    }
+}
+
+void membership_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)
+{
+    struct group_view view;
+
+    if (view_group(cluster_group_at(c, i), &(struct plan_wish){0}, 0, &view) &&
+        !view.plan.changing && !view.plan.transferring && plan_find(&view.plan, peer->id) == NULL)
+        reconcile_tell(peer, RECONCILE_GONE, i, &when_ms, 1);
+}
+
+void membership_gone(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t now_ms)
+{
+    struct membership_change *change = &c->reconciler->changes[i];
+    struct error error;
+
+    /* Had it been taken back meanwhile, its leader would have been heard of. */
+    if (when_ms == 0 || change->asked_ms != when_ms || !is_remainder(c, i, now_ms)) return;
+    change->asked_ms = now_ms;
+    if (member_forget(c->queue, cluster_group_at(c, i), &error) == 0)
+        LOG_INFO("cluster", "group %u has moved to other nodes: its data here are dropped", i);
+    else replica_broken(c->replica, &error);
+}

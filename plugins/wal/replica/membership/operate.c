@@ -1,0 +1,98 @@
+/* operate.c - what operators ask for. */
+#include "plugins/wal/replica/membership/reconciler.h"
+
+#include <stdio.h>
+
+#include "core/base/clock.h"
+
+/* operator_tell - a LINK_RECONCILE message to a node, which may be this one. */
+static void operator_tell(struct cluster *c, uint64_t id, const char *at, size_t bytes)
+{
+    struct unpack u = unpack_of(slice_of(at, bytes));
+
+    if (id == c->replica->self) reconciler_heard(c, NULL, &u, METRIC_READ(c->now_ms));
+    else peer_tell(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
+    cluster_wake(c);
+}
+
+/* node_named - its id; 0: there is none, error says so. */
+static uint64_t node_named(struct cluster *c, const char *name, struct error *error)
+{
+    const struct members_node *node;
+    uint64_t id;
+
+    pthread_mutex_lock(&c->lock);
+    node = members_named(c->members, name);
+    id = node != NULL ? node->id : 0;
+    pthread_mutex_unlock(&c->lock);
+    if (id == 0) error_set(error, LOOM_E_INVALID, "no member is called '%s'", name);
+    return id;
+}
+
+int cluster_leave(struct cluster *c, const char *name, struct error *error)
+{
+    struct members_command command = {.kind = MEMBERS_LEAVE, .id = node_named(c, name, error)};
+    uint32_t n_left = 0;
+    int rc;
+
+    if (command.id == 0) return LOOM_E_INVALID;
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < c->members->n; i++)
+        n_left += c->members->all[i].id != command.id && c->members->all[i].state != MEMBER_LEAVING;
+    pthread_mutex_unlock(&c->lock);
+    if (n_left == 0)
+        return error_set(error, LOOM_E_STATE, "'%s' is the last one: one node must hold the data",
+                         name);
+    rc = registry_propose(c, &command, error);
+    if (rc != 0) return rc;
+    command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
+    snprintf(command.text, sizeof command.text, "remove %s, asked at %s", name,
+             c->replica->node_id);
+    registry_propose(c, &command, &(struct error){0});
+    return 0;
+}
+
+int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct error *error)
+{
+    uint64_t to = node_named(c, name, error), leader;
+
+    if (to == 0) return LOOM_E_INVALID;
+    if (group >= c->n_all)
+        return error_set(error, LOOM_E_INVALID, "there is no group %u, the last one is %u", group,
+                         c->n_all - 1);
+    leader = leader_of(c, group);
+    if (leader == to) return 0;
+    if (leader == 0 || !node_is_present(c, leader) || !node_is_present(c, to))
+        return error_set(error, LOOM_E_STATE, "group %u has no leader, or '%s' cannot be reached",
+                         group, name);
+    char at[11] = {RECONCILE_HOLD};
+
+    le_put(le_put(at + 1, group, 2), to, 8);
+    operator_tell(c, to, at, 3);
+    at[0] = RECONCILE_TRANSFER;
+    operator_tell(c, leader, at, sizeof at);
+    return 0;
+}
+
+int cluster_drain(struct cluster *c, const char *name, bool on, struct error *error)
+{
+    uint64_t id = node_named(c, name, error);
+    const char at[2] = {RECONCILE_DRAIN, (char)on};
+
+    if (id == 0) return LOOM_E_INVALID;
+    if (!node_is_present(c, id))
+        return error_set(error, LOOM_E_STATE, "'%s' cannot be reached", name);
+    operator_tell(c, id, at, sizeof at);
+    return 0;
+}
+
+int cluster_rebalance(struct cluster *c, struct error *error)
+{
+    const char at[1] = {RECONCILE_REBALANCE};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED)
+        return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+    peers_tell_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
+    operator_tell(c, c->replica->self, at, sizeof at);
+    return 0;
+}

@@ -1,0 +1,232 @@
+/* reconciler.c - what this node knows of all groups, and says of those it leads; see reconciler.h.
+ *
+ * Everything here is retried: a step that the engine refuses, a message that is lost, a leader that
+ * is gone.  What is decided follows from the registry and from the groups' own configurations, so
+ * the next leader goes on where the last one stopped.
+ */
+#include "plugins/wal/replica/membership/reconciler.h"
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+
+#define TURN_EVERY_MS 200u
+#define REPORT_EVERY_MS 1000u
+#define REMOVED_EVERY_MS 10000u
+#define HOLD_MS 600000u
+#define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (22 + 8 * RECONCILE_MEMBERS_MAX))
+
+int reconciler_open(struct cluster *c, struct error *error)
+{
+    struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
+
+    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    c->members = &s->newest;
+    c->applied_members = &s->applied;
+    registry_read(c);
+    metadata_changed(c);
+    return 0;
+}
+
+void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
+
+/* ---- where groups belong --------------------------------------------------------------------- */
+
+/* place_groups - once for each registry. */
+static void place_groups(struct cluster *c)
+{
+    struct reconciler *s = c->reconciler;
+
+    pthread_mutex_lock(&c->lock);
+    if (s->placed_epoch != c->members->epoch) {
+        bool placed = c->members->n_groups == c->replica->n_groups &&
+                      members_ring(c->members, &s->ring, NULL) == 0;
+
+        s->placed_epoch = placed ? c->members->epoch : 0;
+        s->next_report_ms = 0;
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* is_fresh - no linked peer knows a newer registry, and it is not still being made. */
+static bool is_fresh(struct cluster *c)
+{
+    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+        if (peer_is_linked(peer) && peer_is_ours(c, peer) &&
+            peer->members_epoch > c->reconciler->placed_epoch)
+            return false;
+    return c->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
+}
+
+/* ---- the turn -------------------------------------------------------------------------------- */
+
+static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
+{
+    uint64_t epoch = unpack_u64(u);
+    uint32_t n = unpack_u16(u);
+    struct unpack plans = *u;
+
+    for (uint32_t i = 0; i < n; i++) { /* they stand behind all groups */
+        unpack_slice(&plans, 11);
+        unpack_slice(&plans, 8u * unpack_u8(&plans));
+    }
+    pthread_mutex_lock(&c->lock);
+    for (; n > 0 && !u->bad; n--) {
+        struct report report = {.heard_ms = now_ms, .epoch = epoch};
+        uint32_t group = unpack_u16(u), step = unpack_u8(&plans);
+
+        report.term = unpack_u64(u);
+        report.done = unpack_u8(u) != 0;
+        report.n = unpack_u8(u);
+        if (report.n > RECONCILE_MEMBERS_MAX || group >= c->n_all) break;
+        for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
+        report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(&plans)};
+        report.n_voters = unpack_u8(&plans);
+        if (!u->bad && report.term >= c->reconciler->reports[group].term)
+            c->reconciler->reports[group] = report;
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+static void pack_report(const struct cluster *c, struct pack *p)
+{
+    const struct membership_change *changes = c->reconciler->changes;
+    uint16_t n = 0;
+
+    for (uint32_t i = 0; i < c->n_all; i++) n += changes[i].report.n > 0;
+    pack_u8(p, RECONCILE_REPORT);
+    pack_u64(p, c->reconciler->placed_epoch);
+    pack_u16(p, n);
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        const struct report *report = &changes[i].report;
+
+        if (report->n == 0) continue;
+        pack_u16(p, (uint16_t)i);
+        pack_u64(p, report->term);
+        pack_u8(p, report->done);
+        pack_u8(p, (uint8_t)report->n);
+        for (uint32_t k = 0; k < report->n; k++) pack_u64(p, report->ids[k]);
+    }
+    for (uint32_t i = 0; i < c->n_all; i++) {
+        if (changes[i].report.n == 0) continue;
+        pack_u8(p, (uint8_t)changes[i].report.plan.step);
+        pack_u64(p, changes[i].report.plan.id);
+        pack_u8(p, (uint8_t)changes[i].report.n_voters);
+    }
+}
+
+static void send_report(struct cluster *c, uint64_t now_ms)
+{
+    char *at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
+
+    if (at == NULL) return;
+    struct pack p = pack_into(at, REPORT_BYTES);
+
+    pack_report(c, &p);
+    note_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
+    peers_tell_all(c, LINK_RECONCILE, packed(&p));
+    mem_free(MEM_BUFFER, at);
+    c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
+}
+
+/* check_file - what was read at the start may be of another cluster, if files were copied. */
+static void check_file(struct cluster *c)
+{
+    c->reconciler->checked = true;
+    pthread_mutex_lock(&c->lock);
+    if (memcmp(c->members->cluster, c->id, 16) != 0 && c->members->epoch > 0)
+        *c->members = *c->applied_members;
+    metadata_changed(c);
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* say_removed - so that an operator who reads this node's log understands it. */
+static void say_removed(struct cluster *c, uint64_t now_ms)
+{
+    if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
+    c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
+    LOG_ERROR("cluster", "%s: %s", c->replica->dir, CLUSTER_REMOVED);
+}
+
+void reconciler_turn(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+
+    if (!cluster_belongs(c)) return;
+    if (!s->checked) check_file(c);
+    registry_turn(c, now_ms);
+    if (now_ms < s->next_ms) return;
+    s->next_ms =
+        now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TURN_EVERY_MS : RECONCILE_HURRY_MS);
+    place_groups(c);
+    bool fresh = is_fresh(c);
+
+    if (membership_turn(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
+    if (fresh) membership_forget(c, now_ms);
+    registry_save(c, now_ms);
+    say_removed(c, now_ms);
+}
+
+/* ---- what others say ------------------------------------------------------------------------- */
+
+int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
+                             struct error *error)
+{
+    struct members *m = &c->reconciler->incoming;
+    const uint8_t *ours = cluster_belongs(c) ? c->id : peer->cluster_id;
+
+    if (peer->bootstrap == BOOTSTRAP_NONE) return 0;
+    if (members_decode(payload, m, error) != 0) {
+        error->code = LOOM_E_INVALID;
+        return LOOM_E_INVALID;
+    }
+    if (memcmp(m->cluster, ours, 16) != 0) return 0;
+    pthread_mutex_lock(&c->lock);
+    if (m->epoch > c->members->epoch || memcmp(m->cluster, c->members->cluster, 16) != 0) {
+        *c->members = *m;
+        metadata_changed(c);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return 0;
+}
+
+static void set_drained(struct cluster *c, bool on)
+{
+    if (METRIC_READ(c->reconciler->drained) != on)
+        LOG_INFO("cluster",
+                 on ? "this node is to lead nothing" : "this node may lead groups again");
+    METRIC_SET(c->reconciler->drained, on);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
+
+void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+{
+    uint8_t kind = unpack_u8(u);
+    struct members_command command;
+    uint32_t group;
+
+    switch (kind) {
+    case RECONCILE_PROPOSE: /* never passed on: two nodes may take each other for the leader */
+        if (leader_of(c, c->replica->n_groups) == c->replica->self &&
+            members_command_decode(unpack_rest(u), &command, NULL) == 0)
+            registry_propose(c, &command, NULL);
+        return;
+    case RECONCILE_REPORT: note_report(c, u, now_ms); return;
+    case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
+    case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
+    case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;
+    default: break;
+    }
+    group = unpack_u16(u);
+    if (u->bad || group >= c->n_all) return;
+    switch (kind) {
+    case RECONCILE_BARRIER: barrier_asked(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_BARRIER_AT: barrier_heard(c, group, u); break;
+    case RECONCILE_ASK: membership_asked(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_GONE: membership_gone(c, group, unpack_u64(u), now_ms); break;
+    case RECONCILE_TRANSFER: METRIC_SET(c->reconciler->changes[group].asked, unpack_u64(u)); break;
+    case RECONCILE_HOLD:
+        METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
+        break;
+    default: break; /* of a later version */
+    }
+}

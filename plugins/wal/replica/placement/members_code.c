@@ -1,0 +1,243 @@
+/* members_code.c - members.h as bytes: commands for the log, states for snapshots and for nodes
+ * that are not in the metadata group.  Numbers are little endian, a text is its length in two bytes
+ * and then its bytes.
+ *
+ *   command   1 format, 1 kind, then what the kind lists, in that order
+ *     FOUND     16 cluster, 4 groups, 4 replicas        ACTIVATE, LEAVE, REMOVE   8 id
+ *     ADD       8 id, 16 uuid, name, client, peer       ADDRESS   8 id, client, peer
+ *     REPLACE   8 old, 8 id, 16 uuid, client, peer      AUDIT     8 Unix time in ms, text
+ *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, then as ADD, then as AUDIT
+ *
+ *   state     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 joined ever
+ *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer
+ *             4 n, n times: 8 id that was removed
+ *             8 audit lines ever, the last 64 of them: 8 time, text
+ *
+ * There is one way to write anything, and nothing follows it: equal states are equal bytes.
+ * Each layout is one function, which reads or writes.
+ */
+#include "core/base/mem.h"
+#include "core/base/pack.h"
+#include "plugins/wal/replica/placement/members.h"
+
+#define FORMAT 1
+#define EPOCH_MAX (UINT64_MAX / 2) /* it must be able to rise */
+
+struct coder {
+    struct pack out; /* zeros: the coder reads, into a zeroed struct */
+    struct unpack in;
+    const char *why; /* the first thing that is wrong */
+};
+
+static void require(struct coder *c, bool holds, const char *why)
+{
+    if (!holds && c->why == NULL) c->why = why;
+}
+
+static void code_bytes(struct coder *c, void *at, size_t n)
+{
+    if (c->out.start != NULL) pack_bytes(&c->out, at, n);
+    else unpack_bytes(&c->in, at, n);
+    require(c, !c->in.bad, "ends too early");
+}
+#define CODE(c, field) code_bytes(c, &(field), sizeof(field))
+
+/* ---- what both have -------------------------------------------------------------------------- */
+
+enum text_kind { TEXT_NAME, TEXT_ADDRESS, TEXT_ADDRESS_OR_NONE, TEXT_LINE };
+
+static void code_text(struct coder *c, char *text, enum text_kind kind)
+{
+    static const struct {
+        size_t bytes_max; /* with NUL */
+        const char *why;
+    } rules[] = {
+        [TEXT_NAME] = {MEMBERS_NAME_BYTES, "has a name that cannot be one"},
+        [TEXT_ADDRESS] = {MEMBERS_ADDRESS_BYTES, "has an address that cannot be one"},
+        [TEXT_ADDRESS_OR_NONE] = {MEMBERS_ADDRESS_BYTES, "has a client address that cannot be one"},
+        [TEXT_LINE] = {MEMBERS_TEXT_BYTES, "has a line with control bytes, or none"},
+    };
+    uint16_t n = (uint16_t)strnlen(text, rules[kind].bytes_max);
+
+    CODE(c, n);
+    bool fine = n < rules[kind].bytes_max && (n > 0 || kind == TEXT_ADDRESS_OR_NONE);
+
+    if (fine) code_bytes(c, text, n);
+    for (size_t i = 0; fine && i < n; i++) {
+        unsigned char byte = (unsigned char)text[i];
+
+        fine = kind == TEXT_LINE ? byte >= ' ' && byte != 0x7f : byte > ' ' && byte < 0x7f;
+    }
+    require(c, fine, rules[kind].why);
+}
+
+static void code_format(struct coder *c)
+{
+    uint8_t format = FORMAT;
+
+    CODE(c, format);
+    require(c, format == FORMAT, "has an unknown format");
+}
+
+static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replicas)
+{
+    require(c, n_groups > 0 && n_groups <= RING_GROUPS_MAX && (n_groups & (n_groups - 1)) == 0,
+            "has a number of groups that is no power of two up to 256");
+    require(c, replicas > 0 && replicas <= RING_REPLICAS_MAX,
+            "has a number of replicas that is not 1 to 7");
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+/* What stands in a command, in this order. */
+enum { CLUSTER = 1, EPOCH = 2, OLD = 4, ID = 8, UUID = 16, NAME = 32, ADDRESSES = 64, LINE = 128 };
+static const uint8_t parts_of[] = {
+    [MEMBERS_FOUND] = CLUSTER,
+    [MEMBERS_ADD] = ID | UUID | NAME | ADDRESSES,
+    [MEMBERS_ACTIVATE] = ID,
+    [MEMBERS_LEAVE] = ID,
+    [MEMBERS_REMOVE] = ID,
+    [MEMBERS_ADDRESS] = ID | ADDRESSES,
+    [MEMBERS_REPLACE] = OLD | ID | UUID | ADDRESSES,
+    [MEMBERS_AUDIT] = LINE,
+    [MEMBERS_DETACH] = CLUSTER | EPOCH | ID | UUID | NAME | ADDRESSES | LINE,
+};
+
+static void code_command(struct coder *c, struct members_command *command)
+{
+    code_format(c);
+    code_bytes(c, &command->kind, 1);
+    unsigned parts = command->kind < sizeof parts_of ? parts_of[command->kind] : 0;
+
+    require(c, parts != 0, "is of an unknown kind");
+    if (parts & CLUSTER) {
+        CODE(c, command->cluster);
+        CODE(c, command->n_groups);
+        CODE(c, command->replicas);
+        require_geometry(c, command->n_groups, command->replicas);
+    }
+    if (parts & EPOCH) CODE(c, command->epoch);
+    if (parts & OLD) CODE(c, command->old);
+    if (parts & ID) CODE(c, command->id);
+    require(c, !(parts & EPOCH) || command->epoch <= EPOCH_MAX, "has an epoch that cannot be");
+    require(c, !(parts & OLD) || command->old != 0, "replaces the id 0");
+    require(c, !(parts & ID) || command->id != 0, "has the id 0");
+    if (parts & UUID) CODE(c, command->uuid);
+    if (parts & NAME) code_text(c, command->name, TEXT_NAME);
+    if (parts & ADDRESSES) {
+        code_text(c, command->client, TEXT_ADDRESS_OR_NONE);
+        code_text(c, command->peer, TEXT_ADDRESS);
+    }
+    if (parts & LINE) {
+        CODE(c, command->at_ms);
+        code_text(c, command->text, TEXT_LINE);
+    }
+    require(c, unpack_left(&c->in) == 0, "has bytes after its end");
+}
+
+int members_command_encode(const struct members_command *command, void *at, struct error *error)
+{
+    struct coder c = {.out = pack_into(at, MEMBERS_COMMAND_BYTES)};
+
+    code_command(&c, (void *)(uintptr_t)command); /* which is only read */
+    if (c.why != NULL)
+        return error_set(error, LOOM_E_INVALID, "a command of the cluster %s", c.why);
+    LOOM_ASSERT(!c.out.full);
+    return (int)packed(&c.out).bytes;
+}
+
+int members_command_decode(struct slice payload, struct members_command *ret, struct error *error)
+{
+    struct coder c = {.in = unpack_of(payload)};
+
+    *ret = (struct members_command){0};
+    code_command(&c, ret);
+    if (c.why == NULL) return 0;
+    return error_set(error, LOOM_E_CORRUPT, "a command of the cluster of %zu bytes %s",
+                     payload.bytes, c.why);
+}
+
+/* ---- the whole state ------------------------------------------------------------------------- */
+
+static void code_state(struct coder *c, struct members *m)
+{
+    code_format(c);
+    CODE(c, m->cluster);
+    CODE(c, m->n_groups);
+    CODE(c, m->replicas);
+    CODE(c, m->epoch);
+    CODE(c, m->n_joined);
+    CODE(c, m->n);
+    require(c, m->n <= MEMBERS_MAX, "has too many members");
+    for (uint32_t i = 0; i < m->n && c->why == NULL; i++) {
+        CODE(c, m->all[i].id);
+        CODE(c, m->all[i].joined);
+        code_bytes(c, &m->all[i].state, 1);
+        CODE(c, m->all[i].uuid);
+        code_text(c, m->all[i].name, TEXT_NAME);
+        code_text(c, m->all[i].client, TEXT_ADDRESS_OR_NONE);
+        code_text(c, m->all[i].peer, TEXT_ADDRESS);
+    }
+    CODE(c, m->n_removed);
+    require(c, m->n_removed <= MEMBERS_REMOVED_MAX, "has too many removed ids");
+    if (c->why == NULL) code_bytes(c, m->removed, m->n_removed * sizeof *m->removed);
+    CODE(c, m->n_audits);
+    for (uint64_t i = m->n_audits < MEMBERS_AUDITS_MAX ? 0 : m->n_audits - MEMBERS_AUDITS_MAX;
+         i < m->n_audits; i++) {
+        CODE(c, m->audits[i % MEMBERS_AUDITS_MAX].at_ms);
+        code_text(c, m->audits[i % MEMBERS_AUDITS_MAX].text, TEXT_LINE);
+    }
+    require(c, unpack_left(&c->in) == 0, "has bytes after its end");
+}
+
+/* require_state - one that a log can have made. */
+static void require_state(struct coder *c, const struct members *m)
+{
+    if (m->epoch > 0) require_geometry(c, m->n_groups, m->replicas);
+    else
+        require(c, m->n_groups == 0 && m->replicas == 0 && m->n_joined == 0,
+                "has a cluster before the first one");
+    for (const struct members_node *at = m->all; at < m->all + m->n; at++) {
+        require(c, at->id != 0 && members_find(m, at->id) == at, "has an id 0, or one twice");
+        require(c, at->state >= MEMBER_JOINING && at->state <= MEMBER_LEAVING,
+                "has a member in an unknown state");
+        require(c, at->joined > (at > m->all ? at[-1].joined : 0) && at->joined <= m->n_joined,
+                "has members in a wrong order");
+        for (const struct members_node *before = m->all; before < at; before++)
+            require(c,
+                    at->state == MEMBER_LEAVING || before->state == MEMBER_LEAVING ||
+                        strcmp(at->name, before->name) != 0,
+                    "has a name twice");
+    }
+    for (uint32_t i = 0; i < m->n_removed; i++) {
+        bool fine = m->removed[i] != 0 && members_find(m, m->removed[i]) == NULL;
+
+        for (uint32_t k = 0; k < i; k++) fine &= m->removed[k] != m->removed[i];
+        require(c, fine, "has a removed id that is a member, or there twice");
+    }
+    require(c, m->epoch > 0 || (m->n_removed == 0 && m->n_audits == 0),
+            "has members before the cluster");
+}
+
+size_t members_encode(const struct members *members, void *at, size_t room)
+{
+    struct coder c = {.out = pack_into(at, room)};
+
+    code_state(&c, (void *)(uintptr_t)members); /* which is only read */
+    return packed(&c.out).bytes;
+}
+
+int members_decode(struct slice bytes, struct members *ret, struct error *error)
+{
+    struct coder c = {.in = unpack_of(bytes)};
+    struct members *m = mem_zalloc(MEM_OTHER, sizeof *m);
+
+    if (m == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    code_state(&c, m);
+    if (c.why == NULL) require_state(&c, m);
+    if (c.why == NULL) *ret = *m;
+    mem_free(MEM_OTHER, m);
+    if (c.why == NULL) return 0;
+    return error_set(error, LOOM_E_CORRUPT, "a list of members of %zu bytes %s", bytes.bytes,
+                     c.why);
+}

@@ -1,0 +1,184 @@
+/* plan.c - see plan.h. */
+#include "plugins/wal/replica/placement/plan.h"
+
+#define PROMOTE_LAG 256u   /* entries that a standby may lack when it becomes a voter */
+#define PREFERRED_LAG 100u /* the same, of a voter that is to lead without need */
+
+const char *plan_text(enum plan_step step)
+{
+    static const char *const texts[PLAN_STEPS] = {
+        [PLAN_DONE] = "",
+        [PLAN_ADD] = "adds a standby",
+        [PLAN_CATCH_UP] = "lets a standby catch up",
+        [PLAN_PROMOTE] = "makes a standby a voter",
+        [PLAN_REMOVE] = "removes a member",
+        [PLAN_TRANSFER] = "hands leadership over",
+        [PLAN_WAIT_COMMIT] = "waits until its last change is committed",
+        [PLAN_WAIT_TRANSFER] = "waits until its next leader has taken over",
+        [PLAN_WAIT_CATCH_UP] = "waits for a standby to catch up",
+        [PLAN_WAIT_TURN] = "waits until other groups have moved",
+        [PLAN_WAIT_STEADY] = "waits until its preferred leader has been there for a while",
+        [PLAN_WAIT_REGISTRY] = "waits for the newest list of members",
+        [PLAN_WAIT_NODE] = "waits for a node that cannot be reached",
+        [PLAN_WAIT_MAJORITY] = "waits, since too few voters would answer after the next change",
+        [PLAN_WAIT_HEIR] = "waits for a voter that can take over",
+        [PLAN_WAIT_PREFERRED] = "waits for its preferred leader, which is away, behind or drained",
+        [PLAN_WAIT_OPERATOR] = "stays where an operator put it, away from its preferred leader",
+    };
+
+    return texts[step];
+}
+
+const struct plan_node *plan_find(const struct plan_view *view, uint64_t id)
+{
+    for (uint32_t i = 0; i < view->n; i++)
+        if (view->nodes[i].id == id) return &view->nodes[i];
+    return NULL;
+}
+
+bool plan_wants(const struct plan_wish *wish, uint64_t id)
+{
+    for (uint32_t i = 0; i < wish->n; i++)
+        if (wish->ids[i] == id) return true;
+    return false;
+}
+
+bool plan_is_placed(const struct plan_view *view, const struct plan_wish *wish)
+{
+    for (uint32_t i = 0; i < view->n; i++)
+        if (view->nodes[i].role != PLAN_VOTER || !plan_wants(wish, view->nodes[i].id)) return false;
+    return view->n == wish->n;
+}
+
+/* ---- members --------------------------------------------------------------------------------- */
+
+static bool is_live(const struct plan_view *view, const struct plan_node *node)
+{
+    return node->id == view->self || (node->linked && node->answers);
+}
+
+/* safe_change - the step, if a majority of the voters that it leads to answers. */
+static struct plan safe_change(const struct plan_view *view, enum plan_step step,
+                               const struct plan_node *node)
+{
+    uint32_t n_voters = 0, n_live = 0;
+
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        bool votes = at == node ? step == PLAN_PROMOTE : at->role == PLAN_VOTER;
+
+        n_voters += votes;
+        n_live += votes && is_live(view, at);
+    }
+    return (struct plan){2 * n_live > n_voters ? step : PLAN_WAIT_MAJORITY, node->id};
+}
+
+/* What is to be done about one node, the most urgent first. */
+enum need {
+    NEED_END_CATCH_UP, /* the engine changes nothing else until then */
+    NEED_REMOVE_LOST,
+    NEED_REMOVE_STANDBY,
+    NEED_VOTE,
+    NEED_ADD,
+    NEED_RETURN, /* no voter that may come back is removed before its successor votes */
+    NEED_REMOVE_AWAY,
+    NEED_REMOVE,
+    NEED_NOTHING
+};
+
+static enum need need_of(const struct plan_view *view, const struct plan_node *node, bool wanted)
+{
+    if (node->id == view->self) return NEED_NOTHING;
+    if (node->role == PLAN_VOTER) {
+        if (node->lost && !node->linked) return NEED_REMOVE_LOST;
+        return wanted ? NEED_NOTHING : is_live(view, node) ? NEED_REMOVE : NEED_REMOVE_AWAY;
+    }
+    if (node->catching == ADAPTER_CATCH_RUNNING) return NEED_END_CATCH_UP;
+    if (!wanted) return NEED_REMOVE_STANDBY;
+    return !node->linked ? NEED_RETURN : node->role == PLAN_STANDBY ? NEED_VOTE : NEED_ADD;
+}
+
+/* plan_members - PLAN_DONE: all are right, but for the leader perhaps. */
+static struct plan plan_members(const struct plan_view *view, const struct plan_wish *wish)
+{
+    const struct plan_node *node = NULL;
+    enum need first = NEED_NOTHING;
+
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        enum need need = need_of(view, at, plan_wants(wish, at->id));
+
+        if (need < first) first = need, node = at;
+    }
+    if (node == NULL) return (struct plan){PLAN_DONE, 0};
+    if (!plan_wants(wish, node->id) || first == NEED_REMOVE_LOST)
+        return safe_change(view, PLAN_REMOVE, node);
+    if (!node->linked) return (struct plan){PLAN_WAIT_NODE, node->id};
+    if (first == NEED_END_CATCH_UP) return (struct plan){PLAN_WAIT_CATCH_UP, node->id};
+    if (first == NEED_ADD)
+        return view->may_add ? safe_change(view, PLAN_ADD, node)
+                             : (struct plan){PLAN_WAIT_TURN, node->id};
+    if (node->catching == ADAPTER_CATCH_FINISHED && node->lag <= PROMOTE_LAG)
+        return safe_change(view, PLAN_PROMOTE, node);
+    return (struct plan){PLAN_CATCH_UP, node->id};
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+static bool is_heir(const struct plan_view *view, const struct plan_node *node)
+{
+    return node != NULL && node->id != view->self && node->role == PLAN_VOTER && node->linked;
+}
+
+/* best_heir - of the willing (and wanted; NULL: all) the one that lacks least.  One that does not
+ * answer is waited for: a leader that hands over to a node that is cut off serves no client for an
+ * election timeout.  PLAN_DONE: there is none. */
+static struct plan best_heir(const struct plan_view *view, const struct plan_wish *wish)
+{
+    struct plan plan = {PLAN_DONE, 0};
+    uint64_t lag = UINT64_MAX;
+
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        if (!is_heir(view, at) || !at->willing || (wish != NULL && !plan_wants(wish, at->id)))
+            continue;
+        if (at->answers && at->lag < lag) {
+            plan = (struct plan){PLAN_TRANSFER, at->id};
+            lag = at->lag;
+        } else if (plan.step == PLAN_DONE) {
+            plan.step = PLAN_WAIT_HEIR;
+        }
+    }
+    return plan;
+}
+
+static struct plan plan_leader(const struct plan_view *view, const struct plan_wish *wish)
+{
+    const struct plan_node *node = plan_find(view, wish->ids[0]);
+    struct plan plan = {PLAN_TRANSFER, wish->ids[0]};
+
+    if (plan.id == view->self) return (struct plan){PLAN_DONE, 0};
+    if (!plan_wants(wish, view->self)) {
+        plan = best_heir(view, wish);
+        if (plan.step == PLAN_DONE) plan.step = PLAN_WAIT_HEIR;
+    } else if (!is_heir(view, node) || !node->willing || !node->answers ||
+               node->lag > PREFERRED_LAG) {
+        plan.step = PLAN_WAIT_PREFERRED;
+    } else if (wish->held || !view->steady) {
+        plan.step = wish->held ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
+    }
+    if (plan.step == PLAN_TRANSFER && !view->may_transfer) plan.step = PLAN_WAIT_TURN;
+    return plan;
+}
+
+struct plan plan_group(const struct plan_view *view, const struct plan_wish *wish)
+{
+    struct plan heir = wish->resign ? best_heir(view, NULL) : (struct plan){PLAN_DONE, 0}, plan;
+
+    if (view->transferring) return (struct plan){PLAN_WAIT_TRANSFER, 0};
+    if (is_heir(view, plan_find(view, wish->asked)))
+        return (struct plan){PLAN_TRANSFER, wish->asked};
+    if (heir.step == PLAN_TRANSFER) return heir;
+    if (wish->n == 0) return heir.step != PLAN_DONE ? heir : (struct plan){PLAN_WAIT_REGISTRY, 0};
+    if (view->changing) return (struct plan){PLAN_WAIT_COMMIT, 0};
+    plan = plan_members(view, wish);
+    if (plan.step != PLAN_DONE) return plan;
+    return wish->resign ? (struct plan){PLAN_WAIT_HEIR, 0} : plan_leader(view, wish);
+}

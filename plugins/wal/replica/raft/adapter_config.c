@@ -1,0 +1,149 @@
+/* adapter_config.c - who belongs to a group: as bytes in the log.
+ *
+ *   1  format, 1
+ *   8  number of members, little endian
+ *   per member: 8 id, little endian; address, ending in NUL; 1 role (0 standby, 1 voter)
+ *   zeros up to a multiple of 8
+ */
+#include <string.h>
+
+#include "plugins/wal/replica/raft/adapter.h"
+
+#define FORMAT 1
+#define HEAD_BYTES 9u
+
+static char *put_u64(char *at, uint64_t value)
+{
+    for (int i = 0; i < 8; i++) *at++ = (char)(value >> (8 * i));
+    return at;
+}
+
+static uint64_t get_u64(const char *at)
+{
+    uint64_t value = 0;
+
+    for (int i = 7; i >= 0; i--) value = value << 8 | (unsigned char)at[i];
+    return value;
+}
+
+static size_t padded_bytes(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
+
+size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t room)
+{
+    size_t bytes = HEAD_BYTES;
+
+    LOOM_ASSERT(config->n >= 1 && config->n <= ADAPTER_MEMBERS_MAX);
+    for (uint32_t i = 0; i < config->n; i++)
+        bytes += 8 + strlen(config->members[i].address) + 1 + 1;
+    bytes = padded_bytes(bytes);
+    if (bytes > room) return 0;
+
+    char *to = at;
+
+    memset(to, 0, bytes);
+    *to++ = FORMAT;
+    to = put_u64(to, config->n);
+    for (uint32_t i = 0; i < config->n; i++) {
+        const struct adapter_member *member = &config->members[i];
+        size_t length = strlen(member->address) + 1;
+
+        to = put_u64(to, member->id);
+        memcpy(to, member->address, length);
+        to += length;
+        *to++ = (char)member->role;
+    }
+    return bytes;
+}
+
+/* One member from the bytes left; moves *at.  Why not, or NULL. */
+static const char *get_member(const char **at, const char *end, struct adapter_member *ret)
+{
+    if (end - *at < 8) return "ends inside a member's id";
+    ret->id = get_u64(*at);
+    *at += 8;
+    if (ret->id == 0) return "has a member with id 0";
+
+    size_t left = (size_t)(end - *at);
+    size_t length = strnlen(*at, left);
+
+    if (length == left) return "ends inside a member's address";
+    if (length == 0 || length >= sizeof ret->address) return "has an address of wrong length";
+    memcpy(ret->address, *at, length + 1);
+    *at += length + 1;
+    if (*at == end) return "ends before a member's role";
+    switch (*(*at)++) {
+    case ADAPTER_STANDBY: ret->role = ADAPTER_STANDBY; break;
+    case ADAPTER_VOTER: ret->role = ADAPTER_VOTER; break;
+    default: return "has a member with an unknown role";
+    }
+    return NULL;
+}
+
+static const char *get_members(struct slice payload, struct adapter_config *ret)
+{
+    const char *at = payload.at + HEAD_BYTES, *end = payload.at + payload.bytes;
+    bool voter = false;
+
+    for (uint32_t i = 0; i < ret->n; i++) {
+        struct adapter_member *member = &ret->members[i];
+        const char *why = get_member(&at, end, member);
+
+        if (why != NULL) return why;
+        for (uint32_t j = 0; j < i; j++) {
+            if (ret->members[j].id == member->id) return "has an id twice";
+            if (!strcmp(ret->members[j].address, member->address)) return "has an address twice";
+        }
+        voter |= member->role == ADAPTER_VOTER;
+    }
+    if (!voter) return "has no voter";
+    if (padded_bytes((size_t)(at - payload.at)) != payload.bytes) return "has a wrong length";
+    for (; at < end; at++)
+        if (*at != 0) return "has bytes after its end";
+    return NULL;
+}
+
+int adapter_config_decode(struct slice payload, struct adapter_config *ret, struct error *error)
+{
+    struct adapter_config config = {0};
+    const char *why = NULL;
+
+    if (payload.bytes < HEAD_BYTES) why = "is too short";
+    else if (payload.at[0] != FORMAT) why = "has an unknown format";
+    else {
+        uint64_t n = get_u64(payload.at + 1);
+
+        if (n < 1 || n > ADAPTER_MEMBERS_MAX) why = "has no members, or too many";
+        else {
+            config.n = (uint32_t)n;
+            why = get_members(payload, &config);
+        }
+    }
+    if (why != NULL)
+        return error_set(error, LOOM_E_CORRUPT, "a group's configuration of %zu bytes %s",
+                         payload.bytes, why);
+    *ret = config;
+    return 0;
+}
+
+int adapter_boot_config(const struct adapter_boot *boot, struct adapter_config *ret,
+                        struct error *error)
+{
+    for (uint64_t i = boot->n_entries; i > 0; i--)
+        if (boot->entries[i - 1].type == ADAPTER_CONFIG)
+            return adapter_config_decode(boot->entries[i - 1].payload, ret, error);
+    if (boot->snapshot_index > 0) return adapter_config_decode(boot->config, ret, error);
+    *ret = (struct adapter_config){0};
+    return 0;
+}
+
+bool adapter_is_sole_voter(const struct adapter_config *config, uint64_t self)
+{
+    bool sole_voter = false;
+
+    for (uint32_t i = 0; i < config->n; i++) {
+        if (config->members[i].role != ADAPTER_VOTER) continue;
+        if (config->members[i].id != self) return false;
+        sole_voter = true;
+    }
+    return sole_voter;
+}

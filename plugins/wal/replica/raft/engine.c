@@ -1,0 +1,121 @@
+/* engine.c - a server starts from what its disk says; messages and time go to their rules. */
+#include "plugins/wal/replica/raft/engine.h"
+
+#include <inttypes.h>
+
+#include "core/base/mem.h"
+
+int adapter_open(const struct adapter_settings *settings, struct raft_adapter **ret,
+                 struct error *error)
+{
+    struct raft_adapter *raft = mem_alloc(MEM_OTHER, sizeof *raft);
+
+    LOOM_ASSERT(settings->self != 0 && settings->address[0] != 0);
+    LOOM_ASSERT(settings->heartbeat_ms > 0 && settings->election_ms > settings->heartbeat_ms);
+    if (raft == NULL)
+        return error_set(error, LOOM_E_NOMEM, "no memory for group %u", settings->group);
+    *raft = (struct raft_adapter){.state = FOLLOWER, .log.first = 1, .settings = *settings};
+    random_seed(&raft->random,
+                ((uint64_t)settings->seed << 32 | settings->group << 8) ^ settings->self);
+    *ret = raft;
+    return 0;
+}
+
+void adapter_close(struct raft_adapter *raft)
+{
+    if (raft == NULL) return;
+    engine_log_truncate(&raft->log, 1);
+    mem_free(MEM_OTHER, raft->log.terms.at);
+    mem_free(MEM_OTHER, raft->log.configs.at);
+    mem_free(MEM_OTHER, raft->entries);
+    mem_free(MEM_OTHER, raft);
+}
+
+static bool load_log(struct engine_log *log, const struct adapter_boot *boot)
+{
+    const struct adapter_snapshot snapshot = {boot->snapshot_index, boot->snapshot_term,
+                                              boot->config_index, boot->config};
+    bool ok = snapshot.last_index == 0 || engine_log_restore(log, &snapshot);
+
+    for (uint64_t i = 0; ok && i < boot->n_entries; i++)
+        if (boot->entries[i].index > log->snapshot) ok = engine_log_append(log, &boot->entries[i]);
+    log->persisted = log->last;
+    return ok;
+}
+
+/* Term, vote and log are all that a server keeps over a restart (3.8). */
+int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, uint64_t now_ms,
+                  struct adapter_update *ret, struct error *error)
+{
+    const char *why = valid_boot(boot, raft->settings.self);
+
+    LOOM_ASSERT(raft->timeout_ms == 0); /* once */
+    if (why != NULL)
+        return error_set(error, LOOM_E_CORRUPT, "group %u cannot start: its disk %s",
+                         raft->settings.group, why);
+    engine_begin(raft, now_ms);
+    if (!load_log(&raft->log, boot)) {
+        engine_break(raft, LOOM_E_NOMEM, "no memory for its log");
+        return engine_finish(raft, ret, error);
+    }
+    raft->current_term = boot->current_term;
+    raft->voted_for = boot->vote;
+    engine_commit(raft,
+                  greater(raft->log.snapshot, lesser(raft->log.last, greater(boot->commit, 1))));
+    engine_load_config(raft);
+    engine_become(raft, FOLLOWER);
+    if (engine_majority_answered(raft)) { /* it is the only voter: no log can differ from its own */
+        engine_commit(raft, raft->log.last);
+        engine_lead(raft);
+    }
+    return engine_finish(raft, ret, error);
+}
+
+int adapter_tick(struct raft_adapter *raft, uint64_t now_ms, struct adapter_update *ret,
+                 struct error *error)
+{
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    engine_election_tick(raft);
+    engine_membership_tick(raft);
+    if (raft->state == LEADER && raft->now_ms >= raft->lead.heartbeat_ms) engine_heartbeat(raft);
+    return engine_finish(raft, ret, error);
+}
+
+static int receive(struct raft_adapter *raft, const struct adapter_message *message,
+                   __typeof__(valid_message) *why_not, uint64_t now_ms, struct adapter_update *ret,
+                   struct error *error)
+{
+    const struct engine_log *log = &raft->log;
+    const char *why =
+        why_not(message, (struct receiver){raft->settings.self, raft->current_term, log->snapshot,
+                                           engine_log_term(log, log->snapshot)});
+
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    if (why != NULL)
+        return error_set(error, LOOM_E_INVALID, "group %u: a message from node %" PRIu64 " %s",
+                         raft->settings.group, message->peer, why);
+    switch (message->kind) {
+    case ADAPTER_APPEND: engine_on_append(raft, message); break;
+    case ADAPTER_APPEND_RESULT:
+        engine_on_append_result(raft, message);
+        engine_membership_heard(raft, message->peer);
+        break;
+    case ADAPTER_VOTE: engine_on_vote(raft, message); break;
+    case ADAPTER_VOTE_RESULT: engine_on_vote_result(raft, message); break;
+    case ADAPTER_INSTALL: engine_on_install(raft, message); break;
+    case ADAPTER_TIMEOUT_NOW: engine_on_timeout_now(raft, message); break;
+    }
+    return engine_finish(raft, ret, error);
+}
+
+int adapter_receive(struct raft_adapter *raft, const struct adapter_message *message,
+                    uint64_t now_ms, struct adapter_update *ret, struct error *error)
+{
+    return receive(raft, message, valid_message, now_ms, ret, error);
+}
+
+int adapter_install(struct raft_adapter *raft, const struct adapter_message *message,
+                    uint64_t now_ms, struct adapter_update *ret, struct error *error)
+{
+    return receive(raft, message, valid_snapshot, now_ms, ret, error);
+}

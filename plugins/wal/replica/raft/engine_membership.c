@@ -1,0 +1,200 @@
+/* engine_membership.c - members join, are promoted and leave, one at a time, so that a majority of
+ * the old configuration and one of the new always overlap (4.1).  Leadership is handed over. */
+#include <string.h>
+
+#include "plugins/wal/replica/raft/engine.h"
+
+#define VOTERS_MIN 3u
+#define ROUNDS_MAX 10u
+#define ROUND_MAX_MS 60000u
+#define PROMOTE_LAG 256u /* entries that a standby may lack when it becomes a voter */
+#define CONFIG_BYTES (16u + ADAPTER_MEMBERS_MAX * (ADAPTER_ADDRESS_BYTES + 9u))
+
+/* ---- catching up (4.2.1) --------------------------------------------------------------------- */
+
+static void end_rounds(struct raft_adapter *raft, enum adapter_catch_up outcome)
+{
+    engine_server(raft, raft->lead.round.id)->catch_up = outcome;
+    raft->lead.round = (struct round){0};
+}
+
+/* A round ends when the standby has what the log held at its beginning.  If one takes less than an
+ * election timeout, the standby will not keep commits waiting as a voter. */
+static void advance_rounds(struct raft_adapter *raft, const struct progress *standby)
+{
+    struct round *round = &raft->lead.round;
+
+    if (standby->match_index < round->index) return;
+    if (standby->match_index == raft->log.last ||
+        raft->now_ms - round->since_ms < raft->settings.election_ms)
+        end_rounds(raft, ADAPTER_CATCH_FINISHED);
+    else if (round->number == ROUNDS_MAX) end_rounds(raft, ADAPTER_CATCH_ABORTED);
+    else *round = (struct round){round->id, round->number + 1, raft->log.last, raft->now_ms};
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static const char *why_busy(const struct raft_adapter *raft, enum adapter_change change,
+                            uint64_t id)
+{
+    uint64_t catching = raft->lead.round.id;
+
+    if (!adapter_ready(raft)) return "its leader has only just been elected";
+    if (adapter_transferring(raft)) return "it is being handed over";
+    if (marks_at(&raft->log.configs, UINT64_MAX)->index > raft->commit_index)
+        return "the last change of its members is not committed";
+    if (catching != 0 && (change != ADAPTER_REMOVE || id != catching))
+        return "a member is catching up";
+    return NULL;
+}
+
+static int add_member(const struct raft_adapter *raft, const struct adapter_member *member,
+                      struct adapter_config *config, struct error *error)
+{
+    size_t length = strnlen(member->address, sizeof member->address);
+
+    if (member->id == 0 || length == 0 || length == sizeof member->address)
+        return engine_refuse(raft, LOOM_E_INVALID, error, "a member needs an id and an address");
+    if (config->n == ADAPTER_MEMBERS_MAX)
+        return engine_refuse(raft, LOOM_E_LIMIT, error, "it has as many members as there can be");
+    for (const struct adapter_member *at = config->members; at < config->members + config->n; at++)
+        if (at->id == member->id || !strcmp(at->address, member->address))
+            return engine_refuse(raft, LOOM_E_INVALID, error,
+                                 "it has a member of this id or address");
+    config->members[config->n] = *member;
+    config->members[config->n++].role = ADAPTER_STANDBY;
+    return 0;
+}
+
+static int promote_member(const struct raft_adapter *raft, const struct progress *standby,
+                          struct adapter_config *config, struct error *error)
+{
+    if (standby->catch_up != ADAPTER_CATCH_FINISHED)
+        return engine_refuse(raft, LOOM_E_STATE, error, "the standby has not caught up");
+    if (raft->log.last - standby->match_index > PROMOTE_LAG)
+        return engine_refuse(raft, LOOM_E_STATE, error, "the standby has fallen behind again");
+    config->members[standby - raft->servers].role = ADAPTER_VOTER;
+    return 0;
+}
+
+/* A leader hands over before it leaves (4.2.2): so it is always a voter of its configuration. */
+static int drop_member(const struct raft_adapter *raft, const struct progress *leaving,
+                       struct adapter_config *config, struct error *error)
+{
+    uint32_t i = (uint32_t)(leaving - raft->servers), n_voters = 0;
+
+    if (leaving->id == raft->settings.self)
+        return engine_refuse(raft, LOOM_E_STATE, error,
+                             "its leader cannot leave, hand leadership over first");
+    EACH_SERVER (server, raft) n_voters += server->voter;
+    if (leaving->voter &&
+        n_voters <= (raft->settings.voters_min ? raft->settings.voters_min : VOTERS_MIN))
+        return engine_refuse(raft, LOOM_E_STATE, error,
+                             "too few voters would be left, add one first");
+    memmove(config->members + i, config->members + i + 1,
+            (--config->n - i) * sizeof *config->members);
+    return 0;
+}
+
+/* Only members that know that they are voters stand for election.  So those that have the last
+ * change must be a majority of what the next one leads to. */
+static bool could_elect(const struct raft_adapter *raft, const struct adapter_config *config)
+{
+    uint64_t index = marks_at(&raft->log.configs, UINT64_MAX)->index;
+    int margin = 0;
+
+    for (const struct adapter_member *at = config->members; at < config->members + config->n; at++)
+        if (at->role == ADAPTER_VOTER) margin += adapter_match(raft, at->id) >= index ? 1 : -1;
+    return margin > 0;
+}
+
+static int reconfigure(struct raft_adapter *raft, enum adapter_change change,
+                       const struct adapter_member *member, struct error *error)
+{
+    const struct progress *server = engine_server(raft, member->id);
+    struct adapter_entry entry = {.type = ADAPTER_CONFIG};
+    struct adapter_config config;
+    char bytes[CONFIG_BYTES];
+    int rc;
+
+    adapter_config_now(raft, &config);
+    if (change == ADAPTER_ADD) rc = add_member(raft, member, &config, error);
+    else if (change == ADAPTER_PROMOTE) rc = promote_member(raft, server, &config, error);
+    else rc = drop_member(raft, server, &config, error);
+    if (rc != 0) return rc;
+    if (!could_elect(raft, &config))
+        return engine_refuse(raft, LOOM_E_BUSY, error,
+                             "too few voters have the last change of its members");
+    if (server != NULL) engine_server(raft, member->id)->catch_up = ADAPTER_CATCH_NONE;
+    raft->lead.round = (struct round){0};
+    entry.payload = slice_of(bytes, adapter_config_encode(&config, bytes, sizeof bytes));
+    engine_propose(raft, &entry, 1);
+    if (change == ADAPTER_ADD && raft->broken.code == 0)
+        engine_send_append(raft, engine_server(raft, member->id));
+    return 0;
+}
+
+int adapter_change(struct raft_adapter *raft, enum adapter_change change,
+                   const struct adapter_member *member, uint64_t now_ms, struct adapter_update *ret,
+                   struct error *error)
+{
+    struct progress *server = engine_server(raft, member->id);
+    const char *why = why_busy(raft, change, member->id);
+    int rc = 0;
+
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    if (raft->state != LEADER)
+        return engine_refuse(raft, LOOM_E_STATE, error, "only its leader can change its members");
+    if (why != NULL) return engine_refuse(raft, LOOM_E_BUSY, error, why);
+    if (change != ADAPTER_ADD && server == NULL)
+        return engine_refuse(raft, LOOM_E_INVALID, error, "no member has this id");
+    if ((change == ADAPTER_CATCH_UP || change == ADAPTER_PROMOTE) && server->voter)
+        return engine_refuse(raft, LOOM_E_INVALID, error, "no standby has this id");
+    if (change == ADAPTER_CATCH_UP) {
+        server->catch_up = ADAPTER_CATCH_RUNNING;
+        raft->lead.round = (struct round){server->id, 1, raft->log.last, raft->now_ms};
+        advance_rounds(raft, server);
+    } else rc = reconfigure(raft, change, member, error);
+    return rc != 0 ? rc : engine_finish(raft, ret, error);
+}
+
+/* ---- leadership transfer (3.10) -------------------------------------------------------------- */
+
+/* Proposals stop; the heir is told to stand whenever it says that it has everything. */
+int adapter_transfer(struct raft_adapter *raft, uint64_t id, uint64_t now_ms,
+                     struct adapter_update *ret, struct error *error)
+{
+    const struct progress *heir = NULL;
+
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    if (raft->state != LEADER)
+        return engine_refuse(raft, LOOM_E_STATE, error, "only its leader can hand it over");
+    if (adapter_transferring(raft))
+        return engine_refuse(raft, LOOM_E_BUSY, error, "it is being handed over already");
+    EACH_SERVER (server, raft)
+        if (server->voter && server->id != raft->settings.self && (id == 0 || id == server->id) &&
+            (heir == NULL || server->match_index > heir->match_index))
+            heir = server;
+    if (heir == NULL)
+        return engine_refuse(raft, LOOM_E_STATE, error, "there is no voter to hand it over to");
+    raft->lead.transfer_to = heir->id;
+    raft->lead.transfer_until_ms = raft->now_ms + raft->settings.election_ms;
+    engine_membership_heard(raft, heir->id);
+    return engine_finish(raft, ret, error);
+}
+
+/* This member has answered an append. */
+void engine_membership_heard(struct raft_adapter *raft, uint64_t id)
+{
+    if (id == raft->lead.round.id) advance_rounds(raft, engine_server(raft, id));
+    if (id == raft->lead.transfer_to && adapter_match(raft, id) == raft->log.last)
+        engine_send(raft, ADAPTER_TIMEOUT_NOW, id)->timeout_now =
+            (struct adapter_timeout_now){raft->log.last, raft->current_term};
+}
+
+void engine_membership_tick(struct raft_adapter *raft)
+{
+    if (raft->now_ms >= raft->lead.transfer_until_ms) raft->lead.transfer_to = 0;
+    if (raft->lead.round.id != 0 && raft->now_ms - raft->lead.round.since_ms > ROUND_MAX_MS)
+        end_rounds(raft, ADAPTER_CATCH_ABORTED);
+}

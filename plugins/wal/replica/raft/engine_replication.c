@@ -1,0 +1,297 @@
+/* engine_replication.c - the leader's log becomes every member's (3.5), and is committed (3.6).
+ *
+ * The leader first probes a member, with empty appends, for where their logs agree.  From there on
+ * it sends each entry once, at once, without waiting for answers (10.2.2), and before it is on its
+ * own disk (10.2.1).  What is lost shows when the next append or heartbeat is rejected: then it
+ * probes again.  A member acknowledges only what is on its disk.
+ */
+#include "core/base/mem.h"
+#include "plugins/wal/replica/raft/engine.h"
+
+#define WINDOW ADAPTER_ENTRIES_MAX /* entries sent to a member and not acknowledged */
+
+/* Behind the last entry, and into the update.  A leader's own get its term. */
+static void append_entries(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n)
+{
+    LOOM_ASSERT(raft->update.n_entries == 0);
+    if (n > raft->entries_room) {
+        mem_free(MEM_OTHER, raft->entries);
+        raft->entries = mem_alloc(MEM_OTHER, n * sizeof *entries);
+        raft->entries_room = raft->entries != NULL ? n : 0;
+    }
+    for (size_t i = 0; i < n && raft->entries != NULL; i++) {
+        struct adapter_entry *entry = &raft->entries[i];
+
+        *entry = entries[i];
+        entry->index = raft->log.last + 1;
+        if (raft->state == LEADER) entry->term = raft->current_term;
+        if (!engine_log_append(&raft->log, entry)) break;
+        if (entry->type == ADAPTER_CONFIG) {
+            entry->payload = marks_at(&raft->log.configs, entry->index)->payload;
+            engine_load_config(raft);
+        }
+        raft->update.n_entries++;
+    }
+    raft->update.entries = raft->entries;
+    if (raft->update.n_entries < n) engine_break(raft, LOOM_E_NOMEM, "no memory for an entry");
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+static uint32_t n_sendable(const struct raft_adapter *raft, const struct progress *to)
+{
+    uint64_t last = lesser(raft->log.last, to->match_index + WINDOW);
+
+    return to->probing || last < to->next_index ? 0 : (uint32_t)(last + 1 - to->next_index);
+}
+
+/* If the entries that it lacks are gone, it is asked whether it has the last of the snapshot. */
+void engine_send_append(struct raft_adapter *raft, struct progress *to)
+{
+    if (to->next_index < raft->log.first) {
+        to->next_index = raft->log.snapshot + 1;
+        to->probing = true;
+    }
+    uint64_t prev = to->next_index - 1;
+    uint32_t n = n_sendable(raft, to);
+
+    LOOM_ASSERT(raft->state == LEADER && to->match_index <= prev && prev <= raft->log.last);
+    engine_send(raft, ADAPTER_APPEND, to->id)->append = (struct adapter_append){
+        prev, engine_log_term(&raft->log, prev), raft->commit_index, n, NULL};
+    to->next_index += n;
+}
+
+void engine_heartbeat(struct raft_adapter *raft)
+{
+    raft->lead.heartbeat_ms = raft->now_ms + raft->settings.heartbeat_ms;
+    EACH_SERVER (server, raft)
+        if (server->id != raft->settings.self) engine_send_append(raft, server);
+}
+
+void engine_propose(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n)
+{
+    append_entries(raft, entries, n);
+    EACH_SERVER (server, raft)
+        if (server->id != raft->settings.self && n_sendable(raft, server) > 0)
+            engine_send_append(raft, server);
+}
+
+int adapter_submit(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n,
+                   uint64_t now_ms, struct adapter_update *ret, struct error *error)
+{
+    LOOM_ASSERT(n >= 1 && n <= ADAPTER_ENTRIES_MAX);
+    for (size_t i = 0; i < n; i++)
+        LOOM_ASSERT(entries[i].type == ADAPTER_COMMAND || entries[i].type == ADAPTER_BARRIER);
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    if (raft->state != LEADER)
+        return engine_refuse(raft, LOOM_E_STATE, error, "this node does not lead it");
+    if (adapter_transferring(raft))
+        return engine_refuse(raft, LOOM_E_BUSY, error, "it is being handed over");
+    if (raft->n_servers > 1 && raft->log.last - raft->commit_index + n > WINDOW)
+        return engine_refuse(raft, LOOM_E_BUSY, error, "it has too much in flight");
+    engine_propose(raft, entries, n);
+    return engine_finish(raft, ret, error);
+}
+
+/* The newest entry that a majority has on disk is committed, if it is of this term: one of an
+ * earlier term may still be overwritten, however many have it (3.6.2). */
+static void advance_commit(struct raft_adapter *raft)
+{
+    EACH_SERVER (server, raft) {
+        uint64_t index = server->match_index;
+        int margin = 0;
+
+        if (index <= raft->commit_index || index < raft->lead.first_index) continue;
+        EACH_SERVER (other, raft)
+            if (other->voter) margin += other->match_index >= index ? 1 : -1;
+        if (margin > 0) engine_commit(raft, index);
+    }
+}
+
+static void on_accepted(struct raft_adapter *raft, struct progress *from, uint64_t index)
+{
+    if (index > raft->log.last) return;
+    from->match_index = greater(from->match_index, index);
+    if (from->match_index + 1 >= from->next_index) {
+        from->next_index = from->match_index + 1;
+        from->probing = false;
+    }
+    advance_commit(raft);
+    if (n_sendable(raft, from) > 0) engine_send_append(raft, from);
+}
+
+/* It lacks the entry at rejected, and has nothing of use after last_index. */
+static void on_rejected(struct raft_adapter *raft, struct progress *from, uint64_t rejected,
+                        uint64_t last_index)
+{
+    const struct engine_log *log = &raft->log;
+    bool is_late = rejected <= from->match_index || rejected >= from->next_index ||
+                   (from->probing && rejected != from->next_index - 1);
+
+    if (is_late) return;
+    from->next_index = greater(from->match_index, lesser(rejected - 1, last_index)) + 1;
+    from->probing = true;
+    if (from->next_index >= log->first || rejected > log->snapshot) {
+        engine_send_append(raft, from);
+        return;
+    }
+    const struct adapter_entry *config = marks_at(&log->configs, log->snapshot);
+
+    /* Again when it rejects the next heartbeat, and so for as long as it needs it (5.1). */
+    engine_send(raft, ADAPTER_INSTALL, from->id)->install = (struct adapter_snapshot){
+        log->snapshot, engine_log_term(log, log->snapshot), config->index, config->payload};
+}
+
+void engine_on_append_result(struct raft_adapter *raft, const struct adapter_message *message)
+{
+    const struct adapter_append_result *result = &message->append_result;
+    struct progress *from = engine_server(raft, message->peer);
+
+    if (raft->state != LEADER) return;
+    if (message->term > raft->current_term) engine_enter_term(raft, message->term);
+    else if (message->term == raft->current_term && from != NULL) {
+        from->answered = true;
+        if (result->rejected == 0) on_accepted(raft, from, result->last_index);
+        else on_rejected(raft, from, result->rejected, result->last_index);
+    }
+}
+
+/* ---- the follower ---------------------------------------------------------------------------- */
+
+static void answer(struct raft_adapter *raft, uint64_t to, uint64_t rejected, uint64_t last_index)
+{
+    engine_send(raft, ADAPTER_APPEND_RESULT, to)->append_result =
+        (struct adapter_append_result){rejected, last_index};
+}
+
+static void acknowledge(struct raft_adapter *raft)
+{
+    if (raft->leader != 0)
+        answer(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
+}
+
+/* Is it from the leader?  One of an earlier term is told ours, and no index: it may lead in our
+ * term by the time it hears that. */
+static bool follow_sender(struct raft_adapter *raft, const struct adapter_message *message)
+{
+    if (message->term < raft->current_term) {
+        answer(raft, message->peer, 0, 0);
+        return false;
+    }
+    if (message->term > raft->current_term) engine_enter_term(raft, message->term);
+    if (raft->state == LEADER) return false; /* forged, or two nodes have one id */
+    if (raft->leader == 0) engine_become(raft, FOLLOWER);
+    raft->leader = message->peer;
+    raft->timer_ms = raft->now_ms;
+    return true;
+}
+
+/* Do we have this entry of the leader's?  What a snapshot holds is committed, so every leader has
+ * the same.  If we have it, we have all before it, too: Log Matching. */
+static bool has_entry(const struct raft_adapter *raft, uint64_t index, uint64_t term)
+{
+    return index < raft->log.snapshot || engine_log_term(&raft->log, index) == term;
+}
+
+static void accept_entries(struct raft_adapter *raft, const struct adapter_append *append)
+{
+    const struct adapter_entry *entries = append->entries;
+    uint32_t i = 0;
+
+    /* Only a conflict cuts the log: a late append must not take what a later one brought. */
+    while (i < append->n && has_entry(raft, entries[i].index, entries[i].term)) i++;
+    if (i < append->n && entries[i].index <= raft->commit_index) {
+        engine_break(raft, LOOM_E_CORRUPT, "a leader's log lacks committed entries");
+        return;
+    }
+    if (i < append->n && entries[i].index <= raft->log.last) {
+        engine_log_truncate(&raft->log, entries[i].index);
+        engine_load_config(raft);
+        raft->agreed_index = lesser(raft->agreed_index, raft->log.last);
+    }
+    if (i < append->n) append_entries(raft, entries + i, append->n - i);
+    if (raft->broken.code != 0) return;
+    raft->agreed_index = greater(raft->agreed_index, append->prev_index + append->n);
+    /* All first members begin with the same first entry: it is committed wherever it is. */
+    engine_commit(raft, lesser(greater(append->commit, 1), append->prev_index + append->n));
+    if (i == append->n) acknowledge(raft); /* else when they are durable */
+}
+
+void engine_on_append(struct raft_adapter *raft, const struct adapter_message *message)
+{
+    uint64_t prev = message->append.prev_index;
+
+    if (!follow_sender(raft, message)) return;
+    if (raft->installing) acknowledge(raft);
+    else if (has_entry(raft, prev, message->append.prev_term))
+        accept_entries(raft, &message->append);
+    else if (prev > raft->commit_index)
+        answer(raft, message->peer, prev, lesser(prev - 1, raft->log.last));
+    else engine_break(raft, LOOM_E_CORRUPT, "a committed entry differs from the leader's");
+}
+
+int adapter_persisted(struct raft_adapter *raft, uint64_t index, uint64_t now_ms,
+                      struct adapter_update *ret, struct error *error)
+{
+    if (!engine_begin(raft, now_ms) || raft->installing || index <= raft->log.persisted ||
+        index > raft->log.last)
+        return engine_finish(raft, ret, error);
+    raft->log.persisted = index;
+    if (raft->state == LEADER) {
+        engine_server(raft, raft->settings.self)->match_index = index;
+        advance_commit(raft);
+    } else acknowledge(raft);
+    return engine_finish(raft, ret, error);
+}
+
+/* ---- snapshots (5.1) ------------------------------------------------------------------------- */
+
+void engine_on_install(struct raft_adapter *raft, const struct adapter_message *message)
+{
+    const struct adapter_snapshot *snapshot = &message->install;
+
+    raft->update.discarded = true;
+    if (!follow_sender(raft, message) || raft->installing) return;
+    if (snapshot->last_index <= raft->commit_index ||
+        has_entry(raft, snapshot->last_index, snapshot->last_term)) {
+        raft->agreed_index = greater(raft->agreed_index, snapshot->last_index);
+        acknowledge(raft);
+        return;
+    }
+    if (!engine_log_restore(&raft->log, snapshot))
+        engine_break(raft, LOOM_E_NOMEM, "no memory for a snapshot");
+    engine_load_config(raft);
+    raft->agreed_index = 0;
+    raft->installing = raft->update.install = true;
+    raft->update.discarded = false;
+}
+
+int adapter_installed(struct raft_adapter *raft, uint64_t now_ms, struct adapter_update *ret,
+                      struct error *error)
+{
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    LOOM_ASSERT(raft->installing);
+    raft->installing = false;
+    raft->commit_index = raft->agreed_index = raft->log.persisted = raft->log.snapshot;
+    raft->update.config = true;
+    acknowledge(raft);
+    return engine_finish(raft, ret, error);
+}
+
+/* Writing it took long: meanwhile one from the leader may have come. */
+int adapter_snapshot_taken(struct raft_adapter *raft, uint64_t index, uint64_t term,
+                           uint64_t trailing, struct slice config, uint64_t config_index,
+                           uint64_t now_ms, struct adapter_update *ret, struct error *error)
+{
+    struct engine_log *log = &raft->log;
+    const struct adapter_entry *right = marks_at(&log->configs, index);
+
+    if (index == log->snapshot) engine_log_compact(log, index, trailing);
+    if (!engine_begin(raft, now_ms) || index <= log->snapshot ||
+        index > lesser(log->persisted, raft->commit_index) || engine_log_term(log, index) != term)
+        raft->update.discarded = true;
+    else if (right->index == config_index && slice_equal(right->payload, config))
+        engine_log_compact(log, index, trailing);
+    else return engine_refuse(raft, LOOM_E_INVALID, error, "a snapshot has a wrong configuration");
+    return engine_finish(raft, ret, error);
+}

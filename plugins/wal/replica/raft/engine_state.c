@@ -1,0 +1,200 @@
+/* engine_state.c - the states of a server (3.3), the update of a call, and what can be asked. */
+#include <string.h>
+
+#include "core/base/sm.h"
+#include "plugins/wal/replica/raft/engine.h"
+
+/* The election timer begins anew, with another length (3.4), and no server has answered yet. */
+void engine_become(struct raft_adapter *raft, enum engine_state state)
+{
+    static const struct sm_state states[] = {
+        /* A candidate at once: by TimeoutNow.  A leader at once: the only voter, at its start. */
+        [FOLLOWER] = {"follower",
+                      SM_TO(FOLLOWER) | SM_TO(PRE_CANDIDATE) | SM_TO(CANDIDATE) | SM_TO(LEADER)},
+        [PRE_CANDIDATE] = {"pre-candidate",
+                           SM_TO(FOLLOWER) | SM_TO(PRE_CANDIDATE) | SM_TO(CANDIDATE)},
+        [CANDIDATE] = {"candidate", SM_TO(FOLLOWER) | SM_TO(PRE_CANDIDATE) | SM_TO(LEADER)},
+        [LEADER] = {"leader", SM_TO(FOLLOWER)},
+    };
+    enum adapter_state before = adapter_state(raft);
+    uint32_t election_ms = raft->settings.election_ms;
+
+    SM_MOVE(states, raft->state, state);
+    raft->update.state |= adapter_state(raft) != before;
+    raft->leader = state == LEADER ? raft->settings.self : 0;
+    raft->lead = (struct leadership){0};
+    raft->timer_ms = raft->now_ms;
+    raft->timeout_ms = election_ms + random_below(&raft->random, election_ms);
+    EACH_SERVER (server, raft)
+        *server = (struct progress){server->id, server->voter, .probing = true,
+                                    .next_index = raft->log.last + 1};
+}
+
+/* A newer term makes a follower of every server (3.3).  A follower's timer runs on: candidates that
+ * cannot win must not keep it from standing itself. */
+void engine_enter_term(struct raft_adapter *raft, uint64_t term)
+{
+    LOOM_ASSERT(term > raft->current_term);
+    raft->current_term = term;
+    raft->voted_for = raft->leader = raft->agreed_index = 0;
+    raft->update.meta = true;
+    if (raft->state != FOLLOWER) engine_become(raft, FOLLOWER);
+}
+
+void engine_commit(struct raft_adapter *raft, uint64_t index)
+{
+    if (index <= raft->commit_index) return;
+    raft->update.config |= marks_at(&raft->log.configs, index)->index > raft->commit_index;
+    raft->commit_index = index;
+}
+
+/* ---- the configuration ----------------------------------------------------------------------- */
+
+/* NULL: it is no member. */
+struct progress *engine_server(const struct raft_adapter *raft, uint64_t id)
+{
+    EACH_SERVER (server, raft)
+        if (server->id == id) return (struct progress *)(uintptr_t)server;
+    return NULL;
+}
+
+/* The log has another newest configuration.  Members that stay keep what is known of them. */
+void engine_load_config(struct raft_adapter *raft)
+{
+    struct progress servers[ADAPTER_MEMBERS_MAX] = {{0}};
+    struct adapter_config config;
+
+    adapter_config_now(raft, &config);
+    for (uint32_t i = 0; i < config.n; i++) {
+        const struct progress *known = engine_server(raft, config.members[i].id),
+                              new = {config.members[i].id, .probing = true,
+                                     .next_index = raft->log.last + 1};
+
+        servers[i] = known != NULL ? *known : new;
+        servers[i].voter = config.members[i].role == ADAPTER_VOTER;
+    }
+    memcpy(raft->servers, servers, config.n * sizeof *servers);
+    raft->n_servers = config.n;
+}
+
+/* Of the voters, with this one. */
+bool engine_majority_answered(const struct raft_adapter *raft)
+{
+    int margin = 0;
+
+    EACH_SERVER (server, raft)
+        if (server->voter) margin += server->answered || server->id == raft->settings.self ? 1 : -1;
+    return margin > 0;
+}
+
+/* ---- a call ---------------------------------------------------------------------------------- */
+
+/* false: the engine is broken, and engine_finish() says so. */
+bool engine_begin(struct raft_adapter *raft, uint64_t now_ms)
+{
+    raft->now_ms = greater(raft->now_ms, now_ms);
+    raft->update = (struct adapter_update){.messages = raft->messages};
+    return raft->broken.code == 0;
+}
+
+/* In the current term; the caller fills in the rest. */
+struct adapter_message *engine_send(struct raft_adapter *raft, enum adapter_kind kind, uint64_t to)
+{
+    struct adapter_message *message = &raft->messages[raft->update.n_messages++];
+
+    LOOM_ASSERT(raft->update.n_messages <= sizeof raft->messages / sizeof *message);
+    *message = (struct adapter_message){.kind = kind, .peer = to, .term = raft->current_term};
+    return message;
+}
+
+int engine_refuse(const struct raft_adapter *raft, int code, struct error *error, const char *why)
+{
+    return error_set(error, code, "group %u: %s", raft->settings.group, why);
+}
+
+void engine_break(struct raft_adapter *raft, int code, const char *why)
+{
+    error_set(&raft->broken, code, "group %u: %s; the node must stop and start again from disk",
+              raft->settings.group, why);
+}
+
+static void assert_invariants(const struct raft_adapter *raft)
+{
+    const struct engine_log *log = &raft->log;
+
+    LOOM_ASSERT(log->first - 1 <= log->snapshot && log->persisted <= log->last);
+    LOOM_ASSERT(raft->commit_index <= log->last && raft->agreed_index <= log->last);
+    LOOM_ASSERT(raft->installing ? raft->state == FOLLOWER
+                                 : log->snapshot <= lesser(log->persisted, raft->commit_index));
+    LOOM_ASSERT((raft->state == LEADER) == (raft->leader == raft->settings.self));
+    LOOM_ASSERT(raft->state != CANDIDATE || raft->voted_for == raft->settings.self);
+}
+
+int engine_finish(struct raft_adapter *raft, struct adapter_update *ret, struct error *error)
+{
+    if (raft->broken.code != 0) return error_set(error, raft->broken.code, "%s", raft->broken.text);
+    assert_invariants(raft);
+    *ret = raft->update;
+    ret->term = raft->current_term;
+    ret->vote = raft->voted_for;
+    ret->commit = raft->commit_index;
+    if (raft->state != LEADER) ret->deadline_ms = raft->timer_ms + raft->timeout_ms;
+    else ret->deadline_ms = raft->n_servers > 1 ? raft->lead.heartbeat_ms : UINT64_MAX;
+    return 0;
+}
+
+/* ---- what can be asked ----------------------------------------------------------------------- */
+
+uint64_t adapter_term(const struct raft_adapter *raft) { return raft->current_term; }
+uint64_t adapter_commit(const struct raft_adapter *raft) { return raft->commit_index; }
+uint64_t adapter_leader(const struct raft_adapter *raft) { return raft->leader; }
+uint64_t adapter_first_index(const struct raft_adapter *raft) { return raft->log.first; }
+uint64_t adapter_last_index(const struct raft_adapter *raft) { return raft->log.last; }
+uint64_t adapter_persisted_index(const struct raft_adapter *raft) { return raft->log.persisted; }
+bool adapter_installing(const struct raft_adapter *raft) { return raft->installing; }
+bool adapter_transferring(const struct raft_adapter *raft) { return raft->lead.transfer_to != 0; }
+
+enum adapter_state adapter_state(const struct raft_adapter *raft)
+{
+    if (raft->state == FOLLOWER) return ADAPTER_FOLLOWER;
+    return raft->state == LEADER ? ADAPTER_LEADER : ADAPTER_CANDIDATE;
+}
+
+bool adapter_ready(const struct raft_adapter *raft)
+{
+    return raft->state == LEADER && raft->commit_index >= raft->lead.first_index;
+}
+
+uint64_t adapter_match(const struct raft_adapter *raft, uint64_t id)
+{
+    const struct progress *server = engine_server(raft, id);
+
+    return server != NULL ? server->match_index : 0;
+}
+
+enum adapter_catch_up adapter_catch_up(const struct raft_adapter *raft, uint64_t id)
+{
+    const struct progress *server = engine_server(raft, id);
+
+    return server != NULL ? server->catch_up : ADAPTER_CATCH_NONE;
+}
+
+void adapter_config_now(const struct raft_adapter *raft, struct adapter_config *ret)
+{
+    const struct adapter_entry *newest = marks_at(&raft->log.configs, UINT64_MAX);
+    int rc = newest != NULL ? adapter_config_decode(newest->payload, ret, NULL) : 0;
+
+    LOOM_ASSERT(rc == 0); /* it was checked on its way in */
+    if (newest == NULL) *ret = (struct adapter_config){0};
+}
+
+uint64_t adapter_config_committed(const struct raft_adapter *raft, uint64_t index,
+                                  struct slice *ret)
+{
+    uint64_t committed = greater(raft->commit_index, raft->log.snapshot);
+    const struct adapter_entry *config = marks_at(&raft->log.configs, lesser(index, committed));
+
+    if (config == NULL) return 0;
+    *ret = config->payload;
+    return config->index;
+}

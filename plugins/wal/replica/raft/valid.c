@@ -1,0 +1,150 @@
+/* valid.c - see valid.h.  The engine asserts what is checked here: terms do not fall along a log,
+ * a log begins with a configuration, every configuration can be decoded. */
+#include "plugins/wal/replica/raft/valid.h"
+
+#define INDEX_MAX (UINT64_MAX / 2)
+#define TERM_MAX (UINT64_C(1) << 56)
+#define TERM_JUMP (UINT64_C(1) << 32) /* at once; more is no election, it is a broken number */
+
+static bool is_unusable(struct slice payload)
+{
+    struct adapter_config config;
+
+    return adapter_config_decode(payload, &config, NULL) != 0;
+}
+
+/* Entries from index on, with terms from least to most. */
+static const char *bad_entries(const struct adapter_entry *entries, uint64_t n, uint64_t index,
+                               uint64_t least, uint64_t most)
+{
+    for (uint64_t i = 0; i < n; least = entries[i++].term) {
+        const struct adapter_entry *entry = &entries[i];
+
+        if (entry->index != index + i) return "has a gap: an entry of another index";
+        if (entry->term == 0 || entry->term < least || entry->term > most)
+            return "has entries with terms out of order";
+        if (entry->type < ADAPTER_COMMAND || entry->type > ADAPTER_CONFIG)
+            return "has an entry of no type";
+        if (entry->index == 1 && entry->type != ADAPTER_CONFIG)
+            return "has a first entry without a configuration";
+        if (entry->type == ADAPTER_CONFIG && is_unusable(entry->payload))
+            return "has a configuration that is unusable";
+    }
+    return NULL;
+}
+
+static const char *bad_snapshot(struct adapter_snapshot snapshot, uint64_t term)
+{
+    if (snapshot.last_index == 0 || snapshot.last_index > INDEX_MAX || snapshot.last_term == 0 ||
+        snapshot.last_term > term)
+        return "has a last entry that cannot be, by index or term of the snapshot";
+    if (snapshot.config_index == 0 || snapshot.config_index > snapshot.last_index)
+        return "has a configuration that is not in the snapshot, at no index in it";
+    return is_unusable(snapshot.config) ? "has a snapshot's configuration that is unusable" : NULL;
+}
+
+/* ---- from the disk --------------------------------------------------------------------------- */
+
+static const char *bad_log(const struct adapter_boot *boot)
+{
+    uint64_t first = boot->entries[0].index, snapshot = boot->snapshot_index;
+
+    if (first == 0 || first > snapshot + 1) return "lacks the beginning of the log";
+    if (boot->n_entries > UINT32_MAX / 2) return "has too many entries; take snapshots more often";
+    if (first + boot->n_entries <= snapshot) return "has a log that ends before the snapshot";
+    for (const struct adapter_entry *e = boot->entries; e < boot->entries + (snapshot + 1 - first);
+         e++) {
+        if (e->index == snapshot && e->term != boot->snapshot_term)
+            return "has a log and a snapshot that disagree about a term";
+        if (e->type == ADAPTER_CONFIG && e->index > boot->config_index)
+            return "has a snapshot that lacks a configuration of the log";
+    }
+    return bad_entries(boot->entries, boot->n_entries, first,
+                       first > snapshot ? boot->snapshot_term : 0, boot->current_term);
+}
+
+/* A sole voter leads without an election.  In the term that it led before a crash, it would write
+ * entries with the index and term of others that a standby may hold. */
+static const char *bad_sole_voter(const struct adapter_boot *boot, uint64_t self)
+{
+    uint64_t n = boot->n_entries, term = n > 0 ? boot->entries[n - 1].term : boot->snapshot_term;
+    bool bootstrapped = n == 1 && boot->entries[0].index == 1;
+    struct adapter_config config;
+
+    if (bootstrapped || term < boot->current_term ||
+        adapter_boot_config(boot, &config, NULL) != 0 || !adapter_is_sole_voter(&config, self))
+        return NULL;
+    return "names it the only voter, which must raise its term, durably, before it starts again";
+}
+
+const char *valid_boot(const struct adapter_boot *boot, uint64_t self)
+{
+    const struct adapter_snapshot snapshot = {boot->snapshot_index, boot->snapshot_term,
+                                              boot->config_index, boot->config};
+    const char *why = snapshot.last_index > 0 ? bad_snapshot(snapshot, boot->current_term) : NULL;
+
+    if (boot->current_term == 0 && (boot->vote != 0 || boot->n_entries > 0))
+        return "has a vote or a log, but no term";
+    if (why == NULL && boot->n_entries > 0) why = bad_log(boot);
+    return why != NULL ? why : bad_sole_voter(boot, self);
+}
+
+/* ---- from other members ---------------------------------------------------------------------- */
+
+static const char *bad_head(const struct adapter_message *message, struct receiver to)
+{
+    if (message->peer == 0) return "has no sender";
+    if (message->peer == to.self) return "comes from this node's own id";
+    if (message->term == 0) return "has term 0";
+    if (message->term > TERM_MAX || message->term > to.term + TERM_JUMP)
+        return "has a term that no election reaches";
+    return NULL;
+}
+
+static const char *bad_append(const struct adapter_append *append, uint64_t term,
+                              struct receiver to)
+{
+    uint64_t prev = append->prev_index;
+
+    if ((prev == 0) != (append->prev_term == 0))
+        return "follows an index without a term, or a term without an index";
+    if (append->prev_term > term) return "follows an entry of a later term";
+    if (append->n > ADAPTER_ENTRIES_MAX) return "has too many entries";
+    if (prev > INDEX_MAX) return "follows an index that no log reaches";
+    /* What the snapshot covers is skipped unseen; a leader that is not stale has all of it. */
+    if (term >= to.term && prev < to.snapshot_index && to.snapshot_index - prev < append->n &&
+        append->entries[to.snapshot_index - prev].term < to.snapshot_term)
+        return "has entries of a term before that of the snapshot which they follow";
+    return bad_entries(append->entries, append->n, prev + 1, append->prev_term, term);
+}
+
+const char *valid_message(const struct adapter_message *message, struct receiver to)
+{
+    static const char no_flag[] = "has a flag that is neither 0 nor 1";
+    const struct adapter_vote *vote = &message->vote;
+    const struct adapter_vote_result *result = &message->vote_result;
+    const char *why = bad_head(message, to);
+
+    if (why != NULL) return why;
+    switch (message->kind) {
+    case ADAPTER_APPEND: return bad_append(&message->append, message->term, to);
+    case ADAPTER_VOTE:
+        if ((vote->last_index == 0) != (vote->last_term == 0) || vote->last_term > message->term)
+            return "has a last entry that cannot be";
+        return vote->disrupt > 1 || vote->pre_vote > 1 ? no_flag : NULL;
+    case ADAPTER_VOTE_RESULT:
+        if (result->granted > 1 || result->pre_vote > 1) return no_flag;
+        /* We ask for the term we are in, durably, or, before a vote, for the next. */
+        return result->granted && message->term > to.term + 1 ? "grants what nobody asked" : NULL;
+    case ADAPTER_APPEND_RESULT:
+    case ADAPTER_TIMEOUT_NOW: return NULL;
+    default: return "is of a kind that is not received here";
+    }
+}
+
+const char *valid_snapshot(const struct adapter_message *message, struct receiver to)
+{
+    const char *why = message->kind == ADAPTER_INSTALL ? bad_head(message, to) : "is no snapshot";
+
+    return why != NULL ? why : bad_snapshot(message->install, message->term);
+}

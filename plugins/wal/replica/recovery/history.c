@@ -1,0 +1,441 @@
+/* history.c - see history.h. */
+#include "plugins/wal/replica/recovery/history.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "plugins/wal/replica/membership/membership.h"
+
+/* One group, as far as the log has been read. */
+struct past {
+    uint64_t snapshot_index, snapshot_term, config_index; /* 0: there is none */
+    char *config;
+    size_t config_bytes;
+    bool left;    /* the group, as it seems: see past_reset() */
+    uint64_t gap; /* an entry of which those before are missing: what follows must make up for it */
+    uint64_t current_term, vote;
+    uint64_t applied, applied_term;
+    /* entries after the snapshot; payloads of those that are applied lie on disk only */
+    struct adapter_entry *entries;
+    uint64_t *positions, *bundles;
+    uint64_t n, room;
+};
+
+struct history {
+    struct replica *r;
+    struct applier *applier;
+    uint64_t bundle;       /* where the one being read begins */
+    uint64_t single_until; /* before this position the log is that of a standalone node */
+    bool in_bundle;
+    bool single;  /* the frame being read is */
+    bool foreign; /* the snapshot is another node's */
+    struct past past[CLUSTER_GROUPS_MAX];
+};
+
+struct history *history_open(struct replica *r, struct applier *applier, struct error *error)
+{
+    struct history *h = mem_zalloc(MEM_OTHER, sizeof *h);
+
+    if (h == NULL) {
+        error_set(error, LOOM_E_NOMEM, "no memory to recover");
+        return NULL;
+    }
+    h->r = r;
+    h->applier = applier;
+    h->single_until =
+        r->cluster->folder->state == FOLDER_NOTHING ? UINT64_MAX : r->cluster->folder->single_until;
+    return h;
+}
+
+static void drop_payload(struct adapter_entry *entry)
+{
+    mem_free(MEM_BUFFER, (void *)(uintptr_t)entry->payload.at);
+    entry->payload.at = NULL;
+}
+
+static void past_truncate(struct past *past, uint64_t n)
+{
+    while (past->n > n) drop_payload(&past->entries[--past->n]);
+}
+
+static void past_free(struct past *past)
+{
+    past_truncate(past, 0);
+    mem_free(MEM_BUFFER, past->entries);
+    mem_free(MEM_BUFFER, past->positions);
+    mem_free(MEM_BUFFER, past->bundles);
+    mem_free(MEM_BUFFER, past->config);
+    memset(past, 0, sizeof *past);
+}
+
+void history_close(struct history *h)
+{
+    if (h == NULL) return;
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) past_free(&h->past[i]);
+    mem_free(MEM_OTHER, h);
+}
+
+static char *copy_payload(struct slice bytes)
+{
+    char *at = mem_alloc(MEM_BUFFER, bytes.bytes + 1);
+
+    if (at != NULL && bytes.bytes > 0) memcpy(at, bytes.at, bytes.bytes);
+    return at;
+}
+
+int history_begin(struct history *h, const struct snapshot_group *group, bool foreign,
+                  struct error *error)
+{
+    struct past *past = &h->past[group->group];
+
+    h->foreign = foreign;
+    past_free(past);
+    past->snapshot_index = past->applied = group->index;
+    past->snapshot_term = past->applied_term = group->term;
+    past->config_index = group->config_index;
+    past->current_term = group->current_term;
+    past->vote = group->vote;
+    past->config = copy_payload(group->config);
+    past->config_bytes = group->config.bytes;
+    return past->config != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory to recover");
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static bool past_grow(struct past *past)
+{
+    uint64_t room = past->room ? past->room * 2 : 64;
+    void *entries, *positions, *bundles;
+
+    if (past->n < past->room) return true;
+    entries = mem_realloc(MEM_BUFFER, past->entries, room * sizeof *past->entries);
+    if (entries != NULL) past->entries = entries;
+    positions = mem_realloc(MEM_BUFFER, past->positions, room * sizeof *past->positions);
+    if (positions != NULL) past->positions = positions;
+    bundles = mem_realloc(MEM_BUFFER, past->bundles, room * sizeof *past->bundles);
+    if (bundles != NULL) past->bundles = bundles;
+    if (entries == NULL || positions == NULL || bundles == NULL) return false;
+    past->room = room;
+    return true;
+}
+
+static int add_entry(struct history *h, const struct log_frame *frame, struct error *error)
+{
+    struct past *past = &h->past[frame->group];
+    uint64_t last = past->snapshot_index + past->n;
+    char *payload;
+
+    if (frame->index <= past->snapshot_index) { /* it took the place of what came before it */
+        past_truncate(past, past->applied - past->snapshot_index);
+        past->gap = 0;
+        return 0;
+    }
+    /* The log begins where some group needs it.  This one may have the end there of what it lost
+     * before the snapshot: entries that another leader's replaced, which come next, or those of an
+     * earlier membership, which a LOG_RESET ended. */
+    if (frame->index > last + 1) {
+        if (past->gap == 0) past->gap = frame->index;
+        return 0;
+    }
+    past->gap = 0;
+    if (frame->index <= past->applied)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "group %u: entry %" PRIu64
+                         " comes again, after it was said to be committed",
+                         frame->group, frame->index);
+    past_truncate(past, frame->index - past->snapshot_index - 1);
+    payload = copy_payload(frame->payload);
+    if (payload == NULL || !past_grow(past)) {
+        mem_free(MEM_BUFFER, payload);
+        return error_set(error, LOOM_E_NOMEM, "no memory to recover");
+    }
+    past->entries[past->n] =
+        (struct adapter_entry){frame->index, frame->term, (enum adapter_type)frame->type,
+                               slice_of(payload, frame->payload.bytes)};
+    past->positions[past->n] = frame->position;
+    past->bundles[past->n++] = h->bundle;
+    return 0;
+}
+
+static int apply_entry(struct history *h, uint16_t group, const struct adapter_entry *entry,
+                       uint64_t *ret_stamp_ms, struct error *error)
+{
+    struct group *g = &h->r->groups[group];
+    uint64_t stamp_ms = 0, n = 0;
+    int rc = 0;
+
+    if (entry->type != ADAPTER_COMMAND) return 0;
+    applier_set_group(h->applier, g, !h->single);
+    if (group == h->r->n_groups)
+        rc = metadata_apply(h->r->cluster, entry->index, entry->payload, error);
+    else rc = applier_run(h->applier, entry->payload, &stamp_ms, &n, error);
+    if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, group, entry->index);
+    if (stamp_ms > *ret_stamp_ms) *ret_stamp_ms = stamp_ms;
+    METRIC_ADD(h->r->replayed, n);
+    return 0;
+}
+
+/* history_commit - apply what is known to be committed.  Configurations stay in memory: the engine
+ * wants them. */
+static int history_commit(struct history *h, uint16_t group, uint64_t index, uint64_t *ret_stamp_ms,
+                          struct error *error)
+{
+    struct past *past = &h->past[group];
+
+    while (past->applied < index && past->applied < past->snapshot_index + past->n) {
+        struct adapter_entry *entry = &past->entries[past->applied - past->snapshot_index];
+        int rc = apply_entry(h, group, entry, ret_stamp_ms, error);
+
+        if (rc != 0) return rc;
+        if (entry->type != ADAPTER_CONFIG) drop_payload(entry);
+        past->applied = entry->index;
+        past->applied_term = entry->term;
+        h->r->groups[group].n_entries++;
+        METRIC_ADD(h->r->entries_since_snapshot, 1);
+    }
+    return 0;
+}
+
+/* past_fold - what is applied is as good as in a snapshot: to the engine the log begins after it.
+ * On a standalone node that is needed, too: a command that stands in several groups is nothing to
+ * be sent to others. */
+static void past_fold(struct past *past)
+{
+    for (uint64_t i = 0; i < past->n && past->entries[i].index <= past->applied; i++) {
+        struct adapter_entry *entry = &past->entries[i];
+
+        if (entry->type != ADAPTER_CONFIG) continue;
+        mem_free(MEM_BUFFER, past->config);
+        past->config = (char *)(uintptr_t)entry->payload.at;
+        past->config_bytes = entry->payload.bytes;
+        past->config_index = entry->index;
+        entry->payload.at = NULL;
+    }
+    past->snapshot_index = past->applied;
+    past->snapshot_term = past->applied_term;
+    past_truncate(past, 0);
+}
+
+/* past_reset - index 0: the node left the group, whose log ended at term (member_forget()).  Is the
+ * snapshot that was loaded of before, or did the node come back, and it is of after that?  Of
+ * something newer than that log it is of after; else what follows tells: coming back begins with a
+ * snapshot that is installed, or with entry 1.
+ *
+ * Else a snapshot was to be installed.  If it was, the one that was loaded holds it (or something
+ * newer, be it of before: what is committed is the same); if not, the log goes on as if nothing had
+ * been. */
+static void past_reset(struct past *past, const struct log_frame *frame)
+{
+    if (frame->index > 0) {
+        if (frame->index > past->snapshot_index) return;
+        past_truncate(past, 0);
+        past->left = false;
+        past->gap = 0;
+    } else if (past->snapshot_index <= frame->term) {
+        past_fold(past);
+        past->left = true;
+        past->gap = 0;
+    }
+}
+
+/* history_leave - it did not come back, or with nothing. */
+static void history_leave(struct history *h, uint16_t group)
+{
+    struct past *past = &h->past[group];
+    uint64_t term = past->current_term, vote = past->vote;
+
+    if (!past->left) return;
+    group_clear(&h->r->groups[group]);
+    if (group == h->r->n_groups) metadata_load(h->r->cluster, slice_of("", 0), NULL);
+    past_free(past);
+    past->current_term = term;
+    past->vote = vote;
+}
+
+int history_frame(struct history *h, const struct log_frame *frame, bool last,
+                  uint64_t *ret_stamp_ms, struct error *error)
+{
+    struct past *past = &h->past[frame->group];
+    int rc = 0;
+
+    if (!h->in_bundle) h->bundle = frame->position;
+    h->in_bundle = !last;
+    h->single = frame->position < h->single_until;
+    switch (frame->kind) {
+    case LOG_ENTRY:
+        history_leave(h, frame->group);
+        rc = add_entry(h, frame, error);
+        if (rc != 0 || !h->single || past->n == 0) break;
+        rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error);
+        if (rc == 0) past_fold(past);
+        break;
+    case LOG_META:
+        if (frame->term >= past->current_term) {
+            past->current_term = frame->term;
+            past->vote = frame->index;
+        }
+        break;
+    case LOG_RESET: past_reset(past, frame); break;
+    case LOG_COMMIT: rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error); break;
+    default: break;
+    }
+    return rc;
+}
+
+/* ---- starting -------------------------------------------------------------------------------- */
+
+static struct adapter_boot boot_of(struct past *past)
+{
+    uint64_t last_term = past->n > 0 ? past->entries[past->n - 1].term : past->snapshot_term;
+
+    if (past->current_term < last_term) past->current_term = last_term;
+    return (struct adapter_boot){.current_term = past->current_term,
+                                 .vote = past->vote,
+                                 .snapshot_index = past->snapshot_index,
+                                 .snapshot_term = past->snapshot_term,
+                                 .config = slice_of(past->config, past->config_bytes),
+                                 .config_index = past->config_index,
+                                 .n_entries = past->n,
+                                 .entries = past->entries};
+}
+
+static int start_member(struct history *h, uint32_t i, struct error *error)
+{
+    struct past *past = &h->past[i];
+    struct adapter_config config;
+    struct member_boot boot = {.boot = boot_of(past),
+                               .applied = past->applied,
+                               .applied_term = past->applied_term,
+                               .positions = past->positions,
+                               .bundles = past->bundles};
+    int rc = adapter_boot_config(&boot.boot, &config, error);
+
+    /* Without it, the only voter of a group leads again in the term of before the crash, and what
+     * it writes has the numbers of what a standby may already have. */
+    if (rc == 0 && adapter_is_sole_voter(&config, h->r->self)) {
+        struct log_frame meta = {.kind = LOG_META, .group = (uint16_t)i};
+
+        meta.term = ++boot.boot.current_term;
+        meta.index = boot.boot.vote = h->r->self;
+        rc = replica_write_durably(h->r, &meta, 1, error);
+    }
+    if (rc == 0) rc = member_open(&h->r->groups[i], &boot, error);
+    past_free(past);
+    return rc;
+}
+
+/* ---- going on alone: force_new_cluster.c ----------------------------------------------------- */
+
+/* is_restored - a backup of another node, and no group knows this one. */
+static int is_restored(struct history *h, bool *ret, struct error *error)
+{
+    struct adapter_config config;
+
+    *ret = h->foreign && h->r->cluster->folder->state == FOLDER_NOTHING;
+    for (uint32_t i = 0; *ret && i <= h->r->n_groups; i++) {
+        struct adapter_boot boot = boot_of(&h->past[i]);
+        int rc = adapter_boot_config(&boot, &config, error);
+
+        if (rc != 0) return rc;
+        for (uint32_t k = 0; k < config.n; k++) *ret &= config.members[k].id != h->r->self;
+    }
+    return 0;
+}
+
+/* log_detached - group i's frames of the bundle; how many. */
+static size_t log_detached(struct history *h, uint32_t i, struct log_frame *frames)
+{
+    struct replica *r = h->r;
+    struct past *past = &h->past[i];
+    uint64_t last = past->snapshot_index + past->n;
+
+    boot_of(past); /* the term is that of the last entry at least */
+    past->current_term++;
+    past->vote = r->self;
+    frames[0] = (struct log_frame){
+        .kind = LOG_META, .group = (uint16_t)i, .index = past->vote, .term = past->current_term};
+    frames[1] = (struct log_frame){.kind = LOG_ENTRY,
+                                   .type = ADAPTER_CONFIG,
+                                   .group = (uint16_t)i,
+                                   .index = last + 1,
+                                   .term = past->current_term,
+                                   .payload = slice_of(r->config_payload, r->config_bytes)};
+    return 2;
+}
+
+/* say_removed - to the registry, whose group has just been told: the others are no members. */
+static int say_removed(struct history *h, struct log_frame *frames, size_t *n, char *command,
+                       struct error *error)
+{
+    int bytes = force_command(h->r->cluster, command, error);
+
+    if (bytes < 0) return bytes;
+    frames[*n] = frames[*n - 1];
+    frames[*n].type = ADAPTER_COMMAND;
+    frames[*n].index++;
+    frames[(*n)++].payload = slice_of(command, (size_t)bytes);
+    return 0;
+}
+
+/* commit_forced - a sole voter has committed what it has. */
+static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
+{
+    int rc = 0;
+
+    h->single = false;
+    for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++)
+        if (force_is_sole_voter(h->r->cluster, i))
+            rc = history_commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
+    return rc;
+}
+
+static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
+{
+    struct replica *r = h->r;
+    char command[MEMBERS_COMMAND_BYTES];
+    struct log_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->n_groups + 3) * sizeof *frames);
+    int rc = frames != NULL ? commit_forced(h, ret_stamp_ms, error)
+                            : error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
+    size_t n = 0;
+
+    for (uint32_t i = 0; rc == 0 && i <= r->n_groups; i++)
+        if (force_is_sole_voter(r->cluster, i)) n += log_detached(h, i, frames + n);
+    if (rc == 0 && force_is_new_cluster(r->cluster))
+        rc = say_removed(h, frames, &n, command, error);
+    if (rc == 0 && n > 0) {
+        rc = replica_write_durably(r, frames, n, error);
+        h->bundle = frames[0].position; /* what has been written counts as if it had been read */
+        for (size_t i = 0; rc == 0 && i < n; i++)
+            if (frames[i].kind == LOG_ENTRY) rc = add_entry(h, &frames[i], error);
+        if (rc == 0) rc = commit_forced(h, ret_stamp_ms, error);
+        if (rc == 0) rc = force_done(r->cluster, error);
+    }
+    mem_free(MEM_OTHER, frames);
+    return rc;
+}
+
+int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
+{
+    bool restored;
+    int rc;
+
+    for (uint32_t i = 0; i <= h->r->n_groups; i++) {
+        history_leave(h, (uint16_t)i);
+        if (h->past[i].gap > 0)
+            return error_set(error, LOOM_E_CORRUPT,
+                             "group %u: entry %" PRIu64 " follows entry %" PRIu64
+                             ": some are missing",
+                             i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
+    }
+    h->r->cluster->recovered = log_position(h->r->log);
+    rc = is_restored(h, &restored, error);
+    if (rc == 0 && restored) rc = force_new_cluster(h->r->cluster, error);
+    if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);
+    for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++) {
+        stall_lock(&h->r->groups[i].lock);
+        rc = start_member(h, i, error);
+        pthread_mutex_unlock(&h->r->groups[i].lock);
+    }
+    return rc;
+}

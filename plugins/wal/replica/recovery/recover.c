@@ -1,0 +1,473 @@
+/* recover.c - what a restart brings back: the newest good snapshot, then the log after it.
+ *
+ * A node that is its own only voter has committed everything its log holds, so entries are applied
+ * as they are read.  Its term is raised, and made durable, before it leads again: after a crash two
+ * different entries must never have the same index and term.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/group/metadata.h"
+#include "plugins/wal/replica/recovery/history.h"
+#include "plugins/wal/replica/recovery/remains.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
+
+#define LOAD_THREADS_MAX 8
+
+/* What is known of a group while its log is read. */
+struct past {
+    uint64_t index, term; /* of the newest entry applied, or of the snapshot */
+    uint64_t current_term;
+    uint64_t skip; /* entries up to here are in the snapshot */
+    bool config;   /* has its first configuration */
+};
+
+struct recovery {
+    struct replica *r;
+    struct past past[CLUSTER_GROUPS_MAX];
+    struct history *history; /* on a node of a cluster, instead of past */
+    struct applier *applier;
+    uint64_t position; /* to read the log from */
+    uint64_t stamp_ms, sequence;
+    uint64_t used;      /* sequence of the snapshot that was loaded; 0: none */
+    struct error unfit; /* what is wrong with the first one that was passed over */
+    uint64_t started_ns;
+};
+
+static void set_progress(struct replica *r, enum replica_phase phase, uint64_t done, uint64_t all)
+{
+    pthread_mutex_lock(&r->status_lock);
+    r->status.done_bytes = done;
+    r->status.all_bytes = all;
+    if (all > 0 && phase == REPLICA_REPLAYING && r->status.snapshot_last_bytes == 0)
+        r->status.percent = (uint32_t)(done * 100 / all);
+    else if (all > 0) /* the first half is the snapshot's, the second the log's */
+        r->status.percent = (uint32_t)(done * 50 / all) + (phase == REPLICA_REPLAYING ? 50 : 0);
+    pthread_mutex_unlock(&r->status_lock);
+}
+
+static int check_cancelled(struct replica *r, struct error *error)
+{
+    if (!METRIC_READ(r->cancelled)) return 0;
+    return error_set(error, LOOM_E_CANCELLED, "recovery was given up: the node is to stop");
+}
+
+/* ---- the snapshot ---------------------------------------------------------------------------- */
+
+struct load {
+    struct recovery *recovery;
+    const struct snapshot_found *found;
+    uint32_t next;      /* atomic: group to load next */
+    uint64_t bytes;     /* atomic: of records loaded */
+    int rc;             /* atomic: the first failure */
+    struct error error; /* written by the thread that set rc */
+};
+
+static int load_section(void *arg, struct slice piece, struct error *error)
+{
+    return group_load_section(arg, piece, error);
+}
+
+static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+                      struct error *error)
+{
+    struct load *load = arg;
+    struct replica *r = load->recovery->r;
+    int rc = check_cancelled(r, error);
+
+    if (rc == 0 && group == r->n_groups)
+        return r->cluster != NULL ? metadata_load(r->cluster, records, error) : 0;
+    if (rc == 0) rc = checkpoint_load(r->store, records, n, load_section, &r->groups[group], error);
+    if (rc == 0)
+        set_progress(r, REPLICA_LOADING,
+                     __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),
+                     load->found->totals.raw_bytes);
+    return rc;
+}
+
+static void *load_groups(void *arg)
+{
+    struct load *load = arg;
+    struct replica *r = load->recovery->r;
+    struct error error = {0};
+
+    for (;;) {
+        uint32_t i = __atomic_fetch_add(&load->next, 1, __ATOMIC_RELAXED);
+        int rc;
+
+        if (i >= load->found->cut.n_groups || __atomic_load_n(&load->rc, __ATOMIC_ACQUIRE) != 0)
+            return NULL;
+        rc = snapshot_load(r->disk, r->dir, load->found, load->found->cut.groups[i].group,
+                           load_block, load, &error);
+        if (rc != 0 && __atomic_compare_exchange_n(&load->rc, &(int){0}, rc, false,
+                                                   __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
+            load->error = error;
+    }
+}
+
+static int load_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                         struct error *error)
+{
+    struct load load = {.recovery = recovery, .found = found};
+    pthread_t threads[LOAD_THREADS_MAX];
+    long n_cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    uint32_t n = 0, want = n_cpus < 1                  ? 1
+                           : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
+                                                       : (uint32_t)n_cpus;
+
+    if (recovery->r->settings.inline_snapshots) want = 1; /* a simulation has one thread */
+    while (n + 1 < want && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
+    load_groups(&load);
+    for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
+    if (load.rc != 0 && error != NULL) *error = load.error;
+    return load.rc;
+}
+
+/* is_foreign - the folder was restored from a backup, and nothing newer has been taken since. */
+static bool is_foreign(const struct replica *r, const struct snapshot_found *found)
+{
+    return memcmp(found->cut.node_uuid, r->uuid, sizeof r->uuid) != 0;
+}
+
+static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                          struct error *error)
+{
+    struct replica *r = recovery->r;
+    int rc = 0;
+
+    for (uint32_t i = 0; i < found->cut.n_groups; i++) {
+        const struct snapshot_group *g = &found->cut.groups[i];
+        struct past *past = &recovery->past[g->group];
+
+        *past = (struct past){.index = g->index,
+                              .term = g->term,
+                              .current_term = g->current_term,
+                              .skip = g->index,
+                              .config = g->index > 0};
+        if (rc == 0 && recovery->history != NULL && g->index > 0)
+            rc = history_begin(recovery->history, g, is_foreign(r, found), error);
+    }
+    recovery->position = found->cut.position;
+    recovery->stamp_ms = found->cut.stamp_ms;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.snapshot_last_ms = found->taken_ms;
+    r->status.snapshot_last_bytes = found->totals.disk_bytes;
+    r->status.snapshot_last_records = found->totals.n_records;
+    r->status.snapshot_last_ok = true;
+    pthread_mutex_unlock(&r->status_lock);
+    return rc;
+}
+
+static int check_groups(const struct replica *r, const struct snapshot_found *found,
+                        struct error *error)
+{
+    uint32_t n = found->cut.n_groups;
+    /* A standalone node may begin with the backup of a cluster's member, not with its folder. */
+    bool metadata = (r->cluster != NULL || is_foreign(r, found)) && n == r->n_groups + 1;
+
+    /* They ascend: when the last one is in its place, all are. */
+    if ((n == r->n_groups || metadata) && found->cut.groups[n - 1].group == n - 1) return 0;
+    return error_set(error, LOOM_E_CORRUPT, "%s/%s: of %u groups, this folder has %u", r->dir,
+                     found->name, n, r->n_groups);
+}
+
+/* try_snapshot - 0: loaded, or passed over. */
+static int try_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                        struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct error why = {0};
+    int rc = check_groups(r, found, &why);
+
+    if (rc == 0) rc = load_snapshot(recovery, found, &why);
+    if (rc == 0) {
+        rc = adopt_snapshot(recovery, found, error);
+        if (rc != 0) return rc;
+        recovery->used = found->cut.sequence;
+        LOG_INFO("replica", "loaded %s: %" PRIu64 " entries, %" PRIu64 " bytes", found->name,
+                 found->totals.n_records, found->totals.raw_bytes);
+        return 0;
+    }
+    if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
+    remains_pass_over(&recovery->unfit, why.text);
+    for (uint32_t i = 0; i < r->n_groups; i++) group_clear(&r->groups[i]);
+    return 0;
+}
+
+/* newest_snapshot - the newest snapshot that loads whole.  None at all is fine where the log is all
+ * there ever was. */
+static int newest_snapshot(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    size_t n = 0;
+    int rc = snapshot_list(r->disk, r->dir, found, &n, remains_pass_over, &recovery->unfit, error);
+
+    for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
+        if (found[i].cut.sequence > recovery->sequence) recovery->sequence = found[i].cut.sequence;
+        rc = try_snapshot(recovery, &found[i], error);
+    }
+    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    if (rc == 0 && recovery->used == 0)
+        rc = remains_check(r->disk, r->dir, &recovery->unfit, error);
+    return rc;
+}
+
+/* ---- the log --------------------------------------------------------------------------------- */
+
+static int replay_entry(struct recovery *recovery, const struct log_frame *frame,
+                        struct error *error)
+{
+    struct past *past = &recovery->past[frame->group];
+    uint64_t n = 0, stamp_ms = 0;
+    int rc = 0;
+
+    if (frame->index <= past->skip) return 0;
+    if (frame->index > past->index + 1)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "group %u: entry %" PRIu64 " follows entry %" PRIu64 ": some are missing",
+                         frame->group, frame->index, past->index);
+    if (frame->index <= past->index)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "group %u: entry %" PRIu64 " comes twice: this folder was written by a "
+                         "node of a cluster",
+                         frame->group, frame->index);
+    applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
+    if (frame->type == ADAPTER_COMMAND)
+        rc = applier_run(recovery->applier, frame->payload, &stamp_ms, &n, error);
+    /* Groups have clocks of their own: the last entry is not always the latest. */
+    if (stamp_ms > recovery->stamp_ms) recovery->stamp_ms = stamp_ms;
+    if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, frame->group, frame->index);
+    if (frame->type == ADAPTER_CONFIG) past->config = true;
+    past->index = frame->index;
+    past->term = frame->term;
+    recovery->r->groups[frame->group].n_entries++;
+    METRIC_ADD(recovery->r->entries_since_snapshot, 1);
+    METRIC_ADD(recovery->r->replayed, n);
+    return 0;
+}
+
+static int replay_frame(void *arg, const struct log_frame *frame, uint64_t position, bool last,
+                        struct error *error)
+{
+    struct recovery *recovery = arg;
+    struct past *past = &recovery->past[frame->group];
+
+    (void)position;
+    if (frame->group >= recovery->r->n_groups + (recovery->history != NULL))
+        return error_set(error, LOOM_E_CORRUPT, "a frame of group %u, this folder has %u",
+                         frame->group, recovery->r->n_groups);
+    if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
+    if (recovery->history != NULL)
+        return history_frame(recovery->history, frame, last, &recovery->stamp_ms, error);
+    switch (frame->kind) {
+    case LOG_ENTRY: return replay_entry(recovery, frame, error);
+    case LOG_META: past->current_term = frame->term; return 0;
+    case LOG_COMMIT: return 0;
+    default:
+        return error_set(error, LOOM_E_CORRUPT,
+                         "a frame of kind %u, which a single node does not "
+                         "write",
+                         frame->kind);
+    }
+}
+
+static void on_replayed(void *arg, uint64_t done, uint64_t all)
+{
+    set_progress(((struct recovery *)arg)->r, REPLICA_REPLAYING, done, all);
+}
+
+static void on_durable(void *arg, uint64_t position)
+{
+    struct replica *r = arg;
+    uint32_t n = __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE);
+
+    (void)position;
+    for (uint32_t i = 0; i < n; i++) submit_queue_wake(r->queues[i]);
+}
+
+static void on_fatal(void *arg, const struct error *error) { replica_broken(arg, error); }
+
+static void on_space(void *arg, bool accepts, const struct error *why)
+{
+    struct replica *r = arg;
+
+    pthread_mutex_lock(&r->status_lock);
+    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+             accepts || why == NULL ? "" : why->text);
+    pthread_mutex_unlock(&r->status_lock);
+    __atomic_store_n(&r->space_news, 1, __ATOMIC_RELEASE);
+    if (accepts) on_durable(arg, 0); /* answers may have been kept back */
+    if (accepts) LOG_INFO("replica", "there is room on the disk again: changes are accepted");
+    else LOG_ERROR("replica", "changes are refused: %s", why != NULL ? why->text : "no room");
+}
+
+static int open_log(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    const struct replica_settings *s = &r->settings;
+    struct log_settings settings = {.disk = r->disk,
+                                    .dir = r->dir,
+                                    .inline_only = s->inline_log,
+                                    .segment_bytes = s->segment_bytes,
+                                    .reserve_bytes = s->reserve_bytes,
+                                    .retain_ms = s->retain_ms,
+                                    .retain_bytes = s->retain_bytes,
+                                    .durable = on_durable,
+                                    .fatal = on_fatal,
+                                    .space = on_space,
+                                    .arg = r};
+    const struct log_recovery from = {
+        .from = recovery->position, .each = replay_frame, .progress = on_replayed, .arg = recovery};
+    struct log_report report = {0};
+
+    memcpy(settings.node_uuid, r->uuid, sizeof settings.node_uuid);
+    pthread_mutex_lock(&r->status_lock);
+    settings.sync = s->sync;
+    settings.interval_ms = s->interval_ms;
+    pthread_mutex_unlock(&r->status_lock);
+    int rc = log_open(&settings, &from, &r->log, &report, error);
+
+    if (rc != 0) return rc;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.torn_bytes = report.torn_bytes;
+    r->status.quarantined = report.n_quarantined;
+    pthread_mutex_unlock(&r->status_lock);
+    if (report.covered.code != 0) LOG_WARN("replica", "%s", report.covered.text);
+    if (report.note[0] != '\0') LOG_WARN("replica", "%s", report.note);
+    return 0;
+}
+
+/* ---- the groups ------------------------------------------------------------------------------ */
+
+static int encode_config(struct replica *r, struct error *error)
+{
+    struct adapter_config config = {.n = 1, .members = {{.id = r->self, .role = ADAPTER_VOTER}}};
+
+    snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", r->node_id);
+    r->config_bytes = adapter_config_encode(&config, r->config_payload, sizeof r->config_payload);
+    if (r->config_bytes == 0)
+        return error_set(error, LOOM_E_CONFIG, "node.id is too long: the limit is %u bytes",
+                         ADAPTER_ADDRESS_BYTES - 1);
+    return 0;
+}
+
+/* start_groups - of a standalone node, in one bundle: the first configuration where there is none
+ * yet, the next term, and its first entry. */
+static int start_groups(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct log_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->n_groups * sizeof *frames);
+    size_t n = 0;
+
+    if (frames == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
+    for (uint16_t i = 0; i < r->n_groups; i++) {
+        struct past *past = &recovery->past[i];
+        struct group *group = &r->groups[i];
+        struct log_frame entry = {.kind = LOG_ENTRY, .group = i};
+
+        if (!past->config) {
+            frames[n] = entry;
+            frames[n].type = ADAPTER_CONFIG;
+            frames[n].index = frames[n].term = past->index = past->term = 1;
+            frames[n++].payload = slice_of(r->config_payload, r->config_bytes);
+        }
+        entry.type = ADAPTER_BARRIER;
+        entry.term = 1 + (past->current_term > past->term ? past->current_term : past->term);
+        entry.index = past->index + 1;
+        frames[n++] =
+            (struct log_frame){.kind = LOG_META, .group = i, .index = r->self, .term = entry.term};
+        frames[n++] = entry;
+        group->applied = group->commit = group->last_index = entry.index;
+        group->applied_term = entry.term;
+        group->stamp_ms = recovery->stamp_ms;
+        replies_clear(&group->replies); /* of a cluster's backup: its nodes will not ask */
+    }
+    int rc = replica_write_durably(r, frames, n, error);
+
+    mem_free(MEM_OTHER, frames);
+    return rc;
+}
+
+/* ---- all of it ------------------------------------------------------------------------------- */
+
+/* set_aside - what was passed over must not count as one of the snapshots that are kept: the good
+ * one would be deleted in its favour. */
+static void set_aside(struct recovery *recovery)
+{
+    struct replica *r = recovery->r;
+    struct error error = {0};
+    uint32_t n = 0;
+
+    if (recovery->unfit.text[0] == '\0') return;
+    if (remains_set_aside(r->disk, r->dir, recovery->used, &n, &recovery->sequence, &error) != 0)
+        LOG_WARN("replica", "a damaged snapshot stays in %s, move its files away: %s", r->dir,
+                 error.text);
+    if (n == 0) return;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.quarantined += n;
+    pthread_mutex_unlock(&r->status_lock);
+    LOG_WARN("replica", "%u files of snapshots that were passed over are in %s/quarantine", n,
+             r->dir);
+}
+
+static void recovery_finished(struct recovery *recovery)
+{
+    struct replica *r = recovery->r;
+    uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
+
+    METRIC_SET(r->newest_stamp_ms, recovery->stamp_ms);
+    r->sequence = recovery->sequence;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.recovery_ms = took_ms;
+    r->status.percent = 100;
+    pthread_mutex_unlock(&r->status_lock);
+    LOG_INFO("replica", "recovered in %" PRIu64 " ms: %" PRIu64 " commands of the log applied",
+             took_ms, r->replayed);
+}
+
+int replica_recover(struct replica *r, struct error *error)
+{
+    struct recovery *recovery = mem_zalloc(MEM_OTHER, sizeof *recovery);
+    int rc;
+
+    if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to recover");
+    recovery->r = r;
+    recovery->started_ns = clock_monotonic_ns();
+    recovery->applier = applier_open(r->store, error);
+    rc = recovery->applier == NULL ? LOOM_E_NOMEM : encode_config(r, error);
+    if (rc == 0 && r->cluster != NULL) {
+        recovery->history = history_open(r, recovery->applier, error);
+        if (recovery->history == NULL) rc = LOOM_E_NOMEM;
+    }
+    if (rc == 0) {
+        replica_set_phase(r, REPLICA_LOADING);
+        rc = newest_snapshot(recovery, error);
+    }
+    if (rc == 0) { /* files without a manifest have been looked at: they may say that one is lost */
+        snapshot_sweep(r->disk, r->dir);
+        replica_set_phase(r, REPLICA_REPLAYING);
+        rc = open_log(recovery, error);
+    }
+    if (rc == 0)
+        rc = recovery->history != NULL
+                 ? history_start(recovery->history, &recovery->stamp_ms, error)
+                 : start_groups(recovery, error);
+    if (rc == 0) set_aside(recovery); /* all their data are here: not sooner */
+    if (rc == 0) rc = snapshotter_open(r, error);
+    if (rc == 0) recovery_finished(recovery);
+    history_close(recovery->history);
+    applier_close(recovery->applier);
+    mem_free(MEM_OTHER, recovery);
+    pthread_mutex_lock(&r->status_lock); /* it may have been changed while the log was being read */
+    if (rc == 0) log_set_sync(r->log, r->settings.sync, r->settings.interval_ms);
+    replica_set_phase(r, rc == 0 ? REPLICA_READY : REPLICA_FAILED);
+    pthread_mutex_unlock(&r->status_lock);
+    return rc;
+}

@@ -1,0 +1,238 @@
+/* replica.c - putting the room together and taking it apart; see replica.h. */
+#include "plugins/wal/replica/replica.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/recovery/identity.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+static int open_groups(struct replica *r, struct error *error)
+{
+    uint32_t n_partitions = store_n_partitions(r->store), each = n_partitions / r->n_groups;
+
+    /* And one for the metadata of a cluster, without data. */
+    r->groups = mem_zalloc(MEM_OTHER, (r->n_groups + 1) * sizeof *r->groups);
+    if (r->groups == NULL)
+        return error_set(error, LOOM_E_NOMEM, "no memory for %u groups", r->n_groups);
+    r->partitions_per_group_shift = (uint32_t)__builtin_ctz(each);
+    for (uint32_t i = 0; i <= r->n_groups; i++) {
+        struct group *group = &r->groups[i];
+
+        pthread_mutex_init(&group->lock, NULL);
+        group->replica = r;
+        group->index = (uint16_t)i;
+        group->first_partition = i < r->n_groups ? i * each : 0;
+        group->n_partitions = i < r->n_groups ? each : 0;
+        group->tail = &group->head;
+    }
+    for (uint32_t i = 0; i < n_partitions; i++)
+        store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        store_partition(r->store, i * each)->catalog = &r->groups[i].catalog;
+    return 0;
+}
+
+static int lock_folder(struct replica *r, struct error *error)
+{
+    int pid = 0, rc = r->disk->ops->make_dir(r->disk, r->dir);
+
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO,
+                         "persistence.dir %s cannot be made: %s; make it, or name another", r->dir,
+                         strerror(-rc));
+    rc = disk_lock(r->dir, &pid);
+    if (rc == -EWOULDBLOCK)
+        return error_set(error, LOOM_E_BUSY,
+                         "persistence.dir %s is in use by process %d: one node, one folder; stop "
+                         "the other one, or give this one a folder of its own",
+                         r->dir, pid);
+    if (rc < 0)
+        return error_set(error, LOOM_E_IO,
+                         "persistence.dir %s cannot be locked: %s; this process must be able to "
+                         "write there",
+                         r->dir, strerror(-rc));
+    r->lock_fd = rc;
+    return 0;
+}
+
+int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
+                 struct error *error)
+{
+    struct replica *r = mem_zalloc(MEM_OTHER, sizeof *r);
+    uint32_t n_partitions = store_n_partitions(store);
+    int rc;
+
+    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the log");
+    r->settings = *settings;
+    r->lock_fd = -1;
+    r->store = store;
+    r->sequencer = &sequencer_standalone; /* until cluster_open() */
+    r->epochs = *epochs_newest();
+    r->disk = settings->disk != NULL ? settings->disk : disk_real();
+    r->dir = mem_strdup(MEM_OTHER, settings->dir);
+    r->node_id = mem_strdup(MEM_OTHER, settings->node_id);
+    r->n_groups = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
+    r->sync = settings->sync;
+    r->snapshot_entries = settings->snapshot_entries;
+    pthread_mutex_init(&r->status_lock, NULL);
+    rc = r->dir != NULL && r->node_id != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory");
+    if (rc == 0) rc = lock_folder(r, error);
+    if (rc == 0) rc = identity_open(r, error);
+    if (rc == 0) rc = open_groups(r, error);
+    if (rc != 0) {
+        replica_close(r);
+        return rc;
+    }
+    store_set_logged(store);
+    checkpoint_set_bound(store, settings->snapshot_memory_bytes);
+    *ret = r;
+    return 0;
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+void replica_status(const struct replica *r, struct replica_status *ret)
+{
+    pthread_mutex_t *lock = (pthread_mutex_t *)(uintptr_t)&r->status_lock;
+
+    pthread_mutex_lock(lock);
+    *ret = r->status;
+    if (ret->snapshot_running) ret->snapshot_running_ms = clock_boot_ms() - r->snapshot_began_ms;
+    pthread_mutex_unlock(lock);
+    ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
+    ret->n_groups = r->n_groups;
+    ret->applied = METRIC_READ(r->applied);
+    ret->replayed_entries = METRIC_READ(r->replayed);
+    ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
+    ret->accepts_writes = true;
+    if (ret->phase != REPLICA_READY) return;
+    ret->in_flight_bytes = log_position(r->log) - log_durable_position(r->log);
+    ret->accepts_writes = log_accepts(r->log);
+}
+
+void replica_group_status(const struct replica *r, uint32_t group, struct replica_group_status *ret)
+{
+    struct group *g = &r->groups[group];
+
+    memset(ret, 0, sizeof *ret);
+    if (!replica_ready(r)) return;
+    pthread_mutex_lock(&g->lock);
+    ret->term = g->adapter != NULL ? adapter_term(g->adapter) : g->applied_term;
+    ret->commit = g->commit;
+    ret->applied = g->applied;
+    ret->last = g->last_index;
+    pthread_mutex_unlock(&g->lock);
+}
+
+const struct log_stats *replica_log_stats(const struct replica *r)
+{
+    return replica_ready(r) ? log_stats(r->log) : NULL;
+}
+
+uint64_t replica_newest_stamp_ms(const struct replica *r)
+{
+    return METRIC_READ(r->newest_stamp_ms);
+}
+
+void replica_cancel(struct replica *r) { __atomic_store_n(&r->cancelled, 1, __ATOMIC_RELEASE); }
+
+void replica_set_sync(struct replica *r, enum log_sync sync, uint32_t interval_ms)
+{
+    pthread_mutex_lock(&r->status_lock);
+    METRIC_SET(r->sync, sync);
+    r->settings.sync = sync;
+    r->settings.interval_ms = interval_ms;
+    if (replica_ready(r)) log_set_sync(r->log, sync, interval_ms);
+    pthread_mutex_unlock(&r->status_lock);
+}
+
+void replica_set_snapshot_entries(struct replica *r, uint64_t entries)
+{
+    METRIC_SET(r->snapshot_entries, entries);
+}
+
+/* ---- stopping -------------------------------------------------------------------------------- */
+
+int replica_flush(struct replica *r, uint64_t timeout_ms, struct error *error)
+{
+    int rc;
+
+    if (!replica_ready(r)) return 0;
+    rc = log_flush(r->log, timeout_ms);
+    if (rc == 0) return 0;
+    return error_set(error, rc, "the log in %s could not be flushed: %s", r->dir, error_name(rc));
+}
+
+void replica_stop(struct replica *r)
+{
+    __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);
+    snapshotter_close(r);
+}
+
+static void free_queue(struct group *group)
+{
+    for (struct entry *entry = group->head, *next; entry != NULL; entry = next) {
+        next = entry->next;
+        request_free_all(entry->requests);
+        if (entry->multi_group != NULL && --entry->multi_group->n_left == 0) {
+            if (!entry->multi_group->done) request_free(entry->multi_group->request);
+            mem_free(MEM_CONN, entry->multi_group);
+        }
+        entry_free(entry);
+    }
+    group->head = NULL;
+}
+
+void replica_halt(struct replica *r)
+{
+    if (METRIC_READ(r->phase) == REPLICA_LOADING || METRIC_READ(r->phase) == REPLICA_REPLAYING)
+        return; /* it is the recovery's; submit queues have nothing under way */
+    snapshotter_close(r);
+    replica_set_phase(r, REPLICA_CLOSED);
+    log_close(r->log);
+    r->log = NULL;
+}
+
+void replica_close(struct replica *r)
+{
+    if (r == NULL) return;
+    replica_halt(r);
+    snapshotter_free(r);
+    for (uint32_t i = 0; r->groups != NULL && i <= r->n_groups; i++) {
+        free_queue(&r->groups[i]);
+        adapter_close(r->groups[i].adapter);
+        record_free(&r->groups[i].buffer);
+        group_clear_sections(&r->groups[i]);
+        pthread_mutex_destroy(&r->groups[i].lock);
+    }
+    for (uint32_t i = 0; i < r->n_queues; i++) submit_queue_free(r->queues[i]);
+    for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++) {
+        store_partition(r->store, i)->versions = NULL;
+        store_partition(r->store, i)->catalog = NULL;
+    }
+    mem_free(MEM_OTHER, r->groups);
+    if (r->lock_fd >= 0) disk_unlock(r->lock_fd);
+    pthread_mutex_destroy(&r->status_lock);
+    mem_free(MEM_OTHER, r->dir);
+    mem_free(MEM_OTHER, r->node_id);
+    mem_free(MEM_OTHER, r);
+}
+
+uint64_t replica_sync_soon(struct replica *r)
+{
+    uint64_t position = log_position(r->log);
+
+    log_sync_soon(r->log);
+    return position + 1;
+}
+
+bool replica_is_synced(const struct replica *r, uint64_t position)
+{
+    return log_durable_position(r->log) + 1 >= position;
+}

@@ -1,0 +1,256 @@
+/* replicated.c - the sequencer of a cluster's node: a command goes to the leader of its group
+ * (stream/route.h), and Raft decides the order (group/member.h). */
+#include <stdio.h>
+
+#include "core/command/transaction.h"
+#include "core/command/transaction_log.h"
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/snapshot/trailing.h"
+#include "plugins/wal/replica/stream/batch.h"
+#include "plugins/wal/replica/stream/route.h"
+#include "plugins/wal/replica/stream/scatter.h"
+#include "plugins/wal/replica/stream/upload.h"
+
+#define READS_IN_NO_BATCH 2u /* session->reads_batch; a batch's is odd */
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static bool replicated_leads(const struct group *group)
+{
+    return __atomic_load_n(&group->member, __ATOMIC_ACQUIRE) != NULL && member_leads(group);
+}
+
+static bool replicated_applies(const struct group *group)
+{
+    const struct member *m = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE);
+
+    return m != NULL && METRIC_READ(m->voters.belongs) && !check_is_quarantined(group);
+}
+
+static int replicated_append(struct group *group, struct entry *entry)
+{
+    return member_submit(group, slice_of(group->buffer.at, group->buffer.bytes), entry);
+}
+
+/* They are left where every change was refused. */
+static void replicated_append_reads(struct submit_queue *queue, struct group *group,
+                                    struct entry *entry)
+{
+    reads_add(queue, group, entry->requests, true);
+    entry_free(entry);
+}
+
+static void replicated_advance(struct submit_queue *queue, struct group *group,
+                               struct group_set *more)
+{
+    (void)more;
+    member_advance(queue, group);
+}
+
+/* ---- here, there, or not at all -------------------------------------------------------------- */
+
+static bool redirect_client(struct submit_queue *queue, const struct call *call,
+                            struct group *group, char *why, size_t room)
+{
+    struct cluster *c = queue->replica->cluster;
+    bool wants = c->settings.redirect || call->session->cluster_client;
+    const struct peer *peer = wants ? peer_of_id(c, leader_of(c, group->index)) : NULL;
+    uint32_t few[1];
+
+    if (!peer_reachable(peer) || member_leads(group) ||
+        command_keys(call->command, call->argc, call->argv, few, 1) < 1)
+        return false;
+    struct slice key = call->argv[few[0]];
+
+    pthread_mutex_lock(&c->lock);
+    snprintf(why, room, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
+             peer->client_port);
+    pthread_mutex_unlock(&c->lock);
+    return true;
+}
+
+/* stale_read - a READONLY connection may read what this member has, if that is not too old. */
+static bool stale_read(const struct submit_queue *queue, const struct call *call,
+                       const struct group *group, uint64_t now_ms)
+{
+    const struct member *m = group->member;
+
+    return call->session->readonly && !call->session->tracks && METRIC_READ(m->voters.belongs) &&
+           !member_installing(m) && !check_is_quarantined(group) &&
+           METRIC_READ(m->staleness.fresh_ms) +
+                   queue->replica->cluster->settings.max_staleness_ms >=
+               now_ms;
+}
+
+enum route_look {
+    ROUTE_ON,      /* a request, on its way */
+    ROUTE_NOW,     /* read it here, now */
+    ROUTE_SCATTER, /* it is for several groups */
+    ROUTE_REFUSED  /* with what why says */
+};
+
+/* route_look - what becomes of a command for this group; NULL: for several.  exec: it is EXEC or
+ * WATCH, which belong to their connection and are never redirected. */
+static enum route_look route_look(struct submit_queue *queue, const struct call *call, bool exec,
+                                  struct group *group, char *why, size_t room)
+{
+    struct cluster *c = queue->replica->cluster;
+    /* A script needs a request, which confines it to its group. */
+    bool reads = !exec && (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ;
+    uint64_t now_ms = clock_boot_ms();
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) {
+        snprintf(why, room,
+                 "CLUSTERDOWN the cluster has not formed yet: this node waits for %u "
+                 "members that see each other",
+                 c->settings.expect);
+        return ROUTE_REFUSED;
+    }
+    if (cluster_is_removed(c)) {
+        snprintf(why, room, "CLUSTERDOWN %s", CLUSTER_REMOVED);
+        return ROUTE_REFUSED;
+    }
+    if (group == NULL) return ROUTE_SCATTER;
+    if (reads && call->session->waiting == SESSION_CLEAR &&
+        (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms))) {
+        if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
+        return ROUTE_NOW;
+    }
+    if (!exec && redirect_client(queue, call, group, why, room)) return ROUTE_REFUSED;
+    return ROUTE_ON;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+/* propose_request - a command or an EXEC of one group. */
+static enum execute_way propose_request(struct submit_queue *queue, struct call *call,
+                                        const struct store_key *key, uint32_t group,
+                                        struct request **ret)
+{
+    struct group_set groups;
+    struct request *request = call_is_exec(call) ? submit_queue_exec(queue, call, &groups)
+                                                 : submit_queue_request(queue, call, key, ret);
+
+    if (request == NULL) return EXECUTE_TAKEN;
+    *ret = request;
+    if (upload_begin(queue, call, request, group)) return EXECUTE_TAKEN;
+    submit_queue_count(queue, request);
+    submit_queue_add(queue, request, group, call->now_ms);
+    return EXECUTE_TAKEN;
+}
+
+/* propose_watch - refusal: why it cannot go into the log, or NULL. */
+static enum execute_way propose_watch(struct submit_queue *queue, struct call *call, uint32_t group,
+                                      const char *refusal, struct request **ret)
+{
+    struct cluster *c = queue->replica->cluster;
+    char why[400];
+
+    if (session_in_multi(call->session) ||
+        (bootstrap_state(c) == BOOTSTRAP_FORMED && !protocol_in_force(c, PROTOCOL_2)))
+        return EXECUTE_NOW;
+    if (refusal == NULL && METRIC_READ(call->executor->loading))
+        refusal = "LOADING LoomCache is loading the dataset in memory";
+    if (refusal == NULL &&
+        route_look(queue, call, true, cluster_group_at(c, group), why, sizeof why) == ROUTE_REFUSED)
+        refusal = why;
+    if (transaction_watch_ask(call)) {
+        if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
+        else propose_request(queue, call, NULL, group, ret);
+    }
+    if (*ret != NULL) (*ret)->concludes = true;
+    else transaction_watch_answer(call->session, VERSIONS_NEVER);
+    return EXECUTE_TAKEN;
+}
+
+/* is_in_force - if not, a member may still run a release that could not apply it.  What waits for
+ * a cluster to form waits for one of this release, but not for one with the same plugins. */
+static bool is_in_force(struct cluster *c, const struct command *command)
+{
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
+    return command_in_force(command, &c->replica->epochs) &&
+           (!(command->flags & COMMAND_PROTOCOL_2) || protocol_in_force(c, PROTOCOL_2));
+}
+
+static bool is_too_new(struct cluster *c, const struct call *call)
+{
+    if (rights_to_carry(call) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
+        !protocol_in_force(c, PROTOCOL_4))
+        return true;
+    if (dedup_is_command(call->command)) return !is_in_force(c, command_find(call->argv[2]));
+    if (!call_is_exec(call)) return !is_in_force(c, call->command);
+    for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
+        if (!is_in_force(c, q->command)) return true;
+    return false;
+}
+
+/* keeps_places - may blocking commands have tickets?  A node that is no member of the group would
+ * not know when it is its clients' turn. */
+static bool keeps_places(const struct submit_queue *queue, uint32_t group)
+{
+    struct replica *r = queue->replica;
+
+    return bootstrap_state(r->cluster) == BOOTSTRAP_FORMED &&
+           protocol_in_force(r->cluster, PROTOCOL_3) && replicated_applies(&r->groups[group]);
+}
+
+/* may_follow - a read that is repeated after a failover must not see a change that its client sent
+ * behind it.  In one batch with the change it is not repeated, but logged (route.c); if it has gone
+ * ahead, or cannot be logged, the change waits for its answer. */
+static bool may_follow(struct submit_queue *queue, const struct call *call, bool scattered)
+{
+    struct session *session = call->session;
+
+    if (session->waiting == SESSION_CLEAR) session->reads_batch = 0;
+    if ((call->command->flags & COMMAND_ROUTED) == COMMAND_READ) {
+        if (scattered || !apply_takes_read(call->command)) session->reads_batch = READS_IN_NO_BATCH;
+        else if (session->reads_batch == 0) session->reads_batch = queue->batch;
+        return true;
+    }
+    if (session->reads_batch == 0) return true;
+    if (session->reads_batch != queue->batch) return false;
+    queue->mixed = true;
+    if (queue->replica->n_groups == 1) session->reads_batch = 0; /* all of them are before it */
+    return true;
+}
+
+static enum execute_way replicated_propose(struct submit_queue *queue, struct call *call,
+                                           const struct store_key *key, struct request **ret)
+{
+    struct replica *r = queue->replica;
+    bool strict = call->session->cluster_client || r->cluster->settings.redirect;
+    enum scatter_where where = SCATTER_ONE;
+    const char *error = NULL;
+    uint32_t group = 0;
+    char why[400];
+
+    if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
+    else where = scatter_look(r, call, strict, &group, &error);
+    if (where == SCATTER_NOWHERE) return here_or_held(call);
+    if (call->command->flags & COMMAND_WATCHES)
+        return propose_watch(queue, call, group, error, ret);
+    if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
+    if (is_too_new(r->cluster, call)) return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
+    if (call->ticket != 0 && (where != SCATTER_ONE || !keeps_places(queue, group)))
+        call->ticket = 0;
+    enum route_look look =
+        route_look(queue, call, call_is_exec(call), where == SCATTER_ONE ? &r->groups[group] : NULL,
+                   why, sizeof why);
+
+    if (look == ROUTE_NOW) return EXECUTE_NOW;
+    if (look == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);
+    if (!may_follow(queue, call, look == ROUTE_SCATTER)) return EXECUTE_HOLD;
+    if (look == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
+    return propose_request(queue, call, key, group, ret);
+}
+
+const struct sequencer sequencer_replicated = {.propose = replicated_propose,
+                                               .submit = route,
+                                               .leads = replicated_leads,
+                                               .applies = replicated_applies,
+                                               .append = replicated_append,
+                                               .append_reads = replicated_append_reads,
+                                               .advance = replicated_advance,
+                                               .position = trailing_position,
+                                               .checkpointed = trailing_trim,
+                                               .log_needed = trailing_log_needed};

@@ -1,0 +1,165 @@
+/* standalone.c - the sequencer of a node of its own: an entry gets the next index, and is committed
+ * once it is durable, or at once where sync does not wait for the disk.
+ *
+ * Its log reads as that of a Raft group with one voter, so that the node can found a cluster.
+ * Reads that follow a write of their own connection are entries of index 0: they take their place
+ * in the queue and nothing else.
+ */
+#include "plugins/wal/replica/sequencer/standalone.h"
+
+#include "plugins/wal/replica/stream/batch.h"
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+/* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
+static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
+{
+    struct key_places keys;
+
+    memset(ret, 0, sizeof *ret);
+    if (call->command->flags & COMMAND_ALL_KEYS) {
+        for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(ret, i);
+        return true;
+    }
+    if (!command_key_places(call->command, call->argc, call->argv, &keys) || keys.n == 0)
+        return false;
+    for (uint32_t i = 0; i < keys.n; i++) {
+        struct slice name = call->argv[key_places_at(&keys, i)];
+
+        if (name.bytes > STORE_KEY_MAX) return false;
+        group_set_add(ret, group_of_slot(r, hash_slot(name.at, name.bytes))->index);
+    }
+    return true;
+}
+
+static enum execute_way standalone_propose(struct submit_queue *queue, struct call *call,
+                                           const struct store_key *key, struct request **ret)
+{
+    struct replica *r = queue->replica;
+    bool exec = call_is_exec(call), logged = exec || (call->command->flags & COMMAND_WRITE);
+    struct group_set groups = {{0}};
+    struct request *request;
+    char why[400];
+
+    if (call->command->flags & COMMAND_WATCHES) return EXECUTE_NOW;
+    if (key != NULL) group_set_add(&groups, group_of_partition(r, key->partition->index)->index);
+    else if (!exec && !groups_of(r, call, &groups)) return here_or_held(call);
+    if (!logged && group_set_count(&groups) != 1) return EXECUTE_HOLD;
+    const char *refusal = logged ? replica_refusal(r, why, sizeof why) : NULL;
+
+    if (refusal != NULL) return submit_queue_refuse(queue, call, refusal, ret);
+    request = exec ? submit_queue_exec(queue, call, &groups)
+                   : submit_queue_request(queue, call, key, ret);
+    if (request == NULL) return EXECUTE_TAKEN;
+    submit_queue_count(queue, *ret = request);
+    if (key != NULL || group_set_count(&groups) == 1) {
+        submit_queue_add(queue, request, group_set_next(&groups, 0), call->now_ms);
+        return EXECUTE_TAKEN;
+    }
+    for (uint32_t i = 0; i < r->n_groups; i++) /* what was gathered before comes before */
+        if (group_set_has(&groups, i)) submit_queue_flush(queue, i, call->now_ms);
+    multi_group_propose(queue, request, &groups, call->now_ms);
+    return EXECUTE_TAKEN;
+}
+
+static void standalone_submit(struct submit_queue *queue, struct group *group,
+                              struct request *requests, uint64_t now_ms)
+{
+    stall_lock(&group->lock);
+    group_propose(queue, group, requests, now_ms);
+    group_advance_and_unlock(queue, group);
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static int standalone_append(struct group *group, struct entry *entry)
+{
+    struct log *log = group->replica->log;
+    struct log_frame frame = standalone_frame(group);
+    uint64_t before = log_position(log), position = log_gather(log, &frame, 1);
+
+    if (position == 0) return LOOM_E_IO;
+    standalone_push(group, entry, before, position);
+    return 0;
+}
+
+static void standalone_append_reads(struct submit_queue *queue, struct group *group,
+                                    struct entry *entry)
+{
+    (void)queue;
+    group_push(group, entry);
+}
+
+static void standalone_advance(struct submit_queue *queue, struct group *group,
+                               struct group_set *more)
+{
+    uint64_t durable = log_durable_position(group->replica->log);
+
+    for (struct entry *entry; (entry = group->head) != NULL;) {
+        if (entry->index > group->commit) {
+            if (entry->position > durable) return;
+            group->commit = entry->index;
+        }
+        if (entry->multi_group == NULL) group_apply(queue, group, entry);
+        else if (!multi_group_apply(queue, entry, more)) return;
+        if (entry->index != 0) group_applied(group, entry->index);
+        group->head = entry->next;
+        entry_free(entry);
+    }
+    group->tail = &group->head;
+    __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
+}
+
+/* ---- checkpoints ----------------------------------------------------------------------------- */
+
+/* A command over several groups that has run counts as applied in all of them, also where its entry
+ * has not been taken off the queue yet. */
+static uint64_t standalone_position(struct group *group, struct snapshot_group *ret)
+{
+    const struct replica *r = group->replica;
+    const struct entry *e = group->head;
+
+    *ret = (struct snapshot_group){.group = group->index,
+                                   .index = group->applied,
+                                   .term = group->applied_term,
+                                   .config_index = 1,
+                                   .config = slice_of(r->config_payload, r->config_bytes),
+                                   .current_term = group->applied_term,
+                                   .vote = r->self};
+    for (; e != NULL && e->multi_group != NULL &&
+           __atomic_load_n(&e->multi_group->done, __ATOMIC_ACQUIRE);
+         e = e->next)
+        ret->index = e->index;
+    while (e != NULL && e->index == 0) e = e->next;
+    return e != NULL ? e->before : UINT64_MAX;
+}
+
+static int standalone_checkpointed(struct group *group, const struct snapshot_group *at,
+                                   struct error *error)
+{
+    (void)group, (void)at, (void)error;
+    return 0;
+}
+
+static uint64_t standalone_log_needed(const struct group *group)
+{
+    (void)group;
+    return UINT64_MAX;
+}
+
+static bool standalone_always(const struct group *group)
+{
+    (void)group;
+    return true;
+}
+
+const struct sequencer sequencer_standalone = {.propose = standalone_propose,
+                                               .submit = standalone_submit,
+                                               .leads = standalone_always,
+                                               .applies = standalone_always,
+                                               .append = standalone_append,
+                                               .append_reads = standalone_append_reads,
+                                               .advance = standalone_advance,
+                                               .position = standalone_position,
+                                               .checkpointed = standalone_checkpointed,
+                                               .log_needed = standalone_log_needed};

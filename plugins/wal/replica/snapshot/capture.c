@@ -1,0 +1,196 @@
+/* capture.c - see capture.h. */
+#include "plugins/wal/replica/snapshot/capture.h"
+
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/group/member.h"
+
+#define CONFIG_BYTES 8192u /* the largest configuration, and more */
+
+static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }
+
+/* ---- the checkpoint -------------------------------------------------------------------------- */
+
+static void drop_sections(struct capture *t, uint32_t group)
+{
+    dedup_copy_drop(&t->dedup[group]);
+    stage_clear(&t->stages[group]);
+    catalog_copy_drop(&t->catalogs[group]);
+    replies_copy_drop(t->replies[group]);
+    t->replies[group] = NULL;
+    mem_free(MEM_BUFFER, t->versions[group].at);
+    t->versions[group].at = NULL;
+}
+
+void capture_free(struct capture *t)
+{
+    mem_free(MEM_OTHER, t->configs);
+    t->configs = NULL;
+    for (uint32_t i = 0; i < t->r->n_groups; i++) drop_sections(t, i);
+    checkpoint_records_free(&t->registry);
+    checkpoint_records_free(&t->records);
+}
+
+/* note_group - the group is locked. */
+static int note_group(struct capture *t, struct group *group)
+{
+    struct snapshot_group *g = &t->groups[group->index];
+    uint64_t position = t->r->sequencer->position(group, g);
+    char *copy = t->configs + group->index * (size_t)CONFIG_BYTES;
+
+    if (position < t->cut.position) t->cut.position = position;
+    if (g->config.bytes > CONFIG_BYTES) return LOOM_E_NOMEM;
+    if (g->config.bytes > 0) g->config.at = memcpy(copy, g->config.at, g->config.bytes);
+    return 0;
+}
+
+static int note_position(struct capture *t, bool *ret_loading)
+{
+    struct replica *r = t->r;
+    int rc = 0;
+
+    t->cut.position = log_position(r->log);
+    for (uint32_t i = 0; i < t->cut.n_groups && rc == 0; i++) {
+        struct group *group = &r->groups[i];
+
+        if (group->member != NULL && group->member->data == DATA_LOADING) *ret_loading = true;
+        rc = note_group(t, group);
+        if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
+        t->n_entries[i] = group->n_entries;
+        if (i == r->n_groups) break;
+        drop_sections(t, i); /* of a checkpoint that came to nothing */
+        dedup_copy(&group->dedup, &t->dedup[i]);
+        if (rc == 0)
+            rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
+        if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
+        if (rc == 0) rc = catalog_copy(&group->catalog, &t->catalogs[i]);
+        if (rc == 0) rc = replies_copy(&group->replies, &t->replies[i]);
+    }
+    t->registry.bytes = t->registry.n = 0;
+    if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
+        rc = metadata_capture(r->cluster, &t->registry, NULL);
+    return rc;
+}
+
+int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
+{
+    struct replica *r = t->r;
+    uint32_t n = n_all(r);
+    int rc = 0;
+
+    if (t->configs == NULL) {
+        t->configs = mem_alloc(MEM_OTHER, n * (size_t)CONFIG_BYTES);
+        if (t->configs == NULL) rc = LOOM_E_NOMEM;
+    }
+    *ret_loading = false;
+    t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .n_groups = n, .groups = t->groups};
+    memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
+    uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
+
+    for (uint32_t i = 0; i < n; i++) stall_lock(&r->groups[i].lock);
+    if (rc == 0) rc = note_position(t, ret_loading);
+    if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
+    for (uint32_t i = n; i > 0; i--) pthread_mutex_unlock(&r->groups[i - 1].lock);
+    t->held_ns = clock_monotonic_ns() - start_ns;
+    t->held_cpu_ns = clock_thread_ns() - cpu_ns;
+    if (rc != 0) return error_set(error, rc, "a snapshot could not begin: %s", error_name(rc));
+    t->checkpoint_open = !*ret_loading;
+    return 0;
+}
+
+static int write_section(struct capture *t, uint16_t group, struct slice head, struct slice body,
+                         struct error *error)
+{
+    t->records.bytes = t->records.n = 0;
+    if (checkpoint_records_other(&t->records, head, body) != 0)
+        return error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+    t->raw_bytes += t->records.bytes;
+    return snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
+                        error);
+}
+
+static int write_stage(struct capture *t, uint16_t group, struct error *error)
+{
+    struct staged_cursor cursor = {0};
+    int rc = 0;
+
+    while (rc == 0 && t->stages[group].first != NULL) {
+        t->records.bytes = t->records.n = 0;
+        rc = stage_save(&t->stages[group], &cursor, &t->records);
+        if (rc != 0) return error_set(error, rc, "no memory to write a snapshot");
+        rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
+                          error);
+    }
+    return rc;
+}
+
+static int write_replies(struct capture *t, uint16_t group, struct error *error)
+{
+    if (t->replies[group] == NULL) return 0;
+    char *section = mem_alloc(MEM_BUFFER, REPLIES_SECTION_BYTES);
+    int rc = section != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+
+    for (size_t bytes; rc == 0 && (bytes = replies_save(t->replies[group], section)) > 0;)
+        rc = write_section(t, group, slice_of("", 0), slice_of(section, bytes), error);
+    mem_free(MEM_BUFFER, section);
+    return rc;
+}
+
+int capture_write_sections(struct capture *t, struct error *error)
+{
+    int rc = 0;
+
+    for (uint32_t i = 0; i < t->r->n_groups && rc == 0; i++) {
+        char head[DEDUP_HEAD_BYTES];
+        struct slice body;
+
+        while (rc == 0 && dedup_copy_next(&t->dedup[i], head, &body))
+            rc = write_section(t, (uint16_t)i, slice_of(head, sizeof head), body, error);
+        if (rc == 0) rc = write_stage(t, (uint16_t)i, error);
+        if (rc == 0) rc = write_replies(t, (uint16_t)i, error);
+        for (size_t k = 0; rc == 0 && k < t->catalogs[i].n_sections; k++)
+            rc = write_section(t, (uint16_t)i, slice_of("", 0),
+                               catalog_copy_section(&t->catalogs[i], k), error);
+        if (rc == 0 && t->versions[i].at != NULL)
+            rc = write_section(t, (uint16_t)i, slice_of("", 0),
+                               slice_of(t->versions[i].at, t->versions[i].bytes), error);
+    }
+    return rc;
+}
+
+/* ---- once it is on disk ---------------------------------------------------------------------- */
+
+void capture_tell(struct capture *t)
+{
+    struct replica *r = t->r;
+
+    for (uint32_t i = 0; i < t->cut.n_groups; i++) {
+        struct group *group = &r->groups[i];
+        const struct snapshot_group *g = &t->groups[i];
+        struct error error;
+        int rc;
+
+        stall_lock(&group->lock);
+        METRIC_ADD(group->n_entries, 0 - t->n_entries[i]);
+        __atomic_fetch_sub(&r->entries_since_snapshot, t->n_entries[i], __ATOMIC_RELAXED);
+        rc = r->sequencer->checkpointed(group, g, &error);
+        pthread_mutex_unlock(&group->lock);
+        if (rc != 0) replica_broken(r, &error);
+    }
+}
+
+uint64_t capture_log_needed(struct replica *r)
+{
+    uint64_t position = UINT64_MAX;
+
+    for (uint32_t i = 0; i < n_all(r); i++) {
+        stall_lock(&r->groups[i].lock);
+        uint64_t needed = r->sequencer->log_needed(&r->groups[i]);
+
+        pthread_mutex_unlock(&r->groups[i].lock);
+        if (needed < position) position = needed;
+    }
+    return position;
+}

@@ -1,0 +1,278 @@
+/* install_load.c - a snapshot that has come takes the place of a group's data: see
+ * install_private.h.
+ *
+ *   READY -> CLEAR -> LOAD -> LOADED -> gone
+ *   |        '- the group is being installed -'
+ *   '- not before no snapshot of this node is under way
+ *
+ * Each group that is loaded makes a checkpoint of this node useless that was begun before, and
+ * needs one that begins after.  So those that are complete wait for each other a little, and go
+ * together.
+ *
+ * Steps are short: the cluster's thread has heartbeats to send.
+ */
+#include "plugins/wal/replica/snapshot/install_private.h"
+
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
+
+#define TOGETHER_MS 10000u /* the first that is complete waits so long for the others */
+#define IDLE_MS 600000u    /* a part file that no sender goes on with */
+#define AGAIN_MS 100u
+
+/* ---- accepting ------------------------------------------------------------------------------- */
+
+static void member_set_data(struct member *m, enum member_data data)
+{
+    static const struct sm_state states[] = {
+        [DATA_LIVE] = {"live", SM_TO(DATA_LOADING)},
+        [DATA_LOADING] = {"loading", SM_TO(DATA_UNSAVED)},
+        [DATA_UNSAVED] = {"unsaved", SM_TO(DATA_LIVE)},
+    };
+
+    LOOM_ASSERT(!m->leads); /* only live data are served */
+    SM_MOVE(states, m->data, data);
+}
+
+/* restart_log - group locked: its log begins after the snapshot. */
+static void restart_log(struct group *group, const struct install_offer *offer)
+{
+    struct log_frame reset = {.kind = LOG_RESET,
+                              .group = group->index,
+                              .index = offer->last_index,
+                              .term = offer->last_term};
+
+    log_gather(group->replica->log, &reset, 1);
+    cache_reset(&group->member->cache, offer->last_index);
+    group->last_index = offer->last_index;
+    METRIC_SET(group->commit, offer->last_index);
+    group->member->hinted = offer->last_index;
+}
+
+/* start_over - group locked: its state is the snapshot's from now on. */
+static void start_over(struct installs *all, struct group *group, const struct install_offer *offer)
+{
+    struct member *m = group->member;
+
+    METRIC_SET(m->leads, 0);
+    member_set_data(m, DATA_LOADING);
+    member_recall(group);
+    group_clear_sections(group);
+    if (adapter_installing(group->adapter)) restart_log(group, offer);
+    METRIC_SET(group->applied, offer->last_index);
+    group->applied_term = offer->last_term;
+    group_stamp(group, offer->stamp_ms);
+    __atomic_fetch_add(&all->n_loading, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
+}
+
+/* offer_to_engine - group locked.  true: the engine takes it. */
+static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t now_ms)
+{
+    const struct adapter_message message = arriving_message(&a->offer, a->peer_id);
+    struct adapter_update update;
+    struct error error;
+    int rc = adapter_install(group->adapter, &message, now_ms, &update, &error);
+
+    if (rc != 0) {
+        if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
+        else replica_broken(group->replica, &error);
+        return false;
+    }
+    member_handle_ready(group, &update);
+    return update.install;
+}
+
+static void arriving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
+{
+    struct group *group = cluster_group_at(all->c, a->offer.file.group);
+    enum install_why why = 0;
+
+    stall_lock(&group->lock);
+    /* A repair may leave the index as it is: a checkpoint of the old data must not count as the
+     * new. */
+    if (a->offer.term == INSTALL_TERM_REPAIR)
+        why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
+                                               : INSTALL_LATER;
+    else if (adapter_term(group->adapter) > a->offer.term) why = INSTALL_STALE;
+    else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
+    if (why == 0) {
+        start_over(all, group, &a->offer);
+        arriving_set(a, ARRIVING_CLEAR, now_ms);
+        a->next_partition = 0;
+        LOG_INFO("replica",
+                 "group %u: the snapshot up to entry %" PRIu64 " takes the place of its "
+                 "data",
+                 group->index, a->offer.last_index);
+    }
+    member_advance(all->c->queue, group);
+    pthread_mutex_unlock(&group->lock);
+    if (why == 0) return;
+    /* Its leader may be elected again: then only the term is new, and the file is here. */
+    if (why == INSTALL_STALE) install_say(a->peer, INSTALL_REFUSE, a->transfer, why);
+    else arriving_refuse(all, a, why);
+    if (why == INSTALL_STALE) a->peer = NULL;
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+static int load_section(void *arg, struct slice piece, struct error *error)
+{
+    struct group *group = arg;
+    int rc;
+
+    stall_lock(&group->lock);
+    rc = group_load_section(group, piece, error);
+    pthread_mutex_unlock(&group->lock);
+    return rc;
+}
+
+static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+                      struct error *error)
+{
+    struct cluster *c = arg;
+
+    if (group == c->replica->n_groups) return metadata_load(c, records, error);
+    return checkpoint_load(c->replica->store, records, n, load_section, cluster_group_at(c, group),
+                           error);
+}
+
+static void load_finish(struct installs *all, struct arriving *a, uint64_t now_ms)
+{
+    struct group *group = cluster_group_at(all->c, a->offer.file.group);
+    struct disk *disk = all->c->replica->disk;
+
+    arriving_close(all, a);
+    (void)disk->ops->unlink(disk, a->path);
+    stall_lock(&group->lock);
+    member_set_data(group->member, DATA_UNSAVED);
+    arriving_set(a, ARRIVING_LOADED, now_ms);
+    pthread_mutex_unlock(&group->lock);
+    __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
+}
+
+/* load_step - a partition of the old data is cleared, or some blocks of the new are loaded. */
+static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
+{
+    struct group *group = cluster_group_at(all->c, a->offer.file.group);
+    struct error why = {0}, error;
+    bool more = true;
+    int rc = 0;
+
+    if (a->state == ARRIVING_LOAD) {
+        for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
+            rc = snapshot_reader_step(a->reader, &more, &why);
+        if (rc == 0 && !more) load_finish(all, a, now_ms);
+    } else if (a->next_partition < group->n_partitions) {
+        group_clear_partition(group, a->next_partition++);
+    } else {
+        rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, all->c,
+                                  &a->reader, &why);
+        if (rc == 0) arriving_set(a, ARRIVING_LOAD, now_ms);
+    }
+    if (rc != 0) { /* no way back: the group has half of its data.  A restart finds the old ones */
+        error_set(&error, why.code, "group %u: the snapshot of its leader could not be loaded: %s",
+                  group->index, why.text);
+        replica_broken(group->replica, &error);
+    }
+    cluster_wake(all->c);
+}
+
+/* ---- durable --------------------------------------------------------------------------------- */
+
+void install_snapshot_done(struct cluster *c, struct group *group, uint64_t index)
+{
+    struct arriving *a = c->installs->arriving[group->index];
+    struct adapter_update update;
+    struct error error;
+
+    if (a == NULL || a->state != ARRIVING_LOADED || a->installed || index < a->offer.last_index)
+        return;
+    bool repair = !adapter_installing(group->adapter);
+
+    if (!repair && adapter_installed(group->adapter, clock_boot_ms(), &update, &error) != 0) {
+        replica_broken(group->replica, &error);
+        return;
+    }
+    member_set_data(group->member, DATA_LIVE);
+    if (!repair) member_handle_ready(group, &update);
+    check_replaced(group);
+    member_advance(NULL, group);
+    __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE); /* the cluster's thread may free it now */
+    __atomic_fetch_sub(&c->installs->n_waiting, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&c->n_transfers, 1, __ATOMIC_RELAXED);
+    cluster_wake(c);
+}
+
+/* ---- the turn -------------------------------------------------------------------------------- */
+
+struct tally {
+    uint32_t n, n_coming, n_ready, n_loading, n_loaded; /* whose senders are there, the first two */
+    uint64_t first_ready_ms;
+};
+
+static void arriving_tally(struct installs *all, struct tally *ret)
+{
+    *ret = (struct tally){.first_ready_ms = UINT64_MAX};
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
+        const struct arriving *a = all->arriving[i];
+
+        if (a == NULL) continue;
+        ret->n++;
+        if (a->state <= ARRIVING_CHECK) ret->n_coming += a->peer != NULL;
+        else if (a->state == ARRIVING_READY) ret->n_ready += a->peer != NULL;
+        else if (a->state < ARRIVING_LOADED) ret->n_loading++;
+        else ret->n_loaded++;
+        if (a->state == ARRIVING_READY && a->ready_ms < ret->first_ready_ms)
+            ret->first_ready_ms = a->ready_ms;
+    }
+}
+
+static void arriving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
+{
+    switch (a->state) {
+    case ARRIVING_CHECK: arriving_check(all, a, now_ms); break;
+    case ARRIVING_CLEAR:
+    case ARRIVING_LOAD: load_step(all, a, now_ms); break;
+    case ARRIVING_LOADED:
+        if (!__atomic_load_n(&a->installed, __ATOMIC_ACQUIRE)) break;
+        LOG_INFO("replica", "group %u: installed, it follows the log again", a->offer.file.group);
+        install_say(a->peer, INSTALL_INSTALLED, a->transfer, 0);
+        arriving_drop(all, a);
+        break;
+    default: /* one that is ready and whose sender is there waits for this node's snapshots */
+        if (now_ms > a->touched_ms + IDLE_MS && (a->state == ARRIVING_CHUNKS || a->peer == NULL))
+            arriving_drop(all, a);
+    }
+}
+
+/* accept_all - those that are complete, unless some are about to be. */
+static void accept_all(struct installs *all, const struct tally *tally, uint64_t now_ms)
+{
+    if (tally->n_ready == 0 || tally->n_loading + tally->n_loaded > 0 ||
+        (tally->n_coming > 0 && now_ms < tally->first_ready_ms + TOGETHER_MS) ||
+        !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
+        return;
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (all->arriving[i] != NULL && all->arriving[i]->state == ARRIVING_READY &&
+            all->arriving[i]->peer != NULL)
+            arriving_accept(all, all->arriving[i], now_ms);
+    cluster_wake(all->c);
+}
+
+uint64_t arriving_turn(struct installs *all, uint64_t now_ms)
+{
+    struct tally tally;
+
+    arriving_tally(all, &tally);
+    if (tally.n == 0) return UINT64_MAX;
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (all->arriving[i] != NULL) arriving_step(all, all->arriving[i], now_ms);
+    arriving_tally(all, &tally);
+    accept_all(all, &tally, now_ms);
+    if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_want(all->c->replica);
+    return now_ms + AGAIN_MS;
+}

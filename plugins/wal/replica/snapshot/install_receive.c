@@ -1,0 +1,338 @@
+/* install_receive.c - snapshots of groups from their leaders: see install_private.h.
+ *
+ *   CHUNKS -> CHECK -> READY -> install_load.c
+ *
+ * A part file stays when its link is lost: the next offer of the same file goes on with it.
+ */
+#include "plugins/wal/replica/snapshot/install_private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/check/check.h"
+
+/* ---- ending ---------------------------------------------------------------------------------- */
+
+void arriving_close(struct installs *all, struct arriving *a)
+{
+    struct disk *disk = all->c->replica->disk;
+
+    if (a->fd >= 0) disk->ops->close(disk, a->fd);
+    snapshot_reader_close(a->reader);
+    a->fd = -1;
+    a->reader = NULL;
+}
+
+void arriving_drop(struct installs *all, struct arriving *a)
+{
+    struct disk *disk = all->c->replica->disk;
+
+    arriving_close(all, a);
+    (void)disk->ops->unlink(disk, a->path);
+    pthread_mutex_lock(&all->lock);
+    all->arriving[a->offer.file.group] = NULL;
+    pthread_mutex_unlock(&all->lock);
+    mem_free(MEM_OTHER, a);
+}
+
+void arriving_refuse(struct installs *all, struct arriving *a, enum install_why why)
+{
+    install_say(a->peer, INSTALL_REFUSE, a->transfer, why);
+    arriving_drop(all, a);
+}
+
+void arriving_free_all(struct installs *all)
+{
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (all->arriving[i] != NULL) arriving_drop(all, all->arriving[i]);
+}
+
+void arriving_lost(struct installs *all, const struct peer *peer)
+{
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (all->arriving[i] != NULL && all->arriving[i]->peer == peer)
+            all->arriving[i]->peer = NULL; /* what there is of it stays: see arriving_resume() */
+}
+
+const struct sm_state arriving_states[] = {
+    [ARRIVING_CHUNKS] = {"receiving", SM_TO(ARRIVING_CHECK)},
+    [ARRIVING_CHECK] = {"checking", SM_TO(ARRIVING_READY)},
+    [ARRIVING_READY] = {"ready", SM_TO(ARRIVING_CLEAR)},
+    [ARRIVING_CLEAR] = {"clearing", SM_TO(ARRIVING_LOAD)},
+    [ARRIVING_LOAD] = {"loading", SM_TO(ARRIVING_LOADED)},
+    [ARRIVING_LOADED] = {"waiting for a snapshot", 0},
+};
+
+void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms)
+{
+    LOOM_ASSERT(a->got == a->offer.file.file_bytes);
+    SM_MOVE(arriving_states, a->state, state);
+    a->touched_ms = now_ms;
+}
+
+/* ---- an offer -------------------------------------------------------------------------------- */
+
+static bool same_file(const struct install_offer *a, const struct install_offer *b)
+{
+    return a->last_index == b->last_index && a->last_term == b->last_term &&
+           a->config_index == b->config_index && a->file.sequence == b->file.sequence &&
+           a->file.crc == b->file.crc && a->file.file_bytes == b->file.file_bytes &&
+           a->file.n_records == b->file.n_records && a->file.raw_bytes == b->file.raw_bytes &&
+           memcmp(a->file.node_uuid, b->file.node_uuid, 16) == 0 &&
+           slice_equal(a->config, b->config);
+}
+
+struct adapter_message arriving_message(const struct install_offer *offer, uint64_t peer)
+{
+    return (struct adapter_message){.kind = ADAPTER_INSTALL,
+                                    .peer = peer,
+                                    .term = offer->term,
+                                    .install = {.last_index = offer->last_index,
+                                                .last_term = offer->last_term,
+                                                .config_index = offer->config_index,
+                                                .config = offer->config}};
+}
+
+/* answer_at_once - group locked, and has committed all of the snapshot: the engine refuses it, and
+ * says how far it is, which is what its leader wants to know. */
+static void answer_at_once(struct group *group, const struct peer *peer,
+                           const struct install_offer *offer, uint64_t now_ms)
+{
+    const struct adapter_message message = arriving_message(offer, peer->id);
+    struct adapter_update update;
+    struct error error;
+    int rc = adapter_install(group->adapter, &message, now_ms, &update, &error);
+
+    if (rc == 0 && update.install)
+        rc = error_set(&error, LOOM_E_CORRUPT,
+                       "group %u: the engine takes a snapshot up to entry %" PRIu64
+                       " and has committed up to %" PRIu64,
+                       group->index, offer->last_index, adapter_commit(group->adapter));
+    if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
+    else if (rc != 0) replica_broken(group->replica, &error);
+    else member_handle_ready(group, &update);
+}
+
+enum install_why arriving_unfit_for_repair(const struct group *group,
+                                           const struct install_offer *offer)
+{
+    if (!check_awaits_snapshot(group) || offer->last_index < group->applied)
+        return INSTALL_NOT_NEEDED;
+    return offer->last_index > adapter_commit(group->adapter) ? INSTALL_LATER : 0;
+}
+
+/* why_unwanted - 0: it is wanted; else why not. */
+static enum install_why why_unwanted(struct installs *all, const struct peer *peer,
+                                     const struct install_offer *offer, uint64_t now_ms)
+{
+    struct replica *r = all->c->replica;
+    struct group *group = cluster_group_at(all->c, offer->file.group);
+    enum install_why why = 0;
+    int64_t left;
+
+    stall_lock(&group->lock);
+    if (group->adapter == NULL || group->member == NULL || member_installing(group->member)) {
+        why = INSTALL_LATER;
+    } else if (offer->term == INSTALL_TERM_REPAIR) {
+        why = arriving_unfit_for_repair(group, offer);
+    } else if (offer->term < adapter_term(group->adapter)) {
+        why = INSTALL_STALE;
+    } else if (offer->last_index <= adapter_commit(group->adapter)) {
+        why = INSTALL_NOT_NEEDED;
+        answer_at_once(group, peer, offer, now_ms);
+    }
+    pthread_mutex_unlock(&group->lock);
+    if (why != 0) return why;
+    left = r->disk->ops->free_bytes(r->disk, r->dir);
+    if (left >= 0 && (uint64_t)left < offer->file.file_bytes + r->settings.reserve_bytes)
+        return INSTALL_NO_SPACE;
+    return 0;
+}
+
+void install_part_path(const struct installs *all, uint32_t group, char ret[INSTALL_PATH_BYTES])
+{
+    snprintf(ret, INSTALL_PATH_BYTES, "%.4000s/" PART_START "%03u" PART_END, all->c->replica->dir,
+             group);
+}
+
+/* arriving_begin - a new part file. */
+static enum install_why arriving_begin(struct installs *all, struct peer *peer,
+                                       const struct install_frame *frame, uint64_t now_ms)
+{
+    struct disk *disk = all->c->replica->disk;
+    struct arriving *a = mem_zalloc(MEM_OTHER, sizeof *a);
+    uint32_t group = frame->offer.file.group;
+
+    if (a == NULL) return INSTALL_LATER;
+    a->peer = peer;
+    METRIC_SET(a->peer_id, peer->id);
+    a->transfer = frame->transfer;
+    a->offer = frame->offer;
+    if (frame->offer.config.bytes > 0)
+        memcpy(a->config, frame->offer.config.at, frame->offer.config.bytes);
+    a->offer.config = slice_of(a->config, frame->offer.config.bytes);
+    install_part_path(all, group, a->path);
+    (void)disk->ops->unlink(disk, a->path);
+    a->fd = disk->ops->open(disk, a->path, DISK_CREATE);
+    if (a->fd < 0) {
+        LOG_WARN("replica", "%s: cannot be made: %s", a->path, strerror(-a->fd));
+        mem_free(MEM_OTHER, a);
+        return INSTALL_NO_SPACE;
+    }
+    a->touched_ms = now_ms;
+    pthread_mutex_lock(&all->lock);
+    all->arriving[group] = a;
+    pthread_mutex_unlock(&all->lock);
+    LOG_INFO("replica",
+             "group %u: a snapshot up to entry %" PRIu64 ", %" PRIu64 " bytes, comes from %s",
+             group, a->offer.last_index, a->offer.file.file_bytes, peer->name);
+    install_say(peer, INSTALL_RESUME, a->transfer, 0);
+    return 0;
+}
+
+/* arriving_resume - the same file again: over a new connection, or with a newer term. */
+static void arriving_resume(struct arriving *a, struct peer *peer,
+                            const struct install_frame *frame, uint64_t now_ms)
+{
+    if (frame->offer.term > a->offer.term) a->offer.term = frame->offer.term;
+    a->peer = peer;
+    METRIC_SET(a->peer_id, peer->id);
+    a->transfer = frame->transfer;
+    a->touched_ms = now_ms;
+    if (a->state >= ARRIVING_READY) install_say(peer, INSTALL_TAKEN, a->transfer, 0);
+    else install_say(peer, INSTALL_RESUME, a->transfer, a->got);
+}
+
+static void on_begin(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                     uint64_t now_ms)
+{
+    struct arriving *a = all->arriving[frame->offer.file.group];
+    enum install_why why;
+
+    if (a != NULL && same_file(&a->offer, &frame->offer)) {
+        arriving_resume(a, peer, frame, now_ms);
+        return;
+    }
+    if (a != NULL && a->state >= ARRIVING_CLEAR) why = INSTALL_LATER;
+    else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;
+    else why = why_unwanted(all, peer, &frame->offer, now_ms);
+    if (why == 0) {
+        if (a != NULL) arriving_drop(all, a); /* of an older leader, or an older snapshot */
+        why = arriving_begin(all, peer, frame, now_ms);
+    }
+    if (why != 0) install_say(peer, INSTALL_REFUSE, frame->transfer, why);
+}
+
+/* ---- what comes ------------------------------------------------------------------------------ */
+
+static struct arriving *arriving_find(struct installs *all, const struct peer *peer,
+                                      uint64_t transfer)
+{
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (all->arriving[i] != NULL && all->arriving[i]->peer == peer &&
+            all->arriving[i]->transfer == transfer)
+            return all->arriving[i];
+    return NULL;
+}
+
+static int on_chunk(struct installs *all, struct arriving *a, const struct install_frame *frame,
+                    uint64_t now_ms, struct error *error)
+{
+    struct disk *disk = all->c->replica->disk;
+    uint64_t left = a->offer.file.file_bytes - a->got;
+    int rc;
+
+    if (a->state != ARRIVING_CHUNKS || frame->offset != a->got) return 0; /* late */
+    if (frame->bytes.bytes > left)
+        return error_set(error, LOOM_E_INVALID, "%s sends more of a snapshot than it announced",
+                         a->peer->name);
+    if (crc32c(0, frame->bytes.at, frame->bytes.bytes) != frame->crc) {
+        LOG_WARN("replica",
+                 "group %u: a piece of a snapshot from %s is damaged, at offset %" PRIu64,
+                 a->offer.file.group, a->peer->name, frame->offset);
+        arriving_refuse(all, a, INSTALL_DAMAGED);
+        return 0;
+    }
+    rc = disk_write_all(disk, a->fd, a->got, frame->bytes.at, frame->bytes.bytes);
+    if (rc != 0) {
+        LOG_WARN("replica", "%s: cannot be written: %s", a->path, strerror(-rc));
+        arriving_refuse(all, a, INSTALL_NO_SPACE);
+        return 0;
+    }
+    METRIC_SET(a->got, a->got + frame->bytes.bytes);
+    a->touched_ms = now_ms;
+    install_say(a->peer, INSTALL_ACK, a->transfer, a->got);
+    return 0;
+}
+
+static void refuse_damaged(struct installs *all, struct arriving *a, const struct error *error)
+{
+    LOG_WARN("replica", "group %u: the snapshot that came is of no use: %s", a->offer.file.group,
+             error->text);
+    arriving_refuse(all, a, INSTALL_DAMAGED);
+}
+
+static void on_end(struct installs *all, struct arriving *a, uint64_t now_ms)
+{
+    struct disk *disk = all->c->replica->disk;
+    struct error error = {0};
+
+    if (a->state != ARRIVING_CHUNKS) return;
+    if (a->got != a->offer.file.file_bytes) {
+        arriving_refuse(all, a, INSTALL_DAMAGED);
+        return;
+    }
+    disk->ops->close(disk, a->fd);
+    a->fd = -1;
+    if (snapshot_reader_open(disk, a->path, &a->offer.file, NULL, NULL, &a->reader, &error) != 0) {
+        refuse_damaged(all, a, &error);
+        return;
+    }
+    arriving_set(a, ARRIVING_CHECK, now_ms);
+    cluster_wake(all->c);
+}
+
+int arriving_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                   uint64_t now_ms, struct error *error)
+{
+    struct arriving *a;
+
+    if (frame->what == INSTALL_BEGIN) {
+        if (frame->offer.file.group >= all->c->n_all)
+            return error_set(error, LOOM_E_INVALID, "%s has a group %u, which there is not",
+                             peer->name, frame->offer.file.group);
+        on_begin(all, peer, frame, now_ms);
+        return 0;
+    }
+    a = arriving_find(all, peer, frame->transfer);
+    if (a == NULL) return 0; /* refused, or given up */
+    if (frame->what == INSTALL_CHUNK) return on_chunk(all, a, frame, now_ms, error);
+    on_end(all, a, now_ms);
+    return 0;
+}
+
+/* ---- checking -------------------------------------------------------------------------------- */
+
+void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms)
+{
+    struct error error = {0};
+    bool more = true;
+    int rc = 0;
+
+    for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
+        rc = snapshot_reader_step(a->reader, &more, &error);
+    if (rc != 0) {
+        refuse_damaged(all, a, &error);
+        return;
+    }
+    cluster_wake(all->c);
+    if (more) return;
+    arriving_close(all, a);
+    a->ready_ms = now_ms;
+    arriving_set(a, ARRIVING_READY, now_ms);
+    install_say(a->peer, INSTALL_TAKEN, a->transfer, 0);
+}

@@ -1,0 +1,459 @@
+/* install_send.c - snapshots for members of groups that this node leads: see install_private.h.
+ *
+ * install_wanted() may be called by any thread that holds a group's lock, and only notes it down.
+ * Everything else happens in the cluster's turn, in steps of a chunk.  One at a time goes to each
+ * peer, the others wait.
+ */
+#include "plugins/wal/replica/snapshot/install_private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
+
+#define WANTED_MS 30000u  /* the engine says it with each heartbeat; then it wants it no more */
+#define SILENCE_MS 30000u /* of the other side, while it is its turn */
+#define CHECK_MS 600000u  /* it checks all of it, or loads it */
+#define AGAIN_MS 1000u
+#define FULL_AGAIN_MS 2000u /* short: without that member the group may commit nothing */
+#define KEEP_MS 30000u      /* entries behind a snapshot that has been installed */
+#define LEASE_MS 60000u
+#define CHUNKS_A_TURN 8u
+#define LOOK_MS 50u
+
+/* ---- what is wanted -------------------------------------------------------------------------- */
+
+/* sending_find - lock is held. */
+static struct sending *sending_find(struct installs *all, const struct peer *peer, uint32_t group)
+{
+    struct sending *s = all->sendings;
+
+    while (s != NULL && (s->peer != peer || s->group != group)) s = s->next;
+    return s;
+}
+
+void install_wanted(struct cluster *c, struct group *group, const struct adapter_message *message)
+{
+    struct installs *all = c->installs;
+    struct peer *peer = peer_of_id(c, message->peer);
+    struct sending *s, *new = NULL;
+
+    if (peer == NULL || !check_may_send_snapshot(group, peer)) return;
+    pthread_mutex_lock(&all->lock);
+    s = sending_find(all, peer, group->index);
+    if (s == NULL) {
+        s = new = mem_zalloc(MEM_OTHER, sizeof *s);
+        if (s != NULL) {
+            s->peer = peer;
+            s->group = group->index;
+            s->fd = -1;
+            s->next = all->sendings;
+            __atomic_store_n(&all->sendings, s, __ATOMIC_RELEASE);
+        }
+    }
+    /* A member that lags behind the log needs what the engine wants, which repairs it as well. */
+    if (s != NULL && (message->term >= s->wanted_term ||
+                      clock_boot_ms() > s->wanted_ms + 10 * (uint64_t)c->settings.election_ms)) {
+        s->wanted_ms = clock_boot_ms();
+        s->wanted_index = message->install.last_index;
+        s->wanted_term = message->term;
+    }
+    pthread_mutex_unlock(&all->lock);
+    if (new != NULL) cluster_wake(c);
+}
+
+uint64_t install_keeps(struct cluster *c, uint32_t group)
+{
+    struct installs *all = c->installs;
+    uint64_t from = UINT64_MAX;
+
+    if (all == NULL) return from;
+    pthread_mutex_lock(&all->lock);
+    for (const struct sending *s = all->sendings; s != NULL; s = s->next)
+        /* The snapshot's last one, too: what follows is sent with its term. */
+        if (s->group == group && s->kept_index != 0 && s->kept_index < from) from = s->kept_index;
+    pthread_mutex_unlock(&all->lock);
+    return from;
+}
+
+/* sending_first - for the cluster's thread, which alone takes any out. */
+static struct sending *sending_first(struct installs *all)
+{
+    return __atomic_load_n(&all->sendings, __ATOMIC_ACQUIRE);
+}
+
+/* ---- beginning and ending -------------------------------------------------------------------- */
+
+static uint64_t pin_owner(const struct sending *s) { return s->transfer | UINT64_C(1) << 63; }
+
+/* Once it is announced it may be given up at any time, or the other side may have all of it. */
+#define TO_AN_END (SM_TO(SENDING_QUEUED) | SM_TO(SENDING_TAKEN) | SM_TO(SENDING_DONE))
+const struct sm_state sending_states[] = {
+    [SENDING_QUEUED] = {"queued", SM_TO(SENDING_BEGUN) | SM_TO(SENDING_QUEUED)},
+    [SENDING_BEGUN] = {"announced", SM_TO(SENDING_CHUNKS) | TO_AN_END},
+    [SENDING_CHUNKS] = {"sending", SM_TO(SENDING_ENDED) | TO_AN_END},
+    [SENDING_ENDED] = {"checked there", TO_AN_END},
+    [SENDING_TAKEN] = {"loaded there", TO_AN_END},
+    [SENDING_DONE] = {"done", SM_TO(SENDING_QUEUED)},
+};
+
+static bool is_under_way(const struct sending *s)
+{
+    return s->state >= SENDING_BEGUN && s->state <= SENDING_ENDED;
+}
+
+static void set_state(struct sending *s, enum sending_state state, uint64_t now_ms)
+{
+    SM_MOVE(sending_states, s->state, state);
+    LOOM_ASSERT(is_under_way(s) == (s->fd >= 0));
+    s->touched_ms = now_ms;
+}
+
+static void close_file(struct installs *all, struct sending *s)
+{
+    struct replica *r = all->c->replica;
+
+    if (s->fd < 0) return;
+    r->disk->ops->close(r->disk, s->fd);
+    s->fd = -1;
+    replica_snapshot_unpin(r, pin_owner(s));
+}
+
+/* give_up - and again later, if it is still wanted then. */
+static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, uint64_t pause_ms)
+{
+    close_file(all, s);
+    pthread_mutex_lock(&all->lock);
+    s->kept_index = 0;
+    pthread_mutex_unlock(&all->lock);
+    set_state(s, SENDING_QUEUED, now_ms);
+    s->not_before_ms = now_ms + pause_ms;
+}
+
+static void sending_forget(struct installs *all, struct sending *s)
+{
+    struct sending **at = &all->sendings;
+
+    close_file(all, s);
+    pthread_mutex_lock(&all->lock);
+    while (*at != s) at = &(*at)->next;
+    __atomic_store_n(at, s->next, __ATOMIC_RELEASE);
+    pthread_mutex_unlock(&all->lock);
+    mem_free(MEM_OTHER, s);
+}
+
+void sending_free_all(struct installs *all)
+{
+    while (all->sendings != NULL) sending_forget(all, all->sendings);
+}
+
+void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms)
+{
+    for (struct sending *s = sending_first(all); s != NULL; s = s->next)
+        if (s->peer == peer && s->state != SENDING_QUEUED && s->state != SENDING_DONE)
+            give_up(all, s, now_ms, 0);
+}
+
+/* ---- which file ------------------------------------------------------------------------------ */
+
+/* choose_snapshot - the newest whole snapshot in which the group stands where the engine says, or
+ * later: what a snapshot holds is committed, so the engine takes that as well.  NULL: none. */
+static const struct snapshot_found *choose_snapshot(const struct snapshot_found *found, size_t n,
+                                                    const struct sending *s, uint64_t index,
+                                                    const struct snapshot_group **ret)
+{
+    for (size_t i = 0; i < n; i++)
+        for (uint32_t k = 0; k < found[i].cut.n_groups; k++) {
+            const struct snapshot_group *g = &found[i].cut.groups[k];
+
+            if (g->group != s->group || g->index < index || g->config.bytes == 0 ||
+                g->config.bytes > INSTALL_CONFIG_MAX)
+                continue;
+            *ret = g;
+            return &found[i];
+        }
+    return NULL;
+}
+
+/* take_offer - of this snapshot. */
+static void take_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
+                       const struct snapshot_group *g)
+{
+    memcpy(s->config, g->config.at, g->config.bytes);
+    pthread_mutex_lock(&all->lock);
+    s->offer = (struct install_offer){.term = s->wanted_term,
+                                      .last_index = g->index,
+                                      .last_term = g->term,
+                                      .config_index = g->config_index,
+                                      .stamp_ms = found->cut.stamp_ms,
+                                      .file = *snapshot_manifest_file(found, s->group),
+                                      .config = slice_of(s->config, g->config.bytes)};
+    s->kept_index = g->index;
+    s->transfer = ++all->next_transfer & ~(UINT64_C(1) << 63);
+    METRIC_SET(s->sent, 0);
+    METRIC_SET(s->acked, 0);
+    pthread_mutex_unlock(&all->lock);
+}
+
+/* open_file - once it is open it may be deleted: what is open stays. */
+static int open_file(struct installs *all, struct sending *s, struct error *error)
+{
+    struct replica *r = all->c->replica;
+    char name[SNAPSHOT_FILE_NAME_BYTES], path[INSTALL_PATH_BYTES];
+
+    snapshot_file_name(&s->offer.file, name);
+    snprintf(path, sizeof path, "%.4000s/%s", r->dir, name);
+    snapshotter_pin(r, pin_owner(s), s->offer.file.sequence, LEASE_MS);
+    s->fd = r->disk->ops->open(r->disk, path, DISK_READ);
+    if (s->fd >= 0) return 0;
+    replica_snapshot_unpin(r, pin_owner(s));
+    return error_set(error, LOOM_E_IO, "%s: cannot open: %s", path, strerror(-s->fd));
+}
+
+static int sending_prepare(struct installs *all, struct sending *s, struct error *error)
+{
+    struct replica *r = all->c->replica;
+    struct snapshot_found *found = mem_alloc(MEM_OTHER, SNAPSHOT_FOUND_MAX * sizeof *found);
+    const struct snapshot_found *chosen;
+    const struct snapshot_group *g;
+    uint64_t index;
+    size_t n = 0;
+    int rc;
+
+    if (found == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for manifests");
+    pthread_mutex_lock(&all->lock);
+    index = s->wanted_index;
+    pthread_mutex_unlock(&all->lock);
+    rc = snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, error);
+    chosen = rc == 0 ? choose_snapshot(found, n, s, index, &g) : NULL;
+    if (rc == 0 && chosen == NULL)
+        rc = error_set(error, LOOM_E_STATE,
+                       "group %u: there is no snapshot up to entry %" PRIu64 " to be sent to %s: "
+                       "one is taken now",
+                       s->group, index, s->peer->name);
+    if (chosen != NULL) {
+        take_offer(all, s, chosen, g);
+        rc = open_file(all, s, error);
+    }
+    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    mem_free(MEM_OTHER, found);
+    if (rc == LOOM_E_STATE) snapshotter_want(r);
+    return rc;
+}
+
+static bool is_busy(struct installs *all, const struct peer *peer)
+{
+    for (const struct sending *s = sending_first(all); s != NULL; s = s->next)
+        if (s->peer == peer && is_under_way(s)) return true;
+    return false;
+}
+
+static void sending_begin(struct installs *all, struct sending *s, uint64_t now_ms)
+{
+    struct error error;
+
+    if (sending_prepare(all, s, &error) != 0) {
+        LOG_WARN("replica", "%s", error.text);
+        give_up(all, s, now_ms, AGAIN_MS);
+    } else if (!install_say_begin(s->peer, s->transfer, &s->offer)) {
+        give_up(all, s, now_ms, AGAIN_MS);
+    } else {
+        s->pinned_ms = now_ms;
+        set_state(s, SENDING_BEGUN, now_ms);
+        LOG_INFO("replica",
+                 "group %u: a snapshot up to entry %" PRIu64 ", %" PRIu64 " bytes, goes to %s",
+                 s->group, s->offer.last_index, s->offer.file.file_bytes, s->peer->name);
+    }
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+/* bucket_refill - the bucket holds a quarter of a second's bytes, but a chunk at least. */
+static void bucket_refill(struct installs *all, uint64_t now_ms)
+{
+    uint64_t rate = all->c->settings.transfer_rate_bytes, most = rate / 4;
+    uint64_t passed_ms = now_ms - all->tokens_ms;
+
+    all->tokens_ms = now_ms;
+    if (most < INSTALL_CHUNK_BYTES) most = INSTALL_CHUNK_BYTES;
+    if (passed_ms > 60000) passed_ms = 60000;
+    all->tokens += (int64_t)(rate / 1000 * passed_ms + rate % 1000 * passed_ms / 1000);
+    if (rate == 0 || all->tokens > (int64_t)most) all->tokens = (int64_t)most;
+}
+
+/* bucket_wait_ms - until there may be something sent again. */
+static uint64_t bucket_wait_ms(const struct installs *all)
+{
+    uint64_t rate = all->c->settings.transfer_rate_bytes;
+
+    if (rate == 0 || all->tokens > 0) return 0;
+    return (uint64_t)(-all->tokens) * 1000 / rate + 1;
+}
+
+/* send_chunk - false: not now. */
+static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
+{
+    struct replica *r = all->c->replica;
+    uint64_t left = s->offer.file.file_bytes - s->sent;
+    size_t bytes = left < INSTALL_CHUNK_BYTES ? (size_t)left : INSTALL_CHUNK_BYTES;
+    ssize_t n;
+
+    if (left == 0 || s->sent - s->acked + bytes > INSTALL_WINDOW_BYTES || all->tokens <= 0 ||
+        link_out_full(s->peer->out))
+        return false;
+    n = disk_read_all(r->disk, s->fd, s->sent, all->chunk, bytes);
+    if (n != (ssize_t)bytes) {
+        LOG_ERROR("replica",
+                  "group %u: the snapshot for %s cannot be read at offset %" PRIu64 ": %s",
+                  s->group, s->peer->name, s->sent, n < 0 ? strerror((int)-n) : "it ends there");
+        give_up(all, s, now_ms, FULL_AGAIN_MS);
+        return false;
+    }
+    if (!install_say_chunk(s->peer, s->transfer, s->sent, slice_of(all->chunk, bytes))) {
+        give_up(all, s, now_ms, AGAIN_MS);
+        return false;
+    }
+    METRIC_SET(s->sent, s->sent + bytes);
+    all->tokens -= (int64_t)bytes;
+    return true;
+}
+
+static void send_chunks(struct installs *all, struct sending *s, uint64_t now_ms)
+{
+    uint32_t n = 0;
+
+    if (now_ms - s->pinned_ms > LEASE_MS / 3) {
+        snapshotter_pin(all->c->replica, pin_owner(s), s->offer.file.sequence, LEASE_MS);
+        s->pinned_ms = now_ms;
+    }
+    while (n < CHUNKS_A_TURN && send_chunk(all, s, now_ms)) n++;
+    if (n > 0) cluster_wake(all->c);
+    if (s->state != SENDING_CHUNKS || s->sent < s->offer.file.file_bytes) return;
+    if (install_say(s->peer, INSTALL_END, s->transfer, 0)) set_state(s, SENDING_ENDED, now_ms);
+    else give_up(all, s, now_ms, AGAIN_MS);
+}
+
+/* ---- what the other side says ---------------------------------------------------------------- */
+
+static int makes_no_sense(const struct sending *s, struct error *error)
+{
+    return error_set(error, LOOM_E_INVALID,
+                     "%s has more of a snapshot of group %u than it was sent", s->peer->name,
+                     s->group);
+}
+
+static void on_refusal(struct installs *all, struct sending *s, enum install_why why,
+                       uint64_t now_ms)
+{
+    static const char *const reasons[] = {"",
+                                          "it is busy with another one",
+                                          "it has all of that",
+                                          "it knows of a newer term",
+                                          "its disk is full",
+                                          "what it got is damaged"};
+    uint64_t pause_ms = why == INSTALL_NO_SPACE ? FULL_AGAIN_MS : AGAIN_MS;
+
+    if (why > INSTALL_LATER && why <= INSTALL_DAMAGED)
+        LOG_INFO("replica", "group %u: %s does not take the snapshot: %s", s->group, s->peer->name,
+                 reasons[why]);
+    give_up(all, s, now_ms, pause_ms);
+}
+
+static void on_installed(struct installs *all, struct sending *s, uint64_t now_ms)
+{
+    close_file(all, s);
+    set_state(s, SENDING_DONE, now_ms);
+    __atomic_fetch_add(&all->c->n_transfers, 1, __ATOMIC_RELAXED);
+    LOG_INFO("replica", "group %u: %s has installed the snapshot up to entry %" PRIu64, s->group,
+             s->peer->name, s->offer.last_index);
+}
+
+int sending_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                  uint64_t now_ms, struct error *error)
+{
+    struct sending *s = sending_first(all);
+
+    while (s != NULL && (s->peer != peer || s->transfer != frame->transfer)) s = s->next;
+    if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0; /* late */
+    s->touched_ms = now_ms;
+    switch (frame->what) {
+    case INSTALL_RESUME:
+        if (s->state != SENDING_BEGUN) return 0;
+        if (frame->offset > s->offer.file.file_bytes) return makes_no_sense(s, error);
+        METRIC_SET(s->sent, frame->offset);
+        METRIC_SET(s->acked, frame->offset);
+        set_state(s, SENDING_CHUNKS, now_ms);
+        break;
+    case INSTALL_ACK:
+        if (frame->offset > s->sent) return makes_no_sense(s, error);
+        if (frame->offset > s->acked) METRIC_SET(s->acked, frame->offset);
+        break;
+    case INSTALL_REFUSE: on_refusal(all, s, frame->why, now_ms); break;
+    case INSTALL_TAKEN:
+        close_file(all, s);
+        set_state(s, SENDING_TAKEN, now_ms);
+        break;
+    default: on_installed(all, s, now_ms); break;
+    }
+    cluster_wake(all->c);
+    return 0;
+}
+
+/* ---- the turn -------------------------------------------------------------------------------- */
+
+/* sending_step - false: there is nothing more to be done about it. */
+static bool sending_step(struct installs *all, struct sending *s, uint64_t now_ms)
+{
+    struct group *group = cluster_group_at(all->c, s->group);
+    uint64_t wanted_ms, silence_ms = s->state >= SENDING_ENDED ? CHECK_MS : SILENCE_MS;
+    bool wanted;
+
+    pthread_mutex_lock(&all->lock);
+    wanted_ms = s->wanted_ms;
+    pthread_mutex_unlock(&all->lock);
+    stall_lock(&group->lock);
+    wanted = now_ms < wanted_ms + WANTED_MS && check_may_send_snapshot(group, s->peer);
+    pthread_mutex_unlock(&group->lock);
+    if (s->state == SENDING_DONE) {
+        if (now_ms < s->touched_ms + KEEP_MS / 6 || wanted_ms <= s->touched_ms + KEEP_MS / 6)
+            return now_ms < s->touched_ms + KEEP_MS;
+        give_up(all, s, now_ms, 0); /* it lags behind again */
+    }
+    if (s->state == SENDING_QUEUED) {
+        if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
+            !is_busy(all, s->peer))
+            sending_begin(all, s, now_ms);
+        return wanted;
+    }
+    if ((!wanted && s->state != SENDING_TAKEN) || now_ms > s->touched_ms + silence_ms) {
+        LOG_INFO("replica", "group %u: the snapshot for %s is given up: %s", s->group,
+                 s->peer->name, wanted ? "no answer" : "it is not wanted any more");
+        give_up(all, s, now_ms, AGAIN_MS);
+    } else if (s->state == SENDING_CHUNKS) {
+        send_chunks(all, s, now_ms);
+    }
+    return true;
+}
+
+uint64_t sending_turn(struct installs *all, uint64_t now_ms)
+{
+    uint64_t again_ms = UINT64_MAX;
+
+    bucket_refill(all, now_ms);
+    for (struct sending *s = sending_first(all), *next; s != NULL; s = next) {
+        next = s->next;
+        if (!sending_step(all, s, now_ms)) {
+            sending_forget(all, s);
+            continue;
+        }
+        uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : AGAIN_MS / 4;
+
+        if (s->state == SENDING_CHUNKS && wait == 0) wait = LOOK_MS; /* at acknowledgements */
+        if (now_ms + wait < again_ms) again_ms = now_ms + wait;
+    }
+    return again_ms;
+}

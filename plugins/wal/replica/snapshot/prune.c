@@ -1,0 +1,44 @@
+/* prune.c - see prune.h. */
+#include "plugins/wal/replica/snapshot/prune.h"
+
+#include "core/base/clock.h"
+#include "plugins/wal/replica/snapshot/capture.h"
+
+#define KEPT 2
+
+uint64_t prune_leave_bytes(const struct replica *r)
+{
+    return log_accepts(r->log) ? r->settings.reserve_bytes + r->settings.segment_bytes : 0;
+}
+
+/* is_tight - would the next snapshot, which may well be larger than the newest, want the place of
+ * old ones? */
+static bool is_tight(const struct replica *r, const struct snapshot_found *newest)
+{
+    int64_t n_free = r->disk->ops->free_bytes(r->disk, r->dir);
+
+    return !log_accepts(r->log) ||
+           (n_free >= 0 && (uint64_t)n_free < prune_leave_bytes(r) + 2 * newest->totals.disk_bytes);
+}
+
+bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence), void *arg)
+{
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    size_t n = 0;
+    uint64_t now_ms = clock_unix_ms(), position = capture_log_needed(r);
+    bool spare = false;
+
+    if (snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, NULL) != 0) return true;
+    for (size_t i = n; i-- > KEPT;) {
+        bool fresh = found[i - 1].taken_ms + r->settings.retain_ms > now_ms;
+
+        if (is_pinned(arg, found[i].cut.sequence)) continue;
+        if (fresh && i + 1 < SNAPSHOT_FOUND_MAX && !is_tight(r, &found[0])) spare = true;
+        else snapshot_delete(r->disk, r->dir, &found[i]);
+    }
+    for (size_t i = 0; i < n && i < KEPT; i++)
+        if (found[i].cut.position < position) position = found[i].cut.position;
+    if (n >= KEPT) log_release(r->log, position);
+    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    return spare;
+}

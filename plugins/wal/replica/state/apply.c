@@ -1,0 +1,489 @@
+/* apply.c - what the log says, done to the store: for requests whose client waits, and for entries
+ * that a recovery reads. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/loan.h"
+#include "core/base/mem.h"
+#include "core/command/fetch.h"
+#include "core/command/rights.h"
+#include "core/command/transaction_log.h"
+#include "plugins/wal/replica/state/apply.h"
+
+#define DISCARD_MAX 4096    /* of a reply that no client will read */
+#define KEEP_MAX (1u << 30) /* of one that is kept: about what a node can tell another */
+
+/* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
+
+static void dedup_reply(struct reply *reply, uint8_t proto, struct slice said)
+{
+    reply_begin(reply, proto, reply->limit);
+    if (said.at == NULL)
+        reply_error(reply, "DUPLICATE applied before, its reply was too long to keep");
+    else if (slice_equal(said, slice_of("$-1\r\n", 5))) reply_null(reply);
+    else reply_raw(reply, said.at, said.bytes);
+}
+
+/* dedup_keep - what the reply says, in RESP2 so that every member keeps the same. */
+static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key,
+                       const struct reply *reply, struct executor *x)
+{
+    char said[DEDUP_REPLY_MAX];
+    size_t bytes = reply_waiting(reply);
+    bool fits = bytes > 0 && bytes <= sizeof said && reply->failed == REPLY_WELL;
+
+    if (fits) reply_flatten(reply, 0, said, bytes);
+    if (reply->failed == REPLY_NOMEM) x->n_nomem++; /* other members keep more of it */
+    dedup_add(dedup, idempotency_key, fits ? slice_of(said, bytes) : slice_of(NULL, 0));
+}
+
+/* apply_deduplicated - the call is a LOOM.ONCE, checked before it was proposed.  Its token decides
+ * whether what it carries is applied. */
+static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
+                               struct store_key *key)
+{
+    struct slice idempotency_key = call->argv[1], said;
+    uint8_t proto = call->session->proto;
+    size_t limit = call->reply->limit;
+    struct call inner;
+    char why[200];
+
+    if (dedup_inner(call, &inner, why, sizeof why) != NULL) {
+        reply_error(call->reply, "%s", why);
+        return;
+    }
+    if (dedup_find(dedup, idempotency_key, call->now_ms, &said)) {
+        dedup_reply(call->reply, proto, said);
+        return;
+    }
+    if (dedup_reserve(dedup) != 0) {
+        call->executor->n_nomem++;
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    call->session->proto = 2;
+    reply_begin(call->reply, 2, limit != 0 && limit < DISCARD_MAX ? DISCARD_MAX : limit);
+    execute_apply(call->executor, &inner, key);
+    dedup_keep(dedup, idempotency_key, call->reply, call->executor);
+    call->session->proto = proto;
+    if (proto == 3 && reply_waiting(call->reply) == 5 &&
+        memcmp(call->reply->at + call->reply->start, "$-1\r\n", 5) == 0)
+        dedup_reply(call->reply, proto, slice_of("$-1\r\n", 5));
+}
+
+/* ---- values that go ahead -------------------------------------------------------------------- */
+
+/* stage_agrees - rc is the stage's.  false: the reply says why not. */
+static bool stage_agrees(struct call *call, int rc)
+{
+    if (rc == LOOM_E_NOMEM) {
+        call->executor->n_nomem++;
+        call_failed(call, rc);
+    } else if (rc != 0) {
+        reply_error(call->reply, "TRYAGAIN %s",
+                    rc == LOOM_E_LIMIT ? "too many large values are being written at once"
+                                       : "a large value took too long on its way");
+    }
+    return rc == 0;
+}
+
+static void apply_chunk(struct stage *stage, struct slice chunk, struct call *call)
+{
+    if (stage_agrees(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
+}
+
+/* has_values - those of an upload (0: none) are put in their places: then stage_release(). */
+static bool has_values(struct stage *stage, uint64_t upload, struct call *call,
+                       struct transaction *t)
+{
+    return upload == 0 || stage_agrees(call, stage_fill(stage, upload, call, t));
+}
+
+/* ---- a client's command ---------------------------------------------------------------------- */
+
+static void apply_command(struct request *request, struct request_dedup *dedup, struct call *call)
+{
+    struct store_key *key = request->hashed ? &request->key : NULL;
+    uint64_t start_ns = execute_timer_start(call->executor, request->command);
+
+    if (request->transaction != NULL) transaction_apply(call, request->transaction);
+    else if (dedup != NULL && dedup_is_command(request->command))
+        apply_deduplicated(dedup, call, key);
+    else execute_apply(call->executor, call, key);
+    request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);
+}
+
+void apply_request(struct submit_queue *queue, struct request *request, struct request_dedup *dedup,
+                   uint64_t stamp_ms)
+{
+    struct session *session = &queue->session;
+    struct stage *stage = &group_of_partition(queue->replica, request->first_partition)->stage;
+    struct call call = {.command = request->command,
+                        .executor = queue->executor,
+                        .store = queue->replica->store,
+                        .session = session,
+                        .reply = &queue->reply,
+                        .argc = request->argc,
+                        .argv = request->argv,
+                        .blobs = request->blobs,
+                        .now_ms = stamp_ms,
+                        .first_partition = request->first_partition,
+                        .n_partitions = request->n_partitions,
+                        .ticket = request->line_ticket,
+                        .applying = request->logged,
+                        .detached = true};
+    const struct store_writer outer = store_writer;
+
+    store_writer = (struct store_writer){request->client, request->node, .answers = true};
+    session->db = request->db;
+    session->proto = request->proto;
+    session->no_touch = request->no_touch;
+    session->rights = request->rights;
+    reply_begin(&queue->reply, request->proto, queue->hooks.reply_max);
+    if (request->chunk_bytes != 0) apply_chunk(stage, request_chunk(request), &call);
+    else if (has_values(stage, request->upload, &call, request->transaction))
+        apply_command(request, dedup, &call);
+    if (request->upload != 0) stage_release(stage);
+    session->rights = NULL;
+    request_keep_reply(request, &queue->reply);
+    store_writer = outer;
+}
+
+/* ---- keys that leave ------------------------------------------------------------------------- */
+
+static void apply_key(struct store *store, const struct record *record, uint64_t stamp_ms)
+{
+    struct store_key key;
+
+    store_key_make(store, record->key, record->db, &key);
+    partition_apply(key.partition, stamp_ms);
+    if (record->if_expiring) logged_evict_expiring(&key);
+    else if (record->kind == RECORD_EVICT) logged_evict(&key);
+    else logged_expire(&key);
+    partition_unlock(key.partition);
+}
+
+void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t stamp_ms)
+{
+    struct record_reader reader = {0};
+    struct record record;
+    int rc = record_read_begin(&reader, slice_of(keys->at, keys->bytes), NULL);
+
+    while (rc == 0 && record_read(&reader, &record, NULL) == 1)
+        apply_key(r->store, &record, stamp_ms);
+    record_reader_free(&reader);
+}
+
+/* ---- recovery -------------------------------------------------------------------------------- */
+
+struct applier {
+    struct store *store;
+    struct executor executor;
+    struct session session;
+    struct reply reply;
+    struct record_reader reader;
+    struct epochs epochs;    /* of the entry */
+    struct epochs *in_force; /* the node's; NULL until a group is set */
+    uint32_t first_partition, n_partitions;
+    struct request_dedup *dedup;
+    struct replies *replies;
+    struct stage *stage, own_stage; /* the latter until one is set */
+    uint64_t upload;                /* whose values the next command gets; 0: none */
+};
+
+struct applier *applier_open(struct store *store, struct error *error)
+{
+    struct applier *a = mem_zalloc(MEM_OTHER, sizeof *a);
+
+    if (a == NULL) {
+        error_set(error, LOOM_E_NOMEM, "no memory to read the log");
+        return NULL;
+    }
+    a->store = store;
+    a->stage = &a->own_stage;
+    session_init(&a->session, 0);
+    a->session.authenticated = true;
+    if (executor_open(&a->executor, store, error) != 0) {
+        mem_free(MEM_OTHER, a);
+        return NULL;
+    }
+    a->executor.epochs = &a->epochs;
+    return a;
+}
+
+void applier_close(struct applier *a)
+{
+    if (a == NULL) return;
+    stage_clear(&a->own_stage);
+    record_reader_free(&a->reader);
+    executor_close(&a->executor);
+    reply_free(&a->reply);
+    mem_free(MEM_OTHER, a);
+}
+
+void applier_set_group(struct applier *a, struct group *group, bool confined)
+{
+    a->first_partition = confined ? group->first_partition : 0;
+    a->n_partitions = confined ? group->n_partitions : 0;
+    a->dedup = &group->dedup;
+    a->replies = &group->replies;
+    a->in_force = &group->replica->epochs;
+    a->stage = &group->stage;
+}
+
+static int unknown_command(const struct record *record, struct error *error)
+{
+    struct slice name = record->argv[0];
+
+    return error_set(error, LOOM_E_CORRUPT,
+                     "log entry: unknown or impossible command '%.*s': was the folder written by "
+                     "a newer LoomCache?",
+                     (int)(name.bytes < 64 ? name.bytes : 64), name.at);
+}
+
+/* check_memory - what a client was told has been done must not be left out. */
+static int check_memory(const struct applier *a, struct error *error)
+{
+    if (a->executor.n_nomem == 0) return 0;
+    return error_set(error, LOOM_E_NOMEM, "the machine has no memory left for what the log says");
+}
+
+/* run_deduplicated - the log's bytes are not a client's: what a LOOM.ONCE carries is unchecked. */
+static int run_deduplicated(struct applier *a, const struct record *record, struct call *call,
+                            struct error *error)
+{
+    struct call inner;
+    char why[200];
+
+    if (a->dedup == NULL || dedup_inner(call, &inner, why, sizeof why) != NULL)
+        return unknown_command(record, error);
+    apply_deduplicated(a->dedup, call, NULL);
+    return check_memory(a, error);
+}
+
+static struct call call_of(struct applier *a, const struct record *record)
+{
+    return (struct call){.executor = &a->executor,
+                         .store = a->store,
+                         .session = &a->session,
+                         .reply = &a->reply,
+                         .argc = record->argc,
+                         .argv = record->argv,
+                         .now_ms = a->reader.stamp_ms,
+                         .first_partition = a->first_partition,
+                         .n_partitions = a->n_partitions,
+                         .ticket = record->ticket,
+                         .applying = true,
+                         .detached = true};
+}
+
+/* decode_exec - one with a number has its reads, so that its reply can be kept. */
+static int decode_exec(struct applier *a, const struct record *record, struct call *call,
+                       struct transaction **ret, struct error *error)
+{
+    if (record->numbered.stream == 0)
+        return transaction_decode(&a->reader, record, call, ret, error);
+    int rc = transaction_decode_whole(&a->reader, record, call, ret, error);
+
+    return rc == LOOM_E_UNSUPPORTED ? LOOM_E_CORRUPT : rc;
+}
+
+/* may_be_logged - a log's bytes are not a client's: the executor has not checked them. */
+static bool may_be_logged(const struct record *record, const struct command *command)
+{
+    return command != NULL && record->db < STORE_DBS &&
+           (command_logged(command, record->argc) ||
+            (record->numbered.stream != 0 && apply_takes_read(command)));
+}
+
+static int run_record(struct applier *a, const struct record *record, struct error *error)
+{
+    struct call call = call_of(a, record);
+    struct transaction *t;
+    int rc;
+
+    a->session.proto = record->numbered.proto3 ? 3 : 2;
+    reply_begin(&a->reply, a->session.proto, record->numbered.stream != 0 ? KEEP_MAX : DISCARD_MAX);
+    a->executor.n_nomem = 0;
+    a->executor.allowance.max_bytes = a->reader.allowance_bytes;
+    a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
+    if (record->kind == RECORD_CHUNK) {
+        apply_chunk(a->stage, record->chunk, &call);
+        return check_memory(a, error);
+    }
+    if (record->kind == RECORD_EXEC) {
+        rc = decode_exec(a, record, &call, &t, error);
+        if (rc != 0) return rc;
+        if (has_values(a->stage, a->upload, &call, t)) transaction_apply(&call, t);
+        transaction_forget(t);
+        return check_memory(a, error);
+    }
+    call.command = command_resolve(record->argc, record->argv);
+    if (!may_be_logged(record, call.command)) return unknown_command(record, error);
+    call.applying = call.command->flags & COMMAND_LOGGED;
+    a->session.db = record->db;
+    if (!has_values(a->stage, a->upload, &call, NULL)) return check_memory(a, error);
+    if (dedup_is_command(call.command)) return run_deduplicated(a, record, &call, error);
+    execute_apply(&a->executor, &call, NULL);
+    return call.applying ? check_memory(a, error) : 0;
+}
+
+static int parse_rights(const struct record *record, struct rights **ret, struct error *error)
+{
+    int rc = record->rights.bytes != 0 ? rights_parse(record->rights, ret) : 0;
+
+    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for the rights of a script");
+    return rc == 0 ? 0 : error_set(error, LOOM_E_CORRUPT, "log entry: impossible rights");
+}
+
+static int run_within_rights(struct applier *a, const struct record *record, struct error *error)
+{
+    int rc = parse_rights(record, &a->session.rights, error);
+
+    if (rc == 0) rc = run_record(a, record, error);
+    rights_drop(a->session.rights);
+    a->session.rights = NULL;
+    if (rc == 0 && record->numbered.stream != 0 && a->replies != NULL)
+        replies_add(a->replies, &record->numbered, &a->reply);
+    return rc;
+}
+
+static int check_leaving(const struct record *record, struct error *error)
+{
+    if (record->db < STORE_DBS && record->key.bytes <= STORE_KEY_MAX) return 0;
+    return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible key: %zu bytes, database %u",
+                     record->key.bytes, record->db);
+}
+
+/* begin_entry - a node that leads later must not go back behind the epochs that it has applied. */
+static int begin_entry(struct applier *a, struct slice payload, struct error *error)
+{
+    int rc = record_read_begin(&a->reader, payload, error);
+
+    if (rc == 0) rc = record_read_epochs(&a->reader, &a->epochs, error);
+    if (rc != 0) return rc;
+    for (uint32_t i = EPOCH_OWN_SET + 1; a->in_force != NULL && epoch_set_at(i) != NULL; i++)
+        epochs_raise(a->in_force, i, a->epochs.of[i]);
+    stage_expire(a->stage, a->reader.stamp_ms);
+    return 0;
+}
+
+int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms, uint64_t *ret_n,
+                struct error *error)
+{
+    struct record record;
+    struct slice lent = loan_begin(payload);
+    uint64_t n = 0;
+    int rc = begin_entry(a, lent, error);
+
+    a->upload = 0;
+    a->executor.allowance.spent_bytes = 0;
+    store_writer.replays = true;
+    while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
+        rc = 0;
+        if (record.kind == RECORD_UPLOAD) {
+            a->upload = record.upload;
+            continue;
+        }
+        n++;
+        if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE) {
+            rc = check_leaving(&record, error);
+            if (rc == 0) apply_key(a->store, &record, a->reader.stamp_ms);
+        } else if (record.kind != RECORD_PART) {
+            rc = run_within_rights(a, &record, error);
+        }
+        if (a->upload != 0) stage_release(a->stage);
+        a->upload = 0;
+    }
+    store_writer.replays = false;
+    reply_begin(&a->reply, 2, 0); /* it may hold a large value */
+    loan_return(lent, payload);
+    if (rc != 0) return rc;
+    *ret_stamp_ms = a->reader.stamp_ms;
+    *ret_n += n;
+    return 0;
+}
+
+/* ---- looking, before it is taken ------------------------------------------------------------- */
+
+static int check_record(struct applier *a, const struct record *record, struct error *error)
+{
+    struct call call = call_of(a, record), inner;
+    struct transaction *t;
+    struct rights *rights = NULL;
+    char why[200];
+    int rc = parse_rights(record, &rights, error);
+
+    rights_drop(rights);
+    if (rc != 0) return rc;
+    switch (record->kind) {
+    case RECORD_EVICT:
+    case RECORD_EXPIRE: return check_leaving(record, error);
+    case RECORD_CHUNK: /* one that does not fit is refused alike everywhere */
+    case RECORD_UPLOAD:
+    case RECORD_PART: return 0;
+    case RECORD_EXEC:
+        rc = decode_exec(a, record, &call, &t, error);
+        if (rc == 0) transaction_forget(t);
+        return rc;
+    case RECORD_COMMAND: break;
+    }
+    call.command = command_resolve(record->argc, record->argv);
+    if (!may_be_logged(record, call.command) ||
+        (dedup_is_command(call.command) && dedup_inner(&call, &inner, why, sizeof why) != NULL))
+        return unknown_command(record, error);
+    fetch_ahead(a->store, call.command, record->argc, record->argv, record->db, call.now_ms);
+    return 0;
+}
+
+int applier_check(struct applier *a, struct slice payload, struct error *error)
+{
+    struct record record;
+    struct epochs epochs;
+    int rc = record_read_begin(&a->reader, payload, error);
+
+    if (rc == 0) rc = record_read_epochs(&a->reader, &epochs, error);
+    while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1)
+        rc = check_record(a, &record, error);
+    return rc;
+}
+
+/* record_words - its name, and in *ret_key its first argument. */
+static const char *record_words(const struct record *record, struct slice *ret_key)
+{
+    *ret_key = slice_of("", 0);
+    if (record->kind == RECORD_EVICT || record->kind == RECORD_EXPIRE) {
+        *ret_key = record->key;
+        return record->kind == RECORD_EVICT ? "eviction of" : "expiry of";
+    }
+    if (record->kind == RECORD_CHUNK || record->kind == RECORD_UPLOAD) return "a large value";
+    if (record->kind != RECORD_COMMAND) return "a transaction";
+    if (record->argc > 1) *ret_key = record->argv[1];
+    return command_find(record->argv[0])->name;
+}
+
+void applier_describe(struct applier *a, struct slice payload, char *ret, size_t room)
+{
+    const char *names[8];
+    size_t n_names = 0, n_more = 0, bytes = 0;
+    struct record record;
+    struct error error;
+
+    ret[0] = '\0';
+    if (record_read_begin(&a->reader, payload, &error) != 0) return;
+    while (bytes < room && record_read(&a->reader, &record, &error) == 1 &&
+           check_record(a, &record, &error) == 0) {
+        struct slice key;
+        const char *name = record_words(&record, &key);
+        bool skip = n_names == sizeof names / sizeof names[0];
+
+        for (size_t i = 0; i < n_names; i++) skip |= names[i] == name;
+        n_more += skip;
+        if (skip) continue;
+        names[n_names++] = name;
+        bytes += (size_t)snprintf(ret + bytes, room - bytes, "%s%s%s%.*s", bytes > 0 ? ", " : "",
+                                  name, key.bytes > 0 ? " " : "",
+                                  (int)(key.bytes < 48 ? key.bytes : 48), key.at);
+    }
+    if (n_more > 0 && bytes < room) snprintf(ret + bytes, room - bytes, " and %zu more", n_more);
+}

@@ -1,0 +1,70 @@
+/* dedup_command.c - LOOM.ONCE token COMMAND key ...: the row, and what it may carry.  What it does
+ * is done where the log is applied: apply.c. */
+#include <stdio.h>
+
+#include "plugins/wal/replica/state/dedup.h"
+
+#define FIRST 2u /* argument: the carried command's name */
+
+/* dedup_command_run - only where there is no log: with one, the command is proposed and comes out
+ * of it. */
+static void dedup_command_run(struct call *call)
+{
+    call_error(call, "LOOM.ONCE needs a log that remembers tokens: this node keeps its data in "
+                     "memory only (persistence.enabled = no), and is no member of a cluster");
+}
+
+const struct command dedup_rows[] = {
+    {"loom.once", dedup_command_run, -4,
+     COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
+     "1.0.0", "token command key [argument ...]",
+     "Carries out a change of one key unless the token has come before; then says what was said.",
+     .children = NULL},
+    {0},
+};
+
+bool dedup_is_command(const struct command *command) { return command->run == dedup_command_run; }
+
+static bool may_carry(const struct command *command)
+{
+    const uint32_t not_these = COMMAND_SUBCOMMANDS | COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS |
+                               COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_BLOCKS;
+
+    return (command->flags & COMMAND_WRITE) && !(command->flags & not_these) &&
+           command->first_key == 1 && command->key_groups == NULL;
+}
+
+/* one_key - DEL with one key will do. */
+static bool one_key(const struct call *inner)
+{
+    uint32_t few[2];
+
+    return command_keys(inner->command, inner->argc, inner->argv, few, 2) == 1;
+}
+
+const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t room)
+{
+    struct slice idempotency_key = call->argv[1], name = call->argv[FIRST];
+    const struct command *command = command_find(name);
+    int shown = (int)(name.bytes < 64 ? name.bytes : 64);
+
+    *ret = *call;
+    ret->command = command;
+    ret->argc = call->argc - FIRST;
+    ret->argv = call->argv + FIRST;
+    ret->blobs = call->blobs != NULL ? call->blobs + FIRST : NULL;
+    if (idempotency_key.bytes == 0 || idempotency_key.bytes > DEDUP_KEY_MAX)
+        snprintf(why, room, "ERR a token of LOOM.ONCE has 1 to %u bytes, not %zu", DEDUP_KEY_MAX,
+                 idempotency_key.bytes);
+    else if (command == NULL)
+        snprintf(why, room, "ERR LOOM.ONCE carries an unknown command '%.*s'", shown, name.at);
+    else if (may_carry(command) && !command_takes(command, ret->argc))
+        snprintf(why, room, "ERR wrong number of arguments for '%s' command", command->name);
+    else if (!may_carry(command) || !one_key(ret))
+        snprintf(why, room,
+                 "ERR LOOM.ONCE carries commands that change one key, their first argument: not "
+                 "this '%s'",
+                 command->name);
+    else return NULL;
+    return why;
+}

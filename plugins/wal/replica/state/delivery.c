@@ -1,0 +1,65 @@
+/* delivery.c - see delivery.h. */
+#include "plugins/wal/replica/state/delivery.h"
+
+void submit_queue_count(struct submit_queue *queue, const struct request *request)
+{
+    METRIC_ADD(queue->n_under_way, 1);
+    queue->bytes_under_way += request->bytes;
+}
+
+void submit_queue_wake(struct submit_queue *queue)
+{
+    if (METRIC_READ(queue->n_under_way) == 0 && !METRIC_READ(queue->always)) return;
+    pthread_mutex_lock(&queue->inbox_lock);
+    if (queue->open) queue->hooks.wake(queue->hooks.arg);
+    pthread_mutex_unlock(&queue->inbox_lock);
+}
+
+static void list_splice(struct request_list *list, struct request *first, struct request *last)
+{
+    last->next = NULL;
+    *list->last = first;
+    list->last = &last->next;
+}
+
+/* hand_in - these are done, first to last, all of one submit queue. */
+static void hand_in(struct submit_queue *queue, struct request *first, struct request *last)
+{
+    bool idle, open;
+
+    pthread_mutex_lock(&queue->inbox_lock);
+    open = queue->open;
+    idle = queue->inbox.first == NULL;
+    if (open) list_splice(&queue->inbox, first, last);
+    if (open && idle) queue->hooks.wake(queue->hooks.arg);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    if (open) return;
+    last->next = NULL;
+    request_free_all(first);
+}
+
+void request_deliver_all(struct submit_queue *from, struct request *requests)
+{
+    while (requests != NULL) {
+        struct request *first = requests, *last = requests;
+
+        while (last->next != NULL && last->next->queue == first->queue) last = last->next;
+        requests = last->next;
+        if (first->queue == from) list_splice(&from->done, first, last);
+        else hand_in(first->queue, first, last);
+    }
+}
+
+void request_deliver(struct submit_queue *from, struct request *request)
+{
+    request->next = NULL;
+    request_deliver_all(from, request);
+}
+
+void request_fail(struct submit_queue *from, struct request *request, const char *error)
+{
+    reply_begin(&from->reply, request->proto, 0);
+    reply_error(&from->reply, "%s", error);
+    request_keep_reply(request, &from->reply);
+    request_deliver(from, request);
+}

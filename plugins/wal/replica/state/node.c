@@ -1,0 +1,135 @@
+/* node.c - see node.h. */
+#include "plugins/wal/replica/state/node.h"
+
+#include <stdio.h>
+
+void replica_broken(struct replica *r, const struct error *error)
+{
+    pthread_mutex_lock(&r->status_lock);
+    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+             error->text);
+    pthread_mutex_unlock(&r->status_lock);
+    __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);
+    r->settings.fatal(r->settings.arg, error);
+}
+
+void replica_set_phase(struct replica *r, enum replica_phase phase)
+{
+    __atomic_store_n(&r->phase, phase, __ATOMIC_RELEASE);
+}
+
+bool replica_ready(const struct replica *r)
+{
+    return __atomic_load_n(&r->phase, __ATOMIC_ACQUIRE) == REPLICA_READY;
+}
+
+const char *replica_refusal(struct replica *r, char *room, size_t bytes)
+{
+    if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
+    if (METRIC_READ(r->stopping)) return "MISCONF this node is shutting down: no more changes";
+    struct error why;
+
+    log_refusal(r->log, &why);
+    snprintf(room, bytes,
+             "MISCONF the log cannot grow (%.*s): changes are refused until it can, reads go on",
+             (int)sizeof r->status.refusal - 1, why.text);
+    return room;
+}
+
+int replica_write_durably(struct replica *r, struct log_frame *frames, size_t n,
+                          struct error *error)
+{
+    int rc = log_append(r->log, frames, n) == 0 ? LOOM_E_IO : log_flush(r->log, 60000);
+
+    return rc == 0 ? 0 : error_set(error, rc, "%s: the first write to the log failed", r->dir);
+}
+
+void id_text(const uint8_t id[16], char ret[ID_TEXT_BYTES])
+{
+    for (int i = 0; i < 16; i++) snprintf(ret + 2 * i, 3, "%02x", id[i]);
+}
+
+bool id_parse(const char *text, uint8_t ret[16])
+{
+    for (int i = 0; i < 16; i++) {
+        unsigned byte;
+
+        if (sscanf(text + 2 * i, "%2x", &byte) != 1) return false;
+        ret[i] = (uint8_t)byte;
+    }
+    return true;
+}
+
+/* ---- groups ---------------------------------------------------------------------------------- */
+
+uint64_t group_stamp(struct group *group, uint64_t now_ms)
+{
+    if (now_ms > group->stamp_ms) METRIC_SET(group->stamp_ms, now_ms);
+    return group->stamp_ms;
+}
+
+int group_load_section(struct group *group, struct slice section, struct error *error)
+{
+    switch (section.bytes > 0 ? section.at[0] : 0) {
+    case STAGE_TAG: return stage_load(&group->stage, section, error);
+    case VERSIONS_TAG: return versions_load(&group->versions, section, error);
+    case CATALOG_TAG: return catalog_load(&group->catalog, section, error);
+    case REPLIES_TAG: return replies_load(&group->replies, section, error);
+    default: return dedup_load(&group->dedup, section, error);
+    }
+}
+
+void group_clear_sections(struct group *group)
+{
+    dedup_clear(&group->dedup);
+    versions_clear(&group->versions);
+    stage_clear(&group->stage);
+    catalog_clear(&group->catalog);
+    replies_clear(&group->replies);
+}
+
+void group_clear_partition(struct group *group, uint32_t i)
+{
+    struct partition *p = store_partition(group->replica->store, group->first_partition + i);
+
+    partition_apply(p, 0); /* nothing is looked up: no time is needed */
+    partition_clear(p, -1);
+    partition_unlock(p);
+}
+
+void group_clear(struct group *group)
+{
+    for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
+    group_clear_sections(group);
+}
+
+uint32_t group_set_count(const struct group_set *set)
+{
+    uint32_t n = 0;
+
+    for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
+        n += (uint32_t)__builtin_popcountll(set->bits[w]);
+    return n;
+}
+
+uint32_t group_set_next(const struct group_set *set, uint32_t i)
+{
+    for (uint32_t w = i / 64; w < REPLICA_GROUPS_MAX / 64; w++) {
+        uint64_t bits = set->bits[w];
+
+        if (w == i / 64) bits &= ~0ull << (i % 64);
+        if (bits != 0) return w * 64 + (uint32_t)__builtin_ctzll(bits);
+    }
+    return REPLICA_GROUPS_MAX;
+}
+
+struct group_set groups_of_partitions(struct replica *r, const struct partition_set *set)
+{
+    struct group_set groups = {{0}};
+
+    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
+        for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
+            group_set_add(&groups,
+                          group_of_partition(r, w * 64 + (uint32_t)__builtin_ctzll(bits))->index);
+    return groups;
+}

@@ -1,0 +1,210 @@
+/* replies.c - see replies.h. */
+#include "plugins/wal/replica/state/replies.h"
+
+#include <stdlib.h>
+
+#include "core/base/mem.h"
+#include "core/base/pack.h"
+
+#define PIECE_HEAD_BYTES 12u
+
+/* ---- one stream ------------------------------------------------------------------------------ */
+
+static void kept_free(struct kept_stream *kept)
+{
+    reply_free(&kept->bytes);
+    mem_free(MEM_BUFFER, kept->all);
+    *kept = (struct kept_stream){
+        .id = kept->id, .applied = kept->applied, .forgotten = kept->applied, .used = kept->used};
+}
+
+/* kept_close - what was appended to bytes is the reply of this number, or more of it. */
+static void kept_close(struct kept_stream *kept, uint64_t number)
+{
+    if (kept->end > kept->first && kept->all[kept->end - 1].number == number) kept->end--;
+    if (kept->end == kept->room && kept->first > kept->room / 2) {
+        kept->end -= kept->first;
+        memmove(kept->all, kept->all + kept->first, kept->end * sizeof *kept->all);
+        kept->first = 0;
+    } else if (kept->end == kept->room) {
+        size_t room = 2 * kept->room + 16;
+        struct kept_reply *all = mem_realloc(MEM_BUFFER, kept->all, room * sizeof *all);
+
+        if (all != NULL) kept->all = all, kept->room = room;
+    }
+    if (kept->end == kept->room || kept->bytes.failed) kept_free(kept);
+    else
+        kept->all[kept->end++] =
+            (struct kept_reply){number, kept->cut_bytes + reply_waiting(&kept->bytes)};
+}
+
+void replies_forget(struct kept_stream *kept, uint64_t number)
+{
+    if (kept == NULL || number <= kept->forgotten) return;
+    uint64_t cut_bytes = kept->cut_bytes;
+
+    kept->forgotten = number;
+    while (kept->first < kept->end && kept->all[kept->first].number <= number)
+        cut_bytes = kept->all[kept->first++].end;
+    if (cut_bytes == kept->cut_bytes) return;
+    if (kept->first < kept->end) reply_cut(&kept->bytes, cut_bytes - kept->cut_bytes);
+    else reply_begin(&kept->bytes, 2, 0); /* which gives a large buffer back */
+    kept->cut_bytes = cut_bytes;
+}
+
+bool replies_find(const struct kept_stream *kept, uint64_t number, struct reply *to)
+{
+    size_t low = kept->first, high = kept->end;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (kept->all[middle].number < number) low = middle + 1;
+        else high = middle;
+    }
+    if (low == kept->end || kept->all[low].number != number) return false;
+    uint64_t begin = low > kept->first ? kept->all[low - 1].end : kept->cut_bytes;
+
+    reply_copy(to, &kept->bytes, begin - kept->cut_bytes, kept->all[low].end - begin);
+    return true;
+}
+
+/* ---- all of them ----------------------------------------------------------------------------- */
+
+void replies_clear(struct replies *replies)
+{
+    while (replies->n > 0) kept_free(&replies->streams[--replies->n]);
+}
+
+struct kept_stream *replies_of(struct replies *replies, uint64_t stream)
+{
+    for (uint32_t i = replies->n; i > 0; i--)
+        if (replies->streams[i - 1].id == stream) return &replies->streams[i - 1];
+    return NULL;
+}
+
+/* replies_use - the stream's place, which is made if it has none: the newest are found first. */
+static struct kept_stream *replies_use(struct replies *replies, uint64_t stream)
+{
+    struct kept_stream *kept = replies_of(replies, stream), *all = replies->streams;
+
+    if (kept == NULL && replies->n == REPLIES_STREAMS_MAX) {
+        uint32_t oldest = 0;
+
+        for (uint32_t i = 1; i < replies->n; i++)
+            if (all[i].used < all[oldest].used) oldest = i;
+        kept_free(&all[oldest]);
+        memmove(all + oldest, all + oldest + 1, (--replies->n - oldest) * sizeof *all);
+    }
+    if (kept == NULL) *(kept = &all[replies->n++]) = (struct kept_stream){.id = stream};
+    kept->used = ++replies->clock;
+    return kept;
+}
+
+void replies_add(struct replies *replies, const struct record_number *numbered,
+                 const struct reply *reply)
+{
+    struct kept_stream *kept = replies_use(replies, numbered->stream);
+
+    if (numbered->number <= kept->applied) return; /* no leader proposes that */
+    kept->applied = numbered->number;
+    replies_forget(kept, reply == NULL ? numbered->number : numbered->acknowledged);
+    if (reply == NULL || numbered->number <= kept->forgotten) return;
+    if (reply->failed || reply_waiting(reply) == 0)
+        reply_error(&kept->bytes, "ERR done, but there was no room for its answer");
+    else reply_copy(&kept->bytes, reply, 0, SIZE_MAX);
+    kept_close(kept, numbered->number);
+}
+
+void replies_sweep(struct replies *replies)
+{
+    for (uint32_t i = 0; i < replies->n; i++)
+        if (replies->streams[i].used <= replies->swept) kept_free(&replies->streams[i]);
+    replies->swept = replies->clock;
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+void replies_copy_drop(struct replies *copy)
+{
+    if (copy != NULL) replies_clear(copy);
+    mem_free(MEM_BUFFER, copy);
+}
+
+static int by_recent_use(const void *a, const void *b)
+{
+    return ((const struct kept_stream *)a)->used > ((const struct kept_stream *)b)->used ? -1 : 1;
+}
+
+int replies_copy(const struct replies *replies, struct replies **ret)
+{
+    struct replies *copy = replies->n > 0 ? mem_zalloc(MEM_BUFFER, sizeof *copy) : NULL;
+    bool failed = replies->n > 0 && copy == NULL;
+
+    for (uint32_t i = 0; !failed && i < replies->n; i++) {
+        const struct kept_stream *from = &replies->streams[i];
+        struct kept_stream *to = &copy->streams[copy->n++];
+
+        *to = *from;
+        to->first = 0;
+        to->end = to->room = from->end - from->first;
+        to->all = mem_alloc(MEM_BUFFER, (to->room + 1) * sizeof *to->all);
+        if (to->all != NULL && to->end > 0)
+            memcpy(to->all, from->all + from->first, to->end * sizeof *to->all);
+        to->bytes = (struct reply){0};
+        reply_copy(&to->bytes, &from->bytes, 0, SIZE_MAX);
+        failed = to->all == NULL || to->bytes.failed;
+    }
+    if (failed) {
+        replies_copy_drop(copy);
+        return LOOM_E_NOMEM;
+    }
+    /* They are saved from the last to the first, and count as used when they are loaded. */
+    if (copy != NULL) qsort(copy->streams, copy->n, sizeof *copy->streams, by_recent_use);
+    *ret = copy;
+    return 0;
+}
+
+size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES])
+{
+    if (copy == NULL || copy->n == 0) return 0;
+    struct kept_stream *kept = &copy->streams[copy->n - 1];
+    char *at = le_put(le_put(section, REPLIES_TAG, 1), kept->id, 8);
+    const char *end = section + REPLIES_SECTION_BYTES;
+
+    at = le_put(le_put(at, kept->applied, 8), kept->forgotten, 8);
+    while (kept->first < kept->end && (size_t)(end - at) > PIECE_HEAD_BYTES) {
+        const struct kept_reply *next = &kept->all[kept->first];
+        size_t bytes = next->end - kept->cut_bytes, room = (size_t)(end - at) - PIECE_HEAD_BYTES;
+
+        if (bytes > room) bytes = room;
+        else kept->first++;
+        at = le_put(le_put(at, next->number, 8), bytes, 4);
+        reply_flatten(&kept->bytes, 0, at, bytes);
+        reply_cut(&kept->bytes, bytes);
+        kept->cut_bytes += bytes;
+        at += bytes;
+    }
+    if (kept->first == kept->end) kept_free(&copy->streams[--copy->n]);
+    return (size_t)(at - section);
+}
+
+int replies_load(struct replies *replies, struct slice section, struct error *error)
+{
+    struct unpack u = unpack_of(slice_of(section.at + 1, section.bytes - 1));
+    struct kept_stream *kept = replies_use(replies, unpack_u64(&u));
+
+    kept->applied = unpack_u64(&u);
+    replies_forget(kept, unpack_u64(&u));
+    while (!u.bad && unpack_left(&u) > 0) {
+        uint64_t number = unpack_u64(&u);
+        struct slice piece = unpack_slice(&u, unpack_u32(&u));
+
+        u.bad |= piece.bytes == 0 || number > kept->applied ||
+                 (kept->first < kept->end && number < kept->all[kept->end - 1].number);
+        if (u.bad || number <= kept->forgotten) continue;
+        reply_raw(&kept->bytes, piece.at, piece.bytes);
+        kept_close(kept, number);
+    }
+    return u.bad ? error_set(error, LOOM_E_CORRUPT, "the replies in a snapshot are damaged") : 0;
+}

@@ -1,0 +1,149 @@
+/* request.c - see request.h. */
+#include "plugins/wal/replica/state/request.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/arguments.h"
+#include "core/command/record.h"
+#include "core/command/rights.h"
+#include "core/command/transaction_log.h"
+#include "plugins/wal/replica/stream/forward.h"
+#include "plugins/wal/replica/stream/scatter.h"
+#include "plugins/wal/replica/stream/upload.h"
+
+struct request *request_new(struct submit_queue *queue, const struct call *call,
+                            const struct store_key *key)
+{
+    struct arguments_size size = arguments_size(call);
+    size_t bytes = sizeof(struct request) + size.bytes;
+    struct request *request = mem_alloc(MEM_CONN, bytes);
+
+    if (request == NULL) return NULL;
+    memset(request, 0, sizeof *request);
+    request->queue = queue;
+    request->command = call->command;
+    request->argc = call->argc;
+    request->bytes = bytes + size.blob_bytes;
+    request->client = call->session->id;
+    request->line_ticket = call->ticket;
+    request->db = call->session->db;
+    request->proto = call->session->proto;
+    request->no_touch = call->session->no_touch;
+    request->tracks = call->session->tracks;
+    request->silent = call->silent;
+    request->argv = (struct slice *)(void *)(request + 1);
+    request->blobs = arguments_copy(call, request->argv);
+    if (call->session->rights != NULL && rights_travel(call->command)) {
+        request->rights = rights_hold(call->session->rights);
+        request->bytes += request->rights->text.bytes;
+    }
+    if (key != NULL) {
+        request->key = *key;
+        request->key.key.at = request->argv[call->command->first_key].at;
+        request->hashed = true;
+    }
+    return request;
+}
+
+struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk)
+{
+    struct request *request = mem_alloc(MEM_CONN, sizeof *request + chunk.bytes);
+
+    if (request == NULL) return NULL;
+    *request = (struct request){.queue = queue,
+                                .bytes = sizeof *request + chunk.bytes,
+                                .chunk_bytes = (uint32_t)chunk.bytes,
+                                .logged = true,
+                                .proto = 2};
+    if (chunk.at != NULL) memcpy(request + 1, chunk.at, chunk.bytes);
+    return request;
+}
+
+void request_set_transaction(struct request *request, struct transaction *transaction)
+{
+    request->transaction = transaction;
+    request->logged = true;
+    request->swaps = transaction_swaps(transaction);
+    request->bytes += transaction_bytes(transaction);
+}
+
+void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
+                    struct record_buffer *to)
+{
+    bool numbered = request_is_numbered(request);
+
+    if (request->upload != 0) record_upload(to, request->upload);
+    if (numbered)
+        record_number(to, &(struct record_number){request->stream, acknowledged, request->number,
+                                                  request->proto == 3});
+    if (request->rights != NULL) record_rights(to, request->rights->text);
+    else if (request->line_ticket != 0) record_ticket(to, request->line_ticket);
+    if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
+    else if (request->transaction == NULL)
+        record_command(to, request->db, request->argc, request->argv);
+    else if (for_log && !numbered) transaction_encode(request->transaction, to);
+    else transaction_encode_whole(request->transaction, to);
+}
+
+struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent)
+{
+    struct request *request = mem_zalloc(MEM_CONN, sizeof *request);
+
+    if (request == NULL) return NULL;
+    request->queue = queue;
+    request->bytes = sizeof *request;
+    request->silent = silent;
+    request->done = true;
+    request_keep_reply(request, reply);
+    return request;
+}
+
+void request_conclude(struct request *request, struct session *session)
+{
+    static const char ok[] = "+OK\r\n";
+    uint64_t version = VERSIONS_NEVER;
+
+    if (!request->concludes) return;
+    if (request->transaction != NULL) {
+        if (!request_says(request, "*") || request_says(request, "*-1"))
+            METRIC_SET(session->db, request->db);
+        return;
+    }
+    if (request->said_bytes > 3 && request_says(request, ":") &&
+        bytes_to_u64(slice_of(request->said + 1, request->said_bytes - 3u), &version)) {
+        memcpy(request->said, ok, sizeof ok);
+        request->said_bytes = sizeof ok - 1;
+    }
+    transaction_watch_answer(session, version);
+}
+
+void request_take_reply(struct request *request, struct reply *to)
+{
+    request_reply(request, to);
+    promise_drop_reply(&request->head);
+}
+
+void request_free(struct request *request)
+{
+    if (request->origin == REQUEST_OF_SCATTER) scatter_forget(request);
+    if (request->origin == REQUEST_OF_UPLOAD) upload_forget(request);
+    if (request->origin == REQUEST_OF_PEER) forward_forget(request);
+    if (request->rights != NULL) rights_drop(request->rights);
+    arguments_drop(request->argc, request->blobs);
+    if (request->transaction != NULL) transaction_forget(request->transaction);
+    promise_free(&request->head);
+}
+
+void request_free_all(struct request *chain)
+{
+    while (chain != NULL) request_free(request_pop(&chain));
+}
+
+uint32_t request_count(const struct request *chain)
+{
+    uint32_t n = 0;
+
+    for (; chain != NULL; chain = chain->next) n++;
+    return n;
+}

@@ -1,0 +1,119 @@
+/* batch.c - see batch.h. */
+#include "plugins/wal/replica/stream/batch.h"
+
+#include "core/command/rights.h"
+#include "core/command/transaction.h"
+#include "core/command/transaction_log.h"
+
+/* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
+#define QUEUE_ENTRY_BYTES (4u << 20)
+/* One command, with room for the victims that make room for it. */
+#define QUEUE_COMMAND_MAX (LOG_PAYLOAD_MAX - (128u << 20))
+
+static const char too_large[] =
+    "ERR the command is larger than an entry of the log may be (896 MiB)";
+
+enum execute_way submit_queue_refuse(struct submit_queue *queue, struct call *call,
+                                     const char *error, struct request **ret)
+{
+    reply_begin(&queue->reply, call->session->proto, 0);
+    reply_error(&queue->reply, "%s", error);
+    *ret = request_said(queue, &queue->reply, call->silent);
+    if (*ret == NULL) call_failed(call, LOOM_E_NOMEM);
+    return EXECUTE_TAKEN;
+}
+
+struct request *submit_queue_request(struct submit_queue *queue, struct call *call,
+                                     const struct store_key *key, struct request **ret_refused)
+{
+    bool logged = call->command->flags & COMMAND_LOGGED;
+    struct request *request = request_new(queue, call, key);
+
+    *ret_refused = NULL;
+    if (request == NULL) {
+        submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret_refused);
+        return NULL;
+    }
+    if (logged && request->bytes > QUEUE_COMMAND_MAX) {
+        request_free(request);
+        submit_queue_refuse(queue, call, too_large, ret_refused);
+        return NULL;
+    }
+    request->logged = logged;
+    request->swaps = key == NULL && strcmp(call->command->name, "swapdb") == 0;
+    request->follows = call->session->waiting != SESSION_CLEAR;
+    return request;
+}
+
+struct rights *rights_to_carry(const struct call *call)
+{
+    if (call->session->rights == NULL) return NULL;
+    if (!call_is_exec(call)) return rights_travel(call->command) ? call->session->rights : NULL;
+    for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
+        if (rights_travel(q->command)) return call->session->rights;
+    return NULL;
+}
+
+struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
+                                  struct group_set *ret_groups)
+{
+    struct partition_set partitions;
+    uint8_t db = call->session->db;
+    bool was_off = call->session->reply_off;
+    struct rights *rights = rights_hold(rights_to_carry(call)); /* before an AUTH in it */
+    struct transaction *t = transaction_take(call, &partitions);
+
+    if (t == NULL) {
+        rights_drop(rights);
+        return NULL;
+    }
+    /* As it is now, the same as in the executor: CLIENT REPLY may have been one of its commands. */
+    call->silent = (call->silent && !was_off) || call->session->reply_off;
+    struct request *request = request_new(queue, call, NULL);
+
+    if (request == NULL) {
+        rights_drop(rights);
+        transaction_forget(t);
+        call_failed(call, LOOM_E_NOMEM);
+        return NULL;
+    }
+    request_set_transaction(request, t);
+    request->rights = rights;
+    if (rights != NULL) request->bytes += rights->text.bytes;
+    *ret_groups = groups_of_partitions(queue->replica, &partitions);
+    if (group_set_next(ret_groups, 0) == REPLICA_GROUPS_MAX) group_set_add(ret_groups, 0);
+    request->follows = call->session->waiting != SESSION_CLEAR;
+    request->db = db;
+    /* After a SELECT in it, the database of what follows depends on whether it runs. */
+    request->concludes = call->session->db != db;
+    if (request->concludes) call->session->waiting = SESSION_HELD;
+    return request;
+}
+
+void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
+{
+    struct request *requests = queue->batches[i].first;
+
+    queue->batch_bytes[i] = 0;
+    group_set_remove(&queue->dirty, i);
+    if (requests == NULL) return;
+    queue->batches[i] = (struct request_list){NULL, &queue->batches[i].first};
+    queue->batch += 2;
+    queue->replica->sequencer->submit(queue, &queue->replica->groups[i], requests, now_ms);
+}
+
+void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,
+                      uint64_t now_ms)
+{
+    request_list_add(&queue->batches[group], request);
+    queue->batch_bytes[group] += request->bytes;
+    group_set_add(&queue->dirty, group);
+    if (queue->batch_bytes[group] > QUEUE_ENTRY_BYTES) submit_queue_flush(queue, group, now_ms);
+}
+
+void submit_queue_continue(struct submit_queue *queue, struct request *request, uint32_t group)
+{
+    submit_queue_count(queue, request);
+    submit_queue_add(queue, request, group, queue->now_ms);
+    submit_queue_wake(queue); /* this turn's requests may have been proposed already */
+}

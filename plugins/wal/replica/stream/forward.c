@@ -1,0 +1,317 @@
+/* forward.c - commands for a group that another node leads go there, and their answers come back.
+ *
+ * A batch is one message.  What becomes of it there: forward_in.c.  An answer counts only while its
+ * batch is out: once a command has been repeated, an old leader's refusal would no longer be true.
+ */
+#include "plugins/wal/replica/stream/forward.h"
+
+#include <string.h>
+
+#include "core/base/blob.h"
+#include "core/base/mem.h"
+
+#define BATCHES_MAX 1024u /* that are out */
+#define LATE_MS 10u       /* without an answer: it may wait for the window */
+
+/* What was sent and waits for its answer. */
+struct forward_batch {
+    struct forward_batch *next;
+    uint64_t id; /* modulo REPLICA_GROUPS_MAX, its group */
+    uint64_t sent_ms;
+    uint64_t acknowledged; /* once all before it are answered */
+    bool blind;            /* it has changes without a number, which cannot be repeated */
+    uint32_t n, n_left;
+    uint32_t n_answered;     /* many answers come in several messages */
+    struct loom_blob *large; /* the answer that is coming in chunks: whose, how much of it */
+    uint32_t large_request, large_bytes;
+    struct request *requests[]; /* NULL: answered */
+};
+
+static struct request *batch_take(struct forward_batch *batch, uint32_t i)
+{
+    struct request *request = batch->requests[i];
+
+    batch->requests[i] = NULL;
+    batch->n_left--;
+    request->next = NULL;
+    return request;
+}
+
+/* batch_end - it is out no more.  Returns the requests that are not answered. */
+static struct request *batch_end(struct streams *all, struct forward_batch *batch)
+{
+    struct request_list left = {NULL, &left.first};
+    struct forward_batch **at = &all->batches, *before = NULL;
+
+    for (uint32_t i = 0; batch->n_left > 0; i++)
+        if (batch->requests[i] != NULL) request_list_add(&left, batch_take(batch, i));
+    for (; *at != batch; at = &before->next) before = *at;
+    *at = batch->next;
+    if (all->last_batch == batch) all->last_batch = before;
+    METRIC_SET(all->n_batches, all->n_batches - 1);
+    loom_blob_drop(batch->large);
+    mem_free(MEM_CONN, batch);
+    return left.first;
+}
+
+void forward_drop(struct group *group)
+{
+    struct streams *all = group->member != NULL ? &group->member->streams : NULL;
+
+    while (all != NULL && all->batches != NULL) request_free_all(batch_end(all, all->batches));
+}
+
+/* ---- the way --------------------------------------------------------------------------------- */
+
+/* way_peer - NULL: the connection that the batches went over is gone, or there is none. */
+static struct peer *way_peer(const struct group *group)
+{
+    const struct way *way = &group->member->streams.way;
+    struct peer *peer = peer_of_id(cluster_of(group), way->id);
+
+    return peer_is_linked(peer) && METRIC_READ(peer->epoch) == way->epoch ? peer : NULL;
+}
+
+/* recall_batches - failed: the peer that has not answered, for its breaker; or NULL. */
+static void recall_batches(struct group *group, struct peer *failed, uint64_t now_ms)
+{
+    struct streams *all = &group->member->streams;
+
+    while (all->batches != NULL) {
+        streams_put_back(group, batch_end(all, all->batches), true);
+        if (failed == NULL) continue;
+        pthread_mutex_lock(&failed->forward_lock);
+        breaker_failure(&failed->breaker, now_ms);
+        pthread_mutex_unlock(&failed->forward_lock);
+    }
+}
+
+bool forward_follow(struct group *group, struct way way, uint64_t now_ms)
+{
+    struct cluster *c = cluster_of(group);
+    struct streams *all = &group->member->streams;
+
+    if (memcmp(&way, &all->way, sizeof way) == 0) return true;
+    struct peer *old = peer_of_id(c, all->way.id);
+
+    /* While a cluster is upgraded, only the old leader can say what became of them. */
+    for (const struct forward_batch *b = all->batches; b != NULL; b = b->next)
+        if (b->blind && way_peer(group) != NULL && now_ms <= b->sent_ms + c->settings.wait_ms)
+            return false;
+    if (way.id != 0 && way.id != c->replica->self && !member_step_down(group)) return false;
+    recall_batches(group, peer_is_linked(old) ? NULL : old, now_ms);
+    streams_put_back(group, follower_take(&group->member->follower), true);
+    all->way = way;
+    return true;
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static bool may_send(struct peer *peer, uint64_t now_ms)
+{
+    bool may;
+
+    pthread_mutex_lock(&peer->forward_lock);
+    may = breaker_allows(&peer->breaker, now_ms);
+    pthread_mutex_unlock(&peer->forward_lock);
+    return may && !link_out_full(peer->out);
+}
+
+static bool batch_send(struct group *group, struct peer *peer, const struct forward_batch *batch)
+{
+    struct streams *all = &group->member->streams;
+    struct record_buffer *b = &group->buffer;
+    char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8)), *flags,
+         *end;
+
+    if (head == NULL) return false;
+    flags = le_put(le_put(le_put(head, batch->id, 8), all->way.term, 8), batch->n, 4);
+    end = flags + batch->n;
+    record_begin(b, 0);
+    for (uint32_t i = 0; i < batch->n; i++) {
+        const struct request *r = batch->requests[i];
+
+        flags[i] =
+            (char)((r->no_touch ? FORWARD_NO_TOUCH : 0) | (r->follows ? FORWARD_FOLLOWS : 0) |
+                   (r->proto == 3 ? FORWARD_PROTO3 : 0) |
+                   (r->repeated && r->once ? FORWARD_REPEATED : 0) | FORWARD_TIMED);
+        if (r->tracks && protocol_in_force(cluster_of(group), PROTOCOL_3)) {
+            flags[i] |= FORWARD_NAMED;
+            end = le_put(end, r->client, 8);
+        }
+        request_encode(r, false, all->batches->acknowledged, b);
+    }
+    const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b->at, b->bytes)};
+    bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
+                                        (uint16_t)(LINK_STREAM_FORWARD + group->index), parts, 2);
+
+    mem_free(MEM_BUFFER, head);
+    record_begin(b, 0); /* which gives a large buffer back */
+    return sent;
+}
+
+/* first_kept - whose reply the leader keeps, or else the first.  A read that is repeated may be
+ * older than changes that have been answered, and must not hold their replies in the window. */
+static const struct request *first_kept(const struct request *requests)
+{
+    for (const struct request *t = requests; t != NULL; t = t->next)
+        if (t->once) return t;
+    return requests;
+}
+
+struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms)
+{
+    struct cluster *c = cluster_of(group);
+    struct streams *all = &group->member->streams;
+    struct peer *peer = way_peer(group);
+    uint32_t n = request_count(requests);
+
+    if (n == 0 || peer == NULL || all->n_batches == BATCHES_MAX || !may_send(peer, now_ms))
+        return requests;
+    struct forward_batch *batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
+
+    if (batch == NULL) return requests;
+    *batch = (struct forward_batch){
+        .id =
+            __atomic_add_fetch(&c->next_batch, REPLICA_GROUPS_MAX, __ATOMIC_RELAXED) + group->index,
+        .sent_ms = now_ms,
+        .acknowledged = first_kept(requests)->number - 1,
+        .n = n};
+    for (struct request *request = requests; request != NULL; request = request->next) {
+        batch->requests[batch->n_left++] = request;
+        batch->blind |= request->once && request->stream == 0;
+    }
+    *(all->last_batch != NULL ? &all->last_batch->next : &all->batches) = batch;
+    all->last_batch = batch;
+    METRIC_SET(all->n_batches, all->n_batches + 1);
+    if (!batch_send(group, peer, batch)) return batch_end(all, batch);
+    __atomic_fetch_add(&c->n_forwards, n, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&peer->n_forwarded, n, __ATOMIC_RELAXED);
+    cluster_wake(c);
+    return NULL;
+}
+
+/* Commands acknowledge as they go.  But if the leader lets the oldest batch wait because its window
+ * is full, none may follow.  Said at each look, since a leader that is not ready drops it. */
+static void acknowledge(struct group *group, struct peer *peer)
+{
+    struct streams *all = &group->member->streams;
+    uint64_t number = all->batches->acknowledged;
+    char at[FORWARD_HEAD_BYTES];
+    const struct slice message = slice_of(at, sizeof at);
+
+    le_put(le_put(le_put(at, cluster_of(group)->stream, 8), number, 8), 0, 4);
+    if (protocol_in_force(cluster_of(group), PROTOCOL_5))
+        peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_STREAM_FORWARD + group->index), &message, 1);
+}
+
+void forward_look(struct group *group, uint64_t now_ms)
+{
+    struct streams *all = &group->member->streams;
+    uint64_t wait_ms = cluster_of(group)->settings.wait_ms;
+    struct peer *peer = way_peer(group);
+
+    if (all->batches == NULL || peer == NULL) return;
+    if (now_ms > all->batches->sent_ms + (wait_ms > STREAM_ANSWER_MS ? wait_ms : STREAM_ANSWER_MS))
+        recall_batches(group, peer, now_ms);
+    else if (now_ms >= all->batches->sent_ms + LATE_MS &&
+             memcmp(&all->way, &all->refused, sizeof all->way) != 0)
+        acknowledge(group, peer);
+}
+
+/* ---- what came back -------------------------------------------------------------------------- */
+
+/* read_replies - the next n requests get theirs.  false: the message does not hold so many. */
+static bool read_replies(struct group *group, struct forward_batch *batch, uint32_t n,
+                         struct unpack *u)
+{
+    struct streams *all = &group->member->streams;
+    struct submit_queue *queue = cluster_of(group)->queue;
+    struct request_list answered = {NULL, &answered.first};
+
+    for (; n > 0; n--, batch->n_answered++) {
+        uint8_t how = unpack_u8(u);
+        struct unpack said = unpack_of(unpack_slice(u, unpack_u32(u)));
+        uint64_t took_ns = how & FORWARD_TIMED ? unpack_u64(&said) : 0;
+
+        if (u->bad || said.bad) break;
+        if (batch->requests[batch->n_answered] == NULL) continue; /* its chunks came first */
+        batch->requests[batch->n_answered]->took_ns = took_ns;
+        how &= (uint8_t)~FORWARD_TIMED;
+        if (how == FORWARD_IN_CHUNKS) continue;
+        struct request *request = batch_take(batch, batch->n_answered);
+
+        if (how != FORWARD_ANSWERED) {
+            all->refused = all->way;
+            streams_put_back(group, request, how != FORWARD_NOT_TAKEN);
+            continue;
+        }
+        reply_begin(&queue->reply, request->proto, 0);
+        reply_raw(&queue->reply, said.at, unpack_left(&said));
+        request_keep_reply(request, &queue->reply);
+        request_list_add(&answered, request);
+    }
+    request_deliver_all(queue, answered.first);
+    return n == 0 && unpack_left(u) == 0;
+}
+
+/* read_chunk - false: it is none.  After a gap, or without memory, the answer counts as lost. */
+static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, struct unpack *u)
+{
+    uint32_t i = unpack_u32(u), bytes = unpack_u32(u), offset = unpack_u32(u);
+    struct slice chunk = unpack_rest(u);
+
+    if (chunk.bytes == 0 || i >= batch->n || bytes > LINK_MESSAGE_MAX ||
+        offset + chunk.bytes > bytes)
+        return false;
+    if (batch->requests[i] == NULL) return true;
+    if (offset == 0 && (batch->large == NULL || batch->large_request != i)) {
+        loom_blob_drop(batch->large);
+        batch->large = blob_new(bytes);
+        batch->large_request = i;
+        batch->large_bytes = 0;
+    }
+    if (batch->large == NULL || batch->large_request != i || batch->large_bytes != offset)
+        return true;
+    if (batch->large->bytes != bytes) return false;
+    memcpy(loom_blob_at(batch->large) + offset, chunk.at, chunk.bytes);
+    batch->large_bytes += (uint32_t)chunk.bytes;
+    if (batch->large_bytes < bytes) return true;
+    struct request *request = batch_take(batch, i);
+
+    reply_begin(&queue->reply, request->proto, 0);
+    reply_relay(&queue->reply, batch->large);
+    request_keep_reply(request, &queue->reply);
+    request_deliver(queue, request);
+    return true;
+}
+
+int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
+                    struct error *error)
+{
+    struct unpack u = unpack_of(in);
+    uint64_t id = unpack_u64(&u);
+    uint32_t n = unpack_u32(&u);
+    bool fits = true;
+
+    if (u.bad) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
+    struct group *group = cluster_group_at(c, id % c->replica->n_groups);
+    struct streams *all = &group->member->streams;
+
+    stall_lock(&group->lock);
+    /* Over a later connection: the batches before this one may never have arrived. */
+    struct forward_batch *batch = way_peer(group) == peer ? all->batches : NULL;
+
+    while (batch != NULL && batch->id != id) batch = batch->next;
+    if (batch != NULL) {
+        fits = n == 0 ? read_chunk(c->queue, batch, &u)
+                      : n <= batch->n - batch->n_answered && read_replies(group, batch, n, &u);
+        batch->sent_ms = now_ms; /* the rest is on its way */
+        if (batch->n_left == 0) batch_end(all, batch);
+    }
+    pthread_mutex_unlock(&group->lock);
+    pthread_mutex_lock(&peer->forward_lock);
+    breaker_success(&peer->breaker, now_ms);
+    pthread_mutex_unlock(&peer->forward_lock);
+    return fits ? 0 : error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
+}

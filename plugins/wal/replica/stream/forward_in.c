@@ -1,0 +1,448 @@
+/* forward_in.c - commands that other nodes have forwarded to this one.
+ *
+ * They are requests of the cluster's submit queue like any other's; when the last one of a batch is
+ * done the answer goes out.  One hop: they are for the leader of the term that the batch names, and
+ * a node that is not, and will not be, says so (route.c).
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/rights.h"
+#include "core/command/transaction_log.h"
+#include "plugins/wal/replica/stream/batch.h"
+#include "plugins/wal/replica/stream/forward.h"
+#include "plugins/wal/replica/stream/upload.h"
+
+#define REQUESTS_MAX 65536u
+#define HEAD_BYTES 12u                       /* of an answer; each request's has another */
+#define SAID_BYTES (5u + FORWARD_TIME_BYTES) /* at most */
+#define ANSWER_BYTES (16u << 20)             /* of a message of several answers */
+#define CHUNK_IOVECS 64
+#define CHUNK_BACKLOG_BYTES (8u << 20) /* of the link: above it chunks wait */
+
+/* What another node has sent.  Each request's owner is its slot. */
+struct foreign {
+    struct foreign *next; /* in cluster->answers */
+    uint32_t peer, group, n;
+    uint32_t n_left; /* atomic: not done; freed by others than the cluster's thread at the end */
+    uint32_t n_said; /* answered */
+    uint32_t chunk_slot, chunk_offset; /* how far large answers have been sent, after all others */
+    uint64_t epoch, id;
+    uint64_t ticket; /* of the store's fence, which its answers wait for */
+    struct slot {
+        struct foreign *foreign;
+        struct request *request; /* NULL: answered, or freed */
+        bool in_chunks;
+    } slots[];
+};
+
+/* free_slot - its request has no other holder. */
+static void free_slot(struct slot *slot)
+{
+    if (slot->request == NULL) return;
+    slot->request->origin = REQUEST_OF_CLIENT;
+    request_free(slot->request);
+    slot->request = NULL;
+}
+
+static void foreign_free(struct foreign *foreign)
+{
+    for (uint32_t i = 0; i < foreign->n; i++) free_slot(&foreign->slots[i]);
+    mem_free(MEM_CONN, foreign);
+}
+
+/* foreign_count_down - one request less.  true: there is none left. */
+static bool foreign_count_down(struct foreign *foreign)
+{
+    return __atomic_sub_fetch(&foreign->n_left, 1, __ATOMIC_ACQ_REL) == 0;
+}
+
+void forward_forget(struct request *request)
+{
+    struct slot *slot = request->owner;
+
+    slot->request = NULL;
+    if (foreign_count_down(slot->foreign)) foreign_free(slot->foreign);
+}
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+static size_t reply_bytes(const struct request *request)
+{
+    if (request->bounced || request->silent) return 0;
+    return request->long_reply != NULL ? reply_waiting(request->long_reply) : request->said_bytes;
+}
+
+static char *put_reply(const struct slot *slot, char *at)
+{
+    struct request *request = slot->request;
+    const struct reply reply = request_peek_reply(request);
+    size_t bytes = slot->in_chunks ? 0 : reply_bytes(request);
+    size_t time_bytes = request->timed ? FORWARD_TIME_BYTES : 0;
+    uint8_t how = slot->in_chunks ? FORWARD_IN_CHUNKS : FORWARD_ANSWERED;
+
+    if (request->bounced)
+        how = request->repeated && request->once ? FORWARD_ASK_AGAIN : FORWARD_NOT_TAKEN;
+    at = le_put(le_put(at, how | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
+    at = le_put(at, request->took_ns, time_bytes);
+    reply_flatten(&reply, 0, at, bytes);
+    return at + bytes;
+}
+
+/* replace_oversized_reply - no message has room for it. */
+static void replace_oversized_reply(struct submit_queue *queue, struct request *request)
+{
+    size_t bytes = reply_bytes(request);
+
+    promise_drop_reply(&request->head);
+    reply_begin(&queue->reply, request->proto, 0);
+    reply_error(&queue->reply,
+                "ERR done, but its answer of %zu bytes is more than a node can tell another: ask "
+                "for less at once",
+                bytes);
+    request_keep_reply(request, &queue->reply);
+}
+
+/* next_answers - how many answers the next message holds, and its length at most. */
+static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign, size_t *ret_bytes)
+{
+    size_t bytes = HEAD_BYTES;
+    uint32_t n = 0;
+
+    for (; foreign->n_said + n < foreign->n; n++) {
+        struct slot *slot = &foreign->slots[foreign->n_said + n];
+        struct request *request = slot->request;
+
+        if (reply_bytes(request) > LINK_MESSAGE_MAX - HEAD_BYTES - SAID_BYTES)
+            replace_oversized_reply(queue, request);
+        slot->in_chunks = request->long_reply != NULL &&
+                          upload_is_large(queue->replica->cluster, reply_bytes(request));
+        size_t more = SAID_BYTES + (slot->in_chunks ? 0 : reply_bytes(request));
+
+        if (n > 0 && bytes + more > ANSWER_BYTES) break;
+        bytes += more;
+    }
+    *ret_bytes = bytes;
+    return n;
+}
+
+/* send_next_replies - false: there is no room for it now. */
+static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
+                              struct foreign *foreign)
+{
+    struct slot *slots = &foreign->slots[foreign->n_said];
+    size_t bytes;
+    uint32_t n = next_answers(queue, foreign, &bytes);
+    char *all = mem_alloc(MEM_BUFFER, bytes), *at = all;
+
+    if (all == NULL) return false;
+    at = le_put(le_put(at, foreign->id, 8), n, 4);
+    for (uint32_t i = 0; i < n; i++) at = put_reply(&slots[i], at);
+    const struct slice whole = slice_of(all, (size_t)(at - all));
+    bool sent =
+        peer_send(peer, LINK_REPLY, (uint16_t)(LINK_STREAM_REPLY + foreign->group), &whole, 1);
+
+    mem_free(MEM_BUFFER, all);
+    if (!sent) return false;
+    for (uint32_t i = 0; i < n; i++)
+        if (!slots[i].in_chunks) free_slot(&slots[i]);
+    foreign->n_said += n;
+    return true;
+}
+
+/* send_reply_chunk - the next one of a large answer, if there is room for it now. */
+static void send_reply_chunk(const struct cluster *c, struct peer *peer, struct foreign *foreign)
+{
+    struct slot *slot = &foreign->slots[foreign->chunk_slot];
+    struct reply *reply = slot->request->long_reply;
+    struct iovec pieces[CHUNK_IOVECS];
+    char head[HEAD_BYTES + 12], *at = le_put(le_put(head, foreign->id, 8), 0, 4);
+    struct slice parts[1 + CHUNK_IOVECS] = {slice_of(head, sizeof head)};
+    size_t n = reply_iovecs(reply, 0, pieces, CHUNK_IOVECS), bytes = 0;
+
+    at =
+        le_put(le_put(at, foreign->chunk_slot, 4), foreign->chunk_offset + reply_waiting(reply), 4);
+    le_put(at, foreign->chunk_offset, 4);
+    for (size_t i = 0; i < n; i++) {
+        size_t room = upload_chunk_bytes(c) - bytes;
+
+        parts[1 + i] = slice_of(pieces[i].iov_base, pieces[i].iov_len);
+        if (parts[1 + i].bytes > room) parts[1 + i].bytes = room;
+        bytes += parts[1 + i].bytes;
+    }
+    if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES ||
+        !peer_send(peer, LINK_REPLY, LINK_STREAM_CHUNKS, parts, 1 + n))
+        return;
+    reply_cut(reply, bytes);
+    foreign->chunk_offset += (uint32_t)bytes;
+    if (reply_waiting(reply) > 0) return;
+    free_slot(slot);
+    foreign->chunk_offset = 0;
+}
+
+/* is_fenced - said before the last look, so that the cluster's thread is woken when it ends. */
+static bool is_fenced(struct cluster *c, const struct foreign *foreign)
+{
+    const struct fence *fence = store_fence(c->replica->store);
+
+    if (!fence_holds(fence, foreign->ticket)) return false;
+    __atomic_store_n(&c->fenced, true, __ATOMIC_SEQ_CST);
+    return fence_holds(fence, foreign->ticket);
+}
+
+/* send_replies - true: that is over.  A peer that has lost its link has given up waiting. */
+static bool send_replies(struct cluster *c, struct foreign *foreign)
+{
+    struct peer *peer = &c->peers[foreign->peer];
+    bool waits = peer->epoch == foreign->epoch && peer_is_linked(peer);
+
+    if (waits && is_fenced(c, foreign)) return false;
+    while (waits && foreign->n_said < foreign->n)
+        if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c->queue, peer, foreign))
+            return false;
+    for (; waits && foreign->chunk_slot < foreign->n; foreign->chunk_slot++) {
+        if (foreign->slots[foreign->chunk_slot].request == NULL) continue;
+        send_reply_chunk(c, peer, foreign); /* one in a turn: this thread has heartbeats to send */
+        return false;
+    }
+    foreign_free(foreign);
+    return true;
+}
+
+void forward_answer(struct cluster *c)
+{
+    for (struct foreign **at = &c->answers, *foreign; (foreign = *at) != NULL;) {
+        struct foreign *next = foreign->next;
+
+        if (send_replies(c, foreign)) *at = next;
+        else at = &foreign->next;
+    }
+}
+
+void forward_close(struct cluster *c)
+{
+    for (struct foreign *foreign = c->answers, *next; foreign != NULL; foreign = next) {
+        next = foreign->next;
+        foreign_free(foreign);
+    }
+    c->answers = NULL;
+}
+
+void forward_done(struct cluster *c, struct request *request)
+{
+    struct foreign *foreign = ((struct slot *)request->owner)->foreign, **last = &c->answers;
+
+    if (request->logged) foreign->ticket = fence_ticket(store_fence(c->replica->store));
+    if (!foreign_count_down(foreign)) return;
+    for (uint32_t i = 0; i < foreign->n; i++) {
+        if (foreign->slots[i].request != NULL) continue;
+        foreign_free(foreign); /* one was dropped: this node is going */
+        return;
+    }
+    if (send_replies(c, foreign)) return;
+    while (*last != NULL) last = &(*last)->next;
+    *last = foreign;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+/* What is needed to make requests of records. */
+struct intake {
+    struct cluster *c;
+    struct group *group;
+    struct foreign *foreign;
+    struct session session;
+    struct record_reader reader;
+    struct unpack clients; /* of those that are FORWARD_NAMED */
+    uint64_t peer_id, term;
+    struct record_number numbered; /* the last */
+};
+
+/* new_refusal - a request that is answered already.  A command that this node does not take (a
+ * newer release's, say) is its client's trouble, not that of all clients that use the link. */
+static struct request *new_refusal(struct intake *t, const char *why)
+{
+    struct submit_queue *queue = t->c->queue;
+
+    reply_begin(&queue->reply, t->session.proto, 0);
+    reply_error(&queue->reply, "ERR the leader '%s' refuses what was forwarded to it: %s",
+                t->c->replica->node_id, why);
+    return request_said(queue, &queue->reply, false);
+}
+
+static struct request *new_request(struct intake *t, const struct record *record)
+{
+    struct submit_queue *queue = t->c->queue;
+    struct call call = {.session = &t->session, .argc = record->argc, .argv = record->argv};
+    const struct command *command = command_resolve(record->argc, record->argv);
+    struct store_key key, *of = NULL;
+    struct call inner;
+    char why[200];
+
+    call.command = command;
+    call.ticket = record->ticket;
+    if (command == NULL || !(command->flags & COMMAND_ROUTED)) {
+        snprintf(why, sizeof why, "unknown command '%.*s'; is that node of an older release?",
+                 (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64),
+                 record->argv[0].at);
+        return new_refusal(t, why);
+    }
+    if (dedup_is_command(command) && dedup_inner(&call, &inner, why, sizeof why) != NULL)
+        return new_refusal(t, why);
+    if (command->first_key > 0 && command->first_key == command->last_key &&
+        !(command->flags & COMMAND_ALL_KEYS)) {
+        struct slice name = record->argv[command->first_key];
+
+        if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "its key is too long");
+        store_key_make(t->c->replica->store, name, record->db, &key);
+        of = &key;
+        if (group_of_partition(t->c->replica, key.partition->index) != t->group)
+            return new_refusal(t, "its key is of another group");
+    }
+    struct request *request = request_new(queue, &call, of);
+
+    if (request == NULL) return NULL;
+    request->logged = command->flags & COMMAND_LOGGED;
+    request->swaps = of == NULL && strcmp(command->name, "swapdb") == 0;
+    return request;
+}
+
+static struct request *new_exec(struct intake *t, const struct record *record, struct error *error)
+{
+    struct submit_queue *queue = t->c->queue;
+    static const struct slice argv[] = {{"exec", 4}};
+    struct call call = {.store = t->c->replica->store,
+                        .session = &t->session,
+                        .executor = queue->executor,
+                        .reply = &queue->reply,
+                        .argc = 1,
+                        .argv = argv,
+                        .command = command_find(argv[0])};
+    struct transaction *transaction;
+    struct request *request;
+    int rc = transaction_decode_whole(&t->reader, record, &call, &transaction, error);
+
+    if (rc != 0) return rc == LOOM_E_UNSUPPORTED ? new_refusal(t, error->text) : NULL;
+    request = request_new(queue, &call, NULL);
+    if (request == NULL) {
+        transaction_forget(transaction);
+        return NULL;
+    }
+    request_set_transaction(request, transaction);
+    return request;
+}
+
+static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct error *error)
+{
+    struct record record = {0};
+    uint64_t upload = 0;
+    struct request *request = NULL;
+    int rc = record_read(&t->reader, &record, error);
+
+    if (rc == 1 && record.kind == RECORD_UPLOAD) {
+        upload = record.upload;
+        rc = record_read(&t->reader, &record, error);
+    }
+    if (rc == 0) return error_set(error, LOOM_E_INVALID, "forwarded commands are missing");
+    if (rc < 0) return rc;
+    t->session.db = record.db;
+    t->session.proto = flags & FORWARD_PROTO3 ? 3 : 2;
+    t->session.no_touch = flags & FORWARD_NO_TOUCH;
+    error->code = 0;
+    if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) request = new_request(t, &record);
+    else if (record.kind == RECORD_EXEC) request = new_exec(t, &record, error);
+    else if (record.kind == RECORD_CHUNK) request = request_new_chunk(t->c->queue, record.chunk);
+    else error_set(error, LOOM_E_INVALID, "a forwarded record of kind %d", (int)record.kind);
+    if (request == NULL)
+        return error->code != 0
+                   ? error->code
+                   : error_set(error, LOOM_E_NOMEM, "no memory for a forwarded command");
+    if (record.rights.bytes != 0 && (rc = rights_parse(record.rights, &request->rights)) != 0) {
+        request_free(request);
+        return error_set(error, rc, "the rights of a forwarded script: %s", error_name(rc));
+    }
+    if (request->logged && request->chunk_bytes == 0) request->upload = upload;
+    request->origin = REQUEST_OF_PEER;
+    request->owner = slot;
+    request->node = t->peer_id;
+    if (flags & FORWARD_NAMED) request->client = unpack_u64(&t->clients);
+    request->follows = flags & FORWARD_FOLLOWS;
+    request->timed = flags & FORWARD_TIMED;
+    request->from = (uint8_t)(1 + t->foreign->peer);
+    request->term = t->term;
+    if (record.numbered.stream != 0 && !request->done) {
+        request->once = request->logged || apply_takes_read(request->command);
+        request->repeated = flags & FORWARD_REPEATED;
+        request->opens = t->numbered.stream == 0;
+        request->stream = record.numbered.stream;
+        request->number = record.numbered.number;
+        t->numbered = record.numbered;
+    }
+    *slot = (struct slot){.foreign = t->foreign, .request = request};
+    return 0;
+}
+
+static void foreign_submit(struct submit_queue *queue, const struct foreign *foreign)
+{
+    for (uint32_t i = 0; i < foreign->n; i++) {
+        struct request *request = foreign->slots[i].request;
+
+        submit_queue_count(queue, request);
+        if (request->done) request_deliver(queue, request);
+        else submit_queue_add(queue, request, foreign->group, queue->now_ms);
+    }
+}
+
+static void acknowledged(struct group *group, uint64_t stream, uint64_t number)
+{
+    stall_lock(&group->lock);
+    replies_forget(replies_of(&group->replies, stream), number);
+    pthread_mutex_unlock(&group->lock);
+}
+
+int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct slice in,
+                 struct error *error)
+{
+    uint32_t group = (uint32_t)stream - LINK_STREAM_FORWARD;
+
+    if (group >= c->replica->n_groups)
+        return error_set(error, LOOM_E_INVALID, "a command is forwarded on stream %u", stream);
+    uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
+    struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
+    size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n;
+    int rc = 0;
+
+    if (n == 0 && in.bytes == FORWARD_HEAD_BYTES) {
+        acknowledged(t.group, le_get(in.at, 8), le_get(in.at + 8, 8));
+        return 0;
+    }
+    for (uint32_t i = 0; i < n && head_bytes <= in.bytes; i++)
+        if (in.at[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
+    if (n == 0 || n > REQUESTS_MAX || in.bytes < head_bytes)
+        return error_set(error, LOOM_E_INVALID, "forwarded commands that do not fit their message");
+    t.foreign = mem_zalloc(MEM_CONN, sizeof *t.foreign + n * sizeof(struct slot));
+    if (t.foreign == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for what is forwarded");
+    *t.foreign = (struct foreign){.peer = peer->index,
+                                  .group = group,
+                                  .n = n,
+                                  .n_left = n,
+                                  .epoch = peer->epoch,
+                                  .id = le_get(in.at, 8)};
+    t.term = le_get(in.at + 8, 8);
+    session_init(&t.session, 0);
+    t.session.authenticated = true;
+    t.clients =
+        unpack_of(slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n));
+    rc = record_read_begin(&t.reader, slice_of(in.at + head_bytes, in.bytes - head_bytes), error);
+    for (uint32_t i = 0; rc == 0 && i < n; i++)
+        rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.foreign->slots[i], error);
+    record_reader_free(&t.reader);
+    if (rc != 0) {
+        foreign_free(t.foreign);
+        return rc == LOOM_E_NOMEM ? rc : LOOM_E_INVALID;
+    }
+    if (t.numbered.stream != 0) acknowledged(t.group, t.numbered.stream, t.numbered.acknowledged);
+    foreign_submit(c->queue, t.foreign);
+    return 0;
+}

@@ -1,0 +1,78 @@
+/* detector.c - see detector.h. */
+#include "plugins/wal/replica/transport/detector.h"
+
+#include <math.h>
+
+#define SUSPECT_PHI 8.0         /* suspected from this on */
+#define FIRST_MS 500u           /* taken for usual until intervals have been seen */
+#define DEVIATION_MIN_MS 50u    /* the standard deviation is at least that */
+#define PAUSE_MS 300u           /* a peer may be late by that much for no reason */
+#define INTERVAL_MAX_MS 600000u /* 200 squares of it fit easily */
+
+static void detector_learn(struct detector *detector, uint64_t interval_ms)
+{
+    uint32_t *place = &detector->intervals_ms[detector->next];
+    uint64_t new = interval_ms < INTERVAL_MAX_MS ? interval_ms : INTERVAL_MAX_MS;
+
+    if (detector->n == DETECTOR_WINDOW) {
+        detector->sum -= *place;
+        detector->sum_squares -= (uint64_t)*place * *place;
+    } else {
+        detector->n++;
+    }
+    *place = (uint32_t)new;
+    detector->sum += new;
+    detector->sum_squares += new *new;
+    detector->next = (detector->next + 1) % DETECTOR_WINDOW;
+}
+
+double detector_mean_ms(const struct detector *detector)
+{
+    return detector->n == 0 ? 0 : (double)detector->sum / detector->n;
+}
+
+static double deviation_ms(const struct detector *detector)
+{
+    /* n * sum of squares - square of the sum: exact, and never negative. */
+    uint64_t spread = detector->n * detector->sum_squares - detector->sum * detector->sum;
+    double deviation = sqrt((double)spread) / detector->n;
+
+    return deviation > DEVIATION_MIN_MS ? deviation : DEVIATION_MIN_MS;
+}
+
+void detector_heartbeat(struct detector *detector, uint64_t now_ms)
+{
+    if (!detector->heard) { /* as Akka does: two that make the mean, and a quarter of it around */
+        detector->heard = true;
+        detector_learn(detector, FIRST_MS - FIRST_MS / 4);
+        detector_learn(detector, FIRST_MS + FIRST_MS / 4);
+    } else {
+        if (now_ms <= detector->last_ms) return;
+        uint64_t interval_ms = now_ms - detector->last_ms;
+
+        if (detector_suspects(detector, now_ms)) {
+            uint64_t usual_ms = 2 * (uint64_t)ceil(detector_mean_ms(detector));
+            if (interval_ms > usual_ms) interval_ms = usual_ms;
+        }
+        detector_learn(detector, interval_ms);
+    }
+    detector->last_ms = now_ms;
+}
+
+double detector_phi(const struct detector *detector, uint64_t now_ms)
+{
+    if (!detector->heard || now_ms <= detector->last_ms) return 0;
+
+    double usual_ms = detector_mean_ms(detector) + PAUSE_MS;
+    double y = ((double)(now_ms - detector->last_ms) - usual_ms) / deviation_ms(detector);
+    /* P(later) = 1 / (1 + e^x), so phi = -log10 P(later) = log10(1 + e^x). */
+    double x = y * (1.5976 + 0.070566 * y * y);
+    double phi = (x > 700 ? x : log1p(exp(x))) / 2.302585092994046;
+
+    return phi < DETECTOR_PHI_MAX ? phi : DETECTOR_PHI_MAX;
+}
+
+bool detector_suspects(const struct detector *detector, uint64_t now_ms)
+{
+    return detector_phi(detector, now_ms) >= SUSPECT_PHI;
+}

@@ -1,0 +1,404 @@
+/* link.c - what waits for a peer, and how it becomes frames; see link.h.  What arrives: link_in.c.
+ *
+ *   link_put --small--> [gathering] --swapped--> [taking] --\
+ *            --large--> stream: message, message, ...  ------+--> link_take
+ *
+ * A stream with messages of its own is active: it stands in a ring, and what is put into it queues
+ * behind them.  It becomes active behind the bytes that were gathered before, which may hold
+ * earlier messages of it: its first piece waits for those.
+ */
+#include <lz4.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/transport/link_frame.h"
+
+#define BUFFER_KEEP_BYTES (UINT64_C(4) << 20) /* a larger buffer is given back when it is empty */
+#define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
+#define NO_STREAM LINK_STREAMS_MAX
+
+struct buffer {
+    char *at;
+    size_t head, tail, room;
+};
+
+struct message {
+    struct message *next;
+    size_t bytes, sent;
+    uint8_t kind;
+    bool plain; /* packing its first piece was in vain */
+    char payload[];
+};
+
+struct stream {
+    struct message *head, *tail; /* not NULL: active */
+    uint64_t after;              /* gathered bytes that go before it */
+    uint16_t next;               /* in its ring */
+};
+
+struct ring {
+    uint16_t head, tail; /* NO_STREAM: empty */
+};
+
+struct link_out {
+    pthread_mutex_t lock;
+    uint64_t high_bytes;
+    uint64_t waiting_bytes; /* atomic */
+    bool open;              /* atomic; changes under the lock */
+    uint64_t n_gathered;    /* bytes ever put into gathering */
+    struct buffer gathering;
+    struct ring ring, bulk;
+    struct stream streams[LINK_STREAMS_MAX];
+    /* The owner's. */
+    struct buffer draining;
+    uint64_t n_taken; /* of n_gathered */
+    bool pieces_next; /* whose turn it is */
+};
+
+struct link_out *link_out_new(uint64_t high_bytes)
+{
+    struct link_out *out = mem_zalloc(MEM_BUFFER, sizeof *out);
+
+    LOOM_ASSERT(high_bytes > 0 && high_bytes <= LINK_HIGH_MAX);
+    if (out == NULL) return NULL;
+    pthread_mutex_init(&out->lock, NULL);
+    out->high_bytes = high_bytes;
+    out->ring = out->bulk = (struct ring){NO_STREAM, NO_STREAM};
+    return out;
+}
+
+static void buffer_clear(struct buffer *buffer)
+{
+    mem_free(MEM_BUFFER, buffer->at);
+    *buffer = (struct buffer){0};
+}
+
+/* Forget everything, under the lock. */
+static void link_out_clear(struct link_out *out)
+{
+    buffer_clear(&out->gathering);
+    buffer_clear(&out->draining);
+    for (uint32_t i = 0; i < LINK_STREAMS_MAX; i++)
+        for (struct message *m = out->streams[i].head, *next; m != NULL; m = next) {
+            next = m->next;
+            mem_free(MEM_BUFFER, m);
+        }
+    memset(out->streams, 0, sizeof out->streams);
+    out->ring = out->bulk = (struct ring){NO_STREAM, NO_STREAM};
+    out->n_gathered = out->n_taken = 0;
+    __atomic_store_n(&out->waiting_bytes, 0, __ATOMIC_RELAXED);
+}
+
+void link_out_free(struct link_out *out)
+{
+    if (out == NULL) return;
+    link_out_clear(out);
+    pthread_mutex_destroy(&out->lock);
+    mem_free(MEM_BUFFER, out);
+}
+
+static void set_open(struct link_out *out, bool open)
+{
+    pthread_mutex_lock(&out->lock);
+    link_out_clear(out);
+    __atomic_store_n(&out->open, open, __ATOMIC_RELAXED);
+    pthread_mutex_unlock(&out->lock);
+}
+
+void link_out_open(struct link_out *out) { set_open(out, true); }
+
+void link_out_shut(struct link_out *out) { set_open(out, false); }
+
+uint64_t link_out_bytes(const struct link_out *out)
+{
+    return __atomic_load_n(&out->waiting_bytes, __ATOMIC_RELAXED);
+}
+
+bool link_waiting(const struct link_out *out) { return link_out_bytes(out) > 0; }
+
+bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > out->high_bytes; }
+
+/* ---- put ---------------------------------------------------------------------------------- */
+
+static bool is_bulk(uint16_t stream) { return stream >= LINK_STREAM_BULK; }
+
+bool link_accepts(const struct link_out *out, uint8_t kind)
+{
+    uint64_t times = kind == LINK_REPLY ? LINK_TIMES_REPLY : LINK_TIMES;
+
+    return __atomic_load_n(&out->open, __ATOMIC_RELAXED) &&
+           link_out_bytes(out) <= times * out->high_bytes;
+}
+
+static bool buffer_reserve(struct buffer *buffer, size_t bytes)
+{
+    size_t room = buffer->room ? buffer->room : BUFFER_MIN_BYTES;
+    char *at;
+
+    if (buffer->room - buffer->tail >= bytes) return true;
+    while (room - buffer->tail < bytes) room *= 2;
+    at = mem_realloc(MEM_BUFFER, buffer->at, room);
+    if (at == NULL) return false;
+    buffer->at = at;
+    buffer->room = room;
+    return true;
+}
+
+static void copy_parts(char *to, const struct slice *parts, size_t n_parts)
+{
+    for (size_t i = 0; i < n_parts; i++) {
+        if (parts[i].bytes > 0) memcpy(to, parts[i].at, parts[i].bytes);
+        to += parts[i].bytes;
+    }
+}
+
+/* A frame of its own, if its stream is not active.  Returns whether that is the end of it; *ret
+ * then says what has become of it. */
+static bool put_small(struct link_out *out, uint16_t stream, const char *head, size_t bytes,
+                      const struct slice *parts, size_t n_parts, bool *ret)
+{
+    bool active;
+
+    pthread_mutex_lock(&out->lock);
+    active = out->streams[stream].head != NULL;
+    if (!active) {
+        *ret = link_accepts(out, (uint8_t)head[LINK_REST_AT]) &&
+               buffer_reserve(&out->gathering, LINK_HEAD_BYTES + bytes);
+        if (*ret) {
+            char *to = out->gathering.at + out->gathering.tail;
+
+            memcpy(to, head, LINK_HEAD_BYTES);
+            copy_parts(to + LINK_HEAD_BYTES, parts, n_parts);
+            out->gathering.tail += LINK_HEAD_BYTES + bytes;
+            out->n_gathered += LINK_HEAD_BYTES + bytes;
+            __atomic_fetch_add(&out->waiting_bytes, LINK_HEAD_BYTES + bytes, __ATOMIC_RELAXED);
+        }
+    }
+    pthread_mutex_unlock(&out->lock);
+    return !active;
+}
+
+static void ring_push(struct link_out *out, uint16_t id)
+{
+    struct ring *ring = is_bulk(id) ? &out->bulk : &out->ring;
+
+    out->streams[id].next = NO_STREAM;
+    if (ring->tail == NO_STREAM) ring->head = id;
+    else out->streams[ring->tail].next = id;
+    ring->tail = id;
+}
+
+static uint16_t ring_pop(struct link_out *out, struct ring *ring)
+{
+    uint16_t id = ring->head;
+
+    ring->head = out->streams[id].next;
+    if (ring->head == NO_STREAM) ring->tail = NO_STREAM;
+    return id;
+}
+
+static bool put_message(struct link_out *out, uint16_t id, struct message *message)
+{
+    struct stream *stream = &out->streams[id];
+    bool good;
+
+    pthread_mutex_lock(&out->lock);
+    good = link_accepts(out, message->kind);
+    if (good) {
+        if (stream->head == NULL) {
+            stream->head = message;
+            stream->after = out->n_gathered;
+            ring_push(out, id);
+        } else {
+            stream->tail->next = message;
+        }
+        stream->tail = message;
+        __atomic_fetch_add(&out->waiting_bytes, LINK_HEAD_BYTES + message->bytes, __ATOMIC_RELAXED);
+    }
+    pthread_mutex_unlock(&out->lock);
+    return good;
+}
+
+bool link_put(struct link_out *out, uint8_t kind, uint16_t stream, const struct slice *parts,
+              size_t n_parts)
+{
+    struct message *message;
+    size_t bytes = 0;
+    bool good;
+
+    LOOM_ASSERT(kind > 0 && kind < LINK_KINDS && stream < LINK_STREAMS_MAX);
+    for (size_t i = 0; i < n_parts; i++) bytes += parts[i].bytes;
+    if (bytes > LINK_MESSAGE_MAX || !link_accepts(out, kind)) return false;
+    if (bytes < LINK_PACK_MIN && !is_bulk(stream)) {
+        struct link_head head = {
+            .bytes = LINK_REST_MIN + (uint32_t)bytes, .kind = kind, .stream = stream};
+
+        head.crc = crc32c(0, &head.kind, LINK_REST_MIN);
+        for (size_t i = 0; i < n_parts; i++)
+            head.crc = crc32c(head.crc, parts[i].at, parts[i].bytes);
+        if (put_small(out, stream, (const char *)&head, bytes, parts, n_parts, &good)) return good;
+    }
+    message = mem_alloc(MEM_BUFFER, sizeof *message + bytes);
+    if (message == NULL) return false;
+    *message = (struct message){.bytes = bytes, .kind = kind};
+    copy_parts(message->payload, parts, n_parts);
+    good = put_message(out, stream, message);
+    if (!good) mem_free(MEM_BUFFER, message);
+    return good;
+}
+
+/* ---- take --------------------------------------------------------------------------------- */
+
+/* What was gathered becomes what is taken from, if that is used up. */
+static bool link_refill(struct link_out *out)
+{
+    struct buffer empty = out->draining;
+
+    if (empty.head < empty.tail) return true;
+    if (empty.room > BUFFER_KEEP_BYTES) buffer_clear(&empty);
+    empty.head = empty.tail = 0;
+    pthread_mutex_lock(&out->lock);
+    out->draining = out->gathering;
+    out->gathering = empty;
+    pthread_mutex_unlock(&out->lock);
+    return out->draining.tail > 0;
+}
+
+/* Whole frames of small messages, at most a turn's. */
+static size_t take_small(struct link_out *out, char *to)
+{
+    struct buffer *from = &out->draining;
+    size_t bytes = 0;
+
+    if (!link_refill(out)) return 0;
+    while (from->head + bytes < from->tail) {
+        struct link_head head;
+
+        memcpy(&head, from->at + from->head + bytes, sizeof head);
+        if (bytes + LINK_REST_AT + head.bytes > LINK_FRAME_MAX) break;
+        bytes += LINK_REST_AT + head.bytes;
+    }
+    memcpy(to, from->at + from->head, bytes);
+    from->head += bytes;
+    out->n_taken += bytes;
+    __atomic_fetch_sub(&out->waiting_bytes, bytes, __ATOMIC_RELAXED);
+    return bytes;
+}
+
+/* Pack a piece: u32 its length, a block.  0: it does not pay. */
+static size_t compress_piece(struct slice piece, char *to)
+{
+    uint32_t raw_bytes = (uint32_t)piece.bytes;
+    size_t room = piece.bytes - piece.bytes / 8 - sizeof raw_bytes;
+    int packed = LZ4_compress_default(piece.at, to + sizeof raw_bytes, (int)piece.bytes, (int)room);
+
+    if (packed <= 0) return 0;
+    memcpy(to, &raw_bytes, sizeof raw_bytes);
+    return sizeof raw_bytes + (size_t)packed;
+}
+
+/* The next frame of a message: at most LINK_FRAME_MAX bytes. */
+static size_t piece_put(struct message *message, uint16_t stream, char *to)
+{
+    struct slice piece = slice_of(message->payload + message->sent, message->bytes - message->sent);
+    struct link_head head = {.kind = message->kind, .stream = stream};
+    size_t at = sizeof head, packed = 0;
+
+    if (piece.bytes > LINK_PIECE_BYTES) {
+        piece.bytes = LINK_PIECE_BYTES;
+        head.flags |= LINK_MORE;
+        if (message->sent == 0) {
+            uint32_t total = (uint32_t)message->bytes;
+
+            head.flags |= LINK_FIRST;
+            memcpy(to + at, &total, sizeof total);
+            at += sizeof total;
+        }
+    }
+    /* Snapshots are packed already. */
+    if (piece.bytes >= LINK_PACK_MIN && !message->plain && !is_bulk(stream)) {
+        packed = compress_piece(piece, to + at);
+        if (packed > 0) head.flags |= LINK_PACKED;
+        else message->plain = true;
+    }
+    if (packed == 0 && piece.bytes > 0) memcpy(to + at, piece.at, piece.bytes);
+    at += packed > 0 ? packed : piece.bytes;
+    message->sent += piece.bytes;
+    head.bytes = (uint32_t)(at - LINK_REST_AT);
+    memcpy(to, &head, sizeof head);
+    head.crc = crc32c(0, to + LINK_REST_AT, head.bytes);
+    memcpy(to, &head, sizeof head);
+    return at;
+}
+
+/* The stream whose turn it is leaves its ring, but stays active.  Bulk only when nothing else
+ * waits. */
+static uint16_t stream_next(struct link_out *out)
+{
+    uint16_t id = NO_STREAM;
+    bool small = out->draining.head < out->draining.tail;
+
+    pthread_mutex_lock(&out->lock);
+    small = small || out->gathering.tail > 0;
+    if (out->ring.head != NO_STREAM) {
+        if (out->streams[out->ring.head].after <= out->n_taken) id = ring_pop(out, &out->ring);
+    } else if (out->bulk.head != NO_STREAM && !small) {
+        id = ring_pop(out, &out->bulk);
+    }
+    pthread_mutex_unlock(&out->lock);
+    return id;
+}
+
+/* The first message of a stream has been taken whole.  Returns the next one. */
+static struct message *message_done(struct link_out *out, struct stream *stream)
+{
+    struct message *done = stream->head, *next;
+
+    pthread_mutex_lock(&out->lock);
+    next = stream->head = done->next;
+    pthread_mutex_unlock(&out->lock);
+    __atomic_fetch_sub(&out->waiting_bytes, LINK_HEAD_BYTES + done->bytes, __ATOMIC_RELAXED);
+    mem_free(MEM_BUFFER, done);
+    return next;
+}
+
+/* A turn of one stream with large messages: a piece, or several messages that are smaller. */
+static size_t take_pieces(struct link_out *out, char *to)
+{
+    uint16_t id = stream_next(out);
+    struct stream *stream;
+    struct message *message;
+    size_t bytes = 0;
+
+    if (id == NO_STREAM) return 0;
+    stream = &out->streams[id];
+    message = stream->head;
+    do {
+        bytes += piece_put(message, id, to + bytes);
+        if (message->sent == message->bytes) message = message_done(out, stream);
+    } while (message != NULL && message->sent == 0 &&
+             bytes + LINK_HEAD_BYTES + message->bytes <= LINK_FRAME_MAX);
+    if (message == NULL) return bytes;
+    pthread_mutex_lock(&out->lock);
+    ring_push(out, id);
+    pthread_mutex_unlock(&out->lock);
+    return bytes;
+}
+
+size_t link_take(struct link_out *out, char *to, size_t room)
+{
+    size_t bytes = 0, taken;
+
+    LOOM_ASSERT(room >= LINK_FRAME_MAX);
+    while (room - bytes >= LINK_FRAME_MAX && link_waiting(out)) {
+        taken = out->pieces_next ? take_pieces(out, to + bytes) : take_small(out, to + bytes);
+        out->pieces_next = !out->pieces_next;
+        if (taken == 0)
+            taken = out->pieces_next ? take_pieces(out, to + bytes) : take_small(out, to + bytes);
+        if (taken == 0) break;
+        bytes += taken;
+    }
+    return bytes;
+}

@@ -1,0 +1,306 @@
+/* link_in.c - what arrives from a peer: bytes become frames, frames become messages; see link.h.
+ *
+ * Nothing is believed: a length is checked before it is waited for, a message grows with what has
+ * come of it, and all that is half arrived on a connection has a limit.
+ */
+#include <inttypes.h>
+#include <lz4.h>
+#include <string.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/loan.h"
+#include "core/base/mem.h"
+#include "plugins/wal/replica/transport/link_frame.h"
+
+#define LENGTHS_BYTES 8u                     /* what a payload may have before it */
+#define GROWS_FROM_BYTES (UINT64_C(1) << 20) /* of a message: believed, unseen */
+
+/* A message of which pieces have come. */
+struct partial {
+    char *at;
+    uint32_t total_bytes, bytes, room; /* total_bytes 0: none */
+    uint8_t kind;
+};
+
+struct link_in {
+    char *frame; /* of a frame cut by the end of what came */
+    size_t frame_bytes, frame_room;
+    char *unpacked;         /* LINK_PIECE_BYTES, from the first packed frame on */
+    uint64_t offset;        /* of the frame in hand, in the connection */
+    uint64_t partial_bytes; /* announced, of all partial messages */
+    struct partial partials[LINK_STREAMS_MAX];
+};
+
+/* What link_feed() was asked to do. */
+struct feed {
+    struct link_in *in;
+    uint64_t limit_bytes;
+    int (*each)(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
+                struct error *error);
+    void *arg;
+    struct error *error;
+};
+
+struct link_in *link_in_new(void) { return mem_zalloc(MEM_BUFFER, sizeof(struct link_in)); }
+
+void link_in_free(struct link_in *in)
+{
+    if (in == NULL) return;
+    for (uint32_t i = 0; i < LINK_STREAMS_MAX; i++) mem_free(MEM_BUFFER, in->partials[i].at);
+    mem_free(MEM_BUFFER, in->frame);
+    mem_free(MEM_BUFFER, in->unpacked);
+    mem_free(MEM_BUFFER, in);
+}
+
+static int link_corrupt(const struct feed *feed, const char *what)
+{
+    return error_set(feed->error, LOOM_E_CORRUPT, "%s, in the frame at byte %" PRIu64, what,
+                     feed->in->offset);
+}
+
+static int no_memory(const struct feed *feed, uint64_t bytes)
+{
+    return error_set(feed->error, LOOM_E_NOMEM, "no memory for a message of %" PRIu64 " bytes",
+                     bytes);
+}
+
+static int too_large(const struct feed *feed, uint64_t bytes)
+{
+    return error_set(feed->error, LOOM_E_LIMIT,
+                     "a message of %" PRIu64 " bytes, at most %" PRIu64 " are taken here", bytes,
+                     feed->limit_bytes);
+}
+
+/* ---- a message in pieces ------------------------------------------------------------------ */
+
+static int partial_begin(const struct feed *feed, struct partial *partial, uint8_t kind,
+                         struct slice *payload)
+{
+    struct link_in *in = feed->in;
+    uint32_t total;
+
+    if (partial->total_bytes > 0) return link_corrupt(feed, "a message begins within another");
+    if (payload->bytes < sizeof total) return link_corrupt(feed, "a frame is too short");
+    memcpy(&total, payload->at, sizeof total);
+    *payload = slice_of(payload->at + sizeof total, payload->bytes - sizeof total);
+    if (total <= LINK_PIECE_BYTES) return link_corrupt(feed, "pieces of a message that needs none");
+    if (total > feed->limit_bytes) return too_large(feed, total);
+    if (in->partial_bytes + total > LINK_PARTS_MAX)
+        return error_set(feed->error, LOOM_E_LIMIT,
+                         "%" PRIu64 " bytes of messages are half arrived",
+                         in->partial_bytes + total);
+    in->partial_bytes += total;
+    *partial = (struct partial){.total_bytes = total, .kind = kind};
+    return 0;
+}
+
+/* Where the next bytes of it go; NULL: no memory. */
+static char *partial_room(struct partial *partial, uint32_t bytes)
+{
+    uint64_t room = partial->room ? partial->room * UINT64_C(2) : GROWS_FROM_BYTES;
+    char *at;
+
+    if (partial->room - partial->bytes >= bytes) return partial->at + partial->bytes;
+    if (room > partial->total_bytes) room = partial->total_bytes;
+    at = mem_realloc(MEM_BUFFER, partial->at, room);
+    if (at == NULL) return NULL;
+    partial->at = at;
+    partial->room = (uint32_t)room;
+    return at + partial->bytes;
+}
+
+static int partial_end(const struct feed *feed, struct partial *partial, uint16_t stream)
+{
+    struct partial whole = *partial;
+    int rc;
+
+    *partial = (struct partial){0};
+    feed->in->partial_bytes -= whole.total_bytes;
+    rc = feed->each(feed->arg, whole.kind, stream, slice_of(whole.at, whole.bytes), feed->error);
+    mem_free(MEM_BUFFER, whole.at);
+    return rc;
+}
+
+/* ---- a frame ------------------------------------------------------------------------------ */
+
+/* Into to, or if that is NULL into the connection's own room. */
+static int decompress_piece(const struct feed *feed, struct slice packed, char *to,
+                            struct slice *ret)
+{
+    struct link_in *in = feed->in;
+    uint32_t bytes;
+
+    memcpy(&bytes, packed.at, sizeof bytes);
+    if (to == NULL) {
+        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_BUFFER, LINK_PIECE_BYTES);
+        if (in->unpacked == NULL) return no_memory(feed, LINK_PIECE_BYTES);
+        to = in->unpacked;
+    }
+    if (LZ4_decompress_safe(packed.at + sizeof bytes, to, (int)(packed.bytes - sizeof bytes),
+                            (int)bytes) != (int)bytes)
+        return link_corrupt(feed, "a block that cannot be unpacked");
+    *ret = slice_of(to, bytes);
+    return 0;
+}
+
+/* How many bytes a payload is when unpacked; 0: that cannot be. */
+static uint32_t unpacked_bytes(const struct link_head *head, struct slice payload)
+{
+    uint32_t bytes;
+
+    if (!(head->flags & LINK_PACKED)) return (uint32_t)payload.bytes;
+    if (payload.bytes <= sizeof bytes) return 0;
+    memcpy(&bytes, payload.at, sizeof bytes);
+    return bytes;
+}
+
+static int receive_piece(const struct feed *feed, const struct link_head *head,
+                         struct slice payload)
+{
+    struct partial *partial = &feed->in->partials[head->stream];
+    bool more = (head->flags & LINK_MORE) != 0;
+    uint32_t bytes;
+    char *to;
+    int rc;
+
+    if (head->flags & LINK_FIRST) {
+        rc = partial_begin(feed, partial, head->kind, &payload);
+        if (rc) return rc;
+    }
+    bytes = unpacked_bytes(head, payload);
+    if (partial->total_bytes == 0 || partial->kind != head->kind)
+        return link_corrupt(feed, "a piece without its message");
+    if (bytes == 0 || bytes > LINK_PIECE_BYTES || bytes > partial->total_bytes - partial->bytes ||
+        more == (bytes == partial->total_bytes - partial->bytes))
+        return link_corrupt(feed, "a piece that does not fit its message");
+    to = partial_room(partial, bytes);
+    if (to == NULL) return no_memory(feed, partial->total_bytes);
+    if (head->flags & LINK_PACKED) {
+        rc = decompress_piece(feed, payload, to, &payload);
+        if (rc) return rc;
+    } else {
+        memcpy(to, payload.at, bytes);
+    }
+    partial->bytes += bytes;
+    return more ? 0 : partial_end(feed, partial, head->stream);
+}
+
+static int receive_whole(const struct feed *feed, const struct link_head *head,
+                         struct slice payload)
+{
+    uint32_t bytes = unpacked_bytes(head, payload);
+    int rc;
+
+    if (bytes > LINK_PIECE_BYTES || (bytes == 0 && (head->flags & LINK_PACKED)))
+        return link_corrupt(feed, "a payload of an impossible length");
+    if (bytes > feed->limit_bytes) return too_large(feed, bytes);
+    if (head->flags & LINK_PACKED) {
+        rc = decompress_piece(feed, payload, NULL, &payload);
+        if (rc) return rc;
+    }
+    struct slice lent = loan_begin(payload);
+
+    rc = feed->each(feed->arg, head->kind, head->stream, lent, feed->error);
+    loan_return(lent, payload);
+    return rc;
+}
+
+/* A whole frame. */
+static int receive_frame(const struct feed *feed, struct slice bytes)
+{
+    struct link_head head;
+    struct slice payload = slice_of(bytes.at + LINK_HEAD_BYTES, bytes.bytes - LINK_HEAD_BYTES);
+    int rc;
+
+    memcpy(&head, bytes.at, sizeof head);
+    if (crc32c(0, bytes.at + LINK_REST_AT, head.bytes) != head.crc)
+        return link_corrupt(feed, "a checksum does not fit");
+    if (head.kind == 0 || head.kind >= LINK_KINDS || head.stream >= LINK_STREAMS_MAX ||
+        (head.flags & ~LINK_FLAGS) != 0)
+        return link_corrupt(feed, "an unknown kind of message");
+    if ((head.flags & (LINK_FIRST | LINK_MORE)) != 0 ||
+        feed->in->partials[head.stream].total_bytes > 0)
+        rc = receive_piece(feed, &head, payload);
+    else rc = receive_whole(feed, &head, payload);
+    feed->in->offset += bytes.bytes;
+    return rc;
+}
+
+/* ---- bytes -------------------------------------------------------------------------------- */
+
+/* How long the frame is that begins here, of which four bytes are there. */
+static int frame_size(const struct feed *feed, const char *at, size_t *ret)
+{
+    uint32_t rest;
+
+    memcpy(&rest, at, sizeof rest);
+    if (rest < LINK_REST_MIN || rest > LINK_REST_MAX)
+        return link_corrupt(feed, "this is not the peers' protocol");
+    if (rest > LINK_REST_MIN + LENGTHS_BYTES &&
+        rest - LINK_REST_MIN - LENGTHS_BYTES > feed->limit_bytes)
+        return too_large(feed, rest - LINK_REST_MIN);
+    *ret = LINK_REST_AT + rest;
+    return 0;
+}
+
+/* Take bytes until the cut frame has so many. */
+static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upto)
+{
+    struct link_in *in = feed->in;
+    size_t n = upto - in->frame_bytes;
+
+    if (upto > in->frame_room) {
+        char *at = mem_realloc(MEM_BUFFER, in->frame, upto);
+
+        if (at == NULL) return no_memory(feed, upto);
+        in->frame = at;
+        in->frame_room = upto;
+    }
+    if (n > bytes->bytes) n = bytes->bytes;
+    memcpy(in->frame + in->frame_bytes, bytes->at, n);
+    in->frame_bytes += n;
+    *bytes = slice_of(bytes->at + n, bytes->bytes - n);
+    return 0;
+}
+
+/* Go on with a frame that was cut. */
+static int continue_partial(const struct feed *feed, struct slice *bytes)
+{
+    struct link_in *in = feed->in;
+    size_t size = 0;
+    int rc = 0;
+
+    if (in->frame_bytes < sizeof(uint32_t)) rc = fill_partial(feed, bytes, sizeof(uint32_t));
+    if (rc || in->frame_bytes < sizeof(uint32_t)) return rc;
+    rc = frame_size(feed, in->frame, &size);
+    if (rc == 0) rc = fill_partial(feed, bytes, size);
+    if (rc || in->frame_bytes < size) return rc;
+    in->frame_bytes = 0;
+    return receive_frame(feed, slice_of(in->frame, size));
+}
+
+int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
+              int (*each)(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
+                          struct error *error),
+              void *arg, struct error *error)
+{
+    struct feed feed = {in, limit_bytes, each, arg, error};
+    size_t size = 0;
+    int rc = 0;
+
+    while (rc == 0 && bytes.bytes > 0) {
+        if (in->frame_bytes > 0 || bytes.bytes < sizeof(uint32_t)) {
+            rc = continue_partial(&feed, &bytes);
+            continue;
+        }
+        rc = frame_size(&feed, bytes.at, &size);
+        if (rc) break;
+        if (size > bytes.bytes) {
+            rc = fill_partial(&feed, &bytes, size);
+            continue;
+        }
+        rc = receive_frame(&feed, slice_of(bytes.at, size));
+        bytes = slice_of(bytes.at + size, bytes.bytes - size);
+    }
+    return rc;
+}

@@ -1,0 +1,191 @@
+/* peer.c - see peer.h. */
+#include "plugins/wal/replica/cluster_private.h"
+
+#include <stdio.h>
+
+#include "core/base/mem.h"
+#include "core/base/sm.h"
+
+#define HIGH_BYTES (16u << 20) /* of what waits for one peer */
+#define FORGET_MS 60000u       /* a stranger's place is free after so long */
+/* ---- the table ------------------------------------------------------------------------------- */
+
+void peers_open_all(struct cluster *c)
+{
+    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
+        c->peers[i].index = i;
+        pthread_mutex_init(&c->peers[i].forward_lock, NULL);
+    }
+}
+
+void peers_close_all(struct cluster *c)
+{
+    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
+        link_out_free(c->peers[i].out);
+        mem_free(MEM_OTHER, c->peers[i].acked);
+        mem_free(MEM_OTHER, c->peers[i].log_ends);
+        pthread_mutex_destroy(&c->peers[i].forward_lock);
+    }
+    mem_free(MEM_OTHER, c->discovered);
+    c->discovered = NULL;
+}
+
+struct peer *peer_of_id(struct cluster *c, uint64_t id)
+{
+    uint32_t n = cluster_n_peers(c);
+
+    if (id == 0) return NULL;
+    for (uint32_t i = 0; i < n; i++)
+        if (__atomic_load_n(&c->peers[i].id, __ATOMIC_ACQUIRE) == id) return &c->peers[i];
+    return NULL;
+}
+
+/* is_free - the lock is held. */
+static bool is_free(const struct cluster *c, const struct peer *peer, uint64_t now_ms)
+{
+    enum member_state state;
+
+    if (peer->id == 0) return true;
+    if (peer->link != PEER_DOWN || now_ms - peer->down_ms < FORGET_MS) return false;
+    state = members_state(c->members, peer->id);
+    return state == MEMBER_UNKNOWN || state == MEMBER_REMOVED;
+}
+
+struct peer *peer_place(struct cluster *c, uint64_t id, uint64_t now_ms)
+{
+    struct peer *peer = peer_of_id(c, id);
+
+    if (peer != NULL) return peer;
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < CLUSTER_NODES_MAX && peer == NULL; i++)
+        if (is_free(c, &c->peers[i], now_ms)) peer = &c->peers[i];
+    if (peer != NULL && peer->out == NULL) peer->out = link_out_new(HIGH_BYTES);
+    if (peer != NULL && peer->out != NULL) {
+        peer->members_epoch = peer->members_sent_ms = 0;
+        peer->down_ms = now_ms;
+        peer->detector = (struct detector){0};
+        peer->breaker = (struct breaker){0};
+        __atomic_store_n(&peer->id, id, __ATOMIC_RELEASE);
+        if (peer->index >= c->n_peers)
+            __atomic_store_n(&c->n_peers, peer->index + 1, __ATOMIC_RELEASE);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return peer != NULL && peer->out != NULL ? peer : NULL;
+}
+
+struct link_out *cluster_out(struct cluster *c, uint32_t i)
+{
+    return i < cluster_n_peers(c) ? c->peers[i].out : NULL;
+}
+
+bool peer_send(struct peer *peer, uint8_t kind, uint16_t stream, const struct slice *parts,
+               size_t n_parts)
+{
+    return peer_is_linked(peer) && link_put(peer->out, kind, stream, parts, n_parts);
+}
+
+bool peer_tell(struct peer *peer, enum link_kind kind, struct slice message)
+{
+    bool reads = kind == LINK_ECHO || kind == LINK_READ;
+
+    return message.bytes > 0 &&
+           peer_send(peer, kind, reads ? LINK_STREAM_READS : LINK_STREAM_CONTROL, &message, 1);
+}
+
+void peers_tell_all(struct cluster *c, enum link_kind kind, struct slice message)
+{
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) peer_tell(&c->peers[i], kind, message);
+}
+
+bool peer_admits(const struct peer *peer, uint8_t kind)
+{
+    return peer_is_linked(peer) ||
+           (METRIC_READ(peer->link) == PEER_PROVING && kind == LINK_BOOTSTRAP);
+}
+
+/* ---- links ----------------------------------------------------------------------------------- */
+
+void peer_set_link(struct peer *peer, enum peer_link link)
+{
+    static const struct sm_state states[] = {
+        [PEER_DOWN] = {"down", SM_TO(PEER_PROVING)},
+        [PEER_PROVING] = {"proving", SM_TO(PEER_LINKED) | SM_TO(PEER_DOWN)},
+        [PEER_LINKED] = {"linked", SM_TO(PEER_DOWN)},
+    };
+
+    LOOM_ASSERT(peer->id != 0 && peer->out != NULL);
+    SM_MOVE(states, peer->link, link);
+}
+
+bool node_is_present(struct cluster *c, uint64_t id)
+{
+    return id == c->replica->self || peer_is_linked(peer_of_id(c, id));
+}
+
+bool peer_reachable(const struct peer *peer)
+{
+    return peer_is_linked(peer) && !METRIC_READ(peer->suspected);
+}
+
+void peers_suspect(struct cluster *c, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        struct peer *peer = &c->peers[i];
+
+        METRIC_SET(peer->suspected,
+                   peer_is_linked(peer) && detector_suspects(&peer->detector, now_ms));
+    }
+}
+
+/* ---- leaders --------------------------------------------------------------------------------- */
+
+struct leader_hint leader_now(struct cluster *c, uint32_t group)
+{
+    struct leader_hint hint;
+
+    pthread_mutex_lock(&c->lock);
+    hint = c->leaders[group];
+    pthread_mutex_unlock(&c->lock);
+    return hint;
+}
+
+uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_now(c, group).id; }
+
+void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
+{
+    struct leader_hint *hint = &c->leaders[group];
+    bool news = false;
+
+    pthread_mutex_lock(&c->lock);
+    if (term > hint->term || (term == hint->term && id != 0 && id != hint->id)) {
+        news = id != 0 && id != hint->id;
+        *hint = (struct leader_hint){term, id};
+    }
+    pthread_mutex_unlock(&c->lock);
+    if (news) cluster_wake(c); /* commands may wait for it */
+}
+
+/* ---- addresses ------------------------------------------------------------------------------- */
+
+void peer_address(const char *host, uint16_t port, char *ret, size_t room)
+{
+    snprintf(ret, room, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
+}
+
+bool peer_address_split(const char *address, char *ret_host, size_t room, uint16_t *ret_port)
+{
+    const char *colon = strrchr(address, ':');
+    uint64_t port;
+    size_t n;
+
+    if (colon == NULL || !bytes_to_u64(slice_of(colon + 1, strlen(colon + 1)), &port) ||
+        port == 0 || port > 65535)
+        return false;
+    n = (size_t)(colon - address);
+    if (n >= 2 && address[0] == '[' && address[n - 1] == ']') address++, n -= 2;
+    if (n == 0 || n >= room) return false;
+    memcpy(ret_host, address, n);
+    ret_host[n] = '\0';
+    *ret_port = (uint16_t)port;
+    return true;
+}

@@ -1,0 +1,201 @@
+/* vetted.c - see vetted.h. */
+#include "plugins/wal/replica/transport/vetted.h"
+
+#include <arpa/inet.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "core/base/bytes.h"
+#include "core/base/error.h"
+
+#define NAME_MAX_BYTES 253
+#define NAME_ROOM (NAME_MAX_BYTES + 8) /* and a port */
+#define SHOWN_BYTES 72
+#define DIGITS "0123456789"
+#define SAME_ADDRESS "peer '%s' is at %s port %u, where '%s' is"
+
+/* ---- names and hosts ------------------------------------------------------------------------- */
+
+static bool is_letter(char c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_';
+}
+
+/* What is wrong with dotted labels, or NULL. */
+static const char *labels_why(const char *text, size_t bytes)
+{
+    size_t label = 0;
+
+    if (bytes == 0) return "is empty";
+    if (bytes > NAME_MAX_BYTES) return "is longer than 253 bytes";
+    for (size_t i = 0; i <= bytes; i++) {
+        if (i == bytes || text[i] == '.') {
+            if (label == 0) return "has an empty label";
+            if (label > 63) return "has a label longer than 63 bytes";
+            if (text[i - 1] == '-') return "has a label that ends with '-'";
+            label = 0;
+        } else {
+            if (text[i] == '-' && label == 0) return "has a label that begins with '-'";
+            if (text[i] != '-' && !is_letter(text[i]))
+                return "has bytes other than letters, digits, '-', '_' and '.'";
+            label++;
+        }
+    }
+    return NULL;
+}
+
+static bool is_address(const char *text, int family)
+{
+    unsigned char address[16];
+
+    return inet_pton(family, text, address) == 1;
+}
+
+const char *vetted_host_why(const char *host)
+{
+    size_t bytes = host ? strnlen(host, NAME_MAX_BYTES + 2) : 0, last;
+    const char *why;
+
+    if (bytes == 0) return "is empty";
+    if (is_address(host, AF_INET) || is_address(host, AF_INET6)) return NULL;
+    if (bytes > 1 && host[bytes - 1] == '.') bytes--; /* absolute: no search list */
+    why = labels_why(host, bytes);
+    if (why != NULL) return why;
+    for (last = bytes; last > 0 && host[last - 1] != '.';) last--;
+    return strspn(host + last, DIGITS) >= bytes - last ? "is no address, and no name ends in digits"
+                                                       : NULL;
+}
+
+/* Takes ":port" off the end. */
+static const char *cut_port(char *text)
+{
+    char *colon = strrchr(text, ':');
+    uint64_t port;
+
+    if (colon == NULL) return NULL;
+    if (!bytes_to_u64(slice_of(colon + 1, strlen(colon + 1)), &port) || port < 1 || port > 65535)
+        return "ends in something that is no port";
+    *colon = '\0';
+    return NULL;
+}
+
+const char *vetted_name_why(const char *name)
+{
+    size_t bytes = name ? strnlen(name, NAME_ROOM) : 0;
+    char text[NAME_ROOM];
+    const char *why;
+
+    if (bytes == 0) return "is empty";
+    if (bytes == NAME_ROOM) return "is longer than 253 bytes";
+    memcpy(text, name, bytes + 1);
+    if (is_address(text, AF_INET6)) return NULL;
+    if (text[0] == '[') {
+        char *end = strchr(text, ']');
+        if (end == NULL || (end[1] != ':' && end[1] != '\0')) return "has a bracket that is open";
+        why = cut_port(end);
+        *end = '\0';
+        if (why == NULL && !is_address(text + 1, AF_INET6))
+            why = "has something in brackets that is no IPv6 address";
+        return why;
+    }
+    why = cut_port(text);
+    return why ? why : labels_why(text, strlen(text));
+}
+
+/* ---- the list -------------------------------------------------------------------------------- */
+
+/* A text as it may stand in a log: not too long, nothing that a terminal obeys. */
+static const char *printable_text(const char *text, char ret[SHOWN_BYTES])
+{
+    size_t n = 0;
+
+    for (; text != NULL && text[n] != '\0' && n + 1 < SHOWN_BYTES; n++)
+        ret[n] = text[n] > ' ' && text[n] < 0x7f ? text[n] : '?';
+    ret[n] = '\0';
+    return ret;
+}
+
+static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
+    LOOM_PRINTF(3, 4);
+static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
+{
+    va_list args;
+
+    ret->verdict = verdict;
+    va_start(args, format);
+    vsnprintf(ret->text, sizeof ret->text, format, args);
+    va_end(args);
+}
+
+/* What can be said of one peer alone. */
+static void check_one(const struct vetted_peer *peer, const char *self, struct vetted *ret)
+{
+    char name[SHOWN_BYTES], host[SHOWN_BYTES];
+    const char *why = vetted_name_why(peer->name);
+
+    *ret = (struct vetted){.verdict = VETTED_FINE};
+    printable_text(peer->name, name);
+    printable_text(peer->host, host);
+    if (why != NULL) {
+        judge_peer(ret, VETTED_BAD_NAME, "peer '%s' at '%s': its name %s", name, host, why);
+    } else if ((why = vetted_host_why(peer->host)) != NULL) {
+        judge_peer(ret, VETTED_BAD_HOST, "peer '%s': its host '%s' %s", name, host, why);
+    } else if (peer->port == 0) {
+        judge_peer(ret, VETTED_BAD_PORT, "peer '%s' at '%s': port 0 is none", name, host);
+    } else if (self != NULL && !strcmp(peer->name, self)) {
+        ret->verdict = VETTED_SELF;
+    }
+}
+
+static bool same_place(const struct vetted_peer *a, const struct vetted_peer *b)
+{
+    return a->port == b->port && !strcasecmp(a->host, b->host);
+}
+
+/* The peer b, and a before it.  Of two names at one address the first stays, or our own. */
+static void check_pair(const struct vetted_peer *a, struct vetted *ret_a,
+                       const struct vetted_peer *b, struct vetted *ret_b)
+{
+    bool same_name = !strcmp(a->name, b->name);
+    char first[SHOWN_BYTES], second[SHOWN_BYTES], host[SHOWN_BYTES];
+
+    if (same_place(a, b)) {
+        if (same_name)
+            judge_peer(ret_b, VETTED_REPEATED, "peer '%s' is there twice",
+                       printable_text(b->name, second));
+        else if (ret_b->verdict == VETTED_SELF)
+            judge_peer(ret_a, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(a->name, first),
+                       printable_text(a->host, host), a->port, printable_text(b->name, second));
+        else
+            judge_peer(ret_b, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(b->name, second),
+                       printable_text(b->host, host), b->port, printable_text(a->name, first));
+    } else if (same_name) {
+        judge_peer(ret_b, VETTED_PLACE,
+                   "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
+                   printable_text(b->name, second), printable_text(b->host, host), b->port);
+        if (ret_a->verdict == VETTED_FINE)
+            judge_peer(
+                ret_a, VETTED_PLACE,
+                "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
+                printable_text(a->name, second), printable_text(a->host, host), a->port);
+    }
+}
+
+size_t vetted_check(const struct vetted_peer *peers, size_t n, const char *self, struct vetted *ret)
+{
+    size_t n_fit = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        if (i >= VETTED_MAX) {
+            judge_peer(&ret[i], VETTED_TOO_MANY, "one peer more than %d", VETTED_MAX);
+            continue;
+        }
+        check_one(&peers[i], self, &ret[i]);
+        for (size_t k = 0; k < i && ret[i].verdict <= VETTED_SELF; k++)
+            if (ret[k].verdict <= VETTED_SELF) check_pair(&peers[k], &ret[k], &peers[i], &ret[i]);
+    }
+    for (size_t i = 0; i < n; i++) n_fit += ret[i].verdict <= VETTED_SELF;
+    return n_fit;
+}

@@ -1,0 +1,55 @@
+/* request_log.c - the submit queues of plugins/wal/replica, as the table that the server knows. */
+#include "core/server/conn_requests.h"
+#include "plugins/wal/durable.h"
+#include "plugins/wal/replica/stream/submit_queue.h"
+
+static void wake_loop(void *loop) { waker_wake(&((struct loop *)loop)->queue_waker); }
+
+static void hand_back(void *loop, struct request *request) { requests_done(loop, &request->head); }
+
+static bool is_idle_thread(void *loop) { return METRIC_READ(((struct loop *)loop)->n_conns) == 1; }
+
+static struct submit_queue *queue_open(struct loop *loop, struct error *error)
+{
+    const struct submit_queue_hooks hooks = {
+        .wake = wake_loop, .done = hand_back, .idle_thread = is_idle_thread, .arg = loop};
+
+    return submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
+}
+
+static enum execute_way queue_propose(struct submit_queue *queue, struct call *call,
+                                      const struct store_key *key, struct promise **ret)
+{
+    struct request *request = NULL;
+    enum execute_way way = submit_queue_propose(queue, call, key, &request);
+
+    *ret = (struct promise *)request;
+    return way;
+}
+
+static void queue_run(struct submit_queue *queue, uint64_t now_ms)
+{
+    submit_queue_time(queue, now_ms);
+    submit_queue_run(queue);
+}
+
+static void head_conclude(struct promise *head, struct session *session)
+{
+    request_conclude((struct request *)head, session);
+}
+
+static void head_free(struct promise *head) { request_free((struct request *)head); }
+
+const struct request_log durable_log = {
+    .open = queue_open,
+    .mute = submit_queue_mute,
+    .close = submit_queue_close,
+    .propose = queue_propose,
+    .turn = submit_queue_turn,
+    .run = queue_run,
+    .tick = submit_queue_tick,
+    .applies = submit_queue_applies,
+    .congested = submit_queue_congested,
+    .conclude = head_conclude,
+    .free = head_free,
+};

@@ -1,0 +1,35 @@
+/* script_kit.c - see script_kit.h. */
+#include "tests/unit/core/server/script_kit.h"
+
+struct cmd_kit kit;
+static struct reply said;
+
+void script_kit_open(void) { cmd_kit_open(&kit, NULL); }
+
+void script_kit_close(void)
+{
+    known_clear(known_of(&kit.server));
+    languages_drop_caches();
+    reply_free(&said);
+    cmd_kit_close(&kit);
+}
+
+const char *script_say(const char *script)
+{
+    const struct slice argv[] = {{"eval", 4}, {script, strlen(script)}, {"0", 1}};
+
+    reply_begin(&said, 2, 0);
+    execute_batch(&kit.loop.executor, &kit.conn.session, &said, &(struct execute_item){3, argv, NULL}, 1, kit.now_ms);
+    reply_raw(&said, "", 1);
+    return said.failed == REPLY_WELL ? said.at : "-OOM";
+}
+
+void script_steps(const struct cmd_step *steps, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        const char *reply = script_say(steps[i].line);
+
+        cr_expect_not_null(strstr(reply, steps[i].reply), "%s\nsaid %.300s\nnot %s", steps[i].line, reply,
+                           steps[i].reply);
+    }
+}

@@ -1,0 +1,287 @@
+/* A store with a tier holds what one without a limit holds, whatever lies where; and its sums are right. */
+#include <criterion/criterion.h>
+#include <criterion/parameterized.h>
+#include <sched.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/store/tier_private.h"
+#include "tests/unit/core/store/checkpoint_kit.h"
+#include "tests/unit/core/store/logged_kit.h"
+
+#define MEMORY_BYTES (2u << 20)
+
+TestSuite(tier, .timeout = 300);
+
+static void on_woken(void *arg) { (void)arg; }
+
+static void add_tier(struct store *store, uint64_t max_stored_bytes)
+{
+    static struct registry *registry;
+    struct tier_settings settings = {
+        .max_stored_bytes = max_stored_bytes, .n_readers = 2, .timeout_ms = 600000, .woken = on_woken};
+    struct error error;
+    char path[4096];
+
+    snprintf(path, sizeof path, "%s/tests/fixtures", getenv("LOOM_BUILD_DIR"));
+    cr_assert(registry_create(path, &registry, &error) == 0 && registry_load(registry, "moody.so", &error) == 0 &&
+                  registry_find(registry, PLUGIN_STORAGE, "moody", &settings.backend, &error) == 0 &&
+                  tier_open(store, &settings, &error) == 0 && tier_start(store, &error) == 0,
+              "%s", error.text);
+    store_rebalance(store, 0);
+}
+
+static struct tier_status status_of(const struct store *store)
+{
+    struct tier_status status;
+
+    tier_status(store, &status);
+    return status;
+}
+
+/* catch_up - as a client is made to. */
+static void catch_up(struct store *store)
+{
+    while (tier_is_behind(store)) sched_yield();
+}
+
+struct census {
+    struct partition *p;
+    int64_t n_cold, n_placed, stored_bytes, entry_bytes;
+};
+
+static void count_entry(void *arg, loom_entry *e)
+{
+    struct census *c = arg;
+    const struct locator *locator = entry_locator(e);
+
+    c->n_cold += entry_is_cold(e);
+    c->entry_bytes += (int64_t)entry_charge(e);
+    if (locator == NULL) return;
+    cr_assert(locator->place != 0 || locator->blob != NULL, "a value is nowhere");
+    cr_assert(!(entry_is_cold(e) && locator->place != 0 && locator->blob != NULL), "a cold value is in memory");
+    c->n_placed += locator->place != 0;
+    if (locator->place != 0) c->stored_bytes += locator_stored_bytes(c->p, e);
+}
+
+/* verify_and_close - with the threads ended, so that nothing moves. */
+static void verify_and_close(struct store *store)
+{
+    struct census all = {0};
+
+    tier_halt(store);
+    while (tier_write_step(store->tier)) continue;
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = all.p = store_partition(store, i);
+        uint64_t cursor = 0;
+
+        all.n_cold = all.entry_bytes = 0;
+        key_index_step(&p->keys, UINT32_MAX);
+        do cursor = key_index_scan(&p->keys, cursor, count_entry, &all);
+        while (cursor != 0);
+        cr_assert(loom_list_verify(&p->space, &p->tier.cold));
+        cr_assert(all.n_cold == p->tier.cold.n && all.n_cold == p->tier.n_cold);
+        cr_assert_eq(all.entry_bytes, p->entry_bytes);
+        cr_assert(p->tier.writing_bytes == 0 && p->tier.claimed_stored_bytes == 0);
+    }
+    cr_assert_eq((uint64_t)all.n_placed, status_of(store).n_values);
+    cr_assert_eq((uint64_t)all.stored_bytes, status_of(store).stored_bytes);
+    cr_assert(store->tier->writing_bytes == 0 && store->tier->fetching_bytes == 0);
+    cr_assert(store->tier->n_holds[0] == 0 && store->tier->n_holds[1] == 0);
+    cr_assert(store_kit_verify(store));
+    store_close(store);
+}
+
+/* ---- beside a store that has room for all ---------------------------------------------------- */
+
+struct twins {
+    struct workload plain, tiered;
+};
+
+static void open_twins(struct twins *t, const char *policy)
+{
+    struct store_settings settings = {
+        .n_partitions = 4, .inline_max = 16384, .compress = STORE_COMPRESS_LZ4, .compress_min = 2000};
+
+    workload_open(&t->plain, store_kit_open("none", &settings, NULL), 4000, 7);
+    settings.max_memory = MEMORY_BYTES;
+    settings.track_access = true;
+    workload_open(&t->tiered, store_kit_open(policy, &settings, NULL), 4000, 7);
+    t->plain.large = t->tiered.large = 12;
+    t->plain.now_ms = t->tiered.now_ms = clock_unix_ms() + 3600000; /* the tier's threads go by the clock */
+    add_tier(t->tiered.store, 1u << 30);
+}
+
+static void fetch_each(void *arg, loom_entry *e)
+{
+    char *name = arg;
+
+    if (entry_is_offloaded(e) && e->key_bytes < 32)
+        memcpy(name, loom_entry_key(e), e->key_bytes), name[e->key_bytes] = 0;
+}
+
+static void step_twins(struct twins *t, uint32_t n)
+{
+    struct store *store = t->tiered.store;
+
+    for (uint32_t i = 0; i < n; i++) {
+        struct partition *p = store_partition(store, i % 4);
+        struct store_key key;
+        char name[32] = "";
+
+        workload_step(&t->plain);
+        workload_step(&t->tiered);
+        partition_lock(p, t->tiered.now_ms);
+        partition_scan(p, (uint32_t)(t->tiered.random.s[0] >> 32), fetch_each, name);
+        partition_unlock(p);
+        store_key_make(store, slice_of(name, strlen(name)), (uint8_t)(i / 4 % 3), &key);
+        tier_fetch(&key, &(int64_t){1}, t->tiered.now_ms);
+        catch_up(store);
+    }
+}
+
+static void digest_of(struct store *store, struct twins *goes_on, uint64_t stamp_ms, struct digest_range *ret)
+{
+    for (uint32_t i = 0; i < 4; i++) digest_begin(store_partition(store, i), stamp_ms);
+    for (uint32_t i = 0; i < 4; i++) {
+        while (!digest_step(store_partition(store, i), &(int64_t){50000}))
+            if (goes_on != NULL) step_twins(goes_on, 3);
+        cr_assert(digest_end(store_partition(store, i), ret));
+    }
+}
+
+static void expect_alike(struct twins *t)
+{
+    struct digest_range plain[DIGEST_RANGES], tiered[DIGEST_RANGES];
+
+    digest_of(t->plain.store, NULL, t->plain.now_ms, plain);
+    digest_of(t->tiered.store, t, t->plain.now_ms, tiered);
+    cr_assert_arr_eq(plain, tiered, sizeof plain);
+}
+
+static void expect_checkpoint(struct twins *t)
+{
+    struct checkpoint_run run;
+    struct picture before;
+    struct random random;
+
+    random_seed(&random, 1);
+    picture_take(t->tiered.store, &before);
+    checkpoint_run_begin(&run, t->tiered.store);
+    for (int rc; (rc = checkpoint_run_step(&run, &random, 20000, 1000)) != 0; step_twins(t, 20)) cr_assert_eq(rc, 1);
+    checkpoint_run_end(&run, &before);
+    picture_free(&before);
+}
+
+static void swap_to(struct twins *t, const char *name, bool only_expiring)
+{
+    struct store *store = t->tiered.store;
+    struct store_policy choice = {.only_expiring = only_expiring};
+
+    partition_lock(store->partitions, 0);
+    struct registry *registry = store->partitions[0].policy->instance->plugin->registry;
+
+    partition_unlock(store->partitions);
+    cr_assert_eq(registry_find(registry, PLUGIN_EVICTION, name, &choice.plugin, NULL), 0);
+    cr_assert_eq(store_swap_policy(store, &choice, NULL), 0);
+    for (uint32_t i = 0; store_swap_left(store) > 0; i++, step_twins(t, 5)) store_swap_step(store, i % 4, 0);
+}
+
+ParameterizedTestParameters(tier, holds_what_a_store_without_a_limit_does)
+{
+    static char policies[][16] = {"s3fifo", "lru", "lru_sampled", "wtinylfu", "ttl", "none"};
+
+    return cr_make_param_array(char[16], policies, sizeof policies / sizeof *policies);
+}
+
+ParameterizedTest(char *policy, tier, holds_what_a_store_without_a_limit_does)
+{
+    struct twins t;
+
+    open_twins(&t, policy);
+    step_twins(&t, 6000);
+    expect_alike(&t);
+    expect_checkpoint(&t);
+    swap_to(&t, "lfu", true);
+    step_twins(&t, 1500);
+    swap_to(&t, policy, false);
+    workload_clear(&t.plain, 1);
+    workload_clear(&t.tiered, 1);
+    step_twins(&t, 1500);
+    expect_alike(&t);
+    cr_assert_gt(store_used_bytes(t.plain.store), 2 * MEMORY_BYTES);
+    cr_assert_eq(stats(t.tiered.store).evictions, 0);
+    cr_assert_gt(status_of(t.tiered.store).n_reads, status_of(t.tiered.store).n_locked_reads);
+    cr_assert_eq(status_of(t.tiered.store).n_read_errors, 0);
+    verify_and_close(t.tiered.store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
+}
+
+Test(tier, keeps_its_sums_whichever_allocation_fails)
+{
+    struct twins t;
+
+    open_twins(&t, "s3fifo");
+    t.tiered.may_fail = true;
+    for (uint32_t i = 0; i < 3000; i++) {
+        mem_fail_at(1 + i % 23);
+        for (int n = 0; n < 4; n++) workload_step(&t.tiered);
+    }
+    mem_fail_at(0);
+    cr_assert_gt(status_of(t.tiered.store).n_writes, 100);
+    workload_clear(&t.tiered, -1);
+    verify_and_close(t.tiered.store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
+}
+
+/* ---- when the tier is full ------------------------------------------------------------------- */
+
+/* evict_by_log - what housekeeping would; some proposals fail. */
+static void evict_by_log(struct store *store, uint32_t round)
+{
+    static struct victims victims;
+    struct logged_reservation reservation = {0};
+
+    victims.n = 0;
+    while (victims.n < LOGGED_VICTIMS_MAX && logged_rebalance(store, 0, 4, &reservation, victim, &victims, NOW_MS))
+        continue;
+    for (uint32_t i = 0; i < victims.n; i++)
+        if (round % 50 == 0) restore(store, victims.keys[i]);
+        else evict(store, victims.keys[i], 0);
+    logged_settled(store, &reservation);
+}
+
+static void fill_by_log(uint32_t n, uint32_t value_bytes, uint64_t max_stored_bytes, uint32_t n_kept_min)
+{
+    struct store *store = open_logged("fifo", 4, MEMORY_BYTES, 0);
+    uint32_t n_old = 0, n_new = 0;
+
+    add_tier(store, max_stored_bytes);
+    for (uint32_t i = 0; i < n; i++) {
+        put(store, i, value_bytes);
+        store_rebalance(store, NOW_MS);
+        catch_up(store);
+        if (i % 16 == 15) evict_by_log(store, i / 16);
+    }
+    tier_halt(store);
+    for (uint32_t i = 0; i < n_kept_min / 2; i++) {
+        n_old += peek(store, i, 0) != NULL;
+        n_new += peek(store, n - 1 - i, 0) != NULL;
+    }
+    cr_assert_geq(stats(store).n_items, n_kept_min);
+    cr_assert(n_old < n_kept_min / 50 && n_new == n_kept_min / 2, "%u of the oldest, %u of the newest", n_old, n_new);
+    cr_assert_leq(store_used_bytes(store), MEMORY_BYTES + MEMORY_BYTES / 16);
+    cr_assert_leq(status_of(store).stored_bytes, max_stored_bytes);
+    check_nothing_in_flight(store);
+    verify_and_close(store);
+}
+
+Test(tier, the_log_evicts_the_oldest_from_a_full_backend) { fill_by_log(20000, 1000, 6u << 20, 6000); }
+
+Test(tier, and_when_keys_fill_the_memory) { fill_by_log(60000, 200, 1u << 30, 20000); }
+
+Test(tier, and_when_values_are_too_small_to_leave_it) { fill_by_log(80000, 30, 1u << 30, 24000); }

@@ -1,0 +1,86 @@
+/* Reads that a follower answers itself. */
+#include "tests/kit/scratch.h"
+#include "tests/unit/plugins/wal/replica/cluster_client.h"
+
+static struct kit kit;
+static struct kit_node *leader, *from;
+static struct asked reader, writer;
+
+static void open_all(void)
+{
+    scratch_open();
+    leader = open_reading(&kit, true);
+    from = other(&kit, leader);
+    begin(from, &reader);
+    begin(leader, &writer);
+}
+
+static void close_all(void)
+{
+    kit_close(&kit);
+    scratch_close();
+}
+
+TestSuite(follower, .init = open_all, .fini = close_all, .timeout = 120);
+
+Test(follower, it_reads_every_answered_write_without_waiting_for_a_heartbeat)
+{
+    for (uint32_t i = 1; i < 10; i++) {
+        answer_of(&writer, "INCR key");
+        say(&reader, "GET key");
+        kit_run(&kit, 10);
+        cr_assert(reader.n == i && reader.said[4] == (char)('0' + i), "%u: %s", i, reader.said);
+    }
+    cr_assert_eq(from->cluster->n_forwards, 0);
+}
+
+Test(follower, a_pipeline_of_reads_shares_one_question)
+{
+    reader.session.waiting = SESSION_REQUESTS;
+    for (int i = 0; i < 50; i++) say(&reader, "MGET a b");
+    until_answered(&kit, &reader, 50);
+    cr_assert(from->cluster->n_forwards == 0 && from->cluster->n_reads_index == 1);
+}
+
+Test(follower, reads_before_and_behind_a_change_go_with_it)
+{
+    struct asked change, behind;
+
+    ask(from, &reader, "GET key");
+    begin(from, &change); /* all three are the same client */
+    begin(from, &behind);
+    change.session.waiting = behind.session.waiting = SESSION_REQUESTS;
+    say(&change, "SET key 1");
+    submit_queue_turn(from->queue, clock_unix_ms());
+    cr_assert_str_eq(answer_of(&behind, "GET key"), "$1\r\n1\r\n");
+    cr_assert_str_eq(reader.said, "$-1\r\n");
+    cr_assert_eq(from->cluster->n_forwards, 3);
+}
+
+Test(follower, a_read_outlives_the_leader)
+{
+    answer_of(&writer, "SET key 1");
+    ask(from, &reader, "GET key");
+    kit_crash(&kit, leader->index);
+    until_answered(&kit, &reader, 1);
+    cr_assert_str_eq(reader.said, "$1\r\n1\r\n");
+}
+
+Test(follower, keys_expire_by_the_leaders_clock)
+{
+    answer_of(&writer, "SET key 1 EX 100");
+    group_stamp(group_of(leader), clock_unix_ms() + 101000);
+    cr_assert_str_eq(answer_of(&reader, "GET key"), "$-1\r\n");
+    cr_assert(from->cluster->n_forwards == 0 && kit_has(&kit, from->index, "key"));
+}
+
+Test(follower, a_lease_reads_nothing_older_than_a_follower_may_have_shown)
+{
+    struct group *group = group_of(leader);
+
+    answer_of(&writer, "SET key 1");
+    cr_assert(reads_lease(group, kit.now_us / 1000));
+    group->commit++; /* as another thread sees it, in the middle of a turn */
+    cr_assert(!reads_lease(group, kit.now_us / 1000));
+    group->commit--;
+}

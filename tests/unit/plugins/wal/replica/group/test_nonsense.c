@@ -1,0 +1,129 @@
+/* What a peer that everybody trusts says at the wrong time, or garbled: its link is closed with a
+ * sentence, and the node goes on.  tests/fuzz/fuzz_peer.c looks for more of these. */
+#include "tests/kit/scratch.h"
+#include "tests/unit/plugins/wal/replica/cluster_kit.h"
+#include "tests/unit/plugins/wal/replica/replica_kit.h"
+
+TestSuite(nonsense, .init = scratch_open, .fini = scratch_close);
+
+static void open_three(struct kit *kit)
+{
+    kit_open(kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3});
+    kit_start_all(kit);
+    kit_until(kit, kit_settled, 10000);
+}
+
+/* hear - what node 0 says to a message of node 1. */
+static int hear(struct kit *kit, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+{
+    return cluster_frame(kit->nodes[0].cluster, kit->links[0][1].peer[0], kind, stream, payload, kit->now_us / 1000,
+                         error);
+}
+
+Test(nonsense, who_is_accused_of_what_it_never_said_does_not_stop)
+{
+    struct error error = {0};
+    struct kit kit;
+    char at[16];
+
+    open_three(&kit);
+    for (uint32_t group = 0; group <= 5; group += 5) { /* the last of 0 to 4 is the metadata group's */
+        struct pack p = pack_into(at, sizeof at);
+
+        pack_u8(&p, BOOTSTRAP_SAYS_LOG_LOST);
+        pack_u16(&p, (uint16_t)group);
+        pack_u64(&p, group == 0 ? 0 : 1000000);
+        cr_assert_eq(hear(&kit, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, packed(&p), &error), LOOM_E_INVALID);
+        cr_assert_not_null(strstr(error.text, "cannot follow from what it was told"), "%s", error.text);
+        cr_assert_not(kit.nodes[0].dead, "%s", kit.nodes[0].fatal);
+    }
+    kit_close(&kit);
+}
+
+/* led_elsewhere - a group that node 0 follows in. */
+static uint32_t led_elsewhere(struct kit *kit)
+{
+    uint32_t i = 0;
+
+    while (i < 4 && adapter_state(kit->nodes[0].replica->groups[i].adapter) == ADAPTER_LEADER) i++;
+    cr_assert_lt(i, 4, "node 0 leads everything");
+    return i;
+}
+
+static void entry_is_refused(struct kit *kit, uint32_t index, const char *payload, size_t bytes, const char *word)
+{
+    struct group *group = &kit->nodes[0].replica->groups[index];
+    struct adapter_message message = {.kind = ADAPTER_APPEND, .term = adapter_term(group->adapter)};
+    struct error error = {0};
+    uint64_t last = adapter_last_index(group->adapter);
+    char at[200];
+    size_t n;
+
+    message.append = (struct adapter_append){.prev_index = last, .prev_term = message.term, .commit = last + 1, .n = 1};
+    n = message_head(&message, 1, 0, 0, at);
+    message_entry_head(message.term, ADAPTER_COMMAND, bytes, at + n);
+    memcpy(at + n + MESSAGE_ENTRY_HEAD, payload, bytes);
+    cr_assert_eq(hear(kit, LINK_RAFT, (uint16_t)(LINK_STREAM_GROUP + index),
+                      slice_of(at, n + MESSAGE_ENTRY_HEAD + bytes), &error),
+                 LOOM_E_INVALID);
+    cr_assert_not_null(strstr(error.text, "which no node can apply"), "%s", error.text);
+    cr_assert_not_null(strstr(error.text, word), "%s", error.text);
+    cr_assert_eq(adapter_last_index(group->adapter), last, "it is not in the log");
+    cr_assert_not(kit->nodes[0].dead, "%s", kit->nodes[0].fatal);
+}
+
+Test(nonsense, an_entry_that_nobody_can_apply_does_not_get_into_the_log)
+{
+    static const char nothing[] = "\1........\1\0\1\4NOPE", half[] = "\1........\1\0\3\3SET\1k\7v",
+                      key[] = "\1........\2\xff\1k";
+    struct kit kit;
+    uint32_t group;
+
+    open_three(&kit);
+    group = led_elsewhere(&kit);
+    entry_is_refused(&kit, group, nothing, sizeof nothing - 1, "'NOPE'");
+    entry_is_refused(&kit, group, half, sizeof half - 1, "over the end");
+    entry_is_refused(&kit, group, key, sizeof key - 1, "impossible key");
+    entry_is_refused(&kit, 4, "\1\77", 2, "command of the cluster");
+    cr_assert(kit_set(&kit, "key", "value"));
+    kit_close(&kit);
+}
+
+/* ask_for_vote - of node 1, in a group, three terms ahead, as node 2; the term it is in then. */
+static uint64_t ask_for_vote(struct kit *kit, uint32_t index)
+{
+    struct group *group = &kit->nodes[1].replica->groups[index];
+    struct adapter_message message = {.kind = ADAPTER_VOTE, .term = adapter_term(group->adapter) + 3};
+    struct error error = {0};
+    char at[MESSAGE_HEAD_MAX];
+
+    message.vote = (struct adapter_vote){1000000, message.term - 1, 0, 0};
+    cr_assert_eq(cluster_frame(kit->nodes[1].cluster, kit->links[1][2].peer[0], LINK_RAFT,
+                               (uint16_t)(LINK_STREAM_GROUP + index), slice_of(at, message_head(&message, 0, 0, 0, at)),
+                               kit->now_us / 1000, &error),
+                 0, "%s", error.text);
+    return adapter_term(group->adapter);
+}
+
+/* The study's 6c: it has forgotten to whom it promised, before it went, to elect nobody else. */
+Test(nonsense, who_has_just_started_elects_nobody_while_a_lease_may_run)
+{
+    struct kit kit;
+    uint32_t group = 0;
+    uint64_t term;
+
+    kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3, .lease = true});
+    kit_start_all(&kit);
+    kit_until(&kit, kit_settled, 10000);
+    while (adapter_state(kit.nodes[0].replica->groups[group].adapter) != ADAPTER_LEADER) group++;
+    cr_assert_lt(group, 4);
+    kit_crash(&kit, 1);
+    kit_cut(&kit, 0, 1, true); /* the leader: it does not hear from it */
+    kit_start(&kit, 1);
+    KIT_WHILE(&kit, !kit.links[1][2].open);
+    term = adapter_term(kit.nodes[1].replica->groups[group].adapter);
+    cr_assert_eq(ask_for_vote(&kit, group), term, "not heard");
+    kit_run(&kit, 320); /* 1.05 election timeouts */
+    cr_assert_gt(ask_for_vote(&kit, group), term);
+    kit_close(&kit);
+}

@@ -1,0 +1,144 @@
+/* Large values go ahead of their command in chunks, here of 4 bytes. */
+#include "core/base/mem.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
+#include "tests/kit/scratch.h"
+#include "tests/unit/plugins/wal/replica/cluster_client.h"
+
+#define VALUE "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+
+static struct kit kit;
+static struct kit_node *leader, *from, *third;
+static struct asked asked;
+
+static void open_all(void)
+{
+    scratch_open();
+    leader = open_three(&kit);
+    from = other(&kit, leader);
+    third = other(&kit, from);
+    for (uint32_t i = 0; i < 3; i++) kit.nodes[i].cluster->settings.chunk_bytes = 4;
+    begin(from, &asked);
+}
+
+static void close_all(void)
+{
+    kit_close(&kit);
+    cr_assert(mem_used(MEM_CONN) == 0 && mem_used(MEM_BLOB) == 0);
+}
+
+TestSuite(upload, .init = open_all, .fini = scratch_close, .timeout = 120);
+
+static void all_hold(const char *name, const char *value)
+{
+    kit_run(&kit, 1500);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct value_view view;
+        struct store_key key;
+
+        store_key_make(kit.nodes[i].store, slice_of(name, strlen(name)), 0, &key);
+        partition_lock(key.partition, clock_unix_ms());
+        loom_entry *e = partition_find(&key, STORE_PEEK);
+
+        cr_assert(e != NULL && value_read(key.partition, e, &view) == 0, "node %u lacks %s", i, name);
+        cr_assert(slice_equal(slice_of(view.at, view.bytes), slice_of(value, strlen(value))), "node %u: %s", i, name);
+        partition_unlock(key.partition);
+        cr_assert_eq(group_of(&kit.nodes[i])->stage.n, 0);
+    }
+}
+
+static void upload_half(void)
+{
+    const struct stage *stage = &group_of(third)->stage;
+
+    say(&asked, "APPEND key " VALUE);
+    for (int i = 0; i < 500 && (stage->n == 0 || stage->first->end.offset < 20); i++) kit_run(&kit, 2);
+    cr_assert(stage->n == 1 && asked.n == 0);
+}
+
+Test(upload, every_kind_of_command_gets_its_values)
+{
+    uint64_t before = group_of(leader)->last_index;
+
+    cr_assert_str_eq(answer_of(&asked, "MSET a " VALUE " b 1 c x" VALUE), "+OK\r\n");
+    cr_assert_geq(group_of(leader)->last_index - before, 2 * strlen(VALUE) / 4);
+    for (int i = 0; i < 2; i++) cr_assert_str_eq(answer_of(&asked, "LOOM.ONCE token APPEND b " VALUE), ":63\r\n");
+    all_hold("a", VALUE);
+    all_hold("b", "1" VALUE);
+    all_hold("c", "x" VALUE);
+    for (uint32_t i = 0; i < 3; i++) {
+        begin(&kit.nodes[i], &asked);
+        say(&asked, "MULTI");
+        say(&asked, "SET t " VALUE " EX 100");
+        say(&asked, "STRLEN t");
+        say(&asked, "APPEND t +" VALUE);
+        cr_assert_str_eq(answer_of(&asked, "EXEC"), "*3\r\n+OK\r\n:62\r\n:125\r\n");
+        all_hold("t", VALUE "+" VALUE);
+    }
+    close_all();
+}
+
+Test(upload, others_pass_it_but_not_its_own_connection)
+{
+    struct asked passer;
+
+    upload_half();
+    asked.session.waiting = SESSION_REQUESTS;
+    say(&asked, "GET key");
+    cr_assert(asked.held);
+    begin(from, &passer);
+    cr_assert_str_eq(answer_of(&passer, "APPEND key !"), ":1\r\n");
+    all_hold("key", "!" VALUE);
+    close_all();
+}
+
+Test(upload, it_goes_on_under_the_next_leader)
+{
+    upload_half();
+    kit_crash(&kit, leader->index);
+    until_answered(&kit, &asked, 1);
+    cr_assert_str_eq(asked.said, ":62\r\n");
+    kit_start(&kit, leader->index);
+    all_hold("key", VALUE);
+    close_all();
+}
+
+Test(upload, a_snapshot_holds_what_is_staged)
+{
+    upload_half();
+    cr_assert(snapshotter_want(third->replica) && replica_snapshot_step(third->replica));
+    kit_crash(&kit, third->index);
+    kit_start(&kit, third->index);
+    all_hold("key", VALUE);
+    close_all();
+}
+
+Test(upload, what_is_abandoned_is_forgotten)
+{
+    upload_half();
+    kit_crash(&kit, from->index);
+    kit_start(&kit, from->index);
+    kit_run(&kit, STAGE_IDLE_MS + 1000);
+    cr_assert(kit_set(&kit, "later", "1"));
+    all_hold("later", "1");
+    cr_assert(!kit_has(&kit, leader->index, "key"));
+    close_all();
+}
+
+Test(upload, a_command_whose_chunks_are_gone_is_not_carried_out)
+{
+    upload_half();
+    for (uint32_t i = 0; i < 3; i++) stage_clear(&group_of(&kit.nodes[i])->stage);
+    until_answered(&kit, &asked, 1);
+    cr_assert_eq(strncmp(asked.said, "-TRYAGAIN", 9), 0, "%s", asked.said);
+    cr_assert_str_eq(answer_of(&asked, "EXISTS key"), ":0\r\n");
+    close_all();
+}
+
+Test(upload, values_of_a_refused_command_are_dropped)
+{
+    store_set_limits(leader->store, 16, 0);
+    cr_assert(strncmp(answer_of(&asked, "SET key " VALUE), "-OOM", 4) == 0, "%s", asked.said);
+    kit_run(&kit, 1500);
+    for (uint32_t i = 0; i < 3; i++) cr_assert_eq(group_of(&kit.nodes[i])->stage.n, 0);
+    close_all();
+}

@@ -1,0 +1,161 @@
+/* What discovery said: which names, hosts and lists are believed. */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "plugins/wal/replica/transport/vetted.h"
+
+TestSuite(vetted);
+
+static char long_text[400];
+
+static const char *letters(size_t n)
+{
+    memset(long_text, 'a', n);
+    long_text[n] = '\0';
+    return long_text;
+}
+
+/* Labels of 49 letters and a dot, n bytes in all. */
+static const char *labels(size_t n)
+{
+    for (size_t i = 0; i < n; i++) long_text[i] = i % 50 == 49 ? '.' : 'a';
+    long_text[n] = '\0';
+    return long_text;
+}
+
+Test(vetted, names)
+{
+    static const char *const good[] = {"a",
+                                       "1",
+                                       "loomcache-0",
+                                       "node_1",
+                                       "a.b.c",
+                                       "10.0.0.1",
+                                       "fd00::1",
+                                       "cache-a:7700",
+                                       "[fd00::3]:7700",
+                                       "[::1]",
+                                       "10.0.0.1:7654",
+                                       "x--y.Z9"};
+    static const char *const bad[] = {"",       "-a",  "a-",      "a..b",     ".a",   "a.",       "a b",
+                                      "a/b",    "a:0", "a:65536", "a:b",      "a:",   "[fd00::3", "[a]:1",
+                                      "[::1]x", ":1",  "a\n",     "\xc3\xa4", "a.-b", "[]",       "fd00::g"};
+
+    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) cr_assert_null(vetted_name_why(good[i]), "'%s'", good[i]);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) cr_assert_not_null(vetted_name_why(bad[i]), "'%s'", bad[i]);
+    cr_assert_not_null(vetted_name_why(NULL));
+    cr_assert_null(vetted_name_why(letters(63)));
+    cr_assert_str_eq(vetted_name_why(letters(64)), "has a label longer than 63 bytes");
+    cr_assert_null(vetted_name_why(labels(253)));
+    cr_assert_str_eq(vetted_name_why(labels(254)), "is longer than 253 bytes");
+    cr_assert_str_eq(vetted_name_why(labels(399)), "is longer than 253 bytes");
+}
+
+Test(vetted, hosts)
+{
+    static const char *const good[] = {"localhost", "a.b.",    "node_1",          "1a",      "10.0.0.1",
+                                       "::",        "fd00::1", "::ffff:10.0.0.1", "x-1.y-2", "4you.example"};
+    static const char *const bad[] = {"",      ".",   "a..",          "10.0.0.256", "10.0.0", "1",   "1.2.3.4.",
+                                      "[::1]", "a:1", "fd00::1%eth0", "a.b.7",      "*",      "a b", "-"};
+
+    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) cr_assert_null(vetted_host_why(good[i]), "'%s'", good[i]);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) cr_assert_not_null(vetted_host_why(bad[i]), "'%s'", bad[i]);
+    cr_assert_not_null(vetted_host_why(NULL));
+    cr_assert_null(vetted_host_why(labels(253)));
+    cr_assert_not_null(vetted_host_why(labels(254)));
+    cr_assert_not_null(vetted_host_why(labels(399)));
+}
+
+Test(vetted, a_good_list)
+{
+    struct vetted_peer peers[] = {{"a", "10.0.0.1", 7654}, {"b", "cache-b", 7654}, {"c", "cache-b", 7655}};
+    struct vetted ret[3];
+
+    cr_assert_eq(vetted_check(peers, 3, "b", ret), 3);
+    cr_assert(ret[0].verdict == VETTED_FINE && ret[0].text[0] == '\0');
+    cr_assert(ret[1].verdict == VETTED_SELF && ret[1].text[0] == '\0');
+    cr_assert(ret[2].verdict == VETTED_FINE);
+    cr_assert(!vetted_is_used(ret[1].verdict) && vetted_is_used(ret[2].verdict));
+    cr_assert_eq(vetted_check(peers, 3, NULL, ret), 3);
+    cr_assert_eq(ret[1].verdict, VETTED_FINE);
+    cr_assert_eq(vetted_check(peers, 0, "b", ret), 0);
+}
+
+Test(vetted, a_sentence_for_each_problem)
+{
+    struct vetted_peer peers[] = {
+        {"a", "host", 7654}, {"a\033[2J", "host", 1}, {"b", "10.0.0.300", 7654}, {"c", "host", 0},
+        {"d", "HOST", 7654}, {"a", "host", 7654},     {NULL, NULL, 0},
+    };
+    static const struct {
+        enum vetted_verdict verdict;
+        const char *text;
+    } expected[] = {
+        {VETTED_FINE, ""},
+        {VETTED_BAD_NAME, "peer 'a?[2J' at 'host': its name has bytes other than letters, digits, "
+                          "'-', '_' and '.'"},
+        {VETTED_BAD_HOST, "peer 'b': its host '10.0.0.300' is no address, and no name ends in digits"},
+        {VETTED_BAD_PORT, "peer 'c' at 'host': port 0 is none"},
+        {VETTED_SAME_ADDRESS, "peer 'd' is at HOST port 7654, where 'a' is"},
+        {VETTED_REPEATED, "peer 'a' is there twice"},
+        {VETTED_BAD_NAME, "peer '' at '': its name is empty"},
+    };
+    struct vetted ret[7];
+
+    cr_assert_eq(vetted_check(peers, 7, "z", ret), 1);
+    for (int i = 0; i < 7; i++) {
+        cr_assert_eq(ret[i].verdict, expected[i].verdict, "%d", i);
+        cr_assert_str_eq(ret[i].text, expected[i].text);
+    }
+}
+
+/* A headless service: one name, many addresses. */
+Test(vetted, one_name_at_several_addresses)
+{
+    struct vetted_peer peers[] = {{"svc", "10.0.0.1", 7654},
+                                  {"svc", "10.0.0.2", 7654},
+                                  {"svc", "10.0.0.3", 7654},
+                                  {"svc", "10.0.0.2", 7654},
+                                  {"x", "10.0.0.4", 7654}};
+    struct vetted ret[5];
+
+    cr_assert_eq(vetted_check(peers, 5, "self", ret), 4);
+    for (int i = 0; i < 3; i++) {
+        cr_assert_eq(ret[i].verdict, VETTED_PLACE);
+        cr_assert(vetted_is_used(ret[i].verdict));
+    }
+    cr_assert_str_eq(ret[0].text, "peer 'svc' is at 10.0.0.1 port 7654 and elsewhere: the name "
+                                  "does not say who is there");
+    cr_assert_eq(ret[3].verdict, VETTED_REPEATED);
+    cr_assert_eq(ret[4].verdict, VETTED_FINE);
+}
+
+Test(vetted, a_bad_one_takes_no_place_from_a_good_one)
+{
+    struct vetted_peer peers[] = {{"a b", "host", 7654}, {"a", "host", 7654}, {"b", "HOST", 7654}, {"a", "host", 7654}};
+    struct vetted ret[4];
+
+    cr_assert_eq(vetted_check(peers, 4, "b", ret), 1);
+    cr_assert_eq(ret[1].verdict, VETTED_SAME_ADDRESS);
+    cr_assert_eq(ret[2].verdict, VETTED_SELF, "of two names at one address our own");
+    cr_assert_eq(vetted_check(peers, 4, NULL, ret), 1);
+    cr_assert_eq(ret[1].verdict, VETTED_FINE);
+    cr_assert_eq(ret[2].verdict, VETTED_SAME_ADDRESS);
+    cr_assert_eq(ret[3].verdict, VETTED_REPEATED);
+}
+
+Test(vetted, bounded)
+{
+    static struct vetted_peer peers[VETTED_MAX + 2];
+    static struct vetted ret[VETTED_MAX + 2];
+    static char names[VETTED_MAX + 2][16];
+
+    for (int i = 0; i < VETTED_MAX + 2; i++) {
+        snprintf(names[i], sizeof names[i], "node-%d", i);
+        peers[i] = (struct vetted_peer){names[i], names[i], 7654};
+    }
+    cr_assert_eq(vetted_check(peers, VETTED_MAX + 2, NULL, ret), VETTED_MAX);
+    cr_assert_eq(ret[VETTED_MAX - 1].verdict, VETTED_FINE);
+    cr_assert_eq(ret[VETTED_MAX].verdict, VETTED_TOO_MANY);
+}

@@ -1,0 +1,451 @@
+/* backend.c - see backend.h. */
+#include "tools/check/backend.h"
+
+#include <inttypes.h>
+#include <search.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "core/base/clock.h"
+
+#define PROBE_ONE_IN 512u /* of moves: another thread reads meanwhile */
+#define PROBE_WAIT_S 20
+#define LABEL_SEED (1ull << 63)
+
+static bool is_well(const struct backend *b)
+{
+    return __atomic_load_n(&b->said->code, __ATOMIC_RELAXED) == 0;
+}
+
+bool backend_wrong(struct backend *b, const char *format, ...)
+{
+    va_list args;
+
+    if (__atomic_exchange_n(&b->said->code, LOOM_E_STATE, __ATOMIC_RELAXED) != 0) return false;
+    va_start(args, format);
+    vsnprintf(b->said->text, sizeof b->said->text, format, args);
+    va_end(args);
+    return false;
+}
+
+/* ---- the model ------------------------------------------------------------------------------- */
+
+/* Not by mem_alloc(), whose failures are meant for the plugin. */
+static void *model_alloc(size_t bytes)
+{
+    void *at = malloc(bytes + (bytes == 0));
+
+    LOOM_ASSERT(at != NULL);
+    return at;
+}
+
+static char *text_of(uint64_t seed, size_t bytes)
+{
+    char *text = model_alloc(bytes);
+    uint64_t word = (seed + 1) * 0x9e3779b97f4a7c15u;
+    size_t at = 0;
+
+    for (; at + sizeof word <= bytes; at += sizeof word, word = word * 6364136223846793005u + 1)
+        memcpy(text + at, &word, sizeof word);
+    for (; at < bytes; word <<= 8) text[at++] = (char)(word >> 56);
+    return text;
+}
+
+static bool is_text_of(uint64_t seed, const char *text, size_t bytes)
+{
+    char *expected = text_of(seed, bytes);
+    bool is_same = text != NULL && memcmp(expected, text, bytes) == 0;
+
+    free(expected);
+    return is_same;
+}
+
+static int compare_places(const void *a, const void *b)
+{
+    uint64_t x = ((const struct stored *)a)->place, y = ((const struct stored *)b)->place;
+
+    return (x > y) - (x < y);
+}
+
+static struct stored *stored_at(const struct backend *b, uint64_t place)
+{
+    struct stored **node = tfind(&(struct stored){.place = place}, &b->by_place, compare_places);
+
+    return node != NULL ? *node : NULL;
+}
+
+static uint64_t charge_of(const struct backend *b, uint32_t label_bytes, uint32_t value_bytes)
+{
+    if (b->ops->charge == NULL) return (uint64_t)label_bytes + value_bytes;
+    return b->ops->charge(b->instance->self, label_bytes, value_bytes);
+}
+
+static bool is_new_place(struct backend *b, const char *function, uint64_t place)
+{
+    if (place == 0) return backend_wrong(b, "%s gives the place 0", function);
+    if (stored_at(b, place) == NULL) return true;
+    return backend_wrong(b, "%s gives the place %#" PRIx64 ", which is in use", function, place);
+}
+
+static void want(struct backend *b, const struct loom_io *io, uint64_t place, uint64_t serial)
+{
+    struct stored *stored = model_alloc(sizeof *stored);
+
+    *stored = (struct stored){place, serial, io->label_bytes, io->value_bytes, .is_wanted = true};
+    pthread_mutex_lock(&b->lock);
+    LOOM_ASSERT(tsearch(stored, &b->by_place, compare_places) != NULL);
+    b->wanted[serial % BACKEND_VALUES_MAX] = stored;
+    if (serial < b->oldest) b->oldest = serial;
+    if (serial >= b->next_serial) b->next_serial = serial + 1;
+    b->n_in_use++;
+    b->charged_bytes += charge_of(b, io->label_bytes, io->value_bytes);
+    pthread_mutex_unlock(&b->lock);
+}
+
+static void unwant(struct backend *b, struct stored *stored)
+{
+    pthread_mutex_lock(&b->lock);
+    b->wanted[stored->serial % BACKEND_VALUES_MAX] = NULL;
+    while (b->oldest < b->next_serial && b->wanted[b->oldest % BACKEND_VALUES_MAX] == NULL)
+        b->oldest++;
+    stored->is_wanted = false;
+    stored->next_unwanted = b->unwanted;
+    b->unwanted = stored;
+    b->charged_bytes -= charge_of(b, stored->label_bytes, stored->value_bytes);
+    pthread_mutex_unlock(&b->lock);
+}
+
+/* pick - one that is wanted, at random or the oldest; NULL: there is none. */
+static struct stored *pick(const struct backend *b, struct random *random)
+{
+    uint64_t n = b->next_serial - b->oldest;
+
+    for (int i = 0; random != NULL && n > 0 && i < 64; i++) {
+        struct stored *any = b->wanted[(b->oldest + random_below(random, n)) % BACKEND_VALUES_MAX];
+
+        if (any != NULL) return any;
+    }
+    for (uint64_t serial = b->oldest; serial < b->next_serial; serial++)
+        if (b->wanted[serial % BACKEND_VALUES_MAX] != NULL)
+            return b->wanted[serial % BACKEND_VALUES_MAX];
+    return NULL;
+}
+
+void backend_give_up(struct backend *b, bool is_oldest)
+{
+    struct stored *stored = pick(b, is_oldest ? NULL : &b->random);
+
+    if (stored != NULL) unwant(b, stored);
+}
+
+void backend_forget(struct backend *b)
+{
+    tdestroy(b->by_place, free);
+    memset(b->wanted, 0, sizeof b->wanted);
+    b->by_place = b->unwanted = NULL;
+    b->oldest = b->next_serial;
+    b->n_in_use = b->charged_bytes = 0;
+}
+
+/* named_by - the place that the backend has named, if all that it says of it is right. */
+static struct stored *named_by(struct backend *b, const char *function, const struct loom_io *io)
+{
+    struct stored *stored = stored_at(b, io->place);
+
+    if (io->struct_size < offsetof(struct loom_io, value_bytes) + sizeof io->value_bytes)
+        backend_wrong(b, "%s: struct_size is not set", function);
+    else if (stored == NULL)
+        backend_wrong(b, "%s names the place %#" PRIx64 ", which is not in use", function,
+                      io->place);
+    else if (io->label_bytes != stored->label_bytes || io->value_bytes != stored->value_bytes ||
+             !is_text_of(LABEL_SEED | stored->serial, io->label, io->label_bytes))
+        backend_wrong(b, "%s names a place with another label or length than it was put", function);
+    else return stored;
+    return NULL;
+}
+
+/* ---- get() ----------------------------------------------------------------------------------- */
+
+static struct loom_io io_of(const struct stored *stored)
+{
+    return (struct loom_io){.struct_size = sizeof(struct loom_io),
+                            .place = stored->place,
+                            .label_bytes = stored->label_bytes,
+                            .value_bytes = stored->value_bytes};
+}
+
+static bool read_back(struct backend *b, struct stored *const *which, size_t n, const char *when)
+{
+    struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
+
+    if (n == 0) return is_well(b);
+    for (size_t i = 0; i < n; i++) {
+        *(all[i] = &ios[i]) = io_of(which[i]);
+        ios[i].value = memset(model_alloc(ios[i].value_bytes), 0, ios[i].value_bytes);
+    }
+    uint64_t began_ns = clock_monotonic_ns();
+
+    b->ops->get(b->instance->self, all, n);
+    __atomic_fetch_add(&b->get_ns, clock_monotonic_ns() - began_ns, __ATOMIC_RELAXED);
+    for (size_t i = 0; i < n; i++) {
+        if (ios[i].result != 0 || !is_text_of(which[i]->serial, ios[i].value, ios[i].value_bytes))
+            backend_wrong(b, "get() of %" PRIu32 " bytes%s: %s", ios[i].value_bytes, when,
+                          ios[i].result != 0 ? error_name(ios[i].result) : "not what was put");
+        free(ios[i].value);
+    }
+    return is_well(b);
+}
+
+bool backend_get(struct backend *b, struct random *random, size_t n)
+{
+    struct stored *which[BACKEND_BATCH_MAX] = {0};
+    size_t n_picked = 0;
+
+    pthread_mutex_lock(&b->lock);
+    while (n_picked < n && (which[n_picked] = pick(b, random)) != NULL)
+        which[n_picked++]->n_readers++;
+    pthread_mutex_unlock(&b->lock);
+    read_back(b, which, n_picked, "");
+    pthread_mutex_lock(&b->lock);
+    while (n_picked > 0) which[--n_picked]->n_readers--;
+    pthread_mutex_unlock(&b->lock);
+    return is_well(b);
+}
+
+bool backend_get_all(struct backend *b)
+{
+    for (uint64_t serial = b->oldest; serial < b->next_serial && is_well(b); serial++)
+        if (b->wanted[serial % BACKEND_VALUES_MAX] != NULL)
+            read_back(b, &b->wanted[serial % BACKEND_VALUES_MAX], 1, "");
+    return is_well(b);
+}
+
+/* ---- moved() --------------------------------------------------------------------------------- */
+
+static struct backend *the_backend; /* moved() has no argument for it */
+
+static void *probe_move(void *both)
+{
+    read_back(the_backend, both, 2, " during moved()");
+    return NULL;
+}
+
+static void read_beside(struct backend *b, struct stored *from, struct stored *to)
+{
+    static struct stored *both[2];
+    struct timespec until = {time(NULL) + PROBE_WAIT_S, 0};
+    pthread_t thread;
+
+    both[0] = from, both[1] = to;
+    LOOM_ASSERT(pthread_create(&thread, NULL, probe_move, both) == 0);
+    if (pthread_timedjoin_np(thread, NULL, &until) != 0)
+        backend_wrong(b, "moved() is called with a lock that get() takes");
+}
+
+static int on_moved(const struct loom_host *host, const struct loom_io *io, uint64_t to)
+{
+    struct backend *b = the_backend;
+    struct stored *from = is_well(b) ? named_by(b, "moved()", io) : NULL;
+
+    if (host != &b->instance->host) backend_wrong(b, "moved() is called with another host");
+    if (from == NULL || !is_new_place(b, "moved()", to) || !from->is_wanted) return LOOM_E_STATE;
+    unwant(b, from);
+    if (b->refuse_one_in != 0 && random_below(&b->random, b->refuse_one_in) == 0) {
+        b->n_refused++;
+        return LOOM_E_STATE;
+    }
+    want(b, io, to, from->serial);
+    if (b->n_moved++ % PROBE_ONE_IN == 0) read_beside(b, from, stored_at(b, to));
+    return 0;
+}
+
+/* ---- the writer ------------------------------------------------------------------------------ */
+
+/* take_unread - out of the model: unwanted ones that no reader has. */
+static size_t take_unread(struct backend *b, struct stored *ret[BACKEND_BATCH_MAX])
+{
+    size_t n = 0;
+
+    pthread_mutex_lock(&b->lock);
+    for (struct stored **link = &b->unwanted; *link != NULL && n < BACKEND_BATCH_MAX;) {
+        if ((*link)->n_readers > 0) {
+            link = &(*link)->next_unwanted;
+            continue;
+        }
+        tdelete(ret[n++] = *link, &b->by_place, compare_places);
+        *link = (*link)->next_unwanted;
+        b->n_in_use--;
+    }
+    pthread_mutex_unlock(&b->lock);
+    return n;
+}
+
+bool backend_drop(struct backend *b)
+{
+    struct stored *which[BACKEND_BATCH_MAX];
+    struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
+
+    for (size_t n; is_well(b) && (n = take_unread(b, which)) > 0;) {
+        read_back(b, &which[random_below(&b->random, n)], 1, " that wait for their drop()");
+        for (size_t i = 0; i < n; i++) {
+            *(all[i] = &ios[i]) = io_of(which[i]);
+            free(which[i]);
+        }
+        b->ops->drop(b->instance->self, all, n);
+    }
+    return is_well(b);
+}
+
+static bool make_room_for(struct backend *b, const struct loom_io *batch, size_t n, bool is_fifo)
+{
+    uint64_t bytes = 0;
+
+    for (size_t i = 0; i < n; i++)
+        bytes += charge_of(b, batch[i].label_bytes, batch[i].value_bytes);
+    if (bytes > b->env.capacity_bytes)
+        return backend_wrong(b, "charge() asks %" PRIu64 " bytes for a batch of %zu", bytes, n);
+    while (b->next_serial + n - b->oldest > BACKEND_VALUES_MAX && pick(b, NULL) != NULL)
+        backend_give_up(b, true);
+    while (b->charged_bytes + bytes > b->env.capacity_bytes && pick(b, NULL) != NULL)
+        backend_give_up(b, is_fifo);
+    if (pick(b, NULL) == NULL && b->charged_bytes != 0)
+        return backend_wrong(b, "charge() is not always the same for the same lengths");
+    return backend_drop(b);
+}
+
+bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fifo)
+{
+    struct loom_io *all[BACKEND_BATCH_MAX];
+    uint64_t first = b->next_serial;
+
+    if (!make_room_for(b, batch, n, is_fifo)) return false;
+    for (size_t i = 0; i < n; i++) {
+        all[i] = &batch[i];
+        batch[i].struct_size = sizeof *batch;
+        batch[i].label = text_of(LABEL_SEED | (first + i), batch[i].label_bytes);
+        batch[i].value = text_of(first + i, batch[i].value_bytes);
+    }
+    uint64_t began_ns = clock_monotonic_ns();
+
+    b->ops->put(b->instance->self, all, n);
+    b->put_ns += clock_monotonic_ns() - began_ns;
+    b->n_puts += n;
+    for (size_t i = 0; i < n; i++) {
+        struct loom_io *io = &batch[i];
+
+        b->n_failed_puts += io->result != 0;
+        if (io->result == 0 && is_new_place(b, "put()", io->place))
+            want(b, io, io->place, first + i);
+        else if (io->result != 0 && io->result != b->tolerated)
+            backend_wrong(b,
+                          "put() of %" PRIu32 " bytes, with %" PRIu64 " of %" PRIu64 " charged: %s",
+                          io->value_bytes, b->charged_bytes, b->env.capacity_bytes,
+                          io->result == LOOM_E_NOSPACE ? "no space; charge() must include the slack"
+                                                       : error_name(io->result));
+        /* They were borrowed. */
+        explicit_bzero((char *)io->label, io->label_bytes);
+        explicit_bzero(io->value, io->value_bytes);
+        free((char *)io->label);
+        free(io->value);
+    }
+    return is_well(b);
+}
+
+bool backend_tick(struct backend *b)
+{
+    if (b->ops->tick != NULL) b->ops->tick(b->instance->self);
+    return is_well(b);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+struct backend *backend_create(const struct subject *subject, uint64_t capacity_bytes,
+                               struct error *said)
+{
+    struct backend *b = memset(model_alloc(sizeof *b), 0, sizeof *b);
+
+    b->subject = subject;
+    b->ops = subject->plugin->ops;
+    b->said = said;
+    b->env = (struct loom_storage_env){
+        .struct_size = sizeof b->env, .capacity_bytes = capacity_bytes, .moved = on_moved};
+    random_seed(&b->random, capacity_bytes);
+    pthread_mutex_init(&b->lock, NULL);
+    return the_backend = b;
+}
+
+static bool end_instance(struct backend *b, const char *when)
+{
+    int64_t kept = b->instance->used_bytes - b->idle_bytes;
+
+    plugin_instance_destroy(b->instance);
+    b->instance = NULL;
+    if (kept != 0) backend_wrong(b, "it keeps %" PRId64 " bytes after %s", kept, when);
+    return is_well(b);
+}
+
+bool backend_open(struct backend *b)
+{
+    static const uint64_t now_ms = TRIAL_NOW_MS;
+    const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = &now_ms, .quiet = true};
+    const struct subject *s = b->subject;
+
+    if (plugin_instance_create(s->plugin, s->settings, s->n_settings, &env, &b->instance, b->said))
+        return false;
+    b->idle_bytes = b->instance->used_bytes;
+    return true;
+}
+
+bool backend_start(struct backend *b, bool is_warm)
+{
+    if (b->instance == NULL && !backend_open(b)) return false;
+    b->env.is_warm = is_warm;
+    int rc = b->ops->init(b->instance->self, &b->instance->host, &b->env);
+
+    if (rc == 0) return true;
+    if (rc == b->tolerated) end_instance(b, "init() has failed");
+    else plugin_instance_failed(b->instance, rc, b->said);
+    b->instance = NULL;
+    return false;
+}
+
+bool backend_stop(struct backend *b)
+{
+    b->ops->fini(b->instance->self);
+    return end_instance(b, "fini()");
+}
+
+bool backend_sync(struct backend *b)
+{
+    int rc = b->ops->sync(b->instance->self);
+
+    return rc == 0 ? is_well(b) : backend_wrong(b, "sync(): %s", error_name(rc));
+}
+
+static int on_found(void *to, const struct loom_io *io)
+{
+    struct backend *b = to;
+    struct stored *stored = named_by(b, "recover()", io);
+
+    if (stored != NULL && stored->found_in == b->n_recoveries)
+        backend_wrong(b, "recover() names a place twice");
+    if (!is_well(b)) return LOOM_E_STATE;
+    stored->found_in = b->n_recoveries;
+    b->n_found++;
+    return 0;
+}
+
+bool backend_recover(struct backend *b)
+{
+    b->n_recoveries++;
+    b->n_found = 0;
+    int rc = b->ops->recover(b->instance->self, on_found, b);
+
+    if (rc != 0) return rc != b->tolerated && backend_wrong(b, "recover(): %s", error_name(rc));
+    if (b->n_found == b->n_in_use) return is_well(b);
+    return backend_wrong(b, "recover() names %" PRIu64 " of %" PRIu64 " places that were in use",
+                         b->n_found, b->n_in_use);
+}

@@ -1,0 +1,90 @@
+/* instance.c - what holds for every kind: it starts, gives back what it took, and does so when
+ * memory runs out at any point. */
+#include <inttypes.h>
+
+#include "core/base/mem.h"
+#include "core/plugin/idle.h"
+#include "tools/check/trials.h"
+
+#define ALLOCATIONS_MAX 1000u
+
+/* start_and_stop - *ret_reached: the k-th allocation was asked for, and refused. */
+static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached,
+                          struct error *said)
+{
+    struct plugin_instance *instance;
+
+    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, said) != 0) return said->code;
+    int64_t before = instance->used_bytes;
+
+    mem_fail_at(k);
+    int rc = idle_start(instance);
+
+    *ret_reached = k != 0 && mem_count() >= k;
+    mem_fail_at(0);
+    if (rc != 0 && !*ret_reached) {
+        plugin_instance_failed(instance, rc, said);
+        return error_wrap(said, "check() has accepted what init() refuses");
+    }
+    if (rc == 0) plugin_instance_stop(instance);
+    if (instance->used_bytes != before)
+        return error_set(said, LOOM_E_STATE, "it keeps %" PRId64 " bytes after %s",
+                         instance->used_bytes - before, rc == 0 ? "fini()" : "init() has failed");
+    plugin_instance_destroy(instance);
+    return 0;
+}
+
+static int try_life(const struct subject *subject, struct error *said)
+{
+    bool reached;
+
+    return start_and_stop(subject, 0, &reached, said);
+}
+
+static int try_short_memory(const struct subject *subject, struct error *said)
+{
+    bool reached = true;
+
+    for (uint64_t k = 1; reached && k <= ALLOCATIONS_MAX; k++)
+        if (start_and_stop(subject, k, &reached, said) != 0)
+            return error_wrap(said, "allocation %" PRIu64 " refused", k);
+    return 0;
+}
+
+const struct trial trials_of_instance[] = {
+    {"starts, and gives back what it took", try_life, false},
+    {"does so whichever allocation fails", try_short_memory, false},
+    {0},
+};
+
+/* A refusal passes: it may be for want of the node's environment, and a node survives it. */
+static int try_survival(const struct subject *s, struct error *said)
+{
+    struct plugin_instance *instance;
+
+    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, said) != 0) return said->code;
+    if (idle_start(instance) == 0) plugin_instance_stop(instance);
+    plugin_instance_destroy(instance);
+    return 0;
+}
+
+const struct trial trials_of_node_wide[] = {
+    {"returns from init() and fini()", try_survival, true},
+    {0},
+};
+
+struct store *trial_store(const struct subject *s, const char *policy, uint64_t max_items,
+                          uint64_t seed, struct error *error)
+{
+    const struct store_settings settings = {
+        .n_partitions = 1, .max_items = max_items, .inline_max = 1024, .hash_seed = seed};
+    struct store_policy choice = {s->plugin, s->settings, s->n_settings, false};
+
+    if (policy != NULL || s->plugin->kind != PLUGIN_EVICTION) {
+        choice.n_settings = 0;
+        if (registry_find(s->plugin->registry, PLUGIN_EVICTION, policy != NULL ? policy : "lru",
+                          &choice.plugin, error) != 0)
+            return NULL;
+    }
+    return store_open(&settings, &choice, error);
+}

@@ -1,0 +1,275 @@
+/* replicas.c - the trials of a command plugin: random calls of its rows are applied to two stores,
+ * as a log is to two replicas, of which one keeps coming back from its own snapshot's bytes. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/door.h"
+#include "core/command/execute.h"
+#include "core/plugin/idle.h"
+#include "core/store/logged.h"
+#include "core/store/object.h"
+#include "core/store/types.h"
+#include "tools/check/trials.h"
+
+#define ARGUMENTS_MAX 12u
+#define ROWS_MAX 512u
+#define REPLY_BYTES_MAX (1u << 20)
+
+static const char *const keys[] = {"a", "b", "c", "d"};
+static const char *const words[] = {"0",
+                                    "1",
+                                    "2",
+                                    "3",
+                                    "7",
+                                    "-1",
+                                    "100",
+                                    "0.5",
+                                    "",
+                                    "x",
+                                    "y",
+                                    "apple",
+                                    "9223372036854775807",
+                                    "-9223372036854775808"};
+#define COUNT(all) (sizeof(all) / sizeof *(all))
+
+struct replica {
+    struct store *store;
+    struct executor executor;
+    struct reply reply;
+};
+
+struct pair {
+    struct replica replicas[2];
+    struct plugin_instance *instance;
+    const struct command *rows[ROWS_MAX];
+    size_t n_rows;
+    struct random random;
+    struct slice argv[ARGUMENTS_MAX];
+    uint32_t argc;
+    uint64_t now_ms;
+};
+
+/* register_callees - what a row with LOOM_CMD_CALLS may call. */
+static void register_callees(void)
+{
+    static const struct command *const tables[] = {command_rows_keys, command_rows_expire};
+
+    for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
+    for (size_t i = 0; modules_commands[i] != NULL; i++)
+        door_register(modules_commands[i], EPOCH_OWN_SET);
+}
+
+static int open_pair(struct pair *pair, const struct subject *s, struct error *said)
+{
+    int rc = idle_open(s->plugin, s->settings, s->n_settings, &pair->instance, said);
+
+    if (rc == 0 && (rc = idle_start(pair->instance)) != 0)
+        return plugin_instance_failed(pair->instance, rc, said);
+    register_callees();
+    const size_t n_callees = command_count();
+
+    if (rc == 0) rc = door_register_plugin(pair->instance, said);
+    for (size_t i = n_callees; rc == 0 && i < command_count(); i++) {
+        const struct command *row = command_at(i);
+
+        if (row->children == NULL) pair->rows[pair->n_rows++] = row;
+        for (row = row->children; row != NULL && row->name != NULL && pair->n_rows < ROWS_MAX / 2;
+             row++)
+            pair->rows[pair->n_rows++] = row;
+    }
+    for (size_t i = 0; rc == 0 && i < 2; i++) {
+        struct replica *r = &pair->replicas[i];
+
+        if ((r->store = trial_store(s, "lru", 0, i + 1, said)) == NULL) return said->code;
+        store_set_logged(r->store);
+        rc = executor_open(&r->executor, r->store, said);
+    }
+    random_seed(&pair->random, 1);
+    if (rc != 0 || pair->n_rows > 0) return rc;
+    return LOOM_HAS((const struct loom_command_ops *)s->plugin->ops, language)
+               ? 0
+               : error_set(said, LOOM_E_STATE, "it has no rows");
+}
+
+/* draw_word - now and then one in capitals out of the row's syntax. */
+static struct slice draw_word(struct pair *pair, const struct command *row)
+{
+    static const char capitals[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    const char *at = row->syntax + random_below(&pair->random, strlen(row->syntax) + 1);
+
+    while (at > row->syntax && strchr(capitals, at[-1]) != NULL) at--;
+    if (strspn(at, capitals) > 0) return slice_of(at, strspn(at, capitals));
+    return slice_of_text(words[random_below(&pair->random, COUNT(words))]);
+}
+
+static const struct command *draw_call(struct pair *pair)
+{
+    if (pair->n_rows == 0) return NULL; /* a language alone: the trials cannot speak it */
+    const struct command *row = pair->rows[random_below(&pair->random, pair->n_rows)];
+    const char *bar = strchr(row->name, '|');
+    uint32_t places[ARGUMENTS_MAX];
+
+    pair->argc =
+        (uint32_t)(row->arity > 0 ? row->arity : -row->arity + (int)random_below(&pair->random, 4));
+    if (pair->argc > ARGUMENTS_MAX) return NULL;
+    for (uint32_t i = 1; i < pair->argc; i++) pair->argv[i] = draw_word(pair, row);
+    pair->argv[0] = slice_of(row->name, strcspn(row->name, "|"));
+    if (bar != NULL) pair->argv[1] = slice_of_text(bar + 1);
+    for (int i = command_keys(row, pair->argc, pair->argv, places, ARGUMENTS_MAX); i-- > 0;)
+        pair->argv[places[i]] = slice_of_text(keys[random_below(&pair->random, COUNT(keys))]);
+    return row;
+}
+
+static struct slice apply_call(struct pair *pair, struct replica *r, const struct command *row)
+{
+    struct session session;
+    struct call call = {.command = row,
+                        .executor = &r->executor,
+                        .store = r->store,
+                        .session = &session,
+                        .reply = &r->reply,
+                        .argc = pair->argc,
+                        .argv = pair->argv,
+                        .now_ms = pair->now_ms,
+                        .applying = true,
+                        .detached = true};
+
+    session_init(&session, 0);
+    reply_begin(&r->reply, 3, REPLY_BYTES_MAX);
+    execute_apply(&r->executor, &call, NULL);
+    return slice_of(r->reply.at, r->reply.bytes);
+}
+
+/* reload_object - the key gets an object that was made of its pieces. */
+static const char *reload_object(const struct store_key *key, loom_entry *e)
+{
+    const struct object *from = object_of(e);
+    struct object *to = object_new(from->type, 0);
+    int rc = object_copy_by_pieces(from, to);
+
+    to->charge = to->heap_bytes;
+    to->generation = from->generation;
+    to->ends_ms = from->ends_ms;
+    to->key_expires_ms = from->key_expires_ms;
+    if (rc == 0)
+        partition_put(key,
+                      &(struct store_put){.value = {"", 0},
+                                          .blob = &to->blob,
+                                          .old = e,
+                                          .expires_ms = loom_entry_expires_ms(e),
+                                          .kind = LOOM_TYPE_OBJECT},
+                      NULL);
+    loom_blob_drop(&to->blob);
+    return rc == 0 ? NULL : "decode() refuses what encode() has written";
+}
+
+/* look_at_key - the hash of its value, or 0.  Returns a fault, or NULL. */
+static const char *look_at_key(struct pair *pair, size_t i, const char *name, uint64_t *ret_hash)
+{
+    const char *fault = NULL;
+    struct store_key key;
+
+    store_key_make(pair->replicas[i].store, slice_of_text(name), 0, &key);
+    partition_apply(key.partition, pair->now_ms);
+    loom_entry *e = partition_find(&key, STORE_PEEK);
+    const struct loom_type *type = e != NULL ? value_type(e) : NULL;
+    struct value_view view;
+
+    *ret_hash = 0;
+    if (type != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+        if (i == 1) fault = reload_object(&key, e);
+        e = partition_find(&key, STORE_PEEK);
+    } else if (type != NULL && type->check != NULL && value_read(key.partition, e, &view) == 0) {
+        if (!type->check((struct loom_span){view.at, view.bytes}))
+            fault = "check() refuses what it wrote";
+        value_release(&view);
+    }
+    if (e != NULL) value_hash(key.partition, e, loom_entry_expires_ms(e), ret_hash);
+    if (e != NULL && pair->now_ms % 512 == 0) partition_remove(&key, e); /* or they only grow */
+    partition_unlock(key.partition);
+    return fault;
+}
+
+static const char *step_pair(struct pair *pair)
+{
+    const struct command *row = draw_call(pair);
+    const char *fault = NULL;
+    uint64_t hashes[2];
+
+    if (row == NULL) return NULL;
+    struct slice first = apply_call(pair, &pair->replicas[0], row);
+    struct slice second = apply_call(pair, &pair->replicas[1], row);
+
+    if (pair->instance->n_faults > 0)
+        return "it has broken a rule of the call, as the line above says";
+    if ((row->flags & COMMAND_WRITE) && !slice_equal(first, second))
+        return "two replicas have answered differently";
+    for (size_t k = 0; fault == NULL && pair->now_ms % 8 == 0 && k < COUNT(keys); k++) {
+        fault = look_at_key(pair, 0, keys[k], &hashes[0]);
+        if (fault == NULL) fault = look_at_key(pair, 1, keys[k], &hashes[1]);
+        if (fault == NULL && hashes[0] != hashes[1]) fault = "two replicas hold different values";
+    }
+    return fault;
+}
+
+static int say_call(const struct pair *pair, const char *fault, struct error *said)
+{
+    char line[300] = "";
+
+    for (size_t i = 0, n = 0; i < pair->argc && n < sizeof line; i++)
+        n += (size_t)snprintf(line + n, sizeof line - n, " \"%.*s\"", (int)pair->argv[i].bytes,
+                              pair->argv[i].at);
+    return error_set(said, LOOM_E_STATE, "%s, at or shortly before%s", fault, line);
+}
+
+static int close_pair(struct pair *pair, uint64_t before, struct error *said)
+{
+    store_close(pair->replicas[0].store);
+    store_close(pair->replicas[1].store);
+    if (mem_used(MEM_BLOB) == before) return 0;
+    return error_set(said, LOOM_E_STATE, "release() has left %" PRIu64 " bytes",
+                     mem_used(MEM_BLOB) - before);
+}
+
+static int try_replicas(const struct subject *s, struct error *said)
+{
+    static struct pair pair = {.now_ms = TRIAL_NOW_MS};
+    uint64_t before = mem_used(MEM_BLOB);
+
+    if (open_pair(&pair, s, said) != 0) return said->code;
+    for (uint64_t i = 0; i < s->n_steps / 4; i++, pair.now_ms++) {
+        const char *fault = step_pair(&pair);
+
+        if (fault != NULL) return say_call(&pair, fault, said);
+    }
+    return close_pair(&pair, before, said);
+}
+
+static int try_starving(const struct subject *s, struct error *said)
+{
+    static struct pair pair = {.now_ms = TRIAL_NOW_MS};
+    uint64_t before = mem_used(MEM_BLOB), hash;
+
+    if (open_pair(&pair, s, said) != 0) return said->code;
+    for (uint64_t i = 0; i < s->n_steps / 8; i++, pair.now_ms++) {
+        const struct command *row = draw_call(&pair);
+
+        mem_fail_at(random_below(&pair.random, 8));
+        if (row != NULL) apply_call(&pair, &pair.replicas[1], row);
+        mem_fail_at(0);
+        for (size_t k = 0; pair.now_ms % 8 == 0 && k < COUNT(keys); k++) {
+            const char *fault = look_at_key(&pair, 1, keys[k], &hash);
+
+            if (fault != NULL) return say_call(&pair, fault, said);
+        }
+    }
+    return close_pair(&pair, before, said);
+}
+
+const struct trial trials_of_commands[] = {
+    {"keeps two replicas equal under random calls", try_replicas, true},
+    {"leaves sound values when allocations fail", try_starving, false},
+    {0},
+};

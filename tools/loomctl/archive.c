@@ -1,0 +1,120 @@
+/* archive.c - writing an archive, and what its members may be called. */
+#include "tools/loomctl/archive.h"
+
+#include "core/base/crc32c.h"
+#include "tools/loomctl/archive_private.h"
+
+bool archive_name_good(struct slice name)
+{
+    static const char letters[] = "abcdefghijklmnopqrstuvwxyz0123456789";
+    static const char *const ends[] = {".dat", ".snap", ".manifest", ".id", ".ini"};
+
+    if (name.bytes == 0 || name.bytes > ARCHIVE_NAME_BYTES) return false;
+    for (size_t i = 0; i < name.bytes; i++) {
+        const char *from = i == 0 ? letters : "abcdefghijklmnopqrstuvwxyz0123456789-_.";
+
+        if (name.at[i] == '\0' || strchr(from, name.at[i]) == NULL) return false;
+        if (i > 0 && name.at[i] == '.' && name.at[i - 1] == '.') return false;
+    }
+    for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++) {
+        size_t bytes = strlen(ends[i]);
+
+        if (name.bytes > bytes && memcmp(name.at + name.bytes - bytes, ends[i], bytes) == 0)
+            return true;
+    }
+    return false;
+}
+
+static int put(struct archive_writer *w, const void *at, size_t bytes, struct error *error)
+{
+    int rc = w->sink.put(w->sink.arg, at, bytes, error);
+
+    if (rc == 0) w->stream_bytes += bytes;
+    return rc;
+}
+
+int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uint32_t n_members,
+                  uint64_t bytes, struct error *error)
+{
+    uint8_t head[ARCHIVE_HEAD_BYTES];
+
+    LOOM_ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
+    *w = (struct archive_writer){.sink = *sink, .n_announced = n_members, .bytes_announced = bytes};
+    memcpy(head, ARCHIVE_MARK, 8);
+    le_put(head + 8, ARCHIVE_VERSION, 4);
+    le_put(head + 12, n_members, 4);
+    le_put(head + 16, bytes, 8);
+    w->crc = crc32c(0, head, 24);
+    le_put(head + 24, w->crc, 4);
+    return put(w, head, sizeof head, error);
+}
+
+int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, struct error *error)
+{
+    uint8_t head[ARCHIVE_MEMBER_HEAD_BYTES + ARCHIVE_NAME_BYTES + 4];
+    size_t name_bytes = strlen(name), head_bytes = ARCHIVE_MEMBER_HEAD_BYTES + name_bytes;
+
+    LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_announced);
+    LOOM_ASSERT(bytes <= w->bytes_announced - w->bytes);
+    if (!archive_name_good(slice_of(name, name_bytes)))
+        return error_set(error, LOOM_E_INVALID, "\"%.100s\" is no name for a member of a backup",
+                         name);
+    le_put(head, ARCHIVE_MEMBER_MARK, 4);
+    le_put(head + 4, (uint32_t)name_bytes, 4);
+    le_put(head + 8, bytes, 8);
+    memcpy(head + ARCHIVE_MEMBER_HEAD_BYTES, name, name_bytes);
+    w->crc = crc32c(w->crc, head, head_bytes);
+    le_put(head + head_bytes, w->crc, 4);
+    w->n_members++;
+    w->member_left = bytes;
+    return put(w, head, head_bytes + 4, error);
+}
+
+static int put_piece(struct archive_writer *w, const void *at, uint32_t bytes, struct error *error)
+{
+    uint8_t head[ARCHIVE_PIECE_HEAD_BYTES];
+    int rc;
+
+    le_put(head, bytes, 4);
+    w->crc = crc32c(crc32c(w->crc, head, 4), at, bytes);
+    le_put(head + 4, w->crc, 4);
+    rc = put(w, head, sizeof head, error);
+    if (rc == 0) rc = put(w, at, bytes, error);
+    return rc;
+}
+
+int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct error *error)
+{
+    const char *from = at;
+    int rc = 0;
+
+    LOOM_ASSERT(bytes <= w->member_left);
+    while (bytes > 0 && rc == 0) {
+        uint32_t n = bytes < ARCHIVE_PIECE_BYTES ? (uint32_t)bytes : ARCHIVE_PIECE_BYTES;
+
+        rc = put_piece(w, from, n, error);
+        from += n;
+        bytes -= n;
+        w->member_left -= n;
+        w->bytes += n;
+    }
+    return rc;
+}
+
+int archive_end(struct archive_writer *w, struct archive_totals *ret, struct error *error)
+{
+    uint8_t end[ARCHIVE_END_BYTES];
+    int rc;
+
+    LOOM_ASSERT(w->member_left == 0);
+    LOOM_ASSERT(w->n_members == w->n_announced && w->bytes == w->bytes_announced);
+    le_put(end, ARCHIVE_END_MARK, 4);
+    le_put(end + 4, w->n_members, 4);
+    le_put(end + 8, w->bytes, 8);
+    w->crc = crc32c(w->crc, end, 16);
+    le_put(end + 16, w->crc, 4);
+    rc = put(w, end, sizeof end, error);
+    if (rc != 0) return rc;
+    *ret = (struct archive_totals){w->n_members, w->bytes, w->stream_bytes};
+    return 0;
+}

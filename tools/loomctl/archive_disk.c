@@ -1,0 +1,243 @@
+/* archive_disk.c - see archive_disk.h. */
+#include "tools/loomctl/archive_disk.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "core/base/mem.h"
+#include "tools/loomctl/archive_private.h"
+
+struct piece {
+    uint64_t from; /* in its member */
+    uint64_t at;   /* in the stream */
+    uint32_t bytes;
+};
+struct member {
+    char name[ARCHIVE_NAME_BYTES + 1];
+    uint64_t bytes;
+    size_t first, n; /* of its pieces */
+};
+struct archive_disk {
+    struct disk disk; /* first */
+    int fd;
+    const char *name;
+    struct member *members;
+    size_t n_members;
+    struct piece *pieces;
+    size_t n_pieces, room;
+};
+
+/* ---- the index ------------------------------------------------------------------------------- */
+
+static int bad(const struct archive_disk *a, uint64_t at, const char *what, struct error *error)
+{
+    return error_set(error, LOOM_E_CORRUPT, "%s: offset %" PRIu64 ": %s", a->name, at, what);
+}
+
+/* Exactly bytes of the stream. */
+static int get(const struct archive_disk *a, uint64_t at, void *to, size_t bytes,
+               struct error *error)
+{
+    ssize_t n = disk_read_all(disk_real(), a->fd, at, to, bytes);
+
+    if (n < 0)
+        return error_set(error, LOOM_E_IO, "%s: offset %" PRIu64 ": cannot be read: %s", a->name,
+                         at, strerror((int)-n));
+    return (size_t)n == bytes ? 0 : bad(a, at, "the backup ends here, it is cut off", error);
+}
+
+static int add_piece(struct archive_disk *a, const struct piece *piece, struct error *error)
+{
+    if (a->n_pieces == a->room) {
+        size_t room = a->room * 2 + 64;
+        void *grown = mem_realloc(MEM_OTHER, a->pieces, room * sizeof *a->pieces);
+        if (grown == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", a->name);
+        a->pieces = grown;
+        a->room = room;
+    }
+    a->pieces[a->n_pieces++] = *piece;
+    return 0;
+}
+
+static int index_member(struct archive_disk *a, struct member *member, uint64_t *at,
+                        struct error *error)
+{
+    uint8_t head[ARCHIVE_MEMBER_HEAD_BYTES], piece_head[ARCHIVE_PIECE_HEAD_BYTES];
+    uint32_t name_bytes;
+    int rc = get(a, *at, head, sizeof head, error);
+
+    if (rc != 0) return rc;
+    name_bytes = le_get(head + 4, 4);
+    if (le_get(head, 4) != ARCHIVE_MEMBER_MARK || name_bytes > ARCHIVE_NAME_BYTES)
+        return bad(a, *at, "there is no member's head", error);
+    rc = get(a, *at + sizeof head, member->name, name_bytes, error);
+    if (rc == 0 && !archive_name_good(slice_of(member->name, name_bytes)))
+        rc = bad(a, *at, "a member's name is not acceptable", error);
+    member->bytes = le_get(head + 8, 8);
+    member->first = a->n_pieces;
+    *at += sizeof head + name_bytes + 4;
+    for (uint64_t done = 0; done < member->bytes && rc == 0;) {
+        struct piece piece = {done, *at + sizeof piece_head, 0};
+        rc = get(a, *at, piece_head, sizeof piece_head, error);
+        if (rc != 0) return rc;
+        piece.bytes = le_get(piece_head, 4);
+        if (piece.bytes == 0 || piece.bytes > ARCHIVE_PIECE_BYTES ||
+            piece.bytes > member->bytes - done)
+            return bad(a, *at, "a piece has a length that cannot be", error);
+        rc = add_piece(a, &piece, error);
+        done += piece.bytes;
+        *at = piece.at + piece.bytes;
+    }
+    member->n = a->n_pieces - member->first;
+    return rc;
+}
+
+static int make_index(struct archive_disk *a, struct error *error)
+{
+    uint8_t head[ARCHIVE_HEAD_BYTES];
+    uint64_t at = sizeof head;
+    size_t n;
+    int rc = get(a, 0, head, sizeof head, error);
+
+    if (rc != 0) return rc;
+    n = le_get(head + 12, 4);
+    if (memcmp(head, ARCHIVE_MARK, 8) != 0) return bad(a, 0, "this is no backup", error);
+    if (le_get(head + 8, 4) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
+        return bad(a, 8, "a version that this program does not know", error);
+    a->members = mem_zalloc(MEM_OTHER, (n + 1) * sizeof *a->members);
+    if (a->members == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", a->name);
+    for (; a->n_members < n && rc == 0; a->n_members++)
+        rc = index_member(a, &a->members[a->n_members], &at, error);
+    return rc;
+}
+
+/* ---- the disk -------------------------------------------------------------------------------- */
+
+static struct archive_disk *of(struct disk *disk) { return (struct archive_disk *)(void *)disk; }
+
+static int do_open(struct disk *disk, const char *path, enum disk_how how)
+{
+    const struct archive_disk *a = of(disk);
+    const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
+
+    if (how != DISK_READ) return -EROFS;
+    for (size_t i = 0; i < a->n_members; i++)
+        if (strcmp(a->members[i].name, name) == 0) return (int)i;
+    return -ENOENT;
+}
+
+static void do_close(struct disk *disk, int fd) { (void)disk, (void)fd; }
+
+/* The piece that holds offset at of the member. */
+static const struct piece *piece_at(const struct archive_disk *a, const struct member *member,
+                                    uint64_t at)
+{
+    const struct piece *first = &a->pieces[member->first];
+    size_t low = 0, high = member->n;
+
+    while (high - low > 1) {
+        size_t middle = low + (high - low) / 2;
+        if (first[middle].from <= at) low = middle;
+        else high = middle;
+    }
+    return &first[low];
+}
+
+/* As far as its piece goes: short counts are usual (disk_read_all()). */
+static ssize_t do_read(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes)
+{
+    const struct archive_disk *a = of(disk);
+    const struct member *member = &a->members[fd];
+    const struct piece *piece;
+    ssize_t n;
+
+    if (at >= member->bytes || bytes == 0) return 0;
+    piece = piece_at(a, member, at);
+    if (bytes > piece->bytes - (at - piece->from)) bytes = piece->bytes - (at - piece->from);
+    n = pread(a->fd, to, bytes, (off_t)(piece->at + (at - piece->from)));
+    return n >= 0 ? n : -errno;
+}
+
+static int64_t do_size(struct disk *disk, int fd) { return (int64_t)of(disk)->members[fd].bytes; }
+
+static int do_list(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name),
+                   void *arg)
+{
+    int rc = 0;
+
+    (void)dir;
+    for (size_t i = 0; i < of(disk)->n_members && rc == 0; i++)
+        rc = each(arg, of(disk)->members[i].name);
+    return rc;
+}
+
+static ssize_t no_write(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes)
+{
+    (void)disk, (void)fd, (void)at, (void)from, (void)bytes;
+    return -EROFS;
+}
+static int no_sync(struct disk *disk, int fd)
+{
+    (void)disk, (void)fd;
+    return -EROFS;
+}
+static int no_path(struct disk *disk, const char *path)
+{
+    (void)disk, (void)path;
+    return -EROFS;
+}
+static int no_resize(struct disk *disk, int fd, uint64_t bytes)
+{
+    (void)disk, (void)fd, (void)bytes;
+    return -EROFS;
+}
+static int no_rename(struct disk *disk, const char *from, const char *to)
+{
+    (void)disk, (void)from, (void)to;
+    return -EROFS;
+}
+static int64_t no_free_bytes(struct disk *disk, const char *dir)
+{
+    (void)disk, (void)dir;
+    return 0;
+}
+
+static const struct disk_ops ops = {.open = do_open,
+                                    .close = do_close,
+                                    .read = do_read,
+                                    .write = no_write,
+                                    .sync = no_sync,
+                                    .sync_dir = no_path,
+                                    .size = do_size,
+                                    .resize = no_resize,
+                                    .rename = no_rename,
+                                    .unlink = no_path,
+                                    .make_dir = no_path,
+                                    .list = do_list,
+                                    .free_bytes = no_free_bytes};
+
+int archive_disk_open(int fd, const char *name, struct archive_disk **ret, struct error *error)
+{
+    struct archive_disk *a = mem_zalloc(MEM_OTHER, sizeof *a);
+    int rc;
+
+    if (a == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", name);
+    a->disk.ops = &ops;
+    a->fd = fd;
+    a->name = name;
+    rc = make_index(a, error);
+    if (rc == 0) *ret = a;
+    else archive_disk_close(a);
+    return rc;
+}
+
+struct disk *archive_disk_of(struct archive_disk *archive) { return &archive->disk; }
+
+void archive_disk_close(struct archive_disk *archive)
+{
+    if (archive == NULL) return;
+    mem_free(MEM_OTHER, archive->pieces);
+    mem_free(MEM_OTHER, archive->members);
+    mem_free(MEM_OTHER, archive);
+}

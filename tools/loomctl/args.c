@@ -1,0 +1,269 @@
+/* args.c - options may stand before and behind the command; "--" ends them. */
+#include "tools/loomctl/args.h"
+
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/bytes.h"
+#include "core/base/pack.h"
+#include "core/base/secret.h"
+
+#define PASSWORD_MAX 512 /* as server.requirepass */
+#define PORT_PRESET 7654
+#define SHOW_MAX 1000000 /* frames that wal show prints at most */
+
+#define INTO(member)                                                                               \
+    .offset = offsetof(struct ctl_args, member), .bytes = sizeof((struct ctl_args *)NULL)->member
+static const struct flag {
+    const char *name, *value, *help; /* value NULL: takes none, and sets a bool */
+    size_t offset, bytes;            /* of its member of struct ctl_args */
+    const char *brief;
+    uint64_t min, max;       /* of a number; max 0: the value is a text */
+    bool means_tls;          /* it says --tls too */
+    const char *commands[4]; /* that it is for; none: any */
+} flags[] = {
+    {"--host", "HOST", "the node's name or address (127.0.0.1), or /path of its socket", INTO(host),
+     .brief = "-h"},
+    {"--port", "PORT", "its port for clients (7654)", INTO(port), .brief = "-p", .min = 1,
+     .max = UINT16_MAX},
+    {"--user", "NAME", "log in as this user, or as LOOMCTL_USER (default)", INTO(user)},
+    {"--password", "PASSWORD", "instead of LOOMCTL_PASSWORD in the environment", INTO(password),
+     .brief = "-a"},
+    {"--tls", NULL, "use TLS; the next four say so too", INTO(tls.on)},
+    {"--cacert", "FILE", "who signs the node's certificate (the system's list)", INTO(tls.cacert),
+     .means_tls = true},
+    {"--cert", "FILE", "a certificate to show to the node", INTO(tls.cert), .means_tls = true},
+    {"--key", "FILE", "its private key, if that is not in the same file", INTO(tls.key),
+     .means_tls = true},
+    {"--sni", "NAME", "what the node's certificate is for, if not HOST", INTO(tls.sni),
+     .means_tls = true},
+    {"--json", NULL, "print JSON: one value per line", INTO(json)},
+    {"--count", "N", "watch: stop after N times", INTO(count), .min = 1, .max = UINT32_MAX,
+     .commands = {"watch"}},
+    {"--truncate-at", "SEGMENT:OFFSET", "wal repair: the first byte to drop", INTO(truncate_at),
+     .commands = {"wal repair"}},
+    {"--yes", NULL,
+     "wal repair, cluster recover: do not ask; import --from: the node may have keys", INTO(yes),
+     .commands = {"wal repair", "cluster recover", "import"}},
+    {"--group", "N", "wal show: frames of this group only", INTO(group), .min = 0,
+     .max = UINT16_MAX, .commands = {"wal show"}},
+    {"--from", "POSITION | HOST:PORT",
+     "wal show: from this position on; import: follow this Redis or Valkey", INTO(source),
+     .commands = {"wal show", "import"}},
+    {"--limit", "N", "wal show: at most N frames (100)", INTO(limit), .min = 1, .max = SHOW_MAX,
+     .commands = {"wal show"}},
+    {"--unsafe", NULL, "cluster recover: give up what only the lost nodes have", INTO(unsafe),
+     .commands = {"cluster recover"}},
+    {"--partial", NULL,
+     "backup, cluster recover: content with the groups the node has; import: with what it can "
+     "hold; audit verify: older files were taken away",
+     INTO(partial), .commands = {"backup", "cluster recover", "import", "audit verify"}},
+    {"--key-file", "FILE", "audit verify: holds audit.key", INTO(key_file),
+     .commands = {"audit verify"}},
+    {"--anchor", "LIST", "audit verify: what INFO, or an earlier run, has said of the last lines",
+     INTO(anchor), .commands = {"audit verify"}},
+    {"--help", NULL, "print this", INTO(help)},
+    {"--version", NULL, "print the version", INTO(version)},
+};
+#define FLAGS (sizeof flags / sizeof flags[0])
+
+static void usage_line(FILE *out, const char *text, const char *help)
+{
+    if (strlen(text) > 23) fprintf(out, "  %s\n  %-23s  %s\n", text, "", help);
+    else fprintf(out, "  %-23s  %s\n", text, help);
+}
+
+void ctl_usage(FILE *out)
+{
+    char text[64];
+
+    fputs("Usage: loomctl [OPTION...] COMMAND\n\nCommands:\n", out);
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        snprintf(text, sizeof text, "%s %s", c->name, c->operands);
+        usage_line(out, text, c->help);
+    }
+    fputs("\nOptions:\n", out);
+    for (size_t i = 0; i < FLAGS; i++) {
+        snprintf(text, sizeof text, "%s%s%s%s%s", flags[i].brief ? flags[i].brief : "",
+                 flags[i].brief ? ", " : "", flags[i].name, flags[i].value ? " " : "",
+                 flags[i].value ? flags[i].value : "");
+        usage_line(out, text, flags[i].help);
+    }
+    fputs("\nDIR is a node's persistence.dir; without it LOOMCACHE_PERSISTENCE_DIR, or ./data.\n"
+          "Exit code: 0 done, 1 the node cannot be reached or refused, or files are damaged, 2\n"
+          "wrong usage.\n",
+          out);
+}
+
+static const struct flag *find_flag(const char *arg, const char **ret_value)
+{
+    for (size_t i = 0; i < FLAGS; i++) {
+        size_t n = strlen(flags[i].name);
+        if (flags[i].brief != NULL && strcmp(arg, flags[i].brief) == 0) return &flags[i];
+        if (strncmp(arg, flags[i].name, n) != 0 || (arg[n] != '\0' && arg[n] != '=')) continue;
+        if (arg[n] == '=') *ret_value = arg + n + 1;
+        return &flags[i];
+    }
+    return NULL;
+}
+
+static int usage(struct error *error, const char *what, const char *name)
+{
+    return error_set(error, LOOM_E_CONFIG, "%s%.60s; see loomctl --help", what, name);
+}
+
+static int take_number(const char *name, const char *value, uint64_t min, uint64_t max,
+                       uint64_t *ret, struct error *error)
+{
+    uint64_t n;
+
+    if (!bytes_to_u64(slice_of_text(value), &n) || n < min || n > max)
+        return error_set(error, LOOM_E_CONFIG,
+                         "%s: expected a whole number from %llu to %llu, not %.40s", name,
+                         (unsigned long long)min, (unsigned long long)max, value);
+    *ret = n;
+    return 0;
+}
+
+/* The copy is what is used; the original is overwritten, since every user can list processes. */
+static int take_password(struct ctl_args *args, char *value, struct error *error)
+{
+    static char copy[PASSWORD_MAX + 1];
+    size_t n = strlen(value);
+
+    if (n > PASSWORD_MAX) return usage(error, "the password is too long", "");
+    memcpy(copy, value, n + 1);
+    memset(value, '*', n);
+    args->password = copy;
+    return 0;
+}
+
+static int take_password_file(struct ctl_args *args, struct error *error)
+{
+    static char text[PASSWORD_MAX + 1];
+    const char *file = getenv("LOOMCTL_PASSWORD_FILE");
+
+    if (args->password != NULL || args->command->offline || file == NULL || *file == '\0') return 0;
+    args->password = text;
+    if (secret_read(file, text, sizeof text, error) == 0) return 0;
+    return error_wrap(error, "LOOMCTL_PASSWORD_FILE");
+}
+
+static int take_flag(struct ctl_args *args, const struct flag *flag, char *value,
+                     struct error *error)
+{
+    void *member = (char *)args + flag->offset;
+    uint64_t n = 0;
+
+    if (flag->means_tls) args->tls.on = true;
+    if (member == &args->password) return take_password(args, value, error);
+    if (flag->value == NULL) *(bool *)member = true;
+    else if (flag->max == 0) *(const char **)member = value;
+    else if (take_number(flag->name, value, flag->min, flag->max, &n, error) != 0)
+        return LOOM_E_CONFIG;
+    else le_put(member, n, flag->bytes);
+    return 0;
+}
+
+static bool is_for(const struct flag *flag, const char *command)
+{
+    for (size_t i = 0; i < sizeof flag->commands / sizeof *flag->commands; i++)
+        if (flag->commands[i] != NULL && strcmp(flag->commands[i], command) == 0) return true;
+    return flag->commands[0] == NULL;
+}
+
+/* A flag that the command would ignore is a mistake, perhaps a costly one. */
+static int check_flags(const struct ctl_args *args, const bool *given, struct error *error)
+{
+    for (size_t i = 0; i < FLAGS; i++)
+        if (given[i] && !is_for(&flags[i], args->command->name))
+            return error_set(error, LOOM_E_CONFIG, "%s is for loomctl %s, not for loomctl %s",
+                             flags[i].name, flags[i].commands[0], args->command->name);
+    return 0;
+}
+
+/* "config get" is one name in two words. */
+static size_t words_of_name(const char *name) { return strchr(name, ' ') != NULL ? 2 : 1; }
+
+static bool is_named(const char *name, const char *const *words, size_t n_words)
+{
+    char given[128];
+
+    if (n_words < words_of_name(name)) return false;
+    if (words_of_name(name) == 1) return strcmp(name, words[0]) == 0;
+    snprintf(given, sizeof given, "%.60s %.60s", words[0], words[1]);
+    return strcmp(name, given) == 0;
+}
+
+static int take_command(struct ctl_args *args, const char *const *words, size_t n_words,
+                        struct error *error)
+{
+    const struct ctl_command *c = ctl_commands;
+    size_t n_name;
+
+    if (n_words == 0) return usage(error, "which command?", "");
+    while (c->name != NULL && !is_named(c->name, words, n_words)) c++;
+    if (c->name == NULL) return usage(error, "there is no such command: ", words[0]);
+    n_name = words_of_name(c->name);
+    args->n_words = (int)(n_words - n_name);
+    if (args->n_words < c->n_min || args->n_words > c->n_max)
+        return error_set(error, LOOM_E_CONFIG, "expected loomctl %s %s", c->name, c->operands);
+    for (int i = 0; i < args->n_words; i++) args->words[i] = words[n_name + (size_t)i];
+    args->command = c;
+    return 0;
+}
+
+/* "-1" is a value, as in config set slowlog-log-slower-than -1. */
+static bool looks_like_option(const char *arg)
+{
+    return arg[0] == '-' && (arg[1] < '0' || arg[1] > '9');
+}
+
+int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *error)
+{
+    const char *words[CTL_WORDS_MAX + 2]; /* the name's two, and the operands */
+    struct ctl_args args = {.host = "127.0.0.1",
+                            .port = PORT_PRESET,
+                            .user = getenv("LOOMCTL_USER"),
+                            .password = getenv("LOOMCTL_PASSWORD"),
+                            .group = -1};
+    bool given[FLAGS] = {false};
+    size_t n_words = 0;
+    bool options = true;
+    int rc = 0;
+
+    link_tls_from_environment(&args.tls, "LOOMCTL");
+    for (int i = 1; i < argc && rc == 0; i++) {
+        const char *value = NULL;
+        const struct flag *flag;
+        if (options && strcmp(argv[i], "--") == 0) {
+            options = false;
+            continue;
+        }
+        if (!options || !looks_like_option(argv[i])) {
+            if (n_words == sizeof words / sizeof words[0])
+                return usage(error, "too many words: ", argv[i]);
+            words[n_words++] = argv[i];
+            continue;
+        }
+        flag = find_flag(argv[i], &value);
+        if (flag == NULL) return usage(error, "unknown option ", argv[i]);
+        if (flag->value == NULL && value != NULL)
+            return usage(error, flag->name, " takes no value");
+        if (flag->value != NULL && value == NULL && ++i < argc) value = argv[i];
+        if (flag->value != NULL && value == NULL) return usage(error, flag->name, " needs a value");
+        given[flag - flags] = true;
+        rc = take_flag(&args, flag, (char *)(uintptr_t)value, error);
+    }
+    if (rc != 0) return rc;
+    if (!args.help && !args.version) {
+        rc = take_command(&args, words, n_words, error);
+        if (rc == 0) rc = check_flags(&args, given, error);
+        if (rc == 0) rc = take_password_file(&args, error);
+        if (rc == 0 && args.source != NULL && args.command->offline)
+            rc = take_number("--from", args.source, 0, UINT64_MAX, &args.from, error);
+    }
+    if (rc == 0) *ret = args;
+    return rc;
+}

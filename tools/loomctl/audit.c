@@ -1,0 +1,87 @@
+/* audit.c - see commands.h. */
+#include "tools/loomctl/commands.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/secret.h"
+#include "plugins/audit/chain.h"
+#include "tools/loomctl/print.h"
+
+#define KEY_BYTES 516 /* audit.key, and a line's end */
+
+/* take_anchors - "changes:8:<seal>,clients:..." */
+static int take_anchors(const char *list, struct chain_reader *readers, struct error *error)
+{
+    do {
+        char name[16], digits[20], seal[CHAIN_SEAL_BYTES + 1];
+        int used = 0, chain = 0;
+        uint64_t seq = 0;
+
+        if (sscanf(list, "%15[a-z]:%19[0-9]:%64[0-9a-f]%n", name, digits, seal, &used) != 3)
+            chain = CHAINS;
+        while (chain < CHAINS && strcmp(name, chain_name(chain)) != 0) chain++;
+        list += used;
+        if (chain == CHAINS || strlen(seal) != CHAIN_SEAL_BYTES || readers[chain].anchor.seq != 0 ||
+            !bytes_to_u64(slice_of_text(digits), &seq) || seq == 0 ||
+            (*list != ',' && *list != '\0'))
+            return error_set(error, LOOM_E_CONFIG,
+                             "--anchor: expected CHAIN:SEQ:SEAL, for each chain at most once, "
+                             "separated by commas: as audit_anchor of INFO");
+        readers[chain].anchor.seq = seq;
+        memcpy(readers[chain].anchor.seal, seal, sizeof seal);
+    } while (*list++ == ',');
+    return 0;
+}
+
+static void print_chain(const struct chain_reader *reader, const char *fault, bool json)
+{
+    const char *name = chain_name(reader->chain);
+    char anchor[CHAIN_ANCHOR_BYTES];
+
+    chain_anchor(reader->chain, &reader->head, anchor);
+    if (json && fault != NULL) {
+        printf("{\"chain\":\"%s\",\"ok\":false", name);
+        print_json_text(",\"fault\":", slice_of_text(fault));
+        puts("}");
+    } else if (json) {
+        printf("{\"chain\":\"%s\",\"ok\":true,\"first\":%" PRIu64 ",\"last\":%" PRIu64
+               ",\"files\":%" PRIu64 ",\"torn_bytes\":%zu,\"anchor\":\"%s\"}\n",
+               name, reader->oldest, reader->head.seq, reader->n_files, reader->torn_bytes, anchor);
+    } else if (fault != NULL) {
+        printf("%s: FAULT: %s\n", name, fault);
+    } else {
+        printf("%s: sound, seq %" PRIu64 " to %" PRIu64 " in %" PRIu64 " file%s%s\n  anchor %s\n",
+               name, reader->oldest, reader->head.seq, reader->n_files,
+               reader->n_files == 1 ? "" : "s",
+               reader->torn_bytes != 0 ? ", then an unfinished line" : "", anchor);
+    }
+}
+
+int audit_run_verify(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct chain_reader readers[CHAINS];
+    char key[KEY_BYTES] = "";
+    int rc = 0, n_faults = 0;
+
+    (void)link;
+    for (int i = 0; i < CHAINS; i++)
+        readers[i] = (struct chain_reader){.chain = i, .key = key, .is_part = args->partial};
+    if (args->key_file != NULL) rc = secret_read(args->key_file, key, sizeof key, error);
+    if (rc == 0 && args->anchor != NULL) rc = take_anchors(args->anchor, readers, error);
+    for (int i = 0; rc == 0 && i < CHAINS; i++) {
+        struct error fault = {0};
+
+        n_faults += chain_verify(&readers[i], args->words[0], &fault) != 0;
+        print_chain(&readers[i], fault.code != 0 ? fault.text : NULL, args->json);
+    }
+    if (rc != 0) return rc;
+    if (n_faults > 0)
+        return error_set(error, LOOM_E_CORRUPT, "%d of %d chains cannot be trusted", n_faults,
+                         CHAINS);
+    if (!args->json && args->anchor == NULL)
+        puts(*key != '\0' ? "Without --anchor, lines cut off at the end are not found."
+                          : "Without --key-file and --anchor, a chain that was sealed anew or cut "
+                            "off at its end is not found.");
+    return 0;
+}

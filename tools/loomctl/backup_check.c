@@ -1,0 +1,74 @@
+/* backup_check.c - see backup_check.h. */
+#include "tools/loomctl/backup_check.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/loomctl/archive.h"
+#include "tools/loomctl/archive_disk.h"
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/meter.h"
+
+ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error)
+{
+    int rc = interrupt_check(error);
+
+    return rc != 0 ? rc : archive_fd_get(from, to, bytes, error);
+}
+
+static int check_archive(int fd, const char *name, struct error *error)
+{
+    struct archive_fd from = {.fd = fd, .name = name};
+    struct meter meter;
+    const struct archive_visitor visitor = {.progress = meter_progress, .arg = &meter};
+    struct archive_totals totals;
+    int rc;
+
+    if (lseek(fd, 0, SEEK_SET) != 0)
+        return error_set(error, LOOM_E_IO, "%s: cannot be read from its start: %s", name,
+                         strerror(errno));
+    meter_begin(&meter, "reading back");
+    rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, &totals, error);
+    meter_clear(&meter);
+    return rc == 0 ? 0 : error_wrap(error, "%s", name);
+}
+
+static void on_bad(void *bad, const char *sentence)
+{
+    error_set(bad, LOOM_E_CORRUPT, "%s", sentence);
+}
+
+static int check_snapshot(struct disk *disk, const char *name, struct snapshot_found *ret,
+                          struct error *error)
+{
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    struct error bad = {0}; /* why a manifest does not read well */
+    struct meter meter;
+    size_t n = 0;
+    int rc = snapshot_list(disk, name, found, &n, on_bad, &bad, error);
+
+    if (rc == 0 && n != 1)
+        rc = error_set(error, LOOM_E_CORRUPT,
+                       "%.160s holds %zu snapshots and not one: it is no "
+                       "backup made by loomctl%s%.200s",
+                       name, n, *bad.text ? ": " : "", bad.text);
+    meter_begin(&meter, "checking");
+    if (rc == 0) rc = snapshot_verify(disk, name, &found[0], meter_progress, &meter, error);
+    meter_clear(&meter);
+    if (rc == 0) rc = interrupt_check(error);
+    for (size_t i = rc == 0 ? 1 : 0; i < n; i++) snapshot_forget(&found[i]);
+    if (rc == 0) *ret = found[0];
+    return rc;
+}
+
+int backup_check(int fd, const char *name, struct snapshot_found *ret, struct error *error)
+{
+    struct archive_disk *archive = NULL;
+    int rc = check_archive(fd, name, error);
+
+    if (rc == 0) rc = archive_disk_open(fd, name, &archive, error);
+    if (rc == 0) rc = check_snapshot(archive_disk_of(archive), name, ret, error);
+    archive_disk_close(archive);
+    return rc;
+}

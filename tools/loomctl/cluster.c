@@ -1,0 +1,408 @@
+/* cluster.c - made from LOOM.CLUSTER of whichever node is asked. */
+#include "tools/loomctl/commands.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/loomctl/grid.h"
+#include "tools/loomctl/link.h"
+#include "tools/loomctl/print.h"
+
+#define NAME_CELL 24
+#define GROUPS_IN_LINE 64
+
+/* ---- replies ------------------------------------------------------------------------------- */
+
+static long long number_of(const redisReply *map, const char *name)
+{
+    const redisReply *value = link_field(map, name, REDIS_REPLY_INTEGER);
+
+    return value != NULL ? value->integer : 0;
+}
+
+static const redisReply *list_of(const redisReply *map, const char *name)
+{
+    return link_field(map, name, REDIS_REPLY_ARRAY);
+}
+
+/* ask_cluster - a subcommand that answers with a list or a map. */
+static int ask_cluster(struct link *link, const char *subcommand, redisReply **ret,
+                       struct error *error)
+{
+    return link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.CLUSTER", subcommand), ret, error);
+}
+
+static bool names(const redisReply *list, struct slice name)
+{
+    for (size_t i = 0; list != NULL && i < list->elements; i++)
+        if (list->element[i]->type == REDIS_REPLY_STRING &&
+            slice_equal(bulk_of(list->element[i]), name))
+            return true;
+    return false;
+}
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+static int print_members(const redisReply *list, bool json, struct error *error)
+{
+    static const struct grid_column columns[] = {
+        {"name", GRID_TEXT, NULL},      {"host", GRID_TEXT, NULL},    {"port", GRID_NUMBER, NULL},
+        {"state", GRID_TEXT, NULL},     {"leads", GRID_NUMBER, NULL}, {"groups", GRID_NUMBER, NULL},
+        {"behind", GRID_NUMBER, "lag"}, {"phi", GRID_TEXT, NULL},     {"breaker", GRID_TEXT, NULL}};
+    struct grid grid = GRID_OF(columns);
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && list != NULL && i < list->elements; i++)
+        rc = grid_add_map(&grid, list->element[i], error);
+    return grid_end(&grid, rc, json);
+}
+
+int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *list = NULL;
+    int rc = ask_cluster(link, "MEMBERS", &list, error);
+
+    if (rc == 0) rc = print_members(list, args->json, error);
+    freeReplyObject(list);
+    return rc;
+}
+
+/* ---- status: a diagram of nodes and groups -------------------------------------------------- */
+
+#define NOT_WORKING "stands"
+
+/* mark - what a node is in a group. */
+static char mark(const redisReply *group, const redisReply *member)
+{
+    struct slice name = link_text(member, "name");
+
+    if (name.bytes > 0 && slice_equal(link_text(group, "leader"), name))
+        return slice_is(link_text(member, "state"), "unreachable") ? 'x' : '#';
+    if (names(list_of(group, "voters"), name)) return 'o';
+    return names(list_of(group, "learners"), name) ? '+' : '.';
+}
+
+/* works - it has a leader, and a majority, that can be reached. */
+static bool works(const redisReply *group, const redisReply *members)
+{
+    const redisReply *voters = list_of(group, "voters");
+    size_t n_there = 0;
+    bool led = false;
+
+    for (size_t i = 0; i < members->elements; i++) {
+        const redisReply *member = members->element[i];
+
+        if (slice_is(link_text(member, "state"), "unreachable")) continue;
+        led |= mark(group, member) == '#';
+        n_there += names(voters, link_text(member, "name"));
+    }
+    return led && (voters == NULL || voters->elements == 0 || n_there > voters->elements / 2);
+}
+
+/* print_marks - of one node, or of the groups themselves (member NULL); eight stand together. */
+static void print_marks(const redisReply *groups, size_t from, size_t n, const redisReply *members,
+                        const redisReply *member)
+{
+    for (size_t i = 0; i < n; i++) {
+        const redisReply *group = groups->element[from + i];
+
+        if (i % 8 == 0) fputs("  ", stdout);
+        if (member != NULL) putchar(mark(group, member));
+        else putchar(works(group, members) ? ' ' : '!');
+    }
+    putchar('\n');
+}
+
+static int widest(const redisReply *members)
+{
+    size_t most = sizeof NOT_WORKING - 1;
+
+    for (size_t i = 0; i < members->elements; i++) {
+        size_t n = link_text(members->element[i], "name").bytes;
+
+        if (n > most) most = n;
+    }
+    return (int)(most < NAME_CELL ? most : NAME_CELL - 1);
+}
+
+/* print_block - so many groups as fit beside each other.  Returns how many do not work. */
+static size_t print_block(const redisReply *groups, size_t from, size_t n,
+                          const redisReply *members)
+{
+    size_t n_bad = 0;
+    int width = widest(members);
+
+    printf("%-*s", width, "GROUPS");
+    for (size_t i = 0; i < n; i += 8) printf(i + 8 < n ? "  %-8zu" : "  %zu\n", from + i);
+    for (size_t i = 0; i < members->elements; i++) {
+        printf("%-*s", width, PLAIN(NAME_CELL, link_text(members->element[i], "name")));
+        print_marks(groups, from, n, members, members->element[i]);
+    }
+    for (size_t i = 0; i < n; i++) n_bad += !works(groups->element[from + i], members);
+    if (n_bad == 0) return 0;
+    printf("%-*s", width, NOT_WORKING);
+    print_marks(groups, from, n, members, NULL);
+    return n_bad;
+}
+
+static void print_groups(const redisReply *groups, const redisReply *members)
+{
+    size_t n_bad = 0;
+
+    for (size_t from = 0; from < groups->elements; from += GROUPS_IN_LINE) {
+        size_t left = groups->elements - from;
+
+        n_bad += print_block(groups, from, left < GROUPS_IN_LINE ? left : GROUPS_IN_LINE, members);
+    }
+    puts("\n# leads, o follows, + learns, . has nothing of it, x led it and cannot be reached");
+    if (n_bad > 0)
+        puts("! no leader, or no majority, can be reached: keys of theirs cannot be used");
+}
+
+/* registry_of - the group that keeps it.  NULL: an older node does not say. */
+static const redisReply *registry_of(const redisReply *status)
+{
+    const redisReply *list = list_of(status, "registry");
+
+    return list != NULL && list->elements > 0 ? list->element[0] : NULL;
+}
+
+static void print_registry(const redisReply *group)
+{
+    const redisReply *voters = list_of(group, "voters");
+    const char *leader = PLAIN(NAME_CELL, link_text(group, "leader"));
+
+    if (group == NULL) return;
+    printf("registry     led by %s; voters:", *leader != '\0' ? leader : "nobody");
+    for (size_t i = 0; voters != NULL && i < voters->elements; i++)
+        if (voters->element[i]->type == REDIS_REPLY_STRING)
+            printf(" %s", PLAIN(NAME_CELL, bulk_of(voters->element[i])));
+    putchar('\n');
+}
+
+/* print_plans - what leaders do next, or why they wait; groups with the same plan share a line. */
+static void print_plans(const redisReply *groups, const redisReply *registry)
+{
+    const char *title = "\nPLAN\n", *of_registry = PLAIN(256, link_text(registry, "plan"));
+
+    for (size_t i = 0; i < groups->elements; i++) {
+        struct slice plan = link_text(groups->element[i], "plan");
+        size_t k = 0;
+
+        while (!slice_equal(link_text(groups->element[k], "plan"), plan)) k++;
+        if (plan.bytes == 0 || k < i) continue;
+        printf("%sgroup %zu", title, i);
+        while (++k < groups->elements)
+            if (slice_equal(link_text(groups->element[k], "plan"), plan)) printf(",%zu", k);
+        printf(" %s\n", PLAIN(256, plan));
+        title = "";
+    }
+    if (*of_registry != '\0') printf("%sthe registry %s\n", title, of_registry);
+}
+
+static void print_summary(const redisReply *status)
+{
+    bool formed = number_of(status, "formed") != 0, quorum = number_of(status, "quorum") != 0;
+    const char *id = PLAIN(256, link_text(status, "cluster"));
+
+    printf("cluster      %s\n", *id != '\0' ? id : "-");
+    if (formed && quorum) puts("state        every group has a leader");
+    else
+        printf("state        %s: %s\n", formed ? "not every group has a leader" : "not formed",
+               PLAIN(256, link_text(status, "why")));
+    print_registry(registry_of(status));
+    printf("commands     %lld forwarded, %lld uncertain\n", number_of(status, "forwards"),
+           number_of(status, "uncertain"));
+    printf("reads        %lld confirmed by a majority, %lld by a lease\n",
+           number_of(status, "reads_index"), number_of(status, "reads_lease"));
+    printf("elections    %lld begun by this node\n", number_of(status, "elections"));
+    printf("snapshots    %lld sent to others\n\n", number_of(status, "transfers"));
+}
+
+/* The node's lines, without a terminal's control characters. */
+static void print_lines(struct slice text)
+{
+    for (size_t i = 0; i < text.bytes; i++) {
+        unsigned char c = (unsigned char)text.at[i];
+
+        putchar(c == '\n' || (c >= ' ' && c != 0x7f) ? c : '?');
+    }
+    if (text.bytes > 0 && text.at[text.bytes - 1] != '\n') putchar('\n');
+}
+
+static int print_status(const struct link *link, const redisReply *status, struct error *error)
+{
+    const redisReply *members = list_of(status, "nodes"), *groups = list_of(status, "groups");
+    struct slice progress = link_text(status, "progress");
+    int rc;
+
+    if (members == NULL || groups == NULL)
+        return link_unexpected(link, "LOOM.CLUSTER STATUS", error);
+    print_summary(status);
+    rc = print_members(members, false, error);
+    if (rc != 0) return rc;
+    putchar('\n');
+    print_groups(groups, members);
+    if (progress.bytes > 0) {
+        puts("\nUNDER WAY");
+        print_lines(progress);
+    }
+    print_plans(groups, registry_of(status));
+    return 0;
+}
+
+/* ---- the same as JSON: one object ---------------------------------------------------------- */
+
+/* json_value - RESP2 has no maps: a list in a list is one, as is the whole. */
+static void json_value(const redisReply *value, bool is_map)
+{
+    if (value->type == REDIS_REPLY_INTEGER) {
+        printf("%lld", value->integer);
+    } else if (value->type == REDIS_REPLY_STRING) {
+        print_json_text("", bulk_of(value));
+    } else if (value->type == REDIS_REPLY_ARRAY) {
+        putchar(is_map ? '{' : '[');
+        for (size_t i = 0; i < value->elements - (is_map ? value->elements % 2 : 0); i++) {
+            if (i > 0) putchar(is_map && i % 2 == 1 ? ':' : ',');
+            json_value(value->element[i], !is_map);
+        }
+        putchar(is_map ? '}' : ']');
+    } else {
+        fputs("null", stdout);
+    }
+}
+
+int cluster_show_status(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *status = NULL;
+    int rc = ask_cluster(link, "STATUS", &status, error);
+
+    if (rc == 0 && args->json) {
+        json_value(status, true);
+        putchar('\n');
+    } else if (rc == 0) {
+        rc = print_status(link, status, error);
+    }
+    freeReplyObject(status);
+    return rc;
+}
+
+/* ---- doctor -------------------------------------------------------------------------------- */
+
+static void print_finding(struct slice line, bool json)
+{
+    const char *blank = memchr(line.at, ' ', line.bytes);
+    size_t n = blank != NULL ? (size_t)(blank - line.at) : 0;
+    struct slice level = slice_of(line.at, n), text = line;
+
+    if (blank != NULL) text = slice_of(blank + 1, line.bytes - n - 1);
+    if (json) {
+        print_json_text("{\"level\":", level);
+        print_json_text(",\"text\":", text);
+        puts("}");
+        return;
+    }
+    printf("%-5.*s %s\n", (int)level.bytes, level.at, PLAIN(600, text));
+}
+
+static int show_findings(struct link *link, const char *subcommand, const struct ctl_args *args,
+                         struct error *error)
+{
+    redisReply *list = NULL;
+    size_t n_bad = 0;
+    int rc = ask_cluster(link, subcommand, &list, error);
+
+    for (size_t i = 0; rc == 0 && i < list->elements; i++) {
+        const redisReply *line = list->element[i];
+
+        if (line->type != REDIS_REPLY_STRING) continue;
+        n_bad += strncmp(line->str, "bad ", 4) == 0;
+        print_finding(slice_of(line->str, line->len), args->json);
+    }
+    freeReplyObject(list);
+    if (rc == 0 && n_bad > 0)
+        rc = error_set(error, LOOM_E_STATE, "%zu of these need%s somebody", n_bad,
+                       n_bad == 1 ? "s" : "");
+    return rc;
+}
+
+int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    return show_findings(link, "DOCTOR", args, error);
+}
+
+int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    return show_findings(link, "CHECK", args, error);
+}
+
+/* ---- what operators ask for ---------------------------------------------------------------- */
+
+int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    bool off = args->n_words > 1;
+
+    if (off && strcmp(args->words[1], "off") != 0)
+        return error_set(error, LOOM_E_CONFIG, "expected loomctl cluster drain NAME [off]");
+    int rc =
+        link_tell(link, WORDS("LOOM.CLUSTER", "DRAIN", args->words[0], off ? "OFF" : "ON"), error);
+
+    if (rc != 0) return rc;
+    return print_done(args->json, off ? "OK"
+                                      : "OK; it leads nothing soon, until it is started again "
+                                        "or: loomctl cluster drain NAME off");
+}
+
+/* confirm - the operator has read the warning. */
+static int confirm(const struct link *link, const struct ctl_args *args, struct error *error)
+{
+    if (args->yes) return 0;
+    fprintf(
+        stderr,
+        "%s is to go on alone with what it has, where a majority is lost:\n"
+        "  - writes that only other nodes have are gone, answered ones too;\n"
+        "  - if the registry has lost its majority, too, this node is a new cluster, and every\n"
+        "    other member is given up for good: its folder must be wiped before it is started\n"
+        "    again, and then it joins as a new node;\n"
+        "  - if the others are alive and only cannot be reached from here, there are two\n"
+        "    clusters from then on, each with writes that the other lacks.\n",
+        link->where);
+    return print_question("to go on, type: alone\n", "alone\n", error);
+}
+
+int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *partial = args->partial ? "PARTIAL" : NULL;
+    int rc;
+
+    if (!args->unsafe)
+        return error_set(error, LOOM_E_CONFIG,
+                         "cluster recover gives up for good what only the lost nodes have, and "
+                         "those must never be started again; if so, add --unsafe");
+    rc = confirm(link, args, error);
+    if (rc == 0) rc = link_tell(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
+    if (rc != 0) return rc;
+    return print_done(args->json,
+                      "OK; the node ends now, and goes on alone when it is started again; "
+                      "wipe the lost nodes' folders, and they join it");
+}
+
+int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *list = NULL;
+    size_t n_joining = 0;
+    int rc = ask_cluster(link, "MEMBERS", &list, error);
+
+    for (size_t i = 0; rc == 0 && i < list->elements; i++)
+        n_joining += slice_is(link_text(list->element[i], "state"), "joining");
+    freeReplyObject(list);
+    if (rc != 0) return rc;
+    if (args->json) {
+        printf("{\"joining\":%zu}\n", n_joining);
+        return 0;
+    }
+    puts("A node joins by itself: start it with an empty folder, the same cluster.secret, and a\n"
+         "discovery that names a member.  It gets its groups from the others, then votes.");
+    printf("Joining now: %zu; loomctl cluster status shows them.\n", n_joining);
+    return 0;
+}

@@ -1,0 +1,85 @@
+/* copy.c - every key of one node or cluster to another, as a client would do it: SCAN, DUMP, PTTL,
+ * RESTORE.  So the two may differ in anything, above all in their number of groups.
+ *
+ * It is no snapshot: what is written to the source meanwhile may be missed.  Keys of the same name
+ * are replaced, so a copy that failed can be run again.
+ */
+#include "tools/loomctl/commands.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "tools/loomctl/feed.h"
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/walk.h"
+
+struct copy {
+    struct walk walk;
+    struct link to;
+    struct feed feed;
+    uint64_t bytes;
+};
+
+static int copy_key(void *arg, const struct walk_key *key)
+{
+    struct copy *c = arg;
+    char place[FEED_PLACE_BYTES];
+
+    snprintf(place, sizeof place, "database %u, key \"%s\"", key->db, PLAIN(80, key->name));
+    c->bytes += key->name.bytes + key->payload.bytes;
+    return feed_restore(&c->feed, &(struct feed_key){key->db, key->name, key->payload,
+                                                     key->expiry_ms, false, place});
+}
+
+static int copy_all(struct copy *c)
+{
+    struct error *error = c->walk.error;
+    redisReply *libraries = NULL;
+    int rc = link_prepare_bulk(c->walk.from, error);
+
+    if (rc == 0) rc = link_prepare_bulk(&c->to, error);
+    if (rc == 0) rc = walk_count(&c->walk);
+    if (rc != 0) return rc;
+    interrupt_watch();
+    c->feed = (struct feed){.link = &c->to, .error = error};
+    rc = walk_libraries(&c->walk, &libraries);
+    if (libraries != NULL)
+        rc = feed_libraries(&c->feed, bulk_of(libraries), "the libraries of functions");
+    freeReplyObject(libraries);
+    if (rc == 0) rc = walk_run(&c->walk, "copying");
+    if (rc == 0) rc = feed_flush(&c->feed);
+    feed_close(&c->feed);
+    if (rc == 0) return 0;
+    return error_wrap(error, "the copy ended after %" PRIu64 " of %" PRIu64 " keys", c->feed.n_done,
+                      c->walk.n_expected);
+}
+
+int copy_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *password = getenv("LOOMCTL_TARGET_PASSWORD");
+    struct copy c = {.walk = {.from = link, .visit = copy_key, .arg = &c, .error = error}};
+    uint64_t port;
+    int rc;
+
+    if (!bytes_to_u64(slice_of_text(args->words[1]), &port) || port == 0 || port > UINT16_MAX)
+        return error_set(error, LOOM_E_CONFIG, "expected a port from 1 to 65535, not %.40s",
+                         args->words[1]);
+    c.to.user = getenv("LOOMCTL_TARGET_USER");
+    if (c.to.user == NULL && password == NULL) c.to.user = args->user;
+    if (password == NULL) password = args->password;
+    c.to.tls = args->tls;
+    c.to.tls.sni = NULL;
+    link_tls_from_environment(&c.to.tls, "LOOMCTL_TARGET");
+    if (link_open(&c.to, args->words[0], (uint16_t)port, password, error) != 0)
+        return error->code = LOOM_E_IO; /* a refused password is no wrong usage */
+    rc = copy_all(&c);
+    link_close(&c.to);
+    if (rc != 0) return rc;
+    if (args->json)
+        printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n", c.feed.n_done, c.bytes);
+    else
+        printf("%" PRIu64 " keys, %s, copied to %s\n", c.feed.n_done, print_bytes(c.bytes).text,
+               c.to.where);
+    return 0;
+}

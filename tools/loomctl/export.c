@@ -1,0 +1,247 @@
+/* export.c - every key of a node or cluster into an RDB file that Redis and Valkey load.
+ *
+ * It is not one moment's copy (walk.h).  The file has the oldest version that holds its values; it
+ * is written as FILE.part, read back, synced and then named.  Memory: at most 64 bytes per key of
+ * a database, since SCAN may bring a key twice, and a file that has one twice is not loaded.
+ */
+#include "tools/loomctl/commands.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "core/base/disk.h"
+#include "core/base/hash.h"
+#include "core/base/index.h"
+#include "core/base/pack.h"
+#include "core/command/rdb.h"
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/part_file.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/rdb_file.h"
+#include "tools/loomctl/walk.h"
+
+#define WRITE_BYTES (1u << 20)
+#define CHECKSUM_BYTES 8
+
+struct written {            /* a key, by where it lies in the file */
+    struct index_node node; /* first */
+    struct written *older;
+    uint64_t offset;
+};
+
+struct export
+{
+    struct part_file file;
+    struct error *error;
+    struct text pending, scratch; /* what belongs at offset; a key that is read back */
+    uint64_t offset, n_keys;
+    unsigned version, db;
+    struct index keys; /* of this database */
+    struct written *newest;
+};
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+static int write_at(struct export *e, struct slice bytes, uint64_t offset)
+{
+    int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.at, bytes.bytes);
+
+    if (rc == 0) return 0;
+    return error_set(e->error, LOOM_E_IO, "%s: cannot be written: %s", e->file.part, strerror(-rc));
+}
+
+static int write_pending(struct export *e)
+{
+    if (e->pending.failed) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
+    int rc = write_at(e, text_bytes(&e->pending), e->offset);
+
+    e->offset += e->pending.used;
+    e->pending.used = 0;
+    return rc;
+}
+
+static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
+{
+    char *at = text_extend(&e->pending, bytes);
+
+    if (at != NULL) le_put(at, value, bytes);
+}
+
+/* ---- keys that came before ------------------------------------------------------------------- */
+
+static void forget_written(struct export *e)
+{
+    for (struct written *key; (key = e->newest) != NULL; free(key)) {
+        e->newest = key->older;
+        index_remove(&e->keys, &key->node);
+    }
+}
+
+/* 1: the file has these bytes there; 0: others; negative: a failure. */
+static int lies_at(struct export *e, struct slice stored, uint64_t offset)
+{
+    int rc = write_pending(e);
+
+    e->scratch.used = 0;
+    char *at = text_extend(&e->scratch, stored.bytes);
+
+    if (rc != 0) return rc;
+    if (at == NULL) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
+    ssize_t n = pread(e->file.fd, at, stored.bytes, (off_t)offset);
+
+    if (n < 0)
+        return error_set(e->error, LOOM_E_IO, "%s: cannot be read: %s", e->file.part,
+                         strerror(errno));
+    return slice_equal(slice_of(at, (size_t)n), stored);
+}
+
+/* stored: a key as the file has it.  1: it is there; 0: it is e->newest now, without an offset. */
+static int note_written(struct export *e, struct slice stored)
+{
+    uint64_t hash = hash_key(stored.at, stored.bytes, 0, 0);
+    struct written *key;
+    int rc;
+
+    for (struct index_node *at = index_chain(&e->keys, hash); at != NULL; at = at->next)
+        if (at->hash == hash && (rc = lies_at(e, stored, ((struct written *)at)->offset)) != 0)
+            return rc;
+    if ((key = malloc(sizeof *key)) != NULL)
+        *key = (struct written){.node.hash = hash, .older = e->newest};
+    if (key == NULL || index_add(&e->keys, &key->node) != 0) {
+        free(key);
+        return error_set(e->error, LOOM_E_NOMEM, "out of memory");
+    }
+    e->newest = key;
+    return 0;
+}
+
+/* ---- the file -------------------------------------------------------------------------------- */
+
+static void begin_database(struct export *e, unsigned db)
+{
+    put_little_endian(e, RDB_OPCODE_SELECT, 1);
+    put_little_endian(e, db, 1);
+    e->db = db;
+    forget_written(e);
+}
+
+static int export_key(void *arg, const struct walk_key *key)
+{
+    static char dump[RDB_HEAD_MAX + UINT16_MAX + RDB_TAIL_BYTES];
+    struct export *e = arg;
+    struct slice payload = key->payload;
+
+    if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
+        !(rdb_verify(payload) || rdb_is_newer(payload)))
+        return error_set(e->error, LOOM_E_CORRUPT, "the node sent a damaged key or value");
+    /* A key is spelled as a string's value is. */
+    struct slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
+    unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
+
+    if (key->db != e->db) begin_database(e, key->db);
+    int rc = note_written(e, stored);
+
+    if (rc != 0) return rc < 0 ? rc : 0;
+    if (key->expiry_ms != 0) {
+        put_little_endian(e, RDB_OPCODE_EXPIRES_MS, 1);
+        put_little_endian(e, (uint64_t)key->expiry_ms, 8);
+    }
+    text_add_bytes(&e->pending, payload.at, 1);
+    e->newest->offset = e->offset + e->pending.used;
+    text_add_bytes(&e->pending, stored.at, stored.bytes);
+    text_add_bytes(&e->pending, payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
+    if (version > e->version) e->version = version;
+    e->n_keys++;
+    return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
+}
+
+/* A payload of FUNCTION DUMP is the file's records of libraries, and a tail. */
+static int export_libraries(struct export *e, struct walk *walk)
+{
+    redisReply *reply;
+    int rc = walk_libraries(walk, &reply);
+
+    if (reply == NULL) return rc;
+    text_add_bytes(&e->pending, reply->str, reply->len - RDB_TAIL_BYTES);
+    e->version = RDB_VERSION_LIBRARY;
+    freeReplyObject(reply);
+    return 0;
+}
+
+/* The checksum covers the head, which is known last; so it comes of reading the file back. */
+static int read_back(struct export *e, uint64_t *ret_crc)
+{
+    struct input input = {.fd = e->file.fd};
+    struct rdb_file file;
+    struct rdb_record record;
+    struct meter meter;
+    uint64_t n_keys = 0;
+    int rc = rdb_file_open(&file, &input, e->error);
+
+    meter_begin(&meter, "reading back");
+    while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
+        meter_show(&meter, record.offset, e->offset);
+        rc = interrupt_check(e->error);
+        n_keys += record.kind == RDB_RECORD_KEY;
+    }
+    meter_clear(&meter);
+    *ret_crc = file.crc;
+    rdb_file_close(&file);
+    if (rc == 0 && (n_keys != e->n_keys || input.offset != e->offset))
+        rc = error_set(e->error, LOOM_E_CORRUPT, "it does not hold what was written");
+    return rc == 0 ? 0 : error_wrap(e->error, "%s", e->file.part);
+}
+
+static int finish_file(struct export *e)
+{
+    char head[24];
+    uint64_t crc = 0;
+    int rc;
+
+    put_little_endian(e, RDB_OPCODE_END, 1);
+    put_little_endian(e, 0, CHECKSUM_BYTES);
+    snprintf(head, sizeof head, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
+             e->version);
+    rc = write_pending(e);
+    if (rc == 0) rc = write_at(e, slice_of(head, RDB_FILE_HEAD_BYTES), 0);
+    if (rc == 0) rc = read_back(e, &crc);
+    if (rc != 0) return rc;
+    e->offset -= CHECKSUM_BYTES;
+    put_little_endian(e, crc, CHECKSUM_BYTES);
+    return write_pending(e);
+}
+
+int export_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct export e = {.file = {.name = args->words[0], .fd = -1},
+                       .error = error,
+                       .offset = RDB_FILE_HEAD_BYTES,
+                       .version = RDB_VERSION_WRITTEN,
+                       .db = WALK_DATABASES};
+    struct walk walk = {
+        .from = link, .absolute = true, .visit = export_key, .arg = &e, .error = error};
+    int rc = link_prepare_bulk(link, error);
+
+    interrupt_watch();
+    if (rc == 0) rc = part_file_open(&e.file, error);
+    if (rc == 0) rc = walk_count(&walk);
+    if (rc == 0) rc = export_libraries(&e, &walk);
+    if (rc == 0) rc = walk_run(&walk, "exporting");
+    if (rc == 0) rc = finish_file(&e);
+    if (rc == 0) rc = part_file_commit(&e.file, error);
+    part_file_close(&e.file);
+    text_free(&e.pending);
+    text_free(&e.scratch);
+    forget_written(&e);
+    if (rc != 0) return rc;
+    if (args->json)
+        printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
+               e.version);
+    else
+        printf("%s: %" PRIu64
+               " keys, %s, RDB version %u; read key by key, so not one moment's copy\n",
+               e.file.name, e.n_keys, print_bytes(e.offset).text, e.version);
+    return 0;
+}

@@ -1,0 +1,219 @@
+/* feed.c - see feed.h. */
+#include "tools/loomctl/feed.h"
+
+#include <time.h>
+
+#include "core/base/clock.h"
+
+#define PATIENCE_NS 60000000000ull
+#define PAUSE_NS 100000000L
+#define DB_UNKNOWN UINT64_MAX
+
+struct change {
+    uint64_t db, n_replies;
+    size_t at, bytes; /* in the feed's wire */
+    bool restores, selects, expects_key;
+    bool after_select; /* one went before it, whose reply comes first */
+    bool done;
+    char place[FEED_PLACE_BYTES];
+};
+
+static struct change *changes_of(const struct feed *feed) { return (void *)feed->changes.at; }
+static size_t count_changes(const struct feed *feed)
+{
+    return feed->changes.used / sizeof(struct change);
+}
+
+void feed_leave_out(struct feed *feed, const char *place, const char *why)
+{
+    if (feed->meter != NULL) meter_clear(feed->meter);
+    fprintf(stderr, "left out: %s: %s\n", place, why);
+    feed->n_left_out++;
+}
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+/* An error in the reply of EXEC is one of a transaction that has been done. */
+static const redisReply *find_refusal(const redisReply *reply)
+{
+    for (size_t i = 0; i < reply->elements; i++)
+        if (reply->element[i]->type == REDIS_REPLY_ERROR) return reply->element[i];
+    return reply->type == REDIS_REPLY_ERROR ? reply : NULL;
+}
+
+static bool may_repeat(const struct change *change, const redisReply *reply)
+{
+    if (reply->type != REDIS_REPLY_ERROR) return false;
+    return slice_begins(bulk_of(reply), "TRYAGAIN") ||
+           slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
+           (change->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
+}
+
+/* The reply that counts: the first refusal, or else the last. */
+static int receive_outcome(struct feed *feed, const struct change *change, redisReply **ret)
+{
+    redisReply *reply = NULL;
+    int rc = change->after_select ? link_receive(feed->link, &reply, feed->error) : 0;
+
+    freeReplyObject(reply);
+    for (uint64_t i = 0; rc == 0 && i < change->n_replies; i++) {
+        rc = link_receive_any(feed->link, &reply, feed->error);
+        if (rc != 0) break;
+        bool settled = *ret != NULL && find_refusal(*ret) != NULL;
+
+        freeReplyObject(settled ? reply : *ret);
+        if (!settled) *ret = reply;
+    }
+    return rc;
+}
+
+/* 0 without change->done: it is to be repeated, and the feed's error says why. */
+static int judge_outcome(struct feed *feed, struct change *change, const redisReply *reply)
+{
+    const redisReply *refusal = find_refusal(reply);
+
+    if (refusal == NULL) {
+        if (change->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
+            feed_leave_out(feed, change->place, "the key has expired or been evicted here before");
+        feed->n_done++;
+    } else if (feed->partial && change->restores &&
+               slice_begins(bulk_of(refusal), "ERR Bad data format")) {
+        feed_leave_out(feed, change->place, "a value that the node cannot read");
+    } else {
+        int rc = link_refused(feed->link, refusal, feed->error);
+
+        return may_repeat(change, reply) ? 0 : rc;
+    }
+    change->done = true;
+    return 0;
+}
+
+/* ---- batches --------------------------------------------------------------------------------- */
+
+static int send_change(struct feed *feed, struct change *change)
+{
+    char digits[24];
+    const struct slice words[] = {slice_of_text("SELECT"),
+                                  slice_of(digits, bytes_from_u64(digits, change->db))};
+    int rc = 0;
+
+    change->after_select = change->db != feed->db;
+    if (change->after_select) rc = link_send(feed->link, 2, words, feed->error);
+    feed->db = change->selects ? DB_UNKNOWN : change->db;
+    if (rc != 0) return rc;
+    return link_send_raw(feed->link, slice_of(feed->wire.at + change->at, change->bytes),
+                         feed->error);
+}
+
+/* All that is not done, once.  *ret_undone: the first that is to be repeated, or NULL. */
+static int try_batch(struct feed *feed, const struct change **ret_undone)
+{
+    struct change *first = changes_of(feed), *end = first + count_changes(feed);
+    int rc = 0;
+
+    *ret_undone = NULL;
+    for (struct change *c = first; rc == 0 && c < end; c++)
+        if (!c->done) rc = send_change(feed, c);
+    for (struct change *c = first; rc == 0 && c < end; c++) {
+        redisReply *reply = NULL;
+
+        if (c->done) continue;
+        rc = receive_outcome(feed, c, &reply);
+        if (rc == 0 && reply != NULL) rc = judge_outcome(feed, c, reply);
+        freeReplyObject(reply);
+        if (rc != 0) return error_wrap(feed->error, "%s", c->place);
+        if (!c->done && *ret_undone == NULL) *ret_undone = c;
+        if (c->done && !c->restores && *ret_undone != NULL)
+            return error_wrap(feed->error,
+                              "%s cannot be repeated, as later commands have been done",
+                              (*ret_undone)->place);
+    }
+    return rc;
+}
+
+int feed_flush(struct feed *feed)
+{
+    uint64_t began_ns = clock_monotonic_ns();
+    const struct change *undone;
+    int rc;
+
+    if (feed->changes.used == 0) return feed->rc;
+    while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
+        if (clock_monotonic_ns() - began_ns > PATIENCE_NS) {
+            rc = error_wrap(feed->error, "%s, tried for a minute", undone->place);
+            break;
+        }
+        nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
+    }
+    feed->changes.used = feed->wire.used = 0;
+    return feed->rc = rc;
+}
+
+/* Its bytes are the end of the feed's wire, from change.at on. */
+static int add_change(struct feed *feed, struct change *change, const char *place)
+{
+    change->bytes = feed->wire.used - change->at;
+    snprintf(change->place, sizeof change->place, "%s", place);
+    if (!feed->wire.failed) text_add_bytes(&feed->changes, change, sizeof *change);
+    if (feed->wire.failed || feed->changes.failed)
+        return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", place);
+    if (count_changes(feed) < FEED_BATCH_CHANGES && feed->wire.used < FEED_BATCH_BYTES) return 0;
+    return feed_flush(feed);
+}
+
+static void add_command(struct text *wire, size_t n_words, const struct slice *words)
+{
+    text_add(wire, "*%zu\r\n", n_words);
+    for (size_t i = 0; i < n_words; i++) {
+        text_add(wire, "$%zu\r\n", words[i].bytes);
+        text_add_bytes(wire, words[i].at, words[i].bytes);
+        text_add_bytes(wire, "\r\n", 2);
+    }
+}
+
+int feed_restore(struct feed *feed, const struct feed_key *key)
+{
+    struct change change = {.db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
+    char digits[24];
+    const struct slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
+    const struct slice words[] = {
+        slice_of_text("RESTORE"), key->name, expiry, key->payload, slice_of_text("REPLACE"),
+        slice_of_text("ABSTTL")};
+
+    add_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
+    return add_change(feed, &change, key->place);
+}
+
+int feed_send(struct feed *feed, const struct feed_commands *commands)
+{
+    struct change change = {.db = commands->db,
+                            .n_replies = commands->count,
+                            .at = feed->wire.used,
+                            .selects = commands->selects,
+                            .expects_key = commands->expects_key};
+
+    text_add_bytes(&feed->wire, commands->wire.at, commands->wire.bytes);
+    return add_change(feed, &change, commands->place);
+}
+
+int feed_libraries(struct feed *feed, struct slice payload, const char *place)
+{
+    const struct slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
+                                  slice_of_text("REPLACE")};
+    int rc = feed_flush(feed);
+    const uint64_t n_keys = feed->n_done;
+    struct change change = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
+
+    if (rc != 0) return rc;
+    add_command(&feed->wire, 4, words);
+    rc = add_change(feed, &change, place);
+    if (rc == 0) rc = feed_flush(feed);
+    feed->n_done = n_keys;
+    return rc;
+}
+
+void feed_close(struct feed *feed)
+{
+    text_free(&feed->changes);
+    text_free(&feed->wire);
+}

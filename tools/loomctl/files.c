@@ -1,0 +1,312 @@
+/* files.c - `loomctl wal verify`, and what the commands about a folder share. */
+#include "tools/loomctl/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/base/bytes.h"
+#include "core/base/mem.h"
+#include "plugins/wal/journal/recover.h"
+#include "plugins/wal/journal/segment.h"
+#include "plugins/wal/journal/snapshot.h"
+#include "tools/loomctl/backup_check.h"
+#include "tools/loomctl/meter.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/scan.h"
+
+/* ---- what they share ------------------------------------------------------------------------- */
+
+const char *files_dir(const struct ctl_args *args)
+{
+    const char *dir = args->n_words > 0 ? args->words[0] : getenv("LOOMCACHE_PERSISTENCE_DIR");
+
+    return dir != NULL && *dir != '\0' ? dir : "./data";
+}
+
+/* Digits of a segment's number, as in its file's name: hexadecimal. */
+static bool take_segment(const char *text, size_t bytes, uint64_t *ret)
+{
+    if (bytes > 4 && memcmp(text + bytes - 4, ".dat", 4) == 0) bytes -= 4;
+    if (bytes == 0 || bytes > 16 || strspn(text, "0123456789abcdef") != bytes) return false;
+    *ret = strtoull(text, NULL, 16);
+    return true;
+}
+
+int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, struct error *error)
+{
+    const char *colon = strchr(text, ':');
+    uint64_t segment, offset;
+
+    if (colon == NULL || !take_segment(text, (size_t)(colon - text), &segment) ||
+        !bytes_to_u64(slice_of_text(colon + 1), &offset))
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected SEGMENT:OFFSET, such as "
+                         "0000000000000004.dat:8192 or 4:8192, not %.60s",
+                         text);
+    *ret_segment = segment;
+    *ret_offset = offset;
+    return 0;
+}
+
+int files_lock(const char *dir, struct error *error)
+{
+    int pid = 0, fd;
+
+    if (access(dir, F_OK) != 0)
+        return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", dir);
+    fd = disk_lock(dir, &pid);
+    if (fd == -EWOULDBLOCK)
+        return error_set(error, LOOM_E_BUSY, "%.300s is in use by process %d: stop that node first",
+                         dir, pid);
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "%.300s: cannot be locked: %s", dir, strerror(-fd));
+    return fd;
+}
+
+/* ---- verify ---------------------------------------------------------------------------------- */
+
+/* What is said last, and with what to do, is the gravest; of equals the first. */
+enum gravity { SOUND, COVERED /* a start steps over it */, SNAPSHOT_OR_FOLDER, LOG };
+
+struct verify {
+    struct meter meter; /* first: for meter_progress() */
+    struct disk *disk;
+    const char *dir;
+    bool json;
+    enum gravity gravity;
+    struct error gravest;
+    uint32_t n_lines;
+    uint64_t snapshot_position; /* of the newest sound one */
+    uint64_t log_end;           /* 0: not known */
+    uint64_t *segments;         /* their numbers, rising */
+    size_t n_segments;
+    bool has_snapshot;
+};
+
+/* "file: text" */
+static void say(struct verify *verify, const char *line)
+{
+    const char *colon = strstr(line, ": ");
+
+    meter_clear(&verify->meter);
+    verify->n_lines++;
+    if (!verify->json) {
+        puts(line);
+        return;
+    }
+    print_json_text("{\"file\":", slice_of(line, colon != NULL ? (size_t)(colon - line) : 0));
+    print_json_text(",\"text\":", slice_of_text(colon != NULL ? colon + 2 : line));
+    puts("}");
+}
+
+static void damaged(struct verify *verify, enum gravity gravity, const struct error *error)
+{
+    if (gravity <= verify->gravity) return;
+    verify->gravest = *error;
+    verify->gravity = gravity;
+}
+
+/* report_fault - of a snapshot or the folder: a line now, and perhaps the last word. */
+static void report_fault(struct verify *verify, const struct error *why)
+{
+    say(verify, why->text);
+    damaged(verify, SNAPSHOT_OR_FOLDER, why);
+}
+
+static void on_line(void *arg, const char *line) { say(arg, line); }
+
+static void on_bad_manifest(void *arg, const char *sentence)
+{
+    struct error error = {0};
+
+    error_set(&error, LOOM_E_CORRUPT, "%s; a start takes an older snapshot", sentence);
+    say(arg, sentence);
+    damaged(arg, SNAPSHOT_OR_FOLDER, &error);
+}
+
+static int verify_snapshot(struct verify *verify, const struct snapshot_found *found,
+                           struct error *error)
+{
+    char line[640];
+    struct error why = {0};
+    int rc = snapshot_verify(verify->disk, verify->dir, found, meter_progress, verify, &why);
+
+    if (rc != 0 && rc != LOOM_E_CORRUPT && rc != LOOM_E_IO)
+        return error_set(error, rc, "%s", why.text);
+    if (rc != 0) {
+        error_wrap(&why, "%s", found->name);
+        report_fault(verify, &why);
+        return 0;
+    }
+    snprintf(line, sizeof line,
+             "%s: %" PRIu32 " groups, %" PRIu64 " items, %s, taken %s, "
+             "position %" PRIu64,
+             found->name, found->cut.n_groups, found->totals.n_records,
+             print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text,
+             found->cut.position);
+    if (!verify->has_snapshot) verify->snapshot_position = found->cut.position;
+    verify->has_snapshot = true;
+    say(verify, line);
+    return 0;
+}
+
+static int verify_snapshots(struct verify *verify, struct error *error)
+{
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    size_t n = 0;
+    int rc = snapshot_list(verify->disk, verify->dir, found, &n, on_bad_manifest, verify, error);
+
+    for (size_t i = 0; i < n; i++) {
+        if (rc == 0) rc = verify_snapshot(verify, &found[i], error);
+        snapshot_forget(&found[i]);
+    }
+    return rc;
+}
+
+static int verify_log(struct verify *verify, struct error *error)
+{
+    struct error why = {0};
+    int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
+                        meter_progress, verify, &verify->log_end, &why);
+
+    if (rc == LOOM_E_CORRUPT) {
+        damaged(verify, verify->log_end != 0 ? COVERED : LOG, &why);
+        return 0;
+    }
+    return rc == 0 ? 0 : error_set(error, rc, "%s", why.text);
+}
+
+/* Does the log begin where the newest snapshot ends, or before? */
+static void verify_begin(struct verify *verify)
+{
+    struct error why = {0};
+    uint64_t first = 0;
+
+    if (verify->n_segments == 0 ||
+        scan_position(verify->disk, verify->dir, verify->segments[0], &first, NULL) != 0 ||
+        first <= verify->snapshot_position)
+        return;
+    error_set(&why, LOOM_E_CORRUPT,
+              "%016" PRIx64 ".dat: the log begins at position %" PRIu64
+              ", but is needed from %" PRIu64 " on: an older segment or a snapshot is missing; "
+              "bring it back, or restore a backup",
+              verify->segments[0], first, verify->snapshot_position);
+    report_fault(verify, &why);
+}
+
+/* Does it reach that far? */
+static void verify_end(struct verify *verify)
+{
+    struct error why = {0};
+
+    if (verify->n_segments == 0 || verify->log_end == 0 ||
+        verify->log_end >= verify->snapshot_position)
+        return;
+    recover_short(verify->dir, verify->segments[verify->n_segments - 1], verify->log_end,
+                  verify->snapshot_position, &why);
+    report_fault(verify, &why);
+}
+
+/* Nothing can be started without the file that says whose log it is. */
+static void verify_owner(struct verify *verify)
+{
+    char path[SEGMENT_PATH_BYTES];
+    struct error why = {0};
+
+    if (verify->log_end == 0 ||
+        snprintf(path, sizeof path, "%s/node", verify->dir) >= (int)sizeof path ||
+        access(path, F_OK) == 0)
+        return;
+    error_set(&why, LOOM_E_CORRUPT,
+              "node: the file is missing, which says whose log this is: put back the one of a copy "
+              "of this folder, or restore a backup into an empty one");
+    report_fault(verify, &why);
+}
+
+/* Looking on while a node writes: what changes meanwhile is no damage. */
+static bool warn_if_used(const char *dir)
+{
+    char path[SEGMENT_PATH_BYTES];
+    int pid = 0, fd;
+
+    if (snprintf(path, sizeof path, "%s/lock", dir) >= (int)sizeof path || access(path, F_OK) != 0)
+        return false;
+    fd = disk_lock(dir, &pid);
+    if (fd >= 0) disk_unlock(fd);
+    if (fd == -EWOULDBLOCK)
+        fprintf(stderr,
+                "process %d uses this folder: what it changes meanwhile may look like "
+                "damage\n",
+                pid);
+    return fd == -EWOULDBLOCK;
+}
+
+static int verdict(struct verify *verify, struct error *error)
+{
+    if (verify->gravity != SOUND)
+        return error_set(error, LOOM_E_CORRUPT, "damaged: %s", verify->gravest.text);
+    if (verify->n_lines == 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "%.300s holds neither segments nor snapshots: is "
+                         "it the persistence.dir of a node?",
+                         verify->dir);
+    if (!verify->json) printf("%s: sound\n", verify->dir);
+    return 0;
+}
+
+/* A backup is verified as it is restored, but for the writing. */
+static int verify_backup(struct verify *verify, struct error *error)
+{
+    char line[640];
+    struct snapshot_found found;
+    int fd = open(verify->dir, O_RDONLY | O_CLOEXEC), rc;
+
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "%.300s: cannot be read: %s", verify->dir,
+                         strerror(errno));
+    rc = backup_check(fd, verify->dir, &found, error);
+    close(fd);
+    if (rc != 0) return rc;
+    snprintf(line, sizeof line,
+             "%.300s: a backup of %" PRIu64 " items in %" PRIu32 " groups, %s, "
+             "the node as of %s",
+             verify->dir, found.totals.n_records, found.cut.n_groups,
+             print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
+    snapshot_forget(&found);
+    say(verify, line);
+    return verdict(verify, error);
+}
+
+int files_verify(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct verify verify = {.disk = disk_real(), .dir = files_dir(args), .json = args->json};
+    struct stat about;
+    bool used;
+    int rc = 0;
+
+    (void)link;
+    if (stat(verify.dir, &about) != 0)
+        return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", verify.dir);
+    if (S_ISREG(about.st_mode)) return verify_backup(&verify, error);
+    used = warn_if_used(verify.dir);
+    meter_begin(&verify.meter, "verifying snapshots"); /* first: what they hold, the log need not */
+    rc = verify_snapshots(&verify, error);
+    meter_clear(&verify.meter);
+    if (rc == 0)
+        rc = segment_list(verify.disk, verify.dir, &verify.segments, &verify.n_segments, error);
+    if (rc == 0) verify_begin(&verify);
+    meter_begin(&verify.meter, "verifying the log");
+    if (rc == 0) rc = verify_log(&verify, error);
+    meter_clear(&verify.meter);
+    if (used) verify.log_end = 0; /* a start would find another one */
+    if (rc == 0) verify_end(&verify);
+    if (rc == 0) verify_owner(&verify);
+    mem_free(MEM_BUFFER, verify.segments);
+    return rc != 0 ? rc : verdict(&verify, error);
+}

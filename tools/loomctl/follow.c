@@ -1,0 +1,434 @@
+/* follow.c - a running Redis or Valkey, followed as its replica until control-C.
+ *
+ *   PSYNC ? -1  ->  +FULLRESYNC id offset, an RDB file ($length, or $EOF:mark ... mark), commands
+ *
+ * An offset is acknowledged when the target has done all before it, so WAIT at the source waits for
+ * the target.  Control-C ends it once the target has what the source had then.  A lost connection
+ * or a command that the target refuses ends it with a failure: it cannot be resumed.
+ */
+#include "tools/loomctl/commands.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "tools/loomctl/import.h"
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/walk.h"
+
+#define TICK_MS 100
+#define REPORT_NS 500000000ull
+#define SILENCE_NS 120000000000ull /* a source sends PING every 10 s, unless it is told otherwise */
+#define LINE_BYTES 256
+#define MARK_BYTES 40
+#define TRANSACTION_BYTES_MAX (1ull << 30)
+
+struct follow {
+    struct link source, aside; /* the replica's connection, and one for questions */
+    struct input input;
+    struct feed feed;
+    struct meter meter;
+    struct error *error;
+    bool streaming, ending, ended;
+    uint64_t reported_ns, n_keys, n_commands;
+    /* Offsets of replication: the input's less its own; behind the last whole command or
+     * transaction; done by the target; of the source, as last asked (frozen when ending). */
+    uint64_t shift, taken, applied, newest;
+    uint64_t db;
+    struct text command, transaction;
+    struct feed_commands queued; /* of the transaction; count 0: it has no change yet */
+    bool in_transaction;
+    char place[FEED_PLACE_BYTES];
+};
+
+static int not_replication(const struct follow *f, const char *expected)
+{
+    return error_set(f->error, LOOM_E_CORRUPT, "expected %s from the source", expected);
+}
+
+/* ---- talking back ---------------------------------------------------------------------------- */
+
+static int tell_source(struct follow *f, const char *line)
+{
+    size_t bytes = strlen(line);
+    ssize_t n;
+
+    do n = write(f->source.redis->fd, line, bytes);
+    while (n < 0 && errno == EINTR);
+    if (n == (ssize_t)bytes) return 0;
+    return error_set(f->error, LOOM_E_IO, "the source takes no more: %s", strerror(errno));
+}
+
+static int catch_up(struct follow *f)
+{
+    int rc = feed_flush(&f->feed);
+
+    if (rc == 0) f->applied = f->taken;
+    return rc;
+}
+
+static int acknowledge(struct follow *f)
+{
+    char digits[24], line[80];
+    int n, rc = catch_up(f);
+
+    n = snprintf(digits, sizeof digits, "%" PRIu64, f->applied);
+    snprintf(line, sizeof line, "*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n", n, digits);
+    return rc == 0 ? tell_source(f, line) : rc;
+}
+
+static int ask_newest(struct follow *f)
+{
+    return link_ask_info(&f->aside, "replication", "master_repl_offset", &f->newest, f->error);
+}
+
+static int report_lag(struct follow *f)
+{
+    char line[160];
+    int rc = acknowledge(f);
+
+    if (rc == 0 && !f->ending) rc = ask_newest(f);
+    if (rc != 0) return rc;
+    snprintf(line, sizeof line, "following: %" PRIu64 " commands, %s behind", f->n_commands,
+             print_bytes(f->newest > f->applied ? f->newest - f->applied : 0).text);
+    meter_say(&f->meter, line);
+    return 0;
+}
+
+/* What is due by the clock or by control-C. */
+static int tend(struct follow *f, uint64_t now_ns)
+{
+    int rc = 0;
+
+    if (interrupt_is_noted() && !f->ending) {
+        if (!f->streaming) return error_set(f->error, LOOM_E_CANCELLED, "interrupted");
+        f->ending = true;
+        rc = ask_newest(f);
+    }
+    if (rc == 0 && f->ending && f->taken >= f->newest) {
+        rc = catch_up(f);
+        f->ended = rc == 0;
+        return rc != 0 ? rc : LOOM_E_CANCELLED;
+    }
+    if (rc != 0 || now_ns - f->reported_ns < REPORT_NS) return rc;
+    f->reported_ns = now_ns;
+    return f->streaming ? report_lag(f) : tell_source(f, "\n"); /* an empty line: still here */
+}
+
+/* The input's wait: a batch goes out as soon as the source has no more to say. */
+static int await_source(void *arg, struct error *error)
+{
+    struct follow *f = arg;
+    struct pollfd readable = {.fd = f->input.fd, .events = POLLIN};
+    uint64_t began_ns = clock_monotonic_ns();
+
+    for (int wait_ms = 0;; wait_ms = TICK_MS) {
+        uint64_t now_ns = clock_monotonic_ns();
+        int rc = tend(f, now_ns);
+
+        if (rc != 0) return rc;
+        if (poll(&readable, 1, wait_ms) > 0) return 0;
+        if (now_ns - began_ns > SILENCE_NS)
+            return error_set(error, LOOM_E_TIMEOUT, "the source has been silent for two minutes");
+        if (f->streaming && (rc = catch_up(f)) != 0) return rc;
+    }
+}
+
+/* ---- the first copy -------------------------------------------------------------------------- */
+
+/* One line onto the end of command; *ret is without its end, and good until command grows. */
+static int read_line(struct follow *f, struct slice *ret)
+{
+    struct text *to = &f->command;
+    size_t first = to->used;
+
+    do {
+        int rc = input_take(&f->input, 1, to, f->error);
+
+        if (rc != 0) return rc;
+        if (to->used - first >= LINE_BYTES) return not_replication(f, "a shorter line");
+    } while (to->at[to->used - 1] != '\n');
+    *ret = slice_of(to->at + first, to->used - first - 1);
+    if (ret->bytes > 0 && ret->at[ret->bytes - 1] == '\r') ret->bytes--;
+    return 0;
+}
+
+/* The source sends empty lines while it prepares its file. */
+static int read_sentence(struct follow *f, char ret[LINE_BYTES])
+{
+    struct slice line = {0};
+
+    while (line.bytes == 0) {
+        f->command.used = 0;
+        int rc = read_line(f, &line);
+
+        if (rc != 0) return rc;
+    }
+    print_plain(ret, LINE_BYTES, line);
+    return 0;
+}
+
+static int ask_for_all(struct follow *f)
+{
+    /* Valkey sends hashes with expiring fields only to a replica of a version that has them. */
+    const char *const *offers[] = {WORDS("REPLCONF", "capa", "eof"),
+                                   WORDS("REPLCONF", "version", "9.0.0")};
+    char line[LINE_BYTES];
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < sizeof offers / sizeof *offers; i++) {
+        rc = link_tell(&f->source, offers[i], f->error);
+        if (rc == LOOM_E_INVALID) rc = 0; /* it does without */
+    }
+    if (rc == 0) rc = tell_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
+    if (rc == 0) rc = read_sentence(f, line);
+    if (rc != 0) return rc;
+    if (strncmp(line, "+FULLRESYNC ", 12) != 0 ||
+        !bytes_to_u64(slice_of_text(strrchr(line, ' ') + 1), &f->taken))
+        return error_set(f->error, LOOM_E_INVALID, "the source takes no replica; it says: %s",
+                         line);
+    return 0;
+}
+
+static int load_all(struct follow *f)
+{
+    char line[LINE_BYTES];
+    uint64_t bytes = 0;
+    int rc = read_sentence(f, line);
+
+    if (rc != 0) return rc;
+    bool marked = strncmp(line, "$EOF:", 5) == 0 && strlen(line + 5) == MARK_BYTES;
+    uint64_t began = f->input.offset;
+
+    if (!marked && (line[0] != '$' || !bytes_to_u64(slice_of_text(line + 1), &bytes)))
+        return not_replication(f, "an RDB file");
+    rc = import_keys(&f->input, bytes, &f->feed, &f->db);
+    f->command.used = 0;
+    if (rc == 0 && marked) rc = input_take(&f->input, MARK_BYTES, &f->command, f->error);
+    if (rc != 0) return rc;
+    if (marked ? memcmp(f->command.at, line + 5, MARK_BYTES) != 0
+               : f->input.offset - began != bytes)
+        return not_replication(f, "the end of its RDB file");
+    return 0;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static int read_count(struct follow *f, char kind, uint64_t *ret)
+{
+    struct slice line = {0};
+    int rc = read_line(f, &line);
+
+    if (rc != 0) return rc;
+    if (line.bytes < 2 || line.at[0] != kind ||
+        !bytes_to_u64(slice_of(line.at + 1, line.bytes - 1), ret) || *ret > TRANSACTION_BYTES_MAX)
+        return not_replication(f, "a command");
+    return 0;
+}
+
+/* Into command, as it came; ret: its name and first argument, which may be empty. */
+static int read_command(struct follow *f, struct slice ret[2])
+{
+    size_t at[2] = {0}, lengths[2] = {0};
+    uint64_t n_words = 0, bytes = 0;
+    int rc;
+
+    f->command.used = 0;
+    rc = read_count(f, '*', &n_words);
+    for (uint64_t i = 0; rc == 0 && i < n_words; i++) {
+        rc = read_count(f, '$', &bytes);
+        if (i < 2) {
+            at[i] = f->command.used;
+            lengths[i] = bytes;
+        }
+        if (rc == 0 && f->transaction.used + f->command.used + bytes > TRANSACTION_BYTES_MAX)
+            rc = not_replication(f, "at most 1 GiB in a command or transaction");
+        if (rc == 0) rc = input_take(&f->input, bytes + 2, &f->command, f->error);
+    }
+    if (rc != 0) return rc;
+    for (size_t i = 0; i < 2; i++) ret[i] = slice_of(f->command.at + at[i], lengths[i]);
+    return n_words > 0 ? 0 : not_replication(f, "a command");
+}
+
+static void note_place(struct follow *f, const struct slice words[2])
+{
+    snprintf(f->place, sizeof f->place, "%s%s \"%s\" in database %" PRIu64,
+             f->in_transaction ? "the transaction that begins with " : "", PLAIN(24, words[0]),
+             PLAIN(80, words[1]), f->db);
+}
+
+static void queue_command(struct follow *f, struct slice wire)
+{
+    text_add_bytes(&f->transaction, wire.at, wire.bytes);
+    f->queued.count++;
+}
+
+static int take_change(struct follow *f, const struct slice words[2])
+{
+    struct slice wire = text_bytes(&f->command);
+
+    f->n_commands++;
+    if (f->queued.count == 0) note_place(f, words);
+    if (!f->in_transaction) {
+        /* The source passes these on only where it has the key. */
+        bool expects_key = slice_is(words[0], "pexpireat") || slice_is(words[0], "persist");
+
+        return feed_send(&f->feed,
+                         &(struct feed_commands){f->db, wire, 1, false, expects_key, f->place});
+    }
+    if (f->queued.count == 0) { /* only now: a SELECT right behind MULTI goes before it */
+        f->queued.db = f->db;
+        queue_command(f, slice_of_text("*1\r\n$5\r\nMULTI\r\n"));
+    }
+    queue_command(f, wire);
+    return 0;
+}
+
+static int take_exec(struct follow *f)
+{
+    int rc = 0;
+
+    if (f->queued.count > 0) {
+        queue_command(f, text_bytes(&f->command));
+        if (f->transaction.failed) return error_set(f->error, LOOM_E_NOMEM, "out of memory");
+        f->queued.wire = text_bytes(&f->transaction);
+        f->queued.place = f->place;
+        rc = feed_send(&f->feed, &f->queued);
+    }
+    f->queued = (struct feed_commands){0};
+    f->transaction.used = 0;
+    f->in_transaction = false;
+    return rc;
+}
+
+static int take_select(struct follow *f, struct slice number)
+{
+    if (!bytes_to_u64(number, &f->db)) return not_replication(f, "the number of a database");
+    if (f->queued.count > 0) {
+        queue_command(f, text_bytes(&f->command));
+        f->queued.selects = true;
+    }
+    return 0;
+}
+
+/* Messages are no data: their subscribers are the source's. */
+static bool is_change(struct slice name)
+{
+    return !slice_is(name, "ping") && !slice_is(name, "replconf") && !slice_is(name, "publish") &&
+           !slice_is(name, "spublish");
+}
+
+static int follow_command(struct follow *f)
+{
+    struct slice words[2] = {{0}};
+    int rc = read_command(f, words);
+
+    if (rc != 0) return rc;
+    if (slice_is(words[0], "multi")) f->in_transaction = true;
+    else if (slice_is(words[0], "exec")) rc = take_exec(f);
+    else if (slice_is(words[0], "select")) rc = take_select(f, words[1]);
+    else if (is_change(words[0])) rc = take_change(f, words);
+    if (rc != 0 || f->in_transaction) return rc;
+    f->taken = f->input.offset + f->shift;
+    return slice_is(words[0], "replconf") && slice_is(words[1], "getack") ? acknowledge(f) : 0;
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static int follow_source(struct follow *f)
+{
+    int rc = ask_for_all(f);
+
+    if (rc == 0) rc = load_all(f);
+    f->n_keys = f->feed.n_done;
+    if (rc != 0)
+        return error_wrap(f->error, "the import from %s ended after %" PRIu64 " keys",
+                          f->source.where, f->n_keys);
+    fprintf(stderr, "%" PRIu64 " keys imported; following %s until control-C\n", f->n_keys,
+            f->source.where);
+    f->shift = f->taken - f->input.offset;
+    f->streaming = true;
+    f->reported_ns = 0; /* the source sends no command before the first acknowledgement */
+    meter_begin(&f->meter, "following");
+    while (rc == 0) rc = follow_command(f);
+    meter_clear(&f->meter);
+    if (f->ended) return 0;
+    if (f->input.ended && catch_up(f) == 0)
+        error_set(f->error, LOOM_E_IO, "it has closed the connection");
+    return error_wrap(
+        f->error, "%s is no longer followed, and the target lacks what came after offset %" PRIu64,
+        f->source.where, f->applied);
+}
+
+/* A key that the source does not have would stay, and its commands would go on from that value. */
+static int check_no_keys(struct link *link, struct error *error)
+{
+    struct walk walk = {.from = link, .error = error};
+    int rc = walk_count(&walk);
+
+    if (rc == 0 && walk.n_expected > 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "%s: it has %" PRIu64 " keys, and those that the source lacks would stay: "
+                         "FLUSHALL there, or say --yes",
+                         link->where, walk.n_expected);
+    return rc == 0 ? link_tell(link, WORDS("SELECT", "0"), error) : rc;
+}
+
+static int open_source(struct follow *f, const char *address)
+{
+    const char *colon = strrchr(address, ':'), *password = getenv("LOOMCTL_SOURCE_PASSWORD");
+    char host[256];
+    uint64_t port;
+
+    if (colon == NULL || colon == address || !bytes_to_u64(slice_of_text(colon + 1), &port) ||
+        port == 0 || port > UINT16_MAX)
+        return error_set(f->error, LOOM_E_CONFIG, "--from: expected HOST:PORT, not %.60s", address);
+    int brackets = address[0] == '[' && colon[-1] == ']';
+
+    f->source.user = f->aside.user = getenv("LOOMCTL_SOURCE_USER");
+    snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * brackets, address + brackets);
+    link_tls_from_environment(&f->source.tls, "LOOMCTL_SOURCE");
+    f->aside.tls = f->source.tls;
+    if (link_open(&f->source, host, (uint16_t)port, password, f->error) == 0 &&
+        link_open(&f->aside, host, (uint16_t)port, password, f->error) == 0 && ask_newest(f) == 0)
+        return 0;
+    if (strstr(f->error->text, "wants a password") != NULL)
+        error_set(f->error, LOOM_E_IO, "%s wants a password: set LOOMCTL_SOURCE_PASSWORD",
+                  f->source.where);
+    f->error->code = LOOM_E_IO; /* a refused password is no wrong usage */
+    return error_wrap(f->error, "the source");
+}
+
+int follow_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct follow f = {
+        .input = {.wait = await_source, .arg = &f},
+        .feed = {.link = link, .error = error, .meter = &f.meter, .partial = args->partial},
+        .error = error};
+    int rc = open_source(&f, args->source);
+
+    if (rc == 0) rc = link_prepare_bulk(link, error);
+    if (rc == 0 && !args->yes) rc = check_no_keys(link, error);
+    if (rc == 0) {
+        f.input.fd = f.source.redis->fd;
+        f.reported_ns = clock_monotonic_ns();
+        interrupt_watch();
+        rc = follow_source(&f);
+    }
+    link_close(&f.source);
+    link_close(&f.aside);
+    feed_close(&f.feed);
+    text_free(&f.command);
+    text_free(&f.transaction);
+    if (rc != 0) return rc;
+    printf(args->json ? "{\"keys\":%" PRIu64 ",\"commands\":%" PRIu64 ",\"left_out\":%" PRIu64
+                        ",\"offset\":%" PRIu64 "}\n"
+                      : "%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
+                        " left out; level with the source at offset %" PRIu64 "\n",
+           f.n_keys, f.n_commands, f.feed.n_left_out, f.applied);
+    return 0;
+}

@@ -1,0 +1,175 @@
+/* grid.c - widths are found by rendering every cell once before printing. */
+#include "tools/loomctl/grid.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "tools/loomctl/link.h"
+#include "tools/loomctl/print.h"
+
+#define CELL_BYTES 128 /* the longest a cell is shown; JSON has all of it */
+
+/* --- cells ------------------------------------------------------------------------------------ */
+
+static struct slice cell_text(const redisReply *reply)
+{
+    bool is_text =
+        reply != NULL && (reply->type == REDIS_REPLY_STRING || reply->type == REDIS_REPLY_STATUS);
+
+    return is_text ? slice_of(reply->str, (size_t)reply->len) : slice_of("", 0);
+}
+
+struct grid_cell grid_cell_of(const redisReply *reply)
+{
+    struct grid_cell cell = {.text = cell_text(reply)};
+
+    if (reply != NULL && reply->type == REDIS_REPLY_INTEGER) cell.number = reply->integer;
+    if (reply != NULL && reply->type == REDIS_REPLY_ARRAY) cell.list = reply;
+    return cell;
+}
+
+int grid_add(struct grid *grid, const struct grid_cell *row, struct error *error)
+{
+    LOOM_ASSERT(grid->n_columns <= GRID_COLUMNS_MAX);
+    text_add_bytes(&grid->cells, row, grid->n_columns * sizeof *row);
+    grid->n_rows++;
+    if (!grid->cells.failed) return 0;
+    return error_set(error, LOOM_E_NOMEM, "out of memory for a table of %zu rows", grid->n_rows);
+}
+
+static const struct grid_cell *cell_at(const struct grid *grid, size_t row, size_t column)
+{
+    return (const struct grid_cell *)(void *)grid->cells.at + row * grid->n_columns + column;
+}
+
+int grid_add_map(struct grid *grid, const redisReply *map, struct error *error)
+{
+    struct grid_cell row[GRID_COLUMNS_MAX];
+
+    for (size_t i = 0; i < grid->n_columns; i++) {
+        const struct grid_column *column = &grid->columns[i];
+
+        row[i] = grid_cell_of(link_field(map, column->field ? column->field : column->name, 0));
+    }
+    return grid_add(grid, row, error);
+}
+
+/* --- JSON ------------------------------------------------------------------------------------- */
+
+static void json_list(const redisReply *list, bool pairs)
+{
+    size_t n = list == NULL ? 0 : list->elements;
+
+    putchar(pairs ? '{' : '[');
+    for (size_t i = 0; i < n; i++) {
+        if (i > 0) putchar(pairs && i % 2 == 1 ? ':' : ',');
+        if (list->element[i]->type == REDIS_REPLY_INTEGER)
+            printf("%lld", list->element[i]->integer);
+        else print_json_text("", cell_text(list->element[i]));
+    }
+    putchar(pairs ? '}' : ']');
+}
+
+static void json_cell(const struct grid_cell *cell, enum grid_form form)
+{
+    switch (form) {
+    case GRID_TEXT: print_json_text("", cell->text); break;
+    case GRID_WORDS: json_list(cell->list, false); break;
+    case GRID_PAIRS: json_list(cell->list, true); break;
+    default: printf("%" PRId64, cell->number); break;
+    }
+}
+
+static void print_json(const struct grid *grid)
+{
+    for (size_t row = 0; row < grid->n_rows; row++) {
+        for (size_t i = 0; i < grid->n_columns; i++) {
+            printf("%s\"%s\":", i == 0 ? "{" : ",", grid->columns[i].name);
+            json_cell(cell_at(grid, row, i), grid->columns[i].form);
+        }
+        puts("}");
+    }
+}
+
+/* --- the table -------------------------------------------------------------------------------- */
+
+static const char *plain_list(char *at, const redisReply *list, bool pairs)
+{
+    size_t used = 0, n = list == NULL ? 0 : list->elements;
+
+    at[0] = '\0';
+    for (size_t i = 0; i < n && used + 8 < CELL_BYTES; i++) {
+        const redisReply *item = list->element[i];
+        if (i > 0)
+            used += (size_t)snprintf(at + used, CELL_BYTES - used, "%c",
+                                     pairs && i % 2 == 1 ? '=' : ' ');
+        if (item->type == REDIS_REPLY_INTEGER)
+            used += (size_t)snprintf(at + used, CELL_BYTES - used, "%lld", item->integer);
+        else used += strlen(print_plain(at + used, CELL_BYTES - used, cell_text(item)));
+        if (used >= CELL_BYTES) used = CELL_BYTES - 1;
+    }
+    return at;
+}
+
+/* plain_cell - into at, which it returns. */
+static const char *plain_cell(char *at, const struct grid_cell *cell, enum grid_form form)
+{
+    switch (form) {
+    case GRID_TEXT: return print_plain(at, CELL_BYTES, cell->text);
+    case GRID_WORDS: return plain_list(at, cell->list, false);
+    case GRID_PAIRS: return plain_list(at, cell->list, true);
+    case GRID_BYTES: return strcpy(at, print_bytes((uint64_t)cell->number).text);
+    case GRID_TIME: return strcpy(at, print_time((uint64_t)cell->number * 1000).text);
+    default: snprintf(at, CELL_BYTES, "%" PRId64, cell->number); return at;
+    }
+}
+
+static bool is_right(enum grid_form form) { return form == GRID_NUMBER || form == GRID_BYTES; }
+
+static void print_cell(const struct grid *grid, size_t column, const char *text, size_t width)
+{
+    bool last = column + 1 == grid->n_columns, right = is_right(grid->columns[column].form);
+
+    if (column > 0) fputs("  ", stdout);
+    printf("%*s", last && !right ? 0 : right ? (int)width : -(int)width, text);
+}
+
+static void print_table(const struct grid *grid)
+{
+    size_t widths[GRID_COLUMNS_MAX];
+    char text[CELL_BYTES];
+
+    for (size_t i = 0; i < grid->n_columns; i++) {
+        const struct grid_column *column = &grid->columns[i];
+        widths[i] = strlen(column->name);
+        for (size_t row = 0; row < grid->n_rows; row++) {
+            size_t n = strlen(plain_cell(text, cell_at(grid, row, i), column->form));
+            if (n > widths[i]) widths[i] = n;
+        }
+    }
+    for (size_t i = 0; i < grid->n_columns; i++) {
+        size_t n = 0;
+        for (const char *c = grid->columns[i].name; *c != '\0'; c++)
+            text[n++] = (char)toupper((unsigned char)*c);
+        text[n] = '\0';
+        print_cell(grid, i, text, widths[i]);
+    }
+    putchar('\n');
+    for (size_t row = 0; row < grid->n_rows; row++) {
+        for (size_t i = 0; i < grid->n_columns; i++)
+            print_cell(grid, i, plain_cell(text, cell_at(grid, row, i), grid->columns[i].form),
+                       widths[i]);
+        putchar('\n');
+    }
+}
+
+int grid_end(struct grid *grid, int rc, bool json)
+{
+    if (rc == 0 && json) print_json(grid);
+    else if (rc == 0) print_table(grid);
+    text_free(&grid->cells);
+    return rc;
+}

@@ -1,0 +1,121 @@
+/* import.c - see import.h. */
+#include "tools/loomctl/import.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/rdb_file.h"
+
+static int take_record(struct feed *feed, const struct rdb_record *record)
+{
+    char place[RDB_PLACE_BYTES];
+
+    rdb_record_place(record, place);
+    if (record->kind == RDB_RECORD_KEY)
+        return feed_restore(feed, &(struct feed_key){record->db, record->key, record->payload,
+                                                     record->expires_ms, true, place});
+    if (record->kind == RDB_RECORD_LIBRARY) return feed_libraries(feed, record->payload, place);
+    if (!feed->partial)
+        return error_set(feed->error, LOOM_E_UNSUPPORTED,
+                         "%s: LoomCache cannot hold %s; --partial leaves it out", place,
+                         record->what);
+    feed_leave_out(feed, place, record->what);
+    return 0;
+}
+
+int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, uint64_t *ret_stream_db)
+{
+    struct rdb_file file;
+    struct rdb_record record;
+    int rc = rdb_file_open(&file, input, feed->error);
+
+    meter_begin(feed->meter, "importing");
+    while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
+        rc = take_record(feed, &record);
+        if (rc == 0 && interrupt_is_noted())
+            rc = error_set(feed->error, LOOM_E_CANCELLED, "interrupted");
+        meter_show(feed->meter, record.offset, all_bytes);
+    }
+    if (rc == 0) rc = feed_flush(feed);
+    meter_clear(feed->meter);
+    *ret_stream_db = file.stream_db;
+    rdb_file_close(&file);
+    return rc;
+}
+
+/* ---- a file ---------------------------------------------------------------------------------- */
+
+/* Without partial all that is foreign is named here; with it, by import_keys(). */
+static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
+{
+    char place[RDB_PLACE_BYTES];
+    struct rdb_file file;
+    struct rdb_record record;
+    uint64_t n_foreign = 0;
+    int rc = rdb_file_open(&file, input, feed->error);
+
+    meter_begin(feed->meter, "checking");
+    while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
+        meter_show(feed->meter, record.offset, all_bytes);
+        if (record.kind != RDB_RECORD_FOREIGN || feed->partial) continue;
+        meter_clear(feed->meter);
+        fprintf(stderr, "cannot be held: %s: %s\n", rdb_record_place(&record, place), record.what);
+        n_foreign++;
+    }
+    meter_clear(feed->meter);
+    rdb_file_close(&file);
+    if (rc == 0 && input->offset < all_bytes)
+        return error_set(feed->error, LOOM_E_CORRUPT,
+                         "offset %" PRIu64 ": more follows its end; is it an append-only file?",
+                         input->offset);
+    if (rc != 0 || n_foreign == 0) return rc;
+    return error_set(feed->error, LOOM_E_UNSUPPORTED,
+                     "LoomCache cannot hold %" PRIu64 " of its records; --partial leaves them out",
+                     n_foreign);
+}
+
+static int import_file(int fd, const char *name, struct feed *feed)
+{
+    struct input input = {.fd = fd};
+    struct stat about;
+
+    if (fstat(fd, &about) != 0 || !S_ISREG(about.st_mode))
+        return error_set(feed->error, LOOM_E_IO, "%s: expected a file, which can be read twice",
+                         name);
+    if (check_rdb(&input, (uint64_t)about.st_size, feed) != 0)
+        return error_wrap(feed->error, "%s: nothing was imported", name);
+    if (lseek(fd, 0, SEEK_SET) != 0)
+        return error_set(feed->error, LOOM_E_IO, "%s: %s", name, strerror(errno));
+    input = (struct input){.fd = fd};
+    interrupt_watch();
+    if (import_keys(&input, (uint64_t)about.st_size, feed, &(uint64_t){0}) == 0) return 0;
+    return error_wrap(feed->error, "%s: the import ended after %" PRIu64 " keys", name,
+                      feed->n_done);
+}
+
+int import_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *name = args->words[0];
+    struct meter meter;
+    struct feed feed = {.link = link, .error = error, .meter = &meter, .partial = args->partial};
+    int fd, rc = link_prepare_bulk(link, error);
+
+    if (rc != 0) return rc;
+    fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "%s: cannot be opened: %s", name, strerror(errno));
+    rc = import_file(fd, name, &feed);
+    close(fd);
+    feed_close(&feed);
+    if (rc != 0) return rc;
+    if (args->json)
+        printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n", feed.n_done, feed.n_left_out);
+    else
+        printf("%" PRIu64 " keys imported into %s, %" PRIu64 " left out\n", feed.n_done,
+               link->where, feed.n_left_out);
+    return 0;
+}

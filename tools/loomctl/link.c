@@ -1,0 +1,338 @@
+/* link.c - hiredis, with every wait bounded and every failure a sentence. */
+#include "tools/loomctl/link.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/time.h>
+
+#include "core/tls/relay.h"
+
+static struct timeval timeval_of(int ms)
+{
+    return (struct timeval){.tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000};
+}
+
+/* Why hiredis gave up, with errno as it left it. */
+static int broken(const struct link *link, int code, struct error *error)
+{
+    const redisContext *redis = link->redis;
+
+    if (redis == NULL) return error_set(error, LOOM_E_NOMEM, "%s: out of memory", link->where);
+    if (tls_relay_failure(link->relay) != NULL)
+        return error_set(error, LOOM_E_IO, "%s: TLS: %s", link->where,
+                         tls_relay_failure(link->relay));
+    if (redis->err == REDIS_ERR_IO && code == ECONNREFUSED)
+        return error_set(error, LOOM_E_IO,
+                         "%s: connection refused: nobody listens there; is loomcache running, and "
+                         "are -h and -p its [server] bind and port?",
+                         link->where);
+    if (redis->err == REDIS_ERR_IO && (code == EAGAIN || code == ETIMEDOUT))
+        return error_set(error, LOOM_E_IO,
+                         "%s: no answer in time: is the address right, does a firewall drop "
+                         "packets, or is the node overloaded?",
+                         link->where);
+    if (redis->err == REDIS_ERR_EOF || (redis->err == REDIS_ERR_IO && code == ECONNRESET))
+        return error_set(error, LOOM_E_IO, "%s: the node closed the connection%s", link->where,
+                         link->tls.on ? "" : "; if it has TLS, say --tls or --cacert");
+    if (redis->err == REDIS_ERR_PROTOCOL)
+        return error_set(error, LOOM_E_IO,
+                         "%s: what answers does not speak the Redis protocol; is this the port for "
+                         "clients?",
+                         link->where);
+    return error_set(error, LOOM_E_IO, "%s: %s", link->where, redis->errstr);
+}
+
+static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
+
+/* is_not_now - such an error has nothing to do with the password, and does not repeat it. */
+static bool is_not_now(struct slice error)
+{
+    return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
+           slice_begins(error, "TRYAGAIN ");
+}
+
+static int authenticate(struct link *link, const char *password, struct error *error)
+{
+    const char *words[] = {"AUTH", has_user(link) ? link->user : password, password};
+    redisReply *reply =
+        redisCommandArgv(link->redis, 2 + has_user(link), (const char **)words, NULL);
+    int rc = 0;
+
+    if (reply == NULL) return broken(link, errno, error);
+    /* Not the node's own words: they may repeat a secret. */
+    if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
+        rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
+                       link->where);
+    else if (reply->type == REDIS_REPLY_ERROR && is_not_now(bulk_of(reply)))
+        rc = link_refused(link, reply, error);
+    else if (reply->type == REDIS_REPLY_ERROR)
+        rc = error_set(error, LOOM_E_CONFIG, "%s: the node refused the password", link->where);
+    freeReplyObject(reply);
+    return rc;
+}
+
+/* NULL: not set, or empty. */
+static const char *variable_of(const char *prefix, const char *name)
+{
+    char whole[64];
+
+    snprintf(whole, sizeof whole, "%s_%s", prefix, name);
+    const char *value = getenv(whole);
+
+    return value != NULL && *value != '\0' ? value : NULL;
+}
+
+void link_tls_from_environment(struct link_tls *tls, const char *prefix)
+{
+    const struct {
+        const char *name, **value;
+    } texts[] = {
+        {"CACERT", &tls->cacert}, {"CERT", &tls->cert}, {"KEY", &tls->key}, {"SNI", &tls->sni}};
+    const char *wanted = variable_of(prefix, "TLS");
+
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        const char *value = variable_of(prefix, texts[i].name);
+
+        if (value == NULL) continue;
+        *texts[i].value = value;
+        tls->on = true;
+    }
+    if (wanted == NULL) return;
+    struct slice word = slice_of_text(wanted);
+
+    tls->on = !slice_is(word, "no") && !slice_is(word, "off") && !slice_is(word, "false") &&
+              !slice_is(word, "0");
+}
+
+/* link_tls_begin - on a link that is connected and has said nothing: from here on its socket is a
+ * relay's (tls/relay.h).  LOOM_E_CONFIG: the files; LOOM_E_IO: the handshake. */
+static int link_tls_begin(struct link *link, const char *host, struct error *error)
+{
+    const struct link_tls *tls = &link->tls;
+    const struct tls_settings settings = {.cert_file = tls->cert,
+                                          .key_file = tls->key != NULL ? tls->key : tls->cert,
+                                          .ca_file = tls->cacert,
+                                          .system_ca = true};
+    struct tls_context *context = NULL;
+    int rc = tls_context_open(&settings, &context, error), fd = link->redis->fd;
+
+    if (rc != 0) return rc;
+    link->redis->fd = -1;
+    rc = tls_relay_open(context, fd, tls->sni != NULL ? tls->sni : host, LINK_REPLY_MS,
+                        &link->relay, &link->redis->fd, error);
+    tls_context_release(context);
+    return rc == 0 ? 0 : error_wrap(error, "%s", link->where);
+}
+
+int link_open(struct link *link, const char *host, uint16_t port, const char *password,
+              struct error *error)
+{
+    int rc = 0;
+
+    snprintf(link->where, sizeof link->where, "%.120s port %u", host, port);
+    errno = 0;
+    if (*host == '/') snprintf(link->where, sizeof link->where, "%.120s", host);
+    link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))
+                               : redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
+    if (link->redis == NULL || link->redis->err != 0) rc = broken(link, errno, error);
+    if (*host == '/') link->tls.on = false; /* a Unix socket has none */
+    if (rc == 0 && link->tls.on) rc = link_tls_begin(link, host, error);
+    if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
+        rc = broken(link, errno, error);
+    if (rc == 0 && (has_user(link) || (password != NULL && *password != '\0')))
+        rc = authenticate(link, password != NULL ? password : "", error);
+    if (rc != 0) link_close(link);
+    return rc;
+}
+
+void link_close(struct link *link)
+{
+    if (link->redis != NULL) redisFree(link->redis);
+    link->redis = NULL;
+    tls_relay_close(link->relay);
+    link->relay = NULL;
+}
+
+/* The node's words, without a terminal's control characters. */
+int link_refused(const struct link *link, const redisReply *reply, struct error *error)
+{
+    int rc;
+
+    if (strncmp(reply->str, "NOAUTH", 6) == 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "%s: the node wants a password: set LOOMCTL_PASSWORD, or use -a",
+                         link->where);
+    rc = error_set(error, LOOM_E_INVALID, "%s: %.*s", link->where, (int)reply->len, reply->str);
+    for (char *c = error->text; *c != '\0'; c++)
+        if ((unsigned char)*c < ' ' || *c == 0x7f) *c = '?';
+    return rc;
+}
+
+int link_ask(struct link *link, const char *const *words, redisReply **ret, struct error *error)
+{
+    int n = 0;
+
+    while (words[n] != NULL) n++;
+    if (redisAppendCommandArgv(link->redis, n, (const char **)(uintptr_t)words, NULL) != REDIS_OK)
+        return broken(link, errno, error);
+    return link_receive(link, ret, error);
+}
+
+int link_ask_for(struct link *link, int type, const char *const *words, redisReply **ret,
+                 struct error *error)
+{
+    char command[32];
+    int rc = link_ask(link, words, ret, error);
+
+    if (rc != 0 || (*ret)->type == type) return rc;
+    snprintf(command, sizeof command, "%s %s", words[0], words[1]);
+    return link_unexpected(link, command, error);
+}
+
+int link_ask_info(struct link *link, const char *section, const char *name, uint64_t *ret,
+                  struct error *error)
+{
+    redisReply *info = NULL;
+    int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO", section), &info, error);
+
+    if (rc == 0 && !bytes_to_u64(link_info_field(bulk_of(info), name), ret))
+        rc = error_set(error, LOOM_E_INVALID, "%s: expected %s in INFO", link->where, name);
+    freeReplyObject(info);
+    return rc;
+}
+
+int link_send(struct link *link, int n_words, const struct slice *words, struct error *error)
+{
+    const char *at[LINK_WORDS_MAX] = {NULL};
+    size_t bytes[LINK_WORDS_MAX] = {0};
+
+    LOOM_ASSERT(n_words <= LINK_WORDS_MAX);
+    for (int i = 0; i < n_words; i++) {
+        at[i] = words[i].at;
+        bytes[i] = words[i].bytes;
+    }
+    if (redisAppendCommandArgv(link->redis, n_words, at, bytes) == REDIS_OK) return 0;
+    return broken(link, errno, error);
+}
+
+int link_receive(struct link *link, redisReply **ret, struct error *error)
+{
+    redisReply *reply = NULL;
+    int rc = link_receive_any(link, &reply, error);
+
+    if (reply != NULL && reply->type == REDIS_REPLY_ERROR) rc = link_refused(link, reply, error);
+    if (rc == 0) *ret = reply;
+    else freeReplyObject(reply);
+    return rc;
+}
+
+int link_send_raw(struct link *link, struct slice commands, struct error *error)
+{
+    if (redisAppendFormattedCommand(link->redis, commands.at, commands.bytes) == REDIS_OK) return 0;
+    return broken(link, errno, error);
+}
+
+int link_receive_any(struct link *link, redisReply **ret, struct error *error)
+{
+    void *reply = NULL;
+
+    if (redisGetReply(link->redis, &reply) != REDIS_OK || reply == NULL)
+        return broken(link, errno, error);
+    *ret = reply;
+    return 0;
+}
+
+int link_prepare_bulk(struct link *link, struct error *error)
+{
+    redisReply *reply = NULL;
+    int rc = link_ask(link, WORDS("CONFIG", "GET", "cluster.routing"), &reply, error);
+
+    if (rc != 0) return rc;
+    if (reply->elements == 2 && slice_is(bulk_of(reply->element[1]), "redirect"))
+        rc = error_set(error, LOOM_E_INVALID,
+                       "%s: it redirects clients; this needs a node with cluster.routing = forward",
+                       link->where);
+    else if (redisSetTimeout(link->redis, timeval_of(LINK_BULK_REPLY_MS)) != REDIS_OK)
+        rc = broken(link, errno, error);
+    freeReplyObject(reply);
+    return rc;
+}
+
+int link_tell(struct link *link, const char *const *words, struct error *error)
+{
+    redisReply *reply = NULL;
+    int rc = link_ask(link, words, &reply, error);
+
+    if (rc == 0) freeReplyObject(reply);
+    return rc;
+}
+
+int link_shutdown(struct link *link, struct error *error)
+{
+    redisReply *reply = redisCommand(link->redis, "SHUTDOWN NOSAVE");
+    int rc = 0;
+
+    if (reply == NULL) {
+        /* Closed, or reset while closing: gone, as asked. */
+        bool is_gone = link->redis->err == REDIS_ERR_EOF ||
+                       (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET);
+
+        return is_gone && tls_relay_failure(link->relay) == NULL ? 0 : broken(link, errno, error);
+    }
+    if (reply->type == REDIS_REPLY_ERROR) rc = link_refused(link, reply, error);
+    freeReplyObject(reply);
+    return rc;
+}
+
+const redisReply *link_field(const redisReply *map, const char *name, int type)
+{
+    if (map == NULL || map->type != REDIS_REPLY_ARRAY) return NULL;
+    for (size_t i = 0; i + 1 < map->elements; i += 2) {
+        const redisReply *key = map->element[i], *value = map->element[i + 1];
+
+        if (key->type == REDIS_REPLY_STRING && strcmp(key->str, name) == 0)
+            return type == 0 || value->type == type ? value : NULL;
+    }
+    return NULL;
+}
+
+struct slice link_text(const redisReply *map, const char *name)
+{
+    const redisReply *value = link_field(map, name, REDIS_REPLY_STRING);
+
+    return value != NULL ? bulk_of(value) : slice_of("", 0);
+}
+
+struct slice link_value_in(struct slice text, const char *name, char equals, char between)
+{
+    const char *at = text.at, *end = text.at + text.bytes;
+    size_t n = strlen(name);
+
+    while (at < end) {
+        const char *stop = memchr(at, between, (size_t)(end - at));
+        size_t bytes = (size_t)((stop ? stop : end) - at);
+
+        if (bytes > n && memcmp(at, name, n) == 0 && at[n] == equals)
+            return slice_of(at + n + 1, bytes - n - 1);
+        at += bytes + 1;
+    }
+    return slice_of("", 0);
+}
+
+struct slice link_info_field(struct slice info, const char *name)
+{
+    struct slice value = link_value_in(info, name, ':', '\n');
+
+    if (value.bytes > 0 && value.at[value.bytes - 1] == '\r') value.bytes--;
+    return value;
+}
+
+int link_unexpected(const struct link *link, const char *command, struct error *error)
+{
+    return error_set(error, LOOM_E_INVALID,
+                     "%s: the reply to %s is not as expected; are loomctl "
+                     "and the node of the same version?",
+                     link->where, command);
+}

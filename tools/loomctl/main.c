@@ -1,0 +1,47 @@
+/* main.c - the program loomctl: one command, to one node or about its files, for people and for
+ * scripts. */
+#include <signal.h>
+#include <stdio.h>
+
+#include "tools/loomctl/args.h"
+#include "tools/loomctl/link.h"
+
+static int print_failure(const struct error *error)
+{
+    fprintf(stderr, "loomctl: %s\n", error->text);
+    return error->code == LOOM_E_CONFIG ? CTL_USAGE : CTL_FAILED;
+}
+
+static int run(const struct ctl_args *args)
+{
+    struct error error = {0};
+    struct link link = {.tls = args->tls, .user = args->user};
+    bool offline = args->command->offline;
+    int code = CTL_OK;
+
+    if (!offline && link_open(&link, args->host, args->port, args->password, &error) != 0) {
+        print_failure(&error);
+        return CTL_FAILED;
+    }
+    if (args->command->run(offline ? NULL : &link, args, &error) != 0) code = print_failure(&error);
+    link_close(&link);
+    return code;
+}
+
+int main(int argc, char **argv)
+{
+    struct ctl_args args;
+    struct error error = {0};
+    int code = CTL_OK;
+
+    signal(SIGPIPE, SIG_IGN); /* a node that hangs up, and `| head`, are errors with a sentence */
+    if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);
+    if (args.help) ctl_usage(stdout);
+    else if (args.version) printf("loomctl %s\n", LOOM_VERSION);
+    else code = run(&args);
+    if (fflush(stdout) != 0 || ferror(stdout)) {
+        fputs("loomctl: standard output cannot be written\n", stderr);
+        return CTL_FAILED;
+    }
+    return code;
+}

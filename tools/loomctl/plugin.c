@@ -1,0 +1,192 @@
+/* plugin.c - see commands.h. */
+#include "tools/loomctl/commands.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/loomctl/link.h"
+
+#define NAME_BYTES_MAX 20u /* its commands' names begin with it */
+#define EXAMPLE_BYTES_MAX 16384u
+#define LOOK_EVERY_US 100000u
+#define LOOKS_MAX 6000u /* ten minutes for a node */
+
+/* ---- new ------------------------------------------------------------------------------------- */
+
+static const struct example {
+    const char *kind, *file, *name, *setting;
+} examples[] = {
+    {"eviction", "eviction_random/random.c", "random_c", "eviction.policy"},
+    {"command", "command_tally/tally.c", "tally", "plugins.commands"},
+    {"discovery", "discovery_file/listfile.c", "listfile", "discovery.plugin"},
+    {"exporter", "exporter_json/jsonpage.c", "jsonpage", "exporter.plugins"},
+    {"storage", "storage_folder/folder.c", "folder", "storage.backend"},
+};
+
+/* read_example - beside the program in a build, else where it was installed. */
+static int read_example(const struct example *example, char ret[EXAMPLE_BYTES_MAX],
+                        struct error *error)
+{
+    char program[PATH_MAX - 128] = "", path[PATH_MAX];
+    FILE *file = NULL;
+
+    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0) *strrchr(program, '/') = '\0';
+    for (int installed = 0; file == NULL && installed < 2; installed++) {
+        snprintf(path, sizeof path, "%s/%sexamples/%s", program,
+                 installed ? "../share/loomcache/" : "", example->file);
+        file = fopen(path, "re");
+    }
+    if (file == NULL)
+        return error_set(error, LOOM_E_IO, "%.300s: %s: is LoomCache installed whole?", path,
+                         strerror(errno));
+    ret[fread(ret, 1, EXAMPLE_BYTES_MAX - 1, file)] = '\0';
+    fclose(file);
+    return 0;
+}
+
+/* write_renamed - the text with another word in the place of one. */
+static int write_renamed(const char *folder, const char *name, const char *text, const char *from,
+                         const char *to, struct error *error)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/%s", folder, name);
+    FILE *file = fopen(path, "wxe");
+
+    for (const char *at; file != NULL && (at = strstr(text, from)) != NULL;
+         text = at + strlen(from))
+        fprintf(file, "%.*s%s", (int)(at - text), text, to);
+    if (file != NULL && (fputs(text, file) < 0) + (fclose(file) != 0) == 0) return 0;
+    return error_set(error, LOOM_E_IO, "%.300s cannot be written: %s", path, strerror(errno));
+}
+
+static int write_skeleton(const struct example *example, const char *name, struct error *error)
+{
+    char source[EXAMPLE_BYTES_MAX], folder[64], file[64], recipe[512];
+
+    snprintf(folder, sizeof folder, "%s_%s", example->kind, name);
+    snprintf(file, sizeof file, "%s.c", name);
+    snprintf(recipe, sizeof recipe,
+             "cmake_minimum_required(VERSION 3.20)\nproject(FOLDER LANGUAGES C)\n\n"
+             "if(NOT CMAKE_BUILD_TYPE)\n    set(CMAKE_BUILD_TYPE RelWithDebInfo)\nendif()\n"
+             "find_package(LoomCache 1 REQUIRED)\nloomcache_add_plugin(FOLDER %s)\n",
+             file);
+    if (read_example(example, source, error) != 0) return LOOM_E_IO;
+    if (mkdir(folder, 0777) != 0)
+        return error_set(error, LOOM_E_IO, "the folder %s cannot be made: %s", folder,
+                         strerror(errno));
+    if (write_renamed(folder, file, source, example->name, name, error) != 0 ||
+        write_renamed(folder, "CMakeLists.txt", recipe, "FOLDER", folder, error) != 0)
+        return LOOM_E_IO;
+    printf("%s/%s is a whole plugin: make it yours.\n\n"
+           "    cd %s && cmake -B build && cmake --build build\n"
+           "    loomcache-check build/%s.so\n"
+           "    loomcache --set plugins.load=$PWD/build/%s.so --set %s=%s",
+           folder, file, folder, folder, folder, example->setting, name);
+    if (strcmp(example->kind, "storage") == 0) printf(" --set storage.%s.dir=values", name);
+    putchar('\n');
+    return 0;
+}
+
+int plugin_run_new(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *name = args->words[1];
+
+    (void)link;
+    if (*name == '\0' || strlen(name) > NAME_BYTES_MAX ||
+        name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected a name of 1 to %u characters out of a-z, 0-9 and _",
+                         NAME_BYTES_MAX);
+    for (size_t i = 0; i < sizeof examples / sizeof *examples; i++)
+        if (strcmp(examples[i].kind, args->words[0]) == 0)
+            return write_skeleton(&examples[i], name, error);
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected the kind eviction, command, discovery, exporter or storage");
+}
+
+/* ---- swap ------------------------------------------------------------------------------------ */
+
+/* ask_unstarted - of an exporter or a discovery, which start after the reply, or are taken back. */
+static int ask_unstarted(struct link *link, const char *kind, const char *name, uint64_t *ret,
+                         struct error *error)
+{
+    const char *key = strcasecmp(kind, "exporter") == 0 ? "exporter.plugins" : "discovery.plugin";
+    char full[128];
+    redisReply *info = NULL, *setting = NULL;
+
+    snprintf(full, sizeof full, "%s.%s", kind, name);
+    int rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &info, error);
+
+    if (rc == 0) rc = link_ask(link, WORDS("CONFIG", "GET", key), &setting, error);
+    const redisReply *n = rc == 0 ? link_field(info, "instances", REDIS_REPLY_INTEGER) : NULL;
+    const redisReply *chosen = rc == 0 ? link_field(setting, key, REDIS_REPLY_STRING) : NULL;
+
+    if (n == NULL || chosen == NULL)
+        rc = rc != 0 ? rc : link_unexpected(link, "PLUGIN INFO", error);
+    else if (strcmp(chosen->str, name) != 0)
+        rc = error_set(error, LOOM_E_CONFIG, "%s: %s %s has not started; its log says why",
+                       link->where, kind, name);
+    else *ret = n->integer == 0;
+    freeReplyObject(info);
+    freeReplyObject(setting);
+    return rc;
+}
+
+static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    bool is_policy = strcasecmp(args->words[0], "eviction") == 0;
+    uint64_t left = 1;
+    int rc = link_tell(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
+
+    for (uint32_t n = 0; rc == 0 && left > 0; n++) {
+        if (n == LOOKS_MAX)
+            return error_set(error, LOOM_E_TIMEOUT, "%s has not finished the swap", link->where);
+        usleep(LOOK_EVERY_US);
+        rc = is_policy ? link_ask_info(link, "loomcache", "eviction_swap_left", &left, error)
+                       : ask_unstarted(link, args->words[0], args->words[1], &left, error);
+        if (rc == 0 && is_policy && left > 0 && n % 10 == 9)
+            fprintf(stderr, "%s: %" PRIu64 " entries to move\n", link->where, left);
+    }
+    if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);
+    return rc;
+}
+
+static int swap_at_member(const redisReply *member, const struct ctl_args *args,
+                          struct error *error)
+{
+    const redisReply *host = link_field(member, "host", REDIS_REPLY_STRING);
+    const redisReply *port = link_field(member, "port", REDIS_REPLY_INTEGER);
+    struct link link = {.tls = args->tls, .user = args->user};
+
+    if (host == NULL || port == NULL)
+        return error_set(error, LOOM_E_INVALID, "a member has no address");
+    int rc = link_open(&link, host->str, (uint16_t)port->integer, args->password, error);
+
+    if (rc != 0) return rc;
+    rc = swap_at_node(&link, args, error);
+    link_close(&link);
+    return rc;
+}
+
+int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *members = NULL;
+    int rc = link_ask(link, WORDS("LOOM.CLUSTER", "MEMBERS"), &members, error);
+    bool is_cluster = rc == 0 && members->type == REDIS_REPLY_ARRAY && members->elements > 1;
+
+    if (!is_cluster) rc = swap_at_node(link, args, error);
+    for (size_t i = 0; is_cluster && rc == 0 && i < members->elements; i++) {
+        if (slice_is(link_text(members->element[i], "state"), "removed")) continue;
+        if ((rc = swap_at_member(members->element[i], args, error)) != 0)
+            error_wrap(error, "stopped; the members that are not named above are as they were");
+    }
+    freeReplyObject(members);
+    if (rc == 0)
+        puts("A restart brings back what the file says: change it, or loomctl config rewrite.");
+    return rc;
+}

@@ -1,0 +1,86 @@
+/* print.c - escapes and units. */
+#include "tools/loomctl/print.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+void print_json_text(const char *before, struct slice text)
+{
+    printf("%s\"", before);
+    for (size_t i = 0, n; i < text.bytes; i += n > 0 ? n : 1) {
+        unsigned char c = (unsigned char)text.at[i];
+
+        n = bytes_utf8_length(slice_of(text.at + i, text.bytes - i));
+        if (n == 0) fputs("\\ufffd", stdout);
+        else if (c == '"' || c == '\\') printf("\\%c", c);
+        else if (c < ' ' || c == 0x7f) printf("\\u%04x", c);
+        else fwrite(text.at + i, 1, n, stdout);
+    }
+    putchar('"');
+}
+
+char *print_plain(char *at, size_t room, struct slice text)
+{
+    size_t used = 0;
+
+    for (size_t i = 0; i < text.bytes; i++) {
+        unsigned char c = (unsigned char)text.at[i];
+        bool printable = c >= ' ' && c < 0x7f;
+        size_t n = printable ? 1 : 4;
+        bool last = i + 1 == text.bytes;
+        if (used + n + (last ? 1 : 4) > room) { /* the dots and the NUL must fit as well */
+            snprintf(at + used, room - used, "...");
+            return at;
+        }
+        if (printable) at[used] = (char)c;
+        else snprintf(at + used, room - used, "\\x%02x", c);
+        used += n;
+    }
+    at[used] = '\0';
+    return at;
+}
+
+int print_done(bool json, const char *text)
+{
+    puts(json ? "{\"ok\":true}" : text);
+    return 0;
+}
+
+int print_question(const char *question, const char *wanted, struct error *error)
+{
+    char answer[16] = "";
+
+    if (!isatty(STDIN_FILENO))
+        return error_set(error, LOOM_E_CANCELLED,
+                         "nothing was changed: there is nobody to ask; if that is what you want, "
+                         "say --yes");
+    fputs(question, stderr);
+    if (fgets(answer, sizeof answer, stdin) != NULL && strcmp(answer, wanted) == 0) return 0;
+    return error_set(error, LOOM_E_CANCELLED, "nothing was changed");
+}
+
+struct printed print_bytes(uint64_t bytes)
+{
+    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
+    double value = (double)bytes;
+    struct printed ret;
+    size_t unit = 0;
+
+    for (; value >= 1024 && unit + 1 < sizeof units / sizeof units[0]; unit++) value /= 1024;
+    snprintf(ret.text, sizeof ret.text, "%.*f %s", unit == 0 ? 0 : 1, value, units[unit]);
+    return ret;
+}
+
+struct printed print_time(uint64_t unix_ms)
+{
+    time_t unix_s = (time_t)(unix_ms / 1000);
+    struct printed ret;
+    struct tm parts;
+
+    if (gmtime_r(&unix_s, &parts) == NULL ||
+        strftime(ret.text, sizeof ret.text, "%Y-%m-%dT%H:%M:%SZ", &parts) == 0)
+        snprintf(ret.text, sizeof ret.text, "%" PRIu64 " ms", unix_ms);
+    return ret;
+}

@@ -1,0 +1,388 @@
+/* rdb_file.c - see rdb_file.h.  The first failure stays in rc; every later read gives 0. */
+#include "tools/loomctl/rdb_file.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/pack.h"
+#include "core/command/rdb.h"
+#include "core/store/store.h"
+#include "tools/loomctl/print.h"
+
+#define REDIS_VERSION_MAX 14
+#define FIRST_CHECKSUMMED_VERSION 5
+#define PIECE_BYTES (1u << 20)
+#define ID_BYTES 16 /* of a stream's entry */
+
+enum { TYPE_MODULE = 7, TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
+enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
+
+/* ---- numbers and strings --------------------------------------------------------------------- */
+
+static void note_damage(struct rdb_file *f, const char *what)
+{
+    if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "it is damaged: %s", what);
+}
+
+/* Lets go of what has been read. */
+static void sum_up(struct rdb_file *f)
+{
+    if (f->raw.used > 0) f->crc = rdb_crc64(f->crc, f->raw.at, f->raw.used);
+    f->raw.used = 0;
+}
+
+/* Up to PIECE_BYTES lie together at the end of raw afterwards. */
+static void pass_bytes(struct rdb_file *f, uint64_t bytes)
+{
+    while (f->rc == 0 && bytes > 0) {
+        uint64_t n = bytes < PIECE_BYTES ? bytes : PIECE_BYTES;
+
+        if (f->raw.used + n + RDB_TAIL_BYTES > STORE_VALUE_MAX) f->oversized = true;
+        if (f->oversized) sum_up(f);
+        f->rc = input_take(f->input, n, &f->raw, f->error);
+        bytes -= n;
+    }
+}
+
+static uint64_t read_little_endian(struct rdb_file *f, size_t bytes)
+{
+    pass_bytes(f, bytes);
+    return f->rc == 0 ? le_get(f->raw.at + f->raw.used - bytes, bytes) : 0;
+}
+
+static unsigned read_byte(struct rdb_file *f) { return (unsigned)read_little_endian(f, 1); }
+
+static uint64_t finish_length(struct rdb_file *f, unsigned first)
+{
+    if (first < 0x40) return first;
+    if (first < 0x80) return (first & 0x3f) << 8 | read_byte(f);
+    if (first == 0x80) return __builtin_bswap32((uint32_t)read_little_endian(f, 4));
+    if (first == 0x81) return __builtin_bswap64(read_little_endian(f, 8));
+    note_damage(f, "expected a length");
+    return 0;
+}
+
+static uint64_t read_length(struct rdb_file *f) { return finish_length(f, read_byte(f)); }
+
+struct string_head {
+    enum { STRING_PLAIN, STRING_INTEGER, STRING_LZF } form;
+    uint64_t stored_bytes, bytes;
+};
+
+static struct string_head read_string_head(struct rdb_file *f)
+{
+    unsigned first = read_byte(f);
+    struct string_head head = {STRING_PLAIN, 0, 0};
+
+    if (first >= 0xc0 && first <= 0xc0 + PACKED_INT_32) {
+        head.form = STRING_INTEGER;
+        head.stored_bytes = 1u << (first - 0xc0);
+    } else if (first == 0xc0 + PACKED_LZF) {
+        head.form = STRING_LZF;
+        head.stored_bytes = read_length(f);
+        head.bytes = read_length(f);
+    } else {
+        head.stored_bytes = head.bytes = finish_length(f, first);
+    }
+    return head;
+}
+
+/* The next string into text; of one that is longer than a key may be, the beginning or nothing. */
+static void read_text(struct rdb_file *f)
+{
+    struct string_head head = read_string_head(f);
+    uint64_t n = head.stored_bytes < PIECE_BYTES ? head.stored_bytes : PIECE_BYTES;
+
+    f->text.used = 0;
+    f->text_cut = head.bytes > STORE_KEY_MAX || n < head.stored_bytes;
+    if (head.form == STRING_INTEGER) {
+        uint64_t bits = read_little_endian(f, n), sign = 1ull << (8 * n - 1);
+        char digits[24];
+
+        n = bytes_from_i64(digits, (int64_t)(bits ^ sign) - (int64_t)sign);
+        text_add_bytes(&f->text, digits, n);
+        return;
+    }
+    pass_bytes(f, n);
+    if (f->rc != 0) return;
+    struct slice stored = slice_of(f->raw.at + f->raw.used - n, n);
+
+    if (head.form == STRING_PLAIN) {
+        text_add_bytes(&f->text, stored.at, stored.bytes);
+    } else if (head.bytes <= PIECE_BYTES && n == head.stored_bytes) {
+        char *to = text_extend(&f->text, head.bytes);
+
+        if (to != NULL && lzf_unpack(stored, to, head.bytes) != 0)
+            note_damage(f, "a name cannot be unpacked");
+    }
+    pass_bytes(f, head.stored_bytes - n);
+}
+
+/* ---- values ---------------------------------------------------------------------------------- */
+
+static void pass_module_data(struct rdb_file *f)
+{
+    enum { END, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
+
+    for (uint64_t tag; (tag = read_length(f)) != END && f->rc == 0;) {
+        if (tag == SIGNED || tag == UNSIGNED) read_length(f);
+        else if (tag == FLOAT || tag == DOUBLE) pass_bytes(f, tag == FLOAT ? 4 : 8);
+        else if (tag == STRING) pass_bytes(f, read_string_head(f).stored_bytes);
+        else note_damage(f, "expected a module's data");
+    }
+}
+
+static void pass_score_text(struct rdb_file *f)
+{
+    unsigned bytes = read_byte(f);
+
+    if (bytes < 253) pass_bytes(f, bytes); /* the others are NaN and the infinities */
+}
+
+static const char *closing_bracket(const char *open)
+{
+    for (int depth = 0;; open++) {
+        depth += (*open == '(') - (*open == ')');
+        if (depth == 0) return open;
+    }
+}
+
+/* A shape has a letter for each part:
+ *   s a string    l a length    1, 4, 8 so many bytes    i a stream's ID    d a score as text
+ *   m a module's data    ( ) a count, and so many times what is within
+ * Returns at the end of the shape or of its brackets; only the shapes' own depth recurses. */
+static void pass_shape(struct rdb_file *f, const char *shape)
+{
+    for (; *shape != '\0' && *shape != ')' && f->rc == 0; shape++) {
+        switch (*shape) {
+        case 's': pass_bytes(f, read_string_head(f).stored_bytes); break;
+        case 'l': read_length(f); break;
+        case 'i': pass_bytes(f, ID_BYTES); break;
+        case 'd': pass_score_text(f); break;
+        case 'm': pass_module_data(f); break;
+        case '(':
+            for (uint64_t n = read_length(f); n > 0 && f->rc == 0; n--) pass_shape(f, shape + 1);
+            shape = closing_bracket(shape);
+            break;
+        default: pass_bytes(f, (uint64_t)(*shape - '0')); break;
+        }
+    }
+}
+
+static void pass_array(struct rdb_file *f)
+{
+    enum { STRING, INTEGER, DOUBLE, SHORT_STRING };
+    uint64_t n = read_length(f);
+
+    if (read_length(f) != 0) read_length(f); /* where the next insertion goes, if that is set */
+    for (; n > 0 && f->rc == 0; n--) {
+        read_length(f);
+        uint64_t tag = read_length(f);
+
+        if (tag == INTEGER || tag == DOUBLE) pass_bytes(f, 8);
+        else if (tag == STRING || tag == SHORT_STRING) pass_shape(f, "s");
+        else note_damage(f, "expected an element of an array");
+    }
+}
+
+/* Nodes; length and IDs; groups, with their pending entries and consumers. */
+#define STREAM_3 "(ss)llllllll(slll(i8l)(s88(i))"
+#define STREAM_PRODUCERS "ll(s(sll))ll"
+
+static const char *const shapes[] = {
+    [0] = "s",                               /* string */
+    [1] = "(s)",                             /* list */
+    [2] = "(s)",                             /* set */
+    [3] = "(sd)",                            /* sorted set */
+    [4] = "(ss)",                            /* hash */
+    [5] = "(s8)",                            /* sorted set */
+    [TYPE_MODULE] = "lm",                    /* its ID first */
+    [9] = "s",                               /* hash, zipmap */
+    [10] = "s",                              /* list, ziplist */
+    [11] = "s",                              /* set, intset */
+    [12] = "s",                              /* sorted set, ziplist */
+    [13] = "s",                              /* hash, ziplist */
+    [14] = "(s)",                            /* list, ziplists */
+    [15] = "(ss)lll(sll(i8l)(s8(i)))",       /* stream of Redis 5 */
+    [16] = "s",                              /* hash, listpack */
+    [17] = "s",                              /* sorted set, listpack */
+    [18] = "(ls)",                           /* list, listpacks */
+    [19] = "(ss)llllllll(slll(i8l)(s8(i)))", /* stream of 7.0 */
+    [20] = "s",                              /* set, listpack */
+    [21] = STREAM_3 ")",                     /* stream of 7.2 */
+    [TYPE_HASH_EXPIRING] = "(lss)",          /* Redis' draft; Valkey's is another */
+    [TYPE_HASH_DRAFT] = "s",                 /* the same, listpack */
+    [24] = "8(lss)",                         /* hash with expiring fields */
+    [25] = "8s",                             /* the same, listpack */
+    [26] = STREAM_3 ")" STREAM_PRODUCERS,    /* stream of 8.6 */
+    [27] = STREAM_3 "(i))" STREAM_PRODUCERS, /* stream of 8.8 */
+};
+
+/* Returns what is foreign about the type, or NULL. */
+static const char *pass_value(struct rdb_file *f, unsigned type)
+{
+    const char *shape = type < sizeof shapes / sizeof *shapes ? shapes[type] : NULL;
+    bool valkey = f->version >= RDB_FILE_VALKEY;
+
+    if (valkey && type >= TYPE_HASH_EXPIRING) shape = type == TYPE_HASH_EXPIRING ? "(ss8)" : NULL;
+    if (!valkey && type == TYPE_ARRAY) {
+        pass_array(f);
+        return "an array, a type that only Redis has";
+    }
+    if (shape != NULL) pass_shape(f, shape);
+    else if (f->rc == 0)
+        f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
+                          "type %u is unknown, so the end of its value cannot be found", type);
+    if (!valkey && (type == TYPE_HASH_EXPIRING || type == TYPE_HASH_DRAFT))
+        return "a hash in the format of a release candidate of Redis 7.4";
+    return type == TYPE_MODULE ? "a value of a module" : NULL;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+/* The type takes the place of the key's last byte, so the value becomes a payload where it lies. */
+static void seal_payload(struct rdb_file *f, unsigned type, size_t value_at, struct rdb_record *ret)
+{
+    size_t bytes = f->raw.used - value_at + 1;
+
+    sum_up(f);
+    if (text_extend(&f->raw, value_at - 1 + bytes + RDB_TAIL_BYTES) == NULL) return;
+    char *at = f->raw.at + value_at - 1;
+
+    f->raw.used = 0;
+    at[0] = (char)type;
+    ret->payload = slice_of(at, rdb_seal(at, bytes, (uint16_t)f->version));
+}
+
+static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
+{
+    read_text(f);
+    if (f->rc != 0) return;
+    size_t value_at = f->raw.used;
+
+    ret->key = text_bytes(&f->text);
+    ret->what = pass_value(f, type);
+    if (f->oversized) ret->what = "a value that is too large";
+    if (f->text_cut) ret->what = "a key of more than 65535 bytes";
+    if (f->db >= RDB_FILE_DATABASES) ret->what = "a database above 15";
+    if (f->rc == 0 && ret->what == NULL) seal_payload(f, type, value_at, ret);
+}
+
+static void read_aux(struct rdb_file *f)
+{
+    read_text(f);
+    if (f->rc != 0 || !slice_is(text_bytes(&f->text), "repl-stream-db")) {
+        pass_shape(f, "s");
+        return;
+    }
+    read_text(f);
+    if (f->rc != 0 || !bytes_to_u64(text_bytes(&f->text), &f->stream_db)) f->stream_db = 0;
+}
+
+static void read_end(struct rdb_file *f)
+{
+    sum_up(f);
+    uint64_t said = f->version >= FIRST_CHECKSUMMED_VERSION ? read_little_endian(f, 8) : 0;
+
+    if (said != 0 && said != f->crc) note_damage(f, "the checksum is wrong");
+}
+
+/* 0 stands for never, and what is before 1970 has expired like all that is past. */
+static int64_t expiry_of(int64_t unix_ms) { return unix_ms > 0 ? unix_ms : 1; }
+
+static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *ret)
+{
+    switch (opcode) {
+    case RDB_OPCODE_KEY_META:
+        pass_shape(f, f->version >= RDB_FILE_VALKEY ? "s(ll)" : "(4m)");
+        ret->what = f->version >= RDB_FILE_VALKEY ? "a migration of slots that is under way"
+                                                  : "a module's notes on the next key";
+        break;
+    case RDB_OPCODE_SLOT_INFO: pass_shape(f, "lll"); break;
+    case RDB_OPCODE_FUNCTION:
+        pass_shape(f, "s");
+        if (f->oversized) ret->what = "a library that is too large";
+        else if (f->rc == 0) seal_payload(f, opcode, 1, ret);
+        break;
+    case RDB_OPCODE_MODULE_AUX:
+        pass_shape(f, "lm");
+        ret->what = "a module's own data";
+        break;
+    case RDB_OPCODE_IDLE: pass_shape(f, "l"); break;
+    case RDB_OPCODE_FREQUENCY: pass_shape(f, "1"); break;
+    case RDB_OPCODE_AUX: read_aux(f); break;
+    case RDB_OPCODE_RESIZE: pass_shape(f, "ll"); break;
+    case RDB_OPCODE_EXPIRES_MS:
+        ret->expires_ms = expiry_of((int64_t)read_little_endian(f, 8));
+        break;
+    case RDB_OPCODE_EXPIRES_S:
+        ret->expires_ms = expiry_of((int64_t)read_little_endian(f, 4) * 1000);
+        break;
+    case RDB_OPCODE_SELECT: f->db = read_length(f); break;
+    case RDB_OPCODE_END: read_end(f); break;
+    default:
+        f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
+                          "functions in the format of a release candidate of Redis 7.0");
+    }
+}
+
+int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
+{
+    char place[RDB_PLACE_BYTES];
+    unsigned first;
+
+    *ret = (struct rdb_record){.expires_ms = f->expires_ms};
+    do {
+        sum_up(f);
+        f->oversized = false;
+        ret->offset = f->input->offset - f->origin;
+        ret->db = f->db;
+        first = read_byte(f);
+        if (first >= RDB_OPCODE_KEY_META) read_opcode(f, first, ret);
+        else read_key(f, first, ret);
+        if (f->rc == 0 && (f->raw.failed || f->text.failed))
+            f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
+    } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END &&
+             first != RDB_OPCODE_FUNCTION);
+    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, place));
+    f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0; /* its key is still to come */
+    if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
+    else if (ret->what != NULL) ret->kind = RDB_RECORD_FOREIGN;
+    else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;
+    return 0;
+}
+
+int rdb_file_open(struct rdb_file *f, struct input *input, struct error *error)
+{
+    *f = (struct rdb_file){.input = input, .error = error, .origin = input->offset};
+    pass_bytes(f, RDB_FILE_HEAD_BYTES);
+    if (f->rc != 0) return error_wrap(error, "offset 0");
+    bool valkey = memcmp(f->raw.at, "VALKEY", 6) == 0;
+    bool known = valkey || memcmp(f->raw.at, "REDIS", 5) == 0;
+
+    for (size_t i = valkey ? 6 : 5; known && i < RDB_FILE_HEAD_BYTES; i++) {
+        known = f->raw.at[i] >= '0' && f->raw.at[i] <= '9';
+        f->version = f->version * 10 + (unsigned)(f->raw.at[i] - '0');
+    }
+    if (!known) return error_set(error, LOOM_E_CORRUPT, "offset 0: it is no RDB file");
+    if (valkey ? f->version != RDB_FILE_VALKEY : f->version == 0 || f->version > REDIS_VERSION_MAX)
+        return error_set(error, LOOM_E_UNSUPPORTED,
+                         "offset 0: it is of version %u; known are Redis' 1 to %d and Valkey's %d",
+                         f->version, REDIS_VERSION_MAX, RDB_FILE_VALKEY);
+    return 0;
+}
+
+void rdb_file_close(struct rdb_file *f)
+{
+    text_free(&f->raw);
+    text_free(&f->text);
+}
+
+char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES])
+{
+    if (record->key.at == NULL) snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64, record->offset);
+    else
+        snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
+                 record->offset, record->db, PLAIN(80, record->key));
+    return at;
+}

@@ -1,0 +1,205 @@
+/* repair.c - `loomctl wal repair`: give up the end of a log, knowing what that costs.
+ *
+ * What is taken away is kept in quarantine/.  A log that is cut before the newest snapshot would
+ * end where no start can use it: then all of it is set aside, and the node begins with the
+ * snapshot.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "plugins/wal/journal/segment.h"
+#include "plugins/wal/journal/snapshot.h"
+#include "tools/loomctl/files.h"
+#include "tools/loomctl/meter.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/scan.h"
+
+struct repair {
+    struct meter meter; /* first: for meter_progress() */
+    struct disk *disk;
+    const char *dir;
+    bool json, yes;
+    uint64_t segment, offset;                      /* the first byte to go */
+    uint64_t position;                             /* of that */
+    uint64_t snapshot_position, snapshot_sequence; /* of the newest sound snapshot */
+    bool has_snapshot, whole;                      /* whole: all segments are set aside */
+    /* What will be lost: as far as it can be read, after the snapshot. */
+    uint64_t n_frames, bytes, first_ms, last_ms;
+    uint32_t n_faults;
+};
+
+/* ---- what there is --------------------------------------------------------------------------- */
+
+static void ignore_bad(void *arg, const char *sentence)
+{
+    (void)arg;
+    fprintf(stderr, "%s\n", sentence);
+}
+
+/* The one that a start would take. */
+static int find_snapshot(struct repair *repair, struct error *error)
+{
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    size_t n = 0;
+    int rc = snapshot_list(repair->disk, repair->dir, found, &n, ignore_bad, NULL, error);
+
+    for (size_t i = 0; i < n; i++) {
+        struct error why = {0};
+        if (rc == 0 && !repair->has_snapshot &&
+            snapshot_verify(repair->disk, repair->dir, &found[i], NULL, NULL, &why) == 0) {
+            repair->has_snapshot = true;
+            repair->snapshot_position = found[i].cut.position;
+            repair->snapshot_sequence = found[i].cut.sequence;
+        }
+        snapshot_forget(&found[i]);
+    }
+    return rc;
+}
+
+static int find_place(struct repair *repair, struct error *error)
+{
+    uint64_t first = 0;
+    int rc = scan_position(repair->disk, repair->dir, repair->segment, &first, error);
+
+    if (rc == LOOM_E_CORRUPT) { /* its head is damaged: nothing of it can be kept */
+        repair->position = 0;
+        repair->whole = repair->has_snapshot;
+        return 0;
+    }
+    if (rc != 0) return rc;
+    if (repair->offset < SEGMENT_HEADER_BYTES) repair->offset = SEGMENT_HEADER_BYTES;
+    repair->position = first + (repair->offset - SEGMENT_HEADER_BYTES);
+    repair->whole = repair->has_snapshot && repair->position < repair->snapshot_position;
+    return 0;
+}
+
+static int count(void *arg, const struct scan_frame *frame, struct error *error)
+{
+    struct repair *repair = arg;
+
+    (void)error;
+    if (repair->has_snapshot && frame->position < repair->snapshot_position) return 0;
+    repair->n_frames++;
+    repair->bytes += frame->bytes;
+    if (frame->stamp_ms == 0) return 0;
+    if (repair->first_ms == 0 || frame->stamp_ms < repair->first_ms)
+        repair->first_ms = frame->stamp_ms;
+    if (frame->stamp_ms > repair->last_ms) repair->last_ms = frame->stamp_ms;
+    return 0;
+}
+
+static void count_fault(void *arg, uint64_t segment, uint64_t offset, const char *fault)
+{
+    struct repair *repair = arg;
+
+    (void)segment, (void)offset;
+    if (fault != NULL) repair->n_faults++;
+}
+
+static int count_loss(struct repair *repair, struct error *error)
+{
+    const struct scan_visitor visitor = {
+        .each = count, .end = count_fault, .progress = meter_progress, .arg = repair};
+    int rc;
+
+    meter_begin(&repair->meter, "reading what would be lost");
+    rc = scan_log(repair->disk, repair->dir, repair->segment, repair->offset, &visitor, error);
+    meter_clear(&repair->meter);
+    return rc;
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static void print_loss(const struct repair *repair)
+{
+    if (repair->json) return;
+    if (repair->whole)
+        printf("%s: snapshot %" PRIu64 " holds everything up to position %" PRIu64 ", which is "
+               "behind this place:\nthe whole log is set aside, and the node begins with the "
+               "snapshot\n",
+               repair->dir, repair->snapshot_sequence, repair->snapshot_position);
+    else
+        printf("%s: everything from %016" PRIx64 ".dat, offset %" PRIu64 " on is dropped from the "
+               "log\n",
+               repair->dir, repair->segment, repair->offset);
+    printf("lost are %" PRIu64 " frames that can be read, %s", repair->n_frames,
+           print_bytes(repair->bytes).text);
+    if (repair->last_ms != 0)
+        printf(", written from %s to %s", print_time(repair->first_ms).text,
+               print_time(repair->last_ms).text);
+    printf("%s\nthe bytes are kept in %s/" SEGMENT_QUARANTINE "\n",
+           repair->n_faults > 0 ? ", and what cannot be read" : "", repair->dir);
+    fflush(stdout);
+}
+
+/* ---- doing it -------------------------------------------------------------------------------- */
+
+/* The newest first: wherever this is interrupted, no number is missing in between. */
+static int set_aside(struct repair *repair, struct error *error)
+{
+    uint64_t *numbers = NULL;
+    size_t n = 0;
+    int rc = segment_list(repair->disk, repair->dir, &numbers, &n, error);
+
+    while (rc == 0 && n-- > 0)
+        rc = segment_quarantine(repair->disk, repair->dir, numbers[n], error);
+    mem_free(MEM_BUFFER, numbers);
+    if (rc != 0) return rc;
+    rc = repair->disk->ops->sync_dir(repair->disk, repair->dir);
+    return rc == 0 ? 0
+                   : error_set(error, LOOM_E_IO, "%.300s: cannot be synced: %s", repair->dir,
+                               strerror(-rc));
+}
+
+static void report_repair(const struct repair *repair)
+{
+    if (!repair->json) {
+        printf(
+            "done; start the node, and look at what is there before you delete " SEGMENT_QUARANTINE
+            "/\n");
+        return;
+    }
+    printf("{\"segment\":\"%" PRIx64 "\",\"offset\":%" PRIu64 ",\"position\":%" PRIu64
+           ",\"whole_log\":%s,\"lost_frames\":%" PRIu64 ",\"lost_bytes\":%" PRIu64
+           ",\"lost_from_ms\":%" PRIu64 ",\"lost_to_ms\":%" PRIu64 "}\n",
+           repair->segment, repair->offset, repair->position, repair->whole ? "true" : "false",
+           repair->n_frames, repair->bytes, repair->first_ms, repair->last_ms);
+}
+
+static int do_repair(struct repair *repair, struct error *error)
+{
+    int rc = find_snapshot(repair, error);
+
+    if (rc == 0) rc = find_place(repair, error);
+    if (rc == 0) rc = count_loss(repair, error);
+    if (rc != 0) return rc;
+    print_loss(repair);
+    if (!repair->yes) rc = print_question("go on? [yes/no] ", "yes\n", error);
+    if (rc != 0) return rc;
+    rc = repair->whole ? set_aside(repair, error)
+                       : log_cut(repair->disk, repair->dir, repair->segment, repair->offset, error);
+    if (rc == 0) report_repair(repair);
+    return rc;
+}
+
+int files_repair(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct repair repair = {
+        .disk = disk_real(), .dir = args->words[0], .json = args->json, .yes = args->yes};
+    int lock, rc;
+
+    (void)link;
+    if (args->truncate_at == NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "wal repair needs --truncate-at SEGMENT:OFFSET: "
+                         "loomctl wal verify says where the damage is");
+    rc = files_place(args->truncate_at, &repair.segment, &repair.offset, error);
+    if (rc != 0) return rc;
+    lock = files_lock(repair.dir, error);
+    if (lock < 0) return lock;
+    rc = do_repair(&repair, error);
+    disk_unlock(lock);
+    return rc;
+}

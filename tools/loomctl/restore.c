@@ -1,0 +1,116 @@
+/* restore.c - `loomctl restore FILE DIR`: a backup into a folder that a node can start with.
+ *
+ * Nothing of FILE is written before all of it has been checked: the archive's checksums, then every
+ * block of the snapshot in it.  Unpacking checks the former once more, since time has passed, and
+ * renames the manifest last (tools/loomctl/archive.h): until then a node that looks into DIR finds
+ * no data.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/loomctl/archive.h"
+#include "tools/loomctl/backup_check.h"
+#include "tools/loomctl/commands.h"
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/meter.h"
+#include "tools/loomctl/print.h"
+
+static int restore_failed(const char *name, const char *what, int errno_, struct error *error)
+{
+    return error_set(error, LOOM_E_IO, "%s: %s: %s", name, what, strerror(errno_));
+}
+
+/* lost+found: a volume of its own, freshly made. */
+static int find_any(void *arg, const char *name)
+{
+    if (strcmp(name, "lost+found") == 0) return 0;
+    snprintf(arg, 80, "%.79s", name);
+    return 1;
+}
+
+static int check_empty(const char *dir, struct error *error)
+{
+    struct disk *disk = disk_real();
+    char name[80] = "";
+    int rc = disk->ops->make_dir(disk, dir);
+
+    if (rc != 0) return restore_failed(dir, "cannot be made", -rc, error);
+    rc = disk->ops->list(disk, dir, find_any, name);
+    if (*name != '\0')
+        return error_set(error, LOOM_E_INVALID,
+                         "%.300s is not empty, it holds %s: a backup is "
+                         "restored into an empty folder only",
+                         dir, name);
+    return rc == 0 ? 0 : restore_failed(dir, "cannot be read", -rc, error);
+}
+
+static int unpack(int fd, const char *file, const char *dir, struct error *error)
+{
+    struct archive_fd from = {.fd = fd, .name = file};
+    struct archive_totals totals;
+    struct meter meter;
+    int rc;
+
+    if (lseek(fd, 0, SEEK_SET) != 0)
+        return restore_failed(file, "cannot be read again", errno, error);
+    meter_begin(&meter, "restoring");
+    rc = archive_unpack(&(struct archive_source){backup_get, &from}, disk_real(), dir,
+                        meter_progress, &meter, &totals, error);
+    meter_clear(&meter);
+    return rc;
+}
+
+/* The folder is ours meanwhile: a node that is started now is told so. */
+static int unpack_locked(int fd, const char *file, const char *dir, struct error *error)
+{
+    int lock = disk_lock(dir, NULL), rc;
+    char path[4096];
+
+    if (lock < 0) return restore_failed(dir, "cannot be locked", -lock, error);
+    rc = unpack(fd, file, dir, error);
+    snprintf(path, sizeof path, "%s/lock", dir);
+    unlink(path);
+    disk_unlock(lock);
+    return rc;
+}
+
+static void report_restore(const char *dir, const struct snapshot_found *found, bool json)
+{
+    if (json) {
+        print_json_text("{\"dir\":", slice_of_text(dir));
+        printf(",\"items\":%" PRIu64 ",\"groups\":%" PRIu32 ",\"bytes\":%" PRIu64
+               ",\"taken_ms\":%" PRIu64 "}\n",
+               found->totals.n_records, found->cut.n_groups, found->totals.disk_bytes,
+               found->taken_ms);
+        return;
+    }
+    printf("%s: %" PRIu64 " items in %" PRIu32 " groups, %s, the node as of %s; every block is "
+           "sound\nstart a node with persistence.dir = %s\n",
+           dir, found->totals.n_records, found->cut.n_groups,
+           print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text, dir);
+}
+
+int backup_restore(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *file = args->words[0], *dir = args->words[1];
+    struct snapshot_found found = {0};
+    bool there = access(dir, F_OK) == 0;
+    int fd = open(file, O_RDONLY | O_CLOEXEC);
+    int rc;
+
+    (void)link;
+    if (fd < 0) return restore_failed(file, "cannot be read", errno, error);
+    interrupt_watch();
+    rc = check_empty(dir, error);
+    if (rc == 0) rc = backup_check(fd, file, &found, error);
+    if (rc != 0 && !there) rmdir(dir); /* it was made to see whether it can be */
+    if (rc == 0) rc = unpack_locked(fd, file, dir, error);
+    if (rc == 0) report_restore(dir, &found, args->json);
+    snapshot_forget(&found);
+    close(fd);
+    return rc;
+}

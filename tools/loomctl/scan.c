@@ -1,0 +1,149 @@
+/* scan.c - see scan.h. */
+#include "tools/loomctl/scan.h"
+
+#include "core/base/mem.h"
+#include "core/command/record.h"
+#include "plugins/wal/journal/reader.h"
+
+#define ENTRY_COMMAND 1 /* struct log_frame: type */
+
+struct scan {
+    struct disk *disk;
+    const char *dir;
+    const struct scan_visitor *visitor;
+    struct reader reader;
+    uint64_t done, all;
+};
+
+static uint64_t stamp_of(const struct log_frame *frame)
+{
+    struct record_reader records = {0};
+    uint64_t stamp_ms = 0;
+
+    if (frame->kind != LOG_ENTRY || frame->type != ENTRY_COMMAND) return 0;
+    if (record_read_begin(&records, frame->payload, NULL) == 0) stamp_ms = records.stamp_ms;
+    record_reader_free(&records);
+    return stamp_ms;
+}
+
+static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct error *error)
+{
+    struct scan_frame found = {.segment = scan->reader.segment.number, .offset = *offset};
+    int rc = reader_frame(&scan->reader, offset, &found.frame);
+
+    if (rc != 0)
+        return error_set(error, rc,
+                         rc == LOOM_E_NOMEM ? "no memory for a frame"
+                                            : "a payload that does not unpack");
+    found.position = found.frame.position;
+    found.bytes = *offset - found.offset;
+    found.last = *offset == end;
+    found.stamp_ms = stamp_of(&found.frame);
+    return scan->visitor->each(scan->visitor->arg, &found, error);
+}
+
+/* Behind damage that begins at *offset: the next bundle that checks out, before end. */
+static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct bundle *bundle,
+                     struct error *error)
+{
+    int rc = 0;
+
+    while (rc == 0 && bundle->bytes == 0 && !bundle->mark && *offset + 8 < end)
+        rc = reader_bundle(&scan->reader, *offset += 8, bundle, error);
+    return rc;
+}
+
+/* What ends the good frames: a mark, zeros, or something that should not be there.  In the last
+ * case there may be good ones behind it: then they are in bundle, at *offset. */
+static int end_of(struct scan *scan, uint64_t *offset, struct bundle *bundle, struct error *error)
+{
+    const struct scan_visitor *visitor = scan->visitor;
+    struct rest rest = {.used_end = *offset};
+    int rc = 0;
+
+    if (!bundle->mark) rc = reader_rest(&scan->reader, *offset, &rest, error);
+    if (rc != 0) return rc;
+    if (visitor->end != NULL)
+        visitor->end(visitor->arg, scan->reader.segment.number, *offset,
+                     rest.used_end > *offset ? bundle->fault : NULL);
+    return rest.n_frames > 0 ? step_over(scan, rest.used_end, offset, bundle, error) : 0;
+}
+
+static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
+{
+    const struct scan_visitor *visitor = scan->visitor;
+    int rc = 0;
+
+    for (;;) {
+        struct bundle bundle;
+        rc = reader_bundle(&scan->reader, offset, &bundle, error);
+        if (rc == 0 && bundle.bytes == 0) rc = end_of(scan, &offset, &bundle, error);
+        if (rc != 0 || bundle.bytes == 0) return rc;
+        for (uint64_t end = offset + bundle.bytes; offset < end && rc == 0;)
+            rc = scan_frame(scan, &offset, end, error);
+        if (rc != 0) return rc;
+        if (visitor->progress != NULL)
+            visitor->progress(visitor->arg, scan->done + offset, scan->all);
+    }
+}
+
+/* Does segment i end before the range that is wanted: where the next one begins? */
+static bool is_before(struct scan *scan, const uint64_t *numbers, size_t n, size_t i)
+{
+    uint64_t next;
+
+    return scan->visitor->from > 0 && i + 1 < n &&
+           scan_position(scan->disk, scan->dir, numbers[i + 1], &next, NULL) == 0 &&
+           next <= scan->visitor->from;
+}
+
+static int scan_numbers(struct scan *scan, const uint64_t *numbers, size_t n, uint64_t segment,
+                        uint64_t offset, struct error *error)
+{
+    int rc = 0;
+
+    for (size_t i = 0; i < n && rc == 0; i++) {
+        struct error why = {0};
+        uint64_t from = numbers[i] == segment ? offset : SEGMENT_HEADER_BYTES;
+        if (numbers[i] < segment || is_before(scan, numbers, n, i)) continue;
+        rc = reader_open(&scan->reader, scan->disk, scan->dir, numbers[i], DISK_READ, &why);
+        if (rc == LOOM_E_CORRUPT) { /* its head: there is no telling what follows */
+            if (scan->visitor->end != NULL)
+                scan->visitor->end(scan->visitor->arg, numbers[i], 0, why.text);
+            rc = 0;
+            continue;
+        }
+        if (rc != 0) return error_set(error, rc, "%s", why.text);
+        scan->all = (n - i) * scan->reader.segment.bytes + scan->done;
+        if (from < SEGMENT_HEADER_BYTES) from = SEGMENT_HEADER_BYTES;
+        rc = scan_segment(scan, from, error);
+        scan->done += scan->reader.segment.bytes;
+        reader_close(&scan->reader);
+    }
+    return rc;
+}
+
+int scan_log(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
+             const struct scan_visitor *visitor, struct error *error)
+{
+    struct scan scan = {.disk = disk, .dir = dir, .visitor = visitor};
+    uint64_t *numbers = NULL;
+    size_t n = 0;
+    int rc = segment_list(disk, dir, &numbers, &n, error);
+
+    if (rc == 0) rc = scan_numbers(&scan, numbers, n, segment, offset, error);
+    mem_free(MEM_BUFFER, numbers);
+    return rc;
+}
+
+int scan_position(struct disk *disk, const char *dir, uint64_t segment, uint64_t *ret,
+                  struct error *error)
+{
+    struct reader reader;
+    int rc = reader_open(&reader, disk, dir, segment, DISK_READ, error);
+
+    if (rc != 0) return rc;
+    *ret = reader.segment.first;
+    reader_close(&reader);
+    return 0;
+}

@@ -1,0 +1,212 @@
+/* status.c - made from INFO and two keys of CONFIG GET, in one round trip each. */
+#include "tools/loomctl/commands.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/bytes.h"
+#include "tools/loomctl/print.h"
+
+#define BAR_CELLS 24
+#define WATCH_S 2
+#define WATCH_MAX_S 86400
+
+struct status {
+    struct slice node, version, policy; /* borrowed from the replies */
+    struct slice sync, refusal;         /* the same; sync is empty: nothing is kept on disk */
+    struct slice loaded;                /* per cent; empty: the data are there */
+    uint64_t uptime_s, items, used_bytes, limit_bytes, rss_bytes, hits, misses, ops_per_s, clients,
+        max_clients, evictions, expired, recovery_ms;
+    bool snapshot_failed;
+    redisReply *info, *config;
+};
+
+/* --- reading it ------------------------------------------------------------------------------- */
+
+static uint64_t number(struct slice info, const char *name)
+{
+    uint64_t value = 0;
+
+    return bytes_to_u64(link_info_field(info, name), &value) ? value : 0;
+}
+
+/* The sum over "dbN:keys=5,expires=0,..." */
+static uint64_t items_of(struct slice info)
+{
+    uint64_t sum = 0, n;
+    char name[16];
+
+    for (int db = 0; db < 16; db++) {
+        snprintf(name, sizeof name, "db%d", db);
+        if (bytes_to_u64(link_value_in(link_info_field(info, name), "keys", '=', ','), &n))
+            sum += n;
+    }
+    return sum;
+}
+
+/* The two replies are the caller's, also after a failure. */
+static int status_read(struct link *link, struct status *s, struct error *error)
+{
+    struct slice info;
+    int rc = link_ask(link, WORDS("INFO"), &s->info, error);
+
+    if (rc == 0)
+        rc =
+            link_ask(link, WORDS("CONFIG", "GET", "node.id", "eviction.policy"), &s->config, error);
+    if (rc != 0) return rc;
+    info = bulk_of(s->info);
+    if (s->info->type != REDIS_REPLY_STRING || s->config->type != REDIS_REPLY_ARRAY ||
+        link_info_field(info, "loomcache_version").bytes == 0)
+        return error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
+                         link->where);
+    s->node = link_text(s->config, "node.id");
+    s->policy = link_text(s->config, "eviction.policy");
+    s->version = link_info_field(info, "loomcache_version");
+    s->uptime_s = number(info, "uptime_in_seconds");
+    s->items = items_of(info);
+    s->used_bytes = number(info, "used_memory_dataset");
+    s->limit_bytes = number(info, "maxmemory");
+    s->rss_bytes = number(info, "used_memory_rss");
+    s->hits = number(info, "keyspace_hits");
+    s->misses = number(info, "keyspace_misses");
+    s->ops_per_s = number(info, "instantaneous_ops_per_sec");
+    s->clients = number(info, "connected_clients");
+    s->max_clients = number(info, "maxclients");
+    s->evictions = number(info, "evicted_keys");
+    s->expired = number(info, "expired_keys");
+    s->sync = link_info_field(info, "wal_sync");
+    s->refusal = link_info_field(info, "wal_refusal");
+    s->recovery_ms = number(info, "recovery_ms");
+    s->loaded = link_info_field(info, "loading_loaded_perc");
+    s->snapshot_failed = slice_is(link_info_field(info, "rdb_last_bgsave_status"), "err");
+    return 0;
+}
+
+/* --- showing it ------------------------------------------------------------------------------- */
+
+static void print_status_json(const struct status *s)
+{
+    print_json_text("{\"node\":", s->node);
+    print_json_text(",\"version\":", s->version);
+    print_json_text(",\"policy\":", s->policy);
+    printf(",\"uptime_seconds\":%" PRIu64 ",\"items\":%" PRIu64 ",\"memory_used_bytes\":%" PRIu64
+           ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_rss_bytes\":%" PRIu64,
+           s->uptime_s, s->items, s->used_bytes, s->limit_bytes, s->rss_bytes);
+    printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"hit_ratio\":", s->hits, s->misses);
+    if (s->hits + s->misses == 0) fputs("null", stdout);
+    else printf("%.6f", (double)s->hits / (double)(s->hits + s->misses));
+    printf(",\"ops_per_second\":%" PRIu64 ",\"connections\":%" PRIu64
+           ",\"connections_limit\":%" PRIu64 ",\"evictions\":%" PRIu64 ",\"expired\":%" PRIu64,
+           s->ops_per_s, s->clients, s->max_clients, s->evictions, s->expired);
+    if (s->sync.bytes > 0) {
+        print_json_text(",\"sync\":", s->sync);
+        printf(",\"loading\":%s,\"last_start_ms\":%" PRIu64 ",\"snapshot_failed\":%s",
+               s->loaded.bytes > 0 ? "true" : "false", s->recovery_ms,
+               s->snapshot_failed ? "true" : "false");
+        print_json_text(",\"refusal\":", s->refusal);
+    }
+    puts("}");
+}
+
+static void print_line(const char *name, struct slice value)
+{
+    printf("%-12s %s\n", name, PLAIN(128, value));
+}
+
+static void print_uptime(uint64_t s)
+{
+    fputs("uptime       ", stdout);
+    if (s >= 86400) printf("%" PRIu64 " d ", s / 86400);
+    if (s >= 3600) printf("%" PRIu64 " h ", s / 3600 % 24);
+    if (s >= 60) printf("%" PRIu64 " min ", s / 60 % 60);
+    printf("%" PRIu64 " s\n", s % 60);
+}
+
+static void print_memory(const struct status *s)
+{
+    const struct printed used = print_bytes(s->used_bytes), rss = print_bytes(s->rss_bytes);
+    char bar[BAR_CELLS + 1];
+    double share = s->limit_bytes ? (double)s->used_bytes / (double)s->limit_bytes : 0;
+    size_t full = share < 1 ? (size_t)(share * BAR_CELLS) : BAR_CELLS;
+
+    if (s->limit_bytes == 0) {
+        printf("memory       %s for items, no limit; process %s\n", used.text, rss.text);
+        return;
+    }
+    memset(bar, '.', BAR_CELLS);
+    memset(bar, '#', full);
+    bar[BAR_CELLS] = '\0';
+    printf("memory       [%s] %.1f%%  %s of %s for items; process %s\n", bar, 100 * share,
+           used.text, print_bytes(s->limit_bytes).text, rss.text);
+}
+
+static void print_disk(const struct status *s)
+{
+    if (s->sync.bytes == 0) {
+        puts("disk         nothing is kept there (server.persistence_enabled = false)");
+    } else if (s->loaded.bytes > 0) {
+        printf("disk         the data are being read from it: %s %%\n", PLAIN(512, s->loaded));
+    } else {
+        printf("disk         sync %s; the last start took %.1f s%s\n", PLAIN(512, s->sync),
+               (double)s->recovery_ms / 1000,
+               s->snapshot_failed ? "; THE LAST SNAPSHOT FAILED: see the node's log" : "");
+        if (s->refusal.bytes > 0)
+            printf("             CHANGES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
+    }
+}
+
+static void print_status_text(const struct status *s)
+{
+    print_line("node", s->node);
+    print_line("version", s->version);
+    print_uptime(s->uptime_s);
+    print_line("policy", s->policy);
+    printf("items        %" PRIu64 "\n", s->items);
+    print_memory(s);
+    if (s->hits + s->misses == 0) puts("hit ratio    - (nothing was asked for yet)");
+    else
+        printf("hit ratio    %.2f%%  (%" PRIu64 " hits, %" PRIu64 " misses)\n",
+               100 * (double)s->hits / (double)(s->hits + s->misses), s->hits, s->misses);
+    printf("ops/s        %" PRIu64 "\n", s->ops_per_s);
+    printf("connections  %" PRIu64 " of %" PRIu64 "\n", s->clients, s->max_clients);
+    printf("evictions    %" PRIu64 "  (expired: %" PRIu64 ")\n", s->evictions, s->expired);
+    print_disk(s);
+}
+
+int status_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct status status = {0};
+    int rc = status_read(link, &status, error);
+
+    if (rc == 0 && args->json) print_status_json(&status);
+    else if (rc == 0) print_status_text(&status);
+    freeReplyObject(status.info);
+    freeReplyObject(status.config);
+    return rc;
+}
+
+/* --- again and again -------------------------------------------------------------------------- */
+
+int status_watch(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    uint64_t every_s = WATCH_S;
+    bool screen = !args->json && isatty(STDOUT_FILENO);
+    const char *word = args->n_words > 0 ? args->words[0] : NULL;
+
+    if (word != NULL &&
+        (!bytes_to_u64(slice_of_text(word), &every_s) || every_s < 1 || every_s > WATCH_MAX_S))
+        return error_set(error, LOOM_E_CONFIG,
+                         "watch: expected whole seconds from 1 to %d, not %.40s", WATCH_MAX_S,
+                         word);
+    for (uint32_t n = 1;; n++) {
+        int rc;
+        if (screen) fputs("\033[H\033[2J", stdout);
+        rc = status_run(link, args, error);
+        if (rc != 0) return rc;
+        if (fflush(stdout) != 0) return 0; /* the reader has gone, say head; main() knows */
+        if (args->count != 0 && n == args->count) return 0;
+        sleep((unsigned)every_s);
+        if (!screen && !args->json) putchar('\n');
+    }
+}

@@ -1,0 +1,188 @@
+/* walk.c - see walk.h. */
+#include "tools/loomctl/walk.h"
+
+#include "core/command/rdb.h"
+#include "tools/loomctl/interrupt.h"
+
+#define BATCH_KEYS 512u
+#define BATCH_BYTES (4u << 20) /* of values asked for at once: a node bounds a client's replies */
+
+static const char *expiry_command(const struct walk *w)
+{
+    return w->absolute ? "PEXPIRETIME" : "PTTL";
+}
+
+static int unexpected_source_reply(const struct walk *w, const char *command)
+{
+    return error_set(w->error, LOOM_E_INVALID, "%s: what it says is no answer to %s",
+                     w->from->where, command);
+}
+
+static int send_about(struct walk *w, const char *command, const redisReply *key)
+{
+    const struct slice words[] = {slice_of_text(command), bulk_of(key)};
+
+    return link_send(w->from, 2, words, w->error);
+}
+
+/* receive_number - null leaves *ret as it is. */
+static int receive_number(struct walk *w, const char *command, int64_t *ret)
+{
+    redisReply *reply = NULL;
+    int rc = link_receive(w->from, &reply, w->error);
+
+    if (rc != 0) return rc;
+    if (reply->type == REDIS_REPLY_INTEGER) *ret = reply->integer;
+    else if (reply->type != REDIS_REPLY_NIL) rc = unexpected_source_reply(w, command);
+    freeReplyObject(reply);
+    return rc;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+/* visit_key - with the replies to its two questions, unless it has gone. */
+static int visit_key(struct walk *w, const redisReply *key)
+{
+    redisReply *dump = NULL;
+    int64_t expiry_ms = 0;
+    int rc = receive_number(w, expiry_command(w), &expiry_ms);
+
+    if (rc == 0) rc = link_receive(w->from, &dump, w->error);
+    if (rc != 0) return rc;
+    if (dump->type == REDIS_REPLY_STRING && (expiry_ms > 0 || expiry_ms == -1)) {
+        rc = w->visit(w->arg, &(struct walk_key){w->db, bulk_of(key), bulk_of(dump),
+                                                 expiry_ms > 0 ? expiry_ms : 0});
+        w->n_visited++;
+    }
+    freeReplyObject(dump);
+    return rc;
+}
+
+static int walk_batch(struct walk *w, redisReply *const *keys, size_t n)
+{
+    int rc = interrupt_check(w->error);
+
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        rc = send_about(w, expiry_command(w), keys[i]);
+        if (rc == 0) rc = send_about(w, "DUMP", keys[i]);
+    }
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = visit_key(w, keys[i]);
+    if (w->n_visited < w->n_expected)
+        meter_percent(&w->meter, (unsigned)(w->n_visited * 100 / w->n_expected));
+    return rc;
+}
+
+/* walk_keys - at most BATCH_KEYS, in batches by the sizes of their values. */
+static int walk_keys(struct walk *w, redisReply *const *keys, size_t n)
+{
+    int64_t lengths[BATCH_KEYS] = {0};
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        const struct slice words[] = {slice_of_text("MEMORY"), slice_of_text("USAGE"),
+                                      bulk_of(keys[i])};
+
+        if (keys[i]->type != REDIS_REPLY_STRING) return unexpected_source_reply(w, "SCAN");
+        rc = link_send(w->from, 3, words, w->error);
+    }
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = receive_number(w, "MEMORY USAGE", &lengths[i]);
+    for (size_t first = 0, end; rc == 0 && first < n; first = end) {
+        uint64_t bytes = (uint64_t)lengths[first];
+
+        for (end = first + 1; end < n && bytes + (uint64_t)lengths[end] <= BATCH_BYTES; end++)
+            bytes += (uint64_t)lengths[end];
+        rc = walk_batch(w, keys + first, end - first);
+    }
+    return rc;
+}
+
+/* walk_page - a reply of SCAN; cursor becomes its own. */
+static int walk_page(struct walk *w, const redisReply *page, char *cursor, size_t room)
+{
+    int rc = 0;
+
+    if (page->type != REDIS_REPLY_ARRAY || page->elements != 2 ||
+        page->element[0]->type != REDIS_REPLY_STRING || page->element[0]->len >= room ||
+        page->element[1]->type != REDIS_REPLY_ARRAY)
+        return unexpected_source_reply(w, "SCAN");
+    const redisReply *keys = page->element[1];
+
+    snprintf(cursor, room, "%s", page->element[0]->str);
+    for (size_t i = 0; rc == 0 && i < keys->elements; i += BATCH_KEYS)
+        rc = walk_keys(w, keys->element + i,
+                       keys->elements - i < BATCH_KEYS ? keys->elements - i : BATCH_KEYS);
+    return rc;
+}
+
+/* ---- databases ------------------------------------------------------------------------------- */
+
+static int select_database(struct link *link, unsigned db, struct error *error)
+{
+    char digits[12];
+
+    snprintf(digits, sizeof digits, "%u", db);
+    return link_tell(link, WORDS("SELECT", digits), error);
+}
+
+static int walk_database(struct walk *w, unsigned db)
+{
+    char cursor[24] = "0";
+    const char *const *words =
+        WORDS("SCAN", cursor, "COUNT", "480"); /* a page may have a few more */
+    int rc = select_database(w->from, db, w->error);
+
+    w->db = db;
+    while (rc == 0) {
+        redisReply *page = NULL;
+
+        rc = link_ask(w->from, words, &page, w->error);
+        if (rc == 0) rc = walk_page(w, page, cursor, sizeof cursor);
+        freeReplyObject(page);
+        if (strcmp(cursor, "0") == 0) break;
+    }
+    return rc;
+}
+
+int walk_count(struct walk *w)
+{
+    const struct slice dbsize = slice_of_text("DBSIZE");
+
+    for (unsigned db = 0; db < WALK_DATABASES; db++) {
+        int rc = select_database(w->from, db, w->error);
+
+        if (rc == LOOM_E_INVALID && db == 1) break; /* a cluster of an older release has one */
+        if (rc == 0) rc = link_send(w->from, 1, &dbsize, w->error);
+        if (rc == 0) rc = receive_number(w, "DBSIZE", &w->n_keys[db]);
+        if (rc != 0) return rc;
+        w->n_expected += (uint64_t)w->n_keys[db];
+    }
+    return 0;
+}
+
+int walk_run(struct walk *w, const char *what)
+{
+    int rc = 0;
+
+    meter_begin(&w->meter, what);
+    for (unsigned db = 0; rc == 0 && db < WALK_DATABASES; db++)
+        if (w->n_keys[db] > 0) rc = walk_database(w, db);
+    meter_clear(&w->meter);
+    return rc;
+}
+
+int walk_libraries(struct walk *walk, redisReply **ret)
+{
+    const struct slice words[] = {slice_of_text("FUNCTION"), slice_of_text("DUMP")};
+    redisReply *reply = NULL;
+    int rc = link_send(walk->from, 2, words, walk->error);
+
+    *ret = NULL;
+    if (rc == 0) rc = link_receive_any(walk->from, &reply, walk->error);
+    if (rc != 0) return rc;
+    if (reply->type == REDIS_REPLY_STRING && reply->len > RDB_TAIL_BYTES) *ret = reply;
+    else if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "unknown command") == NULL &&
+             strstr(reply->str, "to be upgraded") == NULL)
+        rc = link_refused(walk->from, reply, walk->error);
+    if (*ret == NULL) freeReplyObject(reply);
+    return rc;
+}
