@@ -16,6 +16,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/clock.h"
+#include "core/base/json.h"
 
 #define MESSAGE_BYTES 1024 /* before escaping; what is longer ends in "..." */
 
@@ -97,8 +98,8 @@ static bool may_write(struct log_place *place, uint64_t second, uint32_t *ret_mi
     return false;
 }
 
-/* Copy text (NUL-terminated) to at: at most 6 bytes for each of its.  Returns the end. */
-static char *escaped(char *at, const char *text, bool json)
+/* Copy text (NUL-terminated) to at: at most 4 bytes for each of its.  Returns the end. */
+static char *escaped(char *at, const char *text)
 {
     static const char hex[] = "0123456789abcdef";
 
@@ -108,17 +109,12 @@ static char *escaped(char *at, const char *text, bool json)
             *at++ = '\\';
             *at++ = *p == '\n' ? 'n' : *p == '\r' ? 'r' : 't';
             p++;
-        } else if (n == 0 && json) {
-            memcpy(at, "\\ufffd", 6); /* the replacement character */
-            at += 6;
-            p++;
         } else if (n == 0 || *p < 0x20 || *p == 0x7f) {
-            at = stpcpy(at, json ? "\\u00" : "\\x");
+            at = stpcpy(at, "\\x");
             *at++ = hex[*p >> 4];
             *at++ = hex[*p & 15];
             p++;
         } else {
-            if (json && (*p == '"' || *p == '\\')) *at++ = '\\';
             memcpy(at, p, n);
             at += n;
             p += n;
@@ -130,10 +126,9 @@ static char *escaped(char *at, const char *text, bool json)
 static void put_line(enum loom_log_level level, const char *from, uint64_t now_ms,
                      const char *message)
 {
-    char line[MESSAGE_BYTES * 6 + 1024], stamp[32];
+    char line[MESSAGE_BYTES * JSON_ESCAPE_BYTES + 1024], stamp[32];
     char name[65]; /* of a room or plugin */
     time_t seconds = (time_t)(now_ms / 1000);
-    bool json = __atomic_load_n(&format_now, __ATOMIC_RELAXED) == LOG_JSON;
     struct tm tm;
     char *end = line;
     ssize_t n;
@@ -141,13 +136,20 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
     gmtime_r(&seconds, &tm);
     strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &tm);
     snprintf(name, sizeof name, "%s", from);
-    end +=
-        sprintf(end, json ? "{\"time\":\"%s.%03uZ\",\"level\":\"%s\",\"from\":\"" : "%s.%03uZ %s ",
-                stamp, (unsigned)(now_ms % 1000), (json ? level_json : level_text)[level]);
-    end = escaped(end, name, json);
-    end = stpcpy(end, json ? "\",\"message\":\"" : ": ");
-    end = escaped(end, message, json);
-    end = stpcpy(end, json ? "\"}\n" : "\n");
+    if (__atomic_load_n(&format_now, __ATOMIC_RELAXED) == LOG_JSON) {
+        struct json json = json_to_buffer(line, sizeof line, JSON_UTF8_SHORT);
+
+        json_raw(&json, "{\"time\":\"%s.%03uZ\",\"level\":\"%s\"", stamp, (unsigned)(now_ms % 1000),
+                 level_json[level]);
+        json_member(&json, "from", slice_of_text(name));
+        json_member(&json, "message", slice_of_text(message));
+        json_raw(&json, "}\n");
+        end += json.used_bytes;
+    } else {
+        end += sprintf(end, "%s.%03uZ %s ", stamp, (unsigned)(now_ms % 1000), level_text[level]);
+        end = stpcpy(escaped(end, name), ": ");
+        end = stpcpy(escaped(end, message), "\n");
+    }
     do {
         n = write(__atomic_load_n(&target, __ATOMIC_RELAXED), line, (size_t)(end - line));
     } while (n < 0 && errno == EINTR);

@@ -1,20 +1,16 @@
 /* describe.c - see describe.h. */
 #include "core/plugin/describe.h"
 
+#include "core/base/json.h"
 #include "core/plugin/idle.h"
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-static void json_text(FILE *out, const char *name, const char *text)
+static void print_member(FILE *out, const char *name, const char *text)
 {
-    fprintf(out, ",\"%s\":\"", name);
-    for (; *text != '\0'; text++) {
-        unsigned char c = (unsigned char)*text;
-        if (c == '"' || c == '\\') fprintf(out, "\\%c", c);
-        else if (c < 0x20) fprintf(out, "\\u%04x", c);
-        else fputc(c, out);
-    }
-    fputc('"', out);
+    struct json json = json_to_file(out, JSON_UTF8);
+
+    json_member(&json, name, slice_of_text(text));
 }
 
 void describe_option(FILE *out, enum describe_format format, const struct describe_option *option)
@@ -34,13 +30,13 @@ void describe_option(FILE *out, enum describe_format format, const struct descri
         return;
     }
     fputs("{\"type\":\"option\"", out);
-    json_text(out, "section", option->section);
-    json_text(out, "key", o->key);
-    json_text(out, "default", o->preset);
-    json_text(out, "accepts", form);
-    json_text(out, "help", o->help);
-    json_text(out, "environment", env);
-    if (option->redis != NULL) json_text(out, "redis", option->redis);
+    print_member(out, "section", option->section);
+    print_member(out, "key", o->key);
+    print_member(out, "default", o->preset);
+    print_member(out, "accepts", form);
+    print_member(out, "help", o->help);
+    print_member(out, "environment", env);
+    if (option->redis != NULL) print_member(out, "redis", option->redis);
     if (o->flags & LOOM_REQUIRED) fputs(",\"required\":true", out);
     if (o->flags & LOOM_CLUSTER) fputs(",\"cluster\":true", out);
     fprintf(out, ",\"live\":%s}\n", option->live ? "true" : "false");
@@ -56,10 +52,10 @@ void describe_metric(FILE *out, enum describe_format format, const struct descri
         return;
     }
     fputs("{\"type\":\"metric\"", out);
-    json_text(out, "name", metric->name);
-    json_text(out, "kind", metric->kind);
-    json_text(out, "labels", labels);
-    json_text(out, "help", metric->help);
+    print_member(out, "name", metric->name);
+    print_member(out, "kind", metric->kind);
+    print_member(out, "labels", labels);
+    print_member(out, "help", metric->help);
     fputs("}\n", out);
 }
 
@@ -71,13 +67,13 @@ static void describe_head(FILE *out, enum describe_format format, const struct p
         return;
     }
     fputs("{\"type\":\"plugin\"", out);
-    json_text(out, "kind", plugin_kind_name(plugin->kind));
-    json_text(out, "id", plugin_kind_id(plugin->kind));
-    json_text(out, "name", plugin->name);
-    json_text(out, "about", plugin->about);
-    json_text(out, "vendor", plugin->vendor);
-    json_text(out, "version", plugin->version);
-    json_text(out, "license", plugin->license);
+    print_member(out, "kind", plugin_kind_name(plugin->kind));
+    print_member(out, "id", plugin_kind_id(plugin->kind));
+    print_member(out, "name", plugin->name);
+    print_member(out, "about", plugin->about);
+    print_member(out, "vendor", plugin->vendor);
+    print_member(out, "version", plugin->version);
+    print_member(out, "license", plugin->license);
     fputs("}\n", out);
 }
 

@@ -4,9 +4,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/base/json.h"
+
 #define NODE_ID_BYTES 64u /* none of which needs an escape */
 
-_Static_assert(6 * sizeof(struct entry) + NODE_ID_BYTES + 160 <= CHAIN_BODY_BYTES, "all fits");
+_Static_assert(JSON_ESCAPE_BYTES * sizeof(struct entry) + NODE_ID_BYTES + 160 <= CHAIN_BODY_BYTES,
+               "all fits");
 
 void entry_fill(struct entry *entry, const struct audit_event *event)
 {
@@ -22,30 +25,20 @@ void entry_fill(struct entry *entry, const struct audit_event *event)
     snprintf(entry->what, sizeof entry->what, "%s", event->what);
 }
 
-static char *put_member(char *at, const char *name, const char *text, size_t bytes)
+static void add_unless_empty(struct json *json, const char *name, struct slice text)
 {
-    if (bytes == 0) return at;
-    at += sprintf(at, ",\"%s\":\"", name);
-    for (size_t i = 0; i < bytes; i++) {
-        uint8_t c = (uint8_t)text[i];
-
-        if (c == '"' || c == '\\') *at++ = '\\';
-        if (c >= ' ' && c <= '~') *at++ = (char)c;
-        else at += sprintf(at, "\\u%04x", c);
-    }
-    *at++ = '"';
-    return at;
+    if (text.bytes > 0) json_member(json, name, text);
 }
 
 size_t entry_format(const struct entry *entry, const char *node_id, char ret[CHAIN_BODY_BYTES])
 {
-    char *at = ret + sprintf(ret, "\"node\":\"%.*s\",\"kind\":\"%s\",\"outcome\":\"%s\"",
-                             (int)NODE_ID_BYTES, node_id, audit_kind_name(entry->kind),
-                             audit_outcome_name(entry->outcome));
+    struct json json = json_to_buffer(ret, CHAIN_BODY_BYTES, JSON_ASCII);
 
-    at = put_member(at, "user", entry->user, entry->user_bytes);
-    if (entry->client_id != 0) at += sprintf(at, ",\"client\":%" PRIu64, entry->client_id);
-    at = put_member(at, "from", entry->from, strlen(entry->from));
-    at = put_member(at, "what", entry->what, strlen(entry->what));
-    return (size_t)(at - ret);
+    json_raw(&json, "\"node\":\"%.*s\",\"kind\":\"%s\",\"outcome\":\"%s\"", (int)NODE_ID_BYTES,
+             node_id, audit_kind_name(entry->kind), audit_outcome_name(entry->outcome));
+    add_unless_empty(&json, "user", slice_of(entry->user, entry->user_bytes));
+    if (entry->client_id != 0) json_raw(&json, ",\"client\":%" PRIu64, entry->client_id);
+    add_unless_empty(&json, "from", slice_of_text(entry->from));
+    add_unless_empty(&json, "what", slice_of_text(entry->what));
+    return json.used_bytes;
 }

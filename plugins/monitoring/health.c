@@ -3,41 +3,17 @@
 #include "core/server/watchdog.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
+#include <string.h>
 
+#include "core/base/json.h"
 #include "core/server/module.h"
 
-/* Text in a buffer of fixed size; what does not fit is left out. */
-struct json {
-    char at[HEALTH_BODY_BYTES];
-    size_t n;
-};
+#define STRING_MAX_BYTES 255 /* of the node's name and of each reason, before escaping */
+#define FIXED_BYTES 160      /* of a body without the node's name and the reported problems */
 
-static void json_add(struct json *text, const char *format, ...) LOOM_PRINTF(2, 3);
-static void json_add(struct json *text, const char *format, ...)
+static struct slice shortened(const char *text)
 {
-    size_t room = sizeof text->at - text->n;
-    va_list args;
-    int n;
-
-    va_start(args, format);
-    n = vsnprintf(text->at + text->n, room, format, args);
-    va_end(args);
-    if (n > 0) text->n += (size_t)n < room ? (size_t)n : room - 1;
-}
-
-/* A JSON string; at most 255 bytes of it. */
-static void json_add_string(struct json *text, const char *value)
-{
-    json_add(text, "\"");
-    for (size_t i = 0; i < 255 && value[i] != '\0'; i++) {
-        unsigned char c = (unsigned char)value[i];
-        if (c == '"' || c == '\\') json_add(text, "\\%c", c);
-        else if (c < 0x20 || c == 0x7f) json_add(text, "\\u%04x", c);
-        else json_add(text, "%c", c);
-    }
-    json_add(text, "\"");
+    return slice_of(text, strnlen(text, STRING_MAX_BYTES));
 }
 
 struct health {
@@ -52,15 +28,14 @@ static void note_problem(struct facts *reader, enum fact_problem problem, const 
     struct health *health = (struct health *)reader;
 
     if (problem > health->worst) health->worst = problem;
-    json_add(&health->reasons, ",");
-    json_add_string(&health->reasons, sentence);
+    json_string(&health->reasons, ",", shortened(sentence));
 }
 
 static void add_state(struct json *body, const struct health *health, bool serving, bool stopping)
 {
     const struct server *server = health->reader.server;
     bool recovering = !stopping && !serving && health->reader.loaded_percent >= 0;
-    const char *status = "ok", *reason = "";
+    const char *status = "ok", *reason = "", *reasons = health->reasons.buffer;
 
     if (health->is_stuck) {
         status = "stuck";
@@ -75,13 +50,13 @@ static void add_state(struct json *body, const struct health *health, bool servi
     } else if (health->worst >= PROBLEM_WAITING) {
         status = "waiting";
     }
-    json_add(body, "{\"status\":\"%s\",", status);
-    if (recovering) json_add(body, "\"percent\":%d,", health->reader.loaded_percent);
-    json_add(body, "\"node\":");
-    json_add_string(body, server->config->node.id);
-    json_add(body, ",\"version\":\"%s\",\"uptime_seconds\":%" PRIu64, LOOM_VERSION,
+    if (*reason == '\0' && *reasons == ',') reasons++;
+    json_raw(body, "{\"status\":\"%s\",", status);
+    if (recovering) json_raw(body, "\"percent\":%d,", health->reader.loaded_percent);
+    json_string(body, "\"node\":", shortened(server->config->node.id));
+    json_raw(body, ",\"version\":\"%s\",\"uptime_seconds\":%" PRIu64, LOOM_VERSION,
              server_uptime_ms(server) / 1000);
-    json_add(body, ",\"reasons\":[%s%s]}\n", reason, health->reasons.at + (*reason == '\0'));
+    json_raw(body, ",\"reasons\":[%s%s]}\n", reason, reasons);
 }
 
 int health_render(struct server *server, struct slice path, const struct loom_sink *out)
@@ -89,11 +64,16 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     struct health health = {.reader = {server, .problem = note_problem, .loaded_percent = -1}};
     bool serving = __atomic_load_n(&server->serving, __ATOMIC_ACQUIRE);
     bool stopping = METRIC_READ(server->stopping), serves = serving && !stopping;
-    struct json body = {.n = 0};
+    char body_buffer[HEALTH_BODY_BYTES], reasons_buffer[HEALTH_BODY_BYTES];
+    struct json body = json_to_buffer(body_buffer, sizeof body_buffer, JSON_UTF8);
+    size_t node_bytes = json_string_bytes(shortened(server->config->node.id), JSON_UTF8);
     int status = 404, rc;
 
     char where[BLAME_TEXT_BYTES];
 
+    /* Reasons that do not fit into the body are left out, so that the body stays valid JSON. */
+    health.reasons =
+        json_to_buffer(reasons_buffer, HEALTH_BODY_BYTES - FIXED_BYTES - node_bytes, JSON_UTF8);
     health.is_stuck = watchdog_is_stuck(where);
     if (health.is_stuck) /* the others may need a lock that it holds */
         facts_problem(&health.reader, PROBLEM_REMOVED, "%s does not return", where);
@@ -107,8 +87,8 @@ int health_render(struct server *server, struct slice path, const struct loom_si
         status = serves && health.worst < PROBLEM_WAITING ? 200 : 503;
     if (status != 404) add_state(&body, &health, serving, stopping);
     else
-        json_add(&body,
+        json_raw(&body,
                  "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
-    rc = out->write(out->to, body.at, body.n);
+    rc = out->write(out->to, body.buffer, body.used_bytes);
     return rc == 0 ? status : rc;
 }

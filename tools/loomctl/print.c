@@ -6,19 +6,13 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/base/json.h"
+
 void print_json_text(const char *before, struct slice text)
 {
-    printf("%s\"", before);
-    for (size_t i = 0, n; i < text.bytes; i += n > 0 ? n : 1) {
-        unsigned char c = (unsigned char)text.at[i];
+    struct json json = json_to_file(stdout, JSON_UTF8);
 
-        n = bytes_utf8_length(slice_of(text.at + i, text.bytes - i));
-        if (n == 0) fputs("\\ufffd", stdout);
-        else if (c == '"' || c == '\\') printf("\\%c", c);
-        else if (c < ' ' || c == 0x7f) printf("\\u%04x", c);
-        else fwrite(text.at + i, 1, n, stdout);
-    }
-    putchar('"');
+    json_string(&json, before, text);
 }
 
 char *print_plain(char *at, size_t room, struct slice text)

@@ -1,0 +1,103 @@
+/* json.c - see json.h. */
+#include "core/base/json.h"
+
+#include <stdarg.h>
+#include <string.h>
+
+struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style style)
+{
+    buffer[0] = '\0';
+    return (struct json){.buffer = buffer, .capacity_bytes = capacity_bytes, .style = style};
+}
+
+struct json json_to_file(FILE *file, enum json_style style)
+{
+    return (struct json){.file = file, .style = style};
+}
+
+static void put(struct json *json, struct slice text)
+{
+    if (json->file != NULL) {
+        fwrite(text.at, 1, text.bytes, json->file);
+    } else if (json->truncated || text.bytes >= json->capacity_bytes - json->used_bytes) {
+        json->truncated = true;
+    } else {
+        memcpy(json->buffer + json->used_bytes, text.at, text.bytes);
+        json->used_bytes += text.bytes;
+    }
+}
+
+/* Ends a call that began at start_bytes. If a part of it did not fit, all of it is taken back. */
+static void finish(struct json *json, size_t start_bytes)
+{
+    if (json->file != NULL) return;
+    if (json->truncated) json->used_bytes = start_bytes;
+    json->buffer[json->used_bytes] = '\0';
+}
+
+void json_raw(struct json *json, const char *format, ...)
+{
+    size_t start_bytes = json->used_bytes, free_bytes = json->capacity_bytes - start_bytes;
+    va_list args;
+
+    va_start(args, format);
+    if (json->file != NULL) {
+        vfprintf(json->file, format, args);
+    } else {
+        int n = vsnprintf(json->buffer + start_bytes, free_bytes, format, args);
+
+        if (n < 0 || (size_t)n >= free_bytes) json->truncated = true;
+        else json->used_bytes += (size_t)n;
+    }
+    va_end(args);
+    finish(json, start_bytes);
+}
+
+/* Consumes the first character of *text and returns its output, which may point into scratch. */
+static struct slice escape_next(struct slice *text, enum json_style style,
+                                char scratch[JSON_ESCAPE_BYTES + 1])
+{
+    unsigned char c = (unsigned char)text->at[0];
+    size_t n = style == JSON_ASCII ? 1 : bytes_utf8_length(*text);
+    struct slice character = slice_of(text->at, n > 0 ? n : 1);
+
+    *text = slice_of(text->at + character.bytes, text->bytes - character.bytes);
+    if (n == 0) return slice_of_text("\\ufffd");
+    if (c == '"') return slice_of_text("\\\"");
+    if (c == '\\') return slice_of_text("\\\\");
+    if (n > 1 || (c >= ' ' && c <= '~')) return character;
+    if (style == JSON_UTF8_SHORT && (c == '\n' || c == '\r' || c == '\t'))
+        return slice_of_text(c == '\n' ? "\\n" : c == '\r' ? "\\r" : "\\t");
+    snprintf(scratch, JSON_ESCAPE_BYTES + 1, "\\u%04x", c);
+    return slice_of(scratch, JSON_ESCAPE_BYTES);
+}
+
+void json_string(struct json *json, const char *prefix, struct slice text)
+{
+    size_t start_bytes = json->used_bytes;
+    char scratch[JSON_ESCAPE_BYTES + 1];
+
+    put(json, slice_of_text(prefix));
+    put(json, slice_of_text("\""));
+    while (text.bytes > 0 && !json->truncated) put(json, escape_next(&text, json->style, scratch));
+    put(json, slice_of_text("\""));
+    finish(json, start_bytes);
+}
+
+void json_member(struct json *json, const char *name, struct slice text)
+{
+    size_t start_bytes = json->used_bytes;
+
+    json_raw(json, ",\"%s\":", name);
+    json_string(json, "", text);
+    finish(json, start_bytes);
+}
+
+size_t json_string_bytes(struct slice text, enum json_style style)
+{
+    char scratch[JSON_ESCAPE_BYTES + 1];
+    size_t bytes = 2;
+
+    while (text.bytes > 0) bytes += escape_next(&text, style, scratch).bytes;
+    return bytes;
+}
