@@ -6,7 +6,7 @@
 #include "core/base/metric.h"
 #include "core/config/config_private.h"
 #include "core/plugin/host.h"
-#include "core/server/trial.h"
+#include "core/plugin/trial.h"
 
 #define VOLATILE "volatile-"
 #define ALLKEYS "allkeys-"

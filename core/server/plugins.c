@@ -3,8 +3,8 @@
 
 #include "core/base/log.h"
 #include "core/command/door.h"
+#include "core/plugin/trial.h"
 #include "core/server/module.h"
-#include "core/server/trial.h"
 #include "core/store/policy.h"
 
 #define LOOK_MS 100u

@@ -1,8 +1,8 @@
 /* trial.h - before a plugin takes over a running node, it runs for a moment in a process of its
  * own: `loomcache-check --quick`.  One that crashes, hangs or gives nonsense there costs no data.
  */
-#ifndef CORE_SERVER_TRIAL_H
-#define CORE_SERVER_TRIAL_H
+#ifndef CORE_PLUGIN_TRIAL_H
+#define CORE_PLUGIN_TRIAL_H
 
 #include "core/plugin/options.h"
 #include "core/plugin/registry.h"

@@ -1,5 +1,5 @@
 /* trial.c - see trial.h. */
-#include "core/server/trial.h"
+#include "core/plugin/trial.h"
 
 #include <errno.h>
 #include <fcntl.h>
