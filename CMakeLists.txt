@@ -32,7 +32,7 @@ file(GLOB_RECURSE module_sources CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR
 foreach(source IN LISTS module_sources)
     string(REGEX MATCH "^plugins/[^/]+" directory ${source})
     if(NOT EXISTS ${PROJECT_SOURCE_DIR}/${directory}/CMakeLists.txt
-       AND NOT source MATCHES "^plugins/common/[^/]+$")
+       AND (NOT source MATCHES "^plugins/common/[^/]+$" OR source MATCHES "/rdb[^/]*$"))
         list(APPEND core_sources ${source})
     endif()
 endforeach()

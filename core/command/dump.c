@@ -3,10 +3,10 @@
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/door.h"
-#include "core/command/rdb.h"
 #include "core/command/session.h"
 #include "core/store/access.h"
 #include "core/store/types.h"
+#include "plugins/common/rdb.h"
 
 #define DUMP_SMALL_BYTES 1024u
 

@@ -8,7 +8,7 @@
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/execute.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 
 int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
                       struct loom_blob *blob)

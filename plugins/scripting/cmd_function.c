@@ -8,8 +8,8 @@
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
-#include "core/command/rdb.h"
 #include "core/server/cmd_rows.h"
+#include "plugins/common/rdb.h"
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
 

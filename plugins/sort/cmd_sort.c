@@ -4,10 +4,10 @@
 
 #include "core/base/mem.h"
 #include "core/command/allowance.h"
-#include "core/command/rdb.h"
 #include "core/store/dry_run.h"
 #include "core/store/object.h"
 #include "plugins/common/collection/rdb_value.h"
+#include "plugins/common/rdb.h"
 #include "plugins/sort/sort.h"
 
 #define RDB_LIST 1

@@ -10,10 +10,10 @@
 
 #include "core/command/door.h"
 #include "core/command/execute.h"
-#include "core/command/rdb.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
+#include "plugins/common/rdb.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
 

@@ -15,7 +15,7 @@
 #include "core/base/hash.h"
 #include "core/base/index.h"
 #include "core/base/pack.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"

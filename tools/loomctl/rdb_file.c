@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "core/base/pack.h"
-#include "core/command/rdb.h"
 #include "core/store/store.h"
+#include "plugins/common/rdb.h"
 #include "tools/loomctl/print.h"
 
 #define REDIS_VERSION_MAX 14

@@ -4,7 +4,7 @@
  *   record: an opcode with its operands (database, expiry of the next key), or type, key, value
  *
  * Values are not understood, only their end is found: type and value, sealed, are a payload for
- * RESTORE (core/command/rdb.h), which checks the rest.  Memory: the largest record, at most
+ * RESTORE (plugins/common/rdb.h), which checks the rest.  Memory: the largest record, at most
  * STORE_VALUE_MAX.  Any bytes are safe.
  */
 #ifndef TOOLS_LOOMCTL_RDB_FILE_H

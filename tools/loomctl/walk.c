@@ -1,7 +1,7 @@
 /* walk.c - see walk.h. */
 #include "tools/loomctl/walk.h"
 
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 #include "tools/loomctl/interrupt.h"
 
 #define BATCH_KEYS 512u

@@ -1,8 +1,8 @@
-/* rdb_value.c - see rdb_value.h.  core/command/rdb.h has the forms of lengths and strings. */
+/* rdb_value.c - see rdb_value.h.  plugins/common/rdb.h has the forms of lengths and strings. */
 #include "plugins/common/collection/rdb_value.h"
 
 #include "core/base/pack.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 
 #define UNKNOWN UINT64_MAX
 #define END 0xff

@@ -8,8 +8,8 @@
 
 #include "core/base/mem.h"
 #include "core/command/door.h"
-#include "core/command/rdb.h"
 #include "plugins/common/collection/collection.h"
+#include "plugins/common/rdb.h"
 
 const char *type_say(struct fixture *f, const char *format, ...)
 {

@@ -7,7 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 #include "tests/unit/core/command/fixture.h"
 
 static struct fixture f;

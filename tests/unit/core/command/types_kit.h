@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 #include "tests/unit/core/command/fixture.h"
 
 #define WRONG_TYPE "-WRONGTYPE Operation against a key holding the wrong kind of value"

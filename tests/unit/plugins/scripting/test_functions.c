@@ -1,6 +1,6 @@
 /* test_functions.c - FUNCTION and FCALL. */
 #include "core/base/mem.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 #include "tests/unit/core/server/script_kit.h"
 
 #define LIBRARY(name, code) "\"#!lua name=" name "\\n" code "\""

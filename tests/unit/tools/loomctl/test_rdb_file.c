@@ -5,7 +5,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/rdb_file.h"
 

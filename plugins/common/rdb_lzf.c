@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/base/pack.h"
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 
 /* lzf_repeat - the copy may read what it has just written: then byte by byte. */
 static void lzf_repeat(char *to, size_t distance, size_t n)

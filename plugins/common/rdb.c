@@ -1,5 +1,5 @@
 /* rdb.c - write and read the payload of DUMP; see rdb.h. */
-#include "core/command/rdb.h"
+#include "plugins/common/rdb.h"
 
 #include <string.h>
 
