@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-#include "core/base/mem.h"
-
 enum { TOKEN_AFTER_STAR = 1 << 0, TOKEN_LITERAL = 1 << 1 };
 
 struct glob {
@@ -89,14 +87,29 @@ static const char *glob_add_token(struct glob *glob, const char *at, const char 
     return at;
 }
 
-struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase)
+static size_t glob_max_tokens(struct slice pattern, size_t text_max_bytes)
 {
-    size_t room = pattern.bytes < text_max_bytes ? pattern.bytes : text_max_bytes;
-    size_t n_words = (room / 64 + 1) | 1; /* odd: rows must not share the cache's sets */
-    size_t row_bytes = n_words * sizeof(uint64_t);
-    struct glob *glob = mem_zalloc(MEM_BUFFER, sizeof *glob + 257 * row_bytes + 2 * room + 1);
+    return pattern.bytes < text_max_bytes ? pattern.bytes : text_max_bytes;
+}
 
-    if (glob == NULL) return NULL;
+/* The result is odd, so that the rows do not compete for the same cache sets. */
+static size_t glob_row_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
+
+size_t glob_bytes(struct slice pattern, size_t text_max_bytes)
+{
+    size_t max_tokens = glob_max_tokens(pattern, text_max_bytes);
+
+    return sizeof(struct glob) + 257 * glob_row_words(max_tokens) * sizeof(uint64_t) +
+           2 * max_tokens + 1;
+}
+
+struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_max_bytes,
+                               bool nocase)
+{
+    size_t room = glob_max_tokens(pattern, text_max_bytes), n_words = glob_row_words(room);
+    size_t row_bytes = n_words * sizeof(uint64_t);
+    struct glob *glob = zeroed;
+
     glob->n_words = n_words;
     glob->state = glob->takes + 256 * n_words;
     glob->literals = (char *)(glob->state + n_words);
@@ -118,8 +131,6 @@ struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool noca
     if (nocase) memcpy(&glob->takes['A' * n_words], &glob->takes['a' * n_words], 26 * row_bytes);
     return glob;
 }
-
-void glob_free(struct glob *glob) { mem_free(MEM_BUFFER, glob); }
 
 /* ---- matching -------------------------------------------------------------------------------- */
 

@@ -164,13 +164,14 @@ static void make_strings(struct command *row)
 }
 
 static struct command translate_row(const struct loom_command *from,
-                                    const struct loom_command_ops *ops, uint8_t set)
+                                    const struct loom_command_ops *ops, const char *group,
+                                    uint8_t set)
 {
     struct command row = {.name = from->name,
                           .run = door_run,
                           .arity = (int16_t)from->arity,
                           .flags = COMMAND_PROTOCOL_2,
-                          .group = ops->group != NULL ? ops->group : "module",
+                          .group = group,
                           .since = from->since != NULL ? from->since : "1.0.0",
                           .syntax = from->syntax != NULL ? from->syntax : "",
                           .summary = from->summary,
@@ -197,11 +198,11 @@ static struct command translate_row(const struct loom_command *from,
 }
 
 static int register_row(const struct loom_command *from, const struct loom_command_ops *ops,
-                        uint8_t set)
+                        const char *group, uint8_t set)
 {
     static struct command children[CHILDREN_MAX];
     static size_t n_children;
-    struct command rows[2] = {translate_row(from, ops, set)};
+    struct command rows[2] = {translate_row(from, ops, group, set)};
 
     if (from->children != NULL) rows[0].children = &children[n_children];
     for (const struct loom_command *child = from->children; child != NULL;
@@ -209,11 +210,18 @@ static int register_row(const struct loom_command *from, const struct loom_comma
         if (n_children == CHILDREN_MAX) return LOOM_E_LIMIT;
         n_children++;
         if (child->name == NULL) break;
-        children[n_children - 1] = translate_row(child, ops, set);
+        children[n_children - 1] = translate_row(child, ops, group, set);
         if (children[n_children - 1].epoch < rows[0].epoch)
             children[n_children - 1].epoch = rows[0].epoch;
     }
     return command_register(rows);
+}
+
+static const char *table_group(const struct loom_command_ops *ops, size_t table)
+{
+    if (LOOM_HAS(ops, table_groups) && ops->table_groups[table] != NULL)
+        return ops->table_groups[table];
+    return ops->group != NULL ? ops->group : "module";
 }
 
 int door_register(const struct loom_command_ops *ops, uint8_t set)
@@ -221,10 +229,10 @@ int door_register(const struct loom_command_ops *ops, uint8_t set)
     int rc = ops->type != NULL ? types_register(ops->type) : 0;
 
     if (rc == 0 && LOOM_HAS(ops, language)) rc = language_register(ops->language, set);
-    for (const struct loom_command *const *table = ops->commands; table && *table; table++)
-        for (const struct loom_command *row = *table; rc == 0 && row->name != NULL;
+    for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
+        for (const struct loom_command *row = ops->commands[i]; rc == 0 && row->name != NULL;
              row = door_next_row(ops, row))
-            rc = register_row(row, ops, set);
+            rc = register_row(row, ops, table_group(ops, i), set);
     return rc;
 }
 

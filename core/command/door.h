@@ -29,7 +29,7 @@
 extern const struct loom_command_ops *const modules_commands[];
 
 /* door_register - the commands, the type and the language; *ops is static.  A subcommand without a
- * function, which no plugin may have, is HELP.  Errors as command_register(), types_register() and
+ * function is HELP.  Errors as command_register(), types_register() and
  * language_register().  [init] */
 int door_register(const struct loom_command_ops *ops, uint8_t set);
 /* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance

@@ -213,6 +213,12 @@ static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *
     return e != NULL && value_type(e) == type;
 }
 
+static const struct loom_type *host_find_type(struct loom_call *c, const char *name)
+{
+    (void)c;
+    return types_find(slice_of(name, strlen(name)));
+}
+
 int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms)
 {
     put->old = door_find(door, key, STORE_PEEK);
@@ -430,7 +436,8 @@ const struct loom_call_host door_host = {.struct_size = sizeof door_host,
                                          .build = door_string_build,
                                          .allow = door_string_allow,
                                          .edit = door_string_edit,
-                                         .edit_argument = door_string_edit_argument};
+                                         .edit_argument = door_string_edit_argument,
+                                         .find_type = host_find_type};
 
 void door_call_bound(struct door_call *door)
 {

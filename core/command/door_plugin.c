@@ -36,12 +36,14 @@ static const char *keys_fault(const struct loom_command *row)
 
     for (size_t i = 0; i < LOOM_KEY_GROUPS && row->keys[i].access != 0; i++) {
         const struct loom_keys *g = &row->keys[i];
+        bool is_optional_tail = i > 0 && g->last == -1 && (uint32_t)g->first == least;
 
         writes |= g->access != LOOM_KEY_READ;
         if (g->access > LOOM_KEY_OVERWRITE) return "an access that this host does not know";
         if (g->first < 1 || g->count_at < 0 || (g->last >= 0 && g->last < g->first && !g->count_at))
             return "keys that are no range of its arguments";
-        if (g->after == NULL && g->count_at == 0 && (uint32_t)g->first >= least)
+        if (g->after == NULL && g->count_at == 0 && (uint32_t)g->first >= least &&
+            !is_optional_tail)
             return "a key beyond the arguments that its arity demands";
     }
     return !writes && (row->flags & LOOM_CMD_GROWS) ? "LOOM_CMD_GROWS, but no key to write" : NULL;
@@ -74,6 +76,13 @@ static bool has_place_for_time(const struct loom_command *row)
            (row->arity <= -least || row->arity >= 3);
 }
 
+/* is_generated_help - true for a HELP subcommand that the host answers from the table. */
+static bool is_generated_help(const struct loom_command *row, const char *subcommand)
+{
+    return strcmp(subcommand, "help") == 0 && row->run == NULL && row->children == NULL &&
+           row->arity == 2 && row->keys[0].access == 0;
+}
+
 /* row_fault - NULL: it is sound.  parent: of a subcommand. */
 static const char *row_fault(const struct loom_command_ops *ops, const struct loom_command *row,
                              const struct loom_command *parent)
@@ -87,7 +96,9 @@ static const char *row_fault(const struct loom_command_ops *ops, const struct lo
         return "a name that is not 1 to 31 characters out of a-z, 0-9 and ._-";
     if (parent == NULL && command_find(slice_of(own, strlen(own))) != NULL)
         return "the name of a command that is there already";
-    if ((row->run == NULL) == (row->children == NULL) || (parent != NULL && row->children != NULL))
+    bool is_answered = row->run != NULL || (parent != NULL && is_generated_help(row, own));
+
+    if (is_answered == (row->children != NULL) || (parent != NULL && row->children != NULL))
         return "not exactly one of a function and subcommands";
     if (row->arity == 0 || row->arity > INT16_MAX || row->arity < -INT16_MAX) return "no arity";
     if (row->summary == NULL) return "no summary";

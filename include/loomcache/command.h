@@ -25,7 +25,9 @@ enum loom_access { LOOM_KEY_READ = 1, LOOM_KEY_UPDATE, LOOM_KEY_OVERWRITE };
 
 /* Which arguments are keys.  Argument 0 is the command's name.  A plain range must lie within the
  * arguments that the arity demands.  Keys that a word or a count would put beyond the arguments, or
- * that a malformed count names, are none: run() is called, and says what is wrong. */
+ * that a malformed count names, are none: run() is called, and says what is wrong.  Since 1.3, a
+ * group other than the first may be empty if it runs from the first optional argument to the last
+ * one, as in "destination [source ...]". */
 struct loom_keys {
     uint8_t access;     /* enum loom_access; 0: unused */
     int8_t first, last; /* last -1: the last argument, -2: the one before it */
@@ -72,7 +74,8 @@ enum loom_command_flag {
 
 /* A command is a write if any of its keys is not just read.  One that GROWS, reads some keys and
  * overwrites the others is stopped when it builds more than the memory limit: its allocations fail.
- * To find that out before the log has it, run() may be called once more, without any effect. */
+ * To find that out before the log has it, run() may be called once more, without any effect.
+ * Since 1.3, the host answers a subcommand "help" that has arity 2, no keys and no function. */
 struct loom_command {
     const char *name; /* lower case, up to 31 bytes; a subcommand's is "xinfo|stream" */
     void (*run)(struct loom_call *call);
@@ -106,6 +109,9 @@ struct loom_command_ops {
     /* --- 1.0 --- */
     const struct loom_language *language; /* script.h; a plugin that has one needs no commands */
     /* --- 1.1 --- */
+    /* One group for each table of `commands`, in the same order.  A NULL element means `group`. */
+    const char *const *table_groups;
+    /* --- 1.3 --- */
 };
 #define LOOM_COMMANDS(tables) .row_size = sizeof(struct loom_command), .commands = (tables)
 #define LOOM_OFFER_COMMANDS(name, about, ops) LOOM_OFFER(LOOM_KIND_COMMAND, name, about, ops)
@@ -285,6 +291,11 @@ struct loom_call_host {
      * large argument may become the value: its bytes are not to be read again. */
     int (*edit_argument)(struct loom_call *, uint32_t key, uint64_t offset, uint32_t arg);
     /* --- 1.2 --- */
+
+    /* Returns the type with this name, or NULL if no loaded plugin has one.  Another plugin's type
+     * may be passed to has() and look() only.  Check its version before you read its values. */
+    const struct loom_type *(*find_type)(struct loom_call *, const char *name);
+    /* --- 1.3 --- */
 };
 
 #define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
@@ -331,6 +342,9 @@ struct loom_call_host {
 #define loom_allow(c, n) ((c)->host->allow(c, n))
 #define loom_edit(c, key, n, ret) ((c)->host->edit(c, key, n, ret))
 #define loom_edit_argument(c, key, offset, arg) ((c)->host->edit_argument(c, key, offset, arg))
+
+/* 1.3: a plugin that must also run on an older host checks LOOM_HAS(c->host, find_type) first. */
+#define loom_find_type(c, name) ((c)->host->find_type(c, name))
 
 /* loom_find_string - as loom_find(); with LOOM_HOLDS_OTHER the reply is -WRONGTYPE. */
 static inline enum loom_holds loom_find_string(struct loom_call *c, uint32_t key, enum loom_as as,

@@ -28,7 +28,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LOOM_ABI 102u /* major * 100 + minor: for messages.  Decisions go by LOOM_HAS() */
+#define LOOM_ABI 103u /* major * 100 + minor: for messages.  Decisions go by LOOM_HAS() */
 
 #ifdef __cplusplus
 #define LOOM_STATIC_ASSERT static_assert

@@ -13,6 +13,7 @@
 #include "plugins/common/collection/argument.h"
 #include "plugins/common/collection/set_layout.h"
 
+extern const struct loom_type set_type;
 extern const struct loom_command set_member_rows[], set_algebra_rows[];
 
 static inline int set_open(struct collection *set, struct loom_call *call, uint32_t key)

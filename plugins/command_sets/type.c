@@ -9,30 +9,6 @@ enum { RDB_SET = 2, RDB_SET_INTSET = 11, RDB_SET_LISTPACK = 20 };
 
 /* ---- members -------------------------------------------------------------------------------- */
 
-/* Returns whether it is there; the cursor is at it, or where *ret_element would be added. */
-static inline bool locate(struct collection *set, struct loom_span member,
-                          struct element *ret_element, struct cursor *ret)
-{
-    bool packed = collection_is_packed(set);
-    int64_t number;
-
-    if (member.bytes > 0 && member.at[0] <= '9' &&
-        (!packed || collection_count(set, SET_NAMES) == 0) && span_to_int(member, &number)) {
-        *ret_element = (struct element){.order = scan_order_of(number)};
-        return collection_find(set, SET_NUMBERS, ret_element->order, ret_element->name, ret);
-    }
-    *ret_element = (struct element){.order = packed ? 0 : collection_hash(member), .name = member};
-    return packed ? collection_search(set, SET_NAMES, member, ret)
-                  : collection_find(set, SET_NAMES, ret_element->order, member, ret);
-}
-
-bool set_find(struct collection *set, struct loom_span member, struct cursor *ret)
-{
-    struct element element;
-
-    return locate(set, member, &element, ret);
-}
-
 /* Of a packed set.  Both forms of 128 numbers fit into it at once. */
 static int numbers_to_names(struct collection *set)
 {
@@ -59,7 +35,8 @@ static int names_to_tree(struct collection *set)
             rank++;
             continue;
         }
-        if (!locate(set, at.element.name, &element, &place)) rc = cursor_insert(&place, &element);
+        if (!set_locate(set, at.element.name, &element, &place))
+            rc = cursor_insert(&place, &element);
         collection_seek(set, SET_NAMES, rank, &at);
         if (rc == 0) rc = cursor_remove(&at, 1);
     }
@@ -72,14 +49,14 @@ int set_add(struct collection *set, struct loom_span member)
     struct cursor at;
     int rc = 0;
 
-    if (locate(set, member, &element, &at)) return 0;
+    if (set_locate(set, member, &element, &at)) return 0;
     if (collection_is_packed(set) && element.name.bytes == member.bytes) { /* it is a name */
         bool had_numbers = collection_count(set, SET_NUMBERS) > 0;
 
         if (had_numbers) rc = numbers_to_names(set);
         if (rc == 0 && !collection_fits(set, SET_NAMES, &element)) rc = names_to_tree(set);
         if (rc != 0) return rc;
-        if (had_numbers || !collection_is_packed(set)) locate(set, member, &element, &at);
+        if (had_numbers || !collection_is_packed(set)) set_locate(set, member, &element, &at);
     }
     rc = cursor_insert(&at, &element);
     return rc != 0 ? rc : 1;
@@ -171,8 +148,8 @@ static int set_restore(struct loom_call *call, struct loom_span rdb)
     return set_size(&set) > 0 ? collection_store(&set, 0, 0) : LOOM_E_CORRUPT;
 }
 
-const struct loom_type set_type = {COLLECTION_TYPE_FIELDS, .version = 1,
-                                   .name = "set",          .encoding = set_encoding,
+const struct loom_type set_type = {COLLECTION_TYPE_FIELDS, .version = SET_LAYOUT_VERSION,
+                                   .name = SET_TYPE_NAME,  .encoding = set_encoding,
                                    .dump = set_dump,       .restore = set_restore};
 
 static const struct loom_command *const tables[] = {set_member_rows, set_algebra_rows, NULL};

@@ -42,6 +42,7 @@ struct combination {
 static int find_inputs(struct combination *c, uint32_t count_at)
 {
     struct loom_call *call = c->call;
+    const struct loom_type *set_type = set_layout_type(call);
     int64_t n;
     if (argument_int(call, count_at, &n)) return LOOM_E_INVALID;
     if (n < 1)
@@ -54,8 +55,8 @@ static int find_inputs(struct combination *c, uint32_t count_at)
         struct input *input = &c->inputs[i];
         struct collection set;
         *input = (struct input){.weight = 1, .key = i + (c->output == OUTPUT_STORE)};
-        input->plain = loom_has(call, input->key, &set_type);
-        if (loom_look(call, input->key, input->plain ? &set_type : &sorted_sets_type, &input->held))
+        input->plain = set_type != NULL && loom_has(call, input->key, set_type);
+        if (loom_look(call, input->key, input->plain ? set_type : &sorted_sets_type, &input->held))
             return LOOM_E_INVALID;
         collection_view(&set, call, &input->held);
         input->count = input->plain ? set_size(&set) : sorted_set_count(&set);

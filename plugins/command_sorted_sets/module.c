@@ -18,21 +18,18 @@ static const struct loom_command *const tables[] = {
     sorted_set_range_commands,
     sorted_set_pop_commands,
     sorted_set_combine_commands,
+    geo_place_commands,
+    geo_search_commands,
     NULL,
 };
+static const char *const table_groups[] = {NULL, NULL, NULL, NULL, "geo", "geo", NULL};
+LOOM_STATIC_ASSERT(sizeof table_groups == sizeof tables, "each table needs a group");
 
 const struct loom_command_ops sorted_sets_commands = {
     .struct_size = sizeof(struct loom_command_ops),
+    .epoch = 3, /* Epoch 3 changed how distances are rounded: see geo_reply_distance(). */
     .group = "sorted-set",
+    .table_groups = table_groups,
     LOOM_COMMANDS(tables),
     .type = &sorted_sets_type,
-};
-
-static const struct loom_command *const geo_tables[] = {geo_place_commands, geo_search_commands,
-                                                        NULL};
-
-const struct loom_command_ops geo_commands = {
-    .struct_size = sizeof(struct loom_command_ops),
-    .group = "geo",
-    LOOM_COMMANDS(geo_tables),
 };

@@ -80,4 +80,4 @@ static const struct loom_command rows[] = {
 static const struct loom_command *const tables[] = {rows, NULL};
 
 const struct loom_command_ops strings_commands = {
-    .struct_size = sizeof strings_commands, LOOM_COMMANDS(tables), .group = "string"};
+    .struct_size = sizeof strings_commands, .epoch = 2, LOOM_COMMANDS(tables), .group = "string"};

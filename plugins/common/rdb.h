@@ -11,11 +11,12 @@
  *
  * Pure functions of bytes: no store, no reply.  Thread: [any-thread].
  */
-#ifndef CORE_COMMAND_RDB_H
-#define CORE_COMMAND_RDB_H
+#ifndef PLUGINS_COMMON_RDB_H
+#define PLUGINS_COMMON_RDB_H
+
+#include <loomcache/plugin.h>
 
 #include "core/base/bytes.h"
-#include "core/base/error.h"
 
 #define RDB_VERSION_WRITTEN 9u /* Redis 5 and later read it */
 #define RDB_VERSION_MAX 11u    /* in a log; newer ones are rewritten: normalize.h */

@@ -151,6 +151,17 @@ static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct
     return n;
 }
 
+/* Returns NULL after an error reply.  The pattern is freed when the command returns. */
+static struct glob *compile_pattern(struct loom_call *call, const struct scan *scan)
+{
+    struct slice pattern = slice_of(scan->pattern.at, scan->pattern.bytes);
+    size_t bytes = glob_bytes(pattern, scan->longest);
+    void *memory = loom_scratch(call, bytes);
+
+    if (memory == NULL) return NULL;
+    return glob_compile_into(memset(memory, 0, bytes), pattern, scan->longest, false);
+}
+
 void scan_run(struct loom_call *call, const struct scan_shape *shape)
 {
     struct scan scan;
@@ -172,17 +183,10 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
     /* The options of a scan of no key are not looked at. */
     if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
     uint64_t next = plan_stretches(&scan, &names, &numbers);
-    if (scan.pattern.at != NULL) {
-        glob = glob_compile(slice_of(scan.pattern.at, scan.pattern.bytes), scan.longest, false);
-        if (glob == NULL) {
-            loom_reply_nomem(call);
-            return;
-        }
-    }
+    if (scan.pattern.at != NULL && (glob = compile_pattern(call, &scan)) == NULL) return;
     loom_reply_array(call, 2);
     loom_reply_bulk(call, digits, bytes_from_u64(digits, next));
     size_t place = loom_reply_later(call);
     uint64_t n = reply_stretch(&scan, &names, glob);
     loom_reply_end(call, place, LOOM_ARRAY, n + reply_stretch(&scan, &numbers, glob));
-    glob_free(glob);
 }

@@ -1,0 +1,13 @@
+/* glob_alloc.c - the functions of glob.h that use the core's allocator.  They are kept out of
+ * glob.c, because plugins on the public ABI compile that file and cannot call the allocator. */
+#include "core/base/glob.h"
+#include "core/base/mem.h"
+
+struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase)
+{
+    void *memory = mem_zalloc(MEM_BUFFER, glob_bytes(pattern, text_max_bytes));
+
+    return memory != NULL ? glob_compile_into(memory, pattern, text_max_bytes, nocase) : NULL;
+}
+
+void glob_free(struct glob *glob) { mem_free(MEM_BUFFER, glob); }

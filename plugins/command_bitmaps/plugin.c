@@ -1,0 +1,9 @@
+/* plugin.c - the entry point of command_bitmaps.so. */
+#include <loomcache/command.h>
+
+extern const struct loom_command_ops bitmaps_commands;
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER(LOOM_KIND_COMMAND, "bitmaps",
+                       "Bit operations on strings: SETBIT, BITCOUNT, BITOP and BITFIELD.",
+                       &bitmaps_commands))

@@ -1,0 +1,9 @@
+/* plugin.c - the entry point of command_hyperloglog.so. */
+#include <loomcache/command.h>
+
+extern const struct loom_command_ops hyperloglog_commands;
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER(LOOM_KIND_COMMAND, "hyperloglog",
+                       "HyperLogLog cardinality estimates: PFADD, PFCOUNT and PFMERGE.",
+                       &hyperloglog_commands))

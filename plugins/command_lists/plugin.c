@@ -1,0 +1,7 @@
+/* plugin.c - the entry point of command_lists.so. */
+#include <loomcache/command.h>
+
+extern const struct loom_command_ops lists_commands;
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER(LOOM_KIND_COMMAND, "lists", "Lists, with blocking pops.", &lists_commands))
