@@ -117,6 +117,8 @@ struct config {
     char *warnings[CONFIG_WARNINGS_MAX];
     size_t n_warnings;
 
+    /* A plugin's setting that opens a second client port, set by its prepare(); NULL: none. */
+    const struct config_key *second_port;
     struct config_state *state;
 };
 
@@ -165,6 +167,10 @@ int config_describe(const struct config_args *args, char *const *environment, FI
 
 /* config_threads - server.threads, resolved: at least 1, at most 64. */
 uint32_t config_threads(const struct config *config);
+/* config_second_port - the value of config->second_port, or 0 if there is none.
+ * config_client_port - the port to advertise: server.port, or the second port if that is 0. */
+uint32_t config_second_port(const struct config *config);
+uint32_t config_client_port(const struct config *config);
 
 /* One address to listen on. */
 struct config_address {

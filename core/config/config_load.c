@@ -5,7 +5,6 @@
 
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
-#include "core/server/config_tls.h"
 #include "core/server/module.h"
 
 /* Lost when memory is short: a warning is not worth refusing to start. */
@@ -147,7 +146,6 @@ static int config_fill(struct config *config, const struct config_args *args,
     const struct config_table *const *tables = state->tables;
     int rc = config_add_table(config, &config_core_table, error);
 
-    if (rc == 0) rc = config_add_table(config, &config_tls_table, error);
     MODULES_EACH (module)
         if (rc == 0 && module->options != NULL)
             rc = config_add_table(config, module->options, error);

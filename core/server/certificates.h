@@ -14,10 +14,6 @@
 #include "core/server/facts.h"
 #include "core/tls/session.h"
 
-#define CERTIFICATES_NAMES_BYTES 1025
-
-struct certificates; /* server->certificates; NULL is one without TLS */
-
 /* certificates_open - LOOM_E_CONFIG, LOOM_E_NOMEM; close it all the same.
  * certificates_close - when no other thread runs; the loop's next turn frees it.  [control] */
 int certificates_open(struct server *server, struct error *error);

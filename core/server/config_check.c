@@ -4,8 +4,8 @@
 #include "core/command/door.h"
 #include "core/config/config_private.h"
 #include "core/plugin/idle.h"
-#include "core/server/certificates.h"
 #include "core/server/facts.h"
+#include "core/server/module.h"
 #include "core/server/run.h"
 
 #define EXIT_CONFIG 2
@@ -55,8 +55,10 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
     struct config *config = config_load_aloud(args, environment, err);
 
     if (config == NULL) return EXIT_CONFIG;
-    if (certificates_check(config, &error) != 0 ||
-        (config->n_commands > 0 && check_commands(config, &error) != 0))
+    MODULES_EACH (module)
+        if (module->check_config != NULL && module->check_config(config, &error) != 0)
+            return config_refused(config, &error, err);
+    if (config->n_commands > 0 && check_commands(config, &error) != 0)
         return config_refused(config, &error, err);
     fprintf(out, "%s: good (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,

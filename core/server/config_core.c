@@ -7,9 +7,9 @@
 #include <unistd.h>
 
 #include "core/config/config_private.h"
-#include "core/server/config_tls.h"
 #include "core/server/login.h"
 #include "core/server/loop.h"
+#include "core/server/module.h"
 #include "core/server/plugins.h"
 #include "core/store/tier.h"
 
@@ -31,6 +31,16 @@ uint32_t config_threads(const struct config *config)
 
     if (config->server.threads != 0) return config->server.threads;
     return n < 1 ? 1 : n > 64 ? 64 : (uint32_t)n;
+}
+
+uint32_t config_second_port(const struct config *config)
+{
+    return config->second_port != NULL ? (uint32_t)config->second_port->value.as.whole : 0;
+}
+
+uint32_t config_client_port(const struct config *config)
+{
+    return config->server.port != 0 ? config->server.port : config_second_port(config);
 }
 
 /* --- checks ----------------------------------------------------------------------------------- */
@@ -115,7 +125,9 @@ static bool spell_password(struct slice password, char ret[OPTION_TEXT_MAX])
     char *hash = stpcpy(ret, LOGIN_HASH_PREFIX);
 
     hash[LOGIN_HASH_BYTES] = '\0';
-    return login_hash(password, hash);
+    MODULES_EACH (module)
+        if (module->hash_password != NULL) return module->hash_password(password, hash);
+    return false;
 }
 
 static int apply_password(struct server *server, struct error *error)
@@ -294,7 +306,7 @@ static const struct config_row rows[] = {
         .get = get_bind),
     CONFIG_ROW("server", "port", U32, server.port, "7654", 0, 65535,
         "TCP port for clients; 0: no listener.",
-        .redis = "port", .get = config_get_port, .set = config_set_port),
+        .redis = "port"),
     CONFIG_ROW("server", "threads", U32, server.threads, "0", 0, 64,
         "I/O threads; 0: one per processor, at most 64.",
         .redis = "io-threads", .get = get_threads),

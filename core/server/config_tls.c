@@ -13,11 +13,6 @@ static const char *const modes[] = {"off", "optional", "on", NULL};
 static const char *const auth_choices[] = {"no", "optional", "yes", NULL};
 static const char *const user_choices[] = {"off", "CN", NULL};
 
-uint32_t config_client_port(const struct config *config)
-{
-    return config->server.port != 0 ? config->server.port : tls_config(config)->port;
-}
-
 unsigned config_tls_versions(const char *protocols)
 {
     unsigned versions = 0;
@@ -103,7 +98,7 @@ static void warn_tls(struct config *config)
 static bool takes_plaintext(uint32_t mode) { return mode == TLS_OFF || mode == TLS_EITHER; }
 static bool takes_tls(uint32_t mode) { return mode == TLS_ON || mode == TLS_EITHER; }
 
-void config_get_port(const struct config *config, const struct config_key *key, char *ret)
+static void get_plain_port(const struct config *config, const struct config_key *key, char *ret)
 {
     bool is_open = takes_plaintext(tls_config(config)->modes[TLS_FOR_CLIENTS]);
 
@@ -139,7 +134,7 @@ static void switch_kind(const char *value, bool of_tls, struct config_translatio
     ret->also = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word)};
 }
 
-int config_set_port(const char *value, struct config_translation *ret, struct error *error)
+static int set_plain_port(const char *value, struct config_translation *ret, struct error *error)
 {
     (void)error;
     switch_kind(value, false, ret);
@@ -150,6 +145,18 @@ static int set_tls_port(const char *value, struct config_translation *ret, struc
 {
     (void)error;
     if (tls_config(ret->config)->port == 0) switch_kind(value, true, ret);
+    return 0;
+}
+
+/* In Redis, `port` is the port without TLS, so setting it to 0 and back changes tls.clients. */
+static int prepare_ports(struct config *config, char *const *environment, struct error *error)
+{
+    struct config_row *plain = &config_find(config, "server.port")->row;
+
+    (void)environment, (void)error;
+    plain->get = get_plain_port;
+    plain->set = set_plain_port;
+    config->second_port = config_find(config, "tls.port");
     return 0;
 }
 
@@ -235,5 +242,8 @@ static const struct config_row rows[] = {
 };
 /* clang-format on */
 
-const struct config_table config_tls_table = {
-    .rows = rows, .values_bytes = sizeof(struct tls_config), .check = check_tls, .warn = warn_tls};
+const struct config_table config_tls_table = {.rows = rows,
+                                              .values_bytes = sizeof(struct tls_config),
+                                              .prepare = prepare_ports,
+                                              .check = check_tls,
+                                              .warn = warn_tls};

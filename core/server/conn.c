@@ -21,10 +21,10 @@
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
+#include "core/server/conn_filter.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
-#include "core/server/conn_tls.h"
 #include "core/server/listen.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
@@ -58,7 +58,7 @@ static void on_closed(uv_handle_t *handle)
     struct loop *loop = conn->loop;
 
     output_free(conn);
-    if (conn->tls != NULL) conn_tls_free(conn);
+    if (conn->filter != NULL) filter_of(conn)->free(conn);
     mem_free(MEM_CONN, conn);
     loop_count_client(loop, -1);
 }
@@ -70,7 +70,7 @@ void conn_close(struct conn *conn, const char *why)
     if (conn->closing == CONN_CLOSED) return;
     LOG_DEBUG("server", "client %" PRIu64 " closed: %s", conn->session.id, why);
     conn->closing = CONN_CLOSED;
-    if (conn->tls != NULL) conn_tls_close(conn);
+    if (conn->filter != NULL) filter_of(conn)->close(conn);
     stranger_remove(conn);
     unlink_conn(conn);
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, 0 - (uint64_t)conn->pending_bytes);
@@ -89,7 +89,7 @@ static bool is_delivered(const struct conn *conn)
 
 static void end_sending(struct conn *conn)
 {
-    if (conn->tls != NULL) conn_tls_end(conn);
+    if (conn->filter != NULL) filter_of(conn)->end(conn);
     shutdown(conn->fd, SHUT_WR);
 }
 
@@ -136,7 +136,7 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms)
     if (conn->closing == CONN_LINGERING && is_delivered(conn)) conn_close(conn, "finished");
     else if ((conn->http || conn->closing == CONN_LINGERING) && quiet_ms > CONN_LINGER_MS)
         conn_close(conn, "it lingers");
-    else if (conn->tls != NULL) conn_tls_sweep(conn, quiet_ms);
+    else if (conn->filter != NULL) filter_of(conn)->sweep(conn, quiet_ms);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -156,8 +156,8 @@ static void flush(struct conn *conn)
         return;
     }
     if (total == 0) return;
-    if (__builtin_expect(conn->tls != NULL, 0)) {
-        conn_tls_write(conn, reply);
+    if (__builtin_expect(conn->filter != NULL, 0)) {
+        filter_of(conn)->write(conn, reply);
         return;
     }
     for (int i = 0; conn->output == NULL && written < total && i < WRITE_ROUNDS; i++) {
@@ -436,8 +436,8 @@ void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->
 /* start_reading - or go on with it. */
 static void start_reading(struct conn *conn)
 {
-    int rc = conn->tls != NULL ? conn_tls_start_reading(conn)
-                               : uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+    int rc = conn->filter != NULL ? filter_of(conn)->start_reading(conn)
+                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
 
     if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot be read");
 }
@@ -475,7 +475,7 @@ struct conn *conn_open(struct loop *loop, int fd)
         close(fd);
         return NULL;
     }
-    if (conn_tls_open(conn)) start_reading(conn);
+    if (server->filter == NULL || server->filter->open(conn)) start_reading(conn);
     else conn_close(conn, "its port is closed, or there is no memory for TLS");
     return conn->closing != CONN_CLOSED ? conn : NULL;
 }

@@ -15,7 +15,7 @@
 #define CONN_LINGER_MS 5000 /* for a peer that does not close: after HTTP, or its last reply */
 
 struct conn_output; /* conn_output.h */
-struct conn_tls;    /* conn_tls.h */
+struct conn_filter; /* conn_filter.h */
 
 /* Lingering: everything is written, the kernel has not delivered all of it; what comes is dropped.
  */
@@ -48,7 +48,7 @@ struct conn {
     uv_tcp_t tcp;
     struct resp_pending *pending;
     struct conn_output *output; /* NULL: everything has been written */
-    struct conn_tls *tls;       /* NULL: plaintext; it does not change once a command has come */
+    struct conn_filter *filter; /* NULL: plaintext; it does not change once a command has come */
     struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
     struct blocked *blocked;        /* conn_blocked.h; set under the loop's conns_lock */
     struct tracker *tracker;  /* a module's, for client-side caching; atomic, set under that lock */

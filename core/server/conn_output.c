@@ -5,7 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/server/conn_tls.h"
+#include "core/server/conn_filter.h"
 
 struct conn_output {
     struct conn *conn;
@@ -39,7 +39,7 @@ static void on_written(uv_write_t *request, int status)
         conn_close(conn, uv_strerror(status));
         return;
     }
-    if (conn->tls == NULL) {
+    if (conn->filter == NULL) {
         METRIC_ADD(conn->loop->stats.bytes_out, n);
         reply_cut(&output->sending, n);
     }
@@ -50,7 +50,8 @@ static void on_written(uv_write_t *request, int status)
         output->waiting = empty;
         reply_begin(&output->waiting, conn->session.proto, 0);
     }
-    if (reply_waiting(&output->sending) > 0 || (conn->tls != NULL && conn_tls_is_behind(conn))) {
+    if (reply_waiting(&output->sending) > 0 ||
+        (conn->filter != NULL && filter_of(conn)->has_output(conn))) {
         send_output(conn);
         return;
     }
@@ -64,11 +65,11 @@ static void send_output(struct conn *conn)
     struct conn_output *output = conn->output;
     struct iovec pieces[OUTPUT_PIECES];
 
-    if (conn->tls != NULL && !conn_tls_seal(conn, &output->sending, &output->sealed)) {
+    if (conn->filter != NULL && !filter_of(conn)->encode(conn, &output->sending, &output->sealed)) {
         conn_close(conn, "its output cannot be encrypted");
         return;
     }
-    size_t n = reply_iovecs(conn->tls != NULL ? &output->sealed : &output->sending, 0, pieces,
+    size_t n = reply_iovecs(conn->filter != NULL ? &output->sealed : &output->sending, 0, pieces,
                             OUTPUT_PIECES);
 
     for (size_t i = 0; i < n; i++) output->n_asked += pieces[i].iov_len;

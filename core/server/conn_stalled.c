@@ -5,8 +5,8 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_tls.h"
 #include "core/server/login.h"
 
 #define INPUT_BYTES 16384u
@@ -79,15 +79,15 @@ static bool stalled_serve_plain(struct conn *conn, struct reply *reply,
                           send(conn->fd, reply->at, reply->bytes, now) == (ssize_t)reply->bytes);
 }
 
-static bool stalled_serve_tls(struct conn *conn, struct reply *reply,
-                              bool (*answer)(struct call *call))
+static bool stalled_serve_filtered(struct conn *conn, struct reply *reply,
+                                   bool (*answer)(struct call *call))
 {
-    struct slice input = conn_tls_peek(conn);
+    struct slice input = filter_of(conn)->peek(conn);
     size_t bytes =
         input.bytes > 0 && stalled_can_send(conn) ? stalled_answer(conn, input, reply, answer) : 0;
 
-    return conn_tls_consume(conn, bytes) &&
-           (bytes == 0 || conn_tls_say(conn, slice_of(reply->at, reply->bytes)));
+    return filter_of(conn)->consume(conn, bytes) &&
+           (bytes == 0 || filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes)));
 }
 
 void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
@@ -97,7 +97,8 @@ void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
     for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
         if (!stalled_is_idle(conn)) continue;
         reply_begin(&reply, conn->session.proto, 0);
-        if (!(conn->tls != NULL ? stalled_serve_tls : stalled_serve_plain)(conn, &reply, answer))
+        if (!(conn->filter != NULL ? stalled_serve_filtered : stalled_serve_plain)(conn, &reply,
+                                                                                   answer))
             shutdown(conn->fd, SHUT_RDWR); /* the loop closes it when it sees that */
     }
     reply_free(&reply);

@@ -5,8 +5,8 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_tls.h"
 
 #define BYTES_PER_COMMAND 4096u /* empty lines are no commands, but work all the same */
 
@@ -87,7 +87,7 @@ bool stranger_displace(struct loop *loop, const char *last_words)
 
     while (conn != NULL && stranger_is_unheard(conn)) conn = TAILQ_NEXT(conn, stranger.link);
     if (conn == NULL) return false;
-    if (conn->tls != NULL) conn_tls_say(conn, slice_of_text(last_words));
+    if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(last_words));
     else if (conn->output == NULL)
         (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
     conn_close(conn, "it has run no command, and its place is needed");

@@ -24,10 +24,10 @@
 #define STRANGERS_MIN 128u /* of one thread */
 #define REFUSED_MAX 8u     /* likewise */
 
-struct conn_tls {
+struct conn_filter {
     struct conn *conn;
     struct tls_session *session; /* NULL: its first byte has not been looked at */
-    TAILQ_ENTRY(conn_tls) in_queue, in_strangers;
+    TAILQ_ENTRY(conn_filter) in_queue, in_strangers;
     uint64_t queued_ms, answered_ms; /* the latter: its ClientHello; 0: not yet */
     const char *last_words;          /* not NULL: it has no place, and is to be told so */
     struct reply *peeked;  /* plaintext of the socket's first peeked_bytes, not served yet */
@@ -36,9 +36,9 @@ struct conn_tls {
     bool is_queued, is_stranger, may_be_plain, is_established;
 };
 
-TAILQ_HEAD(conn_tls_list, conn_tls);
+TAILQ_HEAD(conn_tls_list, conn_filter);
 
-struct loop_tls {
+struct loop_filter {
     uv_timer_t timer;               /* first: it is freed with it */
     struct conn_tls_list queues[2]; /* those that are to begin; those that have */
     struct conn_tls_list strangers;
@@ -55,7 +55,7 @@ static enum tls_mode mode_of_socket(const struct server *server, int fd)
 {
     if (server->certificates == NULL) return TLS_OFF;
     enum tls_mode mode = certificates_mode(server->certificates, TLS_FOR_CLIENTS);
-    uint32_t own_port = tls_config(server->config)->port;
+    uint32_t own_port = config_second_port(server->config);
     struct sockaddr_in6 at = {0}; /* family and port are where IPv4 has them */
     socklen_t bytes = sizeof at;
 
@@ -65,9 +65,9 @@ static enum tls_mode mode_of_socket(const struct server *server, int fd)
     return ntohs(at.sin6_port) == own_port ? TLS_ON : mode;
 }
 
-static struct loop_tls *loop_tls_of(struct loop *loop)
+static struct loop_filter *loop_tls_of(struct loop *loop)
 {
-    struct loop_tls *all = loop->tls;
+    struct loop_filter *all = loop->filter;
 
     if (all != NULL || (all = mem_zalloc(MEM_BUFFER, sizeof *all)) == NULL) return all;
     uv_timer_init(&loop->uv, &all->timer);
@@ -75,57 +75,57 @@ static struct loop_tls *loop_tls_of(struct loop *loop)
     TAILQ_INIT(&all->queues[false]);
     TAILQ_INIT(&all->queues[true]);
     TAILQ_INIT(&all->strangers);
-    return loop->tls = all;
+    return loop->filter = all;
 }
 
-bool conn_tls_open(struct conn *conn)
+static bool conn_tls_open(struct conn *conn)
 {
     enum tls_mode mode = mode_of_socket(conn->loop->server, conn->fd);
 
     if (mode == TLS_OFF) return true;
     if (mode == TLS_CLOSED || loop_tls_of(conn->loop) == NULL) return false;
-    conn->tls = mem_zalloc(MEM_CONN, sizeof *conn->tls);
-    if (conn->tls == NULL) return false;
-    conn->tls->conn = conn;
-    conn->tls->may_be_plain = mode == TLS_EITHER;
+    conn->filter = mem_zalloc(MEM_CONN, sizeof *conn->filter);
+    if (conn->filter == NULL) return false;
+    conn->filter->conn = conn;
+    conn->filter->may_be_plain = mode == TLS_EITHER;
     return true;
 }
 
-bool conn_tls_may_come(const struct server *server, int fd)
+static bool conn_tls_may_come(const struct server *server, int fd)
 {
     return mode_of_socket(server, fd) >= TLS_ON;
 }
 
-bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
+static bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
 {
     enum tls_mode mode = mode_of_socket(loop->server, fd);
 
     if ((mode != TLS_ON && mode != TLS_EITHER) || loop_tls_of(loop) == NULL ||
-        loop->tls->n_refused >= REFUSED_MAX)
+        loop->filter->n_refused >= REFUSED_MAX)
         return false;
     loop_count_client(loop, 1);
     struct conn *conn = conn_open(loop, fd);
 
     if (conn == NULL) return true; /* failed, and closed */
-    if (conn->tls == NULL) {       /* the mode has changed */
+    if (conn->filter == NULL) {    /* the mode has changed */
         conn_close(conn, "it has no place");
         return true;
     }
     stranger_remove(conn); /* it has no place to make way with */
-    conn->tls->last_words = last_words;
-    loop->tls->n_refused++;
+    conn->filter->last_words = last_words;
+    loop->filter->n_refused++;
     return true;
 }
 
-static void leave_queue(struct conn_tls *t)
+static void leave_queue(struct conn_filter *t)
 {
-    if (t->is_queued) TAILQ_REMOVE(&t->conn->loop->tls->queues[t->session != NULL], t, in_queue);
+    if (t->is_queued) TAILQ_REMOVE(&t->conn->loop->filter->queues[t->session != NULL], t, in_queue);
     t->is_queued = false;
 }
 
-static void leave_strangers(struct conn_tls *t)
+static void leave_strangers(struct conn_filter *t)
 {
-    struct loop_tls *all = t->conn->loop->tls;
+    struct loop_filter *all = t->conn->loop->filter;
 
     if (!t->is_stranger) return;
     TAILQ_REMOVE(&all->strangers, t, in_strangers);
@@ -133,35 +133,37 @@ static void leave_strangers(struct conn_tls *t)
     t->is_stranger = false;
 }
 
-void conn_tls_close(struct conn *conn)
+static void conn_tls_end(struct conn *conn);
+
+static void conn_tls_close(struct conn *conn)
 {
     conn_tls_end(conn);
-    leave_queue(conn->tls);
-    leave_strangers(conn->tls);
-    conn->loop->tls->n_refused -= conn->tls->last_words != NULL;
+    leave_queue(conn->filter);
+    leave_strangers(conn->filter);
+    conn->loop->filter->n_refused -= conn->filter->last_words != NULL;
 }
 
-static void forget_peeked(struct conn_tls *t)
+static void forget_peeked(struct conn_filter *t)
 {
     if (t->peeked != NULL) reply_free(t->peeked);
     mem_free(MEM_BUFFER, t->peeked);
     t->peeked = NULL;
 }
 
-void conn_tls_free(struct conn *conn)
+static void conn_tls_free(struct conn *conn)
 {
-    forget_peeked(conn->tls);
-    tls_session_close(conn->tls->session);
-    mem_free(MEM_CONN, conn->tls);
-    conn->tls = NULL;
+    forget_peeked(conn->filter);
+    tls_session_close(conn->filter->session);
+    mem_free(MEM_CONN, conn->filter);
+    conn->filter = NULL;
 }
 
 static void on_loop_tls_closed(uv_handle_t *timer) { mem_free(MEM_BUFFER, timer); }
 
-void conn_tls_stop(struct loop *loop)
+static void conn_tls_stop(struct loop *loop)
 {
-    if (loop->tls != NULL) uv_close((uv_handle_t *)&loop->tls->timer, on_loop_tls_closed);
-    loop->tls = NULL;
+    uv_close((uv_handle_t *)&loop->filter->timer, on_loop_tls_closed);
+    loop->filter = NULL;
 }
 
 static void refuse_session(struct conn *conn, const char *why)
@@ -173,9 +175,9 @@ static void refuse_session(struct conn *conn, const char *why)
     conn_close(conn, why);
 }
 
-void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
+static void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
     bool may_be_silent = t->may_be_plain && t->last_words == NULL;
 
     if (t->is_established) {
@@ -190,7 +192,7 @@ void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
 /* ---- writing --------------------------------------------------------------------------------- */
 
 /* Returns how much of the reply, from the offset on, is encrypted; 0: the session has failed. */
-static size_t seal_piece(struct conn_tls *t, const struct reply *reply, size_t offset)
+static size_t seal_piece(struct conn_filter *t, const struct reply *reply, size_t offset)
 {
     struct iovec pieces[SEAL_PIECES];
     size_t n = reply_iovecs(reply, offset, pieces, SEAL_PIECES), bytes = 0;
@@ -206,18 +208,18 @@ static size_t seal_piece(struct conn_tls *t, const struct reply *reply, size_t o
     return bytes;
 }
 
-bool conn_tls_is_behind(const struct conn *conn)
+static bool conn_tls_is_behind(const struct conn *conn)
 {
-    return conn->tls->session != NULL && tls_output(conn->tls->session).bytes > 0;
+    return conn->filter->session != NULL && tls_output(conn->filter->session).bytes > 0;
 }
 
-void conn_tls_write(struct conn *conn, struct reply *reply)
+static void conn_tls_write(struct conn *conn, struct reply *reply)
 {
     size_t spent = 0, total = reply_waiting(reply);
 
     for (int i = 0; conn->output == NULL && spent < total && i < SEAL_ROUNDS; i++) {
-        size_t n = seal_piece(conn->tls, reply, spent);
-        int code = n > 0 ? tls_send(conn->tls->session, conn->fd) : EPROTO;
+        size_t n = seal_piece(conn->filter, reply, spent);
+        int code = n > 0 ? tls_send(conn->filter->session, conn->fd) : EPROTO;
 
         spent += n;
         if (code != 0) {
@@ -230,9 +232,9 @@ void conn_tls_write(struct conn *conn, struct reply *reply)
     if (spent < total || conn_tls_is_behind(conn)) output_keep(conn, reply, spent);
 }
 
-bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *sealed)
+static bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *sealed)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
 
     if (!conn_tls_is_behind(conn)) {
         size_t n = seal_piece(t, plain, 0);
@@ -250,18 +252,18 @@ bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *sealed)
     return !sealed->failed;
 }
 
-bool conn_tls_say(struct conn *conn, struct slice bytes)
+static bool conn_tls_say(struct conn *conn, struct slice bytes)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
 
     return t->is_established && conn->output == NULL &&
            tls_write(t->session, bytes.at, bytes.bytes) && tls_send(t->session, conn->fd) == 0 &&
            !conn_tls_is_behind(conn);
 }
 
-void conn_tls_end(struct conn *conn)
+static void conn_tls_end(struct conn *conn)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
 
     if (t->session == NULL || conn->output != NULL) return;
     tls_end(t->session);
@@ -272,7 +274,7 @@ void conn_tls_end(struct conn *conn)
 static void send_own_output(struct conn *conn)
 {
     if (conn->closing == CONN_CLOSED || conn->output != NULL || !conn_tls_is_behind(conn)) return;
-    int code = tls_send(conn->tls->session, conn->fd);
+    int code = tls_send(conn->filter->session, conn->fd);
 
     if (code != 0) conn_close(conn, strerror(code));
     else if (conn_tls_is_behind(conn)) output_keep(conn, NULL, 0);
@@ -280,7 +282,7 @@ static void send_own_output(struct conn *conn)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static ssize_t read_plaintext(struct conn_tls *t, char *at, size_t room)
+static ssize_t read_plaintext(struct conn_filter *t, char *at, size_t room)
 {
     if (t->peeked == NULL) return tls_read(t->session, at, room);
     size_t n = reply_waiting(t->peeked) < room ? reply_waiting(t->peeked) : room;
@@ -296,7 +298,7 @@ static ssize_t read_plaintext(struct conn_tls *t, char *at, size_t room)
 /* All that was fed goes to the connection, even if that pauses meanwhile: the input is borrowed. */
 static void deliver_plaintext(struct conn *conn)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
     ssize_t n = TLS_MORE;
     uv_buf_t room;
 
@@ -322,13 +324,13 @@ static void on_cipher_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     const struct conn *conn = handle->data;
 
     (void)suggested;
-    *ret = uv_buf_init(conn->loop->tls->input, READ_BYTES);
+    *ret = uv_buf_init(conn->loop->filter->input, READ_BYTES);
 }
 
 static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct conn *conn = stream->data;
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
 
     if (n <= 0) {
         conn_received(conn, n, buffer);
@@ -342,9 +344,9 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
     if (n == READ_BYTES && conn->queued) conn_serve_turn(conn->loop); /* libuv reads on at once */
 }
 
-struct slice conn_tls_peek(struct conn *conn)
+static struct slice conn_tls_peek(struct conn *conn)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
     char input[PEEK_BYTES], text[4096];
     ssize_t n =
         t->is_established ? recv(conn->fd, input, sizeof input, MSG_DONTWAIT | MSG_PEEK) : 0;
@@ -362,9 +364,9 @@ struct slice conn_tls_peek(struct conn *conn)
     return slice_of(t->peeked->at + t->peeked->start, reply_waiting(t->peeked));
 }
 
-bool conn_tls_consume(struct conn *conn, size_t bytes)
+static bool conn_tls_consume(struct conn *conn, size_t bytes)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
     char dropped[PEEK_BYTES];
 
     if (t->peeked == NULL) return true;
@@ -385,18 +387,19 @@ bool conn_tls_consume(struct conn *conn, size_t bytes)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-void conn_tls_log_in(struct conn *conn)
+/* A name that matches no user leaves the connection unchanged: it may still send AUTH. */
+static void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
 
     if (certificates_log_in(conn->loop->server->certificates) &&
-        tls_common_name(conn->tls->session, name))
+        tls_common_name(conn->filter->session, name))
         conn->loop->server->logins->as(conn, slice_of_text(name));
 }
 
 static void begin_serving_session(struct conn *conn)
 {
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
 
     t->is_established = true;
     certificates_accepted(conn->loop->server->certificates, TLS_FOR_CLIENTS);
@@ -412,33 +415,33 @@ static void begin_serving_session(struct conn *conn)
     if (conn->queued) conn_serve_turn(conn->loop); /* the loop would sleep before its turn ends */
 }
 
-static bool open_session(struct conn_tls *t)
+static bool open_session(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
     t->session = certificates_session(loop->server->certificates, TLS_FOR_CLIENTS, TLS_ACCEPTS);
     if (t->session == NULL) return false;
     t->is_stranger = true;
-    TAILQ_INSERT_HEAD(&loop->tls->strangers, t, in_strangers);
-    loop->tls->n_strangers++;
+    TAILQ_INSERT_HEAD(&loop->filter->strangers, t, in_strangers);
+    loop->filter->n_strangers++;
     return true;
 }
 
 /* Only a whole ClientHello earns a session its time: half of one costs a stranger nothing. */
-static void note_answer(struct conn_tls *t)
+static void note_answer(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
     if (t->answered_ms != 0 || !conn_tls_is_behind(t->conn)) return;
     t->answered_ms = uv_now(&loop->uv);
-    TAILQ_REMOVE(&loop->tls->strangers, t, in_strangers);
-    TAILQ_INSERT_TAIL(&loop->tls->strangers, t, in_strangers);
+    TAILQ_REMOVE(&loop->filter->strangers, t, in_strangers);
+    TAILQ_INSERT_TAIL(&loop->filter->strangers, t, in_strangers);
 }
 
-static void step_handshake(struct conn_tls *t)
+static void step_handshake(struct conn_filter *t)
 {
     struct conn *conn = t->conn;
-    char *input = conn->loop->tls->input;
+    char *input = conn->loop->filter->input;
     ssize_t n = recv(conn->fd, input, READ_BYTES, MSG_DONTWAIT);
 
     leave_queue(t);
@@ -467,10 +470,10 @@ static void step_handshake(struct conn_tls *t)
 /* make_room_for_session - false: all strangers are too young to be closed. */
 static bool make_room_for_session(struct loop *loop)
 {
-    struct loop_tls *all = loop->tls;
+    struct loop_filter *all = loop->filter;
     uint32_t n_loops = METRIC_READ(loop->server->n_loops);
     uint32_t share = CONN_TLS_STRANGERS_MAX / (n_loops > 0 ? n_loops : 1);
-    struct conn_tls *oldest = TAILQ_FIRST(&all->strangers);
+    struct conn_filter *oldest = TAILQ_FIRST(&all->strangers);
 
     if (all->n_strangers < share || all->n_strangers < STRANGERS_MIN) return true;
     if (oldest->is_established && oldest->conn->session.authenticated) leave_strangers(oldest);
@@ -480,9 +483,9 @@ static bool make_room_for_session(struct loop *loop)
 }
 
 /* In a queue that is too long for all to be served in time the newest has the best chance. */
-static struct conn_tls *choose_handshake(struct loop *loop, struct conn_tls_list *queue)
+static struct conn_filter *choose_handshake(struct loop *loop, struct conn_tls_list *queue)
 {
-    struct conn_tls *oldest = TAILQ_FIRST(queue);
+    struct conn_filter *oldest = TAILQ_FIRST(queue);
 
     return uv_now(&loop->uv) - oldest->queued_ms < BACKLOG_MS ? oldest
                                                               : TAILQ_LAST(queue, conn_tls_list);
@@ -492,16 +495,16 @@ static void on_handshakes_due(uv_timer_t *timer);
 
 static void wait_for_handshakes(struct loop *loop, uint64_t least_ms)
 {
-    uint64_t now_ms = uv_now(&loop->uv), until_ms = loop->tls->rest_until_ms;
+    uint64_t now_ms = uv_now(&loop->uv), until_ms = loop->filter->rest_until_ms;
 
-    uv_timer_start(&loop->tls->timer, on_handshakes_due,
+    uv_timer_start(&loop->filter->timer, on_handshakes_due,
                    until_ms > now_ms + least_ms ? until_ms - now_ms : least_ms, 0);
 }
 
 static void on_handshakes_due(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
-    struct loop_tls *all = loop->tls;
+    struct loop_filter *all = loop->filter;
 
     loop_time(loop);
     while (all->spent_ns < SLICE_NS) {
@@ -527,11 +530,11 @@ static void on_handshakes_due(uv_timer_t *timer)
 /* On a port that takes both.  true: the connection goes on without TLS, or is closed. */
 static bool turn_plain(struct conn *conn)
 {
-    const char *last_words = conn->tls->last_words;
+    const char *last_words = conn->filter->last_words;
     char first[3];
     ssize_t n = recv(conn->fd, first, sizeof first, MSG_DONTWAIT | MSG_PEEK);
 
-    conn->tls->may_be_plain = false;
+    conn->filter->may_be_plain = false;
     METRIC_SET(conn->active_ms, conn->loop->now_ms);
     if (n <= 0 || tls_is_opening(slice_of(first, (size_t)n)) ||
         conn_tls_may_come(conn->loop->server, conn->fd))
@@ -556,7 +559,7 @@ static void on_no_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 static void on_handshake_readable(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct conn *conn = stream->data;
-    struct conn_tls *t = conn->tls;
+    struct conn_filter *t = conn->filter;
 
     (void)n, (void)buffer;
     uv_read_stop(stream);
@@ -565,15 +568,34 @@ static void on_handshake_readable(uv_stream_t *stream, ssize_t n, const uv_buf_t
     } else if (!t->is_queued && !(t->may_be_plain && turn_plain(conn))) {
         t->is_queued = true;
         t->queued_ms = uv_now(&conn->loop->uv);
-        TAILQ_INSERT_TAIL(&conn->loop->tls->queues[t->session != NULL], t, in_queue);
+        TAILQ_INSERT_TAIL(&conn->loop->filter->queues[t->session != NULL], t, in_queue);
         wait_for_handshakes(conn->loop, 0);
     }
 }
 
-int conn_tls_start_reading(struct conn *conn)
+static int conn_tls_start_reading(struct conn *conn)
 {
     uv_stream_t *stream = (uv_stream_t *)&conn->tcp;
 
-    if (conn->tls->is_established) return uv_read_start(stream, on_cipher_room, on_cipher_read);
+    if (conn->filter->is_established) return uv_read_start(stream, on_cipher_room, on_cipher_read);
     return uv_read_start(stream, on_no_room, on_handshake_readable);
 }
+
+const struct conn_filter_ops conn_tls_filter = {
+    .open = conn_tls_open,
+    .refuse = conn_tls_refuse,
+    .is_required = conn_tls_may_come,
+    .stop_loop = conn_tls_stop,
+    .start_reading = conn_tls_start_reading,
+    .write = conn_tls_write,
+    .has_output = conn_tls_is_behind,
+    .encode = conn_tls_seal,
+    .try_send = conn_tls_say,
+    .end = conn_tls_end,
+    .peek = conn_tls_peek,
+    .consume = conn_tls_consume,
+    .log_in = conn_tls_log_in,
+    .sweep = conn_tls_sweep,
+    .close = conn_tls_close,
+    .free = conn_tls_free,
+};

@@ -9,9 +9,10 @@
 #include <unistd.h>
 
 #include "core/base/clock.h"
-#include "core/config/config.h"
 #include "core/server/listen.h"
-#include "core/tls/relay.h"
+#include "core/server/module.h"
+#include "plugins/monitoring/options.h"
+#include "plugins/tls/api.h"
 
 #define REQUEST "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 #define STATUS_BYTES 12 /* "HTTP/1.1 200" */
@@ -100,24 +101,36 @@ static int ask(const struct probe *probe, struct error *error)
 
 /* The certificate is not looked at: the question is whether the node lives, it is asked on this
  * machine, and a restart would not renew a certificate. */
-static int ask_by_tls(struct probe *probe, struct error *error)
+static int ask_by_tls(const struct tls_api *tls, struct probe *probe, struct error *error)
 {
     struct tls_context *context = NULL;
     struct tls_relay *relay = NULL;
-    int fd = probe->fd, rc = tls_context_open(&(struct tls_settings){0}, &context, error);
+    int fd = probe->fd, rc = tls->context_open(&(struct tls_settings){0}, &context, error);
 
     if (rc != 0) return rc;
     probe->fd = -1;
-    rc = tls_relay_open(context, fd, NULL, HEALTHCHECK_MS, &relay, &probe->fd, error);
+    rc = tls->relay_open(context, fd, NULL, HEALTHCHECK_MS, &relay, &probe->fd, error);
     if (rc == 0) rc = ask(probe, error);
     else if (error != NULL) error_wrap(error, "health check: %s", probe->where);
-    tls_relay_close(relay);
-    tls_context_release(context);
+    tls->relay_close(relay);
+    tls->context_release(context);
     return rc;
 }
 
-int healthcheck_ask(const char *bind, uint32_t port, bool tls, struct error *error)
+/* Returns NULL if the health port is plain.  There is no server here, and so no server->tls. */
+static const struct tls_api *find_tls(const struct config *config)
 {
+    if (tls_configured_mode(config, "tls.http") == TLS_OFF) return NULL;
+    MODULES_EACH (module)
+        if (strcmp(module->name, "tls") == 0) return module->api;
+    return NULL;
+}
+
+int healthcheck_run(const struct config *config, struct error *error)
+{
+    const char *bind = observe_config(config)->health.bind;
+    const uint32_t port = observe_config(config)->health.port;
+    const struct tls_api *tls = find_tls(config);
     struct config_address all[CONFIG_ADDRESSES_MAX];
     const uint64_t end_ns = clock_monotonic_ns() + HEALTHCHECK_MS * UINT64_C(1000000);
     int n = config_addresses(bind, all, CONFIG_ADDRESSES_MAX, error), rc = LOOM_E_IO;
@@ -132,7 +145,7 @@ int healthcheck_ask(const char *bind, uint32_t port, bool tls, struct error *err
         struct error *said = i == 0 ? error : NULL;
         snprintf(probe.where, sizeof probe.where, "%.45s port %u /livez", all[i].text, port);
         rc = reach(&probe, &all[i], port, said);
-        if (rc == 0) rc = tls ? ask_by_tls(&probe, said) : ask(&probe, said);
+        if (rc == 0) rc = tls != NULL ? ask_by_tls(tls, &probe, said) : ask(&probe, said);
         if (probe.fd >= 0) close(probe.fd);
     }
     return rc;

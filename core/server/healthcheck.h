@@ -4,16 +4,13 @@
 #ifndef CORE_SERVER_HEALTHCHECK_H
 #define CORE_SERVER_HEALTHCHECK_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
-#include "core/base/error.h"
+#include "core/config/config.h"
 
 #define HEALTHCHECK_MS 2000 /* for everything: connect, ask, answer */
 
-/* healthcheck_ask - GET /livez on the addresses of a bind list (see config_addresses(); any address
- * is asked on loopback), until one answers 200.  0: one did.  Otherwise LOOM_E_IO with a sentence,
- * or LOOM_E_CONFIG: the port is 0.  Blocks, at most HEALTHCHECK_MS. */
-int healthcheck_ask(const char *bind, uint32_t port, bool tls, struct error *error);
+/* healthcheck_run - sends GET /livez to each address of health.bind (to loopback for a wildcard),
+ * and returns 0 as soon as one answers 200.  Otherwise it returns LOOM_E_IO, or LOOM_E_CONFIG if
+ * health.port is 0.  It blocks for at most HEALTHCHECK_MS. */
+int healthcheck_run(const struct config *config, struct error *error);
 
 #endif

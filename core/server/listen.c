@@ -14,9 +14,9 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/server/config_tls.h"
+#include "core/config/config_table.h"
+#include "core/server/conn_filter.h"
 #include "core/server/conn_stranger.h"
-#include "core/server/conn_tls.h"
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_TURN 128
@@ -32,7 +32,7 @@ struct listener {
 
 struct listeners {
     struct server *server;
-    struct listener at[2 * SERVER_LISTENERS_MAX]; /* of server.port, and of tls.port */
+    struct listener at[2 * SERVER_LISTENERS_MAX]; /* of server.port, and of the second port */
     uint32_t n; /* whose handles are open; the last that closes frees all */
     int reserve_fd;
 };
@@ -54,7 +54,7 @@ void listen_set_options(const struct server *server, int fd)
 
 void listen_refuse(struct server *server, int fd, const char *sentence)
 {
-    if (!conn_tls_may_come(server, fd))
+    if (server->filter == NULL || !server->filter->is_required(server, fd))
         (void)send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
     __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
@@ -124,7 +124,8 @@ static void newcomer_arrives(struct loop *loop, void *arg)
     } else if (++newcomer->n_turns < NEWCOMER_TURNS && !METRIC_READ(loop->server->stopping) &&
                loop_post(loop, newcomer_arrives, newcomer) == 0) {
         return;
-    } else if (conn_tls_refuse(loop, newcomer->fd, LISTEN_NO_PLACE)) {
+    } else if (loop->server->filter != NULL &&
+               loop->server->filter->refuse(loop, newcomer->fd, LISTEN_NO_PLACE)) {
         __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     } else {
         listen_refuse(loop->server, newcomer->fd, LISTEN_NO_PLACE);
@@ -287,11 +288,11 @@ static int open_all(struct listeners *all, struct error *error)
                 "server.bind = %s is open to the network (%s) and no password is set: set "
                 "server.requirepass, or server.allow_open = true if the network is trusted",
                 config->server.bind, addresses[i].text);
-        uint32_t port = config->server.port, tls_port = tls_config(config)->port;
+        uint32_t port = config->server.port, second_port = config_second_port(config);
         int rc = port != 0 ? open_one(all, &addresses[i], port, "server.port", error) : 0;
 
-        if (rc == 0 && tls_port != 0)
-            rc = open_one(all, &addresses[i], tls_port, "tls.port", error);
+        if (rc == 0 && second_port != 0)
+            rc = open_one(all, &addresses[i], second_port, config->second_port->name, error);
         if (rc != 0) return rc;
     }
     return all->n > 0 ? 0

@@ -1,17 +1,6 @@
 /* login.c - see login.h. */
 #include "core/server/login.h"
 
-#include <openssl/sha.h>
-
-bool login_hash(struct slice password, char ret[LOGIN_HASH_BYTES])
-{
-    unsigned char digest[SHA256_DIGEST_LENGTH];
-
-    if (SHA256((const unsigned char *)password.at, password.bytes, digest) == NULL) return false;
-    bytes_to_hex(ret, digest, sizeof digest);
-    return true;
-}
-
 void login_begin(struct conn *conn)
 {
     conn->session.authenticated = !server_password_wanted(conn->loop->server);

@@ -28,11 +28,9 @@ struct login_ops {
                         struct error *error); /* server.requirepass' setter */
 };
 
-/* login_hash - what is kept of a password: its SHA-256 in hexadecimal.  false: no memory.
- * [any-thread] */
+/* A password is stored as its SHA-256 in hexadecimal: see hash_password in module.h. */
 #define LOGIN_HASH_BYTES 64u
 #define LOGIN_HASH_PREFIX "sha256:" /* of server.requirepass, where that is one */
-bool login_hash(struct slice password, char ret[LOGIN_HASH_BYTES]);
 
 /* login_begin - a connection is new, or reset: it is the default user's, if that needs no password.
  * login_end - before it is reset or closed. */

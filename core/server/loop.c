@@ -9,9 +9,9 @@
 #include "core/server/audit.h"
 #include "core/server/conn.h"
 #include "core/server/conn_blocked.h"
+#include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
-#include "core/server/conn_tls.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
@@ -314,7 +314,7 @@ void loop_cut_off(struct loop *loop, void *arg)
 static void stop_here(struct loop *loop, void *arg)
 {
     loop_cut_off(loop, arg);
-    conn_tls_stop(loop);
+    if (loop->filter != NULL) loop->server->filter->stop_loop(loop);
     requests_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);
     uv_close((uv_handle_t *)&loop->catch_up, NULL);

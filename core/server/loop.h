@@ -68,7 +68,7 @@ struct loop {
     uint32_t n_conns;                 /* atomic for others: how the control thread balances */
     struct conn *idle_cursor;         /* where the next sweep for idle clients goes on */
     struct loop_strangers strangers;
-    struct loop_tls *tls; /* conn_tls.h; NULL: no connection has had any */
+    struct loop_filter *filter; /* conn_filter.h; NULL: no connection has been filtered yet */
     struct loop_stats stats;
     struct submit_queue *queue; /* request_log.h, or NULL; the rest is conn_requests.c's */
     struct waker queue_waker;

@@ -4,9 +4,8 @@
 
 #include "core/base/log.h"
 #include "core/command/introspect.h"
-#include "core/server/config_tls.h"
 #include "core/server/confine.h"
-#include "core/server/healthcheck.h"
+#include "core/server/module.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/watchdog.h"
@@ -60,6 +59,15 @@ static int run_node(const struct config_args *args)
     return code;
 }
 
+static int run_healthcheck_hook(const struct config *config, struct error *error)
+{
+    MODULES_EACH (module)
+        if (module->healthcheck != NULL) return module->healthcheck(config, error);
+    return error_set(error, LOOM_E_CONFIG,
+                     "health check: there is no health port without the monitoring plugin: "
+                     "enable that plugin, or probe the client port with PING");
+}
+
 /* What a container engine asks every few seconds: silent and 0, or a sentence and 1. */
 static int healthcheck(const struct config_args *args)
 {
@@ -68,11 +76,7 @@ static int healthcheck(const struct config_args *args)
     int rc = config_load(args, environ, &config, &error);
 
     if (rc == 0) {
-        const struct config_key *bind = config_find(config, "health.bind");
-        const struct config_key *port = config_find(config, "health.port");
-        rc = healthcheck_ask(bind ? bind->text : "localhost",
-                             port ? (uint32_t)port->value.as.whole : 0,
-                             tls_config(config)->modes[TLS_FOR_HTTP] != TLS_OFF, &error);
+        rc = run_healthcheck_hook(config, &error);
         config_free(config);
     }
     if (rc != 0) fprintf(stderr, "loomcache: %s\n", error.text);

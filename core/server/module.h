@@ -41,9 +41,18 @@ struct module {
     const struct command *const *commands; /* tables of rows, up to NULL */
     const struct fact_source *facts;       /* up to a zeroed one */
     const struct shutdown_phase *phases;   /* likewise */
+    const void *api; /* Its table of functions, for other plugins that run without a server. */
 
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
+    void (*reload)(struct server *server); /* SIGHUP, even if the configuration was refused. */
+
+    /* These run without a server.  check_config makes the checks of --check-config that a start
+     * would make, such as reading files.  healthcheck returns 0 if the configured node is alive. */
+    int (*check_config)(const struct config *config, struct error *error);
+    int (*healthcheck)(const struct config *config, struct error *error);
+    /* Writes the LOGIN_HASH_BYTES digits of login.h.  false: no memory.  [any-thread] */
+    bool (*hash_password)(struct slice password, char *ret);
 
     /* Events of the I/O threads, on those; none is on the path of an ordinary command. */
     void (*tick)(struct server *server, uint64_t every_ms); /* housekeeping of the first thread */

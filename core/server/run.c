@@ -8,7 +8,6 @@
 
 #include "core/base/log.h"
 #include "core/server/audit.h"
-#include "core/server/certificates.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/notify.h"
@@ -84,7 +83,7 @@ static void on_hangup(uv_signal_t *handle, int number)
         event.outcome = AUDIT_FAILED; /* not the sentence: it may show a misplaced secret */
         audit_report(runner->server, &event, "SIGHUP: the configuration is not acceptable");
     }
-    certificates_reload(runner->server);
+    MODULES_TELL(reload, runner->server);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */

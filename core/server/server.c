@@ -11,7 +11,6 @@
 #include "core/command/door.h"
 #include "core/config/config_table.h"
 #include "core/server/audit.h"
-#include "core/server/certificates.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
@@ -203,8 +202,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     open_clients_max(server);
     rc = uv_loop_init(&server->uv);
     if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
-    rc = certificates_open(server, error);
-    if (rc == 0) rc = server_register_commands(error);
+    rc = server_register_commands(error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);
@@ -242,7 +240,6 @@ void server_close(struct server *server)
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
     modules_stop(server, MODULE_CLOSE);
-    certificates_close(server);
     shutdown_safe();
     while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
     modules_free(server);

@@ -56,9 +56,11 @@ struct server {
     uint64_t next_client_id;       /* atomic */
     uint32_t n_clients;            /* atomic: connections alive */
     char run_id[41];
-    struct listeners *listeners;       /* listen.h; NULL once the node stops */
-    struct certificates *certificates; /* certificates.h */
-    const struct request_log *log;     /* request_log.h; NULL: volatile, nothing is kept on disk */
+    struct listeners *listeners;          /* listen.h; NULL once the node stops */
+    const struct conn_filter_ops *filter; /* conn_filter.h; NULL: all connections are plain */
+    const struct tls_api *tls;            /* for plugins, opaque here; NULL: TLS is disabled */
+    struct certificates *certificates;    /* the state behind that table */
+    const struct request_log *log; /* request_log.h; NULL: volatile, nothing is kept on disk */
     const struct broadcast_ops *broadcast; /* in a cluster */
     struct replica *replica;               /* what is behind the first of them; opaque here */
     struct cluster *cluster;               /* likewise, the second; NULL: a standalone node */

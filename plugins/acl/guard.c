@@ -9,9 +9,9 @@
 #include "core/command/transaction.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_rows.h"
+#include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_stranger.h"
-#include "core/server/conn_tls.h"
 #include "core/server/module.h"
 #include "plugins/acl/acl.h"
 
@@ -92,7 +92,7 @@ void guard_sweep(struct acl *acl, struct loop *loop)
         const struct session *session = &conn->session;
 
         next = LIST_NEXT(conn, link);
-        if (conn->login.is_unnamed) conn_tls_log_in(conn);
+        if (conn->login.is_unnamed && conn->filter != NULL) filter_of(conn)->log_in(conn);
         if (conn->login.user == NULL) continue; /* it is judged in any case, or it is the node's */
         conn->session.unjudged_until_ns = 0;
         if (conn_follow(acl, conn) &&

@@ -4,6 +4,7 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "plugins/acl/acl.h"
+#include "plugins/acl/password.h"
 
 extern const struct module acl_module;
 
@@ -160,5 +161,6 @@ const struct module acl_module = {
     .facts = (const struct fact_source[]){{.section = FACTS_STATS, .state = acl_facts}, {0}},
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
     .tick = ledger_tick,
+    .hash_password = password_hash,
     .stop = {[MODULE_DETACH] = acl_detach, [MODULE_CLOSE] = acl_close},
 };

@@ -6,6 +6,7 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "plugins/acl/password.h"
 
 static bool is_hash(struct slice text)
 {
@@ -20,7 +21,7 @@ bool user_takes(const struct user *user, struct slice password)
     char hash[LOGIN_HASH_BYTES];
     bool is_known = false;
 
-    if (!login_hash(password, hash) || user == NULL) return false;
+    if (!password_hash(password, hash) || user == NULL) return false;
     for (uint32_t i = 0; i < user->n_hashes; i++)
         is_known |= bytes_equal_secret(user_hash_at(user, i), slice_of(hash, sizeof hash));
     return user->is_on && (is_known || user->needs_no_password);
@@ -126,7 +127,7 @@ static int draft_password(struct draft *draft, struct slice word, const char **r
     *ret_why = "The password hash must be exactly 64 characters and contain only lowercase "
                "hexadecimal characters";
     if (word.at[0] == '>' || word.at[0] == '<') {
-        if (!login_hash(rest, hash)) return LOOM_E_NOMEM;
+        if (!password_hash(rest, hash)) return LOOM_E_NOMEM;
     } else {
         if (!is_hash(rest)) return LOOM_E_INVALID;
         memcpy(hash, rest.at, sizeof hash);

@@ -51,7 +51,8 @@ struct mesh_settings {
     uint16_t port;    /* 0: any (tests) */
     uint32_t silence_ms;               /* 0: links may be silent (tests) */
     bool has_secret;                   /* the cluster has: cluster_vet() */
-    struct certificates *certificates; /* NULL: no TLS (tests) */
+    const struct tls_api *tls;         /* NULL: TLS is disabled */
+    struct certificates *certificates; /* the state behind that table */
     const struct mesh_calls *calls;
 };
 

@@ -49,7 +49,7 @@ static void on_closed(uv_handle_t *handle)
     LIST_REMOVE(conn, link);
     link_in_free(conn->in);
     mem_free(MEM_CONN, conn->hello);
-    tls_session_close(conn->tls);
+    if (conn->tls != NULL) tls_of(conn)->session_close(conn->tls);
     mem_free(MEM_CONN, conn);
 }
 
@@ -218,16 +218,16 @@ static int feed_sealed(struct mesh_conn *conn, struct slice bytes, struct error 
     char text[TLS_RECORD_BYTES];
     ssize_t n = TLS_MORE;
 
-    tls_feed(conn->tls, bytes);
+    tls_of(conn)->feed(conn->tls, bytes);
     int rc = mesh_tls_shake(conn, error);
 
     send_sealed(conn); /* also the alert of a failure */
-    if (rc != 0 || !tls_is_established(conn->tls)) return rc;
+    if (rc != 0 || !tls_of(conn)->is_established(conn->tls)) return rc;
     say_hello(conn);
     while (rc == 0 && conn->state != MESH_CLOSING &&
-           (n = tls_read(conn->tls, text, sizeof text)) > 0)
+           (n = tls_of(conn)->read(conn->tls, text, sizeof text)) > 0)
         rc = feed(conn, slice_of(text, (size_t)n), error);
-    return n < 0 ? error_set(error, LOOM_E_IO, "TLS: %s", tls_failure(conn->tls)) : rc;
+    return n < 0 ? error_set(error, LOOM_E_IO, "TLS: %s", tls_of(conn)->failure(conn->tls)) : rc;
 }
 
 static int take_bytes(struct mesh_conn *conn, struct slice bytes, struct error *error)
@@ -329,19 +329,19 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 {
     if (conn->tls == NULL) return put(conn, write, n);
-    bool well = n == 0 || tls_write(conn->tls, write->at, n);
-    struct slice sealed = tls_output(conn->tls);
+    bool well = n == 0 || tls_of(conn)->write(conn->tls, write->at, n);
+    struct slice sealed = tls_of(conn)->output(conn->tls);
 
     if (!well || sealed.bytes > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
     memcpy(write->at, sealed.at, sealed.bytes);
-    tls_sent(conn->tls, sealed.bytes);
+    tls_of(conn)->sent(conn->tls, sealed.bytes);
     return put(conn, write, sealed.bytes);
 }
 
 /* What TLS has to say of its own accord. */
 static void send_sealed(struct mesh_conn *conn)
 {
-    if (tls_output(conn->tls).bytes == 0 || conn->n_writes >= MESH_WRITES_MAX) return;
+    if (tls_of(conn)->output(conn->tls).bytes == 0 || conn->n_writes >= MESH_WRITES_MAX) return;
     struct mesh_write *write = write_get(conn->mesh);
 
     if (write != NULL) put_frames(conn, write, 0);

@@ -16,10 +16,11 @@
 
 #include "core/base/log.h"
 #include "core/base/random.h"
-#include "core/server/certificates.h"
+#include "core/server/facts.h"
 #include "core/server/pace.h"
 #include "core/server/waker.h"
 #include "plugins/cluster/mesh.h"
+#include "plugins/tls/api.h"
 
 #define MESH_STRANGERS_MAX (4 * CLUSTER_NODES_MAX) /* connections without a hello yet */
 #define MESH_HELLO_MS 3000
@@ -159,6 +160,12 @@ void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES]);
 void mesh_writes_free(struct mesh *mesh);
 
 /* ---- mesh_tls.c ------------------------------------------------------------------------------ */
+
+/* tls_of - is not NULL if the connection has a session, or if the mode is not TLS_OFF. */
+static inline const struct tls_api *tls_of(const struct mesh_conn *conn)
+{
+    return conn->mesh->settings.tls;
+}
 
 enum tls_mode mesh_tls_mode(const struct mesh *mesh);
 /* mesh_tls_open - gives it its session, if it is to have one.  first: the first bytes of an

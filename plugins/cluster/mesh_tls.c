@@ -20,13 +20,15 @@
 
 enum tls_mode mesh_tls_mode(const struct mesh *mesh)
 {
-    return certificates_mode(mesh->settings.certificates, TLS_FOR_PEERS);
+    const struct tls_api *tls = mesh->settings.tls;
+
+    return tls != NULL ? tls->mode(mesh->settings.certificates, TLS_FOR_PEERS) : TLS_OFF;
 }
 
 static int refuse_peer(struct mesh_conn *conn, const char *why, struct error *error)
 {
     METRIC_ADD(conn->mesh->stats.refused, 1);
-    certificates_refused(conn->mesh->settings.certificates, TLS_FOR_PEERS, conn->at, why);
+    tls_of(conn)->refused(conn->mesh->settings.certificates, TLS_FOR_PEERS, conn->at, why);
     return error_set(error, LOOM_E_INVALID, "TLS: %s", why);
 }
 
@@ -46,26 +48,29 @@ int mesh_tls_open(struct mesh_conn *conn, struct slice first, struct error *erro
 {
     enum tls_mode mode = mesh_tls_mode(conn->mesh);
     bool dials = conn->dial != NULL;
-    bool is_plain = dials ? mode == TLS_EITHER && conn->dial->without_tls : !tls_is_opening(first);
+
+    if (mode == TLS_OFF) return 0;
+    bool is_plain =
+        dials ? mode == TLS_EITHER && conn->dial->without_tls : !tls_of(conn)->is_opening(first);
 
     if (is_plain && mode == TLS_ON)
         return refuse_peer(conn, "it speaks none, and this node has tls.peers = on", error);
-    if (is_plain || mode == TLS_OFF) return 0;
+    if (is_plain) return 0;
     if (check_budget(conn, error) != 0) return error->code;
-    conn->tls = certificates_session(conn->mesh->settings.certificates, TLS_FOR_PEERS,
-                                     dials ? TLS_DIALS : TLS_ACCEPTS);
+    conn->tls = tls_of(conn)->session(conn->mesh->settings.certificates, TLS_FOR_PEERS,
+                                      dials ? TLS_DIALS : TLS_ACCEPTS);
     return conn->tls != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory for TLS");
 }
 
 int mesh_tls_shake(struct mesh_conn *conn, struct error *error)
 {
-    if (tls_is_established(conn->tls)) return 0;
+    if (tls_of(conn)->is_established(conn->tls)) return 0;
     if (check_budget(conn, error) != 0) return error->code;
     uint64_t began_ns = clock_monotonic_ns();
-    enum tls_result result = tls_handshake(conn->tls);
+    enum tls_result result = tls_of(conn)->handshake(conn->tls);
 
     if (conn->dial == NULL) conn->mesh->handshakes_ns += clock_monotonic_ns() - began_ns;
-    return result == TLS_FAILED ? refuse_peer(conn, tls_failure(conn->tls), error) : 0;
+    return result == TLS_FAILED ? refuse_peer(conn, tls_of(conn)->failure(conn->tls), error) : 0;
 }
 
 /* ---- enrolment ------------------------------------------------------------------------------- */
@@ -86,8 +91,8 @@ static bool is_a_target(struct mesh_conn *conn, const char *name)
     for (const struct cluster_target *t = mesh->targets; t < mesh->targets + n; t++) {
         bool by_host = is_host_of(t->host, name) && strspn(name, "0123456789.") < strlen(name);
 
-        if (by_host && tls_has_own_name(conn->tls, t->host)) return true;
-        if ((by_host || strcmp(t->name, name) == 0) && tls_has_own_name(conn->tls, name))
+        if (by_host && tls_of(conn)->has_own_name(conn->tls, t->host)) return true;
+        if ((by_host || strcmp(t->name, name) == 0) && tls_of(conn)->has_own_name(conn->tls, name))
             return true;
     }
     return false;
@@ -97,15 +102,15 @@ static bool is_a_peer_name(struct mesh_conn *conn, const char *name)
 {
     char patterns[CERTIFICATES_NAMES_BYTES], host[CLUSTER_NAME_BYTES + sizeof patterns], *rest;
 
-    certificates_peer_names(conn->mesh->settings.certificates, patterns);
+    tls_of(conn)->peer_names(conn->mesh->settings.certificates, patterns);
     for (char *at = strtok_r(patterns, ", ", &rest); at != NULL; at = strtok_r(NULL, ", ", &rest)) {
         char *dot = strchr(at, '.');
 
-        if (fnmatch(at, name, 0) == 0 && tls_has_name(conn->tls, name)) return true;
+        if (fnmatch(at, name, 0) == 0 && tls_of(conn)->has_name(conn->tls, name)) return true;
         if (dot == NULL || strchr(name, '.') != NULL) continue;
         snprintf(host, sizeof host, "%s%s", name, dot);
         *dot = '\0';
-        if (fnmatch(at, name, 0) == 0 && tls_has_name(conn->tls, host)) return true;
+        if (fnmatch(at, name, 0) == 0 && tls_of(conn)->has_name(conn->tls, host)) return true;
     }
     return false;
 }
@@ -118,15 +123,15 @@ int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *err
 
     if (cluster_hello_name(mesh->cluster, hello, name, &is_own, error) != 0) return error->code;
     if (is_own) return 0; /* discovery has led here; the cluster refuses it, and says so */
-    if (!tls_may_serve(conn->tls))
+    if (!tls_of(conn)->may_serve(conn->tls))
         return refuse_peer(conn, "its certificate is for a client only, not for a node", error);
     if (is_a_target(conn, name) || is_a_peer_name(conn, name)) {
-        certificates_accepted(mesh->settings.certificates, TLS_FOR_PEERS);
+        tls_of(conn)->accepted(mesh->settings.certificates, TLS_FOR_PEERS);
         return 0;
     }
     snprintf(
         why, sizeof why,
-        tls_has_name(conn->tls, name)
+        tls_of(conn)->has_name(conn->tls, name)
             ? "'%s' is not enrolled: no member, not named by discovery, not in tls.peer_names"
             : "its certificate is not for the name '%s', nor for an enrolled host of that name",
         option_printable(name, shown, sizeof shown));
@@ -144,8 +149,8 @@ void mesh_tls_review(struct mesh *mesh)
         if (conn->tls == NULL && mode == TLS_ON) {
             mesh_conn_close(conn, "it has no TLS, and this node has tls.peers = on now");
         } else if (conn->tls != NULL &&
-                   certificates_revoke(mesh->settings.certificates, TLS_FOR_PEERS, conn->tls,
-                                       &conn->seen)) {
+                   tls_of(conn)->revoke(mesh->settings.certificates, TLS_FOR_PEERS, conn->tls,
+                                        &conn->seen)) {
             refuse_peer(conn, "certificate revoked", &error);
             mesh_conn_close(conn, error.text);
         }

@@ -6,7 +6,6 @@
 
 #include "core/base/log.h"
 #include "core/server/audit.h"
-#include "core/server/config_tls.h"
 #include "core/server/process.h"
 #include "plugins/cluster/clustering.h"
 #include "plugins/cluster/options.h"
@@ -77,6 +76,7 @@ static int clustering_open(struct server *server, struct error *error)
     if (check_open_peers(config, error) != 0) return error->code;
     server->routes_reads = true;
     server->broadcast = &clustering_broadcast;
+    settings.tls = server->tls;
     settings.certificates = server->certificates;
     settings.bind = config_cluster_bind(config);
     settings.has_secret = *cluster_config(config)->secret != '\0';

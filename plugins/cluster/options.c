@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "core/server/config_tls.h"
+#include "plugins/tls/api.h"
 #include "plugins/wal/options.h"
 #include "plugins/wal/replica/cluster.h"
 
@@ -77,7 +77,7 @@ static int check_cluster(const struct config *config, struct error *error)
                          "[cluster] port = 0 would be [server] port = %u and 10000, which is no "
                          "port: set [cluster] port",
                          config->server.port);
-    if (port == tls_config(config)->port)
+    if (port == config_second_port(config))
         return error_set(error, LOOM_E_CONFIG,
                          "[cluster] port and [tls] port are both %u: change one", port);
     if (port == config->server.port || (health != NULL && port == health->value.as.whole))
@@ -90,7 +90,7 @@ static int check_cluster(const struct config *config, struct error *error)
 bool config_cluster_is_open(const struct config *config)
 {
     return *cluster_config(config)->secret == '\0' &&
-           tls_config(config)->modes[TLS_FOR_PEERS] != TLS_ON &&
+           tls_configured_mode(config, "tls.peers") != TLS_ON &&
            config_is_remote(config_cluster_bind(config));
 }
 

@@ -5,7 +5,6 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
-#include "core/server/certificates.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "plugins/migrate/migration.h"
@@ -71,9 +70,11 @@ static bool parse_migration(struct call *call, const struct slice *argv, struct 
 
 static void migrator_free(struct migrator *g)
 {
+    const struct dialogue *target = &g->migration.target;
+
     arguments_drop(g->argc, g->blobs);
     mem_free(MEM_CONN, g->migration.sent);
-    tls_context_release(g->migration.target.tls);
+    if (target->tls != NULL) target->tls_api->context_release(target->tls);
     mem_free(MEM_CONN, g->migration.words);
     mem_free(MEM_CONN, g);
 }
@@ -92,7 +93,9 @@ static struct migrator *migrator_new(const struct call *call)
         slice_of(g->own_db, (size_t)snprintf(g->own_db, sizeof g->own_db, "%u", call->session->db));
     m->own.fd = m->target.fd = -1;
     m->own.cancel = m->target.cancel = &g->loop->server->stopping;
-    m->target.tls = certificates_for_migrate(g->loop->server->certificates);
+    m->target.tls_api = g->loop->server->tls;
+    if (m->target.tls_api != NULL)
+        m->target.tls = m->target.tls_api->for_migrate(g->loop->server->certificates);
     m->own.bulk_max_bytes = SIZE_MAX / 2;
     m->sent = mem_zalloc(MEM_CONN, call->argc * sizeof *m->sent);
     m->words = mem_alloc(MEM_CONN, call->argc * sizeof *m->words);

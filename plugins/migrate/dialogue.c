@@ -52,7 +52,7 @@ static void begin_tls(struct dialogue *d, const char *host, struct error *error)
     int fd = d->fd;
 
     d->fd = -1;
-    if (tls_relay_open(d->tls, fd, host, HANDSHAKE_MS, &d->relay, &d->fd, error) == 0)
+    if (d->tls_api->relay_open(d->tls, fd, host, HANDSHAKE_MS, &d->relay, &d->fd, error) == 0)
         fcntl(d->fd, F_SETFL, O_NONBLOCK);
 }
 
@@ -75,7 +75,7 @@ void dialogue_close(struct dialogue *d)
 {
     if (d->fd >= 0) close(d->fd);
     mem_free(MEM_BUFFER, d->bulk);
-    tls_relay_close(d->relay);
+    if (d->relay != NULL) d->tls_api->relay_close(d->relay);
     d->relay = NULL;
     d->fd = -1;
     d->bulk = NULL;

@@ -6,7 +6,7 @@
 #define PLUGINS_MIGRATE_DIALOGUE_H
 
 #include "core/base/bytes.h"
-#include "core/tls/relay.h"
+#include "plugins/tls/api.h"
 
 #define DIALOGUE_LINE_BYTES 1024
 
@@ -16,7 +16,8 @@ struct dialogue {
     const uint32_t *cancel; /* relaxed: once it is set, every wait fails */
     const char *failed;     /* NULL, or at what: "connecting", "writing", "reading" */
     size_t bulk_max_bytes;
-    struct tls_context *tls; /* borrowed; NULL: plaintext */
+    struct tls_context *tls;       /* borrowed; NULL: plaintext */
+    const struct tls_api *tls_api; /* needed only with a context */
 
     /* the rest is private */
     struct tls_relay *relay;

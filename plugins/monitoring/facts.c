@@ -10,7 +10,6 @@
 #include "core/base/mem.h"
 #include "core/plugin/blame.h"
 #include "core/plugin/host.h"
-#include "core/server/certificates.h"
 #include "core/store/policy.h"
 #include "core/store/waiter.h"
 #include "plugins/monitoring/info.h"
@@ -426,7 +425,6 @@ const struct fact_source observe_facts[] = {
     {FACTS_SERVER, .state = server_facts},
     {FACTS_LOOMCACHE, .state = loomcache_facts},
     {FACTS_LOOMCACHE, .state = limit_problems, .health = true},
-    {FACTS_LOOMCACHE, .state = certificates_facts, .health = true},
     {FACTS_LOOMCACHE, .state = purpose_facts},
     {FACTS_LOOMCACHE, .state = plugin_facts},
     {FACTS_CLIENTS, .state = client_facts},

@@ -20,8 +20,8 @@
 #include "core/plugin/slow.h"
 #include "core/protocol/http.h"
 #include "core/protocol/reply.h"
-#include "core/server/certificates.h"
 #include "core/server/listen.h"
+#include "plugins/tls/api.h"
 
 #define BACKLOG 4096                 /* a connection that finds the queue full loses a second */
 #define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
@@ -123,6 +123,11 @@ static bool page_render(struct httpd_page *page, const struct httpd_listener *li
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
+static const struct tls_api *tls_of(const struct httpd_client *client)
+{
+    return client->listener->httpd->settings.tls;
+}
+
 static void client_close(struct httpd_client *client)
 {
     struct httpd_listener *listener = client->listener;
@@ -131,7 +136,7 @@ static void client_close(struct httpd_client *client)
     listener->clients[client->slot]->slot = client->slot;
     listener->httpd->stats.n_clients--;
     reply_free(&client->out);
-    tls_session_close(client->tls);
+    if (client->tls != NULL) tls_of(client)->session_close(client->tls);
     uv_close((uv_handle_t *)&client->poll, httpd_free_handle);
     close(client->fd);
 }
@@ -153,12 +158,12 @@ static ssize_t client_send(struct httpd_client *client)
     size_t left = client->out.bytes - client->sent_bytes, n = left < SEAL_BYTES ? left : SEAL_BYTES;
 
     if (client->tls == NULL) return send(client->fd, at, left, MSG_NOSIGNAL);
-    if (!client->is_sealed && tls_write(client->tls, at, n)) {
-        if (n == left) tls_end(client->tls);
+    if (!client->is_sealed && tls_of(client)->write(client->tls, at, n)) {
+        if (n == left) tls_of(client)->end(client->tls);
         client->is_sealed = true;
     }
-    errno = client->is_sealed ? tls_send(client->tls, client->fd) : EPROTO;
-    client->is_sealed = tls_output(client->tls).bytes > 0;
+    errno = client->is_sealed ? tls_of(client)->send(client->tls, client->fd) : EPROTO;
+    client->is_sealed = tls_of(client)->output(client->tls).bytes > 0;
     return errno != 0 ? -1 : client->is_sealed ? 0 : (ssize_t)n;
 }
 
@@ -210,7 +215,8 @@ static bool client_refuse(const struct httpd_client *client, const char *why)
 
     if (getpeername(client->fd, (struct sockaddr *)&from, &bytes) == 0)
         uv_ip_name((struct sockaddr *)&from, text, sizeof text);
-    certificates_refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text, why);
+    tls_of(client)->refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text,
+                            why);
     return false;
 }
 
@@ -219,7 +225,7 @@ static bool client_read_sealed(struct httpd_client *client)
     struct http_request request = {0};
     char input[TLS_RECORD_BYTES];
     struct httpd *httpd = client->listener->httpd;
-    bool was_established = tls_is_established(client->tls);
+    bool was_established = tls_of(client)->is_established(client->tls);
     uint64_t began_ns = uv_hrtime();
 
     client->is_paused = !client->is_answered && httpd->handshakes_ns >= HANDSHAKES_NS;
@@ -227,18 +233,20 @@ static bool client_read_sealed(struct httpd_client *client)
     ssize_t n = recv(client->fd, input, sizeof input, 0);
 
     if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
-    tls_feed(client->tls, slice_of(input, (size_t)n));
-    n = tls_read(client->tls, client->in + client->in_bytes, sizeof client->in - client->in_bytes);
-    tls_feed(client->tls, (struct slice){0}); /* what is left is beyond the largest request */
+    tls_of(client)->feed(client->tls, slice_of(input, (size_t)n));
+    n = tls_of(client)->read(client->tls, client->in + client->in_bytes,
+                             sizeof client->in - client->in_bytes);
+    tls_of(client)->feed(client->tls,
+                         (struct slice){0}); /* what is left is beyond the largest request */
     if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
-    client->is_answered |= tls_output(client->tls).bytes > 0;
-    if (tls_send(client->tls, client->fd) != 0) return false;
-    if (!tls_is_established(client->tls) && n != TLS_MORE)
-        return client_refuse(client, tls_failure(client->tls));
-    if (!was_established && tls_is_established(client->tls))
-        certificates_accepted(httpd->settings.certificates, TLS_FOR_HTTP);
+    client->is_answered |= tls_of(client)->output(client->tls).bytes > 0;
+    if (tls_of(client)->send(client->tls, client->fd) != 0) return false;
+    if (!tls_of(client)->is_established(client->tls) && n != TLS_MORE)
+        return client_refuse(client, tls_of(client)->failure(client->tls));
+    if (!was_established && tls_of(client)->is_established(client->tls))
+        tls_of(client)->accepted(httpd->settings.certificates, TLS_FOR_HTTP);
     /* A handshake fits into a fresh socket's buffer. */
-    if (n <= 0) return n == TLS_MORE && tls_output(client->tls).bytes == 0;
+    if (n <= 0) return n == TLS_MORE && tls_of(client)->output(client->tls).bytes == 0;
     client->in_bytes += (size_t)n;
     int status = http_parse(slice_of(client->in, client->in_bytes), &request);
 
@@ -262,7 +270,8 @@ static bool client_read_plain(struct httpd_client *client)
 static bool client_read(struct httpd_client *client)
 {
     struct certificates *certificates = client->listener->httpd->settings.certificates;
-    enum tls_mode mode = certificates_mode(certificates, TLS_FOR_HTTP);
+    enum tls_mode mode =
+        tls_of(client) != NULL ? tls_of(client)->mode(certificates, TLS_FOR_HTTP) : TLS_OFF;
     char first[3];
 
     if (client->state != CLIENT_READING) return client_read_plain(client); /* it is dropped */
@@ -271,8 +280,8 @@ static bool client_read(struct httpd_client *client)
     ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
 
     if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
-    if (tls_is_opening(slice_of(first, (size_t)n))) {
-        client->tls = certificates_session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
+    if (tls_of(client)->is_opening(slice_of(first, (size_t)n))) {
+        client->tls = tls_of(client)->session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
         return client->tls != NULL && client_read_sealed(client);
     }
     if (mode == TLS_EITHER) return client_read_plain(client);

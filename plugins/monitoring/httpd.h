@@ -26,7 +26,8 @@ struct httpd;
 
 struct httpd_settings {
     uv_loop_t *uv;
-    struct certificates *certificates; /* NULL: no TLS */
+    const struct tls_api *tls;         /* NULL: TLS is disabled */
+    struct certificates *certificates; /* the state behind that table */
     bool allow_open;                   /* an address that is not loopback may be bound */
     uint32_t clients_max;              /* of one listener; the slowest makes way for one more */
     uint32_t request_ms;     /* a request must be complete after this; else 408 and close */

@@ -5,6 +5,7 @@
 #include "core/plugin/slow.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn.h"
+#include "core/server/healthcheck.h"
 #include "core/server/plugins.h"
 #include "plugins/monitoring/health.h"
 #include "plugins/monitoring/info.h"
@@ -180,6 +181,7 @@ static int observe_open(struct server *server, struct error *error)
     observe->source =
         (struct loom_metrics_source){sizeof observe->source, sample_for_exporter, server};
     settings.uv = &server->uv;
+    settings.tls = server->tls;
     settings.certificates = server->certificates;
     settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
     return httpd_open(&settings, &observe->httpd, error);
@@ -219,6 +221,7 @@ const struct module observe_module = {
     .facts = observe_facts,
     .start = {[MODULE_OPEN] = observe_open, [MODULE_ATTACH] = observe_attach},
     .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = observe_close},
+    .healthcheck = healthcheck_run,
     .tick = info_tick,
     .keys_expired = on_keys_expired,
     .slow_command = on_slow_command,

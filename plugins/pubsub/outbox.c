@@ -158,7 +158,7 @@ static bool may_borrow(const struct mailbox *mailbox)
     LIST_FOREACH (s, &mailbox->ready, ready)
         if (++n > BORROWED_MAX || __atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
             s->unsent != NULL || s->outbox.failed != REPLY_WELL ||
-            METRIC_READ(s->conn->tracker) != NULL || s->conn->tls != NULL)
+            METRIC_READ(s->conn->tracker) != NULL || s->conn->filter != NULL)
             return false;
     return n > 0 && !mailbox->posted;
 }

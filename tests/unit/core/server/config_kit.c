@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/server/config_tls.h"
 #include "core/server/module.h"
 #include "tests/kit/scratch.h"
 
@@ -101,8 +100,6 @@ int set(struct config *config, const char *name, const char *value)
 const struct config_row *row_at(size_t i)
 {
     for (const struct config_row *row = config_core_table.rows; row->section != NULL; row++)
-        if (i-- == 0) return row;
-    for (const struct config_row *row = config_tls_table.rows; row->section != NULL; row++)
         if (i-- == 0) return row;
     MODULES_EACH (module)
         for (size_t j = 0; module->options != NULL && module->options->rows[j].section != NULL; j++)

@@ -1,0 +1,13 @@
+/* password.c - see password.h. */
+#include "plugins/acl/password.h"
+
+#include <openssl/sha.h>
+
+bool password_hash(struct slice password, char *ret)
+{
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+
+    if (SHA256((const unsigned char *)password.at, password.bytes, digest) == NULL) return false;
+    bytes_to_hex(ret, digest, sizeof digest);
+    return true;
+}

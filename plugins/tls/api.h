@@ -1,0 +1,67 @@
+/* api.h - how other plugins use TLS without linking to this plugin or to OpenSSL.
+ *
+ * server->tls points to the table from MODULE_PREPARE on, and is NULL if the plugin is disabled.
+ * Call only through the table: the headers below are included for their types and constants.  They
+ * and certificates.h document each function, its thread and who owns its result.
+ */
+#ifndef PLUGINS_TLS_API_H
+#define PLUGINS_TLS_API_H
+
+#include "core/config/config_table.h"
+#include "core/tls/relay.h"
+
+#define CERTIFICATES_NAMES_BYTES 1025
+
+/* The connections that a port accepts.  Only server.port can be closed, which accepts none. */
+enum tls_mode { TLS_OFF = 0, TLS_EITHER, TLS_ON, TLS_CLOSED };
+enum tls_use { TLS_FOR_CLIENTS, TLS_FOR_PEERS, TLS_FOR_HTTP, TLS_USES };
+
+struct certificates; /* server->certificates */
+
+struct tls_api {
+    /* certificates_NAME() of certificates.h */
+    enum tls_mode (*mode)(const struct certificates *all, enum tls_use use);
+    struct tls_session *(*session)(struct certificates *all, enum tls_use use, enum tls_role role);
+    struct tls_context *(*for_migrate)(struct certificates *all);
+    void (*peer_names)(struct certificates *all, char ret[CERTIFICATES_NAMES_BYTES]);
+    bool (*revoke)(struct certificates *all, enum tls_use use, const struct tls_session *session,
+                   uint32_t *seen);
+    void (*accepted)(struct certificates *all, enum tls_use use);
+    void (*refused)(struct certificates *all, enum tls_use use, const char *from, const char *why);
+
+    /* tls_NAME() of session.h */
+    bool (*is_opening)(struct slice bytes);
+    void (*session_close)(struct tls_session *session);
+    void (*feed)(struct tls_session *session, struct slice bytes);
+    enum tls_result (*handshake)(struct tls_session *session);
+    bool (*is_established)(const struct tls_session *session);
+    ssize_t (*read)(struct tls_session *session, char *at, size_t capacity);
+    bool (*write)(struct tls_session *session, const void *at, size_t bytes);
+    void (*end)(struct tls_session *session);
+    struct slice (*output)(const struct tls_session *session);
+    void (*sent)(struct tls_session *session, size_t n);
+    int (*send)(struct tls_session *session, int fd);
+    const char *(*failure)(const struct tls_session *session);
+    bool (*has_name)(const struct tls_session *session, const char *name);
+    bool (*has_own_name)(const struct tls_session *session, const char *name);
+    bool (*may_serve)(const struct tls_session *session);
+
+    /* tls_NAME() of context.h and relay.h; these work without a server. */
+    int (*context_open)(const struct tls_settings *settings, struct tls_context **ret,
+                        struct error *error);
+    void (*context_release)(struct tls_context *context);
+    int (*relay_open)(struct tls_context *context, int fd, const char *host, int limit_ms,
+                      struct tls_relay **ret, int *ret_fd, struct error *error);
+    void (*relay_close)(struct tls_relay *relay);
+};
+
+/* tls_configured_mode - the value of "tls.peers" or "tls.http", or TLS_OFF if the plugin is
+ * disabled.  Call it during the start or with the configuration's lock held. */
+static inline enum tls_mode tls_configured_mode(const struct config *config, const char *name)
+{
+    const struct config_key *key = config_find(config, name);
+
+    return key != NULL ? (enum tls_mode)key->value.as.whole : TLS_OFF;
+}
+
+#endif

@@ -1,0 +1,52 @@
+/* module.c - the tables that the TLS plugin hands to the server and to other plugins. */
+#include "core/server/module.h"
+#include "core/server/certificates.h"
+#include "core/server/conn_tls.h"
+
+static const struct tls_api api = {
+    .mode = certificates_mode,
+    .session = certificates_session,
+    .for_migrate = certificates_for_migrate,
+    .peer_names = certificates_peer_names,
+    .revoke = certificates_revoke,
+    .accepted = certificates_accepted,
+    .refused = certificates_refused,
+    .is_opening = tls_is_opening,
+    .session_close = tls_session_close,
+    .feed = tls_feed,
+    .handshake = tls_handshake,
+    .is_established = tls_is_established,
+    .read = tls_read,
+    .write = tls_write,
+    .end = tls_end,
+    .output = tls_output,
+    .sent = tls_sent,
+    .send = tls_send,
+    .failure = tls_failure,
+    .has_name = tls_has_name,
+    .has_own_name = tls_has_own_name,
+    .may_serve = tls_may_serve,
+    .context_open = tls_context_open,
+    .context_release = tls_context_release,
+    .relay_open = tls_relay_open,
+    .relay_close = tls_relay_close,
+};
+
+static int tls_prepare(struct server *server, struct error *error)
+{
+    server->tls = &api;
+    server->filter = &conn_tls_filter;
+    return certificates_open(server, error);
+}
+
+const struct module tls_module = {
+    .name = "tls",
+    .options = &config_tls_table,
+    .facts =
+        (const struct fact_source[]){{FACTS_LOOMCACHE, certificates_facts, .health = true}, {0}},
+    .api = &api,
+    .start = {[MODULE_PREPARE] = tls_prepare},
+    .stop = {[MODULE_CLOSE] = certificates_close},
+    .check_config = certificates_check,
+    .reload = certificates_reload,
+};
