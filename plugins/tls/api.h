@@ -8,7 +8,7 @@
 #define PLUGINS_TLS_API_H
 
 #include "core/config/config_table.h"
-#include "core/tls/relay.h"
+#include "plugins/tls/relay.h"
 
 #define CERTIFICATES_NAMES_BYTES 1025
 

@@ -1,7 +1,7 @@
 /* module.c - the tables that the TLS plugin hands to the server and to other plugins. */
 #include "core/server/module.h"
-#include "core/server/certificates.h"
-#include "core/server/conn_tls.h"
+#include "plugins/tls/certificates.h"
+#include "plugins/tls/conn_tls.h"
 
 static const struct tls_api api = {
     .mode = certificates_mode,

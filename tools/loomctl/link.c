@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/time.h>
 
-#include "core/tls/relay.h"
+#include "plugins/tls/relay.h"
 
 static struct timeval timeval_of(int ms)
 {

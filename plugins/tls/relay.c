@@ -1,5 +1,5 @@
 /* relay.c - see relay.h.  Each direction holds one read, and reads again when that has left. */
-#include "core/tls/relay.h"
+#include "plugins/tls/relay.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -1,10 +1,10 @@
 /* context_private.h - what sessions know of a context. */
-#ifndef CORE_TLS_CONTEXT_PRIVATE_H
-#define CORE_TLS_CONTEXT_PRIVATE_H
+#ifndef PLUGINS_TLS_CONTEXT_PRIVATE_H
+#define PLUGINS_TLS_CONTEXT_PRIVATE_H
 
 #include <openssl/ssl.h>
 
-#include "core/tls/context.h"
+#include "plugins/tls/context.h"
 
 struct tls_context {
     uint32_t n_holders; /* atomic */

@@ -7,12 +7,12 @@
  *
  * Thread: [any-thread], but for what is marked.
  */
-#ifndef CORE_SERVER_CERTIFICATES_H
-#define CORE_SERVER_CERTIFICATES_H
+#ifndef PLUGINS_TLS_CERTIFICATES_H
+#define PLUGINS_TLS_CERTIFICATES_H
 
-#include "core/server/config_tls.h"
 #include "core/server/facts.h"
-#include "core/tls/session.h"
+#include "plugins/tls/config_tls.h"
+#include "plugins/tls/session.h"
 
 /* certificates_open - LOOM_E_CONFIG, LOOM_E_NOMEM; close it all the same.
  * certificates_close - when no other thread runs; the loop's next turn frees it.  [control] */

@@ -1,5 +1,5 @@
 /* certificates.c - see certificates.h.  Loading is serialised by the configuration's lock. */
-#include "core/server/certificates.h"
+#include "plugins/tls/certificates.h"
 
 #include <string.h>
 #include <sys/stat.h>

@@ -4,10 +4,10 @@
  * For tools (hiredis before 1.0 has no TLS) and MIGRATE: it costs a thread and two copies.
  * The pair ends when the connection does, and the connection when the pair does.
  */
-#ifndef CORE_TLS_RELAY_H
-#define CORE_TLS_RELAY_H
+#ifndef PLUGINS_TLS_RELAY_H
+#define PLUGINS_TLS_RELAY_H
 
-#include "core/tls/session.h"
+#include "plugins/tls/session.h"
 
 struct tls_relay;
 

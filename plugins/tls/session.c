@@ -1,5 +1,5 @@
 /* session.c - see session.h.  OpenSSL sees a BIO that reads what was fed and writes the output. */
-#include "core/tls/session.h"
+#include "plugins/tls/session.h"
 
 #include <errno.h>
 #include <openssl/err.h>
@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 
 #include "core/base/mem.h"
-#include "core/tls/context_private.h"
+#include "plugins/tls/context_private.h"
 
 #define SMALL_BYTES 1024 /* of output that needs no allocation: most replies */
 #define HELLO_BYTES_MAX 16384u

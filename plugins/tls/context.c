@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
-#include "core/tls/context_private.h"
+#include "plugins/tls/context_private.h"
 
 #define SECURITY_LEVEL 2 /* 112 bits: no RSA under 2048 bits, no SHA-1 */
 #define CHAIN_DEPTH_MAX 8

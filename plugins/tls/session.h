@@ -13,13 +13,13 @@
  *
  * Thread: [owner].
  */
-#ifndef CORE_TLS_SESSION_H
-#define CORE_TLS_SESSION_H
+#ifndef PLUGINS_TLS_SESSION_H
+#define PLUGINS_TLS_SESSION_H
 
 #include <sys/types.h>
 
 #include "core/base/bytes.h"
-#include "core/tls/context.h"
+#include "plugins/tls/context.h"
 
 #define TLS_RECORD_BYTES 16384u /* of plaintext: so much more can be read than has just been fed */
 #define TLS_HANDSHAKE_BYTES_MAX 65536u

@@ -1,10 +1,10 @@
 /* config_tls.c - [tls]: what must fit together, Redis' spelling, and the rows. */
-#include "core/server/config_tls.h"
+#include "plugins/tls/config_tls.h"
 
 #include <string.h>
 #include <strings.h>
 
-#include "core/server/certificates.h"
+#include "plugins/tls/certificates.h"
 
 #define VERSION_UNKNOWN 4u
 

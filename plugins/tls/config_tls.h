@@ -1,6 +1,6 @@
 /* config_tls.h - the section [tls]; all but the port is live: see config.h. */
-#ifndef CORE_SERVER_CONFIG_TLS_H
-#define CORE_SERVER_CONFIG_TLS_H
+#ifndef PLUGINS_TLS_CONFIG_TLS_H
+#define PLUGINS_TLS_CONFIG_TLS_H
 
 #include "plugins/tls/api.h"
 

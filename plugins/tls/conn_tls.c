@@ -1,5 +1,5 @@
 /* conn_tls.c - see conn_tls.h. */
-#include "core/server/conn_tls.h"
+#include "plugins/tls/conn_tls.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -7,10 +7,10 @@
 #include <sys/queue.h>
 
 #include "core/base/mem.h"
-#include "core/server/certificates.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_stranger.h"
 #include "core/server/login.h"
+#include "plugins/tls/certificates.h"
 
 /* With the record that an earlier read has begun, the plaintext of one read fits one room. */
 #define READ_BYTES (LOOP_READ_BYTES - TLS_RECORD_BYTES - 1024)

@@ -6,8 +6,8 @@
  *
  * Thread: [any-thread].
  */
-#ifndef CORE_TLS_CONTEXT_H
-#define CORE_TLS_CONTEXT_H
+#ifndef PLUGINS_TLS_CONTEXT_H
+#define PLUGINS_TLS_CONTEXT_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -14,8 +14,8 @@
  *
  * Thread: the connection's loop.
  */
-#ifndef CORE_SERVER_CONN_TLS_H
-#define CORE_SERVER_CONN_TLS_H
+#ifndef PLUGINS_TLS_CONN_TLS_H
+#define PLUGINS_TLS_CONN_TLS_H
 
 #include "core/server/conn_filter.h"
 

@@ -1,5 +1,5 @@
 /* healthcheck.c - one bounded HTTP request, with plain sockets: no loop is running here. */
-#include "core/server/healthcheck.h"
+#include "plugins/monitoring/healthcheck.h"
 
 #include <errno.h>
 #include <poll.h>
