@@ -26,7 +26,7 @@ struct conn_filter_ops {
     /* Sends what the socket takes and passes the rest to output_keep().  May close the conn. */
     void (*write)(struct conn *conn, struct reply *reply);
     bool (*has_output)(const struct conn *conn); /* Encoded bytes are waiting to be sent. */
-    /* Fills encoded with those bytes, or else cuts and encodes the front of plain.  false: failed. */
+    /* Fills encoded with those bytes, or cuts and encodes the front of plain.  false: failed. */
     bool (*encode)(struct conn *conn, struct reply *plain, struct reply *encoded);
     bool (*try_send)(struct conn *conn, struct slice bytes); /* false: not all were sent. */
     void (*end)(struct conn *conn);                          /* Signals the end of the output. */

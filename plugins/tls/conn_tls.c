@@ -133,7 +133,14 @@ static void leave_strangers(struct conn_filter *t)
     t->is_stranger = false;
 }
 
-static void conn_tls_end(struct conn *conn);
+static void conn_tls_end(struct conn *conn)
+{
+    struct conn_filter *t = conn->filter;
+
+    if (t->session == NULL || conn->output != NULL) return;
+    tls_end(t->session);
+    tls_send(t->session, conn->fd); /* or the alert of a failure */
+}
 
 static void conn_tls_close(struct conn *conn)
 {
@@ -259,15 +266,6 @@ static bool conn_tls_say(struct conn *conn, struct slice bytes)
     return t->is_established && conn->output == NULL &&
            tls_write(t->session, bytes.at, bytes.bytes) && tls_send(t->session, conn->fd) == 0 &&
            !conn_tls_is_behind(conn);
-}
-
-static void conn_tls_end(struct conn *conn)
-{
-    struct conn_filter *t = conn->filter;
-
-    if (t->session == NULL || conn->output != NULL) return;
-    tls_end(t->session);
-    tls_send(t->session, conn->fd); /* or the alert of a failure */
 }
 
 /* What the session has to say of its own accord: its side of the handshake, an alert. */

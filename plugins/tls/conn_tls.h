@@ -23,7 +23,7 @@
 #define CONN_TLS_STRANGERS_MAX 1024u
 #define CONN_TLS_HANDSHAKE_MS 10000u
 
-/* On a port that accepts both kinds, a connection loses its filter if its first byte is plaintext. */
+/* Where TLS is optional, a connection loses its filter if its first byte is plaintext. */
 extern const struct conn_filter_ops conn_tls_filter;
 
 #endif
