@@ -1,6 +1,6 @@
 /* conn_filter.h - a layer between a client's socket and its connection, such as TLS.
  *
- * One plugin may install its table in server->filter during MODULE_PREPARE.  Without one, every
+ * One plugin may install its table in server->filter during MODULE_OPEN.  Without one, every
  * connection is plain.  A connection is filtered while conn->filter is not NULL; a plain connection
  * pays only for that test.  The filter owns conn->filter and loop->filter.
  *

@@ -1,6 +1,6 @@
 /* api.h - how other plugins use TLS without linking to this plugin or to OpenSSL.
  *
- * server->tls points to the table from MODULE_PREPARE on, and is NULL if the plugin is disabled.
+ * server->tls points to the table from MODULE_OPEN on, and is NULL if the plugin is disabled.
  * Call only through the table: the headers below are included for their types and constants.  They
  * and certificates.h document each function, its thread and who owns its result.
  */

@@ -32,7 +32,7 @@ static const struct tls_api api = {
     .relay_close = tls_relay_close,
 };
 
-static int tls_prepare(struct server *server, struct error *error)
+static int tls_start(struct server *server, struct error *error)
 {
     server->tls = &api;
     server->filter = &conn_tls_filter;
@@ -45,7 +45,7 @@ const struct module tls_module = {
     .facts =
         (const struct fact_source[]){{FACTS_LOOMCACHE, certificates_facts, .health = true}, {0}},
     .api = &api,
-    .start = {[MODULE_PREPARE] = tls_prepare},
+    .start = {[MODULE_OPEN] = tls_start},
     .stop = {[MODULE_CLOSE] = certificates_close},
     .check_config = certificates_check,
     .reload = certificates_reload,
