@@ -79,9 +79,13 @@ struct command {
     const struct loom_keys *key_groups;
     const struct loom_command *door; /* not NULL: the row that it was made of (door.h) ... */
     const struct loom_type *type;    /* ... and the type that came with that */
-    /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM. */
+    /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM.
+     * If the first argument is always a key, another command may wrap this one and is then the
+     * call's command.  The function must therefore count from call->command->first_key. */
     int (*normalize)(struct call *call, struct normalized *n);
-    uint8_t set, epoch; /* it exists since this epoch of this set (epoch.h); 0: always */
+    uint8_t set, epoch;  /* it exists since this epoch of this set (epoch.h); 0: always */
+    bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
+    bool swaps_dbs;      /* It changes which physical database a database number refers to. */
 };
 /* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
 #define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \

@@ -3,6 +3,7 @@
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/door.h"
+#include "core/command/normalize.h"
 #include "core/command/session.h"
 #include "core/store/access.h"
 #include "core/store/types.h"
@@ -242,6 +243,27 @@ static void run_restore(struct call *call)
     else reply_restored(call, &restore);
 }
 
+/* normalize_restore - gives the payload a version that every release of ours accepts.  That is safe
+ * because an encoding is the same in all versions that have it, and RESTORE checks the content. */
+static int normalize_restore(struct call *call, struct normalized *n)
+{
+    uint32_t key = (uint32_t)call->command->first_key;
+
+    if (call->argc <= key + 2) return 0; /* Nothing has checked the arity of a wrapped command. */
+    struct slice payload = call->argv[key + 2];
+
+    if (rdb_is_newer(payload)) {
+        n->payload = blob_new(payload.bytes);
+        if (n->payload == NULL) return LOOM_E_NOMEM;
+        payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);
+        rdb_seal(loom_blob_at(n->payload), payload.bytes - RDB_TAIL_BYTES, 0);
+        if (normalize_replace(call, n, key + 2, payload, n->payload) != 0) return LOOM_E_NOMEM;
+    }
+    for (uint32_t i = key + 3; i < call->argc; i++)
+        if (slice_is(call->argv[i], "absttl")) return normalize_time(call, n, key + 1, 1);
+    return 0;
+}
+
 /* ---- the table ------------------------------------------------------------------------------ */
 
 const struct command command_rows_dump[] = {
@@ -251,6 +273,7 @@ const struct command command_rows_dump[] = {
             COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_BLIND,
             "generic", "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-            "Makes a key from what DUMP replied, here or at a Redis.", CMD_KEYS(1, 1, 1)),
+            "Makes a key from what DUMP replied, here or at a Redis.", CMD_KEYS(1, 1, 1),
+            .normalize = normalize_restore),
     {.name = NULL},
 };

@@ -94,10 +94,10 @@ static inline void key_refresh(const struct call *call, struct store_key *key)
     if (key->key.db != store_db(call->store, call->session->db)) key_remake(call, key);
 }
 
-/* After CLIENT NO-TOUCH what a client does is no access; TOUCH is, as that is all it is for. */
+/* After CLIENT NO-TOUCH a command is no access, unless access is its purpose, as with TOUCH. */
 __attribute__((noinline)) static void run_quietly(struct call *call)
 {
-    bool quiet = strcmp(call->command->name, "touch") != 0;
+    bool quiet = !call->command->always_touches;
 
     for (uint32_t i = 0; i < call->n_keys; i++) partition_quiet(call->keys[i].partition, quiet);
     call->command->run(call);
@@ -234,11 +234,8 @@ static bool checked(struct call *call)
     }
     if (__builtin_expect(session_only_listens(call->session), 0) &&
         !(command->flags & COMMAND_SUBSCRIBED))
-        return call_error(
-            call,
-            "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
-            "RESET are allowed in this context",
-            command->name);
+        return call_error(call, "Can't execute '%s': only %s are allowed in this context",
+                          command->name, call->executor->subscriber_commands);
     if (__builtin_expect(METRIC_READ(call->executor->loading), 0) &&
         !(command->flags & COMMAND_LOADING)) {
         reply_error(call->reply, "LOADING LoomCache is loading the dataset in memory");

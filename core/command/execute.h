@@ -95,6 +95,9 @@ struct executor {
     struct allowance allowance; /* of the log entry that it applies */
     struct script_buffers *script;
     struct error_stats errors;
+    /* The commands with COMMAND_SUBSCRIBED, as the error for any other command lists them.  Whoever
+     * gives a session of this executor its subscriber sets this first.  The text is static. */
+    const char *subscriber_commands;
     void *owner; /* of the room above, for the commands that it has registered */
 };
 

@@ -3,6 +3,7 @@
  * SET, GETEX and friends set expiries too; theirs are in the string commands.
  */
 #include "core/command/execute.h"
+#include "core/command/normalize.h"
 
 /* ---- setting -------------------------------------------------------------------------------- */
 
@@ -82,6 +83,16 @@ static void run_pexpire(struct call *call) { expire(call, 1, call->now_ms); }
 static void run_expireat(struct call *call) { expire(call, 1000, 0); }
 static void run_pexpireat(struct call *call) { expire(call, 1, 0); }
 
+static int normalize_expireat(struct call *call, struct normalized *n)
+{
+    return normalize_time(call, n, (uint32_t)call->command->first_key + 1, 1000);
+}
+
+static int normalize_pexpireat(struct call *call, struct normalized *n)
+{
+    return normalize_time(call, n, (uint32_t)call->command->first_key + 1, 1);
+}
+
 static void run_persist(struct call *call)
 {
     const struct store_key *key = &call->keys[0];
@@ -127,20 +138,22 @@ static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(cal
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-#define EXPIRE_ROW(name_, run_, since_, unit_, summary_)                                           \
+#define EXPIRE_ROW(name_, run_, normalize_, since_, unit_, summary_)                               \
     CMD_ROW(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
-            "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1))
+            "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),   \
+            .normalize = normalize_)
 #define ASK_ROW(name_, run_, since_, summary_)                                                     \
     CMD_ROW(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
             summary_, CMD_KEYS(1, 1, 1))
 
 const struct command command_rows_expire[] = {
-    EXPIRE_ROW("expire", run_expire, "1.0.0", "seconds", "Lets a key expire in so many seconds."),
-    EXPIRE_ROW("pexpire", run_pexpire, "2.6.0", "milliseconds",
+    EXPIRE_ROW("expire", run_expire, NULL, "1.0.0", "seconds",
+               "Lets a key expire in so many seconds."),
+    EXPIRE_ROW("pexpire", run_pexpire, NULL, "2.6.0", "milliseconds",
                "Lets a key expire in so many milliseconds."),
-    EXPIRE_ROW("expireat", run_expireat, "1.2.0", "unix-time-seconds",
+    EXPIRE_ROW("expireat", run_expireat, normalize_expireat, "1.2.0", "unix-time-seconds",
                "Lets a key expire at a second of unix time."),
-    EXPIRE_ROW("pexpireat", run_pexpireat, "2.6.0", "unix-time-milliseconds",
+    EXPIRE_ROW("pexpireat", run_pexpireat, normalize_pexpireat, "2.6.0", "unix-time-milliseconds",
                "Lets a key expire at a millisecond of unix time."),
     CMD_ROW("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
             "2.2.0", "key", "Takes a key's expiry away.", CMD_KEYS(1, 1, 1)),

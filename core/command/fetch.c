@@ -10,10 +10,20 @@ struct fetching {
     struct fetched fetched;
 };
 
+/* takes_string_options - true if the command has one key, then a value, then options in the syntax
+ * of SET.  Two of those options read the old value. */
+static bool takes_string_options(const struct command *command)
+{
+    const uint32_t shape = LOOM_CMD_PAIRS | LOOM_CMD_AT_OPTION;
+
+    return command->door != NULL && (command->door->flags & shape) == shape &&
+           command->first_key == command->last_key;
+}
+
 static bool is_blind(const struct command *command, uint32_t argc, const struct slice *argv)
 {
     if (!(command->flags & COMMAND_BLIND)) return false;
-    for (uint32_t i = 3; i < argc && slice_is(argv[0], "set"); i++)
+    for (uint32_t i = 3; i < argc && takes_string_options(command); i++)
         if (slice_is(argv[i], "get") || slice_is(argv[i], "ifeq")) return false;
     return true;
 }

@@ -2,13 +2,11 @@
 #include "core/command/normalize.h"
 
 #include <loomcache/command.h>
-#include <string.h>
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/execute.h"
-#include "plugins/common/rdb.h"
 
 int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
                       struct loom_blob *blob)
@@ -31,7 +29,7 @@ int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, str
     return 0;
 }
 
-static int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms)
+int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms)
 {
     int64_t skew = executor_clock_skew_s(call->executor) * (1000 / unit_ms);
     int64_t at, latest = INT64_MAX / unit_ms;
@@ -55,22 +53,6 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
     }
     if (arg == 0) return 0;
     return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
-}
-
-static int normalize_restore(struct call *call, struct normalized *n, uint32_t key)
-{
-    struct slice payload = call->argv[key + 2];
-
-    if (rdb_is_newer(payload)) {
-        n->payload = blob_new(payload.bytes);
-        if (n->payload == NULL) return LOOM_E_NOMEM;
-        payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);
-        rdb_seal(loom_blob_at(n->payload), payload.bytes - RDB_TAIL_BYTES, 0);
-        if (normalize_replace(call, n, key + 2, payload, n->payload) != 0) return LOOM_E_NOMEM;
-    }
-    for (uint32_t i = key + 3; i < call->argc; i++)
-        if (slice_is(call->argv[i], "absttl")) return normalize_time(call, n, key + 1, 1);
-    return 0;
 }
 
 /* normalize_pairs - its options follow the last value.  name: the argument that is its name. */
@@ -106,14 +88,12 @@ int normalize_begin(struct call *call, struct normalized *n)
     n->payload = NULL;
     if (call->command->normalize != NULL) return call->command->normalize(call, n);
     if (call->argc < key + 2) return 0;
-    struct slice name = call->argv[key - 1];
-    const struct command *row = key == 1 ? call->command : command_find(name);
+    const struct command *row = key == 1 ? call->command : command_find(call->argv[key - 1]);
 
-    if (row != NULL && row->door != NULL) return normalize_door(call, n, row, key);
-    if (slice_is(name, "expireat")) return normalize_time(call, n, key + 1, 1000);
-    if (slice_is(name, "pexpireat")) return normalize_time(call, n, key + 1, 1);
-    if (slice_is(name, "restore") && call->argc > key + 2) return normalize_restore(call, n, key);
-    return 0;
+    if (row == NULL) return 0;
+    if (row->door != NULL) return normalize_door(call, n, row, key);
+    if (row->normalize == NULL || row->first_key != 1 || row->key_groups != NULL) return 0;
+    return row->normalize(call, n);
 }
 
 void normalize_end(struct call *call, struct normalized *n)

@@ -3,9 +3,8 @@
  *
  *   - a unix time (EXAT, PXAT, EXPIREAT, ABSTTL) is by the system's clock of this moment, and
  *     becomes one by the steady clock, which stamps entries and ends keys;
- *   - a payload of RESTORE gets a version that every release of ours takes.  An encoding is
- *     alike in all versions that have it; RESTORE goes by the content;
- *   - a row may have a function of its own: EVALSHA gets its script from what this node knows.
+ *   - a row may have a function of its own: EVALSHA gets its script from what this node knows, and
+ *     a payload of RESTORE gets a version that every release of ours accepts.
  *
  * What is malformed stays so: the command itself says what is wrong.
  */
@@ -30,5 +29,8 @@ void normalize_end(struct call *call, struct normalized *n);
 /* normalize_replace - for a row's function.  blob: NULL, or the one that with lies in. */
 int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
                       struct loom_blob *blob);
+/* normalize_time - converts one argument, a unix time in units of unit_ms, to the steady clock.
+ * Call it at most once for a command.  LOOM_E_NOMEM. */
+int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms);
 
 #endif

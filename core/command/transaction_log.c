@@ -141,7 +141,7 @@ uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }
 bool transaction_swaps(const struct transaction *t)
 {
     for (const struct queued *q = t->wide ? t->first : NULL; q != NULL; q = q->next)
-        if (strcmp(q->command->name, "swapdb") == 0) return true;
+        if (q->command->swaps_dbs) return true;
     return false;
 }
 

@@ -17,7 +17,7 @@
 
 static const struct loom_command rows[] = {
     {"get", string_get, 2, FAST, READ, "1.0.0", "key", "Returns the value of a key.", NULL},
-    /* With GET or IFEQ it reads what it overwrites; the core knows, and fetches that. */
+    /* With GET or IFEQ it reads what it overwrites; the core infers that from PAIRS | AT. */
     {"set", string_set, -3, FAST | PAIRS | AT, OVERWRITE, "1.0.0",
      "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | "
      "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",

@@ -56,6 +56,8 @@ struct subscriber *subscriber_get(struct call *call)
     struct session *session = call->session;
 
     if (session->subscriber == NULL) {
+        conn_of(session)->loop->executor.subscriber_commands =
+            "(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET";
         session->subscriber = mem_zalloc(MEM_CONN, sizeof *session->subscriber);
         if (session->subscriber == NULL) call_failed(call, LOOM_E_NOMEM);
         else session->subscriber->conn = conn_of(session);

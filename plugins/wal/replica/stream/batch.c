@@ -40,7 +40,7 @@ struct request *submit_queue_request(struct submit_queue *queue, struct call *ca
         return NULL;
     }
     request->logged = logged;
-    request->swaps = key == NULL && strcmp(call->command->name, "swapdb") == 0;
+    request->swaps = key == NULL && call->command->swaps_dbs;
     request->follows = call->session->waiting != SESSION_CLEAR;
     return request;
 }

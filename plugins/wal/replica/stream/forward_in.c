@@ -304,7 +304,7 @@ static struct request *new_request(struct intake *t, const struct record *record
 
     if (request == NULL) return NULL;
     request->logged = command->flags & COMMAND_LOGGED;
-    request->swaps = of == NULL && strcmp(command->name, "swapdb") == 0;
+    request->swaps = of == NULL && command->swaps_dbs;
     return request;
 }
 
