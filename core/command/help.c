@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "core/command/call.h"
-#include "core/command/introspect.h"
 
 #define LINE_BYTES 320
 #define WORD_BYTES 32
@@ -35,10 +34,12 @@ void cmd_help(struct call *call)
     const struct command *parent = command_at(command_index(call->command));
     bool runs_itself = parent->arity == -1;
     char line[LINE_BYTES], word[WORD_BYTES];
+    size_t n_children = 0;
 
+    while (parent->children[n_children].name != NULL) n_children++;
     snprintf(line, sizeof line, "%s <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
              upper_word(parent->name, word));
-    reply_array(call->reply, 1 + 2 * (runs_itself + introspect_n_children(parent)));
+    reply_array(call->reply, 1 + 2 * (runs_itself + n_children));
     reply_simple(call->reply, line);
     if (runs_itself) help_reply_row(call->reply, "(no subcommand)", parent);
     for (const struct command *child = parent->children; child->name != NULL; child++)

@@ -162,17 +162,27 @@ static void print_missing(FILE *to)
           to);
 }
 
+/* next_group - returns the group that follows in the alphabet, or NULL.  Sorting keeps the order of
+ * the sections independent of the order in which the plugins are loaded. */
+static const char *next_group(const char *previous)
+{
+    const char *next = NULL;
+
+    for (size_t i = 0; i < command_count(); i++) {
+        const char *group = command_at(i)->group;
+
+        if (strcmp(group, previous) > 0 && (next == NULL || strcmp(group, next) < 0)) next = group;
+    }
+    return next;
+}
+
 void command_document(FILE *to)
 {
     fputs("# Commands\n\n"
           "Made from the table of commands by `loomcache --commands`; do not edit.\n"
           "The last column is the version of Redis in which the command first appeared.\n",
           to);
-    for (size_t i = 0; i < command_count(); i++) {
-        const char *group = command_at(i)->group;
-        bool seen = false;
-        for (size_t j = 0; j < i && !seen; j++) seen = strcmp(command_at(j)->group, group) == 0;
-        if (!seen) print_group(to, group);
-    }
+    for (const char *group = next_group(""); group != NULL; group = next_group(group))
+        print_group(to, group);
     print_missing(to);
 }

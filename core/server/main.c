@@ -3,10 +3,10 @@
 #include <stdio.h>
 
 #include "core/base/log.h"
-#include "core/command/introspect.h"
 #include "core/server/config_tls.h"
 #include "core/server/confine.h"
 #include "core/server/healthcheck.h"
+#include "core/server/module.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/watchdog.h"
@@ -90,7 +90,7 @@ int main(int argc, char **argv)
     case CONFIG_HELP: config_usage(stdout); return 0;
     case CONFIG_COMMANDS:
         if (server_register_commands(&error) != 0) return report_failure(&error);
-        command_document(stdout);
+        MODULES_TELL(document_commands, stdout);
         return 0;
     case CONFIG_HEALTHCHECK: return healthcheck(&args);
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;

@@ -6,6 +6,8 @@
 #ifndef CORE_SERVER_MODULE_H
 #define CORE_SERVER_MODULE_H
 
+#include <stdio.h>
+
 #include "core/config/config_table.h"
 #include "core/server/facts.h"
 #include "core/server/server.h"
@@ -79,6 +81,9 @@ struct module {
     int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
     /* An HTTP request on the clients' port: write JSON.  Returns a status, or the sink's error. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
+
+    /* Writes the reference of all registered commands for `loomcache --commands`; no server runs. */
+    void (*document_commands)(FILE *to);
 
     /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */
     bool (*audited)(struct server *server, const struct audit_event *event);

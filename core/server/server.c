@@ -163,11 +163,7 @@ static int start_loops(struct server *server, struct error *error)
 
 int server_register_commands(struct error *error)
 {
-    static const struct command *const tables[] = {
-        command_rows_keys,        command_rows_expire,     command_rows_scan,
-        command_rows_dump,        command_rows_object,     command_rows_blocking,
-        command_rows_transaction, command_rows_introspect,
-    };
+    static const struct command *const tables[] = {command_rows_blocking, command_rows_transaction};
 
     if (command_count() > 0) return 0; /* a second server in one process: tests */
     int rc = 0;

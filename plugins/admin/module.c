@@ -1,10 +1,13 @@
 /* module.c - what the module "admin" hands to the server. */
+#include "core/command/introspect.h"
 #include "plugins/admin/admin.h"
 
 const struct module admin_module = {
     .name = "admin",
-    .commands = (const struct command *const[]){command_rows_connection, command_rows_server, NULL},
+    .commands = (const struct command *const[]){command_rows_connection, command_rows_server,
+                                                command_rows_introspect, NULL},
     .state_bytes = sizeof(struct pause),
     .tick = pause_tick,
     .command_arrived = pause_lets_through,
+    .document_commands = command_document,
 };

@@ -1,0 +1,9 @@
+/* module.c - registers the keyspace commands.  Only this file of the plugin needs core/server. */
+#include "core/server/module.h"
+
+const struct module keyspace_module = {
+    .name = "keyspace",
+    .commands =
+        (const struct command *const[]){command_rows_keys, command_rows_expire, command_rows_scan,
+                                        command_rows_dump, command_rows_object, NULL},
+};
