@@ -1,7 +1,7 @@
 /* command.h - a command is a row in a table: a name, its shape, and a function of a call.
  *
- * No sockets here.  A room registers the rows of what it owns (keys and transactions in this room,
- * INFO and CLIENT in core/server); COMMAND, the documentation and the executor read the same rows.
+ * No sockets here.  A room registers the rows of what it owns (transactions in this room,
+ * DEL, INFO and CLIENT in plugins); COMMAND, the documentation and the executor read the same rows.
  *
  * A run function sees its keys already hashed and their partitions locked (row.first_key and so
  * on), writes exactly one reply, and must not block.  Its result depends on the store, the
@@ -205,22 +205,11 @@ static inline bool command_logged(const struct command *command, uint32_t argc)
 }
 
 /* The tables of this room. */
-extern const struct command command_rows_keys[];
-extern const struct command command_rows_expire[];
-extern const struct command command_rows_scan[];
-extern const struct command command_rows_dump[];
 extern const struct command command_rows_transaction[];
-extern const struct command command_rows_object[];
 extern const struct command command_rows_blocking[];
-extern const struct command command_rows_introspect[]; /* COMMAND */
 
 /* cmd_help - HELP of any container, from its rows. */
 void cmd_help(struct call *call);
-/* MEMORY USAGE, for the room that registers MEMORY: keys and locks as for any row with a key. */
-void command_memory_usage(struct call *call);
-/* command_encoding - the name of what Redis would have made of e, which is key 0 of the call.
- * NULL: the reply says why not. */
-const char *command_encoding(struct call *call, loom_entry *e);
 
 /* ---- helpers for run functions ------------------------------------------------------------- */
 

@@ -95,8 +95,8 @@ struct executor {
     struct allowance allowance; /* of the log entry that it applies */
     struct script_buffers *script;
     struct error_stats errors;
-    /* The commands with COMMAND_SUBSCRIBED, as the error for any other command lists them.  Whoever
-     * gives a session of this executor its subscriber sets this first.  The text is static. */
+    /* The commands with COMMAND_SUBSCRIBED, as the error for other commands lists them.  A plugin
+     * sets this static text before it gives a session of this executor its subscriber. */
     const char *subscriber_commands;
     void *owner; /* of the room above, for the commands that it has registered */
 };

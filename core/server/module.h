@@ -82,7 +82,7 @@ struct module {
     /* An HTTP request on the clients' port: write JSON.  Returns a status, or the sink's error. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
 
-    /* Writes the reference of all registered commands for `loomcache --commands`; no server runs. */
+    /* Writes the reference of all commands for `loomcache --commands`; no server runs. */
     void (*document_commands)(FILE *to);
 
     /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */

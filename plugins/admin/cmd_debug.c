@@ -11,6 +11,7 @@
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
 #include "core/store/types.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define SLEEP_MAX_S 60
 #define SLEEP_SLICE_MS 50 /* how soon a shutdown ends it */

@@ -1,6 +1,6 @@
 /* module.c - what the module "admin" hands to the server. */
-#include "core/command/introspect.h"
 #include "plugins/admin/admin.h"
+#include "plugins/admin/introspect.h"
 
 const struct module admin_module = {
     .name = "admin",

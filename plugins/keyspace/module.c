@@ -1,6 +1,8 @@
 /* module.c - registers the keyspace commands.  Only this file of the plugin needs core/server. */
 #include "core/server/module.h"
 
+#include "plugins/keyspace/keyspace.h"
+
 const struct module keyspace_module = {
     .name = "keyspace",
     .commands =

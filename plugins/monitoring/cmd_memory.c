@@ -6,6 +6,7 @@
 
 #include "core/base/text.h"
 #include "core/server/cmd_rows.h"
+#include "plugins/keyspace/keyspace.h"
 #include "plugins/monitoring/info.h"
 
 /* jemalloc's, when it is linked in. */

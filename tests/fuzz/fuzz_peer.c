@@ -25,6 +25,7 @@
 #include "core/base/mem.h"
 #include "core/command/command.h"
 #include "core/protocol/inline.h"
+#include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/codec/message.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "plugins/wal/replica/stream/submit_queue.h"

@@ -9,6 +9,8 @@
 #include "core/plugin/registry.h"
 #include "core/store/logged.h"
 #include "core/store/policy.h"
+#include "plugins/admin/introspect.h"
+#include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
 #include "tests/kit/strings_kit.h"

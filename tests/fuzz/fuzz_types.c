@@ -14,6 +14,7 @@
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
 #include "plugins/common/rdb.h"
+#include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
 

@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/protocol/inline.h"
 #include "core/store/store_private.h"
+#include "plugins/keyspace/keyspace.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
 #include "tests/kit/strings_kit.h"

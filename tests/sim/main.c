@@ -10,6 +10,7 @@
 #include "core/command/command.h"
 #include "core/command/door.h"
 #include "plugins/acl/acl.h"
+#include "plugins/keyspace/keyspace.h"
 #include "plugins/scripting/scripting.h"
 #include "plugins/sort/sort.h"
 #include "plugins/wal/replica/state/dedup.h"

@@ -11,6 +11,7 @@
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
+#include "plugins/keyspace/keyspace.h"
 #include "tools/check/trials.h"
 
 #define ARGUMENTS_MAX 12u

@@ -10,7 +10,7 @@
 #include "plugins/wal/replica/stream/gather.h"
 #include "plugins/wal/replica/stream/upload.h"
 
-/* Of a cluster's SCAN: see core/command/scan.c. */
+/* Of a cluster's SCAN: see plugins/keyspace/scan.c. */
 #define CURSOR_PLACE_SHIFT 40
 #define CURSOR_BITS 53
 #define PLACES 256u

@@ -9,6 +9,8 @@
 #include "core/command/door.h"
 #include "core/protocol/inline.h"
 #include "core/store/types.h"
+#include "plugins/admin/introspect.h"
+#include "plugins/keyspace/keyspace.h"
 #include "tests/kit/strings_kit.h"
 
 void fixture_register(void)

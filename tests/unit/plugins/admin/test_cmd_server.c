@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/command/introspect_syntax.h"
 #include "core/server/module.h"
+#include "plugins/admin/introspect_syntax.h"
 #include "tests/unit/core/server/cmd_kit.h"
 
 #define WRONG_ARGS(name) "-ERR wrong number of arguments for '" name "' command\r\n"

@@ -7,6 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/protocol/inline.h"
+#include "plugins/keyspace/keyspace.h"
 #include "tests/unit/plugins/wal/replica/cluster_kit.h"
 
 struct asked {

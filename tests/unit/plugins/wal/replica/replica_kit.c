@@ -8,6 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/hash.h"
 #include "core/protocol/inline.h"
+#include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"

@@ -1,5 +1,5 @@
 /* introspect_syntax.c - see introspect_syntax.h. */
-#include "core/command/introspect_syntax.h"
+#include "plugins/admin/introspect_syntax.h"
 
 #include <ctype.h>
 #include <string.h>

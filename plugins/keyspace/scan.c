@@ -22,6 +22,7 @@
 #include "core/command/command.h"
 #include "core/command/session.h"
 #include "core/store/types.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define CURSOR_BITS 40
 #define CURSOR_MASK ((UINT64_C(1) << CURSOR_BITS) - 1)

@@ -4,6 +4,7 @@
  */
 #include "core/command/execute.h"
 #include "core/command/normalize.h"
+#include "plugins/keyspace/keyspace.h"
 
 /* ---- setting -------------------------------------------------------------------------------- */
 

@@ -8,6 +8,7 @@
 #include "core/command/session.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define CARRY_SMALL_BYTES 256
 

@@ -1,10 +1,12 @@
 /* introspect.h - the table of commands, told to clients and to readers. */
-#ifndef CORE_COMMAND_INTROSPECT_H
-#define CORE_COMMAND_INTROSPECT_H
+#ifndef PLUGINS_ADMIN_INTROSPECT_H
+#define PLUGINS_ADMIN_INTROSPECT_H
 
 #include <stdio.h>
 
 #include "core/command/command.h"
+
+extern const struct command command_rows_introspect[]; /* COMMAND */
 
 /* command_document - docs/commands.md: every registered command as markdown, by group. */
 void command_document(FILE *to);

@@ -7,6 +7,7 @@
 #include "core/command/door.h"
 #include "core/store/access.h"
 #include "core/store/types.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define EMBSTR_MAX_BYTES 44u
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "plugins/keyspace/keyspace.h"
 #include "tests/unit/core/command/fixture.h"
 
 /* The row of MEMORY belongs to the server room; what USAGE does is here. */

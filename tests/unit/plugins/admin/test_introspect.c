@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/command/introspect.h"
-#include "core/command/introspect_syntax.h"
+#include "plugins/admin/introspect.h"
+#include "plugins/admin/introspect_syntax.h"
 #include "tests/unit/core/command/fixture.h"
 
 static struct fixture f;

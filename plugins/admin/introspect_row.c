@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/command/category.h"
-#include "core/command/introspect.h"
+#include "plugins/admin/introspect.h"
 
 #define INTROSPECT_WORDS_MAX 16
 

@@ -1,5 +1,5 @@
 /* introspect.c - COMMAND: clients ask which commands there are, what they take, where keys are. */
-#include "core/command/introspect.h"
+#include "plugins/admin/introspect.h"
 
 #include <string.h>
 
@@ -27,7 +27,7 @@ static const struct command *row_of(struct slice name)
     return row ? command_child(row, slice_of(bar + 1, name.bytes - bytes - 1)) : NULL;
 }
 
-static void run_info(struct call *call)
+static void run_command_info(struct call *call)
 {
     if (call->argc == 2) {
         run_command(call);
@@ -74,7 +74,7 @@ static uint64_t list_row(struct call *call, struct glob *glob, const struct comm
     return n;
 }
 
-static void run_list(struct call *call)
+static void run_command_list(struct call *call)
 {
     bool filtered = call->argc == 5 && slice_is(call->argv[2], "filterby");
     struct slice by = filtered ? call->argv[3] : slice_of("", 0);
@@ -153,9 +153,9 @@ static const struct command children[] = {
     ROW("getkeysandflags", run_getkeysandflags, -4, "7.0.0", "command [arg [arg ...]]",
         "Returns the keys in a command and what they are used for."),
     ROW("help", cmd_help, 2, "5.0.0", "", "Returns a text about the subcommands."),
-    ROW("info", run_info, -2, "2.8.13", "[command-name [command-name ...]]",
+    ROW("info", run_command_info, -2, "2.8.13", "[command-name [command-name ...]]",
         "Returns the details of some or all commands."),
-    ROW("list", run_list, -2, "7.0.0",
+    ROW("list", run_command_list, -2, "7.0.0",
         "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
         "Returns the names of commands."),
     {0},

@@ -3,8 +3,8 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "core/command/introspect.h"
-#include "core/command/introspect_syntax.h"
+#include "plugins/admin/introspect.h"
+#include "plugins/admin/introspect_syntax.h"
 
 /* ---- COMMAND DOCS ---------------------------------------------------------------------------- */
 

@@ -8,6 +8,7 @@
 #include "core/store/access.h"
 #include "core/store/types.h"
 #include "plugins/common/rdb.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define DUMP_SMALL_BYTES 1024u
 

@@ -9,8 +9,8 @@
  * The tree is not built: a node is a piece of the line, and its children are read off that piece.
  * Lines are constants of the program; a test asks syntax_is_valid() of each.
  */
-#ifndef CORE_COMMAND_INTROSPECT_SYNTAX_H
-#define CORE_COMMAND_INTROSPECT_SYNTAX_H
+#ifndef PLUGINS_ADMIN_INTROSPECT_SYNTAX_H
+#define PLUGINS_ADMIN_INTROSPECT_SYNTAX_H
 
 #include "core/base/bytes.h"
 
