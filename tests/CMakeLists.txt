@@ -171,6 +171,8 @@ if(NOT LOOM_LTO_USED) # such objects have no symbol tables
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
 endif()
 
+loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.py ${PROJECT_BINARY_DIR})
+
 loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/adapter --table)
 
 if(TARGET loomcache)
