@@ -8,6 +8,7 @@
 #include "core/command/session.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define CARRY_SMALL_BYTES 256
 
@@ -294,7 +295,7 @@ const struct command command_rows_keys[] = {
             CMD_KEYS(1, -1, 1)),
     CMD_ROW("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
             "key [key ...]", "Counts those of the keys that exist, and is an access of each.",
-            CMD_KEYS(1, -1, 1)),
+            CMD_KEYS(1, -1, 1), .always_touches = true),
     CMD_ROW("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
             "key", "Replies what kind of value a key holds, or none.", CMD_KEYS(1, 1, 1)),
     CMD_ROW("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
@@ -309,7 +310,8 @@ const struct command command_rows_keys[] = {
     CMD_ROW("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
             "Chooses the database, 0 to 15, of this connection."),
     CMD_ROW("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
-            "4.0.0", "index1 index2", "Exchanges two databases for every connection."),
+            "4.0.0", "index1 index2", "Exchanges two databases for every connection.",
+            .swaps_dbs = true),
     CMD_ROW("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Removes every key of the chosen database."),
     CMD_ROW("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
