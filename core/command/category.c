@@ -79,8 +79,7 @@ static const struct {
     {BIT(READ), 0, "lolwut"},
     {0, BIT(READ) | BIT(WRITE),
      "eval evalsha fcall eval_ro evalsha_ro fcall_ro script|exists script|flush script|load "
-     "script|show function|dump function|list " COMMAND_EVAL_FULL " " COMMAND_EVALSHA_FULL
-     " " COMMAND_FCALL_FULL},
+     "script|show function|dump function|list loom.eval_full loom.evalsha_full loom.fcall_full"},
     {BIT(DANGEROUS) | BIT(LIST) | BIT(SET) | BIT(SORTEDSET), BIT(KEYSPACE), "sort sort_ro"},
     {BIT(WRITE), BIT(ADMIN), "migrate"},
     {0, BIT(KEYSPACE), "memory|usage"},
@@ -123,21 +122,21 @@ static const char *const uses[] = {
     [USE_MERGES] = "pfmerge",
     [USE_READS] = "xreadgroup"};
 
-static const char *const shapes[SHAPES] = {
-    [SHAPE_SET] = "set",
-    [SHAPE_BITFIELD] = "bitfield",
-    [SHAPE_SORT] = "sort sort_ro",
-    [SHAPE_MIGRATE] = "migrate",
-    [SHAPE_CHANNEL] = "publish spublish",
-    [SHAPE_CHANNELS] = "subscribe ssubscribe",
-    [SHAPE_PATTERNS] = "psubscribe",
-    [SHAPE_SELECT] = "select",
-    [SHAPE_SWAPDB] = "swapdb",
-    [SHAPE_MOVE] = "move",
-    [SHAPE_COPY] = "copy",
-    [SHAPE_FLUSHALL] = "flushall",
-    [SHAPE_ONCE] = "loom.once",
-    [SHAPE_FULL] = (COMMAND_EVAL_FULL " " COMMAND_EVALSHA_FULL " " COMMAND_FCALL_FULL)};
+static const char *const shapes[SHAPES] = {[SHAPE_SET] = "set",
+                                           [SHAPE_BITFIELD] = "bitfield",
+                                           [SHAPE_SORT] = "sort sort_ro",
+                                           [SHAPE_MIGRATE] = "migrate",
+                                           [SHAPE_CHANNEL] = "publish spublish",
+                                           [SHAPE_CHANNELS] = "subscribe ssubscribe",
+                                           [SHAPE_PATTERNS] = "psubscribe",
+                                           [SHAPE_SELECT] = "select",
+                                           [SHAPE_SWAPDB] = "swapdb",
+                                           [SHAPE_MOVE] = "move",
+                                           [SHAPE_COPY] = "copy",
+                                           [SHAPE_FLUSHALL] = "flushall",
+                                           [SHAPE_ONCE] = "loom.once",
+                                           [SHAPE_FULL] =
+                                               "loom.eval_full loom.evalsha_full loom.fcall_full"};
 
 /* One word: the categories, never none; above them the shape and the use. */
 #define SHAPE_SHIFT 24

@@ -56,10 +56,6 @@ enum command_flag {
  * from each other.  Everything else runs at the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
-/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
-#define COMMAND_EVAL_FULL "loom.eval_full"
-#define COMMAND_EVALSHA_FULL "loom.evalsha_full"
-#define COMMAND_FCALL_FULL "loom.fcall_full"
 
 struct call;
 struct normalized; /* normalize.h */
@@ -81,18 +77,17 @@ struct command {
     const struct loom_type *type;    /* ... and the type that came with that */
     /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM. */
     int (*normalize)(struct call *call, struct normalized *n);
+    /* If not NULL, the log records the command under this name while memory is full.  The command
+     * of that name may read and delete, but not add data. */
+    const char *name_when_full;
     uint8_t set, epoch; /* it exists since this epoch of this set (epoch.h); 0: always */
 };
 /* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
 #define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
-    {.name = name_,                                                                                \
-     .run = run_,                                                                                  \
-     .arity = arity_,                                                                              \
-     .flags = flags_,                                                                              \
-     .group = group_,                                                                              \
-     .since = since_,                                                                              \
-     .syntax = syntax_,                                                                            \
-     .summary = __VA_ARGS__}
+    {                                                                                              \
+        .name = name_, .run = run_, .arity = arity_, .flags = flags_, .group = group_,             \
+        .since = since_, .syntax = syntax_, .summary = __VA_ARGS__                                 \
+    }
 #define CMD_KEYS(first, last, step) .first_key = first, .last_key = last, .key_step = step
 
 /* command_in_force - does it exist in these epochs?  They may be shared. */

@@ -5,12 +5,14 @@
 
 #include "core/command/admit.h"
 #include "core/command/blocking.h"
-#include "core/command/language.h"
+#include "core/command/script_host.h"
 #include "core/command/turn.h"
 #include "core/store/types.h"
 
 #define CHILDREN_MAX 256u /* subcommands of all commands together, with each list's end */
 #define ELEMENT_BYTES 8   /* what an argument is thought to cost beyond its bytes */
+
+const struct script_host *script_host;
 
 /* ---- running --------------------------------------------------------------------------------- */
 
@@ -49,14 +51,6 @@ static void spend_on_targets(const struct call *call)
 
     for (uint32_t i = first ? 0 : 1; i < (first ? 1 : call->n_keys); i++)
         allowance_spend_on(call, &call->keys[i]);
-}
-
-static inline void door_enter(struct door_call *door)
-{
-    const struct command *row = door->call->command;
-
-    if (row->set == EPOCH_OWN_SET) row->door->run(&door->public);
-    else door_plugin_run(door);
 }
 
 static void door_run(struct call *call)
@@ -100,17 +94,6 @@ static void door_run_strings(struct call *call)
     door_call_end(&door);
 }
 
-static void door_run_script(struct call *call)
-{
-    const struct script_terms terms = {.read_only = !(call->command->flags & COMMAND_WRITE),
-                                       .is_full = script_is_full(call)};
-    struct script_run run;
-
-    if (!script_begin(&run, call, call->command->set, terms)) return;
-    door_enter(&run.door);
-    script_end(&run);
-}
-
 /* ---- rows ------------------------------------------------------------------------------------ */
 
 /* describe_keys - groups that follow each other without a gap are one plain range. */
@@ -145,7 +128,7 @@ static bool builds_a_value(const struct loom_keys *groups)
 /* make_script - the row locks, is routed and is admitted as EVAL's is. */
 static void make_script(struct command *row)
 {
-    row->run = door_run_script;
+    row->run = script_host->run_command;
     row->flags &= ~(uint32_t)(COMMAND_EXPANDS | COMMAND_FAST);
     row->flags |= COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT;
     if (row->flags & COMMAND_WRITE) row->flags |= COMMAND_GROWS;
@@ -201,6 +184,8 @@ static int register_row(const struct loom_command *from, const struct loom_comma
 {
     static struct command children[CHILDREN_MAX];
     static size_t n_children;
+
+    if ((from->flags & LOOM_CMD_CALLS) && script_host == NULL) return LOOM_E_UNSUPPORTED;
     struct command rows[2] = {translate_row(from, ops, set)};
 
     if (from->children != NULL) rows[0].children = &children[n_children];
@@ -218,9 +203,10 @@ static int register_row(const struct loom_command *from, const struct loom_comma
 
 int door_register(const struct loom_command_ops *ops, uint8_t set)
 {
+    if (LOOM_HAS(ops, language) && script_host == NULL) return LOOM_E_UNSUPPORTED;
     int rc = ops->type != NULL ? types_register(ops->type) : 0;
 
-    if (rc == 0 && LOOM_HAS(ops, language)) rc = language_register(ops->language, set);
+    if (rc == 0 && LOOM_HAS(ops, language)) rc = script_host->register_language(ops->language, set);
     for (const struct loom_command *const *table = ops->commands; table && *table; table++)
         for (const struct loom_command *row = *table; rc == 0 && row->name != NULL;
              row = door_next_row(ops, row))

@@ -4,7 +4,7 @@
  *   door_call.c  what a running command may ask
  *   door_string.c  the same, of strings
  *   door_plugin.c  those of shared objects are checked, as tables and while they run
- *   script.h     those that call other commands
+ *   script_host.h  those that call other commands
  *
  * A change in place cannot be run dry: its growth is estimated from its arguments, and room is made
  * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
@@ -30,7 +30,8 @@ extern const struct loom_command_ops *const modules_commands[];
 
 /* door_register - the commands, the type and the language; *ops is static.  A subcommand without a
  * function, which no plugin may have, is HELP.  Errors as command_register(), types_register() and
- * language_register().  [init] */
+ * script_host.register_language(); LOOM_E_UNSUPPORTED if a script host is needed and absent. [init]
+ */
 int door_register(const struct loom_command_ops *ops, uint8_t set);
 /* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance
  * outlives all commands and values.  LOOM_E_CONFIG with a sentence.  [init] */
@@ -167,5 +168,14 @@ int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_
 int door_string_allow(struct loom_call *c, uint64_t bytes);
 int door_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at);
 int door_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg);
+
+/* door_enter - calls the function of the command, with checks if it is a third party's. */
+static inline void door_enter(struct door_call *door)
+{
+    const struct command *row = door->call->command;
+
+    if (row->set == EPOCH_OWN_SET) row->door->run(&door->public);
+    else door_plugin_run(door);
+}
 
 #endif

@@ -7,7 +7,7 @@
 #include "core/command/call.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
-#include "core/command/script.h"
+#include "core/command/script_host.h"
 #include "core/store/dry_run.h"
 #include "core/store/tier.h"
 #include "core/store/types.h"
@@ -364,7 +364,7 @@ static uint64_t host_random(struct loom_call *c)
     if (!door->seeded) {
         bool own = !door->call->applying && c->n_keys > 0;
 
-        random_seed(&door->random, c->script != NULL ? script_seed(script_run_of(c->script))
+        random_seed(&door->random, c->script != NULL ? script_host->random_seed(c->script)
                                    : own ? random_next(&door->call->keys[0].partition->random)
                                          : seed_of_log(door));
         door->seeded = true;

@@ -6,6 +6,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/command/door.h"
+#include "core/command/script_host.h"
 #include "core/plugin/slow.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -193,7 +194,12 @@ int door_register_plugin(struct plugin_instance *instance, struct error *error)
     int rc = check_table(plugin->ops, &set, error), number = rc == 0 ? epoch_set_add(&set) : 0;
 
     if (rc == 0 && number > 0) instances[number] = instance;
-    if (rc == 0 && (number < 0 || door_register(plugin->ops, (uint8_t)number) != 0))
+    int refusal = rc != 0      ? 0
+                  : number < 0 ? LOOM_E_LIMIT
+                               : door_register(plugin->ops, (uint8_t)number);
+
+    if (refusal == LOOM_E_UNSUPPORTED) rc = error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
+    else if (refusal != 0)
         rc = error_set(error, LOOM_E_CONFIG,
                        "a name is there twice, its type or language is not sound, or the node has "
                        "no room for more commands and types");

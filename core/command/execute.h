@@ -38,7 +38,7 @@ enum execute_way {
 };
 
 struct refusal;        /* rights.h */
-struct script_buffers; /* script.h */
+struct script_buffers; /* script_host.h */
 
 struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A command took this long (only for those at or over slow_ns). */
@@ -94,6 +94,7 @@ struct executor {
     uint32_t n_untimed;         /* since apply_ns was measured */
     struct allowance allowance; /* of the log entry that it applies */
     struct script_buffers *script;
+    bool error_is_counted; /* The next error reply repeats that of a nested command. */
     struct error_stats errors;
     void *owner; /* of the room above, for the commands that it has registered */
 };

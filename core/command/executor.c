@@ -1,7 +1,7 @@
 /* executor.c - an executor's beginning and end; see execute.h. */
 #include "core/base/mem.h"
 #include "core/command/execute.h"
-#include "core/command/script.h"
+#include "core/command/script_host.h"
 
 int executor_open(struct executor *x, struct store *store, struct error *error)
 {
@@ -32,7 +32,7 @@ void executor_close(struct executor *x)
         mem_free(MEM_METRIC, x->stats[i].latency);
     mem_free(MEM_METRIC, x->stats);
     mem_free(MEM_BUFFER, x->keys);
-    script_buffers_free(x->script);
+    if (x->script != NULL) script_host->free_buffers(x->script);
     x->script = NULL;
     x->stats = NULL;
     x->keys = NULL;

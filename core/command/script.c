@@ -4,7 +4,10 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/budget.h"
+#include "core/command/language.h"
+#include "core/command/script_host.h"
 #include "core/plugin/blame.h"
+#include "core/protocol/reply_parse.h"
 #include "core/store/types.h"
 
 #define LOOK_STEPS 250000 /* between two signs of life: about a millisecond */
@@ -88,8 +91,9 @@ static uint64_t script_key_state(struct script_run *run)
 }
 
 /* The scripts of one entry share its time, so arguments and data have a say too. */
-uint64_t script_seed(struct script_run *run)
+static uint64_t script_seed(struct loom_script *script)
 {
+    struct script_run *run = script_run_of(script);
     const struct call *call = run->door.call;
     uint64_t seed = run->is_replayed ? script_key_state(run) : run->buffers->n_runs;
 
@@ -107,32 +111,6 @@ static void script_reseed(struct loom_script *script, uint64_t seed)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-/* script_cut - so many bytes, and the end of a line behind them. */
-static struct loom_span script_cut(struct loom_span *reply, size_t bytes)
-{
-    const struct loom_span taken = {reply->at, bytes};
-
-    LOOM_ASSERT(bytes + 2 <= reply->bytes);
-    *reply = (struct loom_span){reply->at + bytes + 2, reply->bytes - bytes - 2};
-    return taken;
-}
-
-void script_take(struct loom_span *reply, struct loom_element *ret)
-{
-    const char *end = memchr(reply->at, '\r', reply->bytes);
-
-    LOOM_ASSERT(end != NULL);
-    const struct loom_span line = script_cut(reply, (size_t)(end - reply->at));
-
-    ret->kind = (enum loom_reply)line.at[0];
-    ret->text = (struct loom_span){line.at + 1, line.bytes - 1};
-    if (!bytes_to_i64(slice_of(ret->text.at, ret->text.bytes), &ret->n))
-        ret->n = ret->kind == LOOM_BOOL && line.at[1] == 't';
-    if (ret->n < 0 && (ret->kind == LOOM_BULK || ret->kind == LOOM_ARRAY)) ret->kind = LOOM_NULL;
-    if (ret->kind == LOOM_BULK || ret->kind == LOOM_VERBATIM)
-        ret->text = script_cut(reply, (size_t)ret->n);
-}
-
 static void script_pass(struct loom_script *script, struct loom_span *reply)
 {
     struct loom_call *call = &script_run_of(script)->door.public;
@@ -141,7 +119,7 @@ static void script_pass(struct loom_script *script, struct loom_span *reply)
     for (int64_t n_left = 1; n_left > 0; n_left--) {
         bool is_array = reply->bytes > 0 && *reply->at == LOOM_ARRAY;
 
-        script_take(reply, &e);
+        reply_parse_next(reply, &e);
         if (e.kind == LOOM_ARRAY || e.kind == LOOM_SET || e.kind == LOOM_MAP) {
             call->host->reply_begin(call, e.kind, (uint64_t)e.n);
             n_left += e.kind == LOOM_MAP ? 2 * e.n : e.n;
@@ -202,7 +180,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct
                                        .steps_left = LOOM_SCRIPT_STEPS,
                                        .heap = &heap,
                                        .run = script_call,
-                                       .take = script_take,
+                                       .take = reply_parse_next,
                                        .pass = script_pass,
                                        .knows = script_knows,
                                        .may_run = script_may_call,
@@ -237,8 +215,9 @@ void script_end(struct script_run *run)
     budget_close(run);
     busy_leave(&run->busy);
     door_call_end(&run->door);
-    b->passes_error = run->has_counted_error && reply->bytes > run->door.reply_start &&
-                      reply->at[run->door.reply_start] == '-';
+    run->door.call->executor->error_is_counted = run->has_counted_error &&
+                                                 reply->bytes > run->door.reply_start &&
+                                                 reply->at[run->door.reply_start] == '-';
     for (size_t i = 0; i < 2; i++) { /* they give back blobs, and large buffers */
         reply_begin(&b->replies[i].said, 2, 0);
         if (b->replies[i].text.at != NULL) reply_begin(&b->replies[i].text, 2, 0);
@@ -250,12 +229,32 @@ void script_end(struct script_run *run)
     }
 }
 
-void script_buffers_free(struct script_buffers *buffers)
+static void script_buffers_free(struct script_buffers *buffers)
 {
-    if (buffers == NULL) return;
     for (size_t i = 0; i < 2; i++) {
         reply_free(&buffers->replies[i].said);
         reply_free(&buffers->replies[i].text);
     }
     mem_free(MEM_BUFFER, buffers);
+}
+
+static void script_run_command(struct call *call)
+{
+    const struct script_terms terms = {.read_only = !(call->command->flags & COMMAND_WRITE),
+                                       .is_full = script_is_full(call)};
+    struct script_run run;
+
+    if (!script_begin(&run, call, call->command->set, terms)) return;
+    door_enter(&run.door);
+    script_end(&run);
+}
+
+void script_host_install(void)
+{
+    static const struct script_host host = {.register_language = language_register,
+                                            .run_command = script_run_command,
+                                            .random_seed = script_seed,
+                                            .free_buffers = script_buffers_free};
+
+    script_host = &host;
 }

@@ -1,6 +1,6 @@
 /* script.h - the host's side of loomcache/script.h: one run of a command that calls commands.
  *
- *   script.c       its beginning and end, its steps, its chance; replies taken apart
+ *   script.c       its beginning and end, its steps, its chance
  *   script_call.c  a command that it calls: what may run, and with which keys
  *   budget.h       what those cost          busy.h      runs that take long
  *   language.h     who runs EVAL and FCALL
@@ -30,7 +30,6 @@ struct script_buffers {
     struct script_reply {
         struct reply said, text; /* the latter: the same in one piece, or sorted */
     } replies[2];
-    bool passes_error; /* the script that has just ended answers one that is counted already */
     uint64_t n_runs, n_steps; /* the latter: of short runs, since it last gave a sign of life */
 };
 
@@ -49,12 +48,15 @@ struct script_run {
     char refusal[REFUSAL_TEXT_BYTES]; /* last: it is not zeroed */
 };
 
+/* script_host_install - makes this host known to the core (core/command/script_host.h).  Call it
+ * before commands are registered.  A second call changes nothing.  It needs no server.  [init] */
+void script_host_install(void);
+
 /* script_begin - run->door is the call for its function, of this set (epoch.h).  false: the
  * reply says why it may not begin; else script_end() follows. */
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_terms terms);
 void script_end(struct script_run *run);
-void script_buffers_free(struct script_buffers *buffers);
 
 /* script_is_full - as a volatile node finds it; with a log that is for the leader to say. */
 static inline bool script_is_full(const struct call *call)
@@ -82,12 +84,10 @@ static inline struct script_reply *script_reply_of(const struct script_run *run)
 }
 /* script_stop - the first reason is the reply.  Returns LOOM_E_CANCELLED. */
 int script_stop(struct script_run *run, enum script_stop why);
-uint64_t script_seed(struct script_run *run); /* for loom_random() */
 
 /* Of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,
                 struct loom_span *ret);
 int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv);
-void script_take(struct loom_span *reply, struct loom_element *ret);
 
 #endif

@@ -6,6 +6,7 @@
 #include "core/command/call.h"
 #include "core/command/category.h"
 #include "core/command/stats.h"
+#include "core/protocol/reply_parse.h"
 #include "core/store/logged.h"
 
 /* Part of what a log means. */
@@ -15,7 +16,7 @@
 
 #define DEAR_STEPS 2000000 /* of one command: others are told before it runs */
 /* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
-#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
+#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps)*LOOM_SCRIPT_STEP_BYTES + 4096)
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
@@ -257,7 +258,7 @@ static void said_sort(const struct reply *said, struct reply *to)
     struct loom_span rest = {said->at, said->bytes};
     struct loom_element element;
 
-    script_take(&rest, &element);
+    reply_parse_next(&rest, &element);
     const size_t n = (size_t)element.n;
     struct loom_span *all = mem_alloc(MEM_BUFFER, (n + 1) * sizeof *all);
 
@@ -266,7 +267,7 @@ static void said_sort(const struct reply *said, struct reply *to)
         to->failed = REPLY_NOMEM;
         return;
     }
-    for (size_t i = 0; i < n; all[i++] = element.text) script_take(&rest, &element);
+    for (size_t i = 0; i < n; all[i++] = element.text) reply_parse_next(&rest, &element);
     qsort(all, n, sizeof *all, said_compare);
     reply_array(to, n);
     for (size_t i = 0; i < n; i++) reply_bulk(to, all[i].at, all[i].bytes);

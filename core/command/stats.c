@@ -2,7 +2,6 @@
 #include "core/command/stats.h"
 
 #include "core/base/mem.h"
-#include "core/command/script.h"
 #include "core/command/transaction.h"
 
 #define SLOW_SHARES 1000u /* of a transaction's time, for each that a COMMAND_FAST gets */
@@ -47,8 +46,8 @@ void stats_count_error(struct executor *x, const struct command *row, struct sli
     bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
 
     if (row != NULL) METRIC_ADD(x->stats[command_index(row)].failed, 1);
-    if (x->script != NULL && x->script->passes_error) {
-        x->script->passes_error = false;
+    if (x->error_is_counted) {
+        x->error_is_counted = false;
         return;
     }
     error_stats_add(&x->errors, has_code ? slice_of(text.at, n) : slice_of("ERR", 3), 1);

@@ -42,6 +42,8 @@ struct module {
     const struct fact_source *facts;       /* up to a zeroed one */
     const struct shutdown_phase *phases;   /* likewise */
 
+    /* Installs tables of functions in the core, once per process, before any command is registered. */
+    void (*install)(void);
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
 

@@ -9,6 +9,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/door.h"
+#include "core/command/script_host.h"
 #include "core/config/config_table.h"
 #include "core/server/audit.h"
 #include "core/server/certificates.h"
@@ -172,6 +173,8 @@ int server_register_commands(struct error *error)
     if (command_count() > 0) return 0; /* a second server in one process: tests */
     int rc = 0;
 
+    MODULES_EACH (module)
+        if (module->install != NULL) module->install();
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
     for (size_t i = 0; rc == 0 && modules_commands[i] != NULL; i++)
@@ -179,6 +182,7 @@ int server_register_commands(struct error *error)
     MODULES_EACH (module)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);
+    if (rc == LOOM_E_UNSUPPORTED) return error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
     return rc ? error_set(error, rc, "a command is registered twice, or there are too many") : 0;
 }
 

@@ -10,6 +10,11 @@
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
 
+/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
+#define COMMAND_EVAL_FULL "loom.eval_full"
+#define COMMAND_EVALSHA_FULL "loom.evalsha_full"
+#define COMMAND_FCALL_FULL "loom.fcall_full"
+
 #define FIRST_KEY 3u
 
 static bool eval_is_write(const struct call *call) { return call->command->flags & COMMAND_WRITE; }
@@ -171,9 +176,9 @@ static void run_fcall(struct call *call)
     eval_start(call, &script, n_keys);
 }
 
-#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, summary_)                    \
+#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, ...)                         \
     CMD_ROW(name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,     \
-            "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", summary_,      \
+            "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,   \
             CMD_KEYS(1, -1, 1),                                                                    \
             .key_groups =                                                                          \
                 (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},          \
@@ -184,15 +189,17 @@ static void run_fcall(struct call *call)
 
 const struct command command_rows_eval[] = {
     ROW("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
-        "Runs a Lua script, with no other command in between."),
+        "Runs a Lua script, with no other command in between.",
+        .name_when_full = COMMAND_EVAL_FULL),
     ROW("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0", "sha1",
-        "Runs a Lua script that is known by its SHA-1."),
+        "Runs a Lua script that is known by its SHA-1.", .name_when_full = COMMAND_EVALSHA_FULL),
     ROW("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0", "script",
         "Runs a Lua script that only reads."),
     ROW("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve, "7.0.0",
         "sha1", "Runs a Lua script that only reads, and that is known by its SHA-1."),
     ROW("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
-        "Runs a function of a library, with no other command in between."),
+        "Runs a function of a library, with no other command in between.",
+        .name_when_full = COMMAND_FCALL_FULL),
     ROW("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0", "function",
         "Runs a function that has the flag no-writes."),
     ROW(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember, "1.0.0",

@@ -91,6 +91,7 @@ const struct module scripting_module = {
                                      {.section = FACTS_STATS, .state = scripting_stats_facts},
                                      {0}},
     .options = &(const struct config_table){rows, .values_bytes = sizeof(struct scripting_config)},
+    .install = script_host_install,
     .stalled = scripting_stalled,
     .start = {[MODULE_ATTACH] = scripting_attach},
     .stop = {[MODULE_CLOSE] = scripting_close},

@@ -4,13 +4,16 @@
 
 #include "core/base/mem.h"
 #include "core/command/execute.h"
-#include "core/command/script.h"
 #include "core/command/session.h"
+#include "core/protocol/reply_parse.h"
 #include "core/store/logged.h"
 #include "core/store/types.h"
 #include "plugins/sort/sort.h"
 
-#define WORD(text) {text, sizeof text - 1}
+#define WORD(text)                                                                                 \
+    {                                                                                              \
+        text, sizeof text - 1                                                                      \
+    }
 
 bool source_fail(struct source *s, const char *text)
 {
@@ -82,7 +85,7 @@ static struct slice take_bulk(struct loom_span *rest)
 {
     struct loom_element bulk;
 
-    script_take(rest, &bulk);
+    reply_parse_next(rest, &bulk);
     return bulk.kind == LOOM_NULL ? slice_of(NULL, 0) : slice_of(bulk.text.at, bulk.text.bytes);
 }
 
@@ -110,7 +113,7 @@ bool source_open(struct source *s, struct call *call)
 
     if (!source_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
     s->next = (struct loom_span){s->elements.at, s->elements.bytes};
-    script_take(&s->next, &array);
+    reply_parse_next(&s->next, &array);
     s->n_elements = (uint64_t)array.n;
     return true;
 }

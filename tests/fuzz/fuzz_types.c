@@ -11,6 +11,7 @@
 #include "core/command/door.h"
 #include "core/command/execute.h"
 #include "core/command/rdb.h"
+#include "core/command/script.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
@@ -58,6 +59,7 @@ static void prepare(void)
         fprintf(stderr, "fuzz_types: %s\n", error.text);
         exit(1);
     }
+    script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
     for (size_t i = 0; modules_commands[i] != NULL; i++)
         LOOM_ASSERT(door_register(modules_commands[i], EPOCH_OWN_SET) == 0);

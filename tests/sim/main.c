@@ -9,6 +9,7 @@
 
 #include "core/command/command.h"
 #include "core/command/door.h"
+#include "core/command/script.h"
 #include "plugins/acl/acl.h"
 #include "plugins/scripting/scripting.h"
 #include "plugins/sort/sort.h"
@@ -34,6 +35,7 @@ static void register_commands(void)
         command_rows_transaction, command_rows_object, command_rows_blocking, dedup_rows,
     };
 
+    script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
     command_register(command_rows_eval);

@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
+#include "core/command/script.h"
 #include "core/plugin/idle.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
@@ -56,6 +57,7 @@ static void register_callees(void)
 {
     static const struct command *const tables[] = {command_rows_keys, command_rows_expire};
 
+    script_host_install();
     for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
     for (size_t i = 0; modules_commands[i] != NULL; i++)
         door_register(modules_commands[i], EPOCH_OWN_SET);

@@ -84,7 +84,6 @@ static bool admission_confine(const struct replica *r, const struct request *req
                               const struct call *call)
 {
     const struct command *row = call->command;
-    const char *name = NULL;
 
     if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
     /* SORT and FUNCTION LOAD only lock like one; a plugin's has no second name. */
@@ -93,9 +92,10 @@ static bool admission_confine(const struct replica *r, const struct request *req
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
     if (logged_has_room(call->store, bytes, 1)) return false;
-    if (slice_is(request->argv[0], "eval")) name = COMMAND_EVAL_FULL;
-    if (slice_is(request->argv[0], "fcall")) name = COMMAND_FCALL_FULL;
-    if (slice_is(request->argv[0], "evalsha")) name = COMMAND_EVALSHA_FULL;
+    /* Normalization may have renamed the command in argv[0] without changing call->command. */
+    const struct command *named = command_find_in(request->argv[0], epochs_newest());
+    const char *name = named != NULL ? named->name_when_full : NULL;
+
     if (name != NULL && command_find_in(slice_of(name, strlen(name)), &r->epochs) != NULL)
         request->argv[0] = slice_of(name, strlen(name));
     return true;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/command/door.h"
+#include "core/command/script.h"
 #include "core/protocol/inline.h"
 #include "core/store/types.h"
 #include "tests/kit/strings_kit.h"
@@ -20,6 +21,7 @@ void fixture_register(void)
 
     if (command_count() != 0) return;
     strings_kit_register();
+    script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 

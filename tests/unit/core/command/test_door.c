@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/door.h"
+#include "core/command/script_host.h"
 #include "core/store/checkpoint.h"
 #include "core/store/digest.h"
 #include "core/store/types.h"
@@ -21,7 +22,7 @@ struct pile {
     struct letter {
         struct letter *above;
         char letter;
-    } *bottom, *top;
+    } * bottom, *top;
     uint64_t n;
 };
 
@@ -412,4 +413,22 @@ Test(door, only_the_first_of_a_line_is_woken, .init = open_plain, .fini = close_
     FIXTURE_STEPS(&f, {"SWAPDB 0 1", OK});
     expect_woken("c");
     waiter_remove(&all[2]);
+}
+
+static void run_nothing(struct loom_call *call) { loom_reply_int(call, 0); }
+
+Test(door, scripts_are_not_registered_without_a_script_host)
+{
+    static const struct loom_command calling[] = {
+        {.name = "calling", .run = run_nothing, .arity = 2, .flags = LOOM_CMD_CALLS}, {0}};
+    static const struct loom_command *const tables[] = {calling, NULL};
+    static const struct loom_language language = {.struct_size = sizeof language, .name = "unused"};
+    static const struct loom_command_ops with_command = {
+        .struct_size = sizeof with_command, .row_size = sizeof calling[0], .commands = tables};
+    static const struct loom_command_ops with_language = {.struct_size = sizeof with_language, .language = &language};
+
+    script_host = NULL;
+    cr_expect_eq(door_register(&with_command, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
+    cr_expect_eq(door_register(&with_language, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
+    cr_expect_null(command_find(slice_of_text("calling")));
 }
