@@ -69,3 +69,29 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
         if (module->audited != NULL && !module->audited(server, &whole)) is_recorded = false;
     return is_recorded;
 }
+
+/* server.admin_socket_only is enforced here, so that disabling a plugin cannot switch it off. */
+bool audit_admit(void *loop, struct call *call, bool again)
+{
+    struct server *server = server_of(call);
+
+    (void)loop;
+    if ((call->command->flags & COMMAND_ADMIN) && server->config->server.admin_socket_only &&
+        !conn_is_local(conn_of(call->session))) {
+        audit_report(server,
+                     &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},
+                     "%s: not on server.admin_socket", call->command->name);
+        reply_error(call->reply, "NOPERM '%s' is taken on server.admin_socket only",
+                    call->command->name);
+        return false;
+    }
+    MODULES_EACH (module)
+        if (module->command_admit != NULL && !module->command_admit(call, again)) return false;
+    return true;
+}
+
+void audit_failed(void *loop, const struct call *call, struct slice error)
+{
+    (void)loop;
+    MODULES_TELL(command_failed, call, error);
+}

@@ -4,7 +4,7 @@
  *                  "wrong password");
  *
  * An event is counted, becomes a line of the node's log, and is told to the modules; plugins/audit
- * keeps the record.  Administrative commands are reported by the executor before they run: their
+ * keeps the record.  Administrative commands are reported by that plugin before they run: their
  * functions report only what came of them, where that is more than the command says.
  *
  * Never pass a secret, or text of a client that may hold one (a rule of ACL SETUSER, an argument of
@@ -59,7 +59,7 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     LOOM_PRINTF(3, 4);
 #define AUDIT_REFUSAL "NOAUDIT the audit record cannot be written, and audit.required is set"
 
-/* The executor's hooks admit and failed (execute.h): audit_command.c lists what is recorded. */
+/* The executor's hooks admit and failed (execute.h).  Both call the modules' hooks. */
 bool audit_admit(void *loop, struct call *call, bool again);
 void audit_failed(void *loop, const struct call *call, struct slice error);
 

@@ -1,8 +1,10 @@
-/* audit_command.c - administrative commands, before they run; see audit.h.
+/* audit_command.c - administrative commands, before they run; see audit_command.h.
  *
  * What is shown of a command is listed here.  One that is not listed is recorded by its name alone
  * if its row says that it is administrative: an argument may be a secret.
  */
+#include "core/server/audit_command.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -98,7 +100,7 @@ static void describe_call(const struct call *call, uint32_t n_shown, char ret[AU
         snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " of database %u", call->session->db);
 }
 
-bool audit_admit(void *loop, struct call *call, bool again)
+bool audit_command_admit(struct call *call, bool again)
 {
     struct server *server = server_of(call);
     struct treatment treatment = treatment_of(call->command);
@@ -106,16 +108,6 @@ bool audit_admit(void *loop, struct call *call, bool again)
                                 .is_ordinary = is_ordinary(call->command)};
     char what[AUDIT_WHAT_BYTES];
 
-    (void)loop;
-    if ((call->command->flags & COMMAND_ADMIN) && server->config->server.admin_socket_only &&
-        !conn_is_local(conn_of(call->session))) {
-        audit_report(server,
-                     &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},
-                     "%s: not on server.admin_socket", call->command->name);
-        reply_error(call->reply, "NOPERM '%s' is taken on server.admin_socket only",
-                    call->command->name);
-        return false;
-    }
     if (again || treatment.kind == UNRECORDED) return true;
     describe_call(call, treatment.n_shown, what);
     if (audit_report(server, &event, "%s", what)) return true;
@@ -124,14 +116,13 @@ bool audit_admit(void *loop, struct call *call, bool again)
 }
 
 /* The code alone: the rest of an error may repeat an argument. */
-void audit_failed(void *loop, const struct call *call, struct slice error)
+void audit_command_failed(const struct call *call, struct slice error)
 {
     struct audit_event event = {treatment_of(call->command).kind, AUDIT_FAILED,
                                 .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
     int n = 0;
 
-    (void)loop;
     while ((size_t)n < error.bytes && n < 24 && error.at[n] >= 'A' && error.at[n] <= 'Z') n++;
     if (!call->session->authenticated)
         event = (struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session};

@@ -82,6 +82,10 @@ struct module {
     /* An HTTP request on the clients' port: write JSON.  Returns a status, or the sink's error. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
 
+    /* Called on the client's thread for administrative commands and those about all keys, as the
+     * hooks admit and failed of execute.h.  A hook that returns false has written an error reply. */
+    bool (*command_admit)(struct call *call, bool again);
+    void (*command_failed)(const struct call *call, struct slice error);
     /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */
     bool (*audited)(struct server *server, const struct audit_event *event);
 

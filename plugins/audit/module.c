@@ -2,6 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/server/audit_command.h"
 #include "core/server/module.h"
 #include "plugins/audit/recorder.h"
 
@@ -142,5 +143,7 @@ const struct module audit_module = {
     .facts = (const struct fact_source[]){{FACTS_LOOMCACHE, auditing_facts, .health = true}, {0}},
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
+    .command_admit = audit_command_admit,
+    .command_failed = audit_command_failed,
     .audited = auditing_record,
 };
