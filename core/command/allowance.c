@@ -4,8 +4,6 @@
 #include "core/command/execute.h"
 #include "core/store/object.h"
 
-#define ALLOWANCE_EPOCH 3u
-
 struct scale {
     struct loom_writer writer;
     uint64_t bytes;
@@ -30,11 +28,6 @@ uint64_t allowance_weigh(const struct store_key *key, uint64_t most_bytes)
     do object->type->encode(object->data, &cursor, &scale.writer);
     while (cursor != 0 && scale.bytes < most_bytes);
     return scale.bytes;
-}
-
-uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs)
-{
-    return epochs->of[EPOCH_OWN_SET] >= ALLOWANCE_EPOCH ? store_max_memory(store) / 2 : 0;
 }
 
 /* allowance_of - NULL: none binds this call. */

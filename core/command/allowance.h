@@ -19,9 +19,6 @@ struct allowance {
     uint64_t spent_bytes;
 };
 
-/* allowance_to_propose - for an entry of these epochs: half of the memory limit. */
-uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs);
-
 #define ALLOWANCE_SPENT                                                                            \
     "OOM the commands before this one have stored half of the memory limit at once: send it "      \
     "again, outside of their transaction"

@@ -128,10 +128,6 @@ void execute_apply(struct executor *x, struct call *call, struct store_key *key)
 /* execute_dry_run - add what a call that GROWS would store now to *dry.  Takes its keys' locks;
  * changes, counts and replies nothing.  A script is not run. */
 void execute_dry_run(const struct call *call, struct dry_run *dry);
-/* execute_timer_start, execute_timer_ns - how long such a call took.  Of short ones few are timed,
- * and the others count as those did. */
-uint64_t execute_timer_start(struct executor *x, const struct command *command);
-uint64_t execute_timer_ns(struct executor *x, const struct command *command, uint64_t start_ns);
 /* execute_locked - run one call whose keys are made and whose locks are held; it is timed and
  * counted like any other, unless it is detached.  EXEC runs its queue so. */
 void execute_locked(struct executor *x, struct call *call);

@@ -1,6 +1,7 @@
-/* execute_timer.c - how long commands out of the log take; see execute.h. */
+/* execute_timer.c - how long commands out of the log take; see execute_timer.h. */
+#include "core/command/execute_timer.h"
+
 #include "core/base/clock.h"
-#include "core/command/execute.h"
 
 #define TIMED_EVERY 32u /* short commands out of the log */
 #define SHORT_NS 20000u /* one that took longer says nothing of the next */

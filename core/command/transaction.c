@@ -26,6 +26,11 @@ struct transaction *transaction_get(struct session *session)
     return session->transaction;
 }
 
+uint32_t transaction_flags(const struct session *session)
+{
+    return session_in_multi(session) ? session->transaction->flags : 0;
+}
+
 static void forget_queue(struct transaction *t)
 {
     for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);

@@ -1,4 +1,4 @@
-/* transaction.h - what MULTI has gathered and WATCH remembers; private to this room.
+/* transaction.h - what MULTI has gathered and WATCH remembers.
  *
  *   session -> transaction -> queue   commands in order, arguments copied (large ones held)
  *                          -> watched key versions, as they were at WATCH
@@ -85,6 +85,8 @@ struct transaction {
 
 /* transaction_get - the session's, made when there is none; NULL: no memory. */
 struct transaction *transaction_get(struct session *session);
+/* transaction_flags - of all commands that the session has queued, together. */
+uint32_t transaction_flags(const struct session *session);
 /* transaction_refuse - this command may not stand in MULTI: EXEC will answer EXECABORT. */
 void transaction_refuse(struct call *call);
 /* transaction_trim - let it go when it holds nothing. */
@@ -115,6 +117,13 @@ void watched_partitions(const struct watched_set *set, struct partition_set *ret
 bool watched_changed_now(const struct watched_set *set, struct store *store, uint64_t now_ms);
 /* watched_clear - forget all; locked: the partitions are, else they are locked one by one. */
 void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked);
+
+/* transaction_watch_ask - a WATCH is about to go into a cluster's log: its session watches the keys
+ * from now on.  false: the reply says why not.  Locks partitions for moments.
+ * transaction_watch_answer - it has ended, with their version; VERSIONS_NEVER: it has failed, and
+ * the next EXEC refuses, since a client that pipelines has sent that already. */
+bool transaction_watch_ask(struct call *call);
+void transaction_watch_answer(struct session *session, uint64_t version);
 
 /* transaction_run_watch, transaction_run_unwatch - WATCH, UNWATCH. */
 void transaction_run_watch(struct call *call);

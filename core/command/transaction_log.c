@@ -131,11 +131,6 @@ uint64_t transaction_bytes(const struct transaction *t)
     return t->scratch.held_bytes + t->blob_bytes;
 }
 
-uint32_t transaction_flags(const struct session *session)
-{
-    return session_in_multi(session) ? session->transaction->flags : 0;
-}
-
 uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }
 
 bool transaction_swaps(const struct transaction *t)

@@ -17,13 +17,6 @@
 
 struct transaction;
 
-/* transaction_watch_ask - a WATCH is about to go into a cluster's log: its session watches the keys
- * from now on.  false: the reply says why not.  Locks partitions for moments.
- * transaction_watch_answer - it has ended, with their version; VERSIONS_NEVER: it has failed, and
- * the next EXEC refuses, since a client that pipelines has sent that already. */
-bool transaction_watch_ask(struct call *call);
-void transaction_watch_answer(struct session *session, uint64_t version);
-
 /* transaction_partitions - of all data that the session's transaction reads, writes or watches. */
 void transaction_partitions(const struct call *exec, struct partition_set *ret);
 /* transaction_take - EXEC has been checked: take the transaction off the session.  ret_set: every
@@ -55,8 +48,7 @@ bool transaction_is_doomed(const struct store *store, const struct transaction *
 void transaction_apply(struct call *exec, struct transaction *t);
 void transaction_forget(struct transaction *t);
 
-/* transaction_flags - of all commands that the session has queued, together. */
-uint32_t transaction_flags(const struct session *session);
+/* transaction_flags_of - returns the union of the flags of all its commands. */
 uint32_t transaction_flags_of(const struct transaction *t);
 
 #endif

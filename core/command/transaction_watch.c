@@ -1,7 +1,6 @@
 /* transaction_watch.c - WATCH and UNWATCH: keys that must not change before EXEC. */
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
-#include "core/command/transaction_log.h"
 #include "core/store/versions.h"
 
 #define PLACES_MIN 8u

@@ -1,6 +1,6 @@
 /* cmd_pause.c - CLIENT PAUSE and UNPAUSE: the commands of this node's clients wait, unread and in
  * their order.  What has been let through before goes on, also a command that blocks. */
-#include "core/command/transaction_log.h"
+#include "core/command/transaction.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "plugins/admin/admin.h"

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "core/command/fetch.h"
-#include "core/command/transaction_log.h"
+#include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
 #include "plugins/tiering/tiering.h"
 

@@ -8,6 +8,7 @@
 
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
+#include "core/store/checkpoint_load.h"
 #include "core/store/policy.h"
 
 #define INPUT_MAX (64u << 10)

@@ -14,6 +14,7 @@
 #include "core/command/script.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
+#include "core/store/checkpoint_load.h"
 #include "core/store/logged.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"

@@ -156,3 +156,10 @@ int admission_reserve(const struct admission *admission, struct group *group, st
                                  admission->bytes, admission->items, reservation, group_name_key,
                                  &leaving, entry->stamp_ms);
 }
+
+#define ALLOWANCE_EPOCH 3u
+
+uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs)
+{
+    return epochs->of[EPOCH_OWN_SET] >= ALLOWANCE_EPOCH ? store_max_memory(store) / 2 : 0;
+}

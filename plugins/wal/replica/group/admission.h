@@ -28,4 +28,7 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
                       struct logged_reservation *reservation);
 
+/* allowance_to_propose - for an entry of these epochs: half of the memory limit. */
+uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs);
+
 #endif

@@ -5,6 +5,7 @@
 
 #include "core/base/loan.h"
 #include "core/base/mem.h"
+#include "core/command/execute_timer.h"
 #include "core/command/fetch.h"
 #include "core/command/rights.h"
 #include "core/command/transaction_log.h"

@@ -7,6 +7,7 @@
 #include "core/command/arguments.h"
 #include "core/command/record.h"
 #include "core/command/rights.h"
+#include "core/command/transaction.h"
 #include "core/command/transaction_log.h"
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/scatter.h"

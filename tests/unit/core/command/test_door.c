@@ -9,6 +9,7 @@
 #include "core/command/door.h"
 #include "core/command/script_host.h"
 #include "core/store/checkpoint.h"
+#include "core/store/checkpoint_load.h"
 #include "core/store/digest.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"

@@ -6,6 +6,7 @@
 
 #include "checkpoint_kit.h"
 #include "core/base/mem.h"
+#include "core/store/checkpoint_load.h"
 #include "core/store/checkpoint_record.h"
 
 static struct store *empty(void)
