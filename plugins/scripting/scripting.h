@@ -2,9 +2,9 @@
 #ifndef PLUGINS_SCRIPTING_SCRIPTING_H
 #define PLUGINS_SCRIPTING_SCRIPTING_H
 
-#include "core/command/language.h"
 #include "core/server/server.h"
 #include "plugins/scripting/known.h"
+#include "plugins/scripting/language.h"
 
 #define SCRIPT_UNKNOWN "NOSCRIPT No matching script. Please use EVAL."
 

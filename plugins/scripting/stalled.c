@@ -1,6 +1,6 @@
 /* stalled.c - what other clients are answered while a script keeps their thread. */
 #include "core/command/transaction.h"
-#include "core/server/conn_stalled.h"
+#include "plugins/scripting/conn_stalled.h"
 #include "plugins/scripting/scripting.h"
 
 /* stalled_answer - what changes a connection (SELECT, WATCH) waits: the commands behind it must not

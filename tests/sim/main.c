@@ -9,8 +9,8 @@
 
 #include "core/command/command.h"
 #include "core/command/door.h"
-#include "core/command/script.h"
 #include "plugins/acl/acl.h"
+#include "plugins/scripting/script.h"
 #include "plugins/scripting/scripting.h"
 #include "plugins/sort/sort.h"
 #include "plugins/wal/replica/state/dedup.h"

@@ -7,11 +7,11 @@
 #include "core/base/mem.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
-#include "core/command/script.h"
 #include "core/plugin/idle.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
+#include "plugins/scripting/script.h"
 #include "tools/check/trials.h"
 
 #define ARGUMENTS_MAX 12u

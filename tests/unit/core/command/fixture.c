@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "core/command/door.h"
-#include "core/command/script.h"
 #include "core/protocol/inline.h"
 #include "core/store/types.h"
+#include "plugins/scripting/script.h"
 #include "tests/kit/strings_kit.h"
 
 void fixture_register(void)

@@ -5,8 +5,8 @@
  * Thread: any; one lock, which is a leaf.  It belongs to the process: a log is also applied without
  * a server.
  */
-#ifndef CORE_COMMAND_BUSY_H
-#define CORE_COMMAND_BUSY_H
+#ifndef PLUGINS_SCRIPTING_BUSY_H
+#define PLUGINS_SCRIPTING_BUSY_H
 
 #include "core/command/command.h"
 

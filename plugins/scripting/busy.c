@@ -1,5 +1,5 @@
 /* busy.c - see busy.h. */
-#include "core/command/busy.h"
+#include "plugins/scripting/busy.h"
 
 #include "core/base/clock.h"
 #include "core/base/metric.h"

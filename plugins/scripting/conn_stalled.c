@@ -1,5 +1,5 @@
 /* conn_stalled.c - see conn_stalled.h. */
-#include "core/server/conn_stalled.h"
+#include "plugins/scripting/conn_stalled.h"
 
 #include <linux/sockios.h>
 #include <sys/ioctl.h>

@@ -1,5 +1,5 @@
 /* budget.c - see budget.h. */
-#include "core/command/budget.h"
+#include "plugins/scripting/budget.h"
 
 #include <stdlib.h>
 

@@ -10,10 +10,10 @@
  *
  * Thread: that of the run.  Cost: one branch for a short command; else as the command's own.
  */
-#ifndef CORE_COMMAND_BUDGET_H
-#define CORE_COMMAND_BUDGET_H
+#ifndef PLUGINS_SCRIPTING_BUDGET_H
+#define PLUGINS_SCRIPTING_BUDGET_H
 
-#include "core/command/script.h"
+#include "plugins/scripting/script.h"
 
 #define BUDGET_BYTES_MAX (64u << 20) /* of one run, beyond the bytes of its own arguments */
 #define BUDGET_BYTES_PER_US 256u

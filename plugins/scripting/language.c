@@ -1,5 +1,5 @@
 /* language.c - see language.h. */
-#include "core/command/language.h"
+#include "plugins/scripting/language.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789_"
 #define NAME_BYTES_MAX 31u

@@ -2,10 +2,10 @@
  *
  * Thread: they are added before threads start; the rest is [any-thread].
  */
-#ifndef CORE_COMMAND_LANGUAGE_H
-#define CORE_COMMAND_LANGUAGE_H
+#ifndef PLUGINS_SCRIPTING_LANGUAGE_H
+#define PLUGINS_SCRIPTING_LANGUAGE_H
 
-#include "core/command/script.h"
+#include "plugins/scripting/script.h"
 
 struct language {
     const struct loom_language *ops;

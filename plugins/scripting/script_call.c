@@ -2,12 +2,12 @@
 #include <stdlib.h>
 
 #include "core/base/mem.h"
-#include "core/command/budget.h"
 #include "core/command/call.h"
 #include "core/command/category.h"
 #include "core/command/stats.h"
 #include "core/protocol/reply_parse.h"
 #include "core/store/logged.h"
+#include "plugins/scripting/budget.h"
 
 /* Part of what a log means. */
 #define COMMAND_STEPS 100
@@ -16,7 +16,7 @@
 
 #define DEAR_STEPS 2000000 /* of one command: others are told before it runs */
 /* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
-#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps)*LOOM_SCRIPT_STEP_BYTES + 4096)
+#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
 

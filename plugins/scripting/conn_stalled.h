@@ -5,8 +5,8 @@
  * What it declines stays in the socket, with all that follows, and is served after the stall.
  * Cost: a system call for each connection of the thread.
  */
-#ifndef CORE_SERVER_CONN_STALLED_H
-#define CORE_SERVER_CONN_STALLED_H
+#ifndef PLUGINS_SCRIPTING_CONN_STALLED_H
+#define PLUGINS_SCRIPTING_CONN_STALLED_H
 
 #include "core/server/conn.h"
 

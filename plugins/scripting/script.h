@@ -7,15 +7,15 @@
  *
  * Thread: the executor's, with all partitions of the call locked.
  */
-#ifndef CORE_COMMAND_SCRIPT_H
-#define CORE_COMMAND_SCRIPT_H
+#ifndef PLUGINS_SCRIPTING_SCRIPT_H
+#define PLUGINS_SCRIPTING_SCRIPT_H
 
 #include <loomcache/script.h>
 
-#include "core/command/busy.h"
 #include "core/command/door.h"
 #include "core/command/rights.h"
 #include "core/store/catalog.h"
+#include "plugins/scripting/busy.h"
 
 struct script_terms {
     bool read_only, allows_oom;

@@ -1,14 +1,14 @@
 /* script.c - see script.h. */
-#include "core/command/script.h"
+#include "plugins/scripting/script.h"
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/command/budget.h"
-#include "core/command/language.h"
 #include "core/command/script_host.h"
 #include "core/plugin/blame.h"
 #include "core/protocol/reply_parse.h"
 #include "core/store/types.h"
+#include "plugins/scripting/budget.h"
+#include "plugins/scripting/language.h"
 
 #define LOOK_STEPS 250000 /* between two signs of life: about a millisecond */
 #define RECOUNTS_MAX 8u
