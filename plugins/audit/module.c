@@ -2,8 +2,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/server/audit_command.h"
 #include "core/server/module.h"
+#include "plugins/audit/audit_command.h"
 #include "plugins/audit/recorder.h"
 
 #define KEY_MIN_BYTES 16

@@ -3,7 +3,7 @@
  * What is shown of a command is listed here.  One that is not listed is recorded by its name alone
  * if its row says that it is administrative: an argument may be a secret.
  */
-#include "core/server/audit_command.h"
+#include "plugins/audit/audit_command.h"
 
 #include <stdio.h>
 #include <string.h>

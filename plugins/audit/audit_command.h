@@ -3,8 +3,8 @@
  * These functions are the hooks command_admit and command_failed of core/server/module.h.
  * Thread: the I/O thread of the client.  Cost: a linear search in a table of command names.
  */
-#ifndef CORE_SERVER_AUDIT_COMMAND_H
-#define CORE_SERVER_AUDIT_COMMAND_H
+#ifndef PLUGINS_AUDIT_AUDIT_COMMAND_H
+#define PLUGINS_AUDIT_AUDIT_COMMAND_H
 
 #include "core/command/command.h"
 
