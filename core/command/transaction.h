@@ -52,7 +52,7 @@ struct watched_set {
     uint64_t name_bytes;
 };
 
-/* A watched key as the log carries it: what it was, in 64 bits.  See transaction_log.c. */
+/* A watched key as the log carries it: what it was, in 64 bits. */
 struct watched_print {
     struct slice key;
     uint64_t print;

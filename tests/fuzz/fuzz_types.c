@@ -13,9 +13,9 @@
 #include "core/command/rdb.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
-#include "core/store/checkpoint_load.h"
 #include "core/store/logged.h"
 #include "plugins/scripting/script.h"
+#include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
 

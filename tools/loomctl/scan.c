@@ -2,8 +2,8 @@
 #include "tools/loomctl/scan.h"
 
 #include "core/base/mem.h"
-#include "core/command/record.h"
 #include "plugins/wal/journal/reader.h"
+#include "plugins/wal/record.h"
 
 #define ENTRY_COMMAND 1 /* struct log_frame: type */
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/command/record.h"
+#include "plugins/wal/record.h"
 #include "tools/loomctl/files.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/scan.h"

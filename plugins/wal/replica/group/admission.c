@@ -3,8 +3,8 @@
 
 #include "core/command/admit.h"
 #include "core/command/fetch.h"
-#include "core/command/transaction_log.h"
 #include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/transaction_log.h"
 
 struct measuring {
     struct replica *replica;

@@ -2,8 +2,8 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
-#include "core/command/transaction_log.h"
 #include "plugins/wal/replica/group/member.h"
+#include "plugins/wal/transaction_log.h"
 
 #define FRAMES_AT_ONCE 64u /* in one bundle of the log */
 #define BUNDLE_BYTES (1u << 20)

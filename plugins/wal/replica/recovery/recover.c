@@ -12,7 +12,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/store/checkpoint_load.h"
+#include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/group/metadata.h"
 #include "plugins/wal/replica/recovery/history.h"

@@ -10,9 +10,9 @@
  */
 
 #include "core/base/mem.h"
-#include "core/command/transaction_log.h"
 #include "plugins/wal/replica/group/admission.h"
 #include "plugins/wal/replica/sequencer/standalone.h"
+#include "plugins/wal/transaction_log.h"
 
 /* What one proposal needs for each of its groups. */
 struct parts {

@@ -3,13 +3,13 @@
 #include <stdio.h>
 
 #include "core/command/transaction.h"
-#include "core/command/transaction_log.h"
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/snapshot/trailing.h"
 #include "plugins/wal/replica/stream/batch.h"
 #include "plugins/wal/replica/stream/route.h"
 #include "plugins/wal/replica/stream/scatter.h"
 #include "plugins/wal/replica/stream/upload.h"
+#include "plugins/wal/transaction_log.h"
 
 #define READS_IN_NO_BATCH 2u /* session->reads_batch; a batch's is odd */
 

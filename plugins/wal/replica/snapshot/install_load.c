@@ -16,7 +16,7 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
-#include "core/store/checkpoint_load.h"
+#include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 

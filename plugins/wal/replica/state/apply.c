@@ -5,11 +5,11 @@
 
 #include "core/base/loan.h"
 #include "core/base/mem.h"
-#include "core/command/execute_timer.h"
 #include "core/command/fetch.h"
 #include "core/command/rights.h"
-#include "core/command/transaction_log.h"
+#include "plugins/wal/execute_timer.h"
 #include "plugins/wal/replica/state/apply.h"
+#include "plugins/wal/transaction_log.h"
 
 #define DISCARD_MAX 4096    /* of a reply that no client will read */
 #define KEEP_MAX (1u << 30) /* of one that is kept: about what a node can tell another */

@@ -5,11 +5,11 @@
 #include <pthread.h>
 
 #include "core/base/clock.h"
-#include "core/command/record.h"
 #include "core/store/catalog.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
 #include "core/store/versions.h"
+#include "plugins/wal/record.h"
 #include "plugins/wal/replica/raft/adapter.h"
 #include "plugins/wal/replica/replica.h"
 #include "plugins/wal/replica/state/dedup.h"

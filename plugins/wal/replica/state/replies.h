@@ -15,8 +15,8 @@
 #ifndef PLUGINS_WAL_REPLICA_STATE_REPLIES_H
 #define PLUGINS_WAL_REPLICA_STATE_REPLIES_H
 
-#include "core/command/record.h"
 #include "core/protocol/reply.h"
+#include "plugins/wal/record.h"
 
 /* Twice the nodes that a cluster may have: a node has a new stream after each start.  The one that
  * was used least recently makes room. */

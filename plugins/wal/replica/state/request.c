@@ -5,13 +5,13 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
-#include "core/command/record.h"
 #include "core/command/rights.h"
 #include "core/command/transaction.h"
-#include "core/command/transaction_log.h"
+#include "plugins/wal/record.h"
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/scatter.h"
 #include "plugins/wal/replica/stream/upload.h"
+#include "plugins/wal/transaction_log.h"
 
 struct request *request_new(struct submit_queue *queue, const struct call *call,
                             const struct store_key *key)

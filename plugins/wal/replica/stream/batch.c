@@ -3,7 +3,7 @@
 
 #include "core/command/rights.h"
 #include "core/command/transaction.h"
-#include "core/command/transaction_log.h"
+#include "plugins/wal/transaction_log.h"
 
 /* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
 #define QUEUE_ENTRY_BYTES (4u << 20)

@@ -9,10 +9,10 @@
 
 #include "core/base/mem.h"
 #include "core/command/rights.h"
-#include "core/command/transaction_log.h"
 #include "plugins/wal/replica/stream/batch.h"
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/upload.h"
+#include "plugins/wal/transaction_log.h"
 
 #define REQUESTS_MAX 65536u
 #define HEAD_BYTES 12u                       /* of an answer; each request's has another */

@@ -4,11 +4,11 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/transaction_log.h"
 #include "plugins/wal/replica/group/member.h"
 #include "plugins/wal/replica/stream/batch.h"
 #include "plugins/wal/replica/stream/gather.h"
 #include "plugins/wal/replica/stream/upload.h"
+#include "plugins/wal/transaction_log.h"
 
 /* Of a cluster's SCAN: see core/command/scan.c. */
 #define CURSOR_PLACE_SHIFT 40

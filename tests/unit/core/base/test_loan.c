@@ -3,9 +3,9 @@
 #include <string.h>
 
 #include "core/base/loan.h"
-#include "core/command/record.h"
 #include "core/protocol/reply.h"
 #include "core/protocol/scratch.h"
+#include "plugins/wal/record.h"
 
 static bool poisoned(const char *at) { return (unsigned char)*at == LOAN_POISON; }
 

@@ -9,10 +9,10 @@
 #include "core/command/door.h"
 #include "core/command/script_host.h"
 #include "core/store/checkpoint.h"
-#include "core/store/checkpoint_load.h"
 #include "core/store/digest.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
+#include "plugins/wal/checkpoint_load.h"
 #include "tests/unit/core/command/fixture.h"
 
 #define PACKED_MAX 4
@@ -23,7 +23,7 @@ struct pile {
     struct letter {
         struct letter *above;
         char letter;
-    } * bottom, *top;
+    } *bottom, *top;
     uint64_t n;
 };
 

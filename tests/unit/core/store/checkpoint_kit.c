@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "core/base/hash.h"
-#include "core/store/checkpoint_load.h"
+#include "plugins/wal/checkpoint_load.h"
 
 #define BUFFER_BYTES (400u << 10)
 

@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/command/record.h"
 #include "plugins/wal/journal/segment.h"
 #include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/record.h"
 #include "tests/kit/scratch.h"
 #include "tools/loomctl/files.h"
 

@@ -1,5 +1,5 @@
 /* transaction_log.c - see transaction_log.h. */
-#include "core/command/transaction_log.h"
+#include "plugins/wal/transaction_log.h"
 
 #include <string.h>
 

@@ -3,7 +3,7 @@
  *
  * Records are taken in batches: parsed, hashed and prefetched together, so that their cache misses
  * overlap, then inserted under one hold of the lock per run of records of the same partition. */
-#include "core/store/checkpoint_load.h"
+#include "plugins/wal/checkpoint_load.h"
 
 #include <string.h>
 

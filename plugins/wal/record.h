@@ -34,8 +34,8 @@
  * The version is one more than the epoch of the project's own commands (epoch.h).  In a cluster's
  * entries of version 1, MOVE, SWAPDB and COPY to another database are refused.
  */
-#ifndef CORE_COMMAND_RECORD_H
-#define CORE_COMMAND_RECORD_H
+#ifndef PLUGINS_WAL_RECORD_H
+#define PLUGINS_WAL_RECORD_H
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"

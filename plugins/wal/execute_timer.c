@@ -1,5 +1,5 @@
 /* execute_timer.c - how long commands out of the log take; see execute_timer.h. */
-#include "core/command/execute_timer.h"
+#include "plugins/wal/execute_timer.h"
 
 #include "core/base/clock.h"
 

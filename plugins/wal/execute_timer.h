@@ -2,8 +2,8 @@
  *
  * Thread: that of the executor.
  */
-#ifndef CORE_COMMAND_EXECUTE_TIMER_H
-#define CORE_COMMAND_EXECUTE_TIMER_H
+#ifndef PLUGINS_WAL_EXECUTE_TIMER_H
+#define PLUGINS_WAL_EXECUTE_TIMER_H
 
 #include "core/command/execute.h"
 

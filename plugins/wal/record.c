@@ -1,5 +1,5 @@
 /* record.c - see record.h. */
-#include "core/command/record.h"
+#include "plugins/wal/record.h"
 
 #include <string.h>
 

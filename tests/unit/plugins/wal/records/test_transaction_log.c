@@ -8,8 +8,8 @@
 
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
-#include "core/command/transaction_log.h"
 #include "core/store/logged.h"
+#include "plugins/wal/transaction_log.h"
 #include "tests/unit/core/command/fixture.h"
 
 #define QUEUED "+QUEUED\r\n"

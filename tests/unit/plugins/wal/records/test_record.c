@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/record.h"
+#include "plugins/wal/record.h"
 
 #define STAMP_MS 0x0123456789abcdefull
 

@@ -9,11 +9,11 @@
  * versions then; against changes still on their way the entry carries a print of each key, 64 bits
  * of value and expiry.  So does a cluster that has members of the release before.
  */
-#ifndef CORE_COMMAND_TRANSACTION_LOG_H
-#define CORE_COMMAND_TRANSACTION_LOG_H
+#ifndef PLUGINS_WAL_TRANSACTION_LOG_H
+#define PLUGINS_WAL_TRANSACTION_LOG_H
 
 #include "core/command/command.h"
-#include "core/command/record.h"
+#include "plugins/wal/record.h"
 
 struct transaction;
 

@@ -1,6 +1,6 @@
-/* checkpoint_load.h - loads the records of a snapshot.  core/store/checkpoint.h has their format. */
-#ifndef CORE_STORE_CHECKPOINT_LOAD_H
-#define CORE_STORE_CHECKPOINT_LOAD_H
+/* checkpoint_load.h - loads the records of a snapshot; see core/store/checkpoint.h. */
+#ifndef PLUGINS_WAL_CHECKPOINT_LOAD_H
+#define PLUGINS_WAL_CHECKPOINT_LOAD_H
 
 #include "core/store/checkpoint.h"
 
