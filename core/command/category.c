@@ -122,21 +122,21 @@ static const char *const uses[] = {
     [USE_MERGES] = "pfmerge",
     [USE_READS] = "xreadgroup"};
 
-static const char *const shapes[SHAPES] = {[SHAPE_SET] = "set",
-                                           [SHAPE_BITFIELD] = "bitfield",
-                                           [SHAPE_SORT] = "sort sort_ro",
-                                           [SHAPE_MIGRATE] = "migrate",
-                                           [SHAPE_CHANNEL] = "publish spublish",
-                                           [SHAPE_CHANNELS] = "subscribe ssubscribe",
-                                           [SHAPE_PATTERNS] = "psubscribe",
-                                           [SHAPE_SELECT] = "select",
-                                           [SHAPE_SWAPDB] = "swapdb",
-                                           [SHAPE_MOVE] = "move",
-                                           [SHAPE_COPY] = "copy",
-                                           [SHAPE_FLUSHALL] = "flushall",
-                                           [SHAPE_ONCE] = "loom.once",
-                                           [SHAPE_FULL] =
-                                               "loom.eval_full loom.evalsha_full loom.fcall_full"};
+static const char *const shapes[SHAPES] = {
+    [SHAPE_SET] = "set",
+    [SHAPE_BITFIELD] = "bitfield",
+    [SHAPE_SORT] = "sort sort_ro",
+    [SHAPE_MIGRATE] = "migrate",
+    [SHAPE_CHANNEL] = "publish spublish",
+    [SHAPE_CHANNELS] = "subscribe ssubscribe",
+    [SHAPE_PATTERNS] = "psubscribe",
+    [SHAPE_SELECT] = "select",
+    [SHAPE_SWAPDB] = "swapdb",
+    [SHAPE_MOVE] = "move",
+    [SHAPE_COPY] = "copy",
+    [SHAPE_FLUSHALL] = "flushall",
+    [SHAPE_ONCE] = "loom.once",
+    [SHAPE_FULL] = ("loom.eval_full loom.evalsha_full loom.fcall_full")};
 
 /* One word: the categories, never none; above them the shape and the use. */
 #define SHAPE_SHIFT 24

@@ -84,10 +84,14 @@ struct command {
 };
 /* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
 #define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
-    {                                                                                              \
-        .name = name_, .run = run_, .arity = arity_, .flags = flags_, .group = group_,             \
-        .since = since_, .syntax = syntax_, .summary = __VA_ARGS__                                 \
-    }
+    {.name = name_,                                                                                \
+     .run = run_,                                                                                  \
+     .arity = arity_,                                                                              \
+     .flags = flags_,                                                                              \
+     .group = group_,                                                                              \
+     .since = since_,                                                                              \
+     .syntax = syntax_,                                                                            \
+     .summary = __VA_ARGS__}
 #define CMD_KEYS(first, last, step) .first_key = first, .last_key = last, .key_step = step
 
 /* command_in_force - does it exist in these epochs?  They may be shared. */

@@ -42,7 +42,7 @@ struct module {
     const struct fact_source *facts;       /* up to a zeroed one */
     const struct shutdown_phase *phases;   /* likewise */
 
-    /* Installs tables of functions in the core, once per process, before any command is registered. */
+    /* Installs function tables in the core, once per process, before commands are registered. */
     void (*install)(void);
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
@@ -83,7 +83,7 @@ struct module {
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
 
     /* Called on the client's thread for administrative commands and those about all keys, as the
-     * hooks admit and failed of execute.h.  A hook that returns false has written an error reply. */
+     * hooks admit and failed of execute.h.  On false, the hook has written an error reply. */
     bool (*command_admit)(struct call *call, bool again);
     void (*command_failed)(const struct call *call, struct slice error);
     /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */

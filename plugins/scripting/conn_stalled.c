@@ -23,9 +23,9 @@ static bool stalled_is_idle(const struct conn *conn)
            !s->reply_off && !s->reply_skip_next;
 }
 
-/* stalled_answer - how many bytes of the input have their replies. */
-static size_t stalled_answer(struct conn *conn, struct slice input, struct reply *reply,
-                             bool (*answer)(struct call *call))
+/* stalled_answer_input - how many bytes of the input have their replies. */
+static size_t stalled_answer_input(struct conn *conn, struct slice input, struct reply *reply,
+                                   bool (*answer)(struct call *call))
 {
     static const struct resp_limits limits = {.max_args = INPUT_BYTES,
                                               .max_inline_bytes = INPUT_BYTES,
@@ -73,7 +73,7 @@ static bool stalled_serve_plain(struct conn *conn, struct reply *reply,
     ssize_t n = recv(conn->fd, input, sizeof input, now | MSG_PEEK);
 
     if (n <= 0 || !stalled_can_send(conn)) return true;
-    size_t bytes = stalled_answer(conn, slice_of(input, (size_t)n), reply, answer);
+    size_t bytes = stalled_answer_input(conn, slice_of(input, (size_t)n), reply, answer);
 
     return bytes == 0 || (recv(conn->fd, input, bytes, now) == (ssize_t)bytes &&
                           send(conn->fd, reply->at, reply->bytes, now) == (ssize_t)reply->bytes);
@@ -83,8 +83,9 @@ static bool stalled_serve_tls(struct conn *conn, struct reply *reply,
                               bool (*answer)(struct call *call))
 {
     struct slice input = conn_tls_peek(conn);
-    size_t bytes =
-        input.bytes > 0 && stalled_can_send(conn) ? stalled_answer(conn, input, reply, answer) : 0;
+    size_t bytes = input.bytes > 0 && stalled_can_send(conn)
+                       ? stalled_answer_input(conn, input, reply, answer)
+                       : 0;
 
     return conn_tls_consume(conn, bytes) &&
            (bytes == 0 || conn_tls_say(conn, slice_of(reply->at, reply->bytes)));

@@ -10,10 +10,7 @@
 #include "core/store/types.h"
 #include "plugins/sort/sort.h"
 
-#define WORD(text)                                                                                 \
-    {                                                                                              \
-        text, sizeof text - 1                                                                      \
-    }
+#define WORD(text) {text, sizeof text - 1}
 
 bool source_fail(struct source *s, const char *text)
 {
