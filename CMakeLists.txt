@@ -32,10 +32,11 @@ file(GLOB_RECURSE module_sources CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR
 foreach(source IN LISTS module_sources)
     string(REGEX MATCH "^plugins/[^/]+" directory ${source})
     if(NOT EXISTS ${PROJECT_SOURCE_DIR}/${directory}/CMakeLists.txt
-       AND NOT source MATCHES "^plugins/common/[^/]+$")
+       AND (NOT source MATCHES "^plugins/common/[^/]+$" OR source MATCHES "/rdb[^/]*$"))
         list(APPEND core_sources ${source})
     endif()
 endforeach()
+list(FILTER core_sources EXCLUDE REGEX "^plugins/command_[^/]+/plugin\\.c$")
 add_library(loom_core STATIC ${core_sources})
 if(BUILD_TESTING OR LOOM_FUZZ)
     set_source_files_properties(core/base/loan.c PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_LOANS=1)

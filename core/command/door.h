@@ -29,9 +29,8 @@
 extern const struct loom_command_ops *const modules_commands[];
 
 /* door_register - the commands, the type and the language; *ops is static.  A subcommand without a
- * function, which no plugin may have, is HELP.  Errors as command_register(), types_register() and
- * script_host.register_language(); LOOM_E_UNSUPPORTED if a script host is needed and absent. [init]
- */
+ * function is HELP.  Errors as command_register(), types_register() and register_language() of
+ * script_host.h; LOOM_E_UNSUPPORTED if it needs a script host and none is installed.  [init] */
 int door_register(const struct loom_command_ops *ops, uint8_t set);
 /* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance
  * outlives all commands and values.  LOOM_E_CONFIG with a sentence.  [init] */

@@ -10,10 +10,10 @@
 
 #include "core/command/door.h"
 #include "core/command/execute.h"
-#include "core/command/rdb.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
+#include "plugins/common/rdb.h"
 #include "plugins/scripting/script.h"
 #include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/state/apply.h"

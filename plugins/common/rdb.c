@@ -1,0 +1,119 @@
+/* rdb.c - write and read the payload of DUMP; see rdb.h. */
+#include "plugins/common/rdb.h"
+
+#include <string.h>
+
+#include "core/base/pack.h"
+
+#define LZF_GROWTH_MAX 88u    /* three bytes stand for 264 at most */
+#define PACKED_DIGITS_MAX 11u /* "-2147483648" */
+
+enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81 };
+enum { INT_8 = 0xc0, INT_16 = 0xc1, INT_32 = 0xc2, LZF = 0xc3 };
+
+size_t rdb_put_length(char *at, uint64_t length)
+{
+    size_t more = length < 1u << 6 ? 0 : length < 1u << 14 ? 1 : length <= UINT32_MAX ? 4 : 8;
+
+    for (size_t i = more; i > 0; i--, length >>= 8) at[i] = (char)length;
+    at[0] = (char)(more == 8 ? LENGTH_64 : more == 4 ? LENGTH_32 : more << 6 | length);
+    return 1 + more;
+}
+
+/* A number of at most 32 bits, spelled the one way it can be: kept as a number.  0: it is none. */
+static size_t put_integer(char *at, struct slice value)
+{
+    int64_t number;
+
+    if (value.bytes > PACKED_DIGITS_MAX || !bytes_to_i64(value, &number)) return 0;
+    if (number != (int32_t)number) return 0;
+    size_t bytes = number == (int8_t)number ? 1 : number == (int16_t)number ? 2 : 4;
+
+    at[0] = (char)(bytes == 1 ? INT_8 : bytes == 2 ? INT_16 : INT_32);
+    le_put(at + 1, (uint64_t)number, bytes);
+    return 1 + bytes;
+}
+
+size_t rdb_dump_bytes(struct slice value) { return RDB_HEAD_MAX + value.bytes + RDB_TAIL_BYTES; }
+
+size_t rdb_dump(char *at, struct slice value)
+{
+    size_t n = 0, packed;
+
+    at[n++] = (char)RDB_TYPE_STRING;
+    packed = put_integer(at + n, value);
+    n += packed;
+    if (packed == 0) {
+        n += rdb_put_length(at + n, value.bytes);
+        if (value.bytes > 0) memcpy(at + n, value.at, value.bytes);
+        n += value.bytes;
+    }
+    return rdb_seal(at, n, 0);
+}
+
+size_t rdb_seal(char *at, size_t n, uint16_t least_version)
+{
+    le_put(at + n, least_version > RDB_VERSION_WRITTEN ? least_version : RDB_VERSION_WRITTEN, 2);
+    le_put(at + n + 2, rdb_crc64(0, at, n + 2), 8);
+    return n + RDB_TAIL_BYTES;
+}
+
+static bool rdb_is_sound(struct slice payload, bool newer)
+{
+    const char *tail;
+
+    if (payload.bytes < RDB_TAIL_BYTES) return false;
+    tail = payload.at + payload.bytes - RDB_TAIL_BYTES;
+    if ((le_get(tail, 2) > RDB_VERSION_MAX) != newer) return false;
+    return le_get(tail + 2, 8) == rdb_crc64(0, payload.at, payload.bytes - 8);
+}
+
+bool rdb_verify(struct slice payload) { return rdb_is_sound(payload, false); }
+bool rdb_is_newer(struct slice payload) { return rdb_is_sound(payload, true); }
+
+/* take_length - the rest of a plain one that begins with this byte. */
+static uint64_t take_length(struct unpack *u, uint8_t first)
+{
+    size_t more = first == LENGTH_64 ? 8 : first == LENGTH_32 ? 4 : first >> 6;
+    uint64_t length = first < LENGTH_32 ? first & 0x3f : 0;
+
+    if (first > LENGTH_64) u->bad = true;
+    while (more-- > 0) length = length << 8 | unpack_u8(u);
+    return length;
+}
+
+int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
+{
+    struct unpack u = unpack_of(*rest);
+    uint8_t form = unpack_u8(&u);
+
+    ret->packed = form == LZF;
+    if (form >= INT_8 && form <= INT_32) {
+        size_t bytes = 1u << (form - INT_8), unused = 64 - 8 * bytes;
+        int64_t number = (int64_t)(unpack_number(&u, bytes) << unused) >> unused;
+
+        ret->bytes = bytes_from_i64(ret->digits, number);
+        ret->stored = slice_of(ret->digits, ret->bytes);
+    } else {
+        uint64_t stored_bytes = take_length(&u, ret->packed ? unpack_u8(&u) : form);
+
+        ret->bytes = ret->packed ? take_length(&u, unpack_u8(&u)) : stored_bytes;
+        ret->stored = unpack_slice(&u, stored_bytes);
+        /* Memory is set aside for what the payload claims: believe only what LZF can do. */
+        if (ret->bytes > max_bytes || ret->bytes / LZF_GROWTH_MAX > stored_bytes ||
+            (ret->packed && ret->bytes == 0))
+            return LOOM_E_CORRUPT;
+    }
+    *rest = unpack_rest(&u);
+    return u.bad ? LOOM_E_CORRUPT : 0;
+}
+
+int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret)
+{
+    if (payload.bytes < 2 + RDB_TAIL_BYTES) return LOOM_E_CORRUPT;
+    if ((unsigned char)payload.at[0] != RDB_TYPE_STRING) return LOOM_E_UNSUPPORTED;
+    struct slice rest = slice_of(payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
+    int rc = rdb_take(&rest, max_bytes, ret);
+
+    return rc == 0 && rest.bytes > 0 ? LOOM_E_CORRUPT : rc;
+}

@@ -1,0 +1,82 @@
+/* rdb_crc64.c - the checksum at the end of a DUMP: CRC-64 with Jones' polynomial.
+ *
+ * Eight bytes at a time through eight tables (Kounavis and Berry, 2005): large values are checked
+ * while their partition is locked, so a byte at a time would be felt by others.  Where the
+ * processor multiplies without carries, sixteen at a time are folded (Gopal et al., 2009). */
+#include <pthread.h>
+#if defined(__x86_64__)
+#include <wmmintrin.h>
+#endif
+
+#include "core/base/pack.h"
+#include "plugins/common/rdb.h"
+
+#define POLYNOMIAL_REFLECTED 0x95ac9329ac4bc9b5ull
+
+static uint64_t tables[8][256];
+static pthread_once_t tables_made = PTHREAD_ONCE_INIT;
+
+static void make_tables(void)
+{
+    for (unsigned i = 0; i < 256; i++) {
+        uint64_t crc = i;
+        for (int bit = 0; bit < 8; bit++) crc = (crc >> 1) ^ ((crc & 1) ? POLYNOMIAL_REFLECTED : 0);
+        tables[0][i] = crc;
+    }
+    for (unsigned i = 0; i < 256; i++)
+        for (int k = 1; k < 8; k++)
+            tables[k][i] = tables[0][tables[k - 1][i] & 0xff] ^ (tables[k - 1][i] >> 8);
+}
+
+static uint64_t crc_by_tables(uint64_t crc, const void *from, size_t bytes)
+{
+    const unsigned char *at = from;
+
+    pthread_once(&tables_made, make_tables);
+    for (; bytes >= 8; bytes -= 8, at += 8) {
+        crc ^= le_get(at, 8);
+        crc = tables[7][crc & 0xff] ^ tables[6][(crc >> 8) & 0xff] ^ tables[5][(crc >> 16) & 0xff] ^
+              tables[4][(crc >> 24) & 0xff] ^ tables[3][(crc >> 32) & 0xff] ^
+              tables[2][(crc >> 40) & 0xff] ^ tables[1][(crc >> 48) & 0xff] ^ tables[0][crc >> 56];
+    }
+    for (; bytes > 0; bytes--, at++) crc = tables[0][(crc ^ *at) & 0xff] ^ (crc >> 8);
+    return crc;
+}
+
+#if defined(__x86_64__)
+#define FOLD_MIN_BYTES 4096u
+
+/* power_of_x - modulo the polynomial, reflected. */
+static long long power_of_x(unsigned n)
+{
+    uint64_t power = 1ull << 63;
+
+    for (; n > 0; n--) power = (power >> 1) ^ ((power & 1) ? POLYNOMIAL_REFLECTED : 0);
+    return (long long)power;
+}
+
+/* A block's halves lie 192 and 128 bits before the end of the next one; a product of reflected
+ * numbers is shifted by one already. */
+__attribute__((target("pclmul"))) static uint64_t crc_by_folding(uint64_t crc, const char *at,
+                                                                 size_t bytes)
+{
+    const __m128i powers = _mm_set_epi64x(power_of_x(127), power_of_x(191));
+    __m128i sum = _mm_loadu_si128((const void *)at) ^ _mm_set_epi64x(0, (long long)crc);
+
+    for (at += 16, bytes -= 16; bytes >= 16; at += 16, bytes -= 16)
+        sum = _mm_clmulepi64_si128(sum, powers, 0x00) ^ _mm_clmulepi64_si128(sum, powers, 0x11) ^
+              _mm_loadu_si128((const void *)at);
+    const __m128i last = sum;
+
+    return crc_by_tables(crc_by_tables(0, &last, sizeof last), at, bytes);
+}
+#endif
+
+uint64_t rdb_crc64(uint64_t crc, const void *from, size_t bytes)
+{
+#if defined(__x86_64__)
+    if (bytes >= FOLD_MIN_BYTES && __builtin_cpu_supports("pclmul"))
+        return crc_by_folding(crc, from, bytes);
+#endif
+    return crc_by_tables(crc, from, bytes);
+}
