@@ -56,10 +56,6 @@ enum command_flag {
  * from each other.  Everything else runs at the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
-/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
-#define COMMAND_EVAL_FULL "loom.eval_full"
-#define COMMAND_EVALSHA_FULL "loom.evalsha_full"
-#define COMMAND_FCALL_FULL "loom.fcall_full"
 
 struct call;
 struct normalized; /* normalize.h */
@@ -86,6 +82,9 @@ struct command {
     uint8_t set, epoch;  /* it exists since this epoch of this set (epoch.h); 0: always */
     bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
     bool swaps_dbs;      /* It changes which physical database a database number refers to. */
+    /* If not NULL, the log records the command under this name while memory is full.  The command
+     * of that name may read and delete, but not add data. */
+    const char *name_when_full;
 };
 /* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
 #define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \

@@ -45,6 +45,8 @@ struct module {
     const struct shutdown_phase *phases;   /* likewise */
     const void *api; /* Its table of functions, for other plugins that run without a server. */
 
+    /* Installs function tables in the core, once per process, before commands are registered. */
+    void (*install)(void);
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
     void (*reload)(struct server *server); /* SIGHUP, even if the configuration was refused. */
@@ -94,6 +96,10 @@ struct module {
     /* Writes the reference of all commands for `loomcache --commands`; no server runs. */
     void (*document_commands)(FILE *to);
 
+    /* Called on the client's thread for administrative commands and those about all keys, as the
+     * hooks admit and failed of execute.h.  On false, the hook has written an error reply. */
+    bool (*command_admit)(struct call *call, bool again);
+    void (*command_failed)(const struct call *call, struct slice error);
     /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */
     bool (*audited)(struct server *server, const struct audit_event *event);
 

@@ -15,6 +15,8 @@
 #include "core/store/logged.h"
 #include "plugins/common/rdb.h"
 #include "plugins/keyspace/keyspace.h"
+#include "plugins/scripting/script.h"
+#include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
 
@@ -59,6 +61,7 @@ static void prepare(void)
         fprintf(stderr, "fuzz_types: %s\n", error.text);
         exit(1);
     }
+    script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
     for (size_t i = 0; modules_commands[i] != NULL; i++)
         LOOM_ASSERT(door_register(modules_commands[i], EPOCH_OWN_SET) == 0);

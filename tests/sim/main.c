@@ -11,6 +11,7 @@
 #include "core/command/door.h"
 #include "plugins/acl/acl.h"
 #include "plugins/keyspace/keyspace.h"
+#include "plugins/scripting/script.h"
 #include "plugins/scripting/scripting.h"
 #include "plugins/sort/sort.h"
 #include "plugins/wal/replica/state/dedup.h"
@@ -35,6 +36,7 @@ static void register_commands(void)
         command_rows_transaction, command_rows_object, command_rows_blocking, dedup_rows,
     };
 
+    script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
     command_register(command_rows_eval);

@@ -11,6 +11,7 @@
 #include "core/store/types.h"
 #include "plugins/admin/introspect.h"
 #include "plugins/keyspace/keyspace.h"
+#include "plugins/scripting/script.h"
 #include "tests/kit/strings_kit.h"
 
 void fixture_register(void)
@@ -22,6 +23,7 @@ void fixture_register(void)
 
     if (command_count() != 0) return;
     strings_kit_register();
+    script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 
