@@ -1,5 +1,5 @@
-# LoomCache: one static library of core/ and modules/, a few programs, and plugins that know only
-# include/loomcache. New .c files and new plugin folders are found by themselves.
+# LoomCache: the core as one executable, every feature as a shared object, and a few tools.
+# New .c files and new directories of plugins/ are found without a change here.
 cmake_minimum_required(VERSION 3.25)
 project(LoomCache VERSION 1.0.0 LANGUAGES C
         DESCRIPTION "A cache that speaks the Redis protocol and is made of plugins")
@@ -23,50 +23,32 @@ list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 include(LoomFlags)
 include(LoomDependencies)
 include(LoomCachePlugin)
+include(LoomBundled)
 
-# --- the rooms: everything that is not a main() -------------------------------------------------
+# --- the core: a static library too, for the tools and the tests --------------------------------
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS core/*.c)
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)
-# A directory of plugins/ without a CMakeLists.txt is still linked into the programs.
-file(GLOB_RECURSE module_sources CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} plugins/*.c)
-foreach(source IN LISTS module_sources)
-    string(REGEX MATCH "^plugins/[^/]+" directory ${source})
-    if(NOT EXISTS ${PROJECT_SOURCE_DIR}/${directory}/CMakeLists.txt
-       AND (NOT source MATCHES "^plugins/common/[^/]+$" OR source MATCHES "/rdb[^/]*$"))
-        list(APPEND core_sources ${source})
-    endif()
-endforeach()
-list(FILTER core_sources EXCLUDE REGEX "^plugins/command_[^/]+/plugin\\.c$")
 add_library(loom_core STATIC ${core_sources})
 if(BUILD_TESTING OR LOOM_FUZZ)
     set_source_files_properties(core/base/loan.c PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_LOANS=1)
 endif()
-target_link_libraries(loom_core PUBLIC loom_flags loom_dependencies PRIVATE loom_hardening)
+target_link_libraries(loom_core PUBLIC loom_flags loom_libraries loom_allocator
+                      PRIVATE loom_hardening)
 set_target_properties(loom_core PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
 
-# --- the programs: one folder, or one file, each ------------------------------------------------
+# loom_program(NAME SOURCE... LIBS STATIC_LIBRARY...) - an installed program, with the core.
 function(loom_program name)
-    file(GLOB sources CONFIGURE_DEPENDS ${ARGN})
-    if(sources)
-        add_executable(${name} ${sources})
-        target_link_libraries(${name} PRIVATE loom_core loom_hardening)
-        set_target_properties(${name} PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
-        install(TARGETS ${name} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
-    endif()
+    cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LIBS")
+    list(JOIN arg_LIBS , libraries)
+    add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
+    target_link_libraries(${name} PRIVATE $<LINK_GROUP:RESCAN,${libraries},loom_core> loom_hardening)
+    target_link_options(${name} PRIVATE LINKER:--as-needed)
+    set_target_properties(${name} PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
+    install(TARGETS ${name} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 endfunction()
-loom_program(loomcache core/server/main.c)
-# loomctl, as a library too: its tests want everything but main().
-file(GLOB ctl_sources CONFIGURE_DEPENDS tools/loomctl/*.c)
-list(REMOVE_ITEM ctl_sources ${PROJECT_SOURCE_DIR}/tools/loomctl/main.c)
-add_library(loom_ctl STATIC ${ctl_sources})
-target_link_libraries(loom_ctl PUBLIC loom_core PkgConfig::HIREDIS PRIVATE loom_hardening)
-set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
-loom_program(loomctl tools/loomctl/main.c)
-# loom_core brings what a node needs (libuv, ...); a tool that does not use it stays without.
-target_link_options(loomctl PRIVATE -Wl,--as-needed)
-target_link_libraries(loomctl PRIVATE loom_ctl)
-loom_program(loomcache-check tools/check/*.c)
-target_link_options(loomcache-check PRIVATE -Wl,--as-needed)
+loom_program(loomcache core/server/main.c LIBS loom_manifest)
+loom_link_with_options_file(loomcache ${generated}/core.exports)
+add_subdirectory(tools obj/tools)
 
 # --- what is measured in process, built when asked for: --target policy_cost ---------------------
 foreach(name policy_cost policy_misses)
@@ -84,6 +66,9 @@ foreach(list IN LISTS plugin_lists)
     cmake_path(GET folder FILENAME name)
     add_subdirectory(${folder} ${PROJECT_BINARY_DIR}/obj/${name})
 endforeach()
+loom_manifest(loom_manifest)
+loom_bundled_directories(bundled_plugins)
+add_dependencies(loomcache ${bundled_plugins})
 
 if(BUILD_TESTING OR LOOM_FUZZ)
     add_subdirectory(tests)

@@ -1,32 +1,28 @@
-# The libraries that core may use: the interface target loom_dependencies.
-# Plugins do not get these; they name their own (LIBS in loomcache_add_plugin).
+# loom_libraries has the libraries that the core and the bundled plugins may use without naming
+# them.  A plugin names any other in its LIBS, so that a node maps only those of its own plugins.
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 pkg_check_modules(LIBUV REQUIRED IMPORTED_TARGET libuv>=1.44)
 pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4>=1.9)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
-pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto>=3.0)  # what nodes prove to each other
+pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto>=3.0)
 pkg_check_modules(SSL REQUIRED IMPORTED_TARGET libssl>=3.0)
 pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis>=0.14)  # only loomctl's
 
-add_library(loom_libraries INTERFACE) # those that every build needs
+add_library(loom_libraries INTERFACE)
 target_link_libraries(loom_libraries INTERFACE
-    PkgConfig::LIBUV PkgConfig::INIH PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::SSL
-    PkgConfig::CRYPTO Threads::Threads ${CMAKE_DL_LIBS} m)
+    PkgConfig::LIBUV PkgConfig::INIH PkgConfig::LZ4 PkgConfig::XXHASH
+    Threads::Threads ${CMAKE_DL_LIBS} m)
 
+add_library(loom_allocator INTERFACE) # for programs; a plugin uses that of its process
 if(LOOM_JEMALLOC)
     pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc>=5.2)
     # Also into programs that never name malloc themselves: their libraries allocate too.
-    target_link_libraries(loom_libraries INTERFACE
+    target_link_libraries(loom_allocator INTERFACE
         -Wl,--push-state,--no-as-needed PkgConfig::JEMALLOC -Wl,--pop-state)
-    target_compile_definitions(loom_libraries INTERFACE LOOM_JEMALLOC=1)
+    target_compile_definitions(loom_allocator INTERFACE LOOM_JEMALLOC=1)
 endif()
-
-add_library(loom_dependencies INTERFACE)
-target_link_libraries(loom_dependencies INTERFACE loom_libraries)
-pkg_search_module(LUA REQUIRED IMPORTED_TARGET lua5.1 lua-5.1 lua51)
-target_link_libraries(loom_dependencies INTERFACE PkgConfig::LUA)
 
 # Where an installed loomcache finds its plugins, seen from the folder of the program itself: the
 # installed tree may be moved or unpacked anywhere.

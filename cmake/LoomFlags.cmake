@@ -18,7 +18,7 @@ include(CheckPIESupported)
 check_pie_supported(LANGUAGES C)
 if(CMAKE_C_LINK_PIE_SUPPORTED)
     target_compile_options(loom_flags INTERFACE
-        $<$<NOT:$<STREQUAL:$<TARGET_PROPERTY:TYPE>,MODULE_LIBRARY>>:-fPIE>)
+        $<$<NOT:$<BOOL:$<TARGET_PROPERTY:POSITION_INDEPENDENT_CODE>>>:-fPIE>)
     target_link_options(loom_flags INTERFACE
         $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-pie>)
 endif()
@@ -42,9 +42,7 @@ if(NOT LOOM_SANITIZE)
     if(given MATCHES "-O[1-3s]" AND NOT given MATCHES "_FORTIFY_SOURCE")
         list(APPEND protections -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
         # Else at -O1 each word that xxHash reads becomes a call of memcpy.
-        set_source_files_properties(core/base/hash.c core/store/digest.c core/store/object.c
-            plugins/common/collection/collection.c
-            PROPERTIES COMPILE_DEFINITIONS XXH_FORCE_MEMORY_ACCESS=1)
+        list(APPEND protections -DXXH_FORCE_MEMORY_ACCESS=1)
     endif()
     target_compile_options(loom_hardening INTERFACE ${protections})
 endif()

@@ -1,7 +1,6 @@
 # Tests find themselves: a file or folder in the right place is a test, nothing to edit here.
-#   unit/<room>/*.c             one Criterion program per room             unit_<room>
-#   unit/modules/<name>/*.c     one per module, with the rooms' test kits  unit_module_<name>
-#   unit/plugins/<name>/*.c     one per plugin                             unit_plugin_<name>
+#   unit/core/<name>/*.c        one Criterion program per directory        unit_<name>
+#   unit/plugins/<name>/*.c     likewise; and unit/tools/<name>/*.c        unit_<name>
 #   abi/*.c                     one Criterion program                      abi
 #   abi/fixtures/<name>.c[c]    <build>/tests/fixtures/<name>.so: odd plugins for those tests
 #   abi/v1.x/<name>.c           <build>/tests/fixtures/v1.x{,_grown}_<name>.so
@@ -15,9 +14,25 @@
 # Every test sees LOOM_BUILD_DIR (programs, plugins/) and LOOM_SOURCE_DIR in its environment.
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests)
 
+file(CREATE_LINK ../plugins ${PROJECT_BINARY_DIR}/tests/plugins SYMBOLIC)
+
+# Test programs contain the core and the internal plugins, whose functions they call by name.  They
+# load the command plugins from the shared objects, so a change to one relinks its own tests only.
+set(internal_plugins ${bundled_plugins})
+list(FILTER internal_plugins EXCLUDE REGEX ^command_)
+set(command_plugins ${bundled_plugins})
+list(FILTER command_plugins INCLUDE REGEX ^command_)
+loom_manifest(loom_test_manifest LINKED ${internal_plugins})
+list(TRANSFORM internal_plugins PREPEND loom_ OUTPUT_VARIABLE libraries)
+list(JOIN libraries , libraries)
+add_library(loom_node INTERFACE)
+target_link_libraries(loom_node INTERFACE
+    $<LINK_GROUP:RESCAN,loom_ctl,loom_test_manifest,${libraries},loom_common,loom_core>)
+add_dependencies(loom_node ${command_plugins})
+
 file(GLOB kit CONFIGURE_DEPENDS kit/*.c)
 add_library(loom_kit STATIC ${kit})
-target_link_libraries(loom_kit PUBLIC loom_core)
+target_link_libraries(loom_kit PUBLIC loom_node)
 file(GLOB sim CONFIGURE_DEPENDS sim/*.c)
 list(REMOVE_ITEM sim ${CMAKE_CURRENT_SOURCE_DIR}/sim/main.c)
 add_library(loom_sim STATIC ${sim})
@@ -29,9 +44,10 @@ if(LOOM_FUZZ)
         cmake_path(GET source STEM name)
         add_executable(${name} ${source})
         target_link_libraries(${name} PRIVATE loom_sim)
-        target_link_options(${name} PRIVATE -fsanitize=fuzzer)
+        target_link_options(${name} PRIVATE -fsanitize=fuzzer -rdynamic) # for the plugins' hooks
     endforeach()
     target_compile_options(loom_core PUBLIC -fsanitize=fuzzer-no-link)
+    target_compile_options(loom_ctl PRIVATE -fsanitize=fuzzer-no-link)
     return()
 endif()
 
@@ -74,7 +90,7 @@ file(GLOB tools CONFIGURE_DEPENDS tools/*.c)
 foreach(source IN LISTS tools)
     cmake_path(GET source STEM name)
     add_executable(${name} ${source})
-    target_link_libraries(${name} PRIVATE loom_kit loom_core)
+    target_link_libraries(${name} PRIVATE loom_kit)
 endforeach()
 
 # loom_criterion(NAME DIRECTORY) - one test program of the .c files in and below DIRECTORY.
@@ -86,7 +102,11 @@ function(loom_criterion name directory)
         list(APPEND sources unit/tsan_arena.c)
     endif()
     add_executable(${name} ${sources} unit/no_certificates.c)
-    target_link_libraries(${name} PRIVATE loom_server_kit loom_kit loom_ctl PkgConfig::CRITERION)
+    cmake_path(GET directory FILENAME subject)
+    if(subject IN_LIST command_plugins)
+        target_link_libraries(${name} PRIVATE loom_${subject})
+    endif()
+    target_link_libraries(${name} PRIVATE loom_server_kit)
     # Assertions expand to much code that runs once: optimising it costs more than it brings.
     target_compile_options(${name} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
     loom_test(${name} 900 ${name} --short-filename -j2)

@@ -25,13 +25,12 @@
 #include "core/protocol/scratch.h"
 #include "core/store/object.h"
 
-/* The modules of this program that stand on the door, up to NULL: plugins/modules_commands.c. */
-extern const struct loom_command_ops *const modules_commands[];
-
 /* door_register - the commands, the type and the language; *ops is static.  A subcommand without a
  * function is HELP.  Errors as command_register(), types_register() and register_language() of
  * script_host.h; LOOM_E_UNSUPPORTED if it needs a script host and none is installed.  [init] */
 int door_register(const struct loom_command_ops *ops, uint8_t set);
+/* door_register_bundled - the same for every bundled command plugin that is loaded, in set 0. */
+int door_register_bundled(void);
 /* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance
  * outlives all commands and values.  LOOM_E_CONFIG with a sentence.  [init] */
 int door_register_plugin(struct plugin_instance *instance, struct error *error);

@@ -7,6 +7,7 @@
 #include "core/base/log.h"
 #include "core/command/door.h"
 #include "core/command/script_host.h"
+#include "core/plugin/bundled.h"
 #include "core/plugin/slow.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -196,6 +197,16 @@ static uint32_t digest_options(const struct plugin_instance *instance)
         crc = crc32c(crc32c(crc, table[i].key, strlen(table[i].key)), text, strlen(text) + 1);
     }
     return crc;
+}
+
+int door_register_bundled(void)
+{
+    int rc = 0;
+
+    BUNDLED_EACH (entry)
+        if (rc == 0 && (entry->flags & BUNDLED_COMMANDS) && bundled_plugin(entry) != NULL)
+            rc = door_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET);
+    return rc;
 }
 
 int door_register_plugin(struct plugin_instance *instance, struct error *error)

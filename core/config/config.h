@@ -92,7 +92,7 @@ struct config {
     } exporter;
     struct {
         const char *path; /* never empty after loading: the default is filled in */
-        const char *load, *commands;
+        const char *load, *commands, *disable, *optional_variables;
         uint32_t watchdog_ms, slow_ms;
     } plugins;
     struct {
@@ -149,21 +149,10 @@ struct config_args {
 int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error);
 void config_usage(FILE *out);
 
-/* --- loading ---------------------------------------------------------------------------------- */
+/* --- loading: config_load() is in core/server/config_core.h ----------------------------------- */
 
-/* config_load - everything: file, environment, command line, plugins, checks across keys.
- *   environment  as environ; NULL: none
- * Errors: LOOM_E_CONFIG, LOOM_E_IO (file), LOOM_E_NOMEM, with the place in the sentence. */
-int config_load(const struct config_args *args, char *const *environment, struct config **ret,
-                struct error *error);
 /* config_free - also forgets the plugins: their instances must be gone.  NULL is fine. */
 void config_free(struct config *config);
-
-/* config_check - what `loomcache --check-config FILE` does: load, say so, exit code 0 or 2. */
-int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
-/* config_describe - what `loomcache --describe` does, plugins of the path included.  Exit code
- * 0 or 2. */
-int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
 
 /* config_threads - server.threads, resolved: at least 1, at most 64. */
 uint32_t config_threads(const struct config *config);

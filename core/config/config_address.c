@@ -45,7 +45,7 @@ int config_addresses(const char *bind, struct config_address *ret, size_t room, 
     char word[64];
     size_t n = 0;
 
-    while (config_next_word(&bind, word, sizeof word)) {
+    while (option_next_word(&bind, word, sizeof word)) {
         bool localhost = strcasecmp(word, "localhost") == 0;
         int rc = address_add(ret, n++, room, localhost ? "127.0.0.1" : word, error);
         if (rc == 0 && localhost) rc = address_add(ret, n++, room, "::1", error);

@@ -35,17 +35,6 @@ int config_no_memory(struct error *error)
     return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
 }
 
-bool config_next_word(const char **rest, char *ret, size_t bytes)
-{
-    const char *word = *rest + strspn(*rest, ", ");
-    size_t n = strcspn(word, ",");
-
-    *rest = word + n;
-    while (n > 0 && word[n - 1] == ' ') n--;
-    snprintf(ret, bytes, "%.*s", (int)n, word);
-    return n > 0;
-}
-
 int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
                      struct error *error)
 {
@@ -92,9 +81,10 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
                   struct error *error)
 {
     const struct config_state *state = config->state;
-    int rc = 0;
+    int rc;
 
     for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
+    rc = config_check_fixed_settings(config, error);
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
         if (state->tables[i]->check != NULL) rc = state->tables[i]->check(config, error);
     for (size_t i = 0; i < n; i++) config_swap(&changes[i]);

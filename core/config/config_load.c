@@ -5,7 +5,6 @@
 
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
-#include "core/server/module.h"
 
 /* Lost when memory is short: a warning is not worth refusing to start. */
 void config_warn(struct config *config, const char *format, ...)
@@ -45,8 +44,7 @@ void config_drop_key(struct config_state *state)
     mem_free(MEM_CONFIG, key->loaded);
 }
 
-static int config_add_table(struct config *config, const struct config_table *table,
-                            struct error *error)
+int config_add_table(struct config *config, const struct config_table *table, struct error *error)
 {
     struct config_state *state = config->state;
     void *values = state->n_tables == 0 ? config : mem_zalloc(MEM_CONFIG, table->values_bytes);
@@ -139,17 +137,19 @@ static bool config_add_constants(struct config *config)
 
 /* --- the whole -------------------------------------------------------------------------------- */
 
-static int config_fill(struct config *config, const struct config_args *args,
-                       char *const *environment, struct error *error)
+static int config_fill(struct config *config, const struct config_owner *owner,
+                       const struct config_args *args, char *const *environment,
+                       struct error *error)
 {
     struct config_state *state = config->state;
     const struct config_table *const *tables = state->tables;
-    int rc = config_add_table(config, &config_core_table, error);
+    int rc = config_add_table(config, owner->core_table, error);
 
-    MODULES_EACH (module)
-        if (rc == 0 && module->options != NULL)
-            rc = config_add_table(config, module->options, error);
+    /* The sources choose the bundled plugins, and those bring more keys. */
     if (rc == 0) rc = config_read_sources(config, args, environment, error);
+    if (rc == 0) rc = config_load_bundled(config, error);
+    if (rc == 0) rc = owner->add_plugin_tables(config, error);
+    if (rc == 0) rc = config_read_bundled_variables(config, environment, error);
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
         if (tables[i]->prepare != NULL) rc = tables[i]->prepare(config, environment, error);
 
@@ -172,8 +172,8 @@ static int config_fill(struct config *config, const struct config_args *args,
     return rc;
 }
 
-int config_load(const struct config_args *args, char *const *environment, struct config **ret,
-                struct error *error)
+int config_open(const struct config_owner *owner, const struct config_args *args,
+                char *const *environment, struct config **ret, struct error *error)
 {
     static char *const none[] = {NULL};
     struct config *config = mem_zalloc(MEM_CONFIG, sizeof *config + sizeof *config->state);
@@ -183,7 +183,7 @@ int config_load(const struct config_args *args, char *const *environment, struct
     config->state = (void *)(config + 1);
     pthread_mutex_init(&config->state->lock, NULL);
     if (getcwd(config->state->folder, PATH_MAX) == NULL) strcpy(config->state->folder, "/");
-    rc = config_fill(config, args, environment ? environment : none, error);
+    rc = config_fill(config, owner, args, environment ? environment : none, error);
     if (rc == 0) *ret = config;
     else config_free(config);
     return rc;

@@ -110,15 +110,6 @@ int config_load_plugin(struct config *config, enum plugin_kind kind, const char 
     return rc == 0 && config->state->is_loaded ? config_adopt_plugins(config, error) : rc;
 }
 
-static bool is_listed(const char *files, const char *file)
-{
-    char listed[PATH_MAX];
-
-    while (config_next_word(&files, listed, sizeof listed))
-        if (strcmp(listed, file) == 0) return true;
-    return false;
-}
-
 int config_load_file(struct config *config, const char *file, struct error *error)
 {
     struct config_key *key = config_find(config, "plugins.load");
@@ -126,7 +117,7 @@ int config_load_file(struct config *config, const char *file, struct error *erro
     struct config_change change = {0};
 
     snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
-    if (!is_listed(key->text, file) && config_stage(key, files, &change, error) != 0)
+    if (!option_lists_word(key->text, file) && config_stage(key, files, &change, error) != 0)
         return error_wrap(error, "%s cannot be added to [plugins] load", file);
     int rc = registry_load(config->registry, file, error);
 
@@ -189,7 +180,7 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
 {
     char name[OPTION_KEY_MAX + 16];
 
-    for (*ret_n = 0; config_next_word(&names, name, sizeof name); ++*ret_n) {
+    for (*ret_n = 0; option_next_word(&names, name, sizeof name); ++*ret_n) {
         if (*ret_n == max)
             return error_set(error, LOOM_E_CONFIG, "expected at most %zu %ss", max,
                              plugin_kind_noun(kind));
@@ -237,7 +228,7 @@ int config_choose_plugins(struct config *c, struct error *error)
     int rc = registry_create(c->plugins.path, &c->registry, error);
 
     if (rc == LOOM_E_CONFIG) return config_blame(c, "plugins.path", rc, error);
-    while (rc == 0 && config_next_word(&files, file, sizeof file))
+    while (rc == 0 && option_next_word(&files, file, sizeof file))
         rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
     if (rc != 0) return rc;
     if (strcmp(c->storage.backend, "memory") != 0 &&

@@ -7,7 +7,7 @@
 
 #include "core/config/config_table.h"
 
-#define CONFIG_TABLES_MAX 32
+#define CONFIG_TABLES_MAX 48
 #define CONFIG_ROWS_MAX 256 /* of all tables */
 #define CONFIG_KEYS_MAX 768 /* with those of plugins, and constants */
 
@@ -35,7 +35,21 @@ struct config_state {
     struct server *server; /* config_on_reload() */
 };
 
-extern const struct config_table config_core_table;
+/* --- config_bundled.c ------------------------------------------------------------------------- */
+
+struct bundled_entry;
+
+/* config_load_bundled - load the bundled plugins that the sources do not disable. */
+int config_load_bundled(struct config *config, struct error *error);
+/* config_disabled_owner - the disabled plugin that owns this environment variable, or NULL. */
+const struct bundled_entry *config_disabled_owner(const char *variable);
+/* These refuse a setting that needs a disabled plugin, with LOOM_E_CONFIG: an entry of the sources,
+ * a variable that sets no key, and a value of one of the core's keys. */
+int config_check_disabled_entry(const struct config *config, const struct ini_entry *entry,
+                                struct error *error);
+int config_check_disabled_variable(const struct config *config, const char *variable,
+                                   struct error *error);
+int config_check_fixed_settings(const struct config *config, struct error *error);
 
 /* --- config_load.c ---------------------------------------------------------------------------- */
 
@@ -79,8 +93,6 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
 int config_commit(struct config *config, struct config_change *changes, size_t n,
                   enum config_origin origin, size_t *ret_at, struct error *error);
 int config_no_memory(struct error *error);
-/* config_next_word - of a comma list, blanks trimmed, empty ones passed over; false: no more. */
-bool config_next_word(const char **rest, char *ret, size_t bytes);
 
 /* --- config_secret.c -------------------------------------------------------------------------- */
 
@@ -95,6 +107,9 @@ bool config_names_secret_file(const struct plugin *plugin, const char *key);
 /* config_read_sources - file, environment and command line, as text with a place. */
 int config_read_sources(struct config *config, const struct config_args *args,
                         char *const *environment, struct error *error);
+/* config_read_bundled_variables - the environment again, now that the bundled plugins have keys. */
+int config_read_bundled_variables(struct config *config, char *const *environment,
+                                  struct error *error);
 /* config_read_plugin_variables - the rest of the environment: plugins' keys, or a warning. */
 int config_read_plugin_variables(struct config *config, char *const *environment,
                                  struct error *error);

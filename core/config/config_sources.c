@@ -55,10 +55,8 @@ static bool variable_parse(const struct config_state *state, const char *text, s
     char name[CONFIG_NAME_MAX];
 
     if (equals == NULL || !STARTS(text, PREFIX)) return false;
-    /* Kubernetes sets the first two for a Service named loomcache; env discovery reads the rest. */
-    if (STARTS(text, PREFIX "SERVICE_") || STARTS(text, PREFIX "PORT") ||
-        STARTS(text, PREFIX "NODES=") || STARTS(text, PREFIX "SEEDS="))
-        return false;
+    /* Kubernetes sets these for a Service named loomcache. */
+    if (STARTS(text, PREFIX "SERVICE_") || STARTS(text, PREFIX "PORT")) return false;
     *ret = (struct variable){.value = equals + 1, .service_link = STARTS(equals, "=tcp://")};
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
     snprintf(ret->place, sizeof ret->place, "environment %.*s", (int)(equals - text), text);
@@ -135,6 +133,23 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
     return 0;
 }
 
+int config_read_bundled_variables(struct config *config, char *const *environment,
+                                  struct error *error)
+{
+    struct variable var;
+    int rc = 0;
+
+    for (; *environment != NULL && rc == 0; environment++) {
+        if (!variable_parse(config->state, *environment, &var) || var.service_link) continue;
+        if (var.row == NULL && *var.value != '\0')
+            rc = config_check_disabled_variable(config, var.name, error);
+        else if (var.row != NULL &&
+                 config_find_in(config, var.row->section, var.row->option.key)->values != config)
+            rc = variable_add(config, &var, var.row->section, var.key, error);
+    }
+    return rc;
+}
+
 int config_read_plugin_variables(struct config *config, char *const *environment,
                                  struct error *error)
 {
@@ -143,6 +158,9 @@ int config_read_plugin_variables(struct config *config, char *const *environment
 
     for (; *environment != NULL && rc == 0; environment++) {
         if (!variable_parse(config->state, *environment, &var) || var.row != NULL) continue;
+        if (STARTS(*environment, PREFIX "NODES=") || STARTS(*environment, PREFIX "SEEDS="))
+            continue; /* The env discovery plugin reads them itself. */
+        if (config_disabled_owner(var.name) != NULL) continue; /* It is empty or optional. */
         if (!var.service_link) rc = variable_add_for_plugin(config, &var, error);
         else
             config_warn(config,
@@ -260,6 +278,8 @@ int config_check_rows(const struct config *config, const struct ini *sources, st
     enum plugin_kind kind;
     int rc = 0;
 
+    for (size_t i = 0; i < sources->n && rc == 0; i++)
+        rc = config_check_disabled_entry(config, &sources->entries[i], error);
     for (size_t i = 0; i < sources->n && rc == 0; i++)
         if (config_section_plugin(sources->entries[i].section, &kind) == NULL &&
             !config_is_secret_file(config, &sources->entries[i]))

@@ -105,6 +105,17 @@ struct config_key {
     enum config_origin origin;
 };
 
+/* The program that loads a configuration supplies its tables. */
+struct config_owner {
+    const struct config_table *core_table; /* Its values are the struct config itself. */
+    /* Called once the bundled plugins are loaded.  It calls config_add_table() for each. */
+    int (*add_plugin_tables)(struct config *config, struct error *error);
+};
+/* config_open - the implementation of config_load(), which see. */
+int config_open(const struct config_owner *owner, const struct config_args *args,
+                char *const *environment, struct config **ret, struct error *error);
+int config_add_table(struct config *config, const struct config_table *table, struct error *error);
+
 /* config_values - the struct of values of a module's table. */
 void *config_values(const struct config *config, const struct config_table *table);
 /* config_on_reload - for which node the tables' reloaded() is called; NULL: it is not. */

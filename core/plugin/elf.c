@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/crc32c.h"
 #include "core/base/disk.h"
 
 #define PROGRAM_HEADERS_MAX 64 /* a shared object has about ten */
@@ -74,7 +75,72 @@ static int check_segments(const ElfW(Phdr) * segments, size_t n, uint64_t size, 
     return 0;
 }
 
-static int check_open(int fd, struct error *error)
+/* The stamp's note, as it is in the file. */
+struct stamp_note {
+    ElfW(Nhdr) header;
+    char owner[12], build_id[ELF_BUILD_ID_BYTES];
+    uint32_t checksum;
+};
+
+static bool find_stamp(int fd, const ElfW(Phdr) * segment, struct elf_stamp *ret)
+{
+    const uint64_t end = segment->p_offset + segment->p_filesz;
+    struct stamp_note note;
+
+    for (uint64_t at = segment->p_offset; at + sizeof note <= end;) {
+        if (read_at(fd, &note, sizeof note, at, NULL) != 0) return false;
+        if (note.header.n_type == ELF_STAMP_VERSION &&
+            memcmp(note.owner, ELF_STAMP_OWNER, sizeof ELF_STAMP_OWNER) == 0) {
+            *ret =
+                (struct elf_stamp){.stored_checksum = note.checksum,
+                                   .checksum_offset = at + offsetof(struct stamp_note, checksum)};
+            memcpy(ret->build_id, note.build_id, sizeof note.build_id);
+            return true;
+        }
+        at += sizeof note.header + (note.header.n_namesz + 3ull) / 4 * 4 +
+              (note.header.n_descsz + 3ull) / 4 * 4;
+    }
+    return false;
+}
+
+/* Two parts count as zeros: the stored checksum, and the ELF header, which strip(1) changes. */
+static int sum_segment(int fd, const ElfW(Phdr) * segment, struct elf_stamp *stamp,
+                       struct error *error)
+{
+    const uint64_t end = segment->p_offset + segment->p_filesz;
+    char buffer[16384];
+
+    for (uint64_t at = segment->p_offset, n; at < end; at += n) {
+        n = end - at < sizeof buffer ? end - at : sizeof buffer;
+        int rc = read_at(fd, buffer, n, at, error);
+
+        if (rc != 0) return rc;
+        if (at == 0) memset(buffer, 0, sizeof(ElfW(Ehdr)));
+        if (stamp->checksum_offset >= at &&
+            inside(stamp->checksum_offset - at, sizeof(uint32_t), n))
+            memset(buffer + (stamp->checksum_offset - at), 0, sizeof(uint32_t));
+        stamp->checksum = crc32c(stamp->checksum, buffer, n);
+    }
+    return 0;
+}
+
+static int read_stamp(int fd, const ElfW(Phdr) * segments, size_t n, struct elf_stamp *ret,
+                      struct error *error)
+{
+    bool is_found = false;
+    int rc = 0;
+
+    for (size_t i = 0; i < n && !is_found; i++)
+        is_found = segments[i].p_type == PT_NOTE && find_stamp(fd, &segments[i], ret);
+    if (!is_found)
+        return error_set(error, LOOM_E_CONFIG,
+                         "has no build id: it is damaged, or was not built with this program");
+    for (size_t i = 0; i < n && rc == 0; i++)
+        if (segments[i].p_type == PT_LOAD) rc = sum_segment(fd, &segments[i], ret, error);
+    return rc;
+}
+
+static int check_open(int fd, struct elf_stamp *ret_stamp, struct error *error)
 {
     ElfW(Phdr) segments[PROGRAM_HEADERS_MAX];
     ElfW(Ehdr) header;
@@ -98,15 +164,20 @@ static int check_open(int fd, struct error *error)
     rc = check_header(&header, size, error);
     if (rc == 0)
         rc = read_at(fd, segments, header.e_phnum * sizeof segments[0], header.e_phoff, error);
-    return rc == 0 ? check_segments(segments, header.e_phnum, size, error) : rc;
+    if (rc == 0) rc = check_segments(segments, header.e_phnum, size, error);
+    if (rc == 0 && ret_stamp != NULL)
+        rc = read_stamp(fd, segments, header.e_phnum, ret_stamp, error);
+    return rc;
 }
 
-int elf_check(const char *path, struct error *error)
+int elf_read_stamp(const char *path, struct elf_stamp *ret, struct error *error)
 {
     int rc, fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 
     if (fd < 0) return error_set(error, LOOM_E_IO, "cannot be opened: %s", strerror(errno));
-    rc = check_open(fd, error);
+    rc = check_open(fd, ret, error);
     close(fd);
     return rc;
 }
+
+int elf_check(const char *path, struct error *error) { return elf_read_stamp(path, NULL, error); }

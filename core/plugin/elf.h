@@ -3,7 +3,7 @@
  * dlopen() maps what the program headers promise.  When the file is shorter than that, the first
  * touch of a missing page kills the process.  So the headers are read here, with read() and with
  * bounds, and a file whose parts do not lie inside it is refused.  A file that is shortened
- * after the check is not covered, nor one whose code is damaged but whose length is right.
+ * after the check is not covered.  Damage inside a file is found only if it has a stamp.
  */
 #ifndef CORE_PLUGIN_ELF_H
 #define CORE_PLUGIN_ELF_H
@@ -13,5 +13,19 @@
 /* elf_check - a whole shared object for this machine?  LOOM_E_CONFIG with "is not a shared object
  * (no ELF header)", "is truncated: ..." and so on, without the file's name; LOOM_E_IO. */
 int elf_check(const char *path, struct error *error);
+
+/* A bundled plugin has a stamp: an ELF note (cmake/bundled_stamp.c.in) with the build id, and with
+ * a CRC-32C of all that the dynamic linker reads.  Neither changes when the file is stripped. */
+#define ELF_STAMP_OWNER "LoomCache"
+#define ELF_STAMP_VERSION 1u /* the note's type */
+#define ELF_BUILD_ID_BYTES 16u
+
+struct elf_stamp {
+    char build_id[ELF_BUILD_ID_BYTES + 1];
+    uint32_t stored_checksum, checksum; /* The second is computed from the file's contents. */
+    uint64_t checksum_offset;           /* of the stored one, in the file */
+};
+/* elf_read_stamp - elf_check(), and then read the stamp.  A file without one is LOOM_E_CONFIG. */
+int elf_read_stamp(const char *path, struct elf_stamp *ret, struct error *error);
 
 #endif

@@ -83,7 +83,7 @@ static const struct kind {
     uint32_t option_flags;
     const struct function *functions;
     int (*check)(const void *table, struct error *error);
-} kinds[PLUGIN_KINDS] = {
+} kinds[PLUGIN_KINDS + 1] = {
     [PLUGIN_EVICTION] = {"eviction", "eviction policy", LOOM_KIND_EVICTION,
                          sizeof(struct loom_eviction_ops),
                          offsetof(struct loom_eviction_ops, evict), OPTIONS_ANY | LOOM_LIVE,
@@ -102,6 +102,7 @@ static const struct kind {
     [PLUGIN_COMMAND] = {"command", "command plugin", LOOM_KIND_COMMAND,
                         sizeof(struct loom_command_ops), offsetof(struct loom_command_ops, type),
                         OPTIONS_ANY | LOOM_CLUSTER, command_functions, NULL},
+    [PLUGIN_INTERNAL] = {.name = "internal", .noun = "internal plugin"},
 };
 
 const char *plugin_kind_name(enum plugin_kind kind) { return kinds[kind].name; }

@@ -459,3 +459,23 @@ int options_apply(const struct loom_option *table, const char *section,
                              table[i].key, table[i].help);
     return 0;
 }
+
+bool option_next_word(const char **rest, char *ret, size_t bytes)
+{
+    const char *word = *rest + strspn(*rest, ", ");
+    size_t n = strcspn(word, ",");
+
+    *rest = word + n;
+    while (n > 0 && word[n - 1] == ' ') n--;
+    snprintf(ret, bytes, "%.*s", (int)n, word);
+    return n > 0;
+}
+
+bool option_lists_word(const char *list, const char *word)
+{
+    char listed[OPTION_TEXT_MAX];
+
+    while (option_next_word(&list, listed, sizeof listed))
+        if (strcmp(listed, word) == 0) return true;
+    return false;
+}

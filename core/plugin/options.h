@@ -65,6 +65,11 @@ const struct option_setting *option_setting_find(const struct option_setting *se
 char *option_printable(const char *text, char *at, size_t bytes);
 #define PRINTABLE(bytes, text) option_printable(text, (char[bytes]){0}, bytes)
 
+/* option_next_word - take the next word of a list that is separated by commas.  Blanks around it
+ * are removed and empty words are skipped.  false: there are no more. */
+bool option_next_word(const char **rest, char *ret, size_t bytes);
+bool option_lists_word(const char *list, const char *word);
+
 /* option_env_name - LOOMCACHE_<SECTION>_<KEY>, dots become _.  Returns at. */
 char *option_env_name(const char *section, const char *key, char *at, size_t bytes);
 

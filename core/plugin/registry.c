@@ -15,6 +15,7 @@
 #include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/plugin/blame.h"
+#include "core/plugin/bundled.h"
 #include "core/plugin/elf.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
@@ -137,8 +138,7 @@ static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
     return rc;
 }
 
-/* Says who made it, or why it is no plugin. */
-static int open_plugin(const char *path, const struct loom_plugin **ret, struct error *error)
+int registry_open_file(const char *path, const struct loom_plugin **ret, struct error *error)
 {
     const struct loom_plugin *(*entry)(void) = NULL;
     const struct loom_plugin *about;
@@ -228,8 +228,8 @@ static int take_file(struct registry *registry, const char *path, const struct s
     if (registry->n_files == FILES_MAX)
         return error_set(error, LOOM_E_CONFIG, "is one file too many: at most %d are loaded",
                          FILES_MAX);
-    rc = open_plugin(path, &about, error);
-    if (rc != 0) return rc;
+    rc = registry_open_file(path, &about, error);
+    if (rc != 0 || bundled_has_loaded(about)) return rc;
     copy = mem_strdup(MEM_CONFIG, path);
     if (copy == NULL) return no_memory(error);
     rc = take_offers(registry, about, copy, error);

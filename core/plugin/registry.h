@@ -28,7 +28,8 @@ enum plugin_kind {
     PLUGIN_DISCOVERY,
     PLUGIN_EXPORTER,
     PLUGIN_COMMAND,
-    PLUGIN_KINDS
+    PLUGIN_KINDS,                  /* The kinds above are public. */
+    PLUGIN_INTERNAL = PLUGIN_KINDS /* bundled.h; never in a registry */
 };
 
 /* Bounds on what is believed. */
@@ -72,6 +73,10 @@ const char *registry_path(const struct registry *registry);
 
 /* registry_default_path - plugins/ beside the program, else where they were installed. */
 void registry_default_path(char *ret, size_t bytes);
+
+/* registry_open_file - check a file, load it and call its entry function.  path has a '/' in it.
+ * The message of a refusal continues after the file's name. */
+int registry_open_file(const char *path, const struct loom_plugin **ret, struct error *error);
 
 /* registry_load - a file: a path when it has a '/', else a name in the search path.  The same file
  * again is nothing to do. */

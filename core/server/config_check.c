@@ -4,6 +4,7 @@
 #include "core/command/door.h"
 #include "core/config/config_private.h"
 #include "core/plugin/idle.h"
+#include "core/server/config_core.h"
 #include "core/server/facts.h"
 #include "core/server/module.h"
 #include "core/server/run.h"

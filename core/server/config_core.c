@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "core/config/config_private.h"
+#include "core/server/config_core.h"
 #include "core/server/login.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
@@ -435,6 +436,11 @@ static const struct config_row rows[] = {
         "Folders with plugins, separated by colons; empty: plugins/ beside the program, else "
         "where they were installed.",
         .if_empty = registry_default_path),
+    CONFIG_ROW("plugins", "disable", STR, plugins.disable, "", 0, 1024,
+        "Bundled plugins that are not loaded, separated by commas, such as lua, tls, cluster."),
+    CONFIG_ROW("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,
+        "Environment variables, separated by commas, that are ignored instead of refused if their "
+        "plugin is disabled; for the defaults of a container image."),
     CONFIG_ROW("plugins", "load", STR, plugins.load, "", 0, 2048,
         "More plugin files to load, separated by commas: a path, or a name to look for in path."),
     CONFIG_ROW("plugins", "commands", STR, plugins.commands, "", 0, 1024,
@@ -465,3 +471,22 @@ static const struct config_row rows[] = {
 
 const struct config_table config_core_table = {
     .rows = rows, .check = check_open_port, .warn = warn_open_port};
+
+static int add_module_tables(struct config *config, struct error *error)
+{
+    int rc = 0;
+
+    modules_collect();
+    MODULES_EACH (module)
+        if (rc == 0 && module->options != NULL)
+            rc = config_add_table(config, module->options, error);
+    return rc;
+}
+
+int config_load(const struct config_args *args, char *const *environment, struct config **ret,
+                struct error *error)
+{
+    static const struct config_owner owner = {&config_core_table, add_module_tables};
+
+    return config_open(&owner, args, environment, ret, error);
+}

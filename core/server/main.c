@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "core/base/log.h"
+#include "core/server/config_core.h"
 #include "core/server/confine.h"
 #include "core/server/module.h"
 #include "core/server/process.h"

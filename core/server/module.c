@@ -2,6 +2,22 @@
 #include "core/server/module.h"
 
 #include "core/base/mem.h"
+#include "core/plugin/bundled.h"
+
+const struct module *modules[SERVER_MODULES_MAX + 1];
+
+void modules_collect(void)
+{
+    size_t n = 0;
+
+    BUNDLED_EACH (entry) {
+        const struct plugin *plugin = bundled_plugin(entry);
+
+        if (plugin == NULL || plugin->kind != PLUGIN_INTERNAL) continue;
+        LOOM_ASSERT(n < SERVER_MODULES_MAX);
+        modules[n++] = plugin->ops;
+    }
+}
 
 int modules_create(struct server *server, struct error *error)
 {

@@ -109,8 +109,10 @@ struct module {
     void (*plugin_closed)(struct server *server, const void *services);
 };
 
-/* The modules of this program, up to NULL: plugins/modules.c. */
-extern const struct module *const modules[];
+/* The tables of the loaded internal plugins, in the order of the manifest, up to NULL. */
+extern const struct module *modules[];
+/* modules_collect - fill that list after bundled_load(). */
+void modules_collect(void);
 
 #define MODULES_EACH(m) for (const struct module *const *at_ = modules, *m; (m = *at_); at_++)
 #define MODULES_TELL(event, ...)                                                                   \

@@ -11,6 +11,7 @@
 #include "core/command/door.h"
 #include "core/command/script_host.h"
 #include "core/config/config_table.h"
+#include "core/plugin/bundled.h"
 #include "core/server/audit.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
@@ -166,14 +167,15 @@ int server_register_commands(struct error *error)
     static const struct command *const tables[] = {command_rows_blocking, command_rows_transaction};
 
     if (command_count() > 0) return 0; /* a second server in one process: tests */
+    if (bundled_load("", error) != 0) return error->code; /* if no configuration has done it */
+    modules_collect();
     int rc = 0;
 
     MODULES_EACH (module)
         if (module->install != NULL) module->install();
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
-    for (size_t i = 0; rc == 0 && modules_commands[i] != NULL; i++)
-        rc = door_register(modules_commands[i], EPOCH_OWN_SET);
+    if (rc == 0) rc = door_register_bundled();
     MODULES_EACH (module)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);

@@ -7,6 +7,7 @@
 
 #include "core/config/config_table.h"
 #include "core/plugin/blame.h"
+#include "core/plugin/bundled.h"
 #include "core/plugin/host.h"
 #include "core/plugin/options.h"
 #include "core/server/cmd_rows.h"
@@ -87,7 +88,7 @@ static void reply_plugin(struct reply *reply, const struct config *config,
 {
     struct gathered g = {.plugin = plugin};
 
-    plugin_instances_each(plugin->registry, gather, &g);
+    plugin_instances_each(config->registry, gather, &g);
     reply_map(reply, IDENTITY + 6);
     reply_identity(reply, plugin);
     reply_pair_int(reply, "instances", g.n_instances);
@@ -103,18 +104,27 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     }
 }
 
+/* The loaded plugins: those of the registry, then the bundled ones.  NULL: i is past the last. */
+static const struct plugin *loaded_plugin_at(const struct config *config, size_t i)
+{
+    if (i < registry_count(config->registry)) return registry_at(config->registry, i);
+    i -= registry_count(config->registry);
+    BUNDLED_EACH (entry)
+        if (bundled_plugin(entry) != NULL && i-- == 0) return bundled_plugin(entry);
+    return NULL;
+}
+
 static void run_list(struct call *call)
 {
     struct config *config = server_of(call)->config;
-    const struct registry *registry = config->registry;
+    size_t n = 0;
 
     config_lock(config);
-    size_t n = registry_count(registry);
-
+    while (loaded_plugin_at(config, n) != NULL) n++;
     reply_array(call->reply, n);
     for (size_t i = 0; i < n; i++) {
         reply_map(call->reply, IDENTITY);
-        reply_identity(call->reply, registry_at(registry, i));
+        reply_identity(call->reply, loaded_plugin_at(config, i));
     }
     config_unlock(config);
 }
@@ -132,9 +142,8 @@ static void run_plugin_info(struct call *call)
     struct slice name = call->argv[2];
 
     config_lock(config);
-    for (size_t i = 0; found == NULL && i < registry_count(config->registry); i++)
-        if (is_named(registry_at(config->registry, i), name))
-            found = registry_at(config->registry, i);
+    for (size_t i = 0; (found = loaded_plugin_at(config, i)) != NULL; i++)
+        if (is_named(found, name)) break;
     if (found != NULL) reply_plugin(call->reply, config, found);
     else call_error(call, "No such plugin '%.*s'", CMD_SHOWN(name, 128));
     config_unlock(config);

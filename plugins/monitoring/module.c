@@ -213,8 +213,8 @@ static const struct command observe_commands[] = {
     CMD_END,
 };
 
-const struct module observe_module = {
-    .name = "observe",
+const struct module monitoring_module = {
+    .name = "monitoring",
     .options = &observe_options,
     .state_bytes = sizeof(struct observe),
     .commands = (const struct command *const[]){observe_commands, NULL},

@@ -26,13 +26,13 @@ struct observe {
     struct host_services exporters[2 * CONFIG_EXPORTERS_MAX]; /* in a swap old and new; or empty */
 };
 
-extern const struct module observe_module;
+extern const struct module monitoring_module;
 extern const struct fact_source observe_facts[];
 extern const struct command cmd_rows_latency[], cmd_rows_memory[], cmd_rows_slowlog[];
 
 static inline struct observe *observe_of(const struct server *server)
 {
-    return module_state(server, &observe_module);
+    return module_state(server, &monitoring_module);
 }
 
 /* observe_lock_events - for a command that reads them; it unlocks events->lock. */

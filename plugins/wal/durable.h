@@ -25,14 +25,14 @@ struct durable { /* the module's state */
     uint32_t sync; /* atomic: persistence.sync */
 };
 
-extern const struct module durable_module;
+extern const struct module wal_module;
 extern const struct request_log durable_log;
 extern const struct fact_source durable_facts[];
 extern const struct command command_rows_persistence[], cmd_rows_backup[];
 
 static inline struct durable *durable_of(const struct server *server)
 {
-    return module_state(server, &durable_module);
+    return module_state(server, &wal_module);
 }
 
 /* recovery_begin - bring the data back on a thread of its own, saying once a second how far it is;

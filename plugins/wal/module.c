@@ -175,8 +175,8 @@ static void durable_close(struct server *server)
     server->replica = NULL;
 }
 
-const struct module durable_module = {
-    .name = "durable",
+const struct module wal_module = {
+    .name = "wal",
     .options = &durable_options,
     .state_bytes = sizeof(struct durable),
     .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},

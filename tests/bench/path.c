@@ -12,7 +12,7 @@
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
 #include "core/protocol/resp.h"
-#include "tests/kit/strings_kit.h"
+#include "tests/kit/commands_kit.h"
 
 #define PER_ROUND 400000
 
@@ -41,7 +41,7 @@ static void open_all(const char *path, const char *policy)
     struct store *store = store_open(&settings, &choice, &error);
 
     if (store == NULL) die(error.text);
-    strings_kit_register();
+    commands_kit_register_strings();
     if (executor_open(&executor, store, &error) != 0) die(error.text);
     session_init(&session, 1);
     session.authenticated = true;

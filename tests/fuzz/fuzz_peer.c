@@ -29,8 +29,8 @@
 #include "plugins/wal/replica/codec/message.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "plugins/wal/replica/stream/submit_queue.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
-#include "tests/kit/strings_kit.h"
 #include "tests/sim/sim_private.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -135,7 +135,7 @@ static void prepare(void)
                               .calm_ms = 10000,
                               .heard = heard};
 
-    strings_kit_register();
+    commands_kit_register_strings();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     setup.faults = (struct sim_faults){.kill = 10, .isolate = 20, .flap = 30, .snapshot = 60, .repeat = 50};
     sim_run(&setup, &result);

@@ -13,7 +13,7 @@
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
-#include "tests/kit/strings_kit.h"
+#include "tests/kit/commands_kit.h"
 
 #define INPUT_MAX (16u << 10)
 #define STAMP_MS 1700000000000ull
@@ -43,7 +43,7 @@ static void prepare(void)
         fprintf(stderr, "fuzz_record: %s\n", error.text);
         exit(1);
     }
-    strings_kit_register();
+    commands_kit_register_strings();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
 }
 

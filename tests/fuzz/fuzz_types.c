@@ -19,6 +19,7 @@
 #include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
+#include "tests/kit/commands_kit.h"
 
 #define INPUT_MAX (8u << 10)
 #define NOW_MS 1700000000000ull
@@ -63,8 +64,7 @@ static void prepare(void)
     }
     script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
-    for (size_t i = 0; modules_commands[i] != NULL; i++)
-        LOOM_ASSERT(door_register(modules_commands[i], EPOCH_OWN_SET) == 0);
+    commands_kit_register_all();
 }
 
 static struct store *open_store(void)

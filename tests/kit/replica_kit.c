@@ -13,9 +13,9 @@
 #include "core/protocol/inline.h"
 #include "core/store/store_private.h"
 #include "plugins/keyspace/keyspace.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
-#include "tests/kit/strings_kit.h"
 
 /* ---- the folder and the disk -------------------------------------------------------------------- */
 
@@ -26,7 +26,7 @@ static void register_commands(void)
     };
 
     if (command_count() != 0) return;
-    strings_kit_register();
+    commands_kit_register_strings();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
 }
 

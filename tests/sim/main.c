@@ -15,6 +15,7 @@
 #include "plugins/scripting/scripting.h"
 #include "plugins/sort/sort.h"
 #include "plugins/wal/replica/state/dedup.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/sim/sim.h"
 
 /* The one administrative command that reads a key. */
@@ -44,7 +45,7 @@ static void register_commands(void)
     command_register(command_rows_function);
     command_register(command_rows_sort);
     command_register(command_rows_ledger);
-    for (size_t i = 0; modules_commands[i] != NULL; i++) door_register(modules_commands[i], EPOCH_OWN_SET);
+    commands_kit_register_all();
 }
 
 static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_result *r)

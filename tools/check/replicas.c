@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/command/door.h"
 #include "core/command/execute.h"
+#include "core/plugin/bundled.h"
 #include "core/plugin/idle.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
@@ -54,14 +55,17 @@ struct pair {
 };
 
 /* register_callees - what a row with LOOM_CMD_CALLS may call. */
-static void register_callees(void)
+static void register_callees(const struct plugin *subject)
 {
     static const struct command *const tables[] = {command_rows_keys, command_rows_expire};
 
     script_host_install();
     for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
-    for (size_t i = 0; modules_commands[i] != NULL; i++)
-        door_register(modules_commands[i], EPOCH_OWN_SET);
+    /* A bundled plugin that is not installed is left out, as it would be in the node. */
+    BUNDLED_EACH (entry)
+        if ((entry->flags & BUNDLED_COMMANDS) && strcmp(entry->name, subject->name) != 0)
+            bundled_open(entry, registry_path(subject->registry), NULL);
+    door_register_bundled();
 }
 
 static int open_pair(struct pair *pair, const struct subject *s, struct error *said)
@@ -70,7 +74,7 @@ static int open_pair(struct pair *pair, const struct subject *s, struct error *s
 
     if (rc == 0 && (rc = idle_start(pair->instance)) != 0)
         return plugin_instance_failed(pair->instance, rc, said);
-    register_callees();
+    register_callees(s->plugin);
     const size_t n_callees = command_count();
 
     if (rc == 0) rc = door_register_plugin(pair->instance, said);

@@ -12,7 +12,7 @@
 #include "plugins/admin/introspect.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/scripting/script.h"
-#include "tests/kit/strings_kit.h"
+#include "tests/kit/commands_kit.h"
 
 void fixture_register(void)
 {
@@ -22,8 +22,8 @@ void fixture_register(void)
     };
 
     if (command_count() != 0) return;
-    strings_kit_register();
     script_host_install();
+    commands_kit_register_strings();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 
@@ -45,10 +45,7 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
 
     memset(f, 0, sizeof *f);
     fixture_register();
-    if (setup.types && types_at(0) == NULL)
-        for (size_t i = 0; modules_commands[i] != NULL; i++)
-            if (modules_commands[i] != &strings_commands && modules_commands[i] != &bitmaps_commands)
-                cr_assert_eq(door_register(modules_commands[i], EPOCH_OWN_SET), 0);
+    if (setup.types && types_at(0) == NULL) commands_kit_register_all();
     cr_assert_not_null(build, "LOOM_BUILD_DIR is not set: run the tests with ctest");
     snprintf(path, sizeof path, "%s/plugins", build);
     cr_assert_eq(registry_create(path, &f->registry, &error), 0, "%s", error.text);

@@ -36,7 +36,7 @@ struct fixture_setup {
     uint32_t inline_max;   /* 0: 4096 */
     uint64_t compress_min; /* not 0: with LZ4 from this length on */
     bool track_access;
-    bool types; /* with the commands of all data types, modules_commands[] */
+    bool types; /* with the commands of all data types */
 };
 
 struct fixture {

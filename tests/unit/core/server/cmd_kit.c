@@ -8,6 +8,7 @@
 
 #include "core/base/mem.h"
 #include "core/protocol/inline.h"
+#include "core/server/config_core.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/run.h"

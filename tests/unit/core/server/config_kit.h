@@ -3,6 +3,7 @@
 #define TESTS_UNIT_CORE_SERVER_CONFIG_KIT_H
 
 #include "core/config/config_private.h"
+#include "core/server/config_core.h"
 
 /* base_args - a command line that chooses the toy plugins, and one more --set (NULL: none). */
 void base_args(struct config_args *ret, const char *path, const char *set);

@@ -7,8 +7,9 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/server/config_core.h"
 #include "core/server/module.h"
-#include "tests/kit/strings_kit.h"
+#include "tests/kit/commands_kit.h"
 
 static void open_config(struct server *server, const char *const *sets)
 {
@@ -44,7 +45,7 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     config = server->config;
     server->started_ms = clock_unix_ms();
     cr_assert_eq(uv_loop_init(&server->uv), 0);
-    if (command_count() == 0) strings_kit_register();
+    if (command_count() == 0) commands_kit_register_strings();
     const struct store_settings settings = {
         .n_partitions = config->storage.partitions, .max_memory = config->storage.max_memory_bytes, .inline_max = 4096};
     const struct store_policy choice = {.plugin = config->eviction_plugin};

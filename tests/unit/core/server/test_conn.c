@@ -9,7 +9,7 @@
 #include "core/base/mem.h"
 #include "core/server/conn.h"
 #include "core/server/module.h"
-#include "tests/kit/strings_kit.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/unit/core/server/server_kit.h"
 
 #define VALUE_BYTES 4000
@@ -55,7 +55,7 @@ static void open_loop(void)
 
     server_kit_open(&kit, NULL);
     cr_assert_eq(modules_start(&kit.server, MODULE_PREPARE, &error), 0, "%s", error.text);
-    if (command_find(slice_of("MGET", 4)) == NULL) strings_kit_register();
+    if (command_find(slice_of("MGET", 4)) == NULL) commands_kit_register_strings();
     kit.server.limits.args_max = kit.server.limits.max_clients = 100000;
     kit.server.limits.bulk_max = kit.server.limits.query_buffer_max = 1 << 20;
     kit.server.limits.output_buffer_max = OUTPUT_MAX;

@@ -6,7 +6,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "core/plugin/bundled.h"
 #include "core/server/cmd_rows.h"
+#include "core/server/config_core.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
@@ -76,8 +78,11 @@ static const struct module bell_module = {
 };
 
 /* The linker takes this list, and not the library's. */
-extern const struct module acl_module, admin_module, observe_module;
-const struct module *const modules[] = {&admin_module, &acl_module, &bell_module, &observe_module, NULL};
+extern const struct module acl_module, admin_module, keyspace_module, monitoring_module;
+#define LINKED(name) {#name, #name ".so", 0, "", "", &name##_module}
+const char bundled_build_id[] = "";
+const struct bundled_entry bundled_manifest[] = {LINKED(keyspace), LINKED(admin),      LINKED(acl),
+                                                 LINKED(bell),     LINKED(monitoring), {0}};
 
 /* ---- a node with it -------------------------------------------------------------------------- */
 

@@ -8,9 +8,9 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
-#include "tests/kit/strings_kit.h"
 
 #define STEP_US 2000
 #define DIAL_US 50000
@@ -24,7 +24,7 @@ static uint64_t unix_ms(const struct kit *kit) { return (kit->now_us + UNIX_US) 
 static void register_commands(void)
 {
     if (command_count() != 0) return;
-    strings_kit_register();
+    commands_kit_register_strings();
     cr_assert_eq(command_register(dedup_rows), 0);
 }
 

@@ -10,9 +10,9 @@
 #include "core/protocol/inline.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/state/dedup.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
-#include "tests/kit/strings_kit.h"
 
 /* ---- life ---------------------------------------------------------------------------------------- */
 
@@ -23,7 +23,7 @@ static void register_commands(void)
     };
 
     if (command_count() != 0) return;
-    strings_kit_register();
+    commands_kit_register_strings();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }
 

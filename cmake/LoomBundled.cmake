@@ -1,0 +1,182 @@
+# The bundled plugins: the shared objects that are built with the executable and load by default.
+# plugins/README.md is the guide.  A plugin's CMakeLists.txt calls one of these two functions; its
+# sources are all .c files in and below its directory.
+#
+#   loom_command_plugin(ORDER n [NEEDS ...] [LIBS ...])
+#       plugins/command_<name> uses the public ABI only.  Its plugin.c has the entry function.
+#   loom_internal_plugin(ORDER n ABOUT "sentence" [REQUIRED] [LOGGED] [NEEDS ...] [SETTINGS ...]
+#                        [LIBS ...])
+#       plugins/<name> defines `const struct module <name>_module`.  It may use the symbols of
+#       core/exports.txt, and those of the exports.txt of each plugin that it NEEDS.
+#
+#   ORDER     Plugins load and start in ascending order, and stop in reverse.
+#   NEEDS     These plugins cannot be disabled while it is enabled.
+#   REQUIRED  It cannot be disabled.
+#   LOGGED    The write-ahead log may hold its commands.  This is implied for command plugins.
+#   SETTINGS  These are refused while it is disabled: "section", "section.key", or
+#             "section.key=value" for a key of the core that must then have this value.
+#
+# Each plugin is also a static library, loom_<directory>, for the tools and the unit tests.
+set(generated ${PROJECT_BINARY_DIR}/generated)
+
+# loom_read_exports(FILE VARIABLE) - the symbols of an export list, which need not exist.
+function(loom_read_exports file variable)
+    set(symbols)
+    if(EXISTS ${file})
+        set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${file})
+        file(STRINGS ${file} symbols REGEX "^[a-z]")
+    endif()
+    set(${variable} ${symbols} PARENT_SCOPE)
+endfunction()
+
+# loom_write_each(FILE PREFIX TEMPLATE SUFFIX WORD...) - write TEMPLATE once per word, with the word
+# in place of \1.
+function(loom_write_each file prefix template suffix)
+    list(TRANSFORM ARGN REPLACE "^(.+)$" "${template}" OUTPUT_VARIABLE lines)
+    list(JOIN lines "" text)
+    string(REPLACE "<semicolon>" ";" text "${prefix}${text}${suffix}")
+    file(CONFIGURE OUTPUT ${file} CONTENT "${text}" @ONLY)
+endfunction()
+
+# --- the executable's exports --------------------------------------------------------------------
+# An exported name such as index_find would replace a function of the same name in a third-party
+# plugin or its libraries.  So the executable exports each symbol only as __wrap_<symbol>, and the
+# linker's --wrap option gives the references of internal plugins that prefix.
+loom_read_exports(${PROJECT_SOURCE_DIR}/core/exports.txt core_exports)
+loom_write_each(${generated}/core.exports "" "--defsym=__wrap_\\1=\\1\n"
+                "--export-dynamic-symbol=__wrap_*\n" ${core_exports})
+loom_write_each(${generated}/core.imports ""
+                "--wrap=\\1 --ignore-unresolved-symbol=__wrap_\\1\n" "" ${core_exports})
+
+function(loom_link_with_options_file target file)
+    target_link_options(${target} PRIVATE LINKER:@${file})
+    set_property(TARGET ${target} APPEND PROPERTY LINK_DEPENDS ${file})
+endfunction()
+
+# --- the build id --------------------------------------------------------------------------------
+# It covers all that two shared objects of a build must agree on.  It leaves out the sources of the
+# plugins themselves, so that a change to one of them rebuilds no other.
+file(GLOB_RECURSE id_inputs CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
+     core/*.c core/*.h core/exports.txt include/*.h plugins/*.h plugins/exports.txt)
+list(FILTER id_inputs EXCLUDE REGEX "^plugins/(command|discovery|eviction|exporter|storage)_")
+string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
+loom_write_each(${generated}/build_id.inputs "${PROJECT_VERSION} ${CMAKE_C_COMPILER_ID} \
+${CMAKE_C_FLAGS_${build_type}} ${LOOM_SANITIZE} ${LOOM_JEMALLOC}\n" "\\1\n" "" ${id_inputs})
+add_custom_command(OUTPUT ${generated}/build_id.h
+    COMMAND ${CMAKE_COMMAND} -D inputs=${generated}/build_id.inputs -D output=${generated}/build_id.h
+            -P cmake/LoomBuildId.cmake
+    DEPENDS ${id_inputs} ${generated}/build_id.inputs cmake/LoomBuildId.cmake
+    WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} COMMENT "Computing the build id")
+add_custom_target(loom_build_id DEPENDS ${generated}/build_id.h)
+
+configure_file(cmake/bundled_stamp.c.in ${generated}/stamp.c COPYONLY)
+add_library(loom_stamp OBJECT ${generated}/stamp.c)
+add_dependencies(loom_stamp loom_build_id)
+target_link_libraries(loom_stamp PRIVATE loom_flags loom_hardening)
+
+# --- the plugins ---------------------------------------------------------------------------------
+# loom_plugin_library(TARGET SOURCE...) - position-independent code for shared objects.
+function(loom_plugin_library target)
+    add_library(${target} STATIC ${ARGN})
+    target_link_libraries(${target} PUBLIC loom_flags PRIVATE loom_hardening)
+    target_compile_options(${target} PRIVATE -fno-semantic-interposition -ftls-model=initial-exec)
+    set_target_properties(${target} PROPERTIES
+        POSITION_INDEPENDENT_CODE ON INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
+    if(LOOM_FUZZ)
+        target_compile_options(${target} PRIVATE -fsanitize=fuzzer-no-link)
+    endif()
+endfunction()
+
+function(loom_bundled_plugin directory entry)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c)
+    list(REMOVE_ITEM sources ${entry})
+    loom_plugin_library(loom_${directory} ${sources})
+    target_link_libraries(loom_${directory} PUBLIC ${arg_LIBS} loom_libraries)
+
+    add_library(${directory} SHARED ${entry} $<TARGET_OBJECTS:loom_stamp>)
+    target_link_libraries(${directory} PRIVATE
+        $<LINK_LIBRARY:WHOLE_ARCHIVE,loom_${directory}> loom_common loom_hardening)
+    set_target_properties(${directory} PROPERTIES
+        PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/plugins
+        INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED}
+        BUILD_WITH_INSTALL_RPATH ON) # A change at installation would break the checksum.
+
+    set(map ${CMAKE_CURRENT_BINARY_DIR}/exports.map)
+    loom_read_exports(${CMAKE_CURRENT_SOURCE_DIR}/exports.txt exports)
+    loom_write_each(${map} "{\nglobal:\n" "\\1<semicolon>\n" "local: *<semicolon>\n}<semicolon>\n"
+                    loom_plugin_entry ${exports})
+    set_property(TARGET ${directory} APPEND PROPERTY LINK_DEPENDS ${map})
+    target_link_options(${directory} PRIVATE LINKER:--version-script=${map},-Bsymbolic,--as-needed)
+    if(NOT LOOM_SANITIZE) # A symbol that no export list has fails here, not in dlopen().
+        target_link_options(${directory} PRIVATE LINKER:-z,defs)
+    endif()
+    add_custom_command(TARGET ${directory} POST_BUILD
+                       COMMAND loomcache-stamp $<TARGET_FILE:${directory}>)
+    install(TARGETS ${directory} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}/loomcache/plugins)
+
+    string(REGEX REPLACE "^command_" "" name ${directory})
+    list(JOIN flags " | " flags)
+    list(JOIN arg_NEEDS ", " needs)
+    list(JOIN arg_SETTINGS ", " settings)
+    set_target_properties(${directory} PROPERTIES LOOM_MANIFEST_ENTRY
+        "\"${name}\", \"${directory}.so\", ${flags}, \"${needs}\", \"${settings}\"")
+    set_property(GLOBAL APPEND PROPERTY LOOM_BUNDLED "${arg_ORDER} ${directory}")
+endfunction()
+
+function(loom_command_plugin)
+    cmake_parse_arguments(PARSE_ARGV 0 arg "" "ORDER" "NEEDS;LIBS")
+    cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME directory)
+    set(flags BUNDLED_COMMANDS BUNDLED_LOGGED)
+    loom_bundled_plugin(${directory} ${CMAKE_CURRENT_SOURCE_DIR}/plugin.c)
+    set_target_properties(loom_${directory} PROPERTIES C_VISIBILITY_PRESET hidden)
+    target_link_libraries(${directory} PRIVATE loom_common_base)
+endfunction()
+
+function(loom_internal_plugin)
+    cmake_parse_arguments(PARSE_ARGV 0 arg "REQUIRED;LOGGED" "ORDER;ABOUT" "NEEDS;SETTINGS;LIBS")
+    cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME name)
+    set(flags 0)
+    foreach(flag REQUIRED LOGGED)
+        if(arg_${flag})
+            list(APPEND flags BUNDLED_${flag})
+        endif()
+    endforeach()
+    configure_file(${PROJECT_SOURCE_DIR}/cmake/bundled_entry.c.in entry.c @ONLY)
+    loom_bundled_plugin(${name} ${CMAKE_CURRENT_BINARY_DIR}/entry.c)
+    loom_link_with_options_file(${name} ${generated}/core.imports)
+    if(arg_NEEDS) # The path is for ldd and packaging tools.  A node has loaded those files already.
+        target_link_libraries(${name} PRIVATE ${arg_NEEDS})
+        set_target_properties(${name} PROPERTIES INSTALL_RPATH $ORIGIN)
+    endif()
+endfunction()
+
+# --- the manifest --------------------------------------------------------------------------------
+# loom_bundled_directories(VARIABLE) - all of them, in their ORDER.
+function(loom_bundled_directories variable)
+    get_property(directories GLOBAL PROPERTY LOOM_BUNDLED)
+    list(SORT directories COMPARE NATURAL)
+    list(TRANSFORM directories REPLACE "^[0-9]+ " "")
+    set(${variable} ${directories} PARENT_SCOPE)
+endfunction()
+
+# loom_manifest(TARGET [LINKED DIRECTORY...]) - a static library with bundled_manifest[], after all
+# plugins have been declared.  A program with it contains the LINKED internal plugins itself.
+function(loom_manifest target)
+    cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LINKED")
+    loom_bundled_directories(directories)
+    set(declarations "")
+    set(entries "")
+    foreach(directory IN LISTS directories)
+        get_target_property(entry ${directory} LOOM_MANIFEST_ENTRY)
+        set(linked NULL)
+        if(directory IN_LIST arg_LINKED)
+            string(APPEND declarations "extern const struct module ${directory}_module;\n")
+            set(linked &${directory}_module)
+        endif()
+        string(APPEND entries "    {${entry}, ${linked}},\n")
+    endforeach()
+    configure_file(${PROJECT_SOURCE_DIR}/cmake/bundled_manifest.c.in ${generated}/${target}.c @ONLY)
+    add_library(${target} STATIC ${generated}/${target}.c)
+    add_dependencies(${target} loom_build_id)
+    target_link_libraries(${target} PRIVATE loom_flags loom_hardening)
+endfunction()

@@ -1,0 +1,10 @@
+# Helpers without state.  Each bundled plugin links its own copy of those that it uses; the other
+# plugins name the files of this directory that they need among their sources.
+file(GLOB sources CONFIGURE_DEPENDS collection/*.c rdb*.c)
+loom_plugin_library(loom_common ${sources})
+target_link_libraries(loom_common PUBLIC loom_libraries)
+
+# Plugins on the public ABI cannot call the core, so they get a copy of these two files.
+loom_plugin_library(loom_common_base
+    ${PROJECT_SOURCE_DIR}/core/base/bytes.c ${PROJECT_SOURCE_DIR}/core/base/glob.c)
+set_target_properties(loom_common loom_common_base PROPERTIES C_VISIBILITY_PRESET hidden)

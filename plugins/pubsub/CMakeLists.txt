@@ -1,0 +1,2 @@
+loom_internal_plugin(ORDER 170 ABOUT "Publish/subscribe, keyspace notifications and MONITOR."
+    LOGGED SETTINGS server.subscriber_buffer_max server.keyspace_events)

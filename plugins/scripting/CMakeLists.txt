@@ -1,0 +1,2 @@
+loom_internal_plugin(ORDER 190 ABOUT "EVAL, SCRIPT, FCALL and FUNCTION, for any script language."
+    LOGGED SETTINGS server.script_busy_after LIBS PkgConfig::CRYPTO)

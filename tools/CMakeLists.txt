@@ -1,0 +1,21 @@
+# The programs beside the server.  They link the code that they share with it statically, and load
+# no internal plugin.
+file(GLOB sources CONFIGURE_DEPENDS loomctl/*.c)
+list(FILTER sources EXCLUDE REGEX /main.c$)
+add_library(loom_ctl STATIC ${sources}) # a library too, for its tests
+target_link_libraries(loom_ctl PUBLIC loom_flags loom_libraries PkgConfig::HIREDIS
+                      PRIVATE loom_hardening)
+set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
+loom_program(loomctl loomctl/main.c LIBS loom_ctl loom_wal loom_audit loom_tls loom_common)
+
+file(GLOB sources CONFIGURE_DEPENDS check/*.c)
+loom_program(loomcache-check ${sources}
+             LIBS loom_keyspace loom_scripting loom_acl loom_wal loom_common loom_manifest)
+
+# The build runs this one, so it is built without sanitizers, some of which need a special start.
+set(sources plugin/elf.c base/crc32c.c base/disk.c base/error.c)
+list(TRANSFORM sources PREPEND ${PROJECT_SOURCE_DIR}/core/)
+add_executable(loomcache-stamp stamp/main.c ${sources})
+target_link_libraries(loomcache-stamp PRIVATE loom_flags Threads::Threads)
+target_compile_options(loomcache-stamp PRIVATE -fno-sanitize=all)
+target_link_options(loomcache-stamp PRIVATE -fno-sanitize=all)
