@@ -124,7 +124,7 @@ endforeach()
 # A minor release holds the headers that it changed, and stands before the earlier ones.
 set(frozen_folders)
 set(grown_folders)
-foreach(minor 1.0 1.1 1.2)
+foreach(minor 1.0 1.1 1.2 1.3)
     file(GLOB frozen_headers abi/v${minor}/loomcache/*.h)
     foreach(header IN LISTS frozen_headers)
         cmake_path(GET header FILENAME name)

@@ -61,6 +61,22 @@ enum command_flag {
 #define COMMAND_EVALSHA_FULL "loom.evalsha_full"
 #define COMMAND_FCALL_FULL "loom.fcall_full"
 
+/* Arguments that need a permission and that the key positions of a command do not describe. */
+enum command_shape {
+    SHAPE_PLAIN,
+    SHAPE_KEY_PATTERNS,     /* A key is read; the options BY and GET name patterns, STORE a key. */
+    SHAPE_KEYS_OPTION,      /* Argument 3 is the key; if it is empty, the keys follow KEYS. */
+    SHAPE_CHANNEL,          /* Argument 1 is a channel. */
+    SHAPE_CHANNELS,         /* All arguments are channels. */
+    SHAPE_CHANNEL_PATTERNS, /* All arguments are patterns of channels. */
+    SHAPE_CHOOSES_DB,       /* Argument 1 is the database that later commands use. */
+    SHAPE_TWO_DBS,          /* Arguments 1 and 2 are databases. */
+    SHAPE_TARGET_DB,        /* Argument 2 is a second database. */
+    SHAPE_DB_OPTION,        /* The option DB names a second database. */
+    SHAPE_ALL_DBS,          /* The command affects every database. */
+    SHAPE_WRAPPER           /* The arguments from 2 on are another command. */
+};
+
 struct call;
 struct normalized; /* normalize.h */
 struct command {
@@ -77,6 +93,10 @@ struct command {
     /* Not NULL: where its keys are depends on the arguments, and it may have none.  LOOM_KEY_GROUPS
      * of them; first_key, last_key and key_step are 1, -1, 1 then. */
     const struct loom_keys *key_groups;
+    struct loom_acl acl;          /* ACL categories and key usage, as in loomcache/command.h */
+    const char *authorized_as;    /* If not NULL, the permissions of this command apply instead. */
+    uint32_t excluded_categories; /* These are removed from the derived ACL categories. */
+    enum command_shape shape;
     const struct loom_command *door; /* not NULL: the row that it was made of (door.h) ... */
     const struct loom_type *type;    /* ... and the type that came with that */
     /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM. */

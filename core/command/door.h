@@ -79,6 +79,14 @@ static inline const struct loom_command *door_next_row(const struct loom_command
 {
     return (const struct loom_command *)(const void *)((const char *)row + ops->row_size);
 }
+/* door_row_acl - the entries of a plugin built before ABI 1.3 end before this field. */
+static inline struct loom_acl door_row_acl(const struct loom_command_ops *ops,
+                                           const struct loom_command *row)
+{
+    bool has_acl = ops->row_size >= offsetof(struct loom_command, acl) + sizeof row->acl;
+
+    return has_acl ? row->acl : (struct loom_acl){0};
+}
 /* door_epochs - a dry run has no executor. */
 static inline const struct epochs *door_epochs(const struct call *call)
 {

@@ -76,6 +76,18 @@ static bool has_place_for_time(const struct loom_command *row)
            (row->arity <= -least || row->arity >= 3);
 }
 
+static const char *acl_fault(const struct loom_command *row, struct loom_acl acl)
+{
+    if (acl.categories >= 2u * LOOM_CATEGORY_SCRIPTING) return "an unknown ACL category";
+    if ((acl.categories & LOOM_CATEGORY_FAST) && (acl.categories & LOOM_CATEGORY_SLOW))
+        return "both LOOM_CATEGORY_FAST and LOOM_CATEGORY_SLOW";
+    if (acl.first_key > LOOM_USE_METADATA || acl.other_keys > LOOM_USE_METADATA)
+        return "an unknown key usage: expected a value of enum loom_key_use";
+    if (row->keys[0].access == 0 && (acl.first_key || acl.other_keys || acl.read_write_options))
+        return "a key usage, but no keys";
+    return NULL;
+}
+
 /* is_generated_help - true for a HELP subcommand that the host answers from the table. */
 static bool is_generated_help(const struct loom_command *row, const char *subcommand)
 {
@@ -111,12 +123,24 @@ static const char *row_fault(const struct loom_command_ops *ops, const struct lo
     if ((row->flags & LOOM_CMD_CALLS) && (parent != NULL || row->children != NULL ||
                                           (row->flags & LOOM_CMD_BLOCKS) || !row->keys[0].access))
         return "LOOM_CMD_CALLS, but no keys, or subcommands, or LOOM_CMD_BLOCKS";
-    return strings_fault(row);
+    const char *fault = acl_fault(row, door_row_acl(ops, row));
+
+    return fault != NULL ? fault : strings_fault(row);
+}
+
+/* digest_acl - the defaults add nothing, so a plugin built before ABI 1.3 keeps its digest. */
+static uint32_t digest_acl(uint32_t crc, struct loom_acl acl)
+{
+    const uint32_t values[] = {acl.categories, acl.first_key, acl.other_keys};
+    const char *options = acl.read_write_options;
+
+    if (acl.categories || acl.first_key || acl.other_keys) crc = crc32c(crc, values, sizeof values);
+    return options != NULL ? crc32c(crc, options, strlen(options) + 1) : crc;
 }
 
 /* digest_row - into the digest of each epoch that has it. */
 static void digest_row(const struct loom_command *row, const struct loom_command *parent,
-                       struct epoch_set *set)
+                       struct loom_acl acl, struct epoch_set *set)
 {
     for (uint32_t epoch = set->least; epoch <= set->newest; epoch++) {
         uint32_t *crc = &set->digests[epoch - set->least];
@@ -133,6 +157,7 @@ static void digest_row(const struct loom_command *row, const struct loom_command
             *crc = crc32c(*crc, place, sizeof place);
             if (g->after != NULL) *crc = crc32c(*crc, g->after, strlen(g->after));
         }
+        *crc = digest_acl(*crc, acl);
     }
 }
 
@@ -144,7 +169,7 @@ static int check_rows(const struct loom_command_ops *ops, const struct loom_comm
 
         if (fault != NULL)
             return error_set(error, LOOM_E_CONFIG, "the row of %.64s has %s", row->name, fault);
-        digest_row(row, parent, set);
+        digest_row(row, parent, door_row_acl(ops, row), set);
         if (row->children != NULL && check_rows(ops, row->children, row, set, error) != 0)
             return LOOM_E_CONFIG;
     }

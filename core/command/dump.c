@@ -251,6 +251,7 @@ const struct command command_rows_dump[] = {
             COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_BLIND,
             "generic", "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-            "Makes a key from what DUMP replied, here or at a Redis.", CMD_KEYS(1, 1, 1)),
+            "Makes a key from what DUMP replied, here or at a Redis.", CMD_KEYS(1, 1, 1),
+            LOOM_USES(LOOM_USE_WRITE), .acl.categories = LOOM_CATEGORY_DANGEROUS),
     {.name = NULL},
 };

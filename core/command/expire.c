@@ -129,7 +129,8 @@ static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(cal
 
 #define EXPIRE_ROW(name_, run_, since_, unit_, summary_)                                           \
     CMD_ROW(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
-            "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1))
+            "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),   \
+            LOOM_USES(LOOM_USE_WRITE))
 #define ASK_ROW(name_, run_, since_, summary_)                                                     \
     CMD_ROW(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
             summary_, CMD_KEYS(1, 1, 1))
@@ -143,7 +144,8 @@ const struct command command_rows_expire[] = {
     EXPIRE_ROW("pexpireat", run_pexpireat, "2.6.0", "unix-time-milliseconds",
                "Lets a key expire at a millisecond of unix time."),
     CMD_ROW("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
-            "2.2.0", "key", "Takes a key's expiry away.", CMD_KEYS(1, 1, 1)),
+            "2.2.0", "key", "Takes a key's expiry away.", CMD_KEYS(1, 1, 1),
+            LOOM_USES(LOOM_USE_WRITE)),
     ASK_ROW("ttl", run_ttl, "1.0.0", "Replies in how many seconds a key expires."),
     ASK_ROW("pttl", run_pttl, "2.6.0", "Replies in how many milliseconds a key expires."),
     ASK_ROW("expiretime", run_expiretime, "7.0.0",

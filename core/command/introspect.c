@@ -142,7 +142,8 @@ static void run_getkeys(struct call *call) { reply_keys(call, false); }
 static void run_getkeysandflags(struct call *call) { reply_keys(call, true); }
 
 #define ROW(name_, run_, arity_, since_, syntax_, summary_)                                        \
-    CMD_ROW("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_)
+    CMD_ROW("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_,  \
+            .acl.categories = LOOM_CATEGORY_CONNECTION)
 
 static const struct command children[] = {
     ROW("count", run_count, 2, "2.8.13", "", "Returns how many commands there are."),
@@ -163,6 +164,7 @@ static const struct command children[] = {
 
 const struct command command_rows_introspect[] = {
     CMD_ROW("command", run_command, -1, COMMAND_LOADING | COMMAND_SUBCOMMANDS, "server", "2.8.13",
-            "", "Returns the details of all commands.", .children = children),
+            "", "Returns the details of all commands.", .children = children,
+            .acl.categories = LOOM_CATEGORY_CONNECTION),
     {0},
 };

@@ -97,7 +97,7 @@ void command_memory_usage(struct call *call)
 
 #define OBJECT_ROW(name_, run_, since_, summary_)                                                  \
     CMD_ROW("object|" name_, run_, 3, COMMAND_READ, "generic", since_, "key", summary_,            \
-            CMD_KEYS(2, 2, 1))
+            CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA))
 
 static const struct command object_children[] = {
     OBJECT_ROW("encoding", run_encoding, "2.2.3", "Replies how Redis would encode a value."),

@@ -74,17 +74,17 @@ static bool selector_allows_db(const struct selector *s, const struct question *
 static bool selector_allows_dbs(const struct selector *s, const struct question *q,
                                 struct refusal *ret)
 {
-    const uint32_t of_data = CATEGORY_BIT(KEYSPACE) | CATEGORY_BIT(READ) | CATEGORY_BIT(WRITE);
+    const uint32_t of_data = LOOM_CATEGORY_KEYSPACE | LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE;
 
     if (s->dbs == RIGHTS_ALL_DBS) return true;
-    switch (category_shape(q->row)) {
-    case SHAPE_SELECT: return selector_allows_db(s, q, 1, ret);
-    case SHAPE_SWAPDB: return selector_allows_db(s, q, 1, ret) && selector_allows_db(s, q, 2, ret);
-    case SHAPE_FLUSHALL: return refuse_argument(q, REFUSED_DATABASE, 0, ret);
-    case SHAPE_MOVE:
+    switch (q->row->shape) {
+    case SHAPE_CHOOSES_DB: return selector_allows_db(s, q, 1, ret);
+    case SHAPE_TWO_DBS: return selector_allows_db(s, q, 1, ret) && selector_allows_db(s, q, 2, ret);
+    case SHAPE_ALL_DBS: return refuse_argument(q, REFUSED_DATABASE, 0, ret);
+    case SHAPE_TARGET_DB:
         if (!selector_allows_db(s, q, 2, ret)) return false;
         break;
-    case SHAPE_COPY:
+    case SHAPE_DB_OPTION:
         for (uint32_t i = 3; i + 1 < q->argc; i++)
             if (slice_is(q->argv[i], "db") && !selector_allows_db(s, q, i + 1, ret)) return false;
         break;
@@ -137,12 +137,12 @@ static bool selector_allows_channel(const struct selector *s, struct slice name,
 static bool selector_allows_channels(const struct selector *s, const struct question *q,
                                      struct refusal *ret)
 {
-    enum category_shape shape = category_shape(q->row);
-    bool all = shape == SHAPE_CHANNELS || shape == SHAPE_PATTERNS;
+    enum command_shape shape = q->row->shape;
+    bool all = shape == SHAPE_CHANNELS || shape == SHAPE_CHANNEL_PATTERNS;
     uint32_t end = all ? q->argc : shape == SHAPE_CHANNEL ? 2 : 0;
 
     for (uint32_t i = 1; i < end; i++)
-        if (!selector_allows_channel(s, q->argv[i], shape == SHAPE_PATTERNS))
+        if (!selector_allows_channel(s, q->argv[i], shape == SHAPE_CHANNEL_PATTERNS))
             return refuse_argument(q, REFUSED_CHANNEL, i, ret);
     return true;
 }
@@ -153,7 +153,7 @@ static bool selector_allows(struct selector *s, const struct question *q, struct
 {
     if (!selector_allows_dbs(s, q, ret)) return false;
     if (!selector_allows_command(s, q)) return refuse_argument(q, REFUSED_COMMAND, 0, ret);
-    if (category_shape(q->row) != SHAPE_ONCE)
+    if (q->row->shape != SHAPE_WRAPPER)
         return selector_allows_keys(s, q, ret) && selector_allows_channels(s, q, ret);
     const struct question carried = {command_resolve(q->argc - 2, q->argv + 2), q->argc - 2,
                                      q->argv + 2, q->db};
@@ -169,8 +169,8 @@ bool rights_allow(const struct rights *rights, const struct command *row, uint32
     struct refusal refusal;
 
     if (row->flags & COMMAND_NO_AUTH) return true;
-    if (category_shape(row) == SHAPE_FULL) /* "loom.eval_full" is judged as "eval" */
-        q.row = command_find(slice_of(row->name + 5, strlen(row->name) - 10));
+    if (row->authorized_as != NULL)
+        q.row = command_find(slice_of(row->authorized_as, strlen(row->authorized_as)));
     for (uint32_t i = 0; i < rights->n_selectors; i++) {
         if (selector_allows(&rights->selectors[i], &q, &refusal)) return true;
         if (i == 0 || refusal.kind > ret->kind ||
@@ -225,5 +225,5 @@ const char *refusal_text(const struct refusal *refusal, const struct rights *rig
 bool rights_travel(const struct command *row)
 {
     return (row->flags & COMMAND_SCRIPT) && row->first_key > 0 &&
-           (category_bits(row) & CATEGORY_BIT(SCRIPTING));
+           (category_bits(row) & LOOM_CATEGORY_SCRIPTING);
 }

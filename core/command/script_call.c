@@ -331,7 +331,7 @@ int script_may_call(struct loom_script *script, uint32_t argc, const struct loom
     struct script_run *run = script_run_of(script);
     struct call call = nested_make(run, argc, argv);
     /* No script may call LOOM.ONCE, and what that carries may be known to one replica alone. */
-    bool may = nested_find(&call) == NULL && category_shape(call.command) != SHAPE_ONCE &&
+    bool may = nested_find(&call) == NULL && call.command->shape != SHAPE_WRAPPER &&
                nested_is_allowed(run, &call, &(struct refusal){0});
 
     return run->has_ended ? LOOM_E_CANCELLED : may;

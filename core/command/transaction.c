@@ -358,7 +358,7 @@ const struct command command_rows_transaction[] = {
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_WATCHES, "transactions",
             "2.2.0", "key [key ...]",
             "Lets the next EXEC refuse when one of the keys has changed by then.",
-            CMD_KEYS(1, -1, 1)),
+            CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
     CMD_ROW("unwatch", transaction_run_unwatch, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_OWN_LOCKS, "transactions", "2.2.0", "",
             "Forgets the watched keys."),

@@ -6,7 +6,7 @@
 #include "core/command/command.h"
 
 /* A command whose first argument chooses one of its children. */
-#define CMD_CONTAINER(name_, children_, group_, since_, summary_)                                  \
+#define CMD_CONTAINER(name_, children_, group_, since_, ...)                                       \
     {.name = name_,                                                                                \
      .run = cmd_help,                                                                              \
      .arity = -2,                                                                                  \
@@ -14,7 +14,7 @@
      .group = group_,                                                                              \
      .since = since_,                                                                              \
      .syntax = "",                                                                                 \
-     .summary = summary_,                                                                          \
+     .summary = __VA_ARGS__,                                                                       \
      .children = children_}
 #define CMD_END {.name = NULL}
 

@@ -8,7 +8,6 @@
 #ifndef CORE_SERVER_LOGIN_H
 #define CORE_SERVER_LOGIN_H
 
-#include "core/command/rights.h"
 #include "core/server/conn.h"
 
 struct login_ops {

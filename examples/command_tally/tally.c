@@ -4,6 +4,7 @@
  *   TALLY.ADD key n        adds, up to the ceiling; replies the sum
  *   TALLY.GET key          replies it
  *   TALLY.TAKE key n ms    takes n, or waits so long until they are there; replies the rest, or nil
+ *   TALLY.RESET key        sets the sum to 0
  *
  * The log, replication, snapshots, MULTI, scripts and COMMAND DOCS follow from the rows. */
 #include <loomcache/command.h>
@@ -62,6 +63,13 @@ static void run_get(struct loom_call *call)
     if (read_sum(call, &sum) == 0) loom_reply_int(call, sum);
 }
 
+static void run_reset(struct loom_call *call)
+{
+    int64_t sum;
+
+    if (read_sum(call, &sum) == 0) write_sum(call, 0, "tally.reset");
+}
+
 /* Waiting is running again: when the key changes, this is called from the beginning. */
 static void run_take(struct loom_call *call)
 {
@@ -100,6 +108,15 @@ static const struct loom_command rows[] = {
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key count milliseconds",
      .summary = "Takes from a tally, and waits until there is enough."},
+    {.name = "tally.reset",
+     .run = run_reset,
+     .arity = 2,
+     .flags = LOOM_CMD_FAST | LOOM_CMD_GROWS,
+     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+     .syntax = "key",
+     .summary = "Sets a tally to zero.",
+     /* The old sum is not revealed, so the write permission is enough. */
+     .acl = {.categories = LOOM_CATEGORY_DANGEROUS, .first_key = LOOM_USE_WRITE}},
     {0},
 };
 static const struct loom_command *const tables[] = {rows, NULL};

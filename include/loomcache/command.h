@@ -72,6 +72,58 @@ enum loom_command_flag {
 /* Among the flags: the command exists since this epoch (see struct loom_command_ops). */
 #define LOOM_CMD_SINCE(epoch) ((uint32_t)(epoch) << 24)
 
+/* 1.3: the ACL categories, as in "+@dangerous". */
+enum loom_category {
+    LOOM_CATEGORY_KEYSPACE = 1 << 0,
+    LOOM_CATEGORY_READ = 1 << 1,
+    LOOM_CATEGORY_WRITE = 1 << 2,
+    LOOM_CATEGORY_SET = 1 << 3,
+    LOOM_CATEGORY_SORTEDSET = 1 << 4,
+    LOOM_CATEGORY_LIST = 1 << 5,
+    LOOM_CATEGORY_HASH = 1 << 6,
+    LOOM_CATEGORY_STRING = 1 << 7,
+    LOOM_CATEGORY_BITMAP = 1 << 8,
+    LOOM_CATEGORY_HYPERLOGLOG = 1 << 9,
+    LOOM_CATEGORY_GEO = 1 << 10,
+    LOOM_CATEGORY_STREAM = 1 << 11,
+    LOOM_CATEGORY_PUBSUB = 1 << 12,
+    LOOM_CATEGORY_ADMIN = 1 << 13,
+    LOOM_CATEGORY_FAST = 1 << 14,
+    LOOM_CATEGORY_SLOW = 1 << 15,
+    LOOM_CATEGORY_BLOCKING = 1 << 16,
+    LOOM_CATEGORY_DANGEROUS = 1 << 17,
+    LOOM_CATEGORY_CONNECTION = 1 << 18,
+    LOOM_CATEGORY_TRANSACTION = 1 << 19,
+    LOOM_CATEGORY_SCRIPTING = 1 << 20
+};
+
+/* 1.3: which permission a user needs on a key.  This affects authorization only: locking and
+ * logging follow from enum loom_access. */
+enum loom_key_use {
+    LOOM_USE_DEFAULT, /* LOOM_KEY_READ needs %R, LOOM_KEY_OVERWRITE %W, and LOOM_KEY_UPDATE both. */
+    LOOM_USE_READ,    /* %R: the reply reveals the key's data, or the data are copied. */
+    LOOM_USE_WRITE,   /* %W: the key is changed, but its data are not revealed. */
+    LOOM_USE_READ_WRITE,
+    LOOM_USE_METADATA /* Either permission: only existence, type or size is revealed. */
+};
+
+/* 1.3: what ACL rules need to know about a command.  Zeros select the defaults.  Every replica
+ * authorizes the commands of a script by these values, so they must never change once a command
+ * is released.  An older host ignores them. */
+struct loom_acl {
+    /* These bits of enum loom_category are added to those that follow from the command's group,
+     * flags and keys.  @slow replaces @fast, and the reverse. */
+    uint32_t categories;
+    uint8_t first_key, other_keys; /* enum loom_key_use of key 0, and of all later keys */
+    /* NULL, or lower-case words separated by spaces.  If one of them is among the arguments beyond
+     * those that the arity demands, every key needs both permissions: "get" for SET. */
+    const char *read_write_options;
+};
+/* Initializers of struct loom_command.  The first one ends a positional initializer. */
+#define LOOM_ACL_DEFAULT .acl = {0}
+#define LOOM_USES(use) LOOM_USES_KEYS(use, use)
+#define LOOM_USES_KEYS(first, others) .acl.first_key = (first), .acl.other_keys = (others)
+
 /* A command is a write if any of its keys is not just read.  One that GROWS, reads some keys and
  * overwrites the others is stopped when it builds more than the memory limit: its allocations fail.
  * To find that out before the log has it, run() may be called once more, without any effect.
@@ -87,6 +139,8 @@ struct loom_command {
     const char *summary;                 /* one sentence */
     const struct loom_command *children; /* argument 1 chooses; then run is NULL */
     /* --- 1.0 --- */
+    struct loom_acl acl; /* Each subcommand has its own. */
+    /* --- 1.3 --- */
 };
 
 /* One instance per node.  Commands run on many threads at once: self is theirs to read only.

@@ -115,7 +115,9 @@ static int ledger_arrives(struct call *call, struct normalized *n)
     CMD_ROW("loom.users|" name_, run_, arity_,                                                     \
             (access_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_ADMIN |    \
                 COMMAND_NO_SLOWLOG | COMMAND_NORMALIZED,                                           \
-            "server", "1.0.0", syntax_, summary_, .normalize = ledger_arrives, .epoch = ACL_EPOCH)
+            "server", "1.0.0", syntax_, summary_, .normalize = ledger_arrives, .epoch = ACL_EPOCH, \
+            .excluded_categories =                                                                 \
+                LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE | LOOM_CATEGORY_KEYSPACE)
 
 static const struct command ledger_rows[] = {
     ROW("get", run_ledger_get, 3, COMMAND_READ, "print",

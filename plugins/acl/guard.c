@@ -209,14 +209,14 @@ static bool goes_by_files(const struct acl *acl, bool is_about_data)
 static bool is_about_data(const struct call *call)
 {
     return (call->command->flags & COMMAND_ROUTED) || is_exec(call) ||
-           (category_bits(call->command) & CATEGORY_BIT(PUBSUB));
+           (category_bits(call->command) & LOOM_CATEGORY_PUBSUB);
 }
 
 static uint8_t db_after(const struct command *row, const struct slice *argv, uint8_t db)
 {
     int64_t chosen;
 
-    if (category_shape(row) != SHAPE_SELECT || !bytes_to_i64(argv[1], &chosen)) return db;
+    if (row->shape != SHAPE_CHOOSES_DB || !bytes_to_i64(argv[1], &chosen)) return db;
     return chosen >= 0 && chosen < STORE_DBS ? (uint8_t)chosen : db;
 }
 

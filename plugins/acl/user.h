@@ -9,6 +9,7 @@
 #define PLUGINS_ACL_USER_H
 
 #include "core/base/text.h"
+#include "core/command/rights.h"
 #include "core/server/login.h"
 
 #define USER_NAME_MAX 128u

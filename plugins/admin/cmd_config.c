@@ -119,14 +119,15 @@ static void run_resetstat(struct call *call)
     else call_failed(call, rc);
 }
 
-#define ROW(name, run, arity, flags, syntax, summary)                                              \
+#define ROW(name, run, arity, flags, syntax, ...)                                                  \
     CMD_ROW("config|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",       \
-            "2.0.0", syntax, summary)
+            "2.0.0", syntax, __VA_ARGS__)
 
 const struct command cmd_rows_config[] = {
     ROW("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
         "Replies the settings that glob patterns match, by our names and by Redis'."),
-    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands.",
+        .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     ROW("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
         "Counts what INFO shows from zero again."),
     ROW("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",

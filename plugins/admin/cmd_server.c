@@ -67,8 +67,8 @@ static const struct command cmd_rows_module[] = {
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
-    CMD_ROW(name, run, arity, flags, "server", since, syntax, summary)
+#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
+    CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 #define ADMIN COMMAND_ADMIN
 #define LOADING COMMAND_LOADING
 #define FAST (COMMAND_FAST | COMMAND_LOADING)
@@ -77,12 +77,13 @@ const struct command command_rows_server[] = {
     ROW("time", run_time, 1, FAST, "2.6.0", "",
         "Replies the clock: seconds since 1970, and microseconds."),
     ROW("lolwut", run_lolwut, -1, COMMAND_FAST, "5.0.0", "[VERSION version]",
-        "Replies the version."),
+        "Replies the version.", .acl.categories = LOOM_CATEGORY_READ),
     ROW("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
         "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         "Stops the node in order; SAVE takes a snapshot before."),
     CMD_CONTAINER("config", cmd_rows_config, "server", "2.0.0", "Reads and changes settings."),
-    CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0", "For test suites."),
+    CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0", "For test suites.",
+                  .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     CMD_CONTAINER("module", cmd_rows_module, "server", "4.0.0", "There are none: see PLUGIN."),
     CMD_CONTAINER("plugin", cmd_rows_plugin, "server", "1.0.0", "Which plugins are loaded."),
     CMD_END,

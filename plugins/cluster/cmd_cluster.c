@@ -249,8 +249,8 @@ static void run_asking(struct call *call)
 
 /* ---- the table ----------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, since, syntax, summary)                                              \
-    CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, summary)
+#define ROW(name, run, arity, since, syntax, ...)                                                  \
+    CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
 #define REFUSED(name, since)                                                                       \
     CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
             "Refused: see loomctl cluster.")
@@ -262,8 +262,10 @@ static const struct command cmd_rows_cluster[] = {
     ROW("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
     ROW("slots", run_map, 2, "3.0.0", "", "Replies which nodes have which slots."),
     ROW("shards", run_map, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
-    ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node."),
-    ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS."),
+    ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node.",
+        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS.",
+        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     ROW("links", run_links, 2, "7.0.0", "", "Lists the links to other nodes."),
     ROW("keyslot", run_keyslot, 3, "3.0.0", "key", "Replies the slot of a key."),
     CMD_ROW("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
@@ -271,7 +273,8 @@ static const struct command cmd_rows_cluster[] = {
     CMD_ROW("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
             "slot count", "Lists keys that this node has of a slot, by looking at many."),
     ROW("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
-        "Replies 0: nodes do not vote on each other's failures."),
+        "Replies 0: nodes do not vote on each other's failures.",
+        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     REFUSED("addslots", "3.0.0"),
     REFUSED("addslotsrange", "7.0.0"),
     REFUSED("bumpepoch", "3.0.0"),
@@ -298,12 +301,16 @@ const struct command command_rows_cluster[] = {
     CMD_CONTAINER("loom.cluster", cmd_rows_loom_cluster, "cluster", "1.0.0",
                   "Looks after the cluster, for loomctl cluster."),
     CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
-            "Lets followers answer this connection's reads, with what they have."),
-    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back."),
+            "Lets followers answer this connection's reads, with what they have.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION),
+    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION),
     CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
-            "Accepted, without effect: slots do not move key by key."),
+            "Accepted, without effect: slots do not move key by key.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION),
     CMD_ROW("role", run_role, 1, FAST, "server", "2.8.12", "",
-            "Replies whether this node leads anything, and who follows."),
+            "Replies whether this node leads anything, and who follows.",
+            .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     CMD_ROW("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
             "NO ONE is accepted, anything else refused."),
     CMD_ROW("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",

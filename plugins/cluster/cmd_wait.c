@@ -121,8 +121,10 @@ static void run_waitaof(struct call *call)
 
 const struct command command_rows_wait[] = {
     CMD_ROW("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
-            "Waits until so many replicas have all writes that were answered; a majority has."),
+            "Waits until so many replicas have all writes that were answered; a majority has.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
     CMD_ROW("waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
-            "The same for their disks, whatever persistence.sync says."),
+            "The same for their disks, whatever persistence.sync says.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
     CMD_END,
 };

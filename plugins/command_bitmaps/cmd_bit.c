@@ -203,25 +203,28 @@ static void run_bitop(struct loom_call *call)
 
 static const struct loom_command rows[] = {
     {"bitcount", run_bitcount, -2, READS, READ, "2.6.0", "key [start end [BYTE | BIT]]",
-     "Counts the bits of a value that are 1, in all of it or in a range.", NULL},
+     "Counts the bits of a value that are 1, in all of it or in a range.", LOOM_ACL_DEFAULT},
     {"bitfield", bitmap_field, -2, EXPANDS, UPDATE, "3.2.0",
      "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | "
      "INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] "
      "<SET encoding offset value | INCRBY encoding offset increment> ...]]",
-     "Reads, writes and counts with integers of 1 to 64 bits at any bit of a value.", NULL},
+     "Reads, writes and counts with integers of 1 to 64 bits at any bit of a value.",
+     LOOM_USES(LOOM_USE_READ), .acl.read_write_options = "set incrby"},
     {"bitfield_ro", bitmap_field_ro, -2, READS | FAST, READ, "6.0.0",
      "key [GET encoding offset [GET encoding offset ...]]",
-     "Reads integers of 1 to 64 bits at any bit of a value.", NULL},
+     "Reads integers of 1 to 64 bits at any bit of a value.", LOOM_ACL_DEFAULT},
     {"bitop", run_bitop, -4, EXPANDS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, "2.6.0",
      "<AND | OR | XOR | NOT> destkey key [key ...]",
-     "Combines values bit by bit and stores the result.", NULL},
+     "Combines values bit by bit and stores the result.", LOOM_ACL_DEFAULT},
     {"bitpos", run_bitpos, -3, READS, READ, "2.8.7", "key bit [start [end [BYTE | BIT]]]",
-     "Finds the first bit of a value that is 0, or 1, in all of it or in a range.", NULL},
+     "Finds the first bit of a value that is 0, or 1, in all of it or in a range.",
+     LOOM_ACL_DEFAULT},
     {"getbit", run_getbit, 3, READS | FAST, READ, "2.2.0", "key offset",
-     "Returns a bit of a value; 0 beyond its end.", NULL},
+     "Returns a bit of a value; 0 beyond its end.", LOOM_ACL_DEFAULT},
     {"setbit", run_setbit, 4, EXPANDS | FAST, UPDATE, "2.2.0", "key offset value",
-     "Sets a bit of a value and returns what it was; the value grows as needed.", NULL},
+     "Sets a bit of a value and returns what it was; the value grows as needed.",
+     .acl.categories = LOOM_CATEGORY_SLOW},
     {0},
 };
 /* clang-format on */

@@ -154,19 +154,20 @@ static void run_hgetdel(struct loom_call *call)
 /* clang-format off */
 const struct loom_command hashes_write_rows[] = {
     {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
-     "Set fields of a hash; how many are new.", NULL},
+     "Set fields of a hash; how many are new.", LOOM_USES(LOOM_USE_WRITE)},
     {"hmset", run_hmset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
-     "Set fields of a hash.", NULL},
+     "Set fields of a hash.", LOOM_USES(LOOM_USE_WRITE)},
     {"hsetnx", run_hsetnx, 4, SETS, UPDATES, "2.0.0", "key field value",
-     "Set a field that a hash does not have.", NULL},
+     "Set a field that a hash does not have.", LOOM_USES(LOOM_USE_WRITE)},
     {"hincrby", run_hincrby, 4, SETS, UPDATES, "2.0.0", "key field increment",
-     "Add an integer to a field.", NULL},
+     "Add an integer to a field.", LOOM_ACL_DEFAULT},
     {"hincrbyfloat", run_hincrbyfloat, 4, SETS, UPDATES, "2.6.0", "key field increment",
-     "Add a number to a field.", NULL},
+     "Add a number to a field.", LOOM_ACL_DEFAULT},
     {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATES, "2.0.0", "key field [field ...]",
-     "Remove fields of a hash.", NULL},
+     "Remove fields of a hash.", LOOM_USES(LOOM_USE_WRITE)},
     {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATES, "8.0.0",
-     "key FIELDS numfields field [field ...]", "Take fields out of a hash: their values.", NULL},
+     "key FIELDS numfields field [field ...]", "Take fields out of a hash: their values.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

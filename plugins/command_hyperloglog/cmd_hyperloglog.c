@@ -89,12 +89,14 @@ static void run_pfmerge(struct loom_call *call)
 /* clang-format off */
 static const struct loom_command rows[] = {
     {"pfadd", run_pfadd, -2, LOOM_CMD_FAST | LOOM_CMD_GROWS, {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
-     "2.8.9", "key [element ...]", "Add elements to a HyperLogLog; whether it has changed.", NULL},
+     "2.8.9", "key [element ...]", "Add elements to a HyperLogLog; whether it has changed.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"pfcount", run_pfcount, -2, 0, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "2.8.9", "key [key ...]",
-     "About how many different elements HyperLogLogs have seen together.", NULL},
+     "About how many different elements HyperLogLogs have seen together.", LOOM_ACL_DEFAULT},
     {"pfmerge", run_pfmerge, -2, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}, "2.8.9",
-     "destkey [sourcekey ...]", "Add to a HyperLogLog what others have seen.", NULL},
+     "destkey [sourcekey ...]", "Add to a HyperLogLog what others have seen.",
+     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_READ)},
     {0},
 };
 /* clang-format on */

@@ -211,22 +211,23 @@ static void run_lpos(struct loom_call *call)
 
 /* clang-format off */
 const struct loom_command list_inside_rows[] = {
-    {"llen", run_llen, 2, LOOM_CMD_FAST, READS, "1.0.0", "key", "The length of a list.", NULL},
+    {"llen", run_llen, 2, LOOM_CMD_FAST, READS, "1.0.0", "key", "The length of a list.",
+     LOOM_USES(LOOM_USE_METADATA)},
     {"lindex", run_lindex, 3, 0, READS, "1.0.0", "key index",
-     "The element of a list at an index.", NULL},
+     "The element of a list at an index.", LOOM_ACL_DEFAULT},
     {"lrange", run_lrange, 4, 0, READS, "1.0.0", "key start stop",
-     "The elements of a list between two indexes.", NULL},
+     "The elements of a list between two indexes.", LOOM_ACL_DEFAULT},
     {"lpos", run_lpos, -3, 0, READS, "6.0.6",
      "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
-     "The indexes at which a list has an element.", NULL},
+     "The indexes at which a list has an element.", LOOM_ACL_DEFAULT},
     {"lset", run_lset, 4, LOOM_CMD_GROWS, UPDATES, "1.0.0", "key index element",
-     "Replace the element of a list at an index.", NULL},
+     "Replace the element of a list at an index.", LOOM_USES(LOOM_USE_WRITE)},
     {"linsert", run_linsert, 5, LOOM_CMD_GROWS, UPDATES, "2.2.0", "key BEFORE|AFTER pivot element",
-     "Add an element to a list, next to another.", NULL},
+     "Add an element to a list, next to another.", LOOM_USES(LOOM_USE_WRITE)},
     {"ltrim", run_ltrim, 4, 0, UPDATES, "1.0.0", "key start stop",
-     "Keep only the elements of a list between two indexes.", NULL},
+     "Keep only the elements of a list between two indexes.", LOOM_USES(LOOM_USE_WRITE)},
     {"lrem", run_lrem, 4, 0, UPDATES, "1.0.0", "key count element",
-     "Remove the elements of a list that equal one.", NULL},
+     "Remove the elements of a list that equal one.", LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };
 /* clang-format on */

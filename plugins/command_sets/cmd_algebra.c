@@ -147,19 +147,20 @@ static void run_sintercard(struct loom_call *call)
 /* clang-format off */
 const struct loom_command set_algebra_rows[] = {
     {"sinter", run_sinter, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that all of these sets have.", NULL},
+     "The members that all of these sets have.", LOOM_ACL_DEFAULT},
     {"sunion", run_sunion, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that any of these sets has.", NULL},
+     "The members that any of these sets has.", LOOM_ACL_DEFAULT},
     {"sdiff", run_sdiff, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that only the first of these sets has.", NULL},
+     "The members that only the first of these sets has.", LOOM_ACL_DEFAULT},
     {"sinterstore", run_sinterstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the intersection of sets.", NULL},
+     "destination key [key ...]", "Store the intersection of sets.", LOOM_ACL_DEFAULT},
     {"sunionstore", run_sunionstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the union of sets.", NULL},
+     "destination key [key ...]", "Store the union of sets.", LOOM_ACL_DEFAULT},
     {"sdiffstore", run_sdiffstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the difference of sets.", NULL},
+     "destination key [key ...]", "Store the difference of sets.", LOOM_ACL_DEFAULT},
     {"sintercard", run_sintercard, -3, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "7.0.0",
-     "numkeys key [key ...] [LIMIT limit]", "How many members all of these sets have.", NULL},
+     "numkeys key [key ...] [LIMIT limit]", "How many members all of these sets have.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

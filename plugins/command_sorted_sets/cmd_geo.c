@@ -125,13 +125,13 @@ static void run_geodist(struct loom_call *call)
 const struct loom_command geo_place_commands[] = {
     {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
-     "Add places to a sorted set, or move them.", NULL},
+     "Add places to a sorted set, or move them.", LOOM_USES(LOOM_USE_WRITE)},
     {"geopos", run_geopos, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The longitudes and latitudes of places.", NULL},
+     "key [member ...]", "The longitudes and latitudes of places.", LOOM_ACL_DEFAULT},
     {"geohash", run_geohash, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The standard geohashes of places.", NULL},
+     "key [member ...]", "The standard geohashes of places.", LOOM_ACL_DEFAULT},
     {"geodist", run_geodist, -4, 0, READS, "3.2.0",
-     "key member member [M|KM|FT|MI]", "The distance between two places.", NULL},
+     "key member member [M|KM|FT|MI]", "The distance between two places.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

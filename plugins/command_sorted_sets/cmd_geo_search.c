@@ -276,21 +276,21 @@ static void run_bymember(struct loom_call *call)
               "BYRADIUS radius unit|BYBOX width height unit "
 const struct loom_command geo_search_commands[] = {
     {"geosearch", run_geosearch, -7, 0, READS, "6.2.0",
-     "key " SHAPE WITH, "The places in a circle or a box.", NULL},
+     "key " SHAPE WITH, "The places in a circle or a box.", LOOM_ACL_DEFAULT},
     {"geosearchstore", run_geosearchstore, -8, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEY(LOOM_KEY_READ, 2)}, "6.2.0",
      "destination source " SHAPE ORDER " [STOREDIST]",
-     "Store the places in a circle or a box.", NULL},
+     "Store the places in a circle or a box.", LOOM_ACL_DEFAULT},
     {"georadius", run_radius, -6, LOOM_CMD_GROWS, MAY_STORE(6), "3.2.0",
      "key longitude latitude radius unit " WITH " [STORE key|STOREDIST key]",
-     "The places around a point; it can store them.", NULL},
+     "The places around a point; it can store them.", LOOM_ACL_DEFAULT},
     {"georadius_ro", run_radius_ro, -6, 0, READS, "3.2.10",
-     "key longitude latitude radius unit " WITH, "The places around a point.", NULL},
+     "key longitude latitude radius unit " WITH, "The places around a point.", LOOM_ACL_DEFAULT},
     {"georadiusbymember", run_bymember, -5, LOOM_CMD_GROWS, MAY_STORE(5), "3.2.0",
      "key member radius unit " WITH " [STORE key|STOREDIST key]",
-     "The places around a member; it can store them.", NULL},
+     "The places around a member; it can store them.", LOOM_ACL_DEFAULT},
     {"georadiusbymember_ro", run_bymember_ro, -5, 0, READS, "3.2.10",
-     "key member radius unit " WITH, "The places around a member.", NULL},
+     "key member radius unit " WITH, "The places around a member.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -185,13 +185,13 @@ static void run_stream(struct loom_call *call)
 /* clang-format off */
 static const struct loom_command subcommands[] = {
     {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
-     "key [FULL [COUNT count]]", "Describe a stream.", NULL},
+     "key [FULL [COUNT count]]", "Describe a stream.", LOOM_ACL_DEFAULT},
     {"xinfo|groups", run_groups, 3, 0, READS_SECOND, "5.0.0",
-     "key", "Describe the consumer groups of a stream.", NULL},
+     "key", "Describe the consumer groups of a stream.", LOOM_ACL_DEFAULT},
     {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
-     "key group", "Describe the consumers of a group.", NULL},
+     "key group", "Describe the consumers of a group.", LOOM_ACL_DEFAULT},
     /* Without a function: the core writes it, from these rows. */
-    {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", NULL},
+    {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", LOOM_ACL_DEFAULT},
     {0},
 };
 

@@ -278,17 +278,19 @@ static void run_xautoclaim(struct loom_call *call)
 /* clang-format off */
 const struct loom_command stream_pending_commands[] = {
     {"xack", run_xack, -4, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key group id [id ...]", "Acknowledge entries: they are pending no longer.", NULL},
+     "key group id [id ...]", "Acknowledge entries: they are pending no longer.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"xpending", run_xpending, -3, 0, READS, "5.0.0",
      "key group [[IDLE min-idle-time] start end count [consumer]]",
-     "The entries that a group has not acknowledged.", NULL},
+     "The entries that a group has not acknowledged.", LOOM_ACL_DEFAULT},
     {"xclaim", run_xclaim, -6, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] "
      "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-     "Give pending entries to another consumer.", NULL},
+     "Give pending entries to another consumer.", LOOM_USES(LOOM_USE_WRITE)},
     {"xautoclaim", run_xautoclaim, -6, LOOM_CMD_FAST, UPDATES, "6.2.0",
      "key group consumer min-idle-time start [COUNT count] [JUSTID]",
-     "Find entries that have been pending for long, and give them to a consumer.", NULL},
+     "Find entries that have been pending for long, and give them to a consumer.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };
 /* clang-format on */

@@ -275,12 +275,13 @@ static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
 const struct loom_command stream_read_commands[] = {
     {"xread", run_xread, -4, LOOM_CMD_BLOCKS, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
      "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
-     "The entries of streams above given ids; it may wait for some.", NULL},
+     "The entries of streams above given ids; it may wait for some.", LOOM_ACL_DEFAULT},
     {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKS,
      STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "
      "STREAMS key [key ...] id [id ...]",
-     "Deliver new or pending entries to a consumer of a group; it may wait for some.", NULL},
+     "Deliver new or pending entries to a consumer of a group; it may wait for some.",
+     LOOM_USES(LOOM_USE_READ)},
     {0},
 };
 /* clang-format on */

@@ -186,6 +186,8 @@ const struct command command_rows_migrate[] = {
             "2.6.0",
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | "
             "AUTH2 username password] [KEYS key [key ...]]",
-            "Moves keys to another server; only this client waits meanwhile."),
+            "Moves keys to another server; only this client waits meanwhile.",
+            .acl.categories = LOOM_CATEGORY_WRITE, .excluded_categories = LOOM_CATEGORY_ADMIN,
+            .shape = SHAPE_KEYS_OPTION),
     CMD_END,
 };

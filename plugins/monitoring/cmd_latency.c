@@ -151,13 +151,14 @@ static void run_histogram(struct call *call)
     reply_map_at(call->reply, place, n);
 }
 
-#define ROW(name, run, arity, since, syntax, summary)                                              \
+#define ROW(name, run, arity, since, syntax, ...)                                                  \
     CMD_ROW("latency|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", since, syntax, \
-            summary)
+            __VA_ARGS__)
 
 const struct command cmd_rows_latency[] = {
     ROW("doctor", run_doctor, 2, "2.8.13", "", "Says in sentences what the spikes were."),
-    ROW("help", cmd_help, 2, "2.8.13", "", "Lists the subcommands."),
+    ROW("help", cmd_help, 2, "2.8.13", "", "Lists the subcommands.",
+        .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     ROW("histogram", run_histogram, -2, "7.0.0", "[command [command ...]]",
         "Replies how many calls took at most so many microseconds, by command."),
     ROW("history", run_history, 3, "2.8.13", "event", "Replies the spikes of one kind."),

@@ -138,6 +138,7 @@ const struct command cmd_rows_memory[] = {
     ROW("stats", run_stats, "4.0.0", "Replies where the memory is."),
     CMD_ROW("memory|usage", command_memory_usage, -3, COMMAND_READ, "server", "4.0.0",
             "key [SAMPLES count]", "Replies the bytes that a key and its value take.",
-            CMD_KEYS(2, 2, 1)),
+            CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA),
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE),
     CMD_END,
 };

@@ -206,7 +206,8 @@ static void observe_close(struct server *server)
 
 static const struct command observe_commands[] = {
     CMD_ROW("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
-            "Replies what the node says of itself, as lines of name:value in sections."),
+            "Replies what the node says of itself, as lines of name:value in sections.",
+            .acl.categories = LOOM_CATEGORY_DANGEROUS),
     CMD_CONTAINER("latency", cmd_rows_latency, "server", "2.8.13", "When the node was slow."),
     CMD_CONTAINER("memory", cmd_rows_memory, "server", "4.0.0", "Where the memory is."),
     CMD_CONTAINER("slowlog", cmd_rows_slowlog, "server", "2.2.12", "Commands that were slow."),

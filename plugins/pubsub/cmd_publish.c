@@ -118,8 +118,8 @@ static void run_numpat(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
-    CMD_ROW(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, summary)
+#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
+    CMD_ROW(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, __VA_ARGS__)
 #define PUBLISHES (COMMAND_FAST | COMMAND_PUBLISHES | COMMAND_PROTOCOL_2)
 
 static const struct command pubsub_rows[] = {
@@ -133,15 +133,17 @@ static const struct command pubsub_rows[] = {
         "Lists the shard channels that have a subscriber at any node."),
     ROW("pubsub|shardnumsub", run_shardnumsub, -2, 0, "7.0.0", "[shardchannel [shardchannel ...]]",
         "Counts the subscribers of each shard channel at all nodes."),
-    ROW("pubsub|help", cmd_help, 2, 0, "6.2.0", "", "Lists the subcommands."),
+    ROW("pubsub|help", cmd_help, 2, 0, "6.2.0", "", "Lists the subcommands.",
+        .excluded_categories = LOOM_CATEGORY_PUBSUB),
     CMD_END,
 };
 
 const struct command command_rows_publish[] = {
     ROW("publish", run_publish, 3, PUBLISHES, "2.0.0", "channel message",
-        "Sends a message to the channel's subscribers at every node."),
+        "Sends a message to the channel's subscribers at every node.", .shape = SHAPE_CHANNEL),
     ROW("spublish", run_spublish, 3, PUBLISHES, "7.0.0", "shardchannel message",
-        "Sends a message to the shard channel's subscribers at every node."),
+        "Sends a message to the shard channel's subscribers at every node.",
+        .shape = SHAPE_CHANNEL),
     CMD_CONTAINER("pubsub", pubsub_rows, "pubsub", "2.8.0", "Commands about subscriptions."),
     CMD_END,
 };

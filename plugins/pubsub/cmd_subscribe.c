@@ -152,17 +152,18 @@ static void run_unsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_CHA
 static void run_punsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_PATTERN); }
 static void run_sunsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_SHARD); }
 
-#define ROW(name, run, arity, since, syntax, summary)                                              \
+#define ROW(name, run, arity, since, syntax, ...)                                                  \
     CMD_ROW(name, run, arity, COMMAND_LOADING | COMMAND_SUBSCRIBED, "pubsub", since, syntax,       \
-            summary)
+            __VA_ARGS__)
 
 const struct command command_rows_subscribe[] = {
     ROW("subscribe", run_subscribe, -2, "2.0.0", "channel [channel ...]",
-        "Listens for messages that are published to the channels."),
+        "Listens for messages that are published to the channels.", .shape = SHAPE_CHANNELS),
     ROW("psubscribe", run_psubscribe, -2, "2.0.0", "pattern [pattern ...]",
-        "Listens for messages to all channels that match the patterns."),
+        "Listens for messages to all channels that match the patterns.",
+        .shape = SHAPE_CHANNEL_PATTERNS),
     ROW("ssubscribe", run_ssubscribe, -2, "7.0.0", "shardchannel [shardchannel ...]",
-        "Listens for messages that are published to the shard channels."),
+        "Listens for messages that are published to the shard channels.", .shape = SHAPE_CHANNELS),
     ROW("unsubscribe", run_unsubscribe, -1, "2.0.0", "[channel [channel ...]]",
         "Stops listening to the channels, or to all."),
     ROW("punsubscribe", run_punsubscribe, -1, "2.0.0", "[pattern [pattern ...]]",

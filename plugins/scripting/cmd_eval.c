@@ -171,13 +171,13 @@ static void run_fcall(struct call *call)
     eval_start(call, &script, n_keys);
 }
 
-#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, summary_)                    \
-    CMD_ROW(name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,     \
-            "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", summary_,      \
-            CMD_KEYS(1, -1, 1),                                                                    \
-            .key_groups =                                                                          \
-                (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},          \
-            .normalize = normalize_)
+#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, ...)                         \
+    CMD_ROW(                                                                                       \
+        name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,         \
+        "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,       \
+        CMD_KEYS(1, -1, 1),                                                                        \
+        .key_groups = (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},    \
+        .normalize = normalize_, .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 #define WRITES (COMMAND_WRITE | COMMAND_GROWS)
 #define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
 #define FCALL COMMAND_PROTOCOL_3
@@ -196,10 +196,11 @@ const struct command command_rows_eval[] = {
     ROW("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0", "function",
         "Runs a function that has the flag no-writes."),
     ROW(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember, "1.0.0",
-        "script", "Runs a Lua script as on a node that has no room; the log holds EVAL so then."),
+        "script", "Runs a Lua script as on a node that has no room; the log holds EVAL so then.",
+        .authorized_as = "eval"),
     ROW(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE, COMMAND_WRITE | COMMAND_PROTOCOL_3,
-        NULL, "1.0.0", "sha1", "The same for EVALSHA."),
+        NULL, "1.0.0", "sha1", "The same for EVALSHA.", .authorized_as = "evalsha"),
     ROW(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL, "1.0.0",
-        "function", "The same for FCALL."),
+        "function", "The same for FCALL.", .authorized_as = "fcall"),
     CMD_END,
 };

@@ -320,8 +320,8 @@ static void run_function_stats(struct call *call)
     reply_pair_int(reply, "functions_count", (int64_t)count.n[CATALOG_FUNCTION]);
 }
 
-#define ROW(name, run, arity, flags, syntax, summary)                                              \
-    CMD_ROW("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, summary)
+#define ROW(name, run, arity, flags, syntax, ...)                                                  \
+    CMD_ROW("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, __VA_ARGS__)
 #define READS (COMMAND_READ | CATALOG_ROW)
 #define WRITES (COMMAND_WRITE | CATALOG_ROW)
 #define OF_NODE (COMMAND_LOADING | COMMAND_NO_SCRIPT)
@@ -329,12 +329,13 @@ static void run_function_stats(struct call *call)
 static const struct command function_rows[] = {
     ROW("delete", run_function_delete, 3, WRITES, "library-name",
         "Removes a library with its functions."),
-    ROW("dump", run_function_dump, 2, READS, "", "Replies all libraries, in Redis' format."),
+    ROW("dump", run_function_dump, 2, READS, "", "Replies all libraries, in Redis' format.",
+        .excluded_categories = LOOM_CATEGORY_READ),
     ROW("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Removes all libraries."),
     ROW("kill", busy_kill, 2, OF_NODE, "",
         "Ends a function of this node that has not written and is no logged write."),
     ROW("list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
-        "Describes libraries and their functions."),
+        "Describes libraries and their functions.", .excluded_categories = LOOM_CATEGORY_READ),
     ROW("load", run_function_load, -3, WRITES | COMMAND_GROWS, "[REPLACE] function-code",
         "Adds a library of functions, at every node."),
     ROW("restore", run_function_restore, -3, WRITES | COMMAND_GROWS,

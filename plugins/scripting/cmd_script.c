@@ -151,7 +151,8 @@ static void run_flush(struct call *call)
 
 #define ROW(name_, run_, arity_, access_, since_, syntax_, summary_)                               \
     CMD_ROW(name_, run_, arity_, (access_) | CATALOG_ROW | COMMAND_NORMALIZED, "scripting",        \
-            since_, syntax_, summary_, .normalize = script_arrives)
+            since_, syntax_, summary_, .normalize = script_arrives,                                \
+            .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 
 static const struct command script_rows[] = {
     ROW("script|exists", run_exists, -3, COMMAND_READ, "2.6.0", "sha1 [sha1 ...]",

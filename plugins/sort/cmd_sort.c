@@ -233,8 +233,14 @@ const struct command command_rows_sort[] = {
     CMD_ROW("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
             "generic", "1.0.0", SYNTAX " [STORE destination]",
             "Sorts the elements of a list, set or sorted set; replies or stores them.",
-            CMD_KEYS(1, -1, 1), .key_groups = sort_keys),
+            CMD_KEYS(1, -1, 1), .key_groups = sort_keys,
+            .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
+                              LOOM_CATEGORY_SORTEDSET,
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
     CMD_ROW("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
-            "Replies the elements of a list, set or sorted set, sorted.", CMD_KEYS(1, 1, 1)),
+            "Replies the elements of a list, set or sorted set, sorted.", CMD_KEYS(1, 1, 1),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
+                              LOOM_CATEGORY_SORTEDSET,
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
     {0},
 };

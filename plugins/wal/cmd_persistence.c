@@ -118,12 +118,13 @@ static void run_save(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
-    CMD_ROW(name, run, arity, flags, "server", since, syntax, summary)
+#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
+    CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 
 const struct command command_rows_persistence[] = {
     ROW("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
-        "Replies when the last snapshot was taken, or else when the node started."),
+        "Replies when the last snapshot was taken, or else when the node started.",
+        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     ROW("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
         "Takes a snapshot and replies when it is done; other clients are served meanwhile."),
     ROW("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",

@@ -22,6 +22,8 @@ def main(folder):
             waiting.send(b"MINE.TAKE t 5 0\r\n")
             assert wire.ask("MINE.ADD", "t", 7) == 7 and waiting.reply() == 2 and wire.ask("TYPE", "t") == "mine"
             assert wire.ask("EVAL", "#!macro\nMINE.ADD $1 1", 1, "t") == 3
+            assert wire.ask("ACL", "SETUSER", "writer", "%W~*", "+@dangerous") == "OK"
+            assert wire.ask("ACL", "DRYRUN", "writer", "MINE.RESET", "t") == "OK" and wire.ask("MINE.RESET", "t") == 0
             assert all(wire.ask("SET", i, "v") == "OK" for i in range(200)) and wire.ask("DBSIZE") <= 100
             node.wait_log("1 peers")
             others = scene.file("others", "one 127.0.0.1 7001\ntwo 127.0.0.1 7002\n")

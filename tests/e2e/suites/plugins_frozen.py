@@ -24,6 +24,7 @@ def serve_with(scene, release):
     with node.wire() as wire:
         assert wire.ask("TALLY.ADD", "t", 99) == 10 and wire.ask("TALLY.TAKE", "t", 3, 1) == 7
         assert wire.ask("TALLY.TAKE", "t", 8, 1) is None and wire.ask("TALLY.GET", "t") == 7
+        assert wire.ask("COMMAND", "INFO", "tally.add")[0][6] == ["@keyspace", "@write", "@fast"]
         assert all(wire.ask("SET", i, "v") == "OK" for i in range(300)) and wire.ask("DBSIZE") <= 100
     page = json.loads(node.http("/metrics.json", port)[1])
     assert page["loomcache_plugin_random_c_evicted_bytes_total kind='eviction'"] > 0
@@ -39,14 +40,41 @@ def store_with(scene, release):
         assert len(present(wire, range(600))) == 600 and any((scene.folder / "values").iterdir())
 
 
+def declare_with(scene, release):
+    def allows(rules, *call):
+        assert wire.ask("ACL", "SETUSER", "u", "reset", *rules.split()) == "OK"
+        return wire.ask("ACL", "DRYRUN", "u", *call) == "OK"
+
+    def categories(name):
+        return set(wire.ask("COMMAND", "INFO", name)[0][6])
+
+    node = scene.node(plugins__load=FIXTURES / f"{release}_probe.so", plugins__commands="probe")
+    with node.wire() as wire:
+        assert wire.ask("SADD", "s", "x") == 1 and wire.ask("PROBE", "IS", "s", "set") == 1
+        assert wire.ask("PROBE", "IS", "s", "hash") == 0 and wire.ask("PROBE", "IS", "s", "nothing") is None
+        assert "IS key type" in wire.ask("PROBE", "HELP")
+        assert wire.ask("PROBE.COUNT", "n") == 0 and wire.ask("PROBE.COUNT", "n", "s", "absent") == 1
+        assert wire.ask("PROBE.CLEAR", "n", "GET") == b"1" and wire.ask("EXISTS", "n") == 0
+
+        assert categories("probe.count") == {"@keyspace", "@write", "@slow"}
+        assert categories("probe.clear") == {"@string", "@write", "@slow", "@dangerous"}
+        assert not allows("~* +@all -@dangerous", "PROBE.CLEAR", "k")
+        assert allows("%W~* +@all", "PROBE.CLEAR", "get") and not allows("%R~* +@all", "PROBE.CLEAR", "k")
+        assert allows("~* +@all", "PROBE.CLEAR", "k", "GET") and not allows("%W~* +@all", "PROBE.CLEAR", "k", "GET")
+        assert allows("%W~* +@all", "PROBE", "IS", "k", "set") and not allows("+@all", "PROBE", "IS", "k", "set")
+        assert allows("%W~* +@all", "PROBE.COUNT", "n", "s") and not allows("%R~* +@all", "PROBE.COUNT", "n", "s")
+
+
 def test_as_they_were_frozen(scene):
     serve_with(scene, "v1.0")
     store_with(scene, "v1.2")
+    declare_with(scene, "v1.3")
 
 
 def test_with_structs_that_have_grown(scene):
     serve_with(scene, "v1.0_grown")
     store_with(scene, "v1.2_grown")
+    declare_with(scene, "v1.3_grown")
 
 
 @long
@@ -67,5 +95,6 @@ def test_on_a_host_whose_structs_have_grown(scene):
     try:
         serve_with(scene, "v1.0")
         store_with(scene, "v1.2")
+        declare_with(scene, "v1.3")
     finally:
         where.set_build(own)

@@ -19,7 +19,7 @@ const struct command dedup_rows[] = {
      COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
      "1.0.0", "token command key [argument ...]",
      "Carries out a change of one key unless the token has come before; then says what was said.",
-     .children = NULL},
+     .shape = SHAPE_WRAPPER},
     {0},
 };
 

@@ -111,9 +111,16 @@ static void run_damage(struct loom_call *call)
 
 void type_damage_elements(struct fixture *f, const struct loom_type *type, unsigned n, const char *const *lines)
 {
-    static const struct loom_command rows[] = {
-        {"damage", run_damage, 2, 0, {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, "1.0.0", "key", "Damage a collection.", NULL},
-        {0}};
+    static const struct loom_command rows[] = {{"damage",
+                                                run_damage,
+                                                2,
+                                                0,
+                                                {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+                                                "1.0.0",
+                                                "key",
+                                                "Damage a collection.",
+                                                LOOM_ACL_DEFAULT},
+                                               {0}};
     static const struct loom_command *const tables[] = {rows, NULL};
     static const struct loom_command_ops ops = {.struct_size = sizeof ops, LOOM_COMMANDS(tables), .group = "test"};
 
