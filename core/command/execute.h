@@ -37,7 +37,7 @@ enum execute_way {
     EXECUTE_HOLD   /* it must wait for what this session has under way */
 };
 
-struct refusal;        /* rights.h */
+struct refusal;        /* defined by the ACL plugin */
 struct script_buffers; /* script.h */
 
 struct execute_hooks { /* what the room above wants to know; any may be NULL */

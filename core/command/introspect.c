@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/glob.h"
-#include "core/command/category.h"
+#include "plugins/acl/category.h"
 
 static void run_command(struct call *call)
 {

@@ -4,8 +4,8 @@
  * command only reads.  Everything is derived from the row; nothing is kept twice. */
 #include <string.h>
 
-#include "core/command/category.h"
 #include "core/command/introspect.h"
+#include "plugins/acl/category.h"
 
 #define INTROSPECT_WORDS_MAX 16
 

@@ -17,7 +17,7 @@
  *     UPLOAD   varint id                the next record gets those values
  *     TICKET   varint ticket            of the next record, a command that may block: blocking.h
  *     ALLOWANCE varint bytes            of the commands that follow, from version 4 on: allowance.h
- *     RIGHTS   varint bytes | text      of the user whose scripts the next record runs: rights.h
+ *     RIGHTS   varint bytes | text      of the user whose scripts the next record runs
  *     STREAM   u64 id | varint acknowledged     of the NUMBERs that follow, from version 5 on
  *     NUMBER   varint 2 x (number - the one before in this STREAM, or 0) + (1 for RESP3)
  *                                       the reply to the next record is kept until its client's

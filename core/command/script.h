@@ -14,8 +14,8 @@
 
 #include "core/command/busy.h"
 #include "core/command/door.h"
-#include "core/command/rights.h"
 #include "core/store/catalog.h"
+#include "plugins/acl/rights.h"
 
 struct script_terms {
     bool read_only, allows_oom;

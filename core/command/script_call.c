@@ -4,9 +4,9 @@
 #include "core/base/mem.h"
 #include "core/command/budget.h"
 #include "core/command/call.h"
-#include "core/command/category.h"
 #include "core/command/stats.h"
 #include "core/store/logged.h"
+#include "plugins/acl/category.h"
 
 /* Part of what a log means. */
 #define COMMAND_STEPS 100

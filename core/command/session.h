@@ -6,7 +6,7 @@
 #include "core/command/command.h"
 
 struct transaction; /* MULTI's queue and WATCH's list; allocated when first needed */
-struct rights;      /* rights.h */
+struct rights;      /* defined by the ACL plugin */
 struct subscriber;  /* its subscriptions, and the messages that wait for it: a module's */
 
 enum session_subscription {

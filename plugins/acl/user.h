@@ -9,8 +9,8 @@
 #define PLUGINS_ACL_USER_H
 
 #include "core/base/text.h"
-#include "core/command/rights.h"
 #include "core/server/login.h"
+#include "plugins/acl/rights.h"
 
 #define USER_NAME_MAX 128u
 #define USER_LINE_MAX (64u << 10)

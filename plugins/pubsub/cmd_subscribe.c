@@ -1,8 +1,8 @@
 /* cmd_subscribe.c - SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and their opposites: a confirmation for each
  * name, in place of a reply. */
 #include "core/base/mem.h"
-#include "core/command/rights.h"
 #include "core/server/cmd_rows.h"
+#include "plugins/acl/rights.h"
 #include "plugins/pubsub/outbox.h"
 #include "plugins/pubsub/pubsub.h"
 

@@ -6,8 +6,8 @@
 #include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "core/command/fetch.h"
-#include "core/command/rights.h"
 #include "core/command/transaction_log.h"
+#include "plugins/acl/rights.h"
 #include "plugins/wal/replica/state/apply.h"
 
 #define DISCARD_MAX 4096    /* of a reply that no client will read */

@@ -1,9 +1,9 @@
 /* batch.c - see batch.h. */
 #include "plugins/wal/replica/stream/batch.h"
 
-#include "core/command/rights.h"
 #include "core/command/transaction.h"
 #include "core/command/transaction_log.h"
+#include "plugins/acl/rights.h"
 
 /* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
 #define QUEUE_ENTRY_BYTES (4u << 20)

@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/rights.h"
 #include "core/command/transaction_log.h"
+#include "plugins/acl/rights.h"
 #include "plugins/wal/replica/stream/batch.h"
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/upload.h"

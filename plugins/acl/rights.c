@@ -1,5 +1,5 @@
 /* rights.c - from words to rights; see rights.h. */
-#include "core/command/rights.h"
+#include "plugins/acl/rights.h"
 
 #include <string.h>
 

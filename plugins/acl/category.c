@@ -1,5 +1,5 @@
 /* category.c - see category.h. */
-#include "core/command/category.h"
+#include "plugins/acl/category.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -7,8 +7,8 @@
  *
  * Thread: [any-thread].  Cost: a load for a row of the table, a search of the groups for a subcommand.
  */
-#ifndef CORE_COMMAND_CATEGORY_H
-#define CORE_COMMAND_CATEGORY_H
+#ifndef PLUGINS_ACL_CATEGORY_H
+#define PLUGINS_ACL_CATEGORY_H
 
 #include "core/command/command.h"
 

@@ -3,17 +3,17 @@
  *   rights -> selector, selector ...   a call must be allowed as a whole by one of them
  *             selector: rules on commands in their order, keys, channels, databases
  *
- * Who the users are, and their passwords, is a module's matter.  This much is here because a log
+ * Users and their passwords are in user.h.  Other plugins use this header too, because a log
  * entry carries the rights of a script's caller as text (record.h), and every replica judges the
  * script's commands by that text alone.
  *
  * Thread: those of rights_parse() never change, and any thread may use, hold and drop them.
  * Cost of a check: a load for the command, and a match with each pattern for each key.
  */
-#ifndef CORE_COMMAND_RIGHTS_H
-#define CORE_COMMAND_RIGHTS_H
+#ifndef PLUGINS_ACL_RIGHTS_H
+#define PLUGINS_ACL_RIGHTS_H
 
-#include "core/command/category.h"
+#include "plugins/acl/category.h"
 
 #define RIGHTS_ALL_DBS UINT32_MAX
 #define RIGHTS_WORD_MAX 1024u /* bytes of a pattern or a rule */

@@ -1,5 +1,5 @@
 /* rights_check.c - whether a call is within a user's rights; see rights.h. */
-#include "core/command/rights.h"
+#include "plugins/acl/rights.h"
 
 #include <stdio.h>
 #include <string.h>
