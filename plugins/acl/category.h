@@ -5,7 +5,7 @@
  * keys.  Every replica authorizes a script's commands by these values, so changing one changes the
  * meaning of a log (epoch.h).  tests/fixtures/acl-permissions.txt records them.
  *
- * Thread: [any-thread].  Cost: a load for a row of the table, a search of the groups for a subcommand.
+ * Thread: [any-thread].  Cost: a load for a command, a search of the groups for a subcommand.
  */
 #ifndef PLUGINS_ACL_CATEGORY_H
 #define PLUGINS_ACL_CATEGORY_H

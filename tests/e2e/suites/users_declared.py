@@ -16,7 +16,8 @@ CALLS_WITH_OPTIONS = {
     "bitfield": ["3 get u8 4", "3 set u8 4 5", "3 get u8 4 INCRBY u8 5 6", "set get u8 4"],
     "sort": ["3 store 4", "3 by 4* store 5", "3 by 4", "3 get 4", "3 by store 4", "3 limit store 4 store 5 store 6"],
     "sort_ro": ["3 by 4*", "3 get 4"],
-    "migrate": ["3 4 _ 5 6 keys 7 8", "3 4 _ 5 6 auth keys keys 7", "3 4 _ 5 6 auth2 7 keys keys 8", "3 4 5 6 7 keys 8"],
+    "migrate": ["3 4 _ 5 6 keys 7 8", "3 4 _ 5 6 auth keys keys 7", "3 4 _ 5 6 auth2 7 keys keys 8",
+                "3 4 5 6 7 keys 8"],
     "copy": ["3 4 db 5", "3 4 replace DB 5"],
     "loom.once": ["3 set 4 5", "3 set 4 5 get", "3 incr 4", "3 move 4 5"],
 }
@@ -92,7 +93,8 @@ def test_every_command_is_as_recorded(scene):
     recorded = [line for line in RECORD.read_text().splitlines() if not line.startswith("#")]
     with scene.node().wire() as wire:
         found = describe_all(wire)
-    assert found == recorded, "\n".join(difflib.unified_diff(recorded, found, RECORD.name, "the node", lineterm="", n=0))
+    difference = difflib.unified_diff(recorded, found, RECORD.name, "the node", lineterm="", n=0)
+    assert found == recorded, "\n".join(difference)
 
 
 def test_a_script_on_a_full_node_is_authorized_as_the_original_command(scene):
