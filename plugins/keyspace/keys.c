@@ -8,6 +8,7 @@
 #include "core/command/session.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
+#include "plugins/keyspace/keyspace.h"
 
 #define CARRY_SMALL_BYTES 256
 
@@ -295,7 +296,7 @@ const struct command command_rows_keys[] = {
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
     CMD_ROW("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
             "key [key ...]", "Counts those of the keys that exist, and is an access of each.",
-            CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
+            CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA), .always_touches = true),
     CMD_ROW("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
             "key", "Replies what kind of value a key holds, or none.", CMD_KEYS(1, 1, 1),
             LOOM_USES(LOOM_USE_METADATA)),
@@ -316,7 +317,7 @@ const struct command command_rows_keys[] = {
             "Chooses the database, 0 to 15, of this connection.", .shape = SHAPE_CHOOSES_DB),
     CMD_ROW("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
             "4.0.0", "index1 index2", "Exchanges two databases for every connection.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, .swaps_dbs = true),
     CMD_ROW("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Removes every key of the chosen database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
