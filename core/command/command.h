@@ -56,10 +56,6 @@ enum command_flag {
  * from each other.  Everything else runs at the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
-/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
-#define COMMAND_EVAL_FULL "loom.eval_full"
-#define COMMAND_EVALSHA_FULL "loom.evalsha_full"
-#define COMMAND_FCALL_FULL "loom.fcall_full"
 
 /* Arguments that need a permission and that the key positions of a command do not describe. */
 enum command_shape {
@@ -103,6 +99,9 @@ struct command {
      * If the first argument is always a key, another command may wrap this one and is then the
      * call's command.  The function must therefore count from call->command->first_key. */
     int (*normalize)(struct call *call, struct normalized *n);
+    /* If not NULL, the log records the command under this name while memory is full.  The command
+     * of that name may read and delete, but not add data. */
+    const char *name_when_full;
     uint8_t set, epoch;  /* it exists since this epoch of this set (epoch.h); 0: always */
     bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
     bool swaps_dbs;      /* It changes which physical database a database number refers to. */

@@ -38,7 +38,7 @@ enum execute_way {
 };
 
 struct refusal;        /* defined by the ACL plugin */
-struct script_buffers; /* script.h */
+struct script_buffers; /* script_host.h */
 
 struct execute_hooks { /* what the room above wants to know; any may be NULL */
     /* A command took this long (only for those at or over slow_ns). */
@@ -94,6 +94,7 @@ struct executor {
     uint32_t n_untimed;         /* since apply_ns was measured */
     struct allowance allowance; /* of the log entry that it applies */
     struct script_buffers *script;
+    bool error_is_counted; /* The next error reply repeats that of a nested command. */
     struct error_stats errors;
     /* The commands with COMMAND_SUBSCRIBED, as the error for other commands lists them.  A plugin
      * sets this static text before it gives a session of this executor its subscriber. */
@@ -130,10 +131,6 @@ void execute_apply(struct executor *x, struct call *call, struct store_key *key)
 /* execute_dry_run - add what a call that GROWS would store now to *dry.  Takes its keys' locks;
  * changes, counts and replies nothing.  A script is not run. */
 void execute_dry_run(const struct call *call, struct dry_run *dry);
-/* execute_timer_start, execute_timer_ns - how long such a call took.  Of short ones few are timed,
- * and the others count as those did. */
-uint64_t execute_timer_start(struct executor *x, const struct command *command);
-uint64_t execute_timer_ns(struct executor *x, const struct command *command, uint64_t start_ns);
 /* execute_locked - run one call whose keys are made and whose locks are held; it is timed and
  * counted like any other, unless it is detached.  EXEC runs its queue so. */
 void execute_locked(struct executor *x, struct call *call);

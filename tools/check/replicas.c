@@ -12,6 +12,7 @@
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
+#include "plugins/scripting/script.h"
 #include "tools/check/trials.h"
 
 #define ARGUMENTS_MAX 12u
@@ -57,6 +58,7 @@ static void register_callees(void)
 {
     static const struct command *const tables[] = {command_rows_keys, command_rows_expire};
 
+    script_host_install();
     for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
     for (size_t i = 0; modules_commands[i] != NULL; i++)
         door_register(modules_commands[i], EPOCH_OWN_SET);

@@ -7,6 +7,7 @@
 #include "checkpoint_kit.h"
 #include "core/base/mem.h"
 #include "core/store/checkpoint_record.h"
+#include "plugins/wal/checkpoint_load.h"
 
 static struct store *empty(void)
 {

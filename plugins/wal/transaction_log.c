@@ -1,5 +1,5 @@
 /* transaction_log.c - see transaction_log.h. */
-#include "core/command/transaction_log.h"
+#include "plugins/wal/transaction_log.h"
 
 #include <string.h>
 
@@ -129,11 +129,6 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
 uint64_t transaction_bytes(const struct transaction *t)
 {
     return t->scratch.held_bytes + t->blob_bytes;
-}
-
-uint32_t transaction_flags(const struct session *session)
-{
-    return session_in_multi(session) ? session->transaction->flags : 0;
 }
 
 uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }

@@ -9,20 +9,13 @@
  * versions then; against changes still on their way the entry carries a print of each key, 64 bits
  * of value and expiry.  So does a cluster that has members of the release before.
  */
-#ifndef CORE_COMMAND_TRANSACTION_LOG_H
-#define CORE_COMMAND_TRANSACTION_LOG_H
+#ifndef PLUGINS_WAL_TRANSACTION_LOG_H
+#define PLUGINS_WAL_TRANSACTION_LOG_H
 
 #include "core/command/command.h"
-#include "core/command/record.h"
+#include "plugins/wal/record.h"
 
 struct transaction;
-
-/* transaction_watch_ask - a WATCH is about to go into a cluster's log: its session watches the keys
- * from now on.  false: the reply says why not.  Locks partitions for moments.
- * transaction_watch_answer - it has ended, with their version; VERSIONS_NEVER: it has failed, and
- * the next EXEC refuses, since a client that pipelines has sent that already. */
-bool transaction_watch_ask(struct call *call);
-void transaction_watch_answer(struct session *session, uint64_t version);
 
 /* transaction_partitions - of all data that the session's transaction reads, writes or watches. */
 void transaction_partitions(const struct call *exec, struct partition_set *ret);
@@ -55,8 +48,7 @@ bool transaction_is_doomed(const struct store *store, const struct transaction *
 void transaction_apply(struct call *exec, struct transaction *t);
 void transaction_forget(struct transaction *t);
 
-/* transaction_flags - of all commands that the session has queued, together. */
-uint32_t transaction_flags(const struct session *session);
+/* transaction_flags_of - returns the union of the flags of all its commands. */
 uint32_t transaction_flags_of(const struct transaction *t);
 
 #endif
