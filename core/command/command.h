@@ -99,12 +99,12 @@ struct command {
      * If the first argument is always a key, another command may wrap this one and is then the
      * call's command.  The function must therefore count from call->command->first_key. */
     int (*normalize)(struct call *call, struct normalized *n);
-    /* If not NULL, the log records the command under this name while memory is full.  The command
-     * of that name may read and delete, but not add data. */
-    const char *name_when_full;
     uint8_t set, epoch;  /* it exists since this epoch of this set (epoch.h); 0: always */
     bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
     bool swaps_dbs;      /* It changes which physical database a database number refers to. */
+    /* If not NULL, the log records the command under this name while memory is full.  The command
+     * of that name may read and delete, but not add data. */
+    const char *name_when_full;
 };
 /* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
 #define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
