@@ -4,7 +4,7 @@
  * command only reads.  Everything is derived from the row; nothing is kept twice. */
 #include <string.h>
 
-#include "core/command/category.h"
+#include "plugins/acl/category.h"
 #include "plugins/admin/introspect.h"
 
 #define INTROSPECT_WORDS_MAX 16

@@ -275,6 +275,7 @@ const struct command command_rows_dump[] = {
             "generic", "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
             "Makes a key from what DUMP replied, here or at a Redis.", CMD_KEYS(1, 1, 1),
+            LOOM_USES(LOOM_USE_WRITE), .acl.categories = LOOM_CATEGORY_DANGEROUS,
             .normalize = normalize_restore),
     {.name = NULL},
 };

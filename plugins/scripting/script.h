@@ -13,8 +13,8 @@
 #include <loomcache/script.h>
 
 #include "core/command/door.h"
-#include "core/command/rights.h"
 #include "core/store/catalog.h"
+#include "plugins/acl/rights.h"
 #include "plugins/scripting/busy.h"
 
 struct script_terms {

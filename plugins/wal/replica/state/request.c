@@ -5,8 +5,8 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
-#include "core/command/rights.h"
 #include "core/command/transaction.h"
+#include "plugins/acl/rights.h"
 #include "plugins/wal/record.h"
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/scatter.h"

@@ -1,8 +1,8 @@
 /* batch.c - see batch.h. */
 #include "plugins/wal/replica/stream/batch.h"
 
-#include "core/command/rights.h"
 #include "core/command/transaction.h"
+#include "plugins/acl/rights.h"
 #include "plugins/wal/transaction_log.h"
 
 /* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
