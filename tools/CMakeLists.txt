@@ -3,8 +3,8 @@
 file(GLOB sources CONFIGURE_DEPENDS loomctl/*.c)
 list(FILTER sources EXCLUDE REGEX /main.c$)
 add_library(loom_ctl STATIC ${sources}) # a library too, for its tests
-target_link_libraries(loom_ctl PUBLIC loom_flags loom_libraries PkgConfig::HIREDIS
-                      PRIVATE loom_hardening)
+target_link_libraries(loom_ctl PUBLIC loom_flags loom_libraries
+                      PRIVATE PkgConfig::HIREDIS loom_hardening)
 set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
 loom_program(loomctl loomctl/main.c LIBS loom_ctl loom_wal loom_audit loom_tls loom_common)
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/plugin/bundled.h"
 #include "core/server/module.h"
 #include "tests/kit/scratch.h"
 
@@ -99,6 +100,8 @@ int set(struct config *config, const char *name, const char *value)
 
 const struct config_row *row_at(size_t i)
 {
+    cr_assert_eq(bundled_load("", NULL), 0);
+    modules_collect();
     for (const struct config_row *row = config_core_table.rows; row->section != NULL; row++)
         if (i-- == 0) return row;
     MODULES_EACH (module)

@@ -40,8 +40,8 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     struct error error = {0};
 
     memset(kit, 0, sizeof *kit);
-    cr_assert_eq(modules_create(server, NULL), 0);
     open_config(server, sets);
+    cr_assert_eq(modules_create(server, NULL), 0);
     config = server->config;
     server->started_ms = clock_unix_ms();
     cr_assert_eq(uv_loop_init(&server->uv), 0);

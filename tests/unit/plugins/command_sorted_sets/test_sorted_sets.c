@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/store/types.h"
 #include "plugins/command_sorted_sets/sorted_set.h"
 #include "tests/unit/core/command/damage_kit.h"
 
@@ -164,8 +165,8 @@ Test(sorted_sets, damage_is_refused_or_harmless)
 {
     fill("model", 6, 1);
     cr_assert_gt(type_damage_dump(&f, everything), 50);
-    type_damage_elements(&f, &sorted_sets_type, 200, everything);
+    type_damage_elements(&f, types_find(slice_of_text("zset")), 200, everything);
     fill("long", 100, 50);
     fixture_say(&f, "ZUNIONSTORE model 2 model long");
-    type_damage_elements(&f, &sorted_sets_type, 100, everything);
+    type_damage_elements(&f, types_find(slice_of_text("zset")), 100, everything);
 }

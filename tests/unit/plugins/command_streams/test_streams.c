@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
+#include "core/store/types.h"
 #include "plugins/command_streams/stream.h"
 #include "tests/unit/core/command/damage_kit.h"
 
@@ -168,7 +169,7 @@ Test(streams, damage_is_refused_or_harmless)
     fixture_say(&f, "XGROUP CREATECONSUMER model g bob");
     fixture_say(&f, "XDEL model 2");
     cr_assert_gt(type_damage_dump(&f, everything), 500);
-    type_damage_elements(&f, &streams_type, 1500, everything);
+    type_damage_elements(&f, types_find(slice_of_text("stream")), 1500, everything);
 }
 
 /* As Redis 8.8 answers. */
