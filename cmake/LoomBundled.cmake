@@ -63,8 +63,8 @@ string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
 loom_write_each(${generated}/build_id.inputs "${PROJECT_VERSION} ${CMAKE_C_COMPILER_ID} \
 ${CMAKE_C_FLAGS_${build_type}} ${LOOM_SANITIZE} ${LOOM_JEMALLOC}\n" "\\1\n" "" ${id_inputs})
 add_custom_command(OUTPUT ${generated}/build_id.h
-    COMMAND ${CMAKE_COMMAND} -D inputs=${generated}/build_id.inputs -D output=${generated}/build_id.h
-            -P cmake/LoomBuildId.cmake
+    COMMAND ${CMAKE_COMMAND} -D inputs=${generated}/build_id.inputs
+            -D output=${generated}/build_id.h -P cmake/LoomBuildId.cmake
     DEPENDS ${id_inputs} ${generated}/build_id.inputs cmake/LoomBuildId.cmake
     WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} COMMENT "Computing the build id")
 add_custom_target(loom_build_id DEPENDS ${generated}/build_id.h)

@@ -189,6 +189,10 @@ loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 if(NOT LOOM_LTO_USED) # such objects have no symbol tables
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
+    if(NOT LOOM_SANITIZE)
+        loom_test(arch_dependencies 120 ${CMAKE_CURRENT_SOURCE_DIR}/arch/dependencies.py
+                  ${PROJECT_BINARY_DIR})
+    endif()
 endif()
 
 loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.py ${PROJECT_BINARY_DIR})

@@ -42,6 +42,14 @@ const struct plugin *bundled_plugin(const struct bundled_entry *entry)
 
 bool bundled_is_left_out(const struct bundled_entry *entry) { return state_of(entry)->is_left_out; }
 
+bool bundled_is_internal_file(const char *path)
+{
+    BUNDLED_EACH (entry)
+        if (!(entry->flags & BUNDLED_COMMANDS) && strcmp(basename(path), entry->file) == 0)
+            return elf_read_stamp(path, &(struct elf_stamp){0}, NULL) == 0;
+    return false;
+}
+
 bool bundled_has_loaded(const struct loom_plugin *about)
 {
     BUNDLED_EACH (entry)
@@ -122,7 +130,7 @@ static int locate_file(const char *file, const char *path, char ret[PATH_MAX], s
 {
     char installed[PATH_MAX];
 
-    registry_default_path(installed, sizeof installed);
+    plugin_file_default_path(installed, sizeof installed);
     if (search_directories(path, file, ret) || search_directories(installed, file, ret)) return 0;
     if (*path == '\0' || strcmp(path, installed) == 0)
         return error_set(error, LOOM_E_CONFIG, "%.200s/%s is missing", installed, file);
@@ -144,7 +152,7 @@ static int open_stamped_file(struct bundled_state *state, struct error *error)
     if (strcmp(stamp.build_id, bundled_build_id) != 0)
         return error_set(error, LOOM_E_CONFIG, "has build id %s, but this program has build id %s",
                          PRINTABLE(sizeof stamp.build_id + 4, stamp.build_id), bundled_build_id);
-    return registry_open_file(state->path, &state->about, error);
+    return plugin_file_open(state->path, &state->about, error);
 }
 
 static int load_bundled_file(const struct bundled_entry *entry, const char *path,

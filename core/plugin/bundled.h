@@ -47,7 +47,7 @@ int bundled_select(const char *disabled, const char *third_party, struct error *
 /* bundled_load - bundled_open() for every plugin that is not left out.  Reads about 3 MB. */
 int bundled_load(const char *path, struct error *error);
 /* bundled_open - check and load one plugin, unless it is loaded.  Its file is searched for in path
- * (directories, separated by ':'), then in registry_default_path().
+ * (directories, separated by ':'), then in plugin_file_default_path().
  * LOOM_E_CONFIG, with a message that names the plugin, the file and the remedy. */
 int bundled_open(const struct bundled_entry *entry, const char *path, struct error *error);
 
@@ -57,6 +57,8 @@ const struct bundled_entry *bundled_find(const char *name);
 const struct plugin *bundled_plugin(const struct bundled_entry *entry);
 /* bundled_is_left_out - is it disabled, or replaced by a third-party plugin? */
 bool bundled_is_left_out(const struct bundled_entry *entry);
+/* bundled_is_internal_file - is this the file of an internal plugin, of whatever build? */
+bool bundled_is_internal_file(const char *path);
 /* bundled_has_loaded - is this the result of a loaded bundled plugin's loom_plugin_entry()? */
 bool bundled_has_loaded(const struct loom_plugin *about);
 

@@ -1,8 +1,7 @@
-/* registry.c - see registry.h.  Files are checked by elf.c and trust.c, offers by offer.c. */
+/* registry.c - see registry.h.  Files are opened by plugin_file.c, offers by offer.c. */
 #include "core/plugin/registry.h"
 
 #include <dirent.h>
-#include <dlfcn.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -16,18 +15,11 @@
 #include "core/base/mem.h"
 #include "core/plugin/blame.h"
 #include "core/plugin/bundled.h"
-#include "core/plugin/elf.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
-#include "core/plugin/trust.h"
-
-#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
-#define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
-#endif
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
-#define ABOUT_BYTES_1_0 40u /* not sizeof: these structs may grow, and old plugins still load */
-#define OFFER_BYTES_1_0 40u
+#define OFFER_BYTES_1_0 40u /* not sizeof: the struct may grow, and old plugins still load */
 
 struct file {
     char *path;
@@ -118,54 +110,6 @@ static const struct plugin *find_loaded(const struct registry *registry, enum pl
 
 /* --- one file --------------------------------------------------------------------------------- */
 
-/* The object stays loaded until the process ends, whatever becomes of it here: its code may have
- * started threads or handed out addresses.  path has a '/' in it. */
-static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
-                      struct error *error)
-{
-    void *handle = dlopen(path, RTLD_NOW | RTLD_LOCAL);
-    int rc = 0;
-
-    if (handle == NULL)
-        return error_set(error, LOOM_E_CONFIG, "cannot be loaded: %.300s", dlerror());
-    *(void **)(void *)ret = dlsym(handle, LOOM_PLUGIN_ENTRY);
-    if (*ret == NULL)
-        rc = error_set(error, LOOM_E_CONFIG,
-                       "is a shared object without %s(): not a LoomCache plugin, or built without "
-                       "LOOM_PLUGIN()",
-                       LOOM_PLUGIN_ENTRY);
-    /* cppcheck-suppress resourceLeak */
-    return rc;
-}
-
-int registry_open_file(const char *path, const struct loom_plugin **ret, struct error *error)
-{
-    const struct loom_plugin *(*entry)(void) = NULL;
-    const struct loom_plugin *about;
-    char real[PATH_MAX];
-    int rc = elf_check(path, error);
-
-    if (rc == 0) rc = trust_check(path, real, error);
-    if (rc == 0) rc = find_entry(real, &entry, error);
-    if (rc != 0) return rc;
-    about = entry();
-    if (about == NULL) return error_set(error, LOOM_E_CONFIG, "%s() gives NULL", LOOM_PLUGIN_ENTRY);
-    if (about->struct_size < ABOUT_BYTES_1_0 || about->struct_size > UINT16_MAX)
-        return error_set(error, LOOM_E_CONFIG,
-                         "describes itself in %u bytes, this host expects at least %u: is "
-                         "struct_size set?",
-                         about->struct_size, ABOUT_BYTES_1_0);
-    if (about->abi / 100 != LOOM_ABI / 100)
-        return error_set(error, LOOM_E_CONFIG,
-                         "was built for another interface than version %u: build it again, with "
-                         "this release's headers",
-                         LOOM_ABI / 100);
-    if (about->offers == NULL || about->offers->struct_size == 0)
-        return error_set(error, LOOM_E_CONFIG, "offers nothing");
-    *ret = about;
-    return 0;
-}
-
 static int check_place(const struct registry *registry, const struct plugin *offered,
                        struct error *error)
 {
@@ -228,7 +172,11 @@ static int take_file(struct registry *registry, const char *path, const struct s
     if (registry->n_files == FILES_MAX)
         return error_set(error, LOOM_E_CONFIG, "is one file too many: at most %d are loaded",
                          FILES_MAX);
-    rc = registry_open_file(path, &about, error);
+    if (bundled_is_internal_file(path))
+        return error_set(error, LOOM_E_CONFIG,
+                         "is an internal plugin, which only a starting node can load. It loads by "
+                         "default, unless [plugins] disable names it");
+    rc = plugin_file_open(path, &about, error);
     if (rc != 0 || bundled_has_loaded(about)) return rc;
     copy = mem_strdup(MEM_CONFIG, path);
     if (copy == NULL) return no_memory(error);
@@ -261,20 +209,6 @@ static int load_path(struct registry *registry, const char *path, struct error *
 }
 
 /* --- the search path -------------------------------------------------------------------------- */
-
-void registry_default_path(char *ret, size_t bytes)
-{
-    char program[PATH_MAX - 64] = "", installed[PATH_MAX], real[PATH_MAX], *slash;
-    struct stat st;
-
-    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 &&
-        (slash = strrchr(program, '/')) != NULL)
-        *slash = '\0';
-    snprintf(ret, bytes, "%s/plugins", program);
-    if (stat(ret, &st) == 0 && S_ISDIR(st.st_mode)) return;
-    snprintf(installed, sizeof installed, "%s/" LOOM_PLUGINS_FROM_BIN, program);
-    if (realpath(installed, real) != NULL) snprintf(ret, bytes, "%s", real);
-}
 
 static bool in_search_path(const struct registry *registry, const char *file, char *ret,
                            size_t bytes)

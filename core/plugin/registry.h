@@ -21,6 +21,7 @@
 
 #include "core/base/error.h"
 #include "core/plugin/options.h"
+#include "core/plugin/plugin_file.h"
 
 enum plugin_kind {
     PLUGIN_EVICTION = 0,
@@ -70,13 +71,6 @@ int registry_create(const char *path, struct registry **ret, struct error *error
 /* registry_destroy - forget the plugins; no instance may be left.  NULL is fine. */
 void registry_destroy(struct registry *registry);
 const char *registry_path(const struct registry *registry);
-
-/* registry_default_path - plugins/ beside the program, else where they were installed. */
-void registry_default_path(char *ret, size_t bytes);
-
-/* registry_open_file - check a file, load it and call its entry function.  path has a '/' in it.
- * The message of a refusal continues after the file's name. */
-int registry_open_file(const char *path, const struct loom_plugin **ret, struct error *error);
 
 /* registry_load - a file: a path when it has a '/', else a name in the search path.  The same file
  * again is nothing to do. */

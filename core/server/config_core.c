@@ -435,7 +435,7 @@ static const struct config_row rows[] = {
     CONFIG_ROW("plugins", "path", STR, plugins.path, "", 0, 2048,
         "Folders with plugins, separated by colons; empty: plugins/ beside the program, else "
         "where they were installed.",
-        .if_empty = registry_default_path),
+        .if_empty = plugin_file_default_path),
     CONFIG_ROW("plugins", "disable", STR, plugins.disable, "", 0, 1024,
         "Bundled plugins that are not loaded, separated by commas, such as lua, tls, cluster."),
     CONFIG_ROW("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,

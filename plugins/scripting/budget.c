@@ -107,6 +107,8 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
             argv[0] = slice_of(counters[i][1], strlen(counters[i][1]));
     if (argv[0].at == NULL) return 0;
     counting.command = command_find(argv[0]);
+    /* A third-party type may have the name of a disabled bundled one, without its commands. */
+    if (counting.command == NULL || counting.command->type != type) return 0;
     counting.argv = argv;
     counting.argc = 2;
     counting.keys = key;

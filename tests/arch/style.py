@@ -51,7 +51,8 @@ def findings(path, text):
     file_lines = TEST_FILE_LINES if "tests" in path.parts else FILE_LINES
     is_code = path.suffix in TEXT_SUFFIXES and path.name != "LICENSE"
     for number, line in enumerate(lines, 1):
-        if is_code and len(line) > columns and "://" not in line:
+        is_ini_value = path.suffix == ".ini" and not line.startswith("#")  # It cannot be continued.
+        if is_code and len(line) > columns and "://" not in line and not is_ini_value:
             yield number, f"{len(line)} columns, at most {columns}"
         if "\t" in line and is_code and not path.name.endswith(TABS_ALLOWED):
             yield number, "a tab"

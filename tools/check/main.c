@@ -41,7 +41,7 @@ struct arguments {
 
 static bool parse_arguments(char **argv, struct arguments *ret)
 {
-    registry_default_path(ret->path, sizeof ret->path);
+    plugin_file_default_path(ret->path, sizeof ret->path);
     for (argv++; *argv != NULL && **argv == '-'; argv++) {
         if (strcmp(*argv, "--quick") == 0) ret->is_quick = true;
         else if (argv[1] == NULL) return false;

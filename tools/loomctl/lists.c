@@ -11,11 +11,14 @@
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    static const struct grid_column columns[] = {
-        {"kind", GRID_TEXT, NULL},        {"name", GRID_TEXT, NULL},
-        {"version", GRID_TEXT, NULL},     {"file", GRID_TEXT, NULL},
-        {"instances", GRID_NUMBER, NULL}, {"memory", GRID_BYTES, "memory-bytes"},
-        {"options", GRID_PAIRS, NULL},    {"counters", GRID_PAIRS, NULL}};
+    static const struct grid_column columns[] = {{"kind", GRID_TEXT, NULL},
+                                                 {"name", GRID_TEXT, NULL},
+                                                 {"version", GRID_TEXT, NULL},
+                                                 {"instances", GRID_NUMBER, NULL},
+                                                 {"memory", GRID_BYTES, "memory-bytes"},
+                                                 {"file", GRID_TEXT, NULL},
+                                                 {"options", GRID_PAIRS, NULL},
+                                                 {"counters", GRID_PAIRS, NULL}};
     redisReply *list = NULL, *infos[PLUGINS_MAX] = {0};
     struct grid grid = GRID_OF(columns);
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("PLUGIN", "LIST"), &list, error);

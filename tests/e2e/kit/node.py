@@ -15,6 +15,8 @@ from kit.wire import Wire
 def _clean_environment(extra):
     """The caller's LOOMCACHE_ variables would change what is tested."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMCACHE_")}
+    if not where.has_log():
+        kept["LOOMCACHE_PLUGINS_DISABLE"] = "wal, cluster"
     kept.update(extra or {})
     return kept
 

@@ -34,7 +34,7 @@ def long(test):
 
 
 def of_full_program(test):
-    """Not for a build without log and cluster.  A test whose node refuses to start there needs no mark."""
+    """Not for a run without log and cluster.  A test whose node refuses to start there needs no mark."""
     test.of_full_program = True
     return test
 
@@ -96,7 +96,7 @@ def run_one(test):
         return f"not finished after {limit_s} s {_reason(error)}"
     except Exception as error:  # pylint: disable=broad-except
         reason = _reason(error) + stage.last_words()
-        if not where.has_log() and "built without the module" in reason:
+        if not where.has_log() and "which is disabled" in reason:
             raise Skip("it needs the log") from error
         return reason
     finally:

@@ -1,9 +1,7 @@
 """where.py - the folders and programs that the tests use."""
-import functools
 import os
 import pathlib
 import shutil
-import subprocess
 
 SOURCE = pathlib.Path(__file__).resolve().parents[3]
 E2E = SOURCE / "tests" / "e2e"
@@ -23,10 +21,9 @@ def program():
     return _build / "loomcache"
 
 
-@functools.cache
 def has_log():
-    """False: the program was built without log and cluster (LOOM_WITHOUT)."""
-    return "**LASTSAVE**" in subprocess.check_output([program(), "--commands"], text=True, timeout=60)
+    """False if LOOMCACHE_TEST_WITHOUT_LOG is set: every node then runs with the plugins wal and cluster disabled."""
+    return "LOOMCACHE_TEST_WITHOUT_LOG" not in os.environ
 
 
 def work():

@@ -8,6 +8,7 @@ from kit import where
 from kit.runner import Skip
 from kit.until import until
 from kit.wire import Closed, command
+from suites.plugins_bundled import INTERNAL_PLUGINS
 
 
 def fixture(name):
@@ -178,4 +179,7 @@ def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
         assert code == 1 and why in said, said
     for path in (fixture("stack_2"), fixture("text"), *(where.build() / "plugins").glob("*.so")):
         code, said = check("--steps", "20000", path)
-        assert code == 0 and "not ok" not in said, said
+        if path.stem in INTERNAL_PLUGINS:
+            assert code == 1 and "is an internal plugin" in said, said
+        else:
+            assert code == 0 and "not ok" not in said, said

@@ -1,0 +1,81 @@
+/* plugin_file.c - see plugin_file.h. */
+#include "core/plugin/plugin_file.h"
+
+#include <dlfcn.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/plugin/elf.h"
+#include "core/plugin/trust.h"
+
+#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
+#define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
+#endif
+
+#define ABOUT_BYTES_1_0 40u /* not sizeof: these structs may grow, and old plugins still load */
+
+/* The object stays loaded until the process ends, whatever becomes of it here: its code may have
+ * started threads or handed out addresses.  path has a '/' in it. */
+static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
+                      struct error *error)
+{
+    void *handle = dlopen(path, RTLD_NOW | RTLD_LOCAL);
+    int rc = 0;
+
+    if (handle == NULL)
+        return error_set(error, LOOM_E_CONFIG, "cannot be loaded: %.300s", dlerror());
+    *(void **)(void *)ret = dlsym(handle, LOOM_PLUGIN_ENTRY);
+    if (*ret == NULL)
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "is a shared object without %s(): not a LoomCache plugin, or built without "
+                       "LOOM_PLUGIN()",
+                       LOOM_PLUGIN_ENTRY);
+    /* cppcheck-suppress resourceLeak */
+    return rc;
+}
+
+int plugin_file_open(const char *path, const struct loom_plugin **ret, struct error *error)
+{
+    const struct loom_plugin *(*entry)(void) = NULL;
+    const struct loom_plugin *about;
+    char real[PATH_MAX];
+    int rc = elf_check(path, error);
+
+    if (rc == 0) rc = trust_check(path, real, error);
+    if (rc == 0) rc = find_entry(real, &entry, error);
+    if (rc != 0) return rc;
+    about = entry();
+    if (about == NULL) return error_set(error, LOOM_E_CONFIG, "%s() gives NULL", LOOM_PLUGIN_ENTRY);
+    if (about->struct_size < ABOUT_BYTES_1_0 || about->struct_size > UINT16_MAX)
+        return error_set(error, LOOM_E_CONFIG,
+                         "describes itself in %u bytes, this host expects at least %u: is "
+                         "struct_size set?",
+                         about->struct_size, ABOUT_BYTES_1_0);
+    if (about->abi / 100 != LOOM_ABI / 100)
+        return error_set(error, LOOM_E_CONFIG,
+                         "was built for another interface than version %u: build it again, with "
+                         "this release's headers",
+                         LOOM_ABI / 100);
+    if (about->offers == NULL || about->offers->struct_size == 0)
+        return error_set(error, LOOM_E_CONFIG, "offers nothing");
+    *ret = about;
+    return 0;
+}
+
+void plugin_file_default_path(char *ret, size_t bytes)
+{
+    char program[PATH_MAX - 64] = "", installed[PATH_MAX], real[PATH_MAX], *slash;
+    struct stat st;
+
+    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 &&
+        (slash = strrchr(program, '/')) != NULL)
+        *slash = '\0';
+    snprintf(ret, bytes, "%s/plugins", program);
+    if (stat(ret, &st) == 0 && S_ISDIR(st.st_mode)) return;
+    snprintf(installed, sizeof installed, "%s/" LOOM_PLUGINS_FROM_BIN, program);
+    if (realpath(installed, real) != NULL) snprintf(ret, bytes, "%s", real);
+}

@@ -1,0 +1,250 @@
+#!/usr/bin/env python3
+"""dependencies.py BUILD_DIR - the size of core/ and the dependency rules of core/README.md.
+
+The rules are checked on the symbol tables of the built files, because an include check misses a call
+that is declared in a shared header.  Each function rule_*() below states one rule and yields its violations.
+Prints each violation, then "N passed, N failed" in rules.
+"""
+import collections
+import functools
+import json
+import pathlib
+import re
+import shlex
+import subprocess
+import sys
+
+SOURCE = pathlib.Path(__file__).resolve().parents[2]
+CORE_LINES_MAX = 33_000
+LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
+PUBLIC_KINDS = ("command_", "discovery_", "eviction_", "exporter_", "storage_")
+PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
+CYCLES = SOURCE / "tests/arch/cycles.txt"
+BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(__doc__)
+
+PLUGINS = sorted(path.name for path in (SOURCE / "plugins").iterdir() if path.is_dir() and path.name != "common")
+PUBLIC = [name for name in PLUGINS if name.startswith(PUBLIC_KINDS)]
+INTERNAL = [name for name in PLUGINS if name not in PUBLIC]
+
+
+def output(*words):
+    return subprocess.check_output(list(map(str, words)), text=True, cwd=BUILD, stderr=subprocess.DEVNULL)
+
+
+def sources(*directories):
+    return sorted(path for directory in directories for path in (SOURCE / directory).rglob("*.[ch]"))
+
+
+def words_of(file):
+    return [word for line in file.read_text().splitlines() if not line.startswith("#") for word in line.split()]
+
+
+@functools.cache
+def symbols(file, *options):
+    """(defined, undefined) global symbols."""
+    found = [line.split()[:2] for line in output("nm", "-gP", *options, file).splitlines()]
+    return ({name for name, kind in found if kind not in "Uvw"}, {name for name, kind in found if kind == "U"})
+
+
+def dynamic_symbols(plugin):
+    return symbols(f"plugins/{plugin}.so", "-D")
+
+
+def needed_plugins(plugin):
+    needed = re.findall(r"\(NEEDED\).*\[(.*)\.so\]", output("readelf", "-d", f"plugins/{plugin}.so"))
+    return [name for name in needed if name in PLUGINS]
+
+
+@functools.cache
+def objects():
+    """{source: object file} of the core and of the bundled plugins."""
+    found = {}
+    for entry in json.loads((BUILD / "compile_commands.json").read_text()):
+        words = shlex.split(entry["command"])
+        file = words[words.index("-o") + 1]
+        source = pathlib.Path(entry["file"]).resolve()
+        if re.search(r"/(loom_(?!common_base)\w+|loomcache)\.dir/", file) and not source.is_relative_to(BUILD):
+            found[source.relative_to(SOURCE).as_posix()] = file
+    return {source: file for source, file in found.items() if source.startswith(("core/", "plugins/"))}
+
+
+@functools.cache
+def references():
+    """{(source, source that it uses): symbols}"""
+    home = {name: source for source, file in objects().items() for name in symbols(file)[0]}
+    found = collections.defaultdict(list)
+    for source, file in objects().items():
+        for name in sorted(symbols(file)[1] & home.keys()):
+            found[source, home[name]].append(name)
+    return found
+
+
+def includes(path):
+    """The files of this repository that a file includes."""
+    for name in re.findall(r'^#\s*include ["<]([^">]+)[">]', path.read_text(), re.M):
+        for directory in (path.parent, SOURCE, SOURCE / "include"):
+            if (directory / name).is_file():
+                yield (directory / name).resolve().relative_to(SOURCE).as_posix()
+                break
+
+
+def rule_core_is_small():
+    """core/ is within its budget, and the executable consists of core/ and the generated manifest."""
+    n_lines = sum(len(path.read_text().splitlines()) for path in sources("core"))
+    print(f"core/ has {n_lines} lines of {CORE_LINES_MAX}")
+    if n_lines > CORE_LINES_MAX:
+        yield f"core/ has {n_lines} lines, expected at most {CORE_LINES_MAX}"
+    link = output("ninja", "-t", "commands", "-s", "loomcache").split()
+    linked = {word for word in link if word.endswith((".o", ".a")) and not word.startswith("/usr/")}
+    for file in sorted(linked - {objects()["core/server/main.c"], "libloom_core.a", "libloom_manifest.a"}):
+        yield f"the executable links {file}"
+    for source, file in objects().items():
+        if "/loom_core.dir/" in file and not source.startswith("core/"):
+            yield f"the executable links {source}"
+
+
+def rule_core_has_layers():
+    """A directory of core/ uses only itself and lower layers, and nothing of plugins/ or tools/."""
+    uses = {pair: ", ".join(names) for pair, names in references().items()}
+    uses |= {(path.relative_to(SOURCE).as_posix(), used): "#include" for path in sources("core")
+             for used in includes(path) if not used.startswith("include/")}
+    for (user, used), how in sorted(uses.items()):
+        (top, here, *_), (used_top, there, *_) = user.split("/"), used.split("/")
+        if top == "core" and (used_top != "core" or here != there and LAYERS[there] >= LAYERS[here]):
+            yield f"{user} uses {used}: {how}"
+
+
+def rule_executable_has_no_library_of_a_plugin():
+    """The executable does not load Lua, OpenSSL, c-ares or LMDB, even indirectly."""
+    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb)\S*)", output("ldd", "./loomcache"), re.M):
+        yield f"the executable loads {library}"
+
+
+def rule_public_plugins_use_the_public_abi():
+    """They use include/, plugins/common/ and system libraries, and export their entry function only."""
+    ours = {name for source, file in objects().items() for name in symbols(file)[0]}
+    for plugin in PUBLIC:
+        defined, undefined = dynamic_symbols(plugin)
+        for name in sorted(name for name in undefined if name.removeprefix(PREFIX) in ours):
+            yield f"{plugin}.so uses {name}"
+        for name in sorted(name for name in defined - {"loom_plugin_entry"} if not name.startswith("_")):
+            yield f"{plugin}.so exports {name}"
+    for directory in [f"plugins/{plugin}" for plugin in PUBLIC] + ["plugins/common", "examples", "include"]:
+        allowed = ("include/", "plugins/common/", directory + "/")
+        if directory == "plugins/common":  # It compiles its own copy of these.
+            allowed += ("core/base/bytes.h", "core/base/glob.h", "core/base/pack.h")
+        for path in sources(directory):
+            yield from (f"{path.relative_to(SOURCE)} includes {used}" for used in includes(path)
+                        if not used.startswith(allowed))
+
+
+def rule_export_lists_are_exact():
+    """Each file exports the symbols of its export list and no others, and every one of them is used."""
+    used = {name.removeprefix(PREFIX) for plugin in INTERNAL for name in dynamic_symbols(plugin)[1]}
+    ours = {name for file in objects().values() for name in symbols(file)[0]}
+    exported = symbols("loomcache", "-D")[0]
+    for name in sorted(exported & ours - {"malloc_conf"}):  # jemalloc reads that one.
+        yield f"the executable exports {name} without the prefix"
+    lists = {"core": {name.removeprefix(PREFIX) for name in exported if name.startswith(PREFIX)}}
+    lists |= {f"plugins/{plugin}": dynamic_symbols(plugin)[0] & ours for plugin in INTERNAL}
+    for directory, actual in lists.items():
+        file = SOURCE / directory / "exports.txt"
+        listed = set(words_of(file)) if file.exists() else set()
+        yield from (f"{directory}/exports.txt and the built file differ in {name}" for name in sorted(listed ^ actual))
+        yield from (f"{directory}/exports.txt: no plugin uses {name}" for name in sorted(listed - used))
+
+
+def rule_internal_plugins_declare_their_needs():
+    """An internal plugin uses only the core and the plugins that it NEEDS, and those load before it."""
+    manifest = re.findall(r'"(\w+)\.so", [^"]*"([^"]*)"', (BUILD / "generated/loom_manifest.c").read_text())
+    order, needs = [name for name, _ in manifest], {name: re.findall(r"\w+", text) for name, text in manifest}
+    for (user, used), names in sorted(references().items()):
+        (top, here, *_), (used_top, there, *_) = user.split("/"), used.split("/")
+        if top == used_top == "plugins" and there not in (here, "common", *needs.get(here, [])):
+            yield f"{user} uses {used} without NEEDS {there}: {', '.join(names)}"
+    for plugin in INTERNAL:
+        for needed in needed_plugins(plugin):
+            if order.index(needed) > order.index(plugin):
+                yield f"{plugin} needs {needed}, which has a higher ORDER"
+
+
+def rule_tools_contain_no_server():
+    """The tools link the formats and the store, but neither the server nor a plugin's shared object."""
+    server = {name for source, file in objects().items() if source.startswith("core/server/")
+              for name in symbols(file)[0]} - {"main"}
+    for tool in ("loomctl", "loomcache-check"):
+        yield from (f"{tool} contains {name}" for name in sorted(symbols(tool)[0] & server))
+
+
+def rule_no_new_cycle():
+    """Only the files of cycles.txt are part of a cycle of references.  That list may only shrink."""
+    uses = collections.defaultdict(set)
+    for user, used in references():
+        uses[user].add(used)
+
+    def is_in_cycle(start):
+        seen, todo = set(), [start]
+        while todo:
+            new = uses[todo.pop()] - seen
+            seen |= new
+            todo += new
+        return start in seen
+    # Every plugin finds its state by the address of its table, so module.c is used by the files that it lists.
+    for user in uses:
+        uses[user] = {used for used in uses[user] if not re.fullmatch(r"plugins/.*/module\.c", used)}
+    actual, listed = set(filter(is_in_cycle, objects())), set(words_of(CYCLES))
+    yield from (f"{file} is part of a new cycle" for file in sorted(actual - listed))
+    yield from (f"{file} is in no cycle: remove it from {CYCLES.name}" for file in sorted(listed - actual))
+
+
+def rule_one_directory_is_one_plugin():
+    """Each directory of plugins/ has a README.md, a CMakeLists.txt and one shared object."""
+    for plugin in PLUGINS:
+        for file in (SOURCE / "plugins" / plugin / "README.md", SOURCE / "plugins" / plugin / "CMakeLists.txt",
+                     BUILD / "plugins" / f"{plugin}.so"):
+            if not file.exists():
+                yield f"{file} is missing"
+    for file in (BUILD / "plugins").glob("*.so"):
+        if file.stem not in PLUGINS:
+            yield f"{file} has no directory in plugins/"
+
+
+@functools.cache
+def build_edges(file):
+    """(inputs that make ninja rebuild the file, files that have it as any kind of input)"""
+    inputs, _, outputs = output("ninja", "-t", "query", file).partition("  outputs:\n")
+    return {line.split()[-1] for line in inputs.splitlines()[2:] if "||" not in line}, outputs.split()
+
+
+def rebuilt_after(file):
+    for user in build_edges(file)[1]:
+        if file in build_edges(user)[0]:
+            yield user
+            yield from rebuilt_after(user)
+
+
+def rule_a_data_type_rebuilds_alone():
+    """A change to the source of a command plugin relinks that plugin and its own unit tests only."""
+    for plugin in (name for name in PUBLIC if name.startswith("command_")):
+        source = next(path for path in sources(f"plugins/{plugin}") if path.suffix == ".c" and path.stem != "plugin")
+        linked = {file for file in rebuilt_after(str(source)) if (BUILD / file).is_file() and file[-2:] != ".o"}
+        if f"plugins/{plugin}.so" not in linked:
+            yield f"a change to {source.name} does not rebuild {plugin}.so"
+        yield from (f"a change to {plugin} rebuilds {file}" for file in sorted(linked) if plugin not in file)
+        for path in sources("core", "plugins", "tools", "tests"):
+            if plugin not in path.parts and f'"plugins/{plugin}/' in path.read_text():
+                yield f"{path.relative_to(SOURCE)} includes a header of {plugin}"
+
+
+def main():
+    rules = [rule for name, rule in globals().items() if name.startswith("rule_")]
+    violations = {rule.__name__: list(rule()) for rule in rules}
+    for name, found in violations.items():
+        for violation in found:
+            print(f"FAILED: {name}: {violation}")
+    n_failed = sum(map(bool, violations.values()))
+    print(f"{len(rules) - n_failed} passed, {n_failed} failed")
+    return bool(n_failed)
+
+
+sys.exit(main())
