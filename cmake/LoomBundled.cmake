@@ -12,7 +12,8 @@
 #   ORDER     Plugins load and start in ascending order, and stop in reverse.
 #   NEEDS     These plugins cannot be disabled while it is enabled.
 #   REQUIRED  It cannot be disabled.
-#   LOGGED    The write-ahead log may hold its commands.  This is implied for command plugins.
+#   LOGGED    A log, a snapshot, a script or a forwarded request may hold its commands or data.
+#             This is implied for command plugins.
 #   SETTINGS  These are refused while it is disabled: "section", "section.key", or
 #             "section.key=value" for a key of the core that must then have this value.
 #

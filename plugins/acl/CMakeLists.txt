@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 130 ABOUT "Users, passwords and permissions (ACL)."
-    REQUIRED LIBS PkgConfig::CRYPTO)
+    REQUIRED LOGGED LIBS PkgConfig::CRYPTO)

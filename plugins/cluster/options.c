@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/plugin/bundled.h"
 #include "plugins/tls/api.h"
 #include "plugins/wal/options.h"
 #include "plugins/wal/replica/cluster.h"
@@ -48,6 +49,19 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc;
 }
 
+/* Every member must be able to apply every entry, and to answer every forwarded request. */
+static int check_logged_plugins(struct error *error)
+{
+    BUNDLED_EACH (entry)
+        if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry))
+            return error_set(error, LOOM_E_CONFIG,
+                             "[cluster] enabled = true needs the bundled plugin %s (%s), because "
+                             "all members must run the same commands. Remove %s from [plugins] "
+                             "disable and from [plugins] commands",
+                             entry->name, entry->file, entry->name);
+    return 0;
+}
+
 static int check_cluster(const struct config *config, struct error *error)
 {
     const struct cluster_config *own = cluster_config(config);
@@ -66,6 +80,7 @@ static int check_cluster(const struct config *config, struct error *error)
                          "[cluster] enabled = true needs [server] persistence_enabled = true: a "
                          "node that forgets with a restart what it has acknowledged would let the "
                          "cluster lose writes");
+    if (check_logged_plugins(error) != 0) return LOOM_E_CONFIG;
     if (own->heartbeat_ms > own->election_timeout_ms / 2)
         return error_set(error, LOOM_E_CONFIG,
                          "[cluster] heartbeat = %s is more than half of election_timeout = %s: one "
