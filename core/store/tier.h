@@ -37,6 +37,9 @@ struct tier_settings {
     /* On any thread.  woken: a fetch has ended, or there is room.  loaded: once, if is_warm. */
     void (*woken)(void *arg);
     void (*loaded)(void *arg, const struct error *failure);
+    /* A warm start has found values other than strings, and the last run had other types.  0, or
+     * no hook: all values are dropped.  An error ends the start and leaves them in the backend. */
+    int (*types_changed)(void *arg, struct error *error);
     /* What a log says cannot be applied without a value that is lost: end the process at once, for
      * any reply would be of a state that no replay comes to. */
     void (*fatal)(void *arg, const struct error *why);

@@ -159,6 +159,7 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
 struct finding {
     struct tier *tier;
     uint64_t sum, n_keys, said_ms;
+    bool has_typed_values; /* A string has the same number with every set of types. */
     struct seal seal;
     struct loom_io seal_io; /* place 0: there is none */
 };
@@ -204,6 +205,8 @@ static int on_found(void *to, const struct loom_io *io)
         return 0;
     }
     if (!label_key(f->tier->store, io, &key)) return LOOM_E_CORRUPT;
+    f->has_typed_values |=
+        (((const struct label *)io->label)->kind & LOOM_TYPE_MASK) >= LOOM_TYPE_PACKED;
     f->sum += hash_label(io->label, io->label_bytes, io->value_bytes);
     if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->said_ms + PROGRESS_MS) {
         f->said_ms = clock_boot_ms();
@@ -216,6 +219,12 @@ static int on_found(void *to, const struct loom_io *io)
     return rc;
 }
 
+static bool needs_other_types(const struct finding *f)
+{
+    return f->seal_io.place != 0 && f->seal.sum == f->sum && f->has_typed_values &&
+           f->seal.types_hash != hash_types();
+}
+
 /* take_found - NULL, or why not. */
 static const char *take_found(struct tier *tier, struct finding *f)
 {
@@ -226,7 +235,7 @@ static const char *take_found(struct tier *tier, struct finding *f)
     if (f->seal_io.place == 0) return "the last run has not ended cleanly";
     if (f->seal.sum != f->sum || dbs != (1u << STORE_DBS) - 1)
         return "they are not those that the last run has left";
-    if (f->seal.types_hash != hash_types()) return "the last run had other types of value";
+    if (needs_other_types(f)) return "the last run had other types of value";
     tier->ops->drop(tier->instance->self, &(struct loom_io *){&f->seal_io}, 1);
     if (tier->ops->sync(tier->instance->self) != 0) return "the backend cannot be written";
     partition_set_all(&all, tier->store);
@@ -272,6 +281,9 @@ int tier_recover(struct tier *tier, struct error *error)
     const char *why = rc != 0 ? error_name(rc) : NULL;
 
     if (METRIC_READ(tier->stopping)) return error_set(error, LOOM_E_CANCELLED, "the node stops");
+    if (why == NULL && needs_other_types(&f) && tier->settings.types_changed != NULL &&
+        (rc = tier->settings.types_changed(tier->settings.arg, error)) != 0)
+        return rc;
     if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = take_found(tier, &f);
     if (why != NULL) {
         LOG_WARN("storage", "no warm start, the backend's values are dropped: %s", why);

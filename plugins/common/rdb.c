@@ -71,6 +71,20 @@ static bool rdb_is_sound(struct slice payload, bool newer)
 bool rdb_verify(struct slice payload) { return rdb_is_sound(payload, false); }
 bool rdb_is_newer(struct slice payload) { return rdb_is_sound(payload, true); }
 
+const char *rdb_type_name(struct slice payload)
+{
+    /* Each type has one number for every encoding that a release of Redis or Valkey has used. */
+    static const char *const names[] = {
+        [1] = "list",    [10] = "list",   [14] = "list",  [18] = "list",   [2] = "set",
+        [11] = "set",    [20] = "set",    [3] = "zset",   [5] = "zset",    [12] = "zset",
+        [17] = "zset",   [4] = "hash",    [9] = "hash",   [13] = "hash",   [16] = "hash",
+        [22] = "hash",   [24] = "hash",   [25] = "hash",  [15] = "stream", [19] = "stream",
+        [21] = "stream", [26] = "stream", [27] = "stream"};
+    uint8_t byte = payload.bytes > 0 ? (uint8_t)payload.at[0] : RDB_TYPE_STRING;
+
+    return byte < sizeof names / sizeof *names ? names[byte] : NULL;
+}
+
 /* take_length - the rest of a plain one that begins with this byte. */
 static uint64_t take_length(struct unpack *u, uint8_t first)
 {

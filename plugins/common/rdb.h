@@ -44,6 +44,10 @@ bool rdb_is_newer(struct slice payload);
 /* rdb_verify - is this a payload of a version we read, with the right checksum? */
 bool rdb_verify(struct slice payload);
 
+/* rdb_type_name - the name that TYPE would reply for this payload, by its first byte.  NULL for a
+ * string, and for a byte that no bundled type restores. */
+const char *rdb_type_name(struct slice payload);
+
 /* A string found in a payload. */
 struct rdb_string {
     uint64_t bytes;      /* of the value */

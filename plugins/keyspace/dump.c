@@ -6,11 +6,13 @@
 #include "core/command/normalize.h"
 #include "core/command/session.h"
 #include "core/store/access.h"
+#include "core/store/logged.h"
 #include "core/store/types.h"
 #include "plugins/common/rdb.h"
 #include "plugins/keyspace/keyspace.h"
 
 #define DUMP_SMALL_BYTES 1024u
+#define RDB_TYPE_NONE 0xffu /* In an RDB file it marks the end, so no type will ever have it. */
 
 /* ---- DUMP ----------------------------------------------------------------------------------- */
 
@@ -244,6 +246,26 @@ static void run_restore(struct call *call)
     else reply_restored(call, &restore);
 }
 
+static bool is_of_missing_type(struct slice payload)
+{
+    const char *name = rdb_type_name(payload);
+
+    return name != NULL && types_find(slice_of_text(name)) == NULL &&
+           (rdb_verify(payload) || rdb_is_newer(payload));
+}
+
+/* void_payload - RESTORE fails while the plugin of its type is disabled.  The log gets a payload of
+ * no type instead, so that the command fails in the same way in a recovery with that plugin. */
+static int void_payload(struct call *call, struct normalized *n, uint32_t arg)
+{
+    n->payload = blob_new(1 + RDB_TAIL_BYTES);
+    if (n->payload == NULL) return LOOM_E_NOMEM;
+    char *at = loom_blob_at(n->payload);
+
+    *at = (char)RDB_TYPE_NONE;
+    return normalize_replace(call, n, arg, slice_of(at, rdb_seal(at, 1, 0)), n->payload);
+}
+
 /* normalize_restore - gives the payload a version that every release of ours accepts.  That is safe
  * because an encoding is the same in all versions that have it, and RESTORE checks the content. */
 static int normalize_restore(struct call *call, struct normalized *n)
@@ -253,7 +275,9 @@ static int normalize_restore(struct call *call, struct normalized *n)
     if (call->argc <= key + 2) return 0; /* Nothing has checked the arity of a wrapped command. */
     struct slice payload = call->argv[key + 2];
 
-    if (rdb_is_newer(payload)) {
+    if (is_of_missing_type(payload) && store_logged(call->store)) {
+        if (void_payload(call, n, key + 2) != 0) return LOOM_E_NOMEM;
+    } else if (rdb_is_newer(payload)) {
         n->payload = blob_new(payload.bytes);
         if (n->payload == NULL) return LOOM_E_NOMEM;
         payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);

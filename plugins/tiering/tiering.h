@@ -8,6 +8,9 @@
 bool waiting_arrived(struct call *call, bool again);
 void waiting_held(const struct call *call);
 
+/* type_check.c: the hook types_changed of core/store/tier.h. */
+int tiering_check_types(void *server, struct error *error);
+
 /* facts.c */
 void tiering_facts(struct facts *f);
 

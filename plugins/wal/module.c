@@ -8,6 +8,7 @@
 #include "core/server/run.h"
 #include "plugins/wal/cmd_backup.h"
 #include "plugins/wal/durable.h"
+#include "plugins/wal/plugin_check.h"
 #include "plugins/wal/replica/state/dedup.h"
 
 #define FLUSH_MS 10000
@@ -37,6 +38,14 @@ static void report_restore(struct server *server)
     audit_report(server, &(struct audit_event){AUDIT_BACKUP, .outcome = AUDIT_DONE},
                  "restore: %s holds a backup that was taken at %" PRIu64 " (unix ms)",
                  durable_dir(server), status.restored_ms);
+}
+
+/* It runs before any plugin opens a port or a directory, so that a refusal leaves no trace. */
+static int durable_prepare(struct server *server, struct error *error)
+{
+    int rc = plugin_check_directory(server->config, error);
+
+    return rc != 0 ? rc : plugin_check_config(server->config, error);
 }
 
 static int durable_open(struct server *server, struct error *error)
@@ -182,7 +191,10 @@ const struct module wal_module = {
     .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},
     .facts = durable_facts,
     .phases = durable_phases,
-    .start = {[MODULE_OPEN] = durable_open,
+    .install = plugin_check_install,
+    .check_config = plugin_check_config,
+    .start = {[MODULE_PREPARE] = durable_prepare,
+              [MODULE_OPEN] = durable_open,
               [MODULE_LOAD] = recovery_begin,
               [MODULE_SERVE] = durable_serve},
     .stop = {[MODULE_CANCEL] = recovery_cancel,

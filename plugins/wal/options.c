@@ -4,7 +4,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "core/plugin/bundled.h"
 #include "plugins/wal/durable.h"
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* the default of snapshot.entries */
@@ -35,12 +34,6 @@ static int check_persistence(const struct config *config, struct error *error)
     const struct durable_config *own = durable_config(config);
 
     if (!config->server.persistence_enabled) return 0;
-    BUNDLED_EACH (entry)
-        if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry))
-            return error_set(error, LOOM_E_CONFIG,
-                             "data directory %.200s may need the bundled plugin %s (%s). Remove %s "
-                             "from [plugins] disable and from [plugins] commands",
-                             own->persistence.dir, entry->name, entry->file, entry->name);
     if (own->persistence.retain_ms > 0 &&
         own->persistence.retain_bytes < own->persistence.segment_bytes)
         return error_set(

@@ -1,0 +1,263 @@
+"""A directory that needs a disabled plugin is refused and left untouched; one that does not is served."""
+import hashlib
+
+from kit import where
+from kit.cluster import Cluster
+from kit.durable import Durable, ask_all
+from kit.runner import lasting
+from kit.wire import Refused
+from suites.durable_tools import tool
+from suites.storage import BACKENDS, on_disk
+
+EXIT_START, EXIT_CONFIG = 1, 2
+NO_SCRIPTS = "lua,scripting"
+NO_HASHES = f"hashes,{NO_SCRIPTS}"
+ONLY_STRINGS = f"bitmaps,hyperloglog,lists,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,{NO_HASHES}"
+REPLACED_HASHES = {"plugins__commands": "hashes", "plugins__load": where.build() / "plugins" / "command_hashes.so"}
+HASHES = "plugin hashes (command_hashes.so)"
+SCRIPTING = "plugin scripting (scripting.so)"
+LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
+
+
+def fingerprint(directory, ignored=()):
+    """{path: (size, modification time, hash of the content)} of a directory and everything in it."""
+    return {path: (path.stat().st_size, path.stat().st_mtime_ns,
+                   hashlib.sha256(path.read_bytes()).digest() if path.is_file() else None)
+            for path in (directory, *directory.rglob("*")) if path.name not in ignored}
+
+
+def assert_message(node, code, words):
+    assert node.ended() == code, node.log()
+    node.check_log()
+    messages = [line for line in node.log().splitlines() if line.startswith("loomcache: ")]
+    assert len(messages) == 1, node.log()
+    for word in words:
+        assert str(word) in messages[0], f"{word!r} is not in: {messages[0]}"
+
+
+def assert_refused(life, *words, **options):
+    before = fingerprint(life.folder)
+    assert_message(life.start(wait=False, **options), EXIT_CONFIG, (life.folder, *words))
+    assert fingerprint(life.folder) == before
+
+
+def run(life, commands, **options):
+    """Starts the node, returns the replies to the commands, and kills the node."""
+    with life.start(**options).wire() as wire:
+        # One at a time: in a pipeline, the writes behind a SAVE may get into its snapshot.
+        replies = [ask_all(wire, [command])[0] for command in commands]
+    life.kill()
+    return replies
+
+
+def written(scene, name, commands, **options):
+    """A node that has crashed after these commands."""
+    life = Durable(scene, scene.folder / name, **options)
+    replies = run(life, commands)
+    assert not any(isinstance(reply, Refused) for reply in replies), replies
+    return life
+
+
+def hash_payload(scene):
+    with scene.node().wire() as wire:
+        return ask_all(wire, [("HSET", "h", "f", "v"), ("DUMP", "h")])[1]
+
+
+def hash_writes(scene):
+    """{name: commands} for every way in which a log can hold a hash."""
+    restore = ("RESTORE", "h", 0, hash_payload(scene))
+    return {"command": [("HSET", "h", "f", "v")],
+            "transaction": [("WATCH", "s"), ("MULTI",), ("SET", "s", 1), ("HSET", "h", "f", "v"), ("EXEC",)],
+            "once": [("LOOM.ONCE", "token", "HSET", "h", "f", "v")],
+            "restore": [restore],
+            "restore-in-transaction": [("MULTI",), restore, ("EXEC",)],
+            "restore-once": [("LOOM.ONCE", "token", *restore)]}
+
+
+@lasting(120)
+def test_a_log_with_a_disabled_or_replaced_type(scene):
+    for name, commands in hash_writes(scene).items():
+        life = written(scene, name, commands)
+        assert_refused(life, HASHES, "its log holds", "Remove hashes from [plugins] disable",
+                       plugins__disable=NO_HASHES)
+        assert_refused(life, HASHES, "replaced", "Remove hashes from [plugins] commands", **REPLACED_HASHES)
+        assert run(life, [("HGET", "h", "f")]) == [b"v"]
+
+
+def test_the_message_names_the_needed_plugin_among_many(scene):
+    life = written(scene, "data", [("SET", "s", 1), ("XGROUP", "CREATE", "x", "g", "$", "MKSTREAM")], cluster__groups=4)
+    assert_refused(life, "plugin streams (command_streams.so)", "XGROUP", plugins__disable=ONLY_STRINGS)
+    assert_refused(life, "plugin streams (command_streams.so)", plugins__disable="streams")
+
+
+def test_a_snapshot_with_a_disabled_type(scene):
+    large = [word for i in range(2000) for word in (i, "v" * 100)]
+    for groups, fields in ((1, ["f", "v"]), (2, large)):
+        life = written(scene, f"groups-{groups}", [("HSET", "a", *fields), ("EXPIRE", "a", 9999), ("SAVE",)],
+                       cluster__groups=groups)
+        assert_refused(life, HASHES, "its snapshot holds a value of type hash", plugins__disable=ONLY_STRINGS)
+
+
+def test_a_torn_log_is_not_repaired_before_the_refusal(scene):
+    life = written(scene, "data", [("HSET", "h", "f", "v")])
+    with open(life.segments()[-1], "r+b") as segment:
+        segment.seek(4096)
+        segment.write(b"an interrupted write")
+    assert_refused(life, HASHES, plugins__disable=NO_HASHES)
+    assert run(life, [("DBSIZE",)], plugins__disable=NO_SCRIPTS) == [1]
+
+
+def test_the_older_snapshot_counts_when_the_newest_is_damaged(scene):
+    life = written(scene, "data", [("HSET", "h", "f", "v"), ("SAVE",), ("DEL", "h"), ("SET", "s", 1), ("SAVE",)])
+    max(life.folder.glob("*.snap")).write_bytes(b"damaged")
+    assert_refused(life, HASHES, plugins__disable=NO_HASHES)
+
+
+@lasting(120)
+def test_scripts_and_functions(scene):
+    for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
+                                 ("FUNCTION", "LOAD", LIBRARY))):
+        life = written(scene, f"data-{i}", [command])
+        assert_refused(life, SCRIPTING, "its log holds", plugins__disable=NO_SCRIPTS)
+        assert run(life, [("SAVE",)]) == ["OK"]
+        assert_refused(life, SCRIPTING, "its snapshot holds", plugins__disable=NO_SCRIPTS)
+        assert run(life, [("SCRIPT", "FLUSH"), ("FUNCTION", "FLUSH"), ("SAVE",)]) == ["OK"] * 3
+        assert run(life, [("SET", "s", 2)], plugins__disable=NO_SCRIPTS) == ["OK"]
+
+
+def test_a_type_is_replaced_after_a_snapshot(scene):
+    life = written(scene, "data", [("EVAL", "return redis.call('HSET', 'h', 'f', 'v')", 0)])
+    assert_refused(life, HASHES, "a script", **REPLACED_HASHES)
+    assert run(life, [("SAVE",)]) == ["OK"]
+    assert run(life, [("HSET", "h", "g", "w"), ("EVAL", "return redis.call('HSET', 'h', 'i', 'x')", 0),
+                      ("RESTORE", "copy", 0, hash_payload(scene))], **REPLACED_HASHES) == [1, 1, "OK"]
+    assert run(life, [("HLEN", "h"), ("HLEN", "copy")], **REPLACED_HASHES) == [3, 1]
+
+
+def test_a_directory_that_no_longer_needs_the_plugin(scene):
+    life = written(scene, "data", [("HSET", "h", "f", "v"), ("SET", "s", 1), ("DEL", "h"), ("SAVE",), ("INCR", "s")])
+    assert run(life, [("GET", "s")], plugins__disable=ONLY_STRINGS) == [b"2"]
+
+
+def test_a_durable_cache_of_strings_and_its_backup(scene):
+    life = written(scene, "data", [("SET", "s", 1), ("SAVE",), ("MULTI",), ("INCR", "s"), ("EXEC",),
+                                   ("LOOM.ONCE", "token", "INCR", "s")], plugins__disable=ONLY_STRINGS)
+    tool("backup", scene.folder / "backup", port=life.start().port)
+    tool("restore", scene.folder / "backup", scene.folder / "restored")
+    restored = Durable(scene, scene.folder / "restored", plugins__disable=ONLY_STRINGS)
+    assert run(restored, [("INCR", "s")]) == [4]
+    assert run(restored, [("GET", "s")]) == [b"4"]
+
+
+def test_a_backup_with_a_disabled_type(scene):
+    life = written(scene, "data", [("HSET", "h", "f", "v")])
+    tool("backup", scene.folder / "backup", port=life.start().port)
+    tool("restore", scene.folder / "backup", scene.folder / "restored")
+    restored = Durable(scene, scene.folder / "restored")
+    assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
+    assert run(restored, [("HGET", "h", "f")]) == [b"v"]
+
+
+def test_a_restore_that_failed_also_fails_after_the_type_is_enabled(scene):
+    restore = ("RESTORE", "s", 0, hash_payload(scene), "REPLACE")
+    life = Durable(scene)
+    replies = run(life, [("SET", "s", 1), restore, ("LOOM.ONCE", "token", *restore), ("MULTI",), restore, ("EXEC",)],
+                  plugins__disable=NO_HASHES)
+    for reply in (replies[1], replies[2], replies[5][0]):
+        assert isinstance(reply, Refused) and "Bad data format" in str(reply), replies
+    assert run(life, [("GET", "s")], plugins__disable=NO_HASHES) == [b"1"]
+    assert run(life, [("GET", "s")]) == [b"1"]
+
+
+def test_a_restore_of_each_type_names_its_plugin(scene):
+    """The check relies on rdb_type_name() for the payloads of RESTORE."""
+    with scene.node().wire() as wire:
+        ask_all(wire, [("RPUSH", "lists", 1), ("SADD", "sets", 1), ("ZADD", "sorted_sets", 1, 1),
+                       ("XADD", "streams", "*", "f", "v"), ("HSET", "hashes", "f", "v"),
+                       ("HEXPIRE", "hashes", 9999, "FIELDS", 1, "f")])
+        payloads = {name.decode(): wire.ask("DUMP", name) for name in wire.ask("KEYS", "*")}
+    assert len(payloads) == 5
+    for name, payload in payloads.items():
+        life = written(scene, name, [("RESTORE", "key", 0, payload)])
+        assert_refused(life, f"plugin {name} (command_{name}.so)", plugins__disable=ONLY_STRINGS)
+
+
+def test_a_script_that_waits_is_replayed_without_the_cluster_plugin(scene):
+    script = "redis.call('WAIT', 0, 0) redis.call('WAITAOF', 0, 0, 0) return redis.call('INCR', 's')"
+    life = written(scene, "data", [("EVAL", script, 0)])
+    assert run(life, [("EVAL", script, 0)], plugins__disable="cluster") == [2]
+    assert run(life, [("GET", "s")]) == [b"2"]
+
+
+def assert_invalid(life, *words, **options):
+    """Both --check-config and a start refuse these settings, and the directory is not created."""
+    for arguments in (["--check-config", life.scene.file("empty.ini", "")], []):
+        node = life.scene.node(*arguments, wait=False, **life.options, **options)
+        assert_message(node, EXIT_CONFIG, words)
+    assert not life.folder.exists()
+
+
+def test_plugins_that_call_other_commands_need_them(scene):
+    life = Durable(scene)
+    for name, file in (("hashes", "command_hashes.so"), ("lua", "command_lua.so"), ("pubsub", "pubsub.so")):
+        assert_invalid(life, f"plugin scripting needs plugin {name} ({file})", "Disable scripting",
+                       plugins__disable=name)
+    assert_invalid(life, "plugin sort needs plugin lists (command_lists.so)", plugins__disable=f"lists,{NO_SCRIPTS}")
+
+
+def test_persistence_needs_the_wal_plugin(scene):
+    life = written(scene, "data", [("SET", "s", 1)])
+    before = fingerprint(life.folder)
+    node = scene.node(wait=False, server__persistence_enabled="true", plugins__disable="wal,cluster")
+    assert_message(node, EXIT_CONFIG, ("persistence_enabled", "plugin wal (wal.so)", "[plugins] disable"))
+    assert fingerprint(life.folder) == before
+
+
+def test_a_cluster_member_needs_every_logged_plugin(scene):
+    life = Durable(scene, cluster__enabled="true")
+    assert_invalid(life, "[cluster] enabled", HASHES, "[plugins] disable", plugins__disable=NO_HASHES)
+    assert_invalid(life, "[cluster] enabled", HASHES, "[plugins] commands", **REPLACED_HASHES)
+    assert_invalid(life, "[cluster] enabled", "plugin sort (sort.so)", plugins__disable="sort")
+
+
+@lasting(120)
+def test_the_directory_and_the_backup_of_a_cluster_member(scene):
+    for groups in (1, 2):
+        cluster = Cluster(scene, n=1, folder=scene.folder / f"groups-{groups}", cluster__expect=1, cluster__replicas=1,
+                          cluster__groups=groups, plugins__disable="migrate")
+        cluster.folder.mkdir()
+        node = cluster.start_all().nodes[0]
+        with node.wire() as wire:
+            assert ask_all(wire, [("SET", "s", 1), ("HSET", "h", "f", "v")]) == ["OK", 1]
+        tool("backup", cluster.folder / "backup", port=node.port)
+        node.stop()
+        assert_refused(Durable(scene, cluster.folder_of(0)), "plugin cluster (cluster.so)",
+                       "Remove cluster from [plugins] disable", plugins__disable="cluster")
+        tool("restore", cluster.folder / "backup", cluster.folder / "restored")
+        restored = Durable(scene, cluster.folder / "restored")
+        assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
+        for _ in range(2):
+            assert run(restored, [("HGET", "h", "f")], plugins__disable=f"cluster,{NO_SCRIPTS}") == [b"v"]
+
+
+@lasting(120)
+def test_a_warm_start_with_a_disabled_type(scene):
+    for backend in BACKENDS:
+        directory = scene.folder / backend
+        options = on_disk(directory, backend)
+
+        def ask_and_stop(commands, options=options, **more):
+            node = scene.node(**options, **more)
+            with node.wire() as wire:
+                replies = ask_all(wire, commands)
+            node.stop()
+            return replies
+
+        assert ask_and_stop([("SET", "s", 1), ("HSET", "h", "f", "v")]) == ["OK", 1]
+        before = fingerprint(directory, ignored=["loom.mdb-lock"])  # LMDB resets it at every opening.
+        for more in ({"plugins__disable": "hashes"}, REPLACED_HASHES):
+            assert_message(scene.node(wait=False, **options, **more), EXIT_START,
+                           (directory, "hashes (command_hashes.so)", "[plugins] disable"))
+            assert fingerprint(directory, ignored=["loom.mdb-lock"]) == before
+        assert ask_and_stop([("HGET", "h", "f"), ("DEL", "h")], plugins__disable=NO_SCRIPTS) == [b"v", 1]
+        assert ask_and_stop([("GET", "s")], plugins__disable=ONLY_STRINGS) == [b"1"]
