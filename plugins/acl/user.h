@@ -10,6 +10,7 @@
 
 #include "core/base/text.h"
 #include "core/server/login.h"
+#include "plugins/acl/rights.h"
 
 #define USER_NAME_MAX 128u
 #define USER_LINE_MAX (64u << 10)

@@ -1,3 +1,4 @@
 loom_internal_plugin(ORDER 140 ABOUT "Persistence: the write-ahead log, snapshots and backups."
-    LOGGED SETTINGS server.persistence_enabled=false persistence snapshot cluster.groups
+    LOGGED NEEDS acl
+    SETTINGS server.persistence_enabled=false persistence snapshot cluster.groups
     LIBS PkgConfig::CRYPTO)

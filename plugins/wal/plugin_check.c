@@ -60,9 +60,11 @@ static void run_without_cluster(struct call *call)
  * calls one must not fail in a recovery without the cluster plugin. */
 static const struct command wait_commands[] = {
     CMD_ROW("wait", run_without_cluster, 3, 0, "server", "3.0.0", "numreplicas timeout",
-            "Without the cluster plugin, only scripts may call it."),
+            "Without the cluster plugin, only scripts may call it.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
     CMD_ROW("waitaof", run_without_cluster, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
-            "Without the cluster plugin, only scripts may call it."),
+            "Without the cluster plugin, only scripts may call it.",
+            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
     {0},
 };
 

@@ -6,7 +6,7 @@
 #include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "core/command/fetch.h"
-#include "core/command/rights.h"
+#include "plugins/acl/rights.h"
 #include "plugins/wal/execute_timer.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/transaction_log.h"

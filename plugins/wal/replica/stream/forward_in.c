@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/rights.h"
+#include "plugins/acl/rights.h"
 #include "plugins/wal/replica/stream/batch.h"
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/upload.h"

@@ -1,0 +1,178 @@
+/* category.c - see category.h. */
+#include "plugins/acl/category.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/metric.h"
+
+#define BIT(name) LOOM_CATEGORY_##name
+#define COUNT(table) (sizeof(table) / sizeof *(table))
+
+static const char *const names[CATEGORIES] = {
+    "@keyspace",   "@read",        "@write",    "@set",         "@sortedset", "@list",
+    "@hash",       "@string",      "@bitmap",   "@hyperloglog", "@geo",       "@stream",
+    "@pubsub",     "@admin",       "@fast",     "@slow",        "@blocking",  "@dangerous",
+    "@connection", "@transaction", "@scripting"};
+
+const char *category_name(enum category category) { return names[category]; }
+
+enum category category_find(struct slice name)
+{
+    enum category category = 0;
+
+    while (category < CATEGORIES && !slice_is(name, names[category] + 1)) category++;
+    return category;
+}
+
+/* ---- categories ------------------------------------------------------------------------------ */
+
+static uint32_t bits_of_group(const struct command *row)
+{
+    static const struct {
+        const char *group;
+        uint32_t bit;
+    } groups[] = {{"generic", BIT(KEYSPACE)},
+                  {"string", BIT(STRING)},
+                  {"bitmap", BIT(BITMAP)},
+                  {"hash", BIT(HASH)},
+                  {"list", BIT(LIST)},
+                  {"set", BIT(SET)},
+                  {"sorted-set", BIT(SORTEDSET)},
+                  {"sorted_set", BIT(SORTEDSET)},
+                  {"stream", BIT(STREAM)},
+                  {"geo", BIT(GEO)},
+                  {"hyperloglog", BIT(HYPERLOGLOG)},
+                  {"pubsub", BIT(PUBSUB)},
+                  {"scripting", BIT(SCRIPTING)},
+                  {"connection", BIT(CONNECTION)},
+                  {"transactions", BIT(TRANSACTION)}};
+
+    for (size_t i = 0; i < COUNT(groups); i++)
+        if (strcmp(row->group, groups[i].group) == 0) return groups[i].bit;
+    return row->flags & (COMMAND_READ | COMMAND_WRITE) ? BIT(KEYSPACE) : 0;
+}
+
+static uint32_t bits_of_row(const struct command *row)
+{
+    uint32_t bits = bits_of_group(row) | (row->flags & COMMAND_FAST ? BIT(FAST) : BIT(SLOW));
+
+    if (row->flags & COMMAND_READ) bits |= BIT(READ);
+    if (row->flags & COMMAND_WRITE) bits |= BIT(WRITE);
+    if (row->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
+    if (row->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
+    if (row->door != NULL && (row->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
+    if (row->children != NULL) bits = BIT(SLOW); /* each subcommand has its own */
+    if (row->acl.categories & (BIT(FAST) | BIT(SLOW))) bits &= ~(uint32_t)(BIT(FAST) | BIT(SLOW));
+    return (bits | row->acl.categories) & ~row->excluded_categories;
+}
+
+uint32_t category_bits(const struct command *row)
+{
+    static uint32_t known[COMMANDS_MAX]; /* Zero means unknown: a command is @fast or @slow. */
+    size_t i = command_index(row);
+    bool is_kept = command_at(i) == row;
+    uint32_t bits = is_kept ? METRIC_READ(known[i]) : 0;
+
+    if (bits != 0) return bits;
+    bits = bits_of_row(row);
+    if (is_kept) METRIC_SET(known[i], bits);
+    return bits;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+static bool has_read_write_option(const struct command *row, uint32_t argc,
+                                  const struct slice *argv)
+{
+    uint32_t first_option = (uint32_t)abs(row->arity);
+
+    for (const char *at = row->acl.read_write_options; at != NULL && *at != '\0';) {
+        struct slice option = slice_of(at, strcspn(at, " "));
+
+        for (uint32_t i = first_option; option.bytes > 0 && i < argc; i++)
+            if (slice_compare_nocase(option, argv[i]) == 0) return true;
+        at += option.bytes + strspn(at + option.bytes, " ");
+    }
+    return false;
+}
+
+/* key_needs - the permissions that key i needs.  access is that of its group of keys. */
+static unsigned key_needs(const struct command *row, uint32_t i, uint8_t access)
+{
+    switch ((enum loom_key_use)(i == 0 ? row->acl.first_key : row->acl.other_keys)) {
+    case LOOM_USE_METADATA: return 0;
+    case LOOM_USE_READ: return KEY_READ;
+    case LOOM_USE_WRITE: return KEY_WRITE;
+    case LOOM_USE_READ_WRITE: return KEY_BOTH;
+    case LOOM_USE_DEFAULT: break;
+    }
+    return access == LOOM_KEY_READ ? KEY_READ : access == LOOM_KEY_UPDATE ? KEY_BOTH : KEY_WRITE;
+}
+
+/* sort_next_option - as SORT itself steps: a pattern may be called "store". */
+static uint32_t sort_next_option(const struct slice *argv, uint32_t i)
+{
+    if (slice_is(argv[i], "limit")) return i + 3;
+    return i + 1 +
+           (slice_is(argv[i], "by") || slice_is(argv[i], "get") || slice_is(argv[i], "store"));
+}
+
+uint32_t category_key_pattern(const struct command *row, uint32_t argc, const struct slice *argv)
+{
+    if (row->shape != SHAPE_KEY_PATTERNS) return 0;
+    for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
+        if (slice_is(argv[i], "get") || (slice_is(argv[i], "by") && argv[i + 1].bytes > 0 &&
+                                         memchr(argv[i + 1].at, '*', argv[i + 1].bytes) != NULL))
+            return i;
+    return 0;
+}
+
+/* migrate_first_key - all arguments from there on are keys; 3: that one alone is. */
+static uint32_t migrate_first_key(uint32_t argc, const struct slice *argv)
+{
+    for (uint32_t i = 6; i < argc && argv[3].bytes == 0; i++) {
+        if (slice_is(argv[i], "keys")) return i + 1;
+        i += slice_is(argv[i], "auth") ? 1 : slice_is(argv[i], "auth2") ? 2 : 0;
+    }
+    return 3;
+}
+
+uint32_t category_refused_key(const struct command *row, uint32_t argc, const struct slice *argv,
+                              bool (*allows)(const void *arg, struct slice key, unsigned needs),
+                              const void *arg)
+{
+    const struct loom_keys *groups = row->door != NULL ? row->door->keys : row->key_groups;
+    struct command by_groups = *row; /* a door's plain range may have several uses */
+    struct key_places places;
+
+    if (row->shape == SHAPE_KEYS_OPTION) {
+        uint32_t first = migrate_first_key(argc, argv);
+
+        for (uint32_t i = first; i < (first == 3 ? 4 : argc); i++)
+            if (!allows(arg, argv[i], KEY_BOTH)) return i;
+        return 0;
+    }
+    if (row->shape == SHAPE_KEY_PATTERNS) {
+        if (!allows(arg, argv[1], KEY_READ)) return 1;
+        for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
+            if (slice_is(argv[i], "store") && !allows(arg, argv[i + 1], KEY_WRITE)) return i + 1;
+        return 0;
+    }
+    bool needs_both = has_read_write_option(row, argc, argv);
+
+    by_groups.key_groups = groups;
+    command_key_places(&by_groups, argc, argv, &places);
+    for (uint32_t run = 0, i = 0; run < LOOM_KEY_GROUPS; run++) {
+        uint8_t plain = row->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
+        uint8_t access = groups != NULL ? groups[run].access : plain;
+
+        for (uint32_t k = 0; k < places.runs[run].n; k++, i++) {
+            uint32_t at = places.runs[run].first + k * places.step;
+
+            if (!allows(arg, argv[at], needs_both ? KEY_BOTH : key_needs(row, i, access)))
+                return at;
+        }
+    }
+    return 0;
+}
