@@ -11,7 +11,6 @@
 #include "core/base/clock.h"
 #include "core/server/listen.h"
 #include "core/server/module.h"
-#include "plugins/monitoring/options.h"
 #include "plugins/tls/api.h"
 
 #define REQUEST "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
@@ -128,8 +127,8 @@ static const struct tls_api *find_tls(const struct config *config)
 
 int healthcheck_run(const struct config *config, struct error *error)
 {
-    const char *bind = observe_config(config)->health.bind;
-    const uint32_t port = observe_config(config)->health.port;
+    const char *bind = config_find(config, "health.bind")->text;
+    const uint32_t port = (uint32_t)config_find(config, "health.port")->value.as.whole;
     const struct tls_api *tls = find_tls(config);
     struct config_address all[CONFIG_ADDRESSES_MAX];
     const uint64_t end_ns = clock_monotonic_ns() + HEALTHCHECK_MS * UINT64_C(1000000);
