@@ -63,9 +63,7 @@ static int run_healthcheck_hook(const struct config *config, struct error *error
 {
     MODULES_EACH (module)
         if (module->healthcheck != NULL) return module->healthcheck(config, error);
-    return error_set(error, LOOM_E_CONFIG,
-                     "health check: there is no health port without the monitoring plugin: "
-                     "enable that plugin, or probe the client port with PING");
+    return error_set(error, LOOM_E_CONFIG, "health check: no loaded plugin implements it");
 }
 
 /* What a container engine asks every few seconds: silent and 0, or a sentence and 1. */

@@ -1,5 +1,6 @@
 /* module.c - what the module "admin" hands to the server. */
 #include "plugins/admin/admin.h"
+#include "plugins/admin/healthcheck.h"
 #include "plugins/admin/introspect.h"
 
 const struct module admin_module = {
@@ -10,4 +11,5 @@ const struct module admin_module = {
     .tick = pause_tick,
     .command_arrived = pause_lets_through,
     .document_commands = command_document,
+    .healthcheck = healthcheck_run,
 };

@@ -7,7 +7,6 @@
 #include "core/server/conn.h"
 #include "core/server/plugins.h"
 #include "plugins/monitoring/health.h"
-#include "plugins/monitoring/healthcheck.h"
 #include "plugins/monitoring/info.h"
 #include "plugins/monitoring/observe.h"
 #include "plugins/monitoring/options.h"
@@ -222,7 +221,6 @@ const struct module monitoring_module = {
     .facts = observe_facts,
     .start = {[MODULE_OPEN] = observe_open, [MODULE_ATTACH] = observe_attach},
     .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = observe_close},
-    .healthcheck = healthcheck_run,
     .tick = info_tick,
     .keys_expired = on_keys_expired,
     .slow_command = on_slow_command,

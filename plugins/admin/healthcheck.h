@@ -1,8 +1,8 @@
 /* healthcheck.h - asks a running node from outside whether it lives: `loomcache --healthcheck`.
  *
  * An image without a shell or curl can so probe itself.  What the node answers is health.h. */
-#ifndef PLUGINS_MONITORING_HEALTHCHECK_H
-#define PLUGINS_MONITORING_HEALTHCHECK_H
+#ifndef PLUGINS_ADMIN_HEALTHCHECK_H
+#define PLUGINS_ADMIN_HEALTHCHECK_H
 
 #include "core/config/config.h"
 

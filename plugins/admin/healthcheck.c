@@ -1,5 +1,5 @@
 /* healthcheck.c - one bounded HTTP request, with plain sockets: no loop is running here. */
-#include "plugins/monitoring/healthcheck.h"
+#include "plugins/admin/healthcheck.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -127,6 +127,10 @@ static const struct tls_api *find_tls(const struct config *config)
 
 int healthcheck_run(const struct config *config, struct error *error)
 {
+    if (config_find(config, "health.port") == NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "health check: there is no health port without the monitoring plugin: "
+                         "enable that plugin, or probe the client port with PING");
     const char *bind = config_find(config, "health.bind")->text;
     const uint32_t port = (uint32_t)config_find(config, "health.port")->value.as.whole;
     const struct tls_api *tls = find_tls(config);
