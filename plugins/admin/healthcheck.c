@@ -1,4 +1,4 @@
-/* healthcheck.c - one bounded HTTP request, with plain sockets: no loop is running here. */
+/* healthcheck.c - one bounded request, with plain sockets: no loop is running here. */
 #include "plugins/admin/healthcheck.h"
 
 #include <errno.h>
@@ -9,14 +9,52 @@
 #include <unistd.h>
 
 #include "core/base/clock.h"
+#include "core/server/config_core.h"
 #include "core/server/listen.h"
 #include "core/server/module.h"
 #include "plugins/tls/api.h"
 
-#define REQUEST "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 #define STATUS_BYTES 12 /* "HTTP/1.1 200" */
 
+struct method {
+    const char *name, *expected; /* for messages */
+    const char *request;
+    size_t reply_bytes; /* to read; at most STATUS_BYTES */
+    bool (*is_alive)(const char *reply);
+};
+
+struct target {
+    const struct method *method;
+    const char *bind;
+    uint32_t port;
+    bool uses_tls;
+};
+
+static bool is_http_ok(const char *reply)
+{
+    return strncmp(reply, "HTTP/1.", 7) == 0 && strcmp(reply + 8, " 200") == 0;
+}
+
+/* An error such as NOAUTH or LOADING also comes from a running event loop. */
+static bool is_resp_reply(const char *reply) { return *reply == '+' || *reply == '-'; }
+
+static const struct method by_http = {
+    .name = "/livez",
+    .expected = "HTTP status 200",
+    .request = "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
+    .reply_bytes = STATUS_BYTES,
+    .is_alive = is_http_ok,
+};
+static const struct method by_ping = {
+    .name = "PING",
+    .expected = "a RESP reply",
+    .request = "*1\r\n$4\r\nPING\r\n",
+    .reply_bytes = sizeof "+PONG\r\n" - 1,
+    .is_alive = is_resp_reply,
+};
+
 struct probe {
+    const struct method *method;
     int fd;
     uint64_t end_ns;
     char where[80]; /* for sentences */
@@ -76,26 +114,28 @@ static int reach(struct probe *probe, const struct config_address *at, uint32_t 
 
 static int ask(const struct probe *probe, struct error *error)
 {
+    const struct method *method = probe->method;
+    const size_t request_bytes = strlen(method->request);
     char said[STATUS_BYTES + 1] = "";
     size_t n = 0;
 
     /* A few bytes always fit into a fresh socket's buffer. */
-    if (send(probe->fd, REQUEST, sizeof REQUEST - 1, MSG_NOSIGNAL) != sizeof REQUEST - 1)
+    if (send(probe->fd, method->request, request_bytes, MSG_NOSIGNAL) != (ssize_t)request_bytes)
         return failed(probe, error, "send", errno);
-    while (n < STATUS_BYTES) {
+    while (n < method->reply_bytes) {
         int code = wait_for(probe, POLLIN);
-        ssize_t got = code == 0 ? recv(probe->fd, said + n, STATUS_BYTES - n, 0) : -1;
+        ssize_t got = code == 0 ? recv(probe->fd, said + n, method->reply_bytes - n, 0) : -1;
         if (code != 0) return failed(probe, error, "no answer", code);
         if (got < 0 && (errno == EAGAIN || errno == EINTR)) continue;
         if (got < 0) return failed(probe, error, "receive", errno);
         if (got == 0) return failed(probe, error, "no answer", ECONNRESET);
         n += (size_t)got;
     }
-    if (strncmp(said, "HTTP/1.", 7) == 0 && strcmp(said + 8, " 200") == 0) return 0;
+    if (method->is_alive(said)) return 0;
     for (char *c = said; *c != '\0'; c++)
         if (*c < ' ' || *c > '~') *c = '?';
-    return error_set(error, LOOM_E_IO, "health check: %s: expected HTTP status 200, got \"%s\"",
-                     probe->where, said);
+    return error_set(error, LOOM_E_IO, "health check: %s: expected %s, got \"%s\"", probe->where,
+                     method->expected, said);
 }
 
 /* The certificate is not looked at: the question is whether the node lives, it is asked on this
@@ -116,40 +156,69 @@ static int ask_by_tls(const struct tls_api *tls, struct probe *probe, struct err
     return rc;
 }
 
-/* Returns NULL if the health port is plain.  There is no server here, and so no server->tls. */
-static const struct tls_api *find_tls(const struct config *config)
+/* There is no server here, and so no server->tls. */
+static const struct tls_api *find_tls(void)
 {
-    if (tls_configured_mode(config, "tls.http") == TLS_OFF) return NULL;
     MODULES_EACH (module)
         if (strcmp(module->name, "tls") == 0) return module->api;
     return NULL;
 }
 
-int healthcheck_run(const struct config *config, struct error *error)
+static int probe_target(const struct target *target, struct error *error)
 {
-    if (config_find(config, "health.port") == NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "health check: there is no health port without the monitoring plugin: "
-                         "enable that plugin, or probe the client port with PING");
-    const char *bind = config_find(config, "health.bind")->text;
-    const uint32_t port = (uint32_t)config_find(config, "health.port")->value.as.whole;
-    const struct tls_api *tls = find_tls(config);
+    const struct tls_api *tls = target->uses_tls ? find_tls() : NULL;
     struct config_address all[CONFIG_ADDRESSES_MAX];
     const uint64_t end_ns = clock_monotonic_ns() + HEALTHCHECK_MS * UINT64_C(1000000);
-    int n = config_addresses(bind, all, CONFIG_ADDRESSES_MAX, error), rc = LOOM_E_IO;
+    int n = config_addresses(target->bind, all, CONFIG_ADDRESSES_MAX, error), rc = LOOM_E_IO;
 
     if (n < 0) return n;
-    if (port == 0)
-        return error_set(error, LOOM_E_CONFIG,
-                         "health check: there is no health listener: [health] port is 0");
     /* A machine may lack one of localhost's two; what is said is about the first. */
     for (int i = 0; i < n && rc != 0; i++) {
-        struct probe probe = {.fd = -1, .end_ns = end_ns};
+        struct probe probe = {.method = target->method, .fd = -1, .end_ns = end_ns};
         struct error *said = i == 0 ? error : NULL;
-        snprintf(probe.where, sizeof probe.where, "%.45s port %u /livez", all[i].text, port);
-        rc = reach(&probe, &all[i], port, said);
+        snprintf(probe.where, sizeof probe.where, "%.45s port %u %s", all[i].text, target->port,
+                 target->method->name);
+        rc = reach(&probe, &all[i], target->port, said);
         if (rc == 0) rc = tls != NULL ? ask_by_tls(tls, &probe, said) : ask(&probe, said);
         if (probe.fd >= 0) close(probe.fd);
     }
     return rc;
+}
+
+static int probe_health_port(const struct config *config, uint32_t port, struct error *error)
+{
+    const struct target target = {.method = &by_http,
+                                  .bind = config_find(config, "health.bind")->text,
+                                  .port = port,
+                                  .uses_tls = tls_configured_mode(config, "tls.http") != TLS_OFF};
+
+    if (port == 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "health check: there is no health listener: [health] port is 0");
+    return probe_target(&target, error);
+}
+
+static int probe_client_port(const struct config *config, struct error *error)
+{
+    const enum tls_mode mode = tls_configured_mode(config, "tls.clients");
+    const bool is_open = config->server.port != 0 && mode != TLS_CLOSED;
+    const struct target target = {.method = &by_ping,
+                                  .bind = config->server.bind,
+                                  .port =
+                                      is_open ? config->server.port : config_second_port(config),
+                                  .uses_tls = !is_open || mode == TLS_ON};
+
+    if (!config->server.enabled || target.port == 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "health check: there is no port to probe: the monitoring plugin is "
+                         "disabled and no client port is open. Enable one of them");
+    return probe_target(&target, error);
+}
+
+int healthcheck_run(const struct config *config, struct error *error)
+{
+    const struct config_key *health_port = config_find(config, "health.port");
+
+    if (health_port == NULL) return probe_client_port(config, error);
+    return probe_health_port(config, (uint32_t)health_port->value.as.whole, error);
 }

@@ -181,6 +181,18 @@ def probe(scene, code, **options):
     return asked.log()
 
 
+def test_healthcheck_without_monitoring(scene):
+    """The probe falls back on PING, which a node with a password answers with NOAUTH."""
+    off = {"plugins__disable": "monitoring"}
+    for password in ("", "secret"):
+        node = scene.node(**off, health__port=None, exporter_DOT_prometheus__port=None, server__requirepass=password)
+        assert probe(scene, 0, **off, server__port=node.port) == ""
+    assert "refused" in probe(scene, 1, **off, server__port=free_port())
+    assert "no port to probe" in probe(scene, 1, **off, server__enabled="false")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        assert "timed out" in probe(scene, 1, **off, server__port=silent.getsockname()[1])
+
+
 def test_healthcheck(scene):
     """loomcache --healthcheck: what an image probes itself with."""
     node = scene.node()

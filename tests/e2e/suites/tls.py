@@ -397,6 +397,16 @@ def test_expiry_is_a_metric_and_a_warning(scene):
 # --- health and metrics ---
 
 @lasting(120)
+def test_the_health_check_on_a_client_port_with_tls(scene):
+    own, port = Authority(scene).issue(), free_port()
+    common = "--set=plugins.disable=monitoring", f"--set=tls.cert_file={own.crt}", f"--set=tls.key_file={own.key}"
+    for settings in (f"server.port={port}", "tls.clients=on"), ("server.port=0", f"tls.port={port}"):
+        words = *common, *(f"--set={setting}" for setting in settings)
+        node = scene.bare(*words).wait_ready()
+        assert run(where.program(), "--healthcheck", *words) == (0, "")
+        node.stop()
+
+
 def test_prometheus_and_the_health_check_by_https(scene):
     ca = Authority(scene)
     own = ca.issue()
