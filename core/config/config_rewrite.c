@@ -1,9 +1,10 @@
 /* config_rewrite.c - CONFIG REWRITE: what clients changed goes into the file, and nothing else of
  * the file changes.
  *
- * A key that has a line keeps the line, its indentation and its comment.  Another goes to the end
- * of its section, or into a new section at the end of the file.  The new text is read back before
- * it replaces the old one: a value that an INI file cannot hold is refused, not garbled. */
+ * A key that has a line keeps the line, its indentation and its comment.  Another goes below its
+ * commented-out line (";key = default"), or else to the end of its section, or into a new section
+ * at the end of the file.  The new text is read back before it replaces the old one: a value that
+ * an INI file cannot hold is refused, not garbled. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,9 +30,17 @@ static void draft_replace(struct draft *draft, struct slice old, const char *tex
     draft->bytes = draft->bytes - old.bytes + n;
 }
 
+static bool line_sets_key(struct slice line, const char *name)
+{
+    size_t n = 0;
+
+    while (n < line.bytes && line.at[n] != '=' && line.at[n] != ':') n++;
+    return slice_equal_text(ini_strip(slice_of(line.at, n)), name);
+}
+
 static void draft_set(struct draft *draft, const struct config_key *key)
 {
-    const char *name = key->row.option.key, *section_end = NULL, *at;
+    const char *name = key->row.option.key, *section_end = NULL, *comment_end = NULL, *at;
     char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
     struct slice rest = slice_of(draft->at, draft->bytes);
     bool in_section = false;
@@ -40,17 +49,17 @@ static void draft_set(struct draft *draft, const struct config_key *key)
     snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
     while (rest.bytes > 0) {
         struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
-        size_t n = 0;
         if (line.bytes > 0 && *line.at == '[') in_section = slice_equal_text(line, header);
         /* Blank lines stay behind a new key, comments before it. */
         if (!in_section || line.at == whole.at + whole.bytes) continue;
         section_end = rest.at;
-        while (n < line.bytes && line.at[n] != '=' && line.at[n] != ':') n++;
-        if (!slice_equal_text(ini_strip(slice_of(line.at, n)), name)) continue;
+        if (*whole.at == ';' && line_sets_key(slice_of(whole.at + 1, whole.bytes - 1), name))
+            comment_end = rest.at;
+        if (!line_sets_key(line, name)) continue;
         draft_replace(draft, line, setting);
         return;
     }
-    at = section_end ? section_end : rest.at;
+    at = comment_end ? comment_end : section_end ? section_end : rest.at;
     const char *line_end = at > draft->at && at[-1] != '\n' ? "\n" : "";
     const char *gap = at > draft->at ? "\n" : "";
 

@@ -1,5 +1,7 @@
 """Configuration as a user meets it: files, environment, command line, reload, rewrite."""
 import json
+import re
+import runpy
 import signal
 import time
 
@@ -34,6 +36,17 @@ def test_check_config_good(scene):
     for shipped in ("loomcache.ini", "minimal.ini"):
         code, sentence = said(scene, "--check-config", where.SOURCE / "config" / shipped)
         assert code == 0, sentence
+
+
+def test_the_shipped_file_allows_disabling_any_plugin(scene):
+    optional = runpy.run_path(str(where.SOURCE / "scripts/generate"))["optional_plugins"]()
+    assert {"cluster", "monitoring", "strings", "tls", "wal"} <= set(optional), optional
+    shipped = (where.SOURCE / "config/loomcache.ini").read_text()
+    assert shipped.count("\ndisable =\n") == 1
+    for names in "cluster", "monitoring", ", ".join(optional):
+        path = scene.file("small.ini", shipped.replace("\ndisable =\n", f"\ndisable = {names}\n"))
+        code, message = said(scene, "--check-config", path)
+        assert code == 0, f"disable = {names}: {message}"
 
 
 def test_check_config_bad(scene):
@@ -140,6 +153,17 @@ def test_config_rewrite(scene):
     with scene.node().wire() as wire:
         answer = wire.ask("CONFIG", "REWRITE")
         assert isinstance(answer, Refused) and "without a config file" in answer, answer
+
+
+def test_config_rewrite_of_a_key_that_is_commented_out(scene):
+    shipped = (where.SOURCE / "config/loomcache.ini").read_text()
+    path = scene.file("shipped.ini", shipped)
+    with scene.node(path).wire() as wire:
+        for length in 5, 7:
+            assert wire.ask("CONFIG", "SET", "slowlog-max-len", length) == "OK"
+            assert wire.ask("CONFIG", "REWRITE") == "OK"
+    expected, n = re.subn(r"(?m)^;slowlog_len = .*\n", r"\g<0>slowlog_len = 7\n", shipped)
+    assert n == 1 and path.read_text() == expected, path.read_text()
 
 
 def test_config_set_is_all_or_nothing(scene):

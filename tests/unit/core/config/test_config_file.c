@@ -39,16 +39,23 @@ static void flatten(char *text)
     *to = '\0';
 }
 
+/* Removes the semicolon from each ";key = default" line. */
+static void activate_keys(char *text)
+{
+    for (char *at = text; (at = strstr(at, "\n;")) != NULL;) *++at = ' ';
+}
+
 static void open_all(void)
 {
     struct error error = {0};
 
     scratch_open();
-    cr_assert(ini_load(source("loomcache.ini"), &ini, &error) == 0, "%s", error.text);
+    words = scratch_read(source("loomcache.ini"), NULL);
+    activate_keys(words);
+    cr_assert(ini_load_text("loomcache.ini", words, strlen(words), &ini, &error) == 0, "%s", error.text);
     cr_assert(registry_create(plugins_path(), &registry, &error) == 0, "%s", error.text);
     cr_assert(registry_load_all(registry, &error) == 0, "%s", error.text);
     cr_assert(registry_count(registry) > 0, "no plugins in %s", plugins_path());
-    words = scratch_read(source("loomcache.ini"), NULL);
     flatten(words);
 }
 
