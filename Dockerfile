@@ -9,7 +9,8 @@ COPY scripts/setup scripts/apt.sh scripts/
 RUN scripts/setup build
 COPY . .
 RUN cmake --preset release && cmake --build build/release
-RUN scripts/check-hardening build/release/loomcache build/release/loomctl build/release/plugins/*.so
+RUN cd build/release && \
+    ../../scripts/check-hardening loomcache loomctl loomcache-check plugins/*.so
 RUN deploy/docker/stage build/release /stage
 
 FROM ${DEBIAN}
@@ -34,6 +35,9 @@ ENV LOOMCACHE_SERVER_BIND=* \
     LOOMCACHE_HEALTH_BIND=* \
     LOOMCACHE_EXPORTER_PROMETHEUS_BIND=* \
     LOOMCACHE_PERSISTENCE_DIR=/var/lib/loomcache/wal
+# A setting of a disabled plugin stops the start. These defaults of the image are ignored instead.
+ENV LOOMCACHE_PLUGINS_OPTIONAL_VARIABLES=\
+LOOMCACHE_HEALTH_BIND,LOOMCACHE_EXPORTER_PROMETHEUS_BIND,LOOMCACHE_PERSISTENCE_DIR
 
 # That user has no capabilities; and the node forbids itself new privileges and installs a seccomp
 # filter, whatever the runtime is told (server.confine).
@@ -46,8 +50,9 @@ VOLUME /var/lib/loomcache/wal
 EXPOSE 7654 8080 9090
 # An orderly stop in eight phases; docker stop waits 10 s by default: give it 30.
 STOPSIGNAL SIGTERM
-# Asks the health port that the environment configures; with a port set in a file or on the command
-# line instead, give the same to the probe (--health-cmd).
+# Probes the health port, or the client port if the monitoring plugin is disabled. The probe reads
+# only the environment. If a file or the command line changes the port or disables monitoring, give
+# the same arguments to the probe (--health-cmd).
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s --retries=3 \
     CMD ["/usr/local/bin/loomcache", "--healthcheck"]
 ENTRYPOINT ["/usr/local/bin/loomcache"]

@@ -58,6 +58,27 @@ def test_quick_start(scene):
     assert all(f"shutdown {n}/8" in log for n in range(1, 9)), log
 
 
+def assert_healthy_and_serving():
+    until(lambda: inspect("loomcache-node", ".State.Health.Status") == "healthy", "healthy")
+    assert ask("SET", "a", "b") == "OK" and ask("GET", "a") == b"b"
+
+
+def test_strings_only(scene):
+    """The image's variables for the write-ahead log do not stop a node that has disabled it."""
+    scene.run("--health-interval=1s", arguments=["/usr/local/share/loomcache/strings-only.ini"])
+    assert_healthy_and_serving()
+    assert str(ask("HSET", "h", "a", "b")).startswith("ERR")
+    mapped = docker("exec", "loomcache-node", "cat", "/proc/1/maps")
+    assert "command_strings.so" in mapped, mapped
+    assert not any(name in mapped for name in ("liblua", "libssl", "/wal.so", "/cluster.so")), mapped
+
+
+def test_healthy_without_monitoring(scene):
+    scene.run("--health-interval=1s", "-e", "LOOMCACHE_PLUGINS_DISABLE=monitoring")
+    assert_healthy_and_serving()
+    assert http("/livez")[0] == 0
+
+
 def test_data_outlive_the_container(scene):
     scene.quick_start()
     assert ask("SET", "kept", "over the stop") == "OK"

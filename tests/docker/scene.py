@@ -130,8 +130,13 @@ class Scene:
         code, words = shell(command.replace("docker build", options), limit_s=limit_s)
         assert code == 0, words[-3000:]
 
+    @staticmethod
+    def run(*options, name="loomcache-node", arguments=()):
+        """Starts a container of the image without waiting for it. The arguments are for loomcache."""
+        docker("run", "-d", "--name", name, *PORTS.published(), *options, "loomcache:1.0", *arguments)
+
     def start(self, *options, name="loomcache-node"):
-        docker("run", "-d", "--name", name, *PORTS.published(), *options, "loomcache:1.0")
+        self.run(*options, name=name)
         ready()
 
     def quick_start(self):
