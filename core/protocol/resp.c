@@ -36,8 +36,10 @@ static inline const char *number(const char *p, const char *end, uint32_t *ret)
 }
 
 /* A command that lies whole in the input and is in no way odd. */
-static inline bool parse_whole(struct resp_batch *batch, const struct resp_limits *limits,
-                               struct slice *input, struct resp_command *ret)
+__attribute__((always_inline)) static inline bool parse_whole(struct resp_batch *batch,
+                                                              const struct resp_limits *limits,
+                                                              struct slice *input,
+                                                              struct resp_command *ret)
 {
     const char *p = input->at, *end = p + input->bytes;
     struct slice *args, *arg;
@@ -99,9 +101,11 @@ static enum resp_result settle(struct resp_batch *batch, struct resp_pending **p
     return how == PENDING_WRONG ? RESP_ERROR : RESP_NOMEM;
 }
 
-enum resp_result resp_parse(struct resp_batch *batch, struct resp_pending **pending,
-                            const struct resp_limits *limits, struct slice *input,
-                            struct resp_command *ret)
+/* This function is exported, so link-time optimisation would not inline it into the read loop as it
+ * does a function with one caller.  The call costs about 40 instructions per command. */
+__attribute__((always_inline)) inline enum resp_result
+resp_parse(struct resp_batch *batch, struct resp_pending **pending,
+           const struct resp_limits *limits, struct slice *input, struct resp_command *ret)
 {
     for (;;) {
         enum pending_result how;
