@@ -10,7 +10,7 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        run-tls bench-policies cluster debug format help package \
+        run-tls test-instructions bench-policies cluster debug format help package \
         setup-build setup-dev setup-test setup-long setup-docker
 .DEFAULT_GOAL := build
 
@@ -55,6 +55,11 @@ test-long: build build/dev/build.ninja | setup-long
 test-docker: build/dev/build.ninja | setup-docker
 	@cmake --build build/dev --target lincheck
 	@tests/docker/run $(ARGS) || [ $$? = 77 ]
+
+## test-instructions  compare the instructions per GET and SET with the recorded baseline
+test-instructions: build
+	@scripts/setup valgrind
+	@tests/bench/instructions --check build/release || [ $$? = 77 ]
 
 ## bench      measure beside redis, valkey, memcached and etcd
 bench: build | setup-dev
