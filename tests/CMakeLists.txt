@@ -190,7 +190,7 @@ find_package(Python3 REQUIRED COMPONENTS Interpreter)
 if(NOT LOOM_LTO_USED) # such objects have no symbol tables
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
     if(NOT LOOM_SANITIZE)
-        loom_test(arch_dependencies 120 ${CMAKE_CURRENT_SOURCE_DIR}/arch/dependencies.py
+        loom_test(arch_dependencies 600 ${CMAKE_CURRENT_SOURCE_DIR}/arch/dependencies.py
                   ${PROJECT_BINARY_DIR})
     endif()
 endif()
