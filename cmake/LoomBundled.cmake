@@ -13,7 +13,7 @@
 #   NEEDS     These plugins cannot be disabled while it is enabled.
 #   REQUIRED  It cannot be disabled.
 #   LOGGED    A log, a snapshot, a script or a forwarded request may hold its commands or data.
-#             This is implied for command plugins.
+#             Set it on every plugin that has commands.  It is implied for command plugins.
 #   SETTINGS  These are refused while it is disabled: "section", "section.key", or
 #             "section.key=value" for a key of the core that must then have this value.
 #

@@ -30,6 +30,9 @@ function(loomcache_add_plugin name)
             -Wall -Wextra -Wshadow -Wvla
             $<$<COMPILE_LANGUAGE:C>:-Wstrict-prototypes -Wmissing-prototypes>
             $<$<BOOL:${LOOM_WERROR}>:-Werror>)
+        # With a checksum, a damaged file is refused instead of crashing the node.
+        target_sources(${name} PRIVATE $<TARGET_OBJECTS:loom_stamp>)
+        add_custom_command(TARGET ${name} POST_BUILD COMMAND loomcache-stamp $<TARGET_FILE:${name}>)
         install(TARGETS ${name} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}/loomcache/plugins)
     endif()
 endfunction()

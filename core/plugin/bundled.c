@@ -9,7 +9,7 @@
 #include "core/base/bytes.h"
 #include "core/plugin/elf.h"
 
-#define REINSTALL "Reinstall or rebuild LoomCache"
+#define CANNOT_LOAD "cannot load plugin %s: %.370s. Reinstall or rebuild LoomCache"
 
 static struct bundled_state {
     bool is_left_out;
@@ -44,9 +44,11 @@ bool bundled_is_left_out(const struct bundled_entry *entry) { return state_of(en
 
 bool bundled_is_internal_file(const char *path)
 {
+    struct elf_stamp stamp;
+
     BUNDLED_EACH (entry)
         if (!(entry->flags & BUNDLED_COMMANDS) && strcmp(basename(path), entry->file) == 0)
-            return elf_read_stamp(path, &(struct elf_stamp){0}, NULL) == 0;
+            return elf_read_stamp(path, &stamp, NULL) == 0 && *stamp.build_id != '\0';
     return false;
 }
 
@@ -143,12 +145,12 @@ static int locate_file(const char *file, const char *path, char ret[PATH_MAX], s
 static int open_stamped_file(struct bundled_state *state, struct error *error)
 {
     struct elf_stamp stamp;
-    int rc = elf_read_stamp(state->path, &stamp, error);
+    int rc = elf_check(state->path, &stamp, error);
 
     if (rc != 0) return rc;
-    if (stamp.stored_checksum != stamp.checksum)
-        return error_set(error, LOOM_E_CONFIG, "is damaged: its checksum is %08x, expected %08x",
-                         stamp.checksum, stamp.stored_checksum);
+    if (*stamp.build_id == '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "has no build id: it is damaged, or was not built with this program");
     if (strcmp(stamp.build_id, bundled_build_id) != 0)
         return error_set(error, LOOM_E_CONFIG, "has build id %s, but this program has build id %s",
                          PRINTABLE(sizeof stamp.build_id + 4, stamp.build_id), bundled_build_id);
@@ -190,11 +192,14 @@ int bundled_open(const struct bundled_entry *entry, const char *path, struct err
     plugin->about = plugin->vendor = plugin->version = plugin->license = plugin->file = "";
     snprintf(plugin->section, sizeof plugin->section, "%s.%s", plugin_kind_name(kind), entry->name);
     if (entry->linked != NULL || load_bundled_file(entry, path, &why) == 0) return 0;
-    bool is_optional = !(entry->flags & BUNDLED_REQUIRED);
+    if (entry->flags & BUNDLED_REQUIRED)
+        return error_set(error, LOOM_E_CONFIG, CANNOT_LOAD, entry->name, why.text);
+    const char *dependent = "";
 
-    return error_set(error, LOOM_E_CONFIG, "cannot load plugin %s: %.370s. " REINSTALL "%s%s%s",
-                     entry->name, why.text, is_optional ? ", or add " : "",
-                     is_optional ? entry->name : "", is_optional ? " to [plugins] disable" : "");
+    BUNDLED_EACH (other)
+        if (option_lists_word(other->needs, entry->name)) dependent = other->name;
+    return error_set(error, LOOM_E_CONFIG, CANNOT_LOAD ", or add %s%s%s to [plugins] disable",
+                     entry->name, why.text, entry->name, *dependent ? ", " : "", dependent);
 }
 
 int bundled_load(const char *path, struct error *error)

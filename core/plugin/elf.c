@@ -132,10 +132,7 @@ static int read_stamp(int fd, const ElfW(Phdr) * segments, size_t n, struct elf_
 
     for (size_t i = 0; i < n && !is_found; i++)
         is_found = segments[i].p_type == PT_NOTE && find_stamp(fd, &segments[i], ret);
-    if (!is_found)
-        return error_set(error, LOOM_E_CONFIG,
-                         "has no build id: it is damaged, or was not built with this program");
-    for (size_t i = 0; i < n && rc == 0; i++)
+    for (size_t i = 0; is_found && i < n && rc == 0; i++)
         if (segments[i].p_type == PT_LOAD) rc = sum_segment(fd, &segments[i], ret, error);
     return rc;
 }
@@ -165,8 +162,7 @@ static int check_open(int fd, struct elf_stamp *ret_stamp, struct error *error)
     if (rc == 0)
         rc = read_at(fd, segments, header.e_phnum * sizeof segments[0], header.e_phoff, error);
     if (rc == 0) rc = check_segments(segments, header.e_phnum, size, error);
-    if (rc == 0 && ret_stamp != NULL)
-        rc = read_stamp(fd, segments, header.e_phnum, ret_stamp, error);
+    if (rc == 0) rc = read_stamp(fd, segments, header.e_phnum, ret_stamp, error);
     return rc;
 }
 
@@ -174,10 +170,20 @@ int elf_read_stamp(const char *path, struct elf_stamp *ret, struct error *error)
 {
     int rc, fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 
+    *ret = (struct elf_stamp){0};
     if (fd < 0) return error_set(error, LOOM_E_IO, "cannot be opened: %s", strerror(errno));
     rc = check_open(fd, ret, error);
     close(fd);
     return rc;
 }
 
-int elf_check(const char *path, struct error *error) { return elf_read_stamp(path, NULL, error); }
+int elf_check(const char *path, struct elf_stamp *ret, struct error *error)
+{
+    int rc = elf_read_stamp(path, ret, error);
+
+    if (rc != 0 || ret->stored_checksum == ret->checksum) return rc;
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "is damaged: its checksum is %08x, expected %08x. Replace it with the original",
+        ret->checksum, ret->stored_checksum);
+}

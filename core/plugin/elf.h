@@ -10,11 +10,7 @@
 
 #include "core/base/error.h"
 
-/* elf_check - a whole shared object for this machine?  LOOM_E_CONFIG with "is not a shared object
- * (no ELF header)", "is truncated: ..." and so on, without the file's name; LOOM_E_IO. */
-int elf_check(const char *path, struct error *error);
-
-/* A bundled plugin has a stamp: an ELF note (cmake/bundled_stamp.c.in) with the build id, and with
+/* Our own plugins have a stamp: an ELF note (cmake/bundled_stamp.c.in) with the build id, and with
  * a CRC-32C of all that the dynamic linker reads.  Neither changes when the file is stripped. */
 #define ELF_STAMP_OWNER "LoomCache"
 #define ELF_STAMP_VERSION 1u /* the note's type */
@@ -25,7 +21,11 @@ struct elf_stamp {
     uint32_t stored_checksum, checksum; /* The second is computed from the file's contents. */
     uint64_t checksum_offset;           /* of the stored one, in the file */
 };
-/* elf_read_stamp - elf_check(), and then read the stamp.  A file without one is LOOM_E_CONFIG. */
+/* elf_check - is this a whole shared object for this machine, with a valid checksum if it has a
+ * stamp?  *ret is zeroed if it has none.  LOOM_E_CONFIG with "is not a shared object (no ELF
+ * header)", "is truncated: ..." and so on, without the file's name; LOOM_E_IO. */
+int elf_check(const char *path, struct elf_stamp *ret, struct error *error);
+/* elf_read_stamp - the same, but a wrong checksum is no error. */
 int elf_read_stamp(const char *path, struct elf_stamp *ret, struct error *error);
 
 #endif

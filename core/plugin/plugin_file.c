@@ -43,7 +43,7 @@ int plugin_file_open(const char *path, const struct loom_plugin **ret, struct er
     const struct loom_plugin *(*entry)(void) = NULL;
     const struct loom_plugin *about;
     char real[PATH_MAX];
-    int rc = elf_check(path, error);
+    int rc = elf_check(path, &(struct elf_stamp){0}, error);
 
     if (rc == 0) rc = trust_check(path, real, error);
     if (rc == 0) rc = find_entry(real, &entry, error);

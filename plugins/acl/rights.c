@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/plugin/bundled.h"
 
 #define SELECTORS_MAX 256u
 
@@ -114,6 +115,15 @@ static int edit_dbs(const struct edit *edit, struct slice list)
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
+static const char *unknown_command_error(void)
+{
+    BUNDLED_EACH (entry)
+        if (bundled_is_left_out(entry))
+            return "Unknown command or category name in ACL. If the rule names a command of a "
+                   "disabled plugin, remove the rule, or remove the plugin from [plugins] disable";
+    return unknown_name;
+}
+
 /* rule_fault - why this name, of a command or "command|argument", means nothing; NULL: it does. */
 static const char *rule_fault(struct slice name, bool allows)
 {
@@ -123,7 +133,7 @@ static const char *rule_fault(struct slice name, bool allows)
     const struct command *row =
         command_find(first_bar != NULL ? slice_of(head.at, (size_t)(first_bar - head.at)) : head);
 
-    if (row == NULL) return unknown_name;
+    if (row == NULL) return unknown_command_error();
     if (bar == NULL) return NULL;
     if (first_bar != NULL)
         return allows && command_child(row, slice_from(head, (size_t)(first_bar - head.at) + 1))

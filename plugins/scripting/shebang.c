@@ -56,6 +56,8 @@ bool script_parse(struct call *call, struct slice body, uint64_t hash, struct sc
 
     *ret = script_make(body, end, hash);
     ret->language = language_find(slice_of(word.at + 2, word.bytes - 2), call->executor->epochs);
+    if (ret->language == NULL && !has_shebang)
+        return call_error(call, "a script without a shebang needs plugin lua, which is not loaded");
     if (ret->language == NULL)
         return call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
     while (has_shebang && (word = shebang_word(&line, blanks)).bytes > 0) {

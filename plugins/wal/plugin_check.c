@@ -49,35 +49,6 @@ int plugin_check_config(const struct config *config, struct error *error)
     return check_callee(config, "sort", bundled_find("lists"), error);
 }
 
-/* ---- WAIT without the cluster plugin --------------------------------------------------------- */
-
-static void run_without_cluster(struct call *call)
-{
-    call_error(call, "'%s' needs plugin cluster, which is disabled", call->command->name);
-}
-
-/* The script host answers these two itself, but only if they are registered.  A logged script that
- * calls one must not fail in a recovery without the cluster plugin. */
-static const struct command wait_commands[] = {
-    CMD_ROW("wait", run_without_cluster, 3, 0, "server", "3.0.0", "numreplicas timeout",
-            "Without the cluster plugin, only scripts may call it.",
-            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
-    CMD_ROW("waitaof", run_without_cluster, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
-            "Without the cluster plugin, only scripts may call it.",
-            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
-    {0},
-};
-
-void plugin_check_install(void)
-{
-    if (!bundled_is_left_out(bundled_find("cluster")) ||
-        bundled_is_left_out(bundled_find("scripting")))
-        return;
-    int rc = command_register(wait_commands);
-
-    LOOM_ASSERT(rc == 0); /* The table is still empty. */
-}
-
 /* ---- which plugin is needed ------------------------------------------------------------------ */
 
 static bool command_plugin_provides(const struct loom_command_ops *ops,

@@ -19,8 +19,7 @@ int plugin_check_config(const struct config *config, struct error *error);
  * the node must not go on.  LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM: the log cannot be read. */
 int plugin_check_directory(const struct config *config, struct error *error);
 
-/* plugin_check_install - registers the commands that scripts can call although their plugin is
- * disabled. */
+/* plugin_check_install - registers cluster_placeholders.c if the cluster plugin is disabled. */
 void plugin_check_install(void);
 
 #endif

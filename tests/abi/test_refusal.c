@@ -179,7 +179,7 @@ Test(refusal, headers_of_random_bytes)
             seed = seed * 6364136223846793005u + 1442695040888963407u;
             copy[16 + (seed >> 33) % 600] = (char)(seed >> 24);
         }
-        int rc = elf_check(scratch_write("random.so", copy, bytes), &error);
+        int rc = elf_check(scratch_write("random.so", copy, bytes), &(struct elf_stamp){0}, &error);
         cr_assert(rc == 0 || *error.text != '\0');
         n_refused += rc != 0;
     }

@@ -11,6 +11,7 @@
 
 static int write_checksum(const char *path, const struct elf_stamp *stamp, struct error *error)
 {
+    if (stamp->checksum_offset == 0) return error_set(error, LOOM_E_INVALID, "has no stamp");
     int fd = open(path, O_WRONLY | O_CLOEXEC), rc = 0;
 
     if (fd < 0 || pwrite(fd, &stamp->checksum, sizeof stamp->checksum,

@@ -173,17 +173,35 @@ def test_bad_files_are_refused(scene):
                 (good[:len(good) // 2], "is truncated"),
                 (good[:20000] + bytes([good[20000] ^ 1]) + good[20001:], "is damaged: its checksum"),
                 (with_other_build_id(scene, good), "has build id 0123456789abcdef, but this program has build id "),
-                ((file.parent / "eviction_lru.so").read_bytes(), "has no build id"),
+                ((where.build() / "tests" / "fixtures" / "toy.so").read_bytes(), "has no build id"),
                 ((file.parent / "sort.so").read_bytes(), "holds plugin sort instead")]:
             file.unlink(missing_ok=True)
             if data is not None:
                 file.write_bytes(data)
             said = refusal(scene, program=directory / "loomcache")
             assert f"cannot load plugin {name}: {file} {reason}" in said and "Reinstall" in said, said
-            assert (f"add {name} to [plugins] disable" in said) == (name not in REQUIRED), said
+            remedy = f"add {with_dependents(name).rstrip(', ')} to [plugins] disable"
+            assert (remedy in said) == (name not in REQUIRED), said
         if name not in REQUIRED:  # The remedy works.
             scene.node(program=directory / "loomcache", plugins__disable=with_dependents(name)).stop()
         file.write_bytes(good)
+
+
+def test_other_plugins_of_ours_have_a_checksum_too(scene):
+    directory = installed_copy(scene)
+    node = scene.node(program=directory / "loomcache")
+    for name in ("eviction_arc.so", "eviction_wtinylfu.so"):
+        good = (directory / "plugins" / name).read_bytes()
+        os.rename(scene.file("new", good[:4096] + bytes(4000) + good[8096:]), directory / "plugins" / name)
+    with node.wire() as wire:
+        assert "eviction_arc.so is damaged" in str(wire.ask("CONFIG", "SET", "eviction.policy", "arc"))
+    assert "eviction_wtinylfu.so is damaged" in refusal(scene, program=directory / "loomcache")
+
+
+def test_errors_point_to_disabled_plugins(scene):
+    with scene.node(plugins__disable="lua, hashes").wire() as wire:
+        assert "needs plugin lua" in str(wire.ask("EVAL", "return 1", 0))
+        assert "disabled plugin" in str(wire.ask("ACL", "SETUSER", "user", "-hset"))
 
 
 def test_stripped_files_load(scene):

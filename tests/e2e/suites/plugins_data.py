@@ -189,6 +189,19 @@ def test_a_script_that_waits_is_replayed_without_the_cluster_plugin(scene):
     assert run(life, [("GET", "s")]) == [b"2"]
 
 
+def test_a_script_learns_the_same_about_commands_whichever_plugins_a_log_allows(scene):
+    def answers(**options):
+        with scene.node(**options).wire() as wire:
+            return {entry[0]: (entry[1], entry[6]) for parent in wire.ask("COMMAND") for entry in [parent, *parent[9]]}
+    # The name, the arity and the ACL categories decide the result of acl_check_cmd and the text of each refusal.
+    assert answers(plugins__disable="cluster, tls, audit, tiering, admin_socket") == answers()
+    script = "redis.acl_check_cmd('role') return redis.call('SET', 'k', redis.pcall('CLUSTER', 'INFO').err)"
+    life = written(scene, "data", [("EVAL", script, 0)])
+    assert run(life, [("GET", "k")], plugins__disable="cluster") == run(life, [("GET", "k")]) != [None]
+    for name in ("migrate", "tracking"):
+        assert_invalid(Durable(scene, scene.folder / name), f"scripting needs plugin {name}", plugins__disable=name)
+
+
 def assert_invalid(life, *words, **options):
     """Both --check-config and a start refuse these settings, and the directory is not created."""
     for arguments in (["--check-config", life.scene.file("empty.ini", "")], []):
@@ -224,7 +237,7 @@ def test_a_cluster_member_needs_every_logged_plugin(scene):
 def test_the_directory_and_the_backup_of_a_cluster_member(scene):
     for groups in (1, 2):
         cluster = Cluster(scene, n=1, folder=scene.folder / f"groups-{groups}", cluster__expect=1, cluster__replicas=1,
-                          cluster__groups=groups, plugins__disable="migrate")
+                          cluster__groups=groups, plugins__disable="audit")
         cluster.folder.mkdir()
         node = cluster.start_all().nodes[0]
         with node.wire() as wire:
