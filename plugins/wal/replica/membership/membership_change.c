@@ -135,10 +135,12 @@ static void take_step(struct group *group, const struct group_view *view, struct
     if (plan.step == PLAN_ADD) name_of(c, &view->config, plan.id, member.address);
     if (plan.step == PLAN_TRANSFER) rc = member_transfer(c->queue, group, plan.id, now_ms, &error);
     else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
-    if (rc == 0)
-        LOG_DEBUG("cluster", "group %u %s: %016" PRIx64, group->index, plan_text(plan.step),
-                  plan.id);
-    else if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID)
+    /* These lines have no rate limit, since tests count them.  Each takes a round of Raft. */
+    if (rc == 0 && log_wanted(LOOM_LOG_DEBUG))
+        log_line(&(struct log_place){0}, LOOM_LOG_DEBUG, "cluster", "group %u %s: %016" PRIx64,
+                 group->index, plan_text(plan.step), plan.id);
+    if (rc == 0) return;
+    if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID)
         LOG_DEBUG("cluster", "not now: %s", error.text);
     else replica_broken(c->replica, &error);
 }
