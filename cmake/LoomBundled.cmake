@@ -50,7 +50,8 @@ loom_write_each(${generated}/core.imports ""
                 "--wrap=\\1 --ignore-unresolved-symbol=__wrap_\\1\n" "" ${core_exports})
 
 function(loom_link_with_options_file target file)
-    target_link_options(${target} PRIVATE LINKER:@${file})
+    # Not LINKER:, which gives Clang a separate word that its driver would expand itself.
+    target_link_options(${target} PRIVATE -Wl,@${file})
     set_property(TARGET ${target} APPEND PROPERTY LINK_DEPENDS ${file})
 endfunction()
 

@@ -182,8 +182,6 @@ int elf_check(const char *path, struct elf_stamp *ret, struct error *error)
     int rc = elf_read_stamp(path, ret, error);
 
     if (rc != 0 || ret->stored_checksum == ret->checksum) return rc;
-    return error_set(
-        error, LOOM_E_CONFIG,
-        "is damaged: its checksum is %08x, expected %08x. Replace it with the original",
-        ret->checksum, ret->stored_checksum);
+    return error_set(error, LOOM_E_CONFIG, "is damaged: its checksum is %08x, expected %08x",
+                     ret->checksum, ret->stored_checksum);
 }

@@ -43,9 +43,12 @@ int plugin_file_open(const char *path, const struct loom_plugin **ret, struct er
     const struct loom_plugin *(*entry)(void) = NULL;
     const struct loom_plugin *about;
     char real[PATH_MAX];
-    int rc = elf_check(path, &(struct elf_stamp){0}, error);
+    struct error why;
+    int rc = elf_check(path, &(struct elf_stamp){0}, &why);
 
-    if (rc == 0) rc = trust_check(path, real, error);
+    if (rc != 0)
+        return error_set(error, rc, "%.200s. Install it again, or choose another", why.text);
+    rc = trust_check(path, real, error);
     if (rc == 0) rc = find_entry(real, &entry, error);
     if (rc != 0) return rc;
     about = entry();

@@ -290,8 +290,9 @@ static int refuse_absent(const struct registry *registry, enum plugin_kind kind,
             bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
     for (size_t i = 0; i < registry->n_folders; i++)
         disk_real()->ops->list(disk_real(), registry->folders[i], guess_by_file, &guess);
-    return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s%s%s%s",
-                     plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near));
+    return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s%s%s%s%s",
+                     plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
+                     *guess.near ? "" : ". Install it there, or choose another");
 }
 
 int registry_find(struct registry *registry, enum plugin_kind kind, const char *name,

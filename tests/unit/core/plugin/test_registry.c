@@ -68,7 +68,9 @@ Test(registry, says_what_is_near)
     snprintf(want, sizeof want, "no eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
              scratch_folder());
     cr_expect(eq(str, (char *)absent(PLUGIN_EVICTION, "toi"), want));
-    snprintf(want, sizeof want, "no storage backend \"memory\" (storage_memory.so) in %s", scratch_folder());
+    snprintf(want, sizeof want,
+             "no storage backend \"memory\" (storage_memory.so) in %s. Install it there, or choose another",
+             scratch_folder());
     cr_expect(eq(str, (char *)absent(PLUGIN_STORAGE, "memory"), want));
     cr_expect(registry_has(registry, PLUGIN_STORAGE, "memory") == false);
 }
