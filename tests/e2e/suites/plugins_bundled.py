@@ -171,7 +171,7 @@ def test_bad_files_are_refused(scene):
         for data, reason in [
                 (None, "is missing"), (b"", "is empty"), (b"text" * 100, "is not a shared object"),
                 (good[:len(good) // 2], "is truncated"),
-                (good[:20000] + bytes([good[20000] ^ 1]) + good[20001:], "is damaged: its checksum"),
+                (good[:1500] + bytes([good[1500] ^ 1]) + good[1501:], "is damaged: its checksum"),
                 (with_other_build_id(scene, good), "has build id 0123456789abcdef, but this program has build id "),
                 ((where.build() / "tests" / "fixtures" / "toy.so").read_bytes(), "has no build id"),
                 ((file.parent / "sort.so").read_bytes(), "holds plugin sort instead")]:
