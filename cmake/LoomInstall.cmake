@@ -29,8 +29,8 @@ install(FILES ${configs} DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache)
 install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache RENAME copyright)
 # The author's kit; `loomctl plugin new` copies the examples, in a build from beside itself.
 install(DIRECTORY examples DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache PATTERN check EXCLUDE)
-install(FILES docs/plugins.md docs/choosing-plugins.md
-        DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache OPTIONAL)
+install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache PATTERN man EXCLUDE)
+install(FILES CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache)
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/examples ${PROJECT_BINARY_DIR}/examples SYMBOLIC)
 if(EXISTS ${PROJECT_SOURCE_DIR}/docs/man)
     install(FILES docs/man/loomcache.1 docs/man/loomctl.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)

@@ -1,0 +1,45 @@
+"""Runs the commands that the documentation shows against an installed copy of the build.
+
+Each page with a console block is one test: docs/guides/tls.md is guides.guides_tls.
+"""
+import os
+import re
+import subprocess
+
+from kit import transcript, where
+from kit.runner import lasting, of_full_program
+
+
+def install(scene):
+    """Installs the build below the test's directory, and returns the prefix."""
+    prefix = scene.folder / "prefix"
+    subprocess.run(["cmake", "--install", where.build(), "--prefix", prefix], check=True, capture_output=True)
+    return prefix
+
+
+def page_test(page):
+    @of_full_program
+    @lasting(300)
+    def test(scene):
+        prefix = install(scene)
+        environment = {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "HOME": str(scene.folder), "TERM": "dumb",
+                       "LC_ALL": "C.UTF-8", "CMAKE_PREFIX_PATH": str(prefix),
+                       "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
+        transcript.run_page(page, scene.folder, environment)
+    return test
+
+
+for _page in [where.SOURCE / "README.md", *sorted(where.SOURCE.glob("docs/**/*.md"))]:
+    if "\n```console\n" in _page.read_text():
+        _name = str(_page.relative_to(where.SOURCE).with_suffix("")).removeprefix("docs/")
+        globals()["test_" + re.sub(r"\W", "_", _name).lower()] = page_test(_page)
+
+
+def test_the_installed_documentation_has_no_dead_links(scene):
+    prefix = install(scene)
+    pages = sorted(prefix.rglob("*.md"))
+    assert prefix / "share/doc/loomcache/README.md" in pages
+    dead = [f"{page.relative_to(prefix)}: {target}" for page in pages
+            for target in re.findall(r"\]\((?!\w+:)([^)#\s]+)", page.read_text())
+            if not (page.parent / target).exists()]
+    assert not dead, dead
